@@ -1,0 +1,61 @@
+// Package text escapes user-supplied strings for output. Job ids, queue names and worker names may
+// contain any bytes.
+package text
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Terminal makes s safe to print as one field of one line. Control characters (including tab and
+// newline), line separators, bidirectional controls and invalid UTF-8 become Go escapes such as \n,
+// \x1b and \u202e. Everything else, including backslashes, is unchanged, so the result is for
+// display and cannot always be decoded.
+func Terminal(s string) string {
+	var b strings.Builder
+	for s != "" {
+		char, safe := first(s)
+		s = s[len(char):]
+		if !safe {
+			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
+		}
+		b.WriteString(char)
+	}
+	return b.String()
+}
+
+// Label returns s as a quoted label value of the Prometheus text format.
+//
+// The format requires UTF-8 and has escapes only for backslash, quote and newline. Any other
+// character that [Terminal] escapes is spelled out in the value as \xNN per byte. So is a backslash
+// followed by x, which keeps the values of distinct strings distinct.
+func Label(s string) string {
+	var b strings.Builder
+	for s != "" {
+		char, safe := first(s)
+		switch {
+		case char == "\n":
+			b.WriteString(`\n`)
+		case !safe, strings.HasPrefix(s, `\x`):
+			for _, c := range []byte(char) {
+				fmt.Fprintf(&b, `\\x%02x`, c)
+			}
+		case char == `\`, char == `"`:
+			b.WriteString(`\` + char)
+		default:
+			b.WriteString(char)
+		}
+		s = s[len(char):]
+	}
+	return `"` + b.String() + `"`
+}
+
+// first returns the first character or invalid byte of s, and whether it can be printed as it is.
+func first(s string) (char string, safe bool) {
+	r, n := utf8.DecodeRuneInString(s)
+	invalid := r == utf8.RuneError && n == 1
+	return s[:n], !invalid && !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
+}
