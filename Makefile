@@ -4,6 +4,7 @@
 GO ?= go
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
+MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := check
 
 # tools/ has the versions of the tools and no package.
@@ -95,6 +96,11 @@ killrun: servers
 failover:
 	cd jobs && $(GO) test -count=1 -v -timeout 10m -run 'SameRun|ToPrimaries' ./cmd/jobd \
 	  -args -failover.faults=25 -failover.batch=128 -failover.every=700ms -failover.control
+
+# Random faults against a jobd cluster. SEED=n repeats a run; ARGS passes further flags.
+.PHONY: chaos
+chaos:
+	@cd jobs && $(GO) run ./internal/chaos $(if $(SEED),-seed $(SEED)) $(ARGS)
 
 # What clients of a job controller see while its primary is killed with -9 twenty times, held against a model: histories
 # of concurrent submits and reads are linearizable, or a picture shows where not. A scheduler is killed in the second that
