@@ -24,6 +24,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/version"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
@@ -54,7 +55,12 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	status := flags.String("status", "", "`address` of a page that shows what goes on, such as 127.0.0.1:8081; it has no password")
 	unread := flags.Int("max-unread", 1<<30, "`bytes` of replies that a client may leave unread before it is disconnected")
 	drain := flags.Duration("drain", 10*time.Second, "how long clients are given for the replies that are due, at SIGTERM")
+	showVersion := flags.Bool("version", false, "print the version and exit")
 	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if *showVersion {
+		_, err := fmt.Println("fdproxy version", version.String())
 		return err
 	}
 	if flags.NArg() > 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/fleet/config"
+	"github.com/fdengine/fullduplex/internal/version"
 )
 
 const (
@@ -41,7 +42,7 @@ func run(args []string, in, out, errs *os.File) int {
 	var file string
 	root := &cobra.Command{
 		Use: "fleet", Short: "Run a tool with one of several models", Long: rootHelp,
-		SilenceUsage: true, SilenceErrors: true,
+		Version: version.String(), SilenceUsage: true, SilenceErrors: true,
 	}
 	standard := ""
 	if dir, err := os.UserConfigDir(); err == nil {

@@ -38,9 +38,9 @@ var mayImport = map[string][]string{
 	"redis":          {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
 	"beanstalkd":     {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
 	"redis/vconn":    {"redis", "fdengine", "cluster", "proto/"},
-	"fdproxy":        {"redis", "redis/vconn", "pool", "statuspage"},
+	"fdproxy":        {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":     {"fdengine", "redis"}, // its tests; the page knows only names of numbers
-	"internal/":      {""},                  // used by tests alone, which is why they may see everything
+	"internal/":      {""},                  // mostly test support, which may import everything
 }
 
 // thirdParty is what the code of the root module may import beside the standard library; tests may also use
@@ -93,8 +93,6 @@ func allowed(from string, test bool, path string) bool {
 		return slices.ContainsFunc(others, func(a string) bool { return path == a || strings.HasPrefix(path, a+"/") })
 	case test && (pkg == from || under(pkg, "internal/")):
 		return true
-	case under(pkg, "internal/") && !under(from, "internal/"):
-		return false
 	}
 	for rule, may := range mayImport {
 		if under(from, rule) && slices.ContainsFunc(may, func(m string) bool { return under(pkg, m) }) {
@@ -118,6 +116,7 @@ func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 	}
 	require.False(t, allowed("carry", false, ours+"panics"))
 	require.False(t, allowed("fdengine", true, ours+"redis"))
+	require.False(t, allowed("fdproxy", false, ours+"internal/testserver"))
 	require.False(t, allowed("pool", false, testOnly[0]))
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/internal/version"
 )
 
 // run executes one command line and returns its exit code.
@@ -13,6 +15,7 @@ func run(args []string, s std) int {
 		Use:           "jobd [flags] DIR",
 		Short:         "A job server that survives its primary",
 		Long:          rootHelp,
+		Version:       version.String(),
 		Args:          cobra.ExactArgs(1),
 		SilenceUsage:  true,
 		SilenceErrors: true,

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/internal/version"
 )
 
 // run executes one command line and returns its exit code.
@@ -15,6 +17,7 @@ func run(args []string, s std) int {
 		Use:           "jobsub",
 		Short:         "Submit jobs at full speed and account for every one",
 		Long:          rootHelp,
+		Version:       version.String(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
