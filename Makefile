@@ -44,7 +44,7 @@ vet:
 
 # Its settings are in staticcheck.conf. For this system only: what no system uses shows here, what one lacks in vet.
 staticcheck:
-	$(GO) build -C tools -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	GOWORK=off $(GO) build -C tools -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	@bin=$$PWD/tools/bin/staticcheck; bad=; for m in $(MODULES); do (cd $$m && "$$bin" ./...) || bad="$$bad $$m"; done; \
 	if [ -n "$$bad" ]; then echo "staticcheck failed in:$$bad"; exit 1; fi
 
@@ -132,7 +132,7 @@ cluster: servers
 # takes hours. The time that a mutant has is measured by a first run of the tests, which must not come from the cache.
 .PHONY: mutants
 mutants:
-	$(GO) build -C tools -o bin/gremlins github.com/go-gremlins/gremlins/cmd/gremlins
+	GOWORK=off $(GO) build -C tools -o bin/gremlins github.com/go-gremlins/gremlins/cmd/gremlins
 	for p in carry fdengine; do \
 	  GOFLAGS="$$($(GO) env GOFLAGS) -count=1" tools/bin/gremlins unleash --timeout-coefficient 5 --output-statuses lt ./$$p; \
 	done
@@ -170,3 +170,10 @@ dropin: servers
 .PHONY: proxy
 proxy: servers
 	.ci/proxy
+
+.PHONY: pin tidy
+pin:
+	@.ci/pin update $(COMMIT)
+
+tidy:
+	@.ci/pin tidy

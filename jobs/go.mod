@@ -2,12 +2,10 @@ module github.com/fdengine/fullduplex/jobs
 
 go 1.26.0
 
-replace github.com/fdengine/fullduplex => ../
-
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/fdengine/fullduplex v0.0.0-00010101000000-000000000000
+	github.com/fdengine/fullduplex v0.0.0-20261225031241-e91f4ead4211
 	github.com/hashicorp/go-hclog v1.6.2
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1

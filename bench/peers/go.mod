@@ -2,11 +2,9 @@ module github.com/fdengine/fullduplex/bench/peers
 
 go 1.26.0
 
-replace github.com/fdengine/fullduplex => ../../
-
 require (
 	github.com/beanstalkd/go-beanstalk v0.2.0
-	github.com/fdengine/fullduplex v0.0.0-00010101000000-000000000000
+	github.com/fdengine/fullduplex v0.0.0-20261225031241-e91f4ead4211
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 	github.com/stretchr/testify v1.12.1

@@ -2,10 +2,8 @@ module github.com/fdengine/fullduplex/contrib/otel
 
 go 1.26.0
 
-replace github.com/fdengine/fullduplex => ../../
-
 require (
-	github.com/fdengine/fullduplex v0.0.0-00010101000000-000000000000
+	github.com/fdengine/fullduplex v0.0.0-20261225031241-e91f4ead4211
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

@@ -2,10 +2,8 @@ module github.com/fdengine/fullduplex/contrib/prometheus
 
 go 1.26.0
 
-replace github.com/fdengine/fullduplex => ../../
-
 require (
-	github.com/fdengine/fullduplex v0.0.0-00010101000000-000000000000
+	github.com/fdengine/fullduplex v0.0.0-20261225031241-e91f4ead4211
 	github.com/prometheus/client_golang v1.25.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0

@@ -1,0 +1,35 @@
+# Shared by the scripts that work with the repository's history. Source it from the repository root.
+
+module=github.com/fdengine/fullduplex
+
+die() {
+  echo "${0##*/}: $*" >&2
+  exit 1
+}
+
+# has_history succeeds in a complete clone, and fails in a shallow clone or a plain copy.
+has_history() { [ -e .git ] && [ "$(git rev-parse --is-shallow-repository)" = false ]; }
+
+need_history() { has_history || die "needs a git clone with its full history"; }
+
+# nested_modules prints the directory of each workspace module except the root.
+nested_modules() { sed -nE 's|^[[:space:]]+\./([^[:space:]]+)$|\1|p' go.work; }
+
+# make_workdir sets $work to a temporary directory that is removed on exit.
+make_workdir() {
+  work=$(mktemp -d)
+  trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
+}
+
+# use_local_origin makes the go command fetch this project's modules from a bare clone in $work
+# that has no tags and whose main branch is HEAD. They go into a temporary module cache. Other
+# modules come from the user's module cache, then from the configured proxy.
+use_local_origin() {
+  git init -q --bare -b main "$work/origin.git"
+  git -C "$work/origin.git" fetch -q --no-tags "$PWD" HEAD:refs/heads/main
+  GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
+  export GOPROXY GOMODCACHE=$work/modcache GOWORK=off
+  export GOPRIVATE=${module%/*} GONOPROXY=${module%/*} GONOSUMDB=${module%/*}
+  export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1
+  export GIT_CONFIG_KEY_0=url.file://$work/origin.git.insteadOf GIT_CONFIG_VALUE_0=https://$module
+}
