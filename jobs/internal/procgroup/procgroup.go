@@ -1,0 +1,79 @@
+// Package procgroup runs a command in its own process group, so that stopping the command also
+// stops the processes it started. On systems other than Unix only the command itself is killed,
+// with no grace period.
+package procgroup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"time"
+)
+
+// Command describes one run. Args is required.
+type Command struct {
+	Args      []string
+	Env       []string // nil = that of this process
+	Stdin     []byte
+	MaxOutput int             // how many bytes to keep of the end of stdout and stderr combined
+	Grace     time.Duration   // between SIGTERM and SIGKILL
+	Kill      <-chan struct{} // closing it ends the grace period early; optional
+}
+
+// Run returns the command's output and its exit status as an error. Background processes of a
+// command that exits by itself keep running and do not affect the result.
+//
+// If ctx ends first, Run stops the whole group and returns an error that wraps the cause, whatever
+// the exit status. If this process dies first, a watchdog stops the group; that needs /bin/sh.
+func (c Command) Run(ctx context.Context) ([]byte, error) {
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("not started: %w", context.Cause(ctx))
+	}
+	p, err := openPipes(c.Stdin, c.MaxOutput)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(c.Args[0], c.Args[1:]...)
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Env, p.childIn, p.childOut, p.childOut
+	err = c.supervise(ctx, cmd)
+	return p.finish(), err
+}
+
+func (c Command) supervise(ctx context.Context, cmd *exec.Cmd) error {
+	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the command
+	defer runtime.UnlockOSThread()
+	release, err := start(cmd, c.Grace)
+	if err != nil {
+		return err
+	}
+	defer release()
+	stopped := make(chan struct{})
+	disarm := context.AfterFunc(ctx, func() {
+		defer close(stopped)
+		c.stop(cmd.Process)
+	})
+	if err := cmd.Wait(); disarm() {
+		return err
+	}
+	<-stopped
+	return fmt.Errorf("stopped: %w", context.Cause(ctx))
+}
+
+// stop returns when the group is empty or has been killed. It polls because a process can wait only
+// for its own children.
+func (c Command) stop(leader *os.Process) {
+	terminate(leader)
+	deadline := time.After(c.Grace)
+	for alive(leader) {
+		select {
+		case <-time.After(20 * time.Millisecond):
+			continue
+		case <-deadline:
+		case <-c.Kill:
+		}
+		kill(leader)
+		return
+	}
+}
