@@ -5,5 +5,3 @@ package main
 import "os/exec"
 
 func endWithParent(*exec.Cmd) {}
-
-func apart(*exec.Cmd) {}

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -15,8 +14,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/procgroup"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
+
+const (
+	stopGrace   = 10 * time.Second // from SIGTERM to SIGKILL when a job is stopped
+	abortGrace  = 2 * time.Second  // the same when the worker aborts
+	abortReport = time.Second      // further time to report the aborted runs to the server
+)
+
+var errWorkerAborted = errors.New("worker aborted by a signal")
 
 func workCommand(s std) *cobra.Command {
 	var w jobs.Worker
@@ -25,15 +34,17 @@ func workCommand(s std) *cobra.Command {
 		Short: "Run a command for each job",
 		Long: `Run a command for each job of a queue.
 
-The payload is the command's standard input. JOBD_ID, JOBD_QUEUE and JOBD_RUN (1 for the first run) tell which job it
-is, JOBD_TOKEN is a number that is higher for each run: who writes somewhere with it can refuse an older run's. Exit code 0
-means that the job is done. With any other one it runs again after a pause, until it has no tries left. What the command
-says last, up to 64 KiB, is kept with the job.
+The payload is the command's standard input. JOBD_ID, JOBD_QUEUE and JOBD_RUN (1 for the first run) identify the job.
+JOBD_TOKEN is a fencing token that increases with each run; use it to reject stale writes. Exit code 0 completes the job,
+even if background processes remain. Any other code retries it after a backoff, until it has no tries left. The last
+64 KiB of output are stored with the job.
 
-A job whose worker has died runs again when its --lease is over, so it should do no harm to run twice. When a job is
-canceled, or another worker has got it, the command gets a SIGTERM.
+If a worker dies, its jobs run again when their --lease expires, so commands should be idempotent. When a job is canceled,
+its lease is lost or the worker is killed, the command's process group gets SIGTERM, then SIGKILL after 10 s.
 
-SIGINT or SIGTERM: no further job is begun, and the worker ends with the last command. The second one ends at once.`,
+On SIGINT or SIGTERM the worker stops asking for jobs. It finishes the lease request in flight (up to about 1 s, or 5 s
+during an outage), runs any jobs that it returns, and exits after the last command. A second signal, or SIGHUP, aborts:
+the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed.`,
 		Example: `  jobd work --queue mail -- ./send-mail
   jobd work --parallel 4 -- sh -c 'jq -r .url | xargs curl -fsS'`,
 		Args: cobra.MinimumNArgs(1),
@@ -53,45 +64,75 @@ SIGINT or SIGTERM: no further job is begun, and the worker ends with the last co
 		}
 		w.Info = strings.Join(args, " ")
 		w.Info = w.Info[:min(len(w.Info), wire.MaxInfo)]
-		w.Handle = func(ctx context.Context, j *wire.Record) ([]byte, error) {
-			began := time.Now()
-			output, err := runCommand(ctx, args, j)
-			how := "done"
-			if err != nil {
-				how = fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
-			}
-			fmt.Fprintf(s.out, "%s %s after %v\n", j.ID, how, time.Since(began).Round(time.Millisecond))
-			return output, err
-		}
-		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
-		defer stop()
-		context.AfterFunc(ctx, stop) // a second signal ends the process at once
-		return w.Run(ctx)
+		return runWorker(c.Context(), w, args, s)
 	}
 	return c
 }
 
-// runCommand returns the end of what it said.
-func runCommand(ctx context.Context, args []string, j *wire.Record) ([]byte, error) {
-	var said tail
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(j.Payload), &said, &said
-	cmd.Env = append(os.Environ(), "JOBD_ID="+j.ID, "JOBD_QUEUE="+j.Queue,
-		fmt.Sprint("JOBD_RUN=", j.Runs), fmt.Sprint("JOBD_TOKEN=", j.Token))
-	cmd.WaitDelay = 10 * time.Second
-	apart(cmd)
-	runtime.LockOSThread() // the command ends with the thread that has started it
-	defer runtime.UnlockOSThread()
-	err := cmd.Run()
-	return said, err
+// runWorker runs args for each job. It drains on the first signal and aborts on the second.
+func runWorker(ctx context.Context, w jobs.Worker, args []string, s std) error {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	defer signal.Stop(signals)
+
+	running, abort := context.WithCancelCause(context.Background())
+	defer abort(nil)
+	kill := make(chan struct{})
+	command := procgroup.Command{Args: args, MaxOutput: wire.MaxOutput, Grace: stopGrace, Kill: kill}
+	w.Handle = func(lease context.Context, j *wire.Record) ([]byte, error) {
+		ctx, stop := context.WithCancelCause(running)
+		defer stop(nil)
+		defer context.AfterFunc(lease, func() { stop(context.Cause(lease)) })()
+		return runJob(ctx, command, j, s)
+	}
+	leasing, drain := context.WithCancel(ctx)
+	defer drain()
+	done := make(chan error, 1)
+	go func() { done <- w.Run(leasing) }()
+
+	var sig os.Signal
+	for n := 0; n < 2 && sig != syscall.SIGHUP; n++ {
+		select {
+		case err := <-done:
+			return err
+		case sig = <-signals:
+			drain()
+		}
+	}
+	abort(errWorkerAborted)
+	time.AfterFunc(abortGrace, func() { close(kill) })
+	select {
+	case <-done:
+	case <-time.After(abortGrace + abortReport): // without a primary, reporting never ends
+	}
+	signal.Stop(signals)
+	reraise(sig)
+	return errWorkerAborted
 }
 
-// tail keeps the last wire.MaxOutput bytes.
-type tail []byte
-
-func (t *tail) Write(b []byte) (int, error) {
-	if *t = append(*t, b...); len(*t) > 2*wire.MaxOutput {
-		*t = append((*t)[:0], (*t)[len(*t)-wire.MaxOutput:]...)
+// reraise ends this process by sig, so that a shell or supervisor sees the cause. It returns if the
+// signal is ignored or cannot be sent.
+func reraise(sig os.Signal) {
+	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(sig) == nil {
+		time.Sleep(250 * time.Millisecond) // delivery is asynchronous
 	}
-	return len(b), nil
+}
+
+// runJob runs the command for one job, prints the outcome and returns the end of its output.
+func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, s std) ([]byte, error) {
+	id := strings.ReplaceAll(j.ID, "\x00", `\x00`) // an environment variable cannot hold NUL
+	command.Env = append(os.Environ(), "JOBD_ID="+id, "JOBD_QUEUE="+j.Queue,
+		fmt.Sprint("JOBD_RUN=", j.Runs), fmt.Sprint("JOBD_TOKEN=", j.Token))
+	command.Stdin = j.Payload
+	began := time.Now()
+	output, err := command.Run(ctx)
+	how := "done"
+	if err != nil {
+		how = fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
+	}
+	fmt.Fprintf(s.out, "%s %s after %v\n", text.Terminal(j.ID), how, time.Since(began).Round(time.Millisecond))
+	return output, err
 }

@@ -1,0 +1,108 @@
+//go:build unix
+
+package main
+
+import (
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// runToEnd submits a job and returns its final record.
+func runToEnd(t *testing.T, c *jobs.Client, job wire.Job) (j *wire.Record) {
+	_, err := c.Submit(t.Context(), job)
+	require.NoError(t, err)
+	await(t, "the job has ended", func() bool {
+		j, err = c.Get(t.Context(), job.ID)
+		return err == nil && j.State.HasEnded()
+	})
+	return j
+}
+
+// A background process that kept the command's pipes open turned exit status 0 into a failed run.
+func TestAJobIsDoneWhenItsCommandExitsDespiteABackgroundProcess(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, 100*time.Millisecond)
+	cluster.role("work", "--", "sh", "-c", "exec 3<&0; sleep 100 & echo $!")
+	j := runToEnd(t, cluster.connect(), wire.Job{ID: "j", Queue: "default", Tries: 1, Payload: make([]byte, wire.MaxPayload)})
+	pid, err := strconv.Atoi(strings.TrimSpace(string(j.Output)))
+	require.NoError(t, err)
+	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL), "the background process is still running")
+	require.Equal(t, wire.Done, j.State)
+}
+
+// An environment cannot hold NUL, so such a job never started. Ids also reached the terminal raw.
+func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, 100*time.Millisecond)
+	worker := cluster.role("work", "--", "sh", "-c", `printf %s "$JOBD_ID"`)
+	j := runToEnd(t, cluster.connect(), wire.Job{ID: "a\x00\x1b[2J\n", Queue: "default", Tries: 1})
+	require.Equal(t, wire.Done, j.State)
+	require.Equal(t, "a\\x00\x1b[2J\n", string(j.Output))
+	require.Contains(t, worker.Output(), `a\x00\x1b[2J\n done after`)
+}
+
+// When a worker ended, only the command itself was signaled and its children kept running.
+func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		trap    string
+		signals []syscall.Signal // none: the job is canceled
+		outage  bool
+	}{
+		"cancel":                     {},
+		"second signal":              {signals: []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}},
+		"second signal in an outage": {trap: `trap "" TERM;`, signals: []syscall.Signal{syscall.SIGINT, syscall.SIGTERM}, outage: true},
+		"hangup":                     {signals: []syscall.Signal{syscall.SIGHUP}},
+		"killed worker":              {signals: []syscall.Signal{syscall.SIGKILL}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if name == "hangup" && signal.Ignored(syscall.SIGHUP) {
+				t.Skip("the worker would inherit an ignored SIGHUP")
+			}
+			cluster := startNodes(t, 1, 100*time.Millisecond)
+			c := cluster.connect()
+			_, err := c.Submit(t.Context(), wire.Job{ID: "j", Queue: "default"})
+			require.NoError(t, err)
+			// The child holds a FIFO open for as long as it lives. Unlike a pid, that excludes zombies.
+			path := filepath.Join(t.TempDir(), "alive")
+			require.NoError(t, unix.Mkfifo(path, 0o600))
+			fifo, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+			require.NoError(t, err)
+			defer unix.Close(fifo)
+			reads := func(want int) func() bool {
+				return func() bool {
+					n, _ := unix.Read(fifo, make([]byte, 1))
+					return n == want
+				}
+			}
+			worker := cluster.role("work", "--lease", "1s", "--", "sh", "-c", "("+tc.trap+` echo; exec sleep 100) >"$0" & wait`, path)
+			await(t, "the child runs", reads(1))
+
+			if tc.outage {
+				cluster.primary().Kill9()
+			}
+			if tc.signals == nil {
+				require.NoError(t, c.Cancel(t.Context(), "j"))
+			}
+			for _, sig := range tc.signals {
+				require.NoError(t, syscall.Kill(worker.Pid(), sig))
+			}
+			await(t, "the child has exited", reads(0))
+			if tc.signals != nil {
+				await(t, "the worker has exited", func() bool { return syscall.Kill(worker.Pid(), 0) != nil })
+			}
+		})
+	}
+}
