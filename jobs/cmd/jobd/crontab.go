@@ -19,7 +19,8 @@ import (
 type entry struct {
 	text string
 	cron.Schedule
-	queue, payload string
+	queue   string
+	payload []byte // shared by all its jobs
 }
 
 // readCrontab returns all entries, or all faults.
@@ -62,7 +63,7 @@ func readEntry(text string, zone *time.Location) (e entry, err error) {
 		end := strings.IndexAny(rest+" ", " \t")
 		words[i], rest = rest[:end], strings.TrimLeft(rest[end:], " \t")
 	}
-	e = entry{text: text, queue: words[n], payload: rest}
+	e = entry{text: text, queue: words[n], payload: []byte(rest)}
 	if e.Schedule, err = cron.ParseStandard("CRON_TZ=" + zone.String() + " " + strings.Join(words[:n], " ")); err != nil {
 		return e, err
 	}
@@ -77,7 +78,7 @@ func readEntry(text string, zone *time.Location) (e entry, err error) {
 func (e *entry) job(at time.Time) wire.Job {
 	return wire.Job{
 		ID:    fmt.Sprintf("cron-%s-%016x", at.UTC().Format("20060102T1504Z"), xxhash.Sum64String(e.text)),
-		Queue: e.queue, Payload: []byte(e.payload), Due: at,
+		Queue: e.queue, Payload: e.payload, Due: at,
 	}
 }
 

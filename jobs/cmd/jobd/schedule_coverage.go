@@ -1,0 +1,64 @@
+package main
+
+import (
+	"slices"
+	"time"
+)
+
+// maxCatchUp is the age beyond which a missed run is not submitted.
+const maxCatchUp = 24 * time.Hour
+
+// period is the wall-clock time after from, up to and including to.
+type period struct{ from, to time.Time }
+
+func (p period) empty() bool { return !p.from.Before(p.to) }
+
+// coverage holds the periods whose runs a scheduler has submitted, sorted and disjoint. There is
+// one, unless the clock has jumped. A single high-water mark would stop all scheduling after the
+// clock had briefly been far ahead.
+type coverage []period
+
+// advance returns the periods to submit at now and records them as covered. tooOld is the time that
+// was missed beyond maxCatchUp, usually none.
+func (c *coverage) advance(now time.Time) (submit []period, tooOld period) {
+	now = now.Round(0) // comparing monotonic readings would hide clock steps and suspends
+	window := period{c.resumeAt(now.Add(-reach)), now.Add(reach)}
+	if limit := now.Add(-maxCatchUp); window.from.Before(limit) {
+		tooOld, window.from = period{window.from, limit}, limit
+	}
+	return c.add(window), tooOld
+}
+
+// resumeAt returns the end of the last period that begins by t, or t if there is none.
+func (c coverage) resumeAt(t time.Time) time.Time {
+	for _, p := range slices.Backward(c) {
+		if !p.from.After(t) {
+			return p.to
+		}
+	}
+	return t
+}
+
+// add covers window and returns the parts of it that were not covered before.
+func (c *coverage) add(window period) (gaps []period) {
+	for _, p := range *c {
+		if p.to.After(window.from) && p.from.Before(window.to) {
+			gaps = append(gaps, period{window.from, p.from})
+			window.from = p.to
+		}
+	}
+	gaps = slices.DeleteFunc(append(gaps, window), period.empty)
+
+	all := append(*c, gaps...)
+	slices.SortFunc(all, func(a, b period) int { return a.from.Compare(b.from) })
+	var merged coverage
+	for _, p := range all {
+		if last := len(merged) - 1; last >= 0 && merged[last].to.Equal(p.from) {
+			merged[last].to = p.to
+		} else {
+			merged = append(merged, p)
+		}
+	}
+	*c = merged
+	return gaps
+}
