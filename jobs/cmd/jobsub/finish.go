@@ -1,12 +1,12 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
@@ -79,7 +79,7 @@ func (w *work) finish(e ending) int {
 	if err := errors.Join(e.err, e.verifyErr); err != nil {
 		s.Error = err.Error()
 	}
-	_ = json.NewEncoder(w.out).Encode(s) // the sink remembers
+	_ = text.WriteJSON(w.out, s) // the sink remembers
 	fmt.Fprintln(w.err, e.account)
 	return code
 }
@@ -210,6 +210,6 @@ func (w *work) tellVerdict(v *submit.Verdict) {
 // say tells the user something, each line with the name of the program.
 func (s std) say(format string, args ...any) {
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
-		fmt.Fprintf(s.err, "jobsub: %s\n", line)
+		fmt.Fprintf(s.err, "jobsub: %s\n", text.Terminal(line))
 	}
 }

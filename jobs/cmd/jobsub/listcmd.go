@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -18,7 +19,8 @@ func listCommand(s std) *cobra.Command {
 		Long: `List the jobs of a job controller, oldest first.
 
 Each line has, separated by tabs: waiting, running, done, failed or canceled; how often the job has run; queue; id; and the
-last line that its last run said, quoted. A job is listed for 15 minutes after its end, a failed one for a week.`,
+last line that its last run said, quoted. A job is listed for 15 minutes after its end, a failed one for a week.
+Control characters and invalid UTF-8 in a queue name or id are shown as escapes such as \t and \x1b.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			o, err := jobs.ParseURL(to)
@@ -36,7 +38,7 @@ last line that its last run said, quoted. A job is listed for 15 minutes after i
 				}
 				said := bytes.TrimSpace(j.Output)
 				said = said[bytes.LastIndexByte(said, '\n')+1:]
-				fmt.Fprintf(s.out, "%s\t%d\t%s\t%s\t%q\n", j.State, j.Runs, j.Queue, j.ID, said)
+				fmt.Fprintf(s.out, "%s\t%d\t%s\t%s\t%q\n", j.State, j.Runs, text.Terminal(j.Queue), text.Terminal(j.ID), said)
 			}
 			return nil
 		},

@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -43,7 +43,7 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 		w.say("%v", err)
 	}
 	if w.json {
-		_ = json.NewEncoder(w.out).Encode(p) // the sink remembers
+		_ = text.WriteJSON(w.out, p) // the sink remembers
 		return p.Exit
 	}
 	for _, t := range p.Targets {

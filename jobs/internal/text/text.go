@@ -3,7 +3,9 @@
 package text
 
 import (
+	"encoding/json"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"unicode"
@@ -53,8 +55,33 @@ func Label(s string) string {
 	return `"` + b.String() + `"`
 }
 
+// WriteJSON writes v as one line of JSON that is valid UTF-8 and safe to print. Package json alone
+// passes DEL, C1 and bidirectional controls through, and invalid UTF-8 in a json.RawMessage.
+func WriteJSON(w io.Writer, v any) error {
+	encoded, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	line := make([]byte, 0, len(encoded)+1)
+	for s := string(encoded); s != ""; {
+		char, safe := first(s)
+		s = s[len(char):]
+		if safe {
+			line = append(line, char...)
+		} else {
+			r, _ := utf8.DecodeRuneInString(char)
+			line = fmt.Appendf(line, `\u%04x`, r)
+		}
+	}
+	_, err = w.Write(append(line, '\n'))
+	return err
+}
+
 // first returns the first character or invalid byte of s, and whether it can be printed as it is.
 func first(s string) (char string, safe bool) {
+	if ' ' <= s[0] && s[0] <= '~' {
+		return s[:1], true
+	}
 	r, n := utf8.DecodeRuneInString(s)
 	invalid := r == utf8.RuneError && n == 1
 	return s[:n], !invalid && !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)

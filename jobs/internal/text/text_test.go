@@ -1,7 +1,9 @@
 package text
 
 import (
+	"encoding/json"
 	"regexp"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -44,4 +46,10 @@ func TestLabelsAreValidAndNeverCollide(t *testing.T) {
 		}
 	}
 	extend("", 5)
+}
+
+func TestJSONIsPrintableUTF8(t *testing.T) {
+	var b strings.Builder
+	require.NoError(t, WriteJSON(&b, json.RawMessage("[\n\"ä\\n\x7f\u009b\u202e\xff\"]")))
+	require.Equal(t, `["ä\n\u007f\u009b\u202e\ufffd"]`+"\n", b.String())
 }

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/server"
+)
+
+// A tab or newline in an id forged columns and rows, and escape sequences reached the terminal.
+func TestListEscapesIDsAndQueueNames(t *testing.T) {
+	s, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer s.Close()
+	to := "jobd://" + s.Addr()
+	code, _, errs := jobsub(`{"id":"ä\n\u001b[2J","queue":"q\t\u202e","payload":1}`, "submit", "--to", to)
+	require.Zero(t, code, errs)
+	code, out, errs := jobsub("", "list", "--to", to)
+	require.Zero(t, code, errs)
+	require.Equal(t, "waiting\t0\t"+`q\t\u202e`+"\t"+`ä\n\x1b[2J`+"\t\"\"\n", out)
+}
+
+func TestMessagesEscapeTheInputTheyQuote(t *testing.T) {
+	for _, mode := range []string{"--quiet", "--dry-run"} {
+		_, out, errs := jobsub("{\"id\":[\"\u009b2J\"],\"payload\":1}\n", "submit", "--to", "embedded:", "--strict", "--json", mode)
+		require.NotContains(t, out+errs, "\u009b")
+		require.Contains(t, out, `\u009b2J`)
+		require.Contains(t, errs, `\u009b2J`)
+	}
+}
