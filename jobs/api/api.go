@@ -7,9 +7,11 @@ package api
 
 import (
 	"cmp"
+	"context"
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/statuspage"
 )
@@ -45,27 +48,54 @@ func New(c *jobs.Client) http.Handler {
 }
 
 func routes(c *jobs.Client) map[string]handler {
+	get := func(r *http.Request) (int, any, error) {
+		j, err := c.Get(r.Context(), jobID(r))
+		if j == nil {
+			return 0, nil, cmp.Or(err, error(wire.NoJob))
+		}
+		return http.StatusOK, fromRecord(j), nil
+	}
+	cancel := func(r *http.Request) (int, any, error) {
+		return http.StatusNoContent, nil, c.Cancel(r.Context(), jobID(r))
+	}
+	retry := func(r *http.Request) (int, any, error) {
+		return http.StatusNoContent, nil, c.Retry(r.Context(), jobID(r))
+	}
 	return map[string]handler{
 		"POST /jobs": func(r *http.Request) (int, any, error) { return submit(c, r) },
 		"GET /jobs":  func(r *http.Request) (int, any, error) { return list(c, r) },
-		"GET /jobs/{id}": func(r *http.Request) (int, any, error) {
-			j, err := c.Get(r.Context(), r.PathValue("id"))
-			if j == nil {
-				return 0, nil, cmp.Or(err, error(wire.NoJob))
-			}
-			return http.StatusOK, fromRecord(j), nil
-		},
-		"DELETE /jobs/{id}": func(r *http.Request) (int, any, error) {
-			return http.StatusNoContent, nil, c.Cancel(r.Context(), r.PathValue("id"))
-		},
-		"POST /jobs/{id}/retry": func(r *http.Request) (int, any, error) {
-			return http.StatusNoContent, nil, c.Retry(r.Context(), r.PathValue("id"))
-		},
+
+		"GET /jobs/{id}":        get,
+		"GET /job":              get,
+		"DELETE /jobs/{id}":     cancel,
+		"DELETE /job":           cancel,
+		"POST /jobs/{id}/retry": retry,
+		"POST /job/retry":       retry,
+
+		"GET /healthz": func(*http.Request) (int, any, error) { return http.StatusOK, health{"ok"}, nil },
+		"GET /readyz":  func(r *http.Request) (int, any, error) { return http.StatusOK, health{"ok"}, ready(r.Context(), c) },
 		"GET /stats": func(r *http.Request) (int, any, error) {
 			s, err := c.Stats(r.Context())
 			return http.StatusOK, fromStats(&s), err
 		},
 	}
+}
+
+// jobID reads the id from the path or else the query. A path cannot carry ids such as "..".
+func jobID(r *http.Request) string { return cmp.Or(r.PathValue("id"), r.URL.Query().Get("id")) }
+
+// readyTimeout is how long a readiness check waits for the primary.
+const readyTimeout = 2 * time.Second
+
+// ready looks up an arbitrary id, which is cheap and which only a primary answers. The error omits
+// the cause and its addresses, because health checks are served without authentication.
+func ready(ctx context.Context, c *jobs.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	if _, err := c.Get(ctx, "readyz"); err != nil {
+		return errors.New("no primary is reachable")
+	}
+	return nil
 }
 
 func file(kind string, content []byte) http.Handler {
@@ -94,7 +124,7 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(answer)
+	_ = text.WriteJSON(w, answer)
 }
 
 func statusOf(err error) int {
@@ -128,6 +158,9 @@ func submit(c *jobs.Client, r *http.Request) (int, any, error) {
 	if _, err := d.Token(); err != io.EOF {
 		return 0, nil, bad(errors.New("something follows the job"))
 	}
+	if most := wire.MaxBackoff.Milliseconds(); j.Backoff < 0 || j.Backoff > most { // before it can overflow
+		return 0, nil, bad(fmt.Errorf("backoff_ms is %d: want 0 to %d", j.Backoff, most))
+	}
 	s, err := c.Submit(r.Context(), wire.Job{
 		ID: j.ID, Queue: cmp.Or(j.Queue, "default"), Payload: j.Payload, Priority: j.Priority, Due: j.Due, Tries: j.Tries,
 		Backoff: time.Duration(j.Backoff) * time.Millisecond,
@@ -145,11 +178,11 @@ func submit(c *jobs.Client, r *http.Request) (int, any, error) {
 func list(c *jobs.Client, r *http.Request) (int, any, error) {
 	var errs []error
 	number := func(name string) uint64 {
-		text := r.FormValue(name)
-		if text == "" {
+		value := r.FormValue(name)
+		if value == "" {
 			return 0
 		}
-		n, err := strconv.ParseUint(text, 10, 63)
+		n, err := strconv.ParseUint(value, 10, 63)
 		errs = append(errs, err)
 		return n
 	}

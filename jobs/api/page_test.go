@@ -33,8 +33,10 @@ frame.onload = async () => {
   const first = frame.contentDocument.body.innerText
   ;(await see(button(["a", "Retry"]))).click()
   await see(doc => !button(["a", "Retry"])(doc))
-  ;(await see(button(["b/c", "Delete"]))).click()
-  await see(doc => !button(["b/c", "Delete"])(doc))
+  for (const id of ["b/c", "..", "\ufffd\\u202e"]) {
+    ;(await see(button([id, "Delete"]))).click()
+    await see(doc => !button([id, "Delete"])(doc))
+  }
   await fetch("/seen", { method: "POST", body: first })
 }
 </script>`
@@ -45,11 +47,11 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 		t.Skip("chromium is not installed")
 	}
 	c := start(t)
-	for _, id := range []string{"a", "b/c"} {
+	for _, id := range []string{"a", "b/c", "..", "\xff\u202e"} {
 		_, err := c.Submit(t.Context(), wire.Job{ID: id, Queue: "mail", Tries: 1})
 		require.NoError(t, err)
 	}
-	leased, err := c.Lease(t.Context(), wire.Lease{Queue: "mail", Count: 2, For: time.Minute})
+	leased, err := c.Lease(t.Context(), wire.Lease{Queue: "mail", Count: 4, For: time.Minute})
 	require.NoError(t, err)
 	for i := range leased {
 		require.NoError(t, c.Fail(t.Context(), &leased[i], []byte("<b>no</b> such address")))
@@ -91,7 +93,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("the page does not show what it should, or its buttons do not work")
 	}
-	for id, want := range map[string]wire.State{"a": wire.Waiting, "b/c": wire.Canceled} {
+	for id, want := range map[string]wire.State{"a": wire.Waiting, "b/c": wire.Canceled, "..": wire.Canceled, "\xff\u202e": wire.Canceled} {
 		j, err := c.Get(t.Context(), id)
 		require.NoError(t, err)
 		require.Equal(t, want, j.State)

@@ -2,6 +2,8 @@ package api
 
 import (
 	"encoding/json"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -21,6 +23,7 @@ type job struct {
 // record is a job as the controller has it.
 type record struct {
 	job
+	URLID  string     `json:"url_id"` // percent-encoded, so exact even if the id is not UTF-8
 	State  wire.State `json:"state,omitempty"`
 	Index  uint64     `json:"index,omitempty"`
 	Runs   int        `json:"runs,omitempty"`
@@ -44,9 +47,29 @@ func fromRecord(j *wire.Record) record {
 		payload, _ = json.Marshal(string(j.Payload)) // a string can always be
 	}
 	return record{
-		job:   job{j.ID, j.Queue, payload, j.Priority, j.Due, j.Tries, j.Backoff.Milliseconds()},
+		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, j.Backoff.Milliseconds()},
+		URLID: strings.ReplaceAll(url.QueryEscape(j.ID), "+", "%20"),
 		State: j.State, Index: j.Index, Runs: j.Runs, Worker: j.Worker, Output: string(j.Output),
 	}
+}
+
+// clampDate returns the nearest time from 1970 on that RFC 3339, with its four-digit year, can
+// express. The zero time is kept.
+func clampDate(t time.Time) time.Time {
+	first, last := time.Unix(0, 0).UTC(), time.Date(9999, 12, 31, 23, 59, 59, 999e6, time.UTC)
+	switch {
+	case t.Before(first) && !t.IsZero():
+		return first
+	case t.After(last):
+		return last
+	case t.Year() > last.Year(): // only in its own time zone
+		return t.UTC()
+	}
+	return t
+}
+
+type health struct {
+	Status string `json:"status"`
 }
 
 type stats struct {
@@ -79,10 +102,11 @@ type worker struct {
 func fromStats(s *wire.Stats) stats {
 	all := stats{Primary: s.Node, Term: s.Term, Nodes: s.Nodes, Queues: make([]queue, len(s.Queues)), Workers: make([]worker, len(s.Members))}
 	for i, q := range s.Queues {
+		q.Oldest = clampDate(q.Oldest)
 		all.Queues[i] = queue(q)
 	}
 	for i, m := range s.Members {
-		all.Workers[i] = worker{m.Name, m.Info, m.Addr, m.Since}
+		all.Workers[i] = worker{m.Name, m.Info, m.Addr, clampDate(m.Since)}
 	}
 	return all
 }
