@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -14,23 +15,46 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
+	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
 )
 
+// apiDrain is how long requests in progress may take after a signal.
+const apiDrain = 5 * time.Second
+
+// apiFlags are the options of jobd api.
+type apiFlags struct {
+	listen     string
+	allowHosts []string
+	tokenFile  string
+	hasToken   bool // --token-file was given; an empty name must not turn authentication off
+	cert, key  string
+}
+
 func apiCommand(s std) *cobra.Command {
-	var listen string
+	var f apiFlags
 	c := &cobra.Command{
 		Use:   "api [flags]",
 		Short: "Serve HTTP, and a page with queues, workers and failed jobs",
 		Long: `Serve HTTP: submit, get, list, cancel and retry jobs, described by GET /openapi.json, and a page for people at /.
 While there is no primary the answer is 503 with Retry-After, at once.
 
-It knows no users, so it listens on loopback only: for others put a proxy before it that knows them.`,
+Without --token-file, any local client has full access, and the Host header must be localhost, a loopback address or an
+--allow-host name. With it, requests need "Authorization: Bearer TOKEN"; in a browser, enter the token as the password
+with any user name. Listening beyond loopback requires both a token and TLS.
+
+GET /healthz (the process is up) and GET /readyz (the primary answers) need no token. On SIGINT or SIGTERM, requests in
+progress get 5 s to finish.`,
 		Example: `  jobd api
   curl -d '{"id":"mail-1", "queue":"mail", "payload":{"to":"ann"}}' http://127.0.0.1:8080/jobs`,
 		Args: cobra.NoArgs,
 	}
 	where := to(c)
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "`HOST:PORT` to listen on")
+	fs := c.Flags()
+	fs.StringVar(&f.listen, "listen", "127.0.0.1:8080", "`HOST:PORT` to listen on")
+	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "`NAMES` to accept in the Host header besides localhost, separated by commas")
+	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with the token that requests must present, at least 16 characters")
+	fs.StringVar(&f.cert, "tls-cert", "", "`FILE` with the certificate for HTTPS, PEM")
+	fs.StringVar(&f.key, "tls-key", "", "`FILE` with its key, PEM")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o, err := connection(*where, s)
 		if err != nil {
@@ -38,31 +62,81 @@ It knows no users, so it listens on loopback only: for others put a proxy before
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		return serveAPI(ctx, o, listen, s)
+		context.AfterFunc(ctx, stop) // a second signal ends the process at once
+		f.hasToken = fs.Changed("token-file")
+		return serveAPI(ctx, o, &f, s)
 	}
 	return c
 }
 
-func serveAPI(ctx context.Context, o jobs.Options, listen string, s std) error {
+func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	o.FailFast, o.MaxOutage = true, 5*time.Second // the latter for a server that is there and busy
 	client, err := jobs.New(o)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	l, err := net.Listen("tcp", listen)
+	srv, err := f.server(api.New(client))
 	if err != nil {
 		return err
 	}
-	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {
-		return errors.Join(fmt.Errorf("--listen is %q: want an address of loopback, since anybody who reaches it can do everything", listen), l.Close())
-	}
-	fmt.Fprintf(s.out, "http://%s/\n", l.Addr())
-	srv := &http.Server{Handler: api.New(client), ReadHeaderTimeout: 10 * time.Second}
-	stop := context.AfterFunc(ctx, func() { _ = srv.Shutdown(context.Background()) })
-	defer stop()
-	if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	l, err := net.Listen("tcp", srv.Addr)
+	if err != nil {
 		return err
 	}
+	scheme := "http"
+	if srv.TLSConfig != nil {
+		scheme, l = "https", tls.NewListener(l, srv.TLSConfig)
+	}
+	fmt.Fprintf(s.out, "%s://%s/\n", scheme, l.Addr())
+	defer srv.Close()
+	failed := make(chan error, 1)
+	go func() { failed <- srv.Serve(l) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+	drain, cancel := context.WithTimeout(context.Background(), apiDrain)
+	defer cancel()
+	if srv.Shutdown(drain) != nil {
+		fmt.Fprintf(s.err, "jobd: closing connections that are still active after %v\n", apiDrain)
+	}
 	return nil
+}
+
+// server returns a server for h with the configured guards, or all errors in the flags.
+func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
+	errs := []error{hostguard.Validate(f.allowHosts)}
+	if f.hasToken {
+		token, err := readAPIToken(f.tokenFile)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--token-file: %w", err))
+		}
+		h = requireAPIToken(token, h)
+	}
+	if !f.hasToken || len(f.allowHosts) > 0 {
+		h = hostguard.Handler(f.allowHosts, h)
+	}
+	var config *tls.Config
+	if f.cert != "" || f.key != "" {
+		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--tls-cert and --tls-key: %w", err))
+		}
+		config = &tls.Config{Certificates: []tls.Certificate{pair}}
+	}
+	addr, err := net.ResolveTCPAddr("tcp", f.listen)
+	if err != nil {
+		errs = append(errs, fmt.Errorf("--listen: %w", err))
+	} else if !addr.IP.IsLoopback() && (!f.hasToken || config == nil) {
+		errs = append(errs, fmt.Errorf("--listen is %q: want an address of loopback, or --token-file, --tls-cert and --tls-key", f.listen))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return &http.Server{
+		Addr: addr.String(), Handler: h, TLSConfig: config,
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 2 * time.Minute, WriteTimeout: 5 * time.Minute,
+	}, nil
 }

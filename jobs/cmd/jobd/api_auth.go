@@ -1,0 +1,57 @@
+package main
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+)
+
+const minAPIToken = 16 // bytes
+
+// readAPIToken ignores a byte order mark and surrounding white space.
+func readAPIToken(file string) (string, error) {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	token := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff"))
+	if len(token) < minAPIToken {
+		return "", fmt.Errorf("%s has %d characters: want at least %d", file, len(token), minAPIToken)
+	}
+	if text.Terminal(token) != token {
+		return "", fmt.Errorf("%s has unprintable characters: want one line of UTF-8", file)
+	}
+	return token, nil
+}
+
+// requireAPIToken answers 401 to requests without the token, except for health checks.
+func requireAPIToken(token string, next http.Handler) http.Handler {
+	want := sha256.Sum256([]byte(token)) // comparing digests hides the token's length too
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		got := sha256.Sum256([]byte(presentedToken(r)))
+		if subtle.ConstantTimeCompare(got[:], want[:]) == 1 || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
+			next.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Add("WWW-Authenticate", `Bearer realm="jobd"`)
+		w.Header().Add("WWW-Authenticate", `Basic realm="jobd", charset="UTF-8"`)
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusUnauthorized)
+		fmt.Fprintln(w, `{"error":"missing or wrong token: send it as a Bearer token, or as the password in a browser"}`)
+	})
+}
+
+// presentedToken also accepts a Basic password, because browsers prompt for one. Browsers attach it
+// to requests from other sites as well; package api rejects those that would change anything.
+func presentedToken(r *http.Request) string {
+	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		return strings.TrimSpace(token)
+	}
+	_, password, _ := r.BasicAuth()
+	return password
+}
