@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/procgroup"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -75,15 +76,18 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	require.Equal(t, addrOf(t, c), stats["jobd"].Engine.Addr)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	args := []string{"--headless", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
+	args := []string{chromium, "--headless", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
 	if os.Geteuid() == 0 { // else it does not start
 		args = append(args, "--no-sandbox")
 	}
-	cmd := exec.CommandContext(ctx, chromium, append(args, s.URL+"/reader")...)
-	require.NoError(t, cmd.Start())
+	exited := make(chan error, 1)
+	go func() {
+		_, err := procgroup.Command{Args: append(args, s.URL+"/reader"), Grace: 5 * time.Second}.Run(ctx)
+		exited <- err
+	}()
 	defer func() {
 		cancel()
-		_ = cmd.Wait()
+		require.ErrorIs(t, <-exited, ctx.Err())
 	}()
 	select {
 	case text := <-seen:
