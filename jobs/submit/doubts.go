@@ -49,26 +49,16 @@ func FindDoubts(open func() (io.ReadCloser, error), o Options, to Target) (*Doub
 
 // read calls f for each job up to the last line that was dealt with.
 func (d *Doubts) read(open func() (io.ReadCloser, error), o Options, to Target, f func(Job, Traits)) (err error) {
-	o = o.withDefaults()
 	in, err := open()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	l, p := newLines(in, o.MaxLine), newParser(o)
-	for l.n < o.Past.Sent {
-		line, number, err := l.next()
-		switch {
-		case errors.Is(err, ErrLineTooLong):
-			continue
-		case errors.Is(err, io.EOF):
-			return nil // CheckInput says what is wrong
-		case err != nil:
+	for job, err := range SentJobs(in, o) {
+		if err != nil {
 			return err
 		}
-		if job, ok, err := p.parse(line, number); ok && err == nil {
-			f(job, to.Traits(job))
-		}
+		f(job, to.Traits(job))
 	}
 	return nil
 }

@@ -120,16 +120,17 @@ func (f *feed) read(b *batch, l *lines, p *parser, from int64) bool {
 	case err != nil && !tooLong:
 		b.items = append(b.items, item{job: Job{Line: number}, err: err, last: true})
 		return false
-	case number < from:
+	case number < from && p.format != FormatAuto: // a skipped line still selects the format
 		return true
 	}
 	job, ok := Job{}, true
 	if !tooLong {
 		job, ok, err = p.parse(line, number)
 	}
-	if !ok {
+	if !ok || number < from {
 		return true
 	}
+	f.begun = f.begun || number <= f.past.Sent // an earlier run has accepted this input
 	if !f.begun {
 		f.begun = true
 		if b.foreign = foreign(line, !tooLong, p.format); b.foreign != nil {

@@ -38,7 +38,7 @@ func foreign(line []byte, whole bool, f Format) error {
 	}
 	text := trim(line)
 	switch {
-	case f == FormatLines:
+	case f != FormatNDJSON:
 		return nil
 	case arrayStart.Match(text):
 		return fmt.Errorf("%w: it is a JSON array; want one object per line (jq -c '.[]' makes them)", ErrNoJobs)

@@ -72,8 +72,8 @@ func (o Options) Validate() error {
 			errs = append(errs, fmt.Errorf("%s is %d: want %d to %d", name, v, min, max))
 		}
 	}
-	if o.Format > FormatNDJSON {
-		errs = append(errs, fmt.Errorf("Format is %d: want at most %d", o.Format, FormatNDJSON))
+	if o.Format > FormatAuto {
+		errs = append(errs, fmt.Errorf("Format is %d: want at most %d", o.Format, FormatAuto))
 	}
 	bound("MaxLine", int64(o.MaxLine), 1, 256<<20)
 	bound("FromLine", o.FromLine, 1, 1<<62)

@@ -13,6 +13,7 @@ type Format uint8
 const (
 	FormatLines  Format = iota // the line is the payload
 	FormatNDJSON               // an object with payload (any JSON), id (string or whole number) and queue (string)
+	FormatAuto                 // NDJSON if the first non-blank line starts with {, otherwise lines
 )
 
 // ParseFormat reads the name of a format.
@@ -22,8 +23,10 @@ func ParseFormat(s string) (Format, error) {
 		return FormatNDJSON, nil
 	case "lines":
 		return FormatLines, nil
+	case "auto":
+		return FormatAuto, nil
 	}
-	return 0, fmt.Errorf("format %q: want ndjson or lines", s)
+	return 0, fmt.Errorf("format %q: want auto, ndjson or lines", s)
 }
 
 // parser makes jobs of lines. The slices of a job point into the line or into the parser: they are valid until
@@ -44,6 +47,9 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 	text := trim(line)
 	if len(text) == 0 {
 		return Job{}, false, nil
+	}
+	if p.format == FormatAuto {
+		p.format = detect(text)
 	}
 	job = Job{Line: number, Queue: p.queue, Payload: line}
 	if p.format == FormatNDJSON {

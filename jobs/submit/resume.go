@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -41,6 +42,30 @@ func CheckInput(in io.Reader, past *state.Past) error {
 			ErrOtherInput, past.Sent, l.sum.Sum64(), past.Hash)
 	}
 	return nil
+}
+
+// SentJobs yields the jobs of in that earlier runs (o.Past) may have sent. A job is valid until the
+// next one is yielded. A read error ends the sequence.
+func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
+	o = o.withDefaults()
+	return func(yield func(Job, error) bool) {
+		l, p := newLines(in, o.MaxLine), newParser(o)
+		for l.n < o.Past.Sent {
+			line, number, err := l.next()
+			switch {
+			case errors.Is(err, ErrLineTooLong):
+				continue
+			case errors.Is(err, io.EOF):
+				return // CheckInput reports an input that is too short
+			case err != nil:
+				yield(Job{}, err)
+				return
+			}
+			if job, ok, err := p.parse(line, number); ok && err == nil && !yield(job, nil) {
+				return
+			}
+		}
+	}
 }
 
 // announce tells the journal, and the disk, that the lines of b may be sent from now on. Lines that are no items

@@ -44,7 +44,7 @@ func Plan(specs []string, o Options) (t submit.Target, parts []Part, payload *at
 	if len(ts) == 1 {
 		return ts[0], parts, payload, nil
 	}
-	return newSpread(ts, o.IDs), parts, payload, nil
+	return newSpread(ts, o), parts, payload, nil
 }
 
 // Submit implements submit.Target.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -15,19 +17,26 @@ type spread struct {
 	ts     []Target
 	shards *cluster.Shards[int] // of ts, by their names
 	ids    IDs
+	legacy bool     // see Options.LegacyHash
+	seeds  []uint64 // of the legacy hash, one for each target
 }
 
-func newSpread(ts []Target, ids IDs) *spread {
+func newSpread(ts []Target, o Options) *spread {
+	var seeds []uint64
 	names := map[string]int{}
 	for i, t := range ts {
 		names[t.Parts()[0].Name] = i
+		seeds = append(seeds, xxhash.Sum64String(t.Parts()[0].Name))
 	}
 	shards, _ := cluster.NewShards(names) // there are some
-	return &spread{ts: ts, shards: shards, ids: ids}
+	return &spread{ts: ts, shards: shards, ids: o.IDs, legacy: o.LegacyHash, seeds: seeds}
 }
 
 // choose returns the index of a job's target: by its id, or by its payload when it brought none and none is remembered.
 func (s *spread) choose(job submit.Job) int {
+	if s.legacy {
+		return s.chooseLegacy(job)
+	}
 	if job.Own || s.ids == IDsAlways {
 		return s.shards.For(job.ID)
 	}

@@ -52,6 +52,9 @@ type Options struct {
 	Failover bool
 	// Mark is where an earlier run found a target of that name (Part.Mark); empty, or a nil func: there was none.
 	Mark func(name string) string
+	// LegacyHash spreads jobs over several targets as the first version of jobsub did, which is needed to
+	// resume its runs. See DetectHash.
+	LegacyHash bool
 }
 
 func (o Options) validate() error {
@@ -108,7 +111,7 @@ func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	if len(ts) == 1 {
 		return ts[0], nil
 	}
-	return newSpread(ts, o.IDs), nil
+	return newSpread(ts, o), nil
 }
 
 // Check says what is wrong with the specs or the options, without connecting to anything.

@@ -24,7 +24,7 @@ func (w *work) openState() (*state.Journal, error) {
 	w.options.Journal, w.options.Past = j, j.Past()
 	w.target.Mark = j.Past().Mark
 	w.target.ReadBack = true // a later run may want to verify, or to look for jobs in doubt
-	if err := w.checkInput(j.Past()); err != nil {
+	if err := errors.Join(w.resolveFormat(j.Past()), w.checkInput(j.Past())); err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
 	return j, nil
@@ -64,6 +64,9 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	if err := j.Flush(); err != nil {
 		return err
 	}
+	if err := w.detectHash(ctx, t); err != nil {
+		return fmt.Errorf("looking up the ids of earlier runs: %w", err)
+	}
 	input := func() (io.ReadCloser, error) { return os.Open(w.input) }
 	doubts, err := submit.FindDoubts(input, w.options, t)
 	if err != nil || doubts.Count() == 0 {
@@ -83,4 +86,14 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	w.say("%d jobs of earlier runs were in doubt: %d of them were found in the target", n, landed.Count())
 	r.Landed(landed)
 	return nil
+}
+
+// detectHash keeps each job on the target that earlier runs chose for it.
+func (w *work) detectHash(ctx context.Context, t target.Target) error {
+	f, err := os.Open(w.input)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return target.DetectHash(ctx, t, submit.SentJobs(f, w.options))
 }

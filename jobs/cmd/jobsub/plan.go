@@ -60,16 +60,21 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	if wrong != nil {
 		return p, wrong
 	}
+	var past *state.Past
+	if w.resume != "" {
+		if past, err = state.Load(w.resume); err != nil {
+			return p, err
+		}
+		if err := w.resolveFormat(past); err != nil {
+			return p, err
+		}
+	}
 	t, parts, payload, err := target.Plan(w.to, w.target)
 	if err != nil {
 		return p, err
 	}
 	if w.resume != "" {
-		past, err := state.Load(w.resume)
-		if err == nil {
-			err = errors.Join(past.Matches(w.resume, w.origin(parts)), w.checkInput(past))
-		}
-		if err != nil {
+		if err := errors.Join(past.Matches(w.resume, w.origin(parts)), w.checkInput(past)); err != nil {
 			return p, err
 		}
 		w.options.Past = past

@@ -46,7 +46,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	}
 	w.add(c, false)
 	fs := c.Flags()
-	fs.StringVar(&f.format, "format", "ndjson", "ndjson, or lines: each line is the payload of a job")
+	fs.StringVar(&f.format, "format", "ndjson", "ndjson, lines (each line is a payload) or auto (ndjson if the first non-blank line starts with {)")
 	fs.IntVar(&f.maxLine, "max-line", 1<<20, "longest line in `BYTES`; a longer one is corrupt")
 	fs.Int64Var(&f.fromLine, "from-line", 1, "skip the lines before `N`, which an earlier run dealt with")
 	fs.StringVar(&f.queue, "queue", "default", "queue of jobs that name none")
@@ -68,8 +68,9 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	w.target, w.options = to, w.submitOptions()
 	o := &w.options
+	w.formatGiven = c.Flags().Changed("format")
 	if o.Format, err = submit.ParseFormat(f.format); err != nil {
-		bad("--format is %q: want ndjson or lines", f.format)
+		bad("--format is %q: want ndjson or lines, or auto", f.format)
 	}
 	if o.Format == submit.FormatLines && target.NeedJSON(w.to) {
 		bad("--format is lines: want ndjson, for a target with body=job")

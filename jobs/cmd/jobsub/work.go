@@ -32,6 +32,7 @@ type work struct {
 	input    string            // of the input, when it is a file
 	settings map[string]string // what a state file must agree with
 
+	formatGiven bool          // --format is on the command line
 	skipCorrupt bool          // corrupt lines are no failure
 	corrupted   map[error]int // corrupt lines by reason
 }
