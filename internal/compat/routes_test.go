@@ -1,0 +1,80 @@
+//go:build unix
+
+package compat_test
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// fetch sends a request written as "METHOD PATH [BODY]".
+func fetch(t *testing.T, server *testserver.Process, request string) (status int, mediaType, body string) {
+	t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, content, _ := strings.Cut(rest, " ")
+	req, err := http.NewRequest(method, "http://"+server.Addr()+path, strings.NewReader(content))
+	require.NoError(t, err)
+	req.Close = true
+	res, err := (&http.Client{Timeout: time.Minute}).Do(req)
+	require.NoError(t, err, request)
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	require.NoError(t, err, request)
+	mediaType, _, _ = strings.Cut(res.Header.Get("Content-Type"), ";")
+	return res.StatusCode, mediaType, string(b)
+}
+
+// addRoutes adds the status and media type of each response, and its JSON fields or metrics.
+func (f *facts) addRoutes(t *testing.T, name string, server *testserver.Process, requests ...string) {
+	for _, request := range requests {
+		status, mediaType, body := fetch(t, server, request)
+		label := name + " " + request + ":"
+		f.add("%s %d %q", label, status, mediaType)
+		switch {
+		case request == "GET /metrics":
+			for _, line := range lines(body) {
+				if strings.HasPrefix(line, "# TYPE") {
+					f.add("%s %s", label, line)
+				} else if series, _, _ := strings.Cut(line, " "); series != "#" {
+					f.add("%s %s", label, series)
+				}
+			}
+		case request == "GET /openapi.json", strings.HasSuffix(request, "?stats"):
+			// A description and the status page's own data: their structure is not promised.
+			require.True(t, json.Valid([]byte(body)), "%s %s", label, body)
+		case mediaType == "application/json":
+			var value any
+			require.NoError(t, json.Unmarshal([]byte(body), &value))
+			f.addShape(label+" ", value)
+		}
+	}
+}
+
+func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
+	node := startJobd(t, t.TempDir())
+	api := listening(t, "jobd api --to jobd://"+node.Addr()+" --listen")
+	proxy := listening(t, "fdproxy --to redis://"+node.Addr()+" --listen 127.0.0.1:0 --status") // dials only for a client
+	conn := connect(t, node)
+	ask(t, conn, "SUBMIT failed q text TRIES 1")
+	ask(t, conn, "FAIL failed %s output", lease(t, conn, "q"))
+
+	const submit = `POST /jobs {"id":"a","queue":"q","payload":1,"priority":1,"due":"2200-01-01T00:00:00Z","tries":2,"backoff_ms":5}`
+	var f facts
+	f.addRoutes(t, "jobd api", api,
+		submit, submit, `POST /jobs {"id":"a","payload":2}`, "POST /jobs {",
+		"GET /jobs/a", "GET /jobs/failed", "GET /jobs/none",
+		"GET /jobs?count=1", "GET /jobs?queue=q&state=waiting&after=0", "GET /jobs?after=x", "GET /stats",
+		"POST /jobs/failed/retry", "POST /jobs/none/retry", "DELETE /jobs/a", "DELETE /jobs/none",
+		"GET /", "GET /openapi.json", "GET /connection", "GET /connection?stats")
+	f.addRoutes(t, "jobd", node, "GET /metrics", "GET /backup")
+	f.addRoutes(t, "fdproxy", proxy, "GET /", "GET /?stats")
+	f.check(t, "routes.txt")
+}
