@@ -34,7 +34,7 @@ const Uncertain Word = "UNCERTAIN"
 
 // Answers: the command has changed nothing, and would not if it came again.
 const (
-	Exists    Word = "EXISTS"   // Index is the job's, which is the same in all respects
+	Exists    Word = "EXISTS"   // a job with this id, queue and payload exists at Index
 	Conflict  Word = "CONFLICT" // the id is another job's
 	Expired   Word = "EXPIRED"  // too old for anybody to know whether it was there
 	NoJob     Word = "NOJOB"

@@ -35,6 +35,16 @@ type (
 		For    time.Duration
 		Wait   time.Duration // for the first job; 0 = not at all
 	}
+	// LeaseOnce is a LEASE with options, which a version 1 server refuses as INVALID.
+	LeaseOnce struct {
+		Lease
+		// ID makes the request idempotent: a retry with the same ID gets the same jobs. It must be
+		// unique to the request; empty = none.
+		ID string
+		// Confirm promises a RENEW before the worker begins a job's last try (Runs == Tries). If
+		// the lease expires without one, the try is not spent.
+		Confirm bool
+	}
 	Renew struct {
 		ID    string
 		Token uint64
@@ -117,9 +127,22 @@ func (q List) Append(dst []byte) []byte {
 	return appendInt(resp.AppendBulkString(dst, "FULL"), full)
 }
 
-func (q Lease) Append(dst []byte) []byte {
-	dst = resp.AppendBulkString(resp.AppendBulkString(begin(dst, 6, "LEASE"), q.Queue), q.Worker)
-	return appendInt(appendInt(appendInt(dst, int64(q.Count)), q.For.Milliseconds()), q.Wait.Milliseconds())
+func (q Lease) Append(dst []byte) []byte { return LeaseOnce{Lease: q}.Append(dst) }
+
+func (q LeaseOnce) Append(dst []byte) []byte {
+	options := make([]string, 0, 4)
+	if q.ID != "" {
+		options = append(options, "ID", q.ID)
+	}
+	if q.Confirm {
+		options = append(options, "CONFIRM", "1")
+	}
+	dst = resp.AppendBulkString(resp.AppendBulkString(begin(dst, 6+len(options), "LEASE"), q.Queue), q.Worker)
+	dst = appendInt(appendInt(appendInt(dst, int64(q.Count)), q.For.Milliseconds()), q.Wait.Milliseconds())
+	for _, o := range options {
+		dst = resp.AppendBulkString(dst, o)
+	}
+	return dst
 }
 
 func (q Renew) Append(dst []byte) []byte {
@@ -150,7 +173,15 @@ func (q Join) Append(dst []byte) []byte {
 
 // ReadRequest reads one whole frame. Payloads and outputs alias it, texts do not. Its errors are
 // refusals to answer with; the frame behind can be read.
-func ReadRequest(frame []byte) (Request, error) {
+func ReadRequest(frame []byte) (Request, error) { return parse(frame, check) }
+
+// ParseRequest is like [ReadRequest] but does not check the limits. It is for requests that were
+// accepted earlier, perhaps under other limits.
+func ParseRequest(frame []byte) (Request, error) {
+	return parse(frame, func(Request) error { return nil })
+}
+
+func parse(frame []byte, check func(Request) error) (Request, error) {
 	r := resp.NewReader(frame)
 	f := open(&r)
 	word := strings.ToUpper(f.text())
@@ -217,7 +248,15 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "RETRY":
 		return Retry{f.text()}, true
 	case "LEASE":
-		return Lease{f.text(), f.text(), int(f.int()), f.duration(), f.duration()}, true
+		l := LeaseOnce{Lease: Lease{f.text(), f.text(), int(f.int()), f.duration(), f.duration()}}
+		if f.left == 0 {
+			return l.Lease, true
+		}
+		f.options(map[string]func(){
+			"ID":      func() { l.ID = f.text() },
+			"CONFIRM": func() { l.Confirm = f.int() != 0 },
+		})
+		return l, true
 	case "RENEW":
 		return Renew{f.text(), f.uint(), f.duration()}, true
 	case "DONE", "FAIL":
@@ -278,6 +317,8 @@ func check(q Request) error {
 			within("count", int64(q.Count), 1, MaxCount),
 			within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds()),
 			within("wait-ms", q.Wait.Milliseconds(), 0, MaxWait.Milliseconds()))
+	case LeaseOnce:
+		return first(check(q.Lease), within("bytes of the ID", int64(len(q.ID)), 0, MaxID))
 	case Renew:
 		return within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds())
 	case Finish:

@@ -15,7 +15,7 @@
 //	                         [next, [job...]], oldest first
 //	CANCEL id                OK: it will not run again | NOJOB | ENDED
 //	RETRY id                 OK: a failed job waits again, with all its tries | NOJOB | ENDED
-//	LEASE queue worker count lease-ms wait-ms
+//	LEASE queue worker count lease-ms wait-ms [ID request-id] [CONFIRM 1]
 //	                         [job...] with their tokens; empty when none came within wait-ms
 //	RENEW id token lease-ms  OK | STALE
 //	DONE id token result     OK | STALE
@@ -33,17 +33,17 @@
 // The id is the submitter's: made once for each job, kept over every attempt. A SUBMIT whose reply
 // was lost is sent again as it was: EXISTS then says that the job is there, once, in that queue and
 // with that payload. CONFLICT says that the id belongs to another job. An id is remembered as long
-// as its job, and for Keep after it has ended. SINCE says when the submitter first sent this: when
-// that is longer ago than Keep and the id is not known, nobody can tell whether the job has been
-// there, and the answer is EXPIRED instead of a second job.
+// as its job, and for Keep after it has ended. SINCE says when the submitter first sent this: if
+// the id is unknown and jobs from that time have been forgotten, the answer is EXPIRED instead of
+// a possible second job.
 //
 // # Leases
 //
 // A job runs at least once. Who leases it has it until the lease ends, later by RENEW, and gets a
 // token that is higher than all before. DONE, FAIL and RENEW of a token that is not the job's
 // latest are STALE: somebody else has the job, or it was canceled. DONE and FAIL may be sent again
-// when their reply was lost. A LEASE that waits holds back the replies behind it, so it wants a
-// connection of its own.
+// when their reply was lost. So may a LEASE with an ID; see [LeaseOnce]. A LEASE that waits holds
+// back the requests after it, so give it a connection of its own.
 //
 // # Who joined
 //
