@@ -218,7 +218,7 @@ func (n *Node) Apply(term uint64, requests []byte) Pending {
 	if n.full.Load() {
 		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "of node " + n.o.Addr}}
 	}
-	entry := queue.AppendEntry(appendTerm(make([]byte, 0, 16+len(requests)), term), time.Now())
+	entry := queue.Header{Now: time.Now(), Version: 1}.Append(appendTerm(make([]byte, 0, 16+len(requests)), term))
 	return Pending{n: n, future: n.raft.Load().Apply(append(entry, requests...), 5*time.Second)}
 }
 

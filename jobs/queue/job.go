@@ -19,17 +19,22 @@ type job struct {
 	payload, output []byte
 	queue           *queue
 	in              *line
+	grant           *grant // nil unless its latest LEASE had an id
 	index, token    uint64
 	spoken          uint64 // the token whose DONE or FAIL was the last one taken
 	hash            uint64 // of queue and payload
 	due             int64
 	at              int64 // when its timer ends; in its queue, since when it is there
+	seen            int64 // the later of its SINCE and its end; 0 in version 1
 	backoff         int32 // in milliseconds
 	place           int32 // in that line
 	priority        int16
 	runs, tries     int16
 	state           state
+	unconfirmed     bool // its last try is counted in runs, but no worker has begun it
 }
+
+func (j *job) hasEnded() bool { return j.state >= done }
 
 type state uint8
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -16,6 +17,12 @@ func (s *State) Get(id string) *wire.Record {
 	}
 	return nil
 }
+
+// Len returns the number of jobs, including ended ones that are still retained.
+func (s *State) Len() int { return len(s.jobs) }
+
+// Time returns the time of the latest entry, or the zero time.
+func (s *State) Time() time.Time { return moment(s.now) }
 
 // Size is about how many bytes a Snapshot writes, payloads and outputs aside.
 func (s *State) Size() int { return 200 * len(s.jobs) }

@@ -9,20 +9,17 @@ package queue
 
 import (
 	"container/heap"
-	"encoding/binary"
 	"fmt"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // State is all jobs. Times in it are milliseconds since 1970.
 type State struct {
-	now    int64  // of the latest entry; it may go back when the primary changes
-	last   uint64 // index or token given; the next one is higher
+	counters
+	grants map[string]*grant
 	jobs   map[string]*job
 	order  []*job // by index; some are forgotten
 	gone   int    // how many of them
@@ -31,32 +28,45 @@ type State struct {
 	events []wire.Event
 }
 
-// New returns the empty State.
-func New() *State {
-	return &State{jobs: map[string]*job{}, queues: map[string]*queue{}, timers: line{less: earlier}}
+// counters are the scalar fields of a State.
+type counters struct {
+	version int
+	now     int64  // of the latest entry; it may go back
+	last    uint64 // index or token given; the next one is higher
+	horizon int64  // every forgotten job was first sent by this time
+	rewound int64  // the horizon may reach this time early, because the clock was set back
 }
 
-// AppendEntry begins an entry: the time, by which everything in it happens. Requests as wire writes
-// them follow; there may be none.
-func AppendEntry(dst []byte, now time.Time) []byte {
-	return binary.BigEndian.AppendUint64(dst, uint64(now.UnixMilli()))
+// New returns the empty State.
+func New() *State {
+	return &State{
+		counters: counters{version: 1}, timers: line{less: earlier},
+		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
+	}
 }
 
 // Apply runs the requests of an entry and appends their replies to dst. An error says that the
 // entry cannot be read, as one that a later version wrote: this node must not go on, it would
 // differ from the others. The State keeps nothing of entry.
 func (s *State) Apply(dst, entry []byte) ([]byte, error) {
-	if len(entry) < 8 {
-		return dst, fmt.Errorf("an entry of %d bytes", len(entry))
+	h, r, err := readHeader(entry)
+	if err != nil {
+		return dst, err
 	}
-	s.now = int64(binary.BigEndian.Uint64(entry))
+	if h.Version > s.version {
+		s.upgrade(h.Version)
+	}
+	if h.Resume {
+		s.resume(h.Now.UnixMilli())
+	}
+	s.now = h.Now.UnixMilli()
 	s.pass()
-	for r := resp.NewReader(entry[8:]); r.More(); {
+	for r.More() {
 		frame, err := r.Raw()
 		if err != nil {
 			return dst, err
 		}
-		q, err := wire.ReadRequest(frame)
+		q, err := wire.ParseRequest(frame)
 		if err != nil {
 			return dst, err
 		}
@@ -77,6 +87,8 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 			return wire.AppendIndex(dst, index), nil
 		}
 	case wire.Lease:
+		return wire.AppendJobs(dst, s.lease(wire.LeaseOnce{Lease: q})), nil
+	case wire.LeaseOnce:
 		return wire.AppendJobs(dst, s.lease(q)), nil
 	case wire.Renew:
 		err = s.renew(q)
@@ -102,17 +114,10 @@ func (s *State) Events() []wire.Event {
 	return events
 }
 
-// Overdue reports whether an entry without requests would change something.
-func (s *State) Overdue(now time.Time) bool {
-	return s.late(now.UnixMilli())
-}
-
-func (s *State) late(now int64) bool { return len(s.timers.jobs) > 0 && s.timers.jobs[0].at <= now }
-
 // pass does what time does: jobs are due, leases end, ended jobs are forgotten. After a long
 // silence that is a lot, so one entry does a part.
 func (s *State) pass() {
-	for range 10_000 {
+	for range timersPerEntry {
 		if !s.late(s.now) {
 			return
 		}
@@ -121,13 +126,8 @@ func (s *State) pass() {
 			s.ready(j)
 		case j.state != running:
 			s.forget(j)
-		case j.runs >= j.tries:
-			j.queue.Failures++
-			j.output = fmt.Appendf(nil, "the lease of worker %q ended", j.worker)
-			s.end(j, failed)
 		default:
-			j.queue.Failures++
-			s.ready(j)
+			s.expire(j)
 		}
 	}
 }
@@ -153,15 +153,27 @@ func (s *State) timer(j *job, to state, at int64) {
 // payload.
 func (s *State) end(j *job, to state) {
 	j.token = 0
-	keep := wire.KeepFailed
 	if to != failed {
-		j.payload, keep = nil, wire.Keep
+		j.payload = nil
 	}
-	s.timer(j, to, s.now+keep.Milliseconds())
+	if s.version >= 2 {
+		j.seen = max(j.seen, s.now)
+	}
+	s.timer(j, to, s.now+retention(to))
 	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: j.output})
 }
 
+// retention is how long a job is kept after it ended in that state.
+func retention(of state) int64 {
+	if of == failed {
+		return keepFailed
+	}
+	return keepEnded
+}
+
 func (s *State) forget(j *job) {
+	s.horizon = max(s.horizon, j.seen)
+	s.detach(j)
 	j.become(forgotten)
 	heap.Remove(j.in, int(j.place))
 	delete(s.jobs, j.id)

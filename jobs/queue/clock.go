@@ -1,0 +1,68 @@
+package queue
+
+import (
+	"container/heap"
+	"fmt"
+	"time"
+)
+
+// resume moves relative timers across a gap in time, forward or backward, as if no time had
+// passed. Due times that submitters chose are absolute and stay.
+func (s *State) resume(now int64) {
+	gap := now - s.now
+	for _, j := range s.timers.jobs {
+		switch {
+		case j.state == running:
+			j.at = max(j.at+gap, now+leaseGrace)
+		case j.hasEnded():
+			j.at += gap
+		case j.runs > 0 && gap < 0: // a retry backoff may end early, but must not grow
+			j.at += gap
+			j.due = j.at
+		}
+	}
+	heap.Init(&s.timers)
+	if gap < -clockSkew {
+		s.rewound = max(s.rewound, s.now+clockSkew)
+	}
+}
+
+// mayBeForgotten reports whether an unknown id, first sent at since, may belong to a job that has
+// already run and been forgotten.
+func (s *State) mayBeForgotten(since int64) bool {
+	old := since < s.now-keepEnded
+	switch {
+	case s.version < 2:
+		return old
+	case s.now < s.rewound+clockSkew && max(since-s.now, s.now-since) < clockSkew:
+		// The horizon comes from a clock that was ahead. Trusting it would refuse every new job
+		// until real time caught up.
+		return false
+	case old: // it may have been answered EXISTS at any time during the retention
+		return since <= s.horizon+keepEnded
+	}
+	return since <= s.horizon
+}
+
+// maxIdle bounds the time between entries while timers are pending, and so how much idle time
+// resume mistakes for an outage.
+const maxIdle = 10 * 1000
+
+// Overdue reports whether an entry without requests is needed to advance the timers.
+func (s *State) Overdue(now time.Time) bool {
+	return s.late(now.UnixMilli()) || len(s.timers.jobs) > 0 && now.UnixMilli()-s.now > maxIdle
+}
+
+func (s *State) late(now int64) bool { return len(s.timers.jobs) > 0 && s.timers.jobs[0].at <= now }
+
+// Fence raises future indexes and fencing tokens above any that were issued after this State was
+// saved. It uses the time in microseconds: no cluster issues a million a second, and the result
+// stays exact in a JSON number.
+func (s *State) Fence(now time.Time) error {
+	if now.UnixMicro() <= int64(s.last) {
+		return fmt.Errorf("the clock is earlier than the last restore (%s), so fencing tokens could repeat: set the clock",
+			time.UnixMicro(int64(s.last)).UTC().Format(time.RFC3339))
+	}
+	s.last = uint64(now.UnixMicro())
+	return nil
+}

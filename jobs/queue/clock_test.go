@@ -1,0 +1,75 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// jump is an outage or a clock jump that the leader noticed.
+func (r *rig) jump(d time.Duration) {
+	r.at = r.at.Add(d)
+	_, err := r.Apply(nil, Header{Now: r.at, Version: Version, Resume: true}.Append(nil))
+	require.NoError(r.t, err)
+}
+
+func (r *rig) submitSince(id string, since time.Time) error {
+	_, err := wire.ReadIndex(r.apply(wire.Submit{Job: work(id), Since: since}))
+	return err
+}
+
+func (r *rig) complete(id string, since time.Time) {
+	require.NoError(r.t, r.submitSince(id, since))
+	require.NoError(r.t, r.do(wire.Finish{ID: id, Token: r.lease("w").Token}))
+}
+
+func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
+	for _, gap := range []time.Duration{time.Hour, -time.Hour} {
+		r := newRig(t)
+		r.complete("done", r.at)
+		require.NoError(t, r.submit(work("a")))
+		r.lease("w")
+		r.pass(59 * time.Second)
+		r.jump(gap)
+		r.pass(9 * time.Second)
+		require.Equal(t, wire.Running, r.Get("a").State)
+		r.pass(time.Second)
+		require.Equal(t, wire.Waiting, r.Get("a").State)
+		require.ErrorIs(t, r.submit(work("done")), wire.Exists)
+		r.pass(wire.Keep)
+		require.Nil(t, r.Get("done"))
+	}
+}
+
+func TestAForgottenIdIsNotCreatedAgainWhenTheClockReturns(t *testing.T) {
+	for _, skew := range []time.Duration{0, time.Minute, -16 * time.Minute} {
+		r := newRig(t)
+		since := r.at.Add(skew)
+		r.complete("a", since)
+		r.pass(16 * time.Minute)
+		r.State = saved(t, r.State)
+		r.pass(-14 * time.Minute)
+		require.ErrorIs(t, r.submitSince("a", since), wire.Expired)
+		require.NoError(t, r.submitSince("b", r.at))
+	}
+}
+
+func TestNewJobsAreAcceptedAfterAClockThatWasAheadIsCorrected(t *testing.T) {
+	r := newRig(t)
+	ahead := r.at
+	r.complete("a", ahead)
+	r.pass(time.Hour)
+	r.jump(-24 * time.Hour)
+	r.State = saved(t, r.State)
+	require.NoError(t, r.submitSince("b", r.at))
+	require.ErrorIs(t, r.submitSince("a", ahead), wire.Expired)
+}
+
+func TestFenceRefusesAClockBeforeTheLastRestore(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.Fence(r.at))
+	require.ErrorContains(t, r.Fence(r.at.Add(-time.Hour)), "set the clock")
+}

@@ -1,0 +1,122 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// grant is the result of a LEASE with an id. A job leaves it when it is finished, canceled,
+// retried, forgotten or leased by another request; the grant is removed with its last job.
+type grant struct {
+	id   string
+	jobs []*job
+}
+
+// Granted reports whether a LEASE with this id would be answered with its earlier result.
+func (s *State) Granted(id string) bool { return s.grants[id] != nil }
+
+func (s *State) lease(q wire.LeaseOnce) (leased []wire.Record) {
+	if g := s.grants[q.ID]; g != nil {
+		return s.replay(g, q.For)
+	}
+	from := s.queues[q.Queue]
+	for size := 0; from != nil && len(leased) < q.Count && len(from.ready.jobs) > 0 && size < maxLeased; {
+		j := from.ready.jobs[0]
+		s.last++
+		j.token, j.worker = s.last, q.Worker
+		if !j.unconfirmed {
+			j.runs++
+		}
+		j.unconfirmed = q.Confirm && j.runs >= j.tries
+		s.detach(j)
+		s.attach(j, q.ID)
+		s.hold(j, q.For)
+		leased = append(leased, j.record())
+		size += len(j.payload)
+	}
+	return leased
+}
+
+// replay answers a LEASE whose reply was lost. Its jobs have not run, so their leases start anew,
+// even those that have expired meanwhile.
+func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
+	slices.SortFunc(g.jobs, func(a, b *job) int { // a snapshot does not keep the order
+		if before(a, b) {
+			return -1
+		}
+		return 1
+	})
+	for _, j := range g.jobs {
+		if j.token == 0 {
+			s.last++
+			j.token = s.last
+		}
+		s.hold(j, d)
+		leased = append(leased, j.record())
+	}
+	return leased
+}
+
+func (s *State) attach(j *job, id string) {
+	if id == "" {
+		return
+	}
+	if j.grant = s.grants[id]; j.grant == nil {
+		j.grant = &grant{id: id}
+		s.grants[id] = j.grant
+	}
+	j.grant.jobs = append(j.grant.jobs, j)
+}
+
+func (s *State) detach(j *job) {
+	g := j.grant
+	if g == nil {
+		return
+	}
+	i := slices.Index(g.jobs, j)
+	j.grant, g.jobs = nil, slices.Delete(g.jobs, i, i+1)
+	if len(g.jobs) == 0 {
+		delete(s.grants, g.id)
+	}
+}
+
+// hold starts or extends the job's lease.
+func (s *State) hold(j *job, d time.Duration) {
+	s.timer(j, running, s.now+d.Milliseconds())
+}
+
+// leased returns the job if the token is its latest, which proves that the worker received it. The
+// lease may have expired: until another worker gets the job, this one may renew or finish it.
+func (s *State) leased(id string, token uint64) (*job, error) {
+	if j := s.jobs[id]; j != nil && token != 0 && j.token == token {
+		j.unconfirmed = false
+		return j, nil
+	}
+	return nil, wire.Refuse(wire.Stale, "the job is another worker's, has ended, or was canceled")
+}
+
+func (s *State) renew(q wire.Renew) error {
+	j, err := s.leased(q.ID, q.Token)
+	if err == nil {
+		s.hold(j, q.For)
+	}
+	return err
+}
+
+// expire ends a lease that was not renewed.
+func (s *State) expire(j *job) {
+	if j.unconfirmed { // it has not run: the next lease reuses the try
+		s.ready(j)
+		return
+	}
+	j.queue.Failures++
+	if j.runs < j.tries {
+		s.ready(j)
+		return
+	}
+	j.output = fmt.Appendf(nil, "the lease of worker %q ended", j.worker)
+	s.end(j, failed)
+}

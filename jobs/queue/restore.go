@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Read reads a snapshot or backup of any released format, one record at a time. It fails unless
+// the input is complete and its checksums match.
+func Read(from io.Reader) (*State, error) {
+	r := newRecords(from)
+	s := New()
+	r.next()
+	format := r.int()
+	if r.err == nil && format > newestFormat {
+		return nil, newer(format, newestFormat)
+	}
+	s.now, s.last = r.int(), uint64(r.int())
+	queues, jobs := r.int(), r.int()
+	if format != 1 {
+		s.version, s.horizon, s.rewound = int(r.int()), r.int(), r.int()
+	}
+	totals := map[string]wire.Queue{}
+	for ; queues > 0 && r.err == nil; queues-- {
+		r.next()
+		q := wire.Queue{Name: r.text()}
+		q.Submitted, q.Done, q.Failures = uint64(r.int()), uint64(r.int()), uint64(r.int())
+		totals[q.Name] = q
+	}
+	for ; jobs > 0 && r.err == nil; jobs-- {
+		r.err = s.readJob(r, format)
+	}
+	for name, q := range s.queues {
+		q.Submitted, q.Done, q.Failures = totals[name].Submitted, totals[name].Done, totals[name].Failures
+	}
+	if err := r.finish(format); err != nil {
+		return nil, fmt.Errorf("not a jobd snapshot or backup, or damaged: %w", err)
+	}
+	if s.version > Version {
+		return nil, newer(int64(s.version), Version)
+	}
+	return s, nil
+}
+
+func newer(got, most int64) error {
+	return fmt.Errorf("state of version %d: this program reads version 1 to %d: %w", got, most, ErrNewerVersion)
+}
+
+func (s *State) readJob(r *records, format int64) error {
+	if r.next(); r.err != nil {
+		return r.err
+	}
+	record, err := wire.ReadRecord(&r.fields)
+	if err != nil {
+		return err
+	}
+	j := newJob(&record)
+	j.hash, j.spoken, j.at = uint64(r.int()), uint64(r.int()), r.int()
+	is := slices.Index(names[:], record.State)
+	if is < 1 {
+		return fmt.Errorf("job %.128q has the unknown state %.20q", record.ID, record.State)
+	}
+	s.add(j, record.Queue)
+	j.become(state(is))
+	if r.int() == 1 {
+		j.move(&j.queue.ready)
+	} else {
+		j.move(&s.timers)
+	}
+	if format != 1 {
+		j.seen, j.unconfirmed = r.int(), r.int() == 1
+		s.attach(j, r.text())
+	} else if j.state != done && j.state != canceled && j.hash != hash(&record.Job) {
+		// Format 1 has no checksum, but the deduplication hash covers queue and payload.
+		return fmt.Errorf("the payload of job %.128q does not match its hash", record.ID)
+	}
+	return r.err
+}
+
+// records reads the arrays of a snapshot. It keeps the first error.
+type records struct {
+	frames *bufio.Scanner
+	fields resp.Reader // of the current record
+	sum    *xxhash.Digest
+	err    error
+}
+
+func newRecords(from io.Reader) *records {
+	const maxRecord = 16 << 20
+	frames, scanner := bufio.NewScanner(from), resp.NewScanner(resp.Limits{})
+	frames.Buffer(make([]byte, 64<<10), maxRecord)
+	frames.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		n, _, _, err := scanner.Next(data)
+		if n > 0 {
+			return n, data[:n], err
+		}
+		if atEOF && len(data) > 0 {
+			err = cmp.Or(err, io.ErrUnexpectedEOF)
+		}
+		return 0, nil, err
+	})
+	return &records{frames: frames, sum: xxhash.New()}
+}
+
+func (r *records) next() {
+	if r.err != nil {
+		return
+	}
+	if !r.frames.Scan() {
+		r.err = cmp.Or(r.frames.Err(), io.ErrUnexpectedEOF)
+		return
+	}
+	_, _ = r.sum.Write(r.frames.Bytes())
+	r.fields = resp.NewReader(r.frames.Bytes())
+	_, r.err = r.fields.Array()
+}
+
+// finish checks the trailer and that nothing follows.
+func (r *records) finish(format int64) error {
+	if format != 1 {
+		want := trailer(r.sum.Sum64())
+		if r.next(); r.err == nil && !bytes.Equal(r.frames.Bytes(), want) {
+			return errors.New("checksum mismatch")
+		}
+	}
+	if r.err == nil && r.frames.Scan() {
+		return errors.New("data follows the last record")
+	}
+	return cmp.Or(r.err, r.frames.Err())
+}
+
+func (r *records) int() (n int64) {
+	if r.err == nil {
+		n, r.err = r.fields.Int()
+	}
+	return n
+}
+
+func (r *records) text() (s string) {
+	if r.err == nil {
+		s, r.err = r.fields.Text()
+	}
+	return s
+}

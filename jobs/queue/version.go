@@ -1,0 +1,103 @@
+package queue
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Version is the newest set of rules that this package applies. A State follows the rules of the
+// highest version among its entries, so an old log replays as it first ran.
+//
+//	1  the base commands
+//	2  LEASE with ID and CONFIRM, Header.Resume, and EXPIRED by what was really forgotten
+const Version = 2
+
+// ErrNewerVersion matches the error for an entry or snapshot from a later release.
+var ErrNewerVersion = errors.New("a later version of jobd wrote it")
+
+// These constants decide the result of replaying a log, so they are part of the stored format.
+// Changing one takes a new Version. Durations are in milliseconds.
+const (
+	defaultTries   = 16
+	defaultBackoff = 1000
+	maxBackoff     = 60 * 60 * 1000
+	keepEnded      = 15 * 60 * 1000
+	keepFailed     = 7 * 24 * 60 * 60 * 1000
+	maxLeased      = 4 << 20 // payload bytes after which a lease, or a page, has enough jobs
+	timersPerEntry = 10_000
+
+	// Since version 2.
+	leaseGrace = 10 * 1000     // for a worker to reconnect and renew after an outage
+	clockSkew  = 5 * 60 * 1000 // tolerated between a submitter and the leader
+)
+
+// Header begins a log entry. Requests, as package wire writes them, follow; there may be none.
+type Header struct {
+	Now     time.Time // everything in the entry happens at this time
+	Version int       // every replica must support it
+	// Resume marks the time since the previous entry as an outage or a clock jump. It does not
+	// count against leases or retention. Version 1 ignores it.
+	Resume bool
+}
+
+// Append appends the header to dst. From version 2 on, two RESP integers follow the time. They
+// are not requests, so a version 1 replica stops instead of diverging.
+func (h Header) Append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(h.Now.UnixMilli()))
+	if h.Version < 2 {
+		return dst
+	}
+	dst = strconv.AppendInt(append(dst, ':'), int64(h.Version), 10)
+	if h.Resume {
+		return append(dst, "\r\n:1\r\n"...)
+	}
+	return append(dst, "\r\n:0\r\n"...)
+}
+
+// AppendEntry appends the [Header] of an entry of the newest version.
+func AppendEntry(dst []byte, now time.Time) []byte {
+	return Header{Now: now, Version: Version}.Append(dst)
+}
+
+// readHeader returns the header of an entry and a reader of its requests.
+func readHeader(entry []byte) (h Header, r resp.Reader, err error) {
+	if len(entry) < 8 {
+		return h, r, fmt.Errorf("an entry of %d bytes", len(entry))
+	}
+	h = Header{Now: time.UnixMilli(int64(binary.BigEndian.Uint64(entry))), Version: 1}
+	r = resp.NewReader(entry[8:])
+	if len(entry) == 8 || entry[8] != ':' {
+		return h, r, nil
+	}
+	version, err := r.Int()
+	if err != nil {
+		return h, r, err
+	}
+	if version > Version {
+		return h, r, fmt.Errorf("entry of version %d: %w", version, ErrNewerVersion)
+	}
+	resume, err := r.Int()
+	h.Version, h.Resume = int(version), resume != 0
+	return h, r, err
+}
+
+// Version returns the version whose rules the State follows.
+func (s *State) Version() int { return s.version }
+
+func (s *State) upgrade(to int) {
+	if s.version < 2 && s.last > 0 {
+		// Version 1 recorded neither what it forgot nor when a job ended.
+		s.horizon = s.now - keepEnded
+		for _, j := range s.timers.jobs {
+			if j.hasEnded() {
+				j.seen = j.at - retention(j.state)
+			}
+		}
+	}
+	s.version = to
+}

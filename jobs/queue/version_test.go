@@ -1,0 +1,69 @@
+package queue
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func (r *rig) applyVersion1(q wire.Request) []byte {
+	reply, err := r.Apply(nil, q.Append(Header{Now: r.at, Version: 1, Resume: true}.Append(nil)))
+	require.NoError(r.t, err)
+	return reply
+}
+
+func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
+	require.Equal(t, []int64{defaultTries, defaultBackoff, maxBackoff, keepEnded, keepFailed}, []int64{
+		wire.DefaultTries, wire.DefaultBackoff.Milliseconds(), wire.MaxBackoff.Milliseconds(),
+		wire.Keep.Milliseconds(), wire.KeepFailed.Milliseconds(),
+	})
+}
+
+func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
+	r := newRig(t)
+	old := wire.Submit{Job: work("old"), Since: r.at.Add(-time.Hour)}
+	require.ErrorIs(t, wire.ReadOK(r.applyVersion1(old)), wire.Expired)
+	r.applyVersion1(wire.Submit{Job: wire.Job{ID: "a", Queue: "q", Tries: wire.MaxTries + 1}})
+	require.NotNil(t, r.Get("a"), "limits are checked on arrival, not at replay")
+	require.Equal(t, 1, saved(t, r.State).Version())
+	require.ErrorIs(t, r.do(old), wire.Expired, "version 1 may have forgotten it")
+	require.Equal(t, 2, saved(t, r.State).Version())
+
+	_, err := r.Apply(nil, Header{Now: r.at, Version: Version + 1}.Append(nil))
+	require.ErrorIs(t, err, ErrNewerVersion)
+}
+
+func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
+	r := newRig(t)
+	r.applyVersion1(wire.Submit{Job: work("a")})
+	var b strings.Builder
+	require.NoError(t, r.Snapshot().Write(&b))
+	s, err := Read(strings.NewReader(strings.Replace(b.String(), "*5\r\n*14", "*6\r\n*14", 1) + "$3\r\nnew\r\n"))
+	require.NoError(t, err)
+	require.Equal(t, r.Get("a"), s.Get("a"))
+	_, err = Read(strings.NewReader(strings.Replace(b.String(), "payload", "paylOad", 1)))
+	require.ErrorContains(t, err, "damaged")
+}
+
+func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.submit(work("a")))
+	r.leaseAs("x", 1, true)
+	var b bytes.Buffer
+	require.NoError(t, r.Snapshot().WriteBackup(&b))
+	for at := range b.Len() {
+		_, err := Read(bytes.NewReader(b.Bytes()[:at]))
+		require.Error(t, err, "cut at %d", at)
+		for bit := range 8 {
+			damaged := bytes.Clone(b.Bytes())
+			damaged[at] ^= 1 << bit
+			_, err := Read(bytes.NewReader(damaged))
+			require.Error(t, err, "byte %d, bit %d", at, bit)
+		}
+	}
+}
