@@ -1,0 +1,36 @@
+//go:build unix
+
+package store
+
+import (
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// lockDir waits briefly, because a process that was just killed may still hold the lock.
+func lockDir(dir string) (io.Closer, error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	for end := time.Now().Add(lockTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		// Where directories cannot be locked, as on NFS, bbolt's lock on the log still applies.
+		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
+			return f, nil
+		}
+	}
+	return nil, errors.Join(ErrLocked, f.Close())
+}
+
+// SyncDir makes the names in a directory durable.
+func SyncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}

@@ -1,0 +1,119 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"maps"
+
+	"github.com/cespare/xxhash/v2"
+	"go.etcd.io/bbolt"
+)
+
+// Identity is a node's place in its cluster.
+type Identity struct {
+	Cluster  string `json:"cluster"`
+	Node     string `json:"node"`
+	Origin   string `json:"origin,omitempty"`   // digest of the backup that the cluster was restored from
+	Founders int    `json:"founders,omitempty"` // intended size of a cluster that is still forming
+	Admitted bool   `json:"admitted,omitempty"` // the cluster has listed this node at some time
+}
+
+// manifest describes everything that the directory must contain.
+type manifest struct {
+	Identity
+	Entries     int               `json:"entries"`
+	Snapshot    string            `json:"snapshot"`
+	SnapshotSum uint64            `json:"snapshot_sum"` // of its meta.json, which has the state's CRC
+	Values      map[string][]byte `json:"values"`       // Raft's term and vote
+}
+
+const manifestKey = "manifest"
+
+func (m *manifest) clone() *manifest {
+	c := *m
+	c.Values = map[string][]byte{}
+	maps.Copy(c.Values, m.Values)
+	return &c
+}
+
+func (m *manifest) write(tx *bbolt.Tx) error {
+	bucket, err := tx.CreateBucketIfNotExists(valuesBucket)
+	if err != nil {
+		return err
+	}
+	for k, v := range m.Values { // where format 1 reads them
+		if err := bucket.Put([]byte(k), v); err != nil {
+			return err
+		}
+	}
+	b, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return bucket.Put([]byte(manifestKey), appendSum(b))
+}
+
+func (m *manifest) read(values *bbolt.Bucket) error {
+	b := values.Get([]byte(manifestKey))
+	if !hasSum(b) {
+		return errors.New("the manifest is missing or fails its checksum")
+	}
+	return json.Unmarshal(b[:len(b)-sumSize], m)
+}
+
+const sumSize = 8
+
+func appendSum(b []byte) []byte { return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b)) }
+
+func hasSum(b []byte) bool {
+	n := len(b) - sumSize
+	return n > 0 && xxhash.Sum64(b[:n]) == binary.BigEndian.Uint64(b[n:])
+}
+
+// Identity is zero while the Store is Empty. It may be called at any time.
+func (s *Store) Identity() Identity { return s.manifest.Load().Identity }
+
+// UpdateIdentity changes the identity durably.
+func (s *Store) UpdateIdentity(change func(*Identity)) error {
+	return s.update(func(_ *bbolt.Bucket, m *manifest) error {
+		change(&m.Identity)
+		return nil
+	})
+}
+
+// Set implements raft.StableStore.
+func (s *Store) Set(key, value []byte) error {
+	return s.update(func(_ *bbolt.Bucket, m *manifest) error {
+		m.Values[string(key)] = bytes.Clone(value)
+		return nil
+	})
+}
+
+// Get implements raft.StableStore.
+func (s *Store) Get(key []byte) ([]byte, error) { return s.manifest.Load().Values[string(key)], nil }
+
+// SetUint64 implements raft.StableStore.
+func (s *Store) SetUint64(key []byte, n uint64) error { return s.Set(key, encodeUint(n)) }
+
+// GetUint64 implements raft.StableStore.
+func (s *Store) GetUint64(key []byte) (uint64, error) {
+	return decodeUint(s.manifest.Load().Values[string(key)]), nil
+}
+
+// termKey is where Raft stores its term. Raft has no API to start a cluster from a snapshot at a
+// chosen term, so a test pins this name.
+const termKey = "CurrentTerm"
+
+// Term returns the latest Raft term that the node has seen.
+func (s *Store) Term() uint64 { return decodeUint(s.manifest.Load().Values[termKey]) }
+
+func encodeUint(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+
+func decodeUint(b []byte) uint64 {
+	if len(b) != 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(b)
+}
