@@ -1,0 +1,171 @@
+// Package peer is the protocol between jobd nodes, which administrative commands use too. It shares
+// the clients' port. A connection carries one request, an array of strings that begins with [First]:
+//
+//	secret cluster WHO | addr                [cluster, node, leader, applied | Details as JSON]
+//	secret cluster ADD node addr | admitted  OK once the node is a member; REMOVED
+//	secret cluster LOG addr | target         OK, or the target's id; then Raft's own protocol
+//	secret cluster GONE leader               OK if that leader is gone for this node too
+//	secret cluster MEMBERS                   a View as JSON
+//	secret cluster REMOVE node               OK once the node is not a member
+//
+// cluster and addr are the sender's; cluster is empty if it has none. Version 1 ignores the fields
+// after a bar, and refuses the last three requests as if it were not the leader.
+package peer
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// First is the first byte of a request. No client's request begins with it.
+const First = byte(resp.TypePush)
+
+// Removed refuses an ADD from a node that was a member and no longer is.
+const Removed wire.Word = "REMOVED"
+
+// Verb names a request.
+type Verb string
+
+// The requests.
+const (
+	Who     Verb = "WHO"
+	Add     Verb = "ADD"
+	Log     Verb = "LOG"
+	Gone    Verb = "GONE"
+	Members Verb = "MEMBERS"
+	Remove  Verb = "REMOVE"
+)
+
+// Request is a received request. Missing arguments are empty.
+type Request struct {
+	Secret, Cluster string
+	Verb            Verb
+	Args            [3]string
+}
+
+// ReadRequest reads a request whose first byte has been consumed.
+func ReadRequest(from io.Reader) (q Request, err error) {
+	frame, err := readFrame(from, First)
+	if err != nil {
+		return q, err
+	}
+	r := resp.NewReader(frame)
+	_, err = r.Array()
+	for _, s := range []*string{&q.Secret, &q.Cluster, (*string)(&q.Verb), &q.Args[0], &q.Args[1], &q.Args[2]} {
+		if err == nil && r.More() {
+			*s, err = r.Text()
+		}
+	}
+	return q, err
+}
+
+// readFrame reads the rest of one frame. The other side sends nothing more until it is answered.
+func readFrame(from io.Reader, begun ...byte) ([]byte, error) {
+	s := resp.NewScanner(resp.Limits{})
+	for buf := append(make([]byte, 0, 16<<10), begun...); len(buf) < cap(buf); {
+		n, err := from.Read(buf[len(buf):cap(buf)])
+		buf = buf[:len(buf)+n]
+		if size, _, _, err := s.Next(buf); err != nil || size > 0 {
+			return buf[:size], err
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, errors.New("the message exceeds 16 KiB")
+}
+
+// Info answers WHO. Cluster is empty while the node has none.
+type Info struct {
+	Cluster, Node, Leader string
+	Applied               int64 // index of the latest applied entry
+	Details
+}
+
+// Details are the part of Info that version 1 does not send.
+type Details struct {
+	Version  int    `json:"version"`            // the newest that the node supports
+	Last     uint64 `json:"last,omitempty"`     // index of its last log entry
+	Origin   string `json:"origin,omitempty"`   // digest of the backup that it restored or will restore
+	Founders int    `json:"founders,omitempty"` // intended size of its cluster, while that is forming
+	Unfit    bool   `json:"unfit,omitempty"`    // to lead: it is stopping, or its disk is full
+}
+
+// Reply encodes the answer to WHO.
+func (i Info) Reply() ([]byte, error) {
+	b := resp.AppendArrayHeader(nil, 5)
+	for _, s := range []string{i.Cluster, i.Node, i.Leader} {
+		b = resp.AppendBulkString(b, s)
+	}
+	details, err := json.Marshal(i.Details)
+	return resp.AppendBulk(resp.AppendBulkInt(b, i.Applied), details), err
+}
+
+func readInfo(frame []byte) (i Info, err error) {
+	r := resp.NewReader(frame)
+	_, err = r.Array()
+	for _, s := range []*string{&i.Cluster, &i.Node, &i.Leader} {
+		if err == nil {
+			*s, err = r.Text()
+		}
+	}
+	if err == nil {
+		i.Applied, err = r.Int()
+	}
+	if err != nil || !r.More() {
+		i.Version, i.Last = 1, uint64(i.Applied)
+		return i, err
+	}
+	details, err := r.Bytes()
+	if err == nil {
+		err = json.Unmarshal(details, &i.Details)
+	}
+	return i, err
+}
+
+// View answers MEMBERS: the membership as one node sees it.
+type View struct {
+	From    string   `json:"from"`
+	Leader  string   `json:"leader"` // empty = none known
+	Members []Member `json:"members"`
+}
+
+// Reply encodes the answer to MEMBERS.
+func (v View) Reply() ([]byte, error) {
+	b, err := json.Marshal(v)
+	return resp.AppendBulk(nil, b), err
+}
+
+// Member is one node of a View.
+type Member struct {
+	Addr    string `json:"addr"`
+	ID      string `json:"id"`
+	Role    Role   `json:"role"`
+	State   State  `json:"state"`
+	Lag     uint64 `json:"lag"`     // log entries that it is not known to have
+	Version int    `json:"version"` // 0 = unknown
+}
+
+// Role is a member's part in elections.
+type Role string
+
+// The roles.
+const (
+	Leader   Role = "leader"
+	Voter    Role = "voter"
+	NonVoter Role = "non-voter"
+)
+
+// State is a member's health.
+type State string
+
+// The states.
+const (
+	OK          State = "ok"
+	Lagging     State = "lagging"
+	Unreachable State = "unreachable"
+)

@@ -1,0 +1,80 @@
+package transport
+
+import "github.com/hashicorp/raft"
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox }
+
+// SetHeartbeatHandler declines Raft's fast path, which changes term and role concurrently with the
+// main loop: a deposed leader could then append an entry under its successor's term.
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// heartbeat answers at once when no state has to change, so that a slow disk causes no election.
+func (t *Transport) heartbeat(rpc raft.RPC) {
+	r, term := t.o.Raft(), rpc.Command.(*raft.AppendEntriesRequest).Term
+	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != term {
+		t.deliver(rpc)
+		return
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: term, LastLog: r.LastIndex(), Success: true}, nil)
+	select {
+	case t.inbox <- unanswered(rpc): // resets the election timer
+	default:
+	}
+}
+
+var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
+
+func unanswered(rpc raft.RPC) raft.RPC {
+	rpc.RespChan = make(chan raft.RPCResponse, 1)
+	return rpc
+}
+
+func (t *Transport) deliver(rpc raft.RPC) {
+	select {
+	case t.inbox <- rpc:
+	case <-t.streams.ctx.Done():
+	}
+}
+
+func (t *Transport) receive() {
+	for {
+		select {
+		case rpc := <-t.NetworkTransport.Consumer():
+			t.adjust(rpc)
+			t.deliver(rpc)
+		case <-t.streams.ctx.Done():
+			return
+		}
+	}
+}
+
+// adjust corrects two deviations of the library from the Raft algorithm.
+func (t *Transport) adjust(rpc raft.RPC) {
+	switch q := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		// Entries after those of this request may be stale, and must not be committed.
+		t.leaderCommit.Store(q.LeaderCommitIndex)
+		q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastIndex(q))
+	case *raft.RequestVoteRequest:
+		t.admitCandidate(&q.RPCHeader, q.LastLogIndex)
+	case *raft.RequestPreVoteRequest:
+		t.admitCandidate(&q.RPCHeader, q.LastLogIndex)
+	}
+}
+
+// admitCandidate lets the logs decide a vote. The library rejects a candidate that is no voter in
+// the local membership, so a node that missed a promotion could never elect the promoted one, nor
+// be elected by it. The id serves only that check; votes are recorded by address.
+func (t *Transport) admitCandidate(h *raft.RPCHeader, last uint64) {
+	if r := t.o.Raft(); r != nil && last != r.LastIndex() {
+		for _, s := range r.GetConfiguration().Configuration().Servers {
+			if s.Suffrage == raft.Voter {
+				h.ID = []byte(s.ID)
+			}
+		}
+	}
+}
+
+// LeaderCommit returns the commit index that a leader last announced, or 0.
+func (t *Transport) LeaderCommit() uint64 { return t.leaderCommit.Load() }

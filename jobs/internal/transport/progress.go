@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Progress is what a follower has acknowledged in the leader's term.
+type Progress struct {
+	Match   uint64    // it has the log up to this index
+	Contact time.Time // when the latest request that it answered was sent
+	Current time.Time // it has every entry that the leader had at this time
+	Err     error     // of the latest request
+
+	// Current becomes goalTime when Match reaches goal.
+	goal     uint64
+	goalTime time.Time
+}
+
+// Progress returns the zero value for a follower that has not been tried in that term.
+func (t *Transport) Progress(id raft.ServerID, term uint64) Progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.term != term {
+		return Progress{}
+	}
+	return t.mu.followers[id]
+}
+
+func (t *Transport) record(id raft.ServerID, term uint64, sent time.Time, match uint64, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.o.Raft()
+	if r == nil || term < t.mu.term {
+		return
+	}
+	if term > t.mu.term {
+		t.mu.term, t.mu.followers = term, map[raft.ServerID]Progress{}
+	}
+	p := t.mu.followers[id]
+	if p.Err = err; err == nil && sent.After(p.Contact) {
+		p.Contact = sent
+	}
+	if p.Match = max(p.Match, match); err == nil && p.Match >= p.goal {
+		p.Current, p.goal, p.goalTime = p.goalTime, r.LastIndex(), time.Now()
+	}
+	t.mu.followers[id] = p
+	if t.mu.changed != nil {
+		close(t.mu.changed)
+		t.mu.changed = nil
+	}
+}
+
+const pollInterval = 20 * time.Millisecond
+
+// members returns nil unless this node leads in that term.
+func (t *Transport) members(term uint64) []raft.Server {
+	r := t.o.Raft()
+	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || t.streams.ctx.Err() != nil {
+		return nil
+	}
+	return r.GetConfiguration().Configuration().Servers
+}
+
+// awaitContact delays a replication error until the follower answers a heartbeat. Otherwise Raft's
+// backoff grows to 10 s, during which a restarted follower cannot help to commit.
+func (t *Transport) awaitContact(id raft.ServerID, term uint64) {
+	failed := time.Now()
+	for slices.ContainsFunc(t.members(term), func(s raft.Server) bool { return s.ID == id }) &&
+		!t.Progress(id, term).Contact.After(failed) {
+		time.Sleep(pollInterval)
+	}
+}
+
+// AwaitQuorum waits until a quorum of voters has answered requests sent after since, which proves
+// that self was still the leader then. It returns false when the term is over. Raft's VerifyLeader
+// is not enough: it also counts non-voters, and heartbeats sent earlier.
+func (t *Transport) AwaitQuorum(self raft.ServerID, term uint64, since time.Time) bool {
+	for {
+		changed, members := t.changes(), t.members(term)
+		voters, votes := 0, 0
+		for _, s := range members {
+			if s.Suffrage != raft.Voter {
+				continue
+			}
+			if voters++; s.ID == self || t.Progress(s.ID, term).Contact.After(since) {
+				votes++
+			}
+		}
+		if members == nil || votes > voters/2 {
+			return members != nil
+		}
+		select {
+		case <-changed:
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+func (t *Transport) changes() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.changed == nil {
+		t.mu.changed = make(chan struct{})
+	}
+	return t.mu.changed
+}

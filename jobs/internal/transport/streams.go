@@ -1,0 +1,88 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// target is the key under which Raft pools connections, so that a connection to one node is never
+// reused for another at the same address.
+func target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+	return raft.ServerAddress(id) + "@" + addr
+}
+
+// streams is a raft.StreamLayer whose connections all close with it.
+type streams struct {
+	o        Options
+	accepted chan net.Conn
+	ctx      context.Context
+	cancel   context.CancelFunc
+}
+
+func newStreams(o Options) *streams {
+	s := &streams{o: o, accepted: make(chan net.Conn)}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+type stream struct {
+	net.Conn
+	closed func()
+}
+
+func (c stream) Close() error {
+	defer c.closed()
+	return c.Conn.Close()
+}
+
+func (s *streams) own(conn net.Conn, closed func()) net.Conn {
+	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
+	return stream{conn, func() {
+		if stop() {
+			closed()
+		}
+	}}
+}
+
+func (s *streams) offer(conn net.Conn, from string) {
+	select {
+	case s.accepted <- s.own(conn, func() { s.o.Hangup(from) }):
+	case <-s.ctx.Done():
+	}
+}
+
+func (s *streams) Accept() (net.Conn, error) {
+	select {
+	case conn := <-s.accepted:
+		return conn, nil
+	case <-s.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
+	defer cancel()
+	node, addr, _ := strings.Cut(string(to), "@")
+	conn, err := s.o.Dial(ctx, node, addr)
+	if err != nil {
+		return nil, err
+	}
+	return s.own(conn, func() {}), nil
+}
+
+func (s *streams) Close() error {
+	s.cancel()
+	return nil
+}
+
+func (s *streams) Addr() net.Addr { return address(s.o.Addr) }
+
+type address string
+
+func (address) Network() string  { return "tcp" }
+func (a address) String() string { return string(a) }
