@@ -50,10 +50,6 @@ func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
 		return 1
 	})
 	for _, j := range g.jobs {
-		if j.token == 0 {
-			s.last++
-			j.token = s.last
-		}
 		s.hold(j, d)
 		leased = append(leased, j.record())
 	}
@@ -118,5 +114,9 @@ func (s *State) expire(j *job) {
 		return
 	}
 	j.output = fmt.Appendf(nil, "the lease of worker %q ended", j.worker)
+	token := j.token
 	s.end(j, failed)
+	if j.grant != nil { // no other worker will run it, so this one may still renew or finish it
+		j.token = token
+	}
 }

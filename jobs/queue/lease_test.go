@@ -53,4 +53,6 @@ func TestALastTryIsSpentOnlyOnceAWorkerConfirmsIt(t *testing.T) {
 	require.NoError(t, r.do(wire.Renew{ID: "a", Token: got[0].Token, For: time.Minute}))
 	r.pass(time.Minute)
 	require.Equal(t, wire.Failed, r.Get("a").State)
+	require.NoError(t, r.do(wire.Finish{ID: "a", Token: got[0].Token}), "its worker was only cut off")
+	require.Equal(t, wire.Done, r.Get("a").State)
 }

@@ -93,7 +93,7 @@ func (s *State) retry(id string) error {
 		return wire.Refuse(wire.Ended, "only a failed job can be retried, this one is %s", names[j.state])
 	}
 	s.detach(j)
-	j.runs = 0
+	j.runs, j.token = 0, 0
 	s.ready(j)
 	return nil
 }
