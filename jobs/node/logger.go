@@ -33,7 +33,7 @@ func (s sink) Accept(name string, _ hclog.Level, msg string, args ...any) {
 func ordinary(err error) bool {
 	_, network := errors.AsType[net.Error](err)
 	return network || errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) ||
-		errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raft.ErrNothingNewToSnapshot)
+		errors.Is(err, raft.ErrTransportShutdown) || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raft.ErrNothingNewToSnapshot)
 }
 
 func logger(log *slog.Logger) hclog.Logger {

@@ -1,32 +1,29 @@
-// Package node is one node of the job controller: the log that a cluster agrees on (hashicorp/raft)
-// and the state that comes of it (package queue). It knows how a cluster is founded, how a node
-// joins it or takes the place of a dead one, who is the primary, and what may be answered. It knows
-// nothing of clients: package server does.
+// Package node is one Raft node of jobd: the replicated log (hashicorp/raft) and the state that
+// results from it (package queue). It handles bootstrap, membership, versions and leadership. It
+// knows nothing of clients: package server does.
 //
-// A directory is one node for ever: its id is made with it. So a node whose disk was lost is a new
-// node, which has acknowledged nothing, and the cluster is told to forget the old one. A cluster
-// has an id, too, which nodes tell each other first: none gets the log of another one.
+// A node's id is created with its directory, and Raft connections are bound to ids. So a node that
+// lost its disk is a new node: it cannot vote for its predecessor, joins as a non-voter, and is
+// promoted once it has caught up. A cluster has an id too, and refuses the nodes of any other.
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"math"
 	"net"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
-	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/internal/transport"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/panics"
@@ -41,7 +38,7 @@ type Options struct {
 	// all of them are there, the first founds it. Without Peers, a node with an empty directory
 	// founds its own.
 	Peers    []string
-	Backup   io.Reader     // what a cluster is founded with; nil = nothing
+	Backup   io.Reader     // for a new cluster; the node fails if it cannot be used; nil = none
 	Secret   string        // that nodes tell each other; empty = none
 	Failover time.Duration // silence of the primary after which the others elect another one; default 1 s
 	MinFree  int64         // bytes on the disk below which nothing is accepted any more; default 64 MiB
@@ -52,6 +49,10 @@ type Options struct {
 	// Both may be nil, must not block and must not call the Node.
 	Events  func([]wire.Event)
 	Changed func()
+
+	// FoundAfter is how long an empty node without Peers waits before it founds a cluster. If a
+	// cluster contacts it meanwhile as a member, it joins that one instead. Default: no wait.
+	FoundAfter time.Duration
 }
 
 func (o Options) withDefaults() Options {
@@ -76,134 +77,145 @@ func (o Options) withDefaults() Options {
 // Node is safe for concurrent use.
 type Node struct {
 	o         Options
-	id        identity // set before raft is
-	logs      *boltdb.BoltStore
-	snaps     *raft.FileSnapshotStore
-	peers     *peers
-	transport *raft.NetworkTransport
+	store     *store.Store
+	transport *transport.Transport
 	machine   *machine
 	raft      atomic.Pointer[raft.Raft] // nil while the node has no cluster
-	waits     atomic.Pointer[string]    // for what, meanwhile
-	term      atomic.Uint64             // in which this node is the primary and has caught up; else 0
 	full      atomic.Bool               // the disk
-	standing  atomic.Bool               // for election
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	saves  sync.WaitGroup // snapshots; a node that ends hands its role over before the last is written
-	saving atomic.Bool
-	failed chan error
+	// Joining.
+	origin  string                 // digest of Options.Backup
+	backup  *queue.State           // until it is used; owned by the join goroutine
+	waits   atomic.Pointer[string] // what the node is waiting for
+	caller  atomic.Pointer[string] // a node whose cluster expects a member at this address
+	sponsor atomic.Pointer[string] // the version 1 leader that is admitting this node
+
+	// Leading. Lock order: membershipMu, proposer.
+	leading      atomic.Uint64 // latest term in which it caught up as the leader
+	term         atomic.Uint64 // latest term in which it served
+	suspended    atomic.Int32  // requests are refused while this is positive
+	version      atomic.Int64  // of new entries
+	membershipMu sync.Mutex    // serializes changes of membership and version
+	proposer     proposer
+	reads        chan struct{} // a read is waiting for heartbeats
+	hangups      chan string   // a connection from this leader has closed
+
+	ctx     context.Context // ends at Close or the first failure
+	cancel  context.CancelFunc
+	stopped chan struct{} // closed after ctx has ended
+	closing atomic.Bool
+	close   func() error
+	wg      sync.WaitGroup
+	failed  chan error
 }
 
 // Open opens the node, and founds or joins a cluster in the background when the directory is empty.
-// Errors say what is wrong with the directory; nothing in it is changed then.
-func Open(o Options) (*Node, error) {
+// A damaged directory is left unchanged, and the error says what to do.
+func Open(o Options) (_ *Node, err error) {
 	o = o.withDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	n := &Node{o: o, failed: make(chan error, 1)}
-	n.machine = &machine{state: queue.New(), events: o.Events, failed: n.failed}
+	n := &Node{
+		o: o, failed: make(chan error, 1), stopped: make(chan struct{}),
+		reads: make(chan struct{}, 1), hangups: make(chan string, 1),
+	}
+	if n.store, err = store.Open(store.Options{Dir: o.Dir, OnFailure: n.fail}); err != nil {
+		return nil, advise(o.Dir, err)
+	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.peers = newPeers(n)
-	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.peers, MaxPool: 3, Timeout: 10 * time.Second, Logger: logger(o.Log),
-		// One at a time. Several can hang for ever: when a follower refuses one, raft stops reading
-		// replies, and may already wait for room to send the next.
-		MaxRPCsInFlight: 1,
+	n.close = sync.OnceValue(n.shutDown)
+	n.waits.Store(new("starting"))
+	broken := make(chan error, 1)
+	n.machine = &machine{state: queue.New(), events: o.Events, failed: broken}
+	n.transport = transport.New(transport.Options{
+		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, Logger: logger(o.Log),
+		Dial: func(ctx context.Context, node, addr string) (net.Conn, error) {
+			return n.client().DialRaft(ctx, node, addr)
+		},
 	})
-	known, err := n.readIdentity()
-	if known && o.Backup != nil {
-		err = errors.New("it has jobs already: a backup needs an empty directory")
+	n.wg.Go(func() { n.awaitStop(broken) })
+	if o.Backup != nil {
+		err = n.readBackup()
 	}
-	if err == nil {
-		err = n.openFiles(known)
-	}
-	if err == nil && known {
+	switch {
+	case err != nil:
+	case !n.store.Empty():
 		err = n.start()
-	} else if err == nil && len(o.Peers) < 2 {
+	case len(o.Peers) < 2 && (o.FoundAfter <= 0 || o.Backup != nil):
 		err = n.found()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", o.Dir, err), n.Close())
+		return nil, errors.Join(advise(o.Dir, err), n.Close())
 	}
 	n.wg.Go(n.join)
-	n.wg.Go(n.lead)
 	return n, nil
 }
 
-// openFiles opens the log, which locks the directory, and the snapshots.
-func (n *Node) openFiles(known bool) error {
-	name := filepath.Join(n.o.Dir, "log")
-	if _, err := os.Stat(name); known && errors.Is(err, os.ErrNotExist) {
-		return errors.New("the log is missing: move the directory away, and the node joins as a new one")
-	}
-	err := panics.Catch("log", func() (err error) {
-		n.logs, err = boltdb.New(boltdb.Options{Path: name, BoltOptions: &bbolt.Options{
-			Timeout: time.Second, FreelistType: bbolt.FreelistMapType, NoFreelistSync: true,
-		}})
-		return err
-	})
-	if errors.Is(err, bbolterrors.ErrTimeout) {
-		return errors.New("another process has it open")
-	} else if err != nil {
-		return damaged(err)
-	}
-	n.snaps, err = raft.NewFileSnapshotStoreWithLogger(n.o.Dir, 2, logger(n.o.Log))
-	return err
-}
+func (n *Node) id() raft.ServerID { return raft.ServerID(n.store.Identity().Node) }
 
-func damaged(err error) error {
-	return fmt.Errorf("the log is damaged: %w. The other nodes have all of it: move the directory away, and the node joins as a new one; "+
-		"a node without others starts again from a backup", err)
-}
-
-// start starts raft on the files.
+// start starts Raft and the goroutines that depend on it.
 func (n *Node) start() error {
+	if _, err := n.machine.load(n.store.Snapshots()); err != nil {
+		return err
+	}
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(n.id.Node)
+	c.LocalID = n.id()
 	c.Logger = logger(n.o.Log)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
 	c.SnapshotInterval, c.SnapshotThreshold = 24*time.Hour, math.MaxUint64 // see save
 	c.TrailingLogs = 10_000
-	c.NoLegacyTelemetry = true
-	var r *raft.Raft
-	err := panics.Catch("log", func() (err error) {
-		r, err = raft.NewRaft(c, n.machine, n.logs, n.logs, n.snaps, n.transport)
+	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
+	err := panics.Isolate("raft", func() error {
+		logs := haltingStore{n.store}
+		r, err := raft.NewRaft(c, n.machine, logs, logs, n.store.Snapshots(), n.transport)
+		n.raft.Store(r)
 		return err
 	})
 	if err != nil {
-		return damaged(err)
+		return cmp.Or(n.store.Err(), err)
 	}
-	n.machine.applied.Store(int64(r.AppliedIndex())) // that of its snapshot
-	n.raft.Store(r)
-	if len(n.Nodes()) == 1 {
-		n.wg.Go(n.stand) // nobody else can be the primary
+	if voters := n.voters(); len(voters) == 1 && voters[0].ID == n.id() {
+		n.transport.Campaign() // nobody else can lead
+	}
+	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.promptReads, n.save, n.seal, n.watchDisk, n.comparePeers} {
+		n.wg.Go(loop)
 	}
 	return nil
 }
 
-// Failed gets an error when the node can not go on; it is to be closed then.
-func (n *Node) Failed() <-chan error { return n.failed }
+// awaitStop releases everything that waits for Raft or the network, at Close or after a failure.
+func (n *Node) awaitStop(broken <-chan error) {
+	select {
+	case err := <-broken:
+		n.fail(err)
+	case <-n.ctx.Done():
+	}
+	close(n.stopped)
+	_ = n.transport.Close()
+	if r := n.raft.Load(); r != nil {
+		_ = r.Shutdown().Error() // only waits
+	}
+}
 
-// Close hands the primary's role over, if it has it, and ends the node.
-func (n *Node) Close() error {
-	if r := n.raft.Load(); r != nil && r.State() == raft.Leader && len(n.Nodes()) > 1 {
-		n.handOver(r)
+// Close stops the node. A leader first commits what it has accepted and transfers leadership, for
+// which it waits a few seconds at most.
+func (n *Node) Close() error { return n.close() }
+
+func (n *Node) shutDown() (err error) {
+	n.closing.Store(true)
+	defer time.AfterFunc(surveyTimeout+2*transferTimeout, n.cancel).Stop()
+	if r := n.raft.Load(); r != nil && r.State() == raft.Leader && n.Healthy() {
+		n.stepDown()
+		n.suspend()
+		_ = n.drain() // the rest is answered UNCERTAIN
 	}
 	n.cancel()
 	n.wg.Wait()
-	var errs []error
-	if r := n.raft.Load(); r != nil {
-		errs = append(errs, r.Shutdown().Error())
+	if r := n.raft.Load(); r != nil { // it may have started after awaitStop looked
+		err = r.Shutdown().Error()
 	}
-	n.saves.Wait()
-	errs = append(errs, n.transport.Close(), n.peers.Close())
-	if n.logs != nil {
-		errs = append(errs, n.logs.Close())
-	}
-	return errors.Join(errs...)
+	return errors.Join(err, n.store.Close())
 }

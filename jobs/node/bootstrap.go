@@ -1,0 +1,135 @@
+package node
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// readBackup verifies the backup before anything is written.
+func (n *Node) readBackup() (err error) {
+	if !n.store.Empty() {
+		return errors.New("it has jobs already: a backup needs an empty directory")
+	}
+	digest := sha256.New()
+	if n.backup, err = queue.Read(io.TeeReader(n.o.Backup, digest)); err != nil {
+		return fmt.Errorf("the backup: %w", err)
+	}
+	n.origin = fmt.Sprintf("%x", digest.Sum(nil)[:16])
+	return nil
+}
+
+// contacts returns every address at which this node's cluster may be found.
+func (n *Node) contacts() []string {
+	all := slices.Concat(n.o.Peers, addresses(n.servers()))
+	if caller := n.caller.Load(); caller != nil {
+		all = append(all, *caller)
+	}
+	return n.others(all)
+}
+
+// findLeaders returns the answers of the nodes that claim to lead. It follows hints to leaders
+// outside the survey.
+func (n *Node) findLeaders(answers map[string]peer.Info) (leaders []peer.Info) {
+	var hints []string
+	for _, a := range answers {
+		if a.Leader != "" {
+			hints = append(hints, a.Leader)
+		}
+	}
+	answers, _ = n.client().Survey(n.ctx, n.others(hints), surveyTimeout)
+	for addr, a := range answers {
+		if a.Leader == addr {
+			leaders = append(leaders, a)
+		}
+	}
+	return leaders
+}
+
+// bootstrap gives an empty node a cluster, or says what it waits for. It founds one only if every
+// contact answers and has none, because any of them might hold acknowledged jobs.
+func (n *Node) bootstrap() (why string, err error) {
+	answers, silent := n.client().Survey(n.ctx, n.contacts(), surveyTimeout)
+	exists := false
+	for addr, a := range answers {
+		exists = exists || a.Cluster != ""
+		if n.origin != "" && a.Origin != n.origin && (a.Cluster != "" || a.Origin != "") {
+			return "", fmt.Errorf("the backup was not restored: %s has a cluster or another backup. "+
+				"A restore needs empty directories on all nodes", addr)
+		}
+	}
+	switch leaders := n.findLeaders(answers); {
+	case len(leaders) == 1:
+		return "joining the cluster", n.create(store.Identity{
+			Cluster: leaders[0].Cluster, Origin: leaders[0].Origin, Founders: leaders[0].Founders,
+		}, nil)
+	case len(leaders) > 1:
+		return fmt.Sprintf("both %s and %s claim to lead", leaders[0].Leader, leaders[1].Leader), nil
+	case exists:
+		return noLeader + ". A node with an empty directory cannot vote", nil
+	case silent != nil:
+		return "a new cluster needs an answer from every peer: " + silent.Error(), nil
+	}
+	if founder := n.founder(answers); founder != n.o.Addr {
+		return founder + " has to found the cluster", nil
+	}
+	return "the first election", n.found()
+}
+
+// founder is the first peer that has a backup, or else the first peer.
+func (n *Node) founder(answers map[string]peer.Info) string {
+	if len(n.o.Peers) < 2 {
+		return n.o.Addr
+	}
+	answers[n.o.Addr] = n.info()
+	return n.o.Peers[max(0, slices.IndexFunc(n.o.Peers, func(addr string) bool { return answers[addr].Origin != "" }))]
+}
+
+// found begins a cluster of this node alone, empty or from the backup.
+func (n *Node) found() (err error) {
+	id := store.Identity{Cluster: rand.Text(), Origin: n.origin, Admitted: true}
+	if len(n.o.Peers) > 1 {
+		id.Founders = len(n.o.Peers)
+	}
+	state := n.backup
+	seed := store.Seed{Addr: n.o.Addr, Index: 1, Term: 1, Write: queue.New().Snapshot().Write}
+	if state != nil {
+		if seed, err = successor(state, seed, wallClock()); err != nil {
+			return err
+		}
+	}
+	if err := n.create(id, &seed); err != nil {
+		return err
+	}
+	n.o.Log.Info("founded a cluster", "addr", n.o.Addr, "dir", n.o.Dir)
+	if state != nil {
+		n.o.Log.Info("restored the backup", "jobs", state.Len(), "as_of", state.Time())
+	}
+	return nil
+}
+
+// successor completes the seed of a cluster that continues from an earlier one's state. That one
+// may have run on, so tokens and terms jump ahead: clients reject a term lower than one they saw.
+func successor(state *queue.State, seed store.Seed, now time.Time) (store.Seed, error) {
+	if err := state.Fence(now); err != nil {
+		return seed, err
+	}
+	seed.Term, seed.Write = max(seed.Term, uint64(now.UnixMilli())), state.Snapshot().Write
+	return seed, nil
+}
+
+func (n *Node) create(id store.Identity, seed *store.Seed) error {
+	id.Node, n.backup = rand.Text(), nil
+	if err := n.store.Create(id, seed); err != nil {
+		return err
+	}
+	return n.start()
+}

@@ -1,0 +1,66 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"syscall"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// Failed receives an error when the node cannot continue. The caller must then Close it.
+func (n *Node) Failed() <-chan error { return n.failed }
+
+// fail stops the node's work and reports the first cause.
+func (n *Node) fail(err error) {
+	if n.ctx.Err() != nil {
+		return
+	}
+	select {
+	case n.failed <- advise(n.o.Dir, err):
+	default:
+	}
+	n.cancel()
+}
+
+const replaceAdvice = "Keep this directory. If the other nodes have a leader (jobd member list), start this node with the same " +
+	"--peers and an empty directory. Otherwise start the missing nodes, run jobd recover on an intact one, or --restore a backup"
+
+// advise adds the safe next step to an error about a directory.
+func advise(dir string, err error) error {
+	advice := ""
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, queue.ErrNewerVersion), errors.Is(err, store.ErrNewerFormat):
+		advice = ". Keep this directory and upgrade jobd"
+	case errors.Is(err, syscall.ENOSPC):
+		advice = ". Keep this directory, free some disk space and start the node again"
+	case errors.Is(err, store.ErrWrite):
+		advice = ". The disk may have dropped data: repair or replace it. " + replaceAdvice
+	case errors.Is(err, store.ErrDamaged):
+		advice = ". " + replaceAdvice
+	}
+	return fmt.Errorf("%s: %w%s", dir, err, advice)
+}
+
+// haltingStore ends the calling Raft goroutine on the errors to which Raft responds with a panic.
+// The store has already reported the cause, so the process exits with advice instead.
+type haltingStore struct{ *store.Store }
+
+func (s haltingStore) GetLog(index uint64, l *raft.Log) error {
+	return s.halt(s.Store.GetLog(index, l))
+}
+
+func (s haltingStore) SetUint64(key []byte, n uint64) error { return s.halt(s.Store.SetUint64(key, n)) }
+
+func (s haltingStore) halt(err error) error {
+	if s.Err() != nil {
+		runtime.Goexit()
+	}
+	return err
+}

@@ -1,0 +1,44 @@
+package node
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// abortOn makes f.Error return once done is closed, and reports whether Raft accepted the request.
+// Raft abandons queued futures at shutdown, and its timeouts bound only the enqueueing. Its futures
+// have a field for this purpose, but their types are unexported; a test pins the field.
+func abortOn(done chan struct{}, f raft.Future) (accepted bool) {
+	v := reflect.ValueOf(f)
+	if v.Kind() != reflect.Pointer { // an immediate error
+		return false
+	}
+	if field := v.Elem().FieldByName("ShutdownCh"); field.CanSet() {
+		field.Set(reflect.ValueOf(done))
+	}
+	return true
+}
+
+// await waits for f until ctx ends.
+func await(ctx context.Context, f raft.Future) error {
+	done := make(chan struct{})
+	defer context.AfterFunc(ctx, func() { close(done) })()
+	abortOn(done, f)
+	err := f.Error()
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// pause sleeps, and reports whether ctx is still live.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,152 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
+)
+
+// A member lags when the leader sees it maxDelay behind, or another node maxLag entries.
+const (
+	maxDelay = 5 * time.Second
+	maxLag   = 1000
+)
+
+// Follower is another member as the leader sees it.
+type Follower struct {
+	Addr      string
+	Voter     bool
+	Reachable bool
+	Lagging   bool
+	Lag       uint64 // log entries that it has not acknowledged to this leader
+	Err       error  // of the latest request to it
+}
+
+func (f Follower) state() peer.State {
+	switch {
+	case !f.Reachable:
+		return peer.Unreachable
+	case f.Lagging:
+		return peer.Lagging
+	}
+	return peer.OK
+}
+
+// Followers returns nil unless this node is the leader.
+func (n *Node) Followers() (all []Follower) {
+	r, term := n.raft.Load(), n.leading.Load()
+	if !leads(r, term) {
+		return nil
+	}
+	for _, s := range n.servers() {
+		if p, last := n.transport.Progress(s.ID, term), r.LastIndex(); s.ID != n.id() {
+			all = append(all, Follower{
+				Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Lag: last - min(last, p.Match), Err: p.Err,
+				Reachable: p.Err == nil && time.Since(p.Contact) < time.Second+n.o.Failover,
+				Lagging:   p.Match < last && time.Since(p.Current) > maxDelay,
+			})
+		}
+	}
+	return all
+}
+
+// Healthy reports whether the node has neither failed nor stopped.
+func (n *Node) Healthy() bool { return n.ctx.Err() == nil }
+
+// Ready returns nil if the node serves, or is a caught-up voter with a leader. Otherwise the error
+// says why not.
+func (n *Node) Ready() error {
+	switch commit := n.transport.LeaderCommit(); {
+	case n.closing.Load() || !n.Healthy():
+		return errors.New("stopping")
+	case n.full.Load():
+		return errors.New("the disk is nearly full")
+	case n.Term() != 0:
+		return nil
+	case n.leader() == "" || n.leader() == n.o.Addr || n.store.Identity().Founders > 0:
+		return errors.New(cmp.Or(*n.waits.Load(), "electing a leader"))
+	case !n.Joined() || commit == 0 || n.raft.Load().CommitIndex() == 0 || int64(commit)-n.machine.applied.Load() > maxLag:
+		return errors.New("catching up with the leader")
+	}
+	return nil
+}
+
+// view describes the members from a survey, and on the leader also from replication.
+func (n *Node) view(ctx context.Context) peer.View {
+	answers := n.surveyMembers(ctx, surveyTimeout)
+	v, followers := peer.View{From: n.o.Addr, Leader: n.leader()}, n.Followers()
+	var last uint64
+	for _, a := range answers {
+		last = max(last, a.Last)
+	}
+	for _, s := range n.servers() {
+		a, ok := answers[s.ID]
+		f := Follower{Addr: string(s.Address), Reachable: ok, Lag: last - a.Last, Lagging: last-a.Last > maxLag}
+		if i := slices.IndexFunc(followers, func(o Follower) bool { return o.Addr == f.Addr }); i >= 0 {
+			f = followers[i]
+		}
+		m := peer.Member{Addr: f.Addr, ID: string(s.ID), Role: peer.Voter, State: f.state(), Lag: f.Lag, Version: a.Version}
+		if s.Suffrage != raft.Voter {
+			m.Role = peer.NonVoter
+		} else if m.Addr == v.Leader {
+			m.Role = peer.Leader
+		}
+		v.Members = append(v.Members, m)
+	}
+	return v
+}
+
+// persistent detects a condition that lasts, so that it is logged once.
+type persistent struct {
+	what     string
+	since    time.Time
+	reported bool
+}
+
+func (p *persistent) report(what string, after time.Duration) bool {
+	if what != p.what {
+		*p = persistent{what: what, since: time.Now()}
+	}
+	due := what != "" && !p.reported && time.Since(p.since) >= after
+	p.reported = p.reported || due
+	return due
+}
+
+// reportFollowers logs lasting changes in the followers' health.
+func (n *Node) reportFollowers(ctx context.Context) {
+	states, degraded := map[string]persistent{}, map[string]bool{}
+	for pause(ctx, 250*time.Millisecond) {
+		for _, f := range n.Followers() {
+			state := states[f.Addr]
+			changed := state.report(string(f.state()), 500*time.Millisecond)
+			if states[f.Addr] = state; !changed {
+				continue
+			}
+			if f.state() != peer.OK {
+				n.o.Log.Warn("a member is "+string(f.state()), "member", f.Addr, "lag", f.Lag, "err", f.Err)
+			} else if degraded[f.Addr] {
+				n.o.Log.Info("a member is healthy again", "member", f.Addr)
+			}
+			degraded[f.Addr] = f.state() != peer.OK
+		}
+	}
+}
+
+// comparePeers warns when Options.Peers differs from the membership, which alone decides the quorum.
+func (n *Node) comparePeers() {
+	join := func(addrs []string) string { return strings.Join(slices.Sorted(slices.Values(addrs)), ",") }
+	peers := cmp.Or(join(n.o.Peers), n.o.Addr)
+	for p := (persistent{}); pause(n.ctx, 250*time.Millisecond); {
+		if members := join(addresses(n.servers())); p.report(members, 2*time.Second) && members != peers {
+			n.o.Log.Warn("--peers differs from the membership: update the flag, or use jobd member remove",
+				"peers", peers, "members", members)
+		}
+	}
+}

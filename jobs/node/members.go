@@ -1,0 +1,174 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const changeTimeout = 10 * time.Second
+
+// servers returns the latest membership in this node's log. It is shared: read only.
+func (n *Node) servers() []raft.Server {
+	if r := n.raft.Load(); r != nil {
+		return r.GetConfiguration().Configuration().Servers
+	}
+	return nil
+}
+
+func (n *Node) voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(n.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+func (n *Node) server(id raft.ServerID) (raft.Server, bool) {
+	for _, s := range n.servers() {
+		if s.ID == id {
+			return s, true
+		}
+	}
+	return raft.Server{}, false
+}
+
+func addresses(servers []raft.Server) (all []string) {
+	for _, s := range servers {
+		all = append(all, string(s.Address))
+	}
+	return all
+}
+
+// Nodes returns the addresses of the voting members.
+func (n *Node) Nodes() []string { return addresses(n.voters()) }
+
+// Joined reports whether the node is a voting member at its address.
+func (n *Node) Joined() bool {
+	s, ok := n.server(n.id())
+	return ok && s.Suffrage == raft.Voter && string(s.Address) == n.o.Addr
+}
+
+// changeMembers calls decide on the leader while the membership is committed. decide returns the
+// change that it requested, if any; Raft rejects it unless prev is still the membership's index.
+func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev uint64) (raft.Future, error)) error {
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
+	r, term := n.raft.Load(), n.leading.Load()
+	if !leads(r, term) || await(ctx, r.Barrier(enqueueTimeout)) != nil || !leads(r, term) {
+		return n.Refusal()
+	}
+	snapshots, err := n.store.Snapshots().List()
+	if err != nil {
+		return n.Refusal()
+	}
+	prev := n.machine.membersIndex.Load()
+	for _, s := range snapshots {
+		prev = max(prev, s.ConfigurationIndex)
+	}
+	change, err := decide(r, prev)
+	if change != nil {
+		if err := await(ctx, change); err != nil {
+			return wire.Refuse(wire.Uncertain, "%v", err)
+		}
+	}
+	return err
+}
+
+// admit adds a new node as a non-voter, in place of any member at its address. For a member it
+// records a new address. admitted says that the node has been a member before.
+func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, admitted bool) (err error) {
+	info := n.info()
+	if id != n.id() {
+		info, err = n.client().Who(ctx, string(addr))
+	}
+	if err != nil {
+		return wire.Refuse(wire.Invalid, "%s cannot be reached from %s: %v", addr, n.o.Addr, err)
+	} else if info.Node != string(id) {
+		return wire.Refuse(wire.Conflict, "another node answers at %s", addr)
+	}
+	replaced := false
+	decide := func(r *raft.Raft, prev uint64) (raft.Future, error) {
+		s, listed := n.server(id)
+		all := n.servers()
+		holder := slices.Index(addresses(all), string(addr))
+		switch {
+		case s.Address == addr:
+			return nil, nil
+		case admitted && !listed:
+			return nil, wire.Refuse(peer.Removed, "")
+		case info.Version < n.Version():
+			return nil, wire.Refuse(wire.Invalid, "the cluster has version %d and this node supports %d: upgrade it", n.Version(), info.Version)
+		case holder >= 0 && (listed || all[holder].ID == n.id()):
+			return nil, wire.Refuse(wire.Conflict, "%s is another member's address: check --id, or remove that member", addr)
+		case holder >= 0:
+			n.o.Log.Warn("a new node replaces the member at its address", "member", addr)
+			replaced = true
+			return r.RemoveServer(all[holder].ID, prev, enqueueTimeout), nil
+		}
+		n.o.Log.Info("a node joins", "member", addr)
+		return r.AddNonvoter(id, addr, prev, enqueueTimeout), nil // a voter keeps its vote
+	}
+	if err := n.changeMembers(ctx, decide); err != nil || !replaced {
+		return err
+	}
+	return n.changeMembers(ctx, decide)
+}
+
+// promote makes each non-voter a voter once it has caught up.
+func (n *Node) promote(ctx context.Context, term uint64) {
+	ready := func(s raft.Server) bool {
+		p := n.transport.Progress(s.ID, term)
+		return s.Suffrage != raft.Voter && p.Err == nil && time.Since(p.Current) < max(n.o.Failover, time.Second)
+	}
+	for pause(ctx, tickInterval) {
+		if !slices.ContainsFunc(n.servers(), ready) {
+			continue
+		}
+		_ = n.changeMembers(ctx, func(r *raft.Raft, prev uint64) (raft.Future, error) { // retried at the next tick
+			for _, s := range n.servers() {
+				if ready(s) {
+					n.o.Log.Info("a member has caught up and becomes a voter", "member", s.Address)
+					return r.AddVoter(s.ID, s.Address, prev, enqueueTimeout), nil
+				}
+			}
+			return nil, nil
+		})
+	}
+}
+
+// remove takes a member out, unless the rest would have no reachable quorum. The leader transfers
+// leadership instead of removing itself, and the caller retries at its successor.
+func (n *Node) remove(ctx context.Context, id raft.ServerID) error {
+	answers := n.surveyMembers(ctx, surveyTimeout)
+	return n.changeMembers(ctx, func(r *raft.Raft, prev uint64) (raft.Future, error) {
+		target, listed := n.server(id)
+		if !listed {
+			return nil, nil
+		}
+		voters, reachable := 0, 0
+		for _, s := range n.voters() {
+			if s.ID == id {
+				continue
+			}
+			if voters++; answers[s.ID].Node != "" {
+				reachable++
+			}
+		}
+		switch {
+		case voters == 0:
+			return nil, wire.Refuse(wire.Conflict, "%s is the only voter", target.Address)
+		case reachable <= voters/2:
+			return nil, wire.Refuse(wire.Conflict, "without %s only %d of %d voters are reachable, which is no quorum: "+
+				"start or remove the unreachable members first", target.Address, reachable, voters)
+		case id == n.id():
+			if err := n.transfer(); err != nil {
+				return nil, wire.Refuse(wire.NotReady, "%v", err)
+			}
+			return nil, n.Refusal()
+		}
+		n.o.Log.Warn("removing a member", "member", target.Address)
+		return r.RemoveServer(id, prev, enqueueTimeout), nil
+	})
+}

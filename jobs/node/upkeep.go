@@ -1,0 +1,66 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+const retryInterval = 10 * time.Second
+
+// save takes a snapshot whenever the log has grown enough, so that a restart has little to replay.
+func (n *Node) save() {
+	for pause(n.ctx, tickInterval) {
+		if !n.machine.due() {
+			continue
+		}
+		err := await(n.ctx, n.raft.Load().Snapshot())
+		if err != nil && n.ctx.Err() == nil && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			n.o.Log.Warn("snapshot failed and will be retried", "err", err)
+			pause(n.ctx, retryInterval)
+		}
+	}
+}
+
+// seal closes the directory to older programs once the cluster no longer supports them.
+func (n *Node) seal() {
+	for version := 0; pause(n.ctx, tickInterval); {
+		if n.View(func(s *queue.State) { version = s.Version() }); version >= store.Format {
+			_ = n.store.Seal() // a failure stops the node
+			return
+		}
+	}
+}
+
+// watchDisk refuses work before the disk is full, while the log can still be compacted, and hands
+// leadership to a node that has room.
+func (n *Node) watchDisk() {
+	var tried time.Time
+	for pause(n.ctx, tickInterval) {
+		free, err := freeBytes(n.o.Dir)
+		full := err == nil && free < n.o.MinFree
+		if was := n.full.Swap(full); full && !was {
+			n.o.Log.Error("the disk is nearly full: nothing is accepted", "dir", n.o.Dir, "free", free, "wanted", n.o.MinFree)
+		} else if was && !full {
+			n.o.Log.Info("the disk has room again", "dir", n.o.Dir)
+		}
+		if full && time.Since(tried) > retryInterval && n.Term() != 0 {
+			n.stepDown()
+			tried = time.Now()
+		}
+	}
+}
+
+// stepDown transfers leadership if there are other voters.
+func (n *Node) stepDown() {
+	if len(n.voters()) < 2 {
+		return
+	}
+	if err := n.transfer(); err != nil {
+		n.o.Log.Warn("leadership transfer failed", "err", err)
+	}
+}
