@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,8 @@ type conn struct {
 	missed  atomic.Bool   // a push was dropped
 	gone    chan struct{} // closed when nothing more is read
 
+	order order
+
 	// of the reader
 	known bool   // it has said the secret
 	run   []byte // requests for the log, one after another, that came together
@@ -51,7 +54,7 @@ func (r said) append(dst []byte) []byte { return append(dst, r...) }
 
 func newConn(s *Server, c net.Conn) *conn {
 	return &conn{
-		Conn: c, s: s, known: s.o.Secret == "",
+		Conn: c, s: s, known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
 		replies: make(chan reply, maxWaiting), pushes: make(chan []byte, maxWaiting), gone: make(chan struct{}),
 	}
 }
@@ -124,6 +127,20 @@ func (c *conn) served(again bool) uint64 {
 	return c.mu.term
 }
 
+// refuse makes the connection stay refused, even if the node resumes serving in the same term.
+func (c *conn) refuse() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.term = never
+}
+
+// note calls refuse if err sends the client elsewhere.
+func (c *conn) note(err error) {
+	if r, ok := errors.AsType[*wire.Refusal](err); ok && r.Word.NotHere() {
+		c.refuse()
+	}
+}
+
 // write writes replies in order, and pushes between them.
 func (c *conn) write() {
 	var out []byte
@@ -144,7 +161,11 @@ func (c *conn) write() {
 		_ = c.SetWriteDeadline(time.Now().Add(wire.MaxWait))
 		if _, err := c.Write(out); err != nil {
 			_ = c.Close() // the reader ends, too
-			for range c.replies {
+			c.refuse()
+			for r := range c.replies {
+				if d, ok := r.(deferred); ok {
+					d.finish()
+				}
 			}
 			return
 		}

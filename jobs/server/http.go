@@ -1,91 +1,130 @@
 package server
 
 import (
-	"bufio"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// http answers one request. The G of its GET has been read.
-func (s *Server) http(c net.Conn) {
-	_ = c.SetDeadline(time.Now().Add(10 * time.Minute))
-	r, err := http.ReadRequest(bufio.NewReader(io.MultiReader(strings.NewReader("G"), c)))
-	if err != nil {
-		return
-	}
-	out := bufio.NewWriter(c)
-	defer out.Flush()
-	begin := func(status int, kind string) {
-		fmt.Fprintf(out, "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: %s\r\n\r\n", status, http.StatusText(status), kind)
-	}
-	secret, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	switch {
-	case !s.secret(secret):
-		begin(http.StatusUnauthorized, "text/plain")
-	case r.URL.Path == "/metrics":
-		begin(http.StatusOK, "text/plain; version=0.0.4")
-		s.metrics(out)
-	case r.URL.Path == "/backup":
-		var state *queue.Snapshot
-		if err := s.node.Read(s.node.Term()).Do(func(s *queue.State) { state = s.Snapshot() }); err != nil {
-			begin(http.StatusServiceUnavailable, "text/plain")
-			fmt.Fprintln(out, err)
+// httpIdle is how long an HTTP client may make no progress.
+const httpIdle = 10 * time.Minute
+
+func (s *Server) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		if !s.node.Healthy() {
+			http.Error(w, "stopping", http.StatusServiceUnavailable)
 			return
 		}
-		begin(http.StatusOK, "application/octet-stream")
-		_ = state.Write(out)
-	default:
-		begin(http.StatusNotFound, "text/plain")
-	}
-}
-
-// metrics writes what Prometheus reads. The queues are those of this node, which may be behind.
-func (s *Server) metrics(to io.Writer) {
-	term := s.node.Term()
-	primary := 0
-	if term != 0 {
-		primary = 1
-	}
-	s.mu.Lock()
-	conns, members := len(s.mu.conns), len(s.mu.members)
-	s.mu.Unlock()
-	gauge := func(name, help string, value int) {
-		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s gauge\n%s %d\n", name, help, name, name, value)
-	}
-	gauge("jobd_primary", "Whether this node is the primary.", primary)
-	gauge("jobd_connections", "Connections of clients.", conns)
-	gauge("jobd_members", "Workers and others that joined.", members)
-	var queues []queueMetrics
-	s.node.View(func(st *queue.State) {
-		for _, q := range st.Queues() {
-			queues = append(queues, queueMetrics{q.Name, []uint64{
-				uint64(q.Waiting), uint64(q.Delayed), uint64(q.Running), uint64(q.Failed), q.Submitted, q.Done, q.Failures,
-			}})
+		fmt.Fprintln(w, "ok")
+	})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		switch err := s.node.Ready(); {
+		case err == nil:
+			fmt.Fprintln(w, "ok")
+		case s.authorized(r):
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		default: // the reason may name other nodes
+			http.Error(w, "not ready", http.StatusServiceUnavailable)
 		}
 	})
-	for i, m := range []struct{ name, kind, help string }{
-		{"jobd_jobs_waiting", "gauge", "Jobs that a worker can have."},
-		{"jobd_jobs_delayed", "gauge", "Jobs that are not due."},
-		{"jobd_jobs_running", "gauge", "Jobs that a worker has."},
-		{"jobd_jobs_failed", "gauge", "Jobs that failed for good and are kept."},
-		{"jobd_jobs_submitted_total", "counter", "Jobs made."},
-		{"jobd_jobs_done_total", "counter", "Jobs done."},
-		{"jobd_runs_failed_total", "counter", "Runs that failed."},
-	} {
-		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
-		for _, q := range queues {
-			fmt.Fprintf(to, "%s{queue=%q} %d\n", m.name, q.name, q.values[i])
+	mux.Handle("GET /metrics", s.private(func(w http.ResponseWriter) {
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		s.metrics(w)
+	}))
+	mux.Handle("GET /backup", s.private(s.backup))
+	if s.o.Secret != "" {
+		return mux
+	}
+	return hostguard.Handler(append([]string{s.o.Addr, s.o.Listen}, s.o.AllowHosts...), mux)
+}
+
+func (s *Server) authorized(r *http.Request) bool {
+	return s.secret(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+}
+
+func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !s.authorized(r) {
+			http.Error(w, "want the header Authorization: Bearer SECRET", http.StatusUnauthorized)
+			return
 		}
+		serve(w)
 	}
 }
 
-type queueMetrics struct {
-	name   string
-	values []uint64
+// backup announces its length, so that any HTTP client notices an interrupted download.
+func (s *Server) backup(w http.ResponseWriter) {
+	var state *queue.Snapshot
+	if err := s.node.Read(s.node.Term()).Do(func(s *queue.State) { state = s.Snapshot() }); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	var size byteCounter
+	_ = state.WriteBackup(&size)
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Length", strconv.FormatInt(int64(size), 10))
+	_ = state.WriteBackup(w)
+}
+
+type byteCounter int64
+
+func (c *byteCounter) Write(b []byte) (int, error) {
+	*c += byteCounter(len(b))
+	return len(b), nil
+}
+
+// http answers one request, whose first byte has been read, and closes the connection.
+func (s *Server) http(c net.Conn, first byte) {
+	l := &oneConn{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
+	l.conns <- httpConn{c, io.MultiReader(strings.NewReader(string(first)), c), sync.OnceFunc(func() { close(l.conns) })}
+	server := &http.Server{
+		Handler: s.handler, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
+		ErrorLog: slog.NewLogLogger(s.o.Log.Handler(), slog.LevelWarn),
+	}
+	server.SetKeepAlivesEnabled(false)
+	_ = server.Serve(l)
+}
+
+// oneConn is a listener that yields one connection and closes with it.
+type oneConn struct {
+	conns chan net.Conn
+	addr  net.Addr
+}
+
+func (l *oneConn) Accept() (net.Conn, error) {
+	if c, ok := <-l.conns; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l *oneConn) Addr() net.Addr { return l.addr }
+func (l *oneConn) Close() error   { return nil }
+
+type httpConn struct {
+	net.Conn
+	from   io.Reader
+	closed func()
+}
+
+func (c httpConn) Read(b []byte) (int, error) { return c.from.Read(b) }
+
+func (c httpConn) Write(b []byte) (int, error) {
+	_ = c.SetWriteDeadline(time.Now().Add(httpIdle))
+	return c.Conn.Write(b)
+}
+
+func (c httpConn) Close() error {
+	defer c.closed()
+	return c.Conn.Close()
 }

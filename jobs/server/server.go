@@ -2,12 +2,13 @@
 // connections that are read and answered in order, any number of requests at a time (package wire).
 // It also knows who waits for work and who joined.
 //
-// One address serves clients, the other nodes, and HTTP for two things: GET /metrics in the text
-// format of Prometheus, and GET /backup, the whole state of the primary for Options.Backup. With a
-// secret, both want "Authorization: Bearer" with it.
+// One address serves clients, the other nodes, and HTTP: GET /healthz, /readyz, /metrics in the text
+// format of Prometheus, and /backup, the leader's whole state for Options.Backup. With a secret,
+// the last two require "Authorization: Bearer" with it.
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,9 +16,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -35,6 +39,9 @@ type Options struct {
 	TLS      *tls.Config   // for clients and between nodes: Certificates, and RootCAs for those of other nodes
 	Failover time.Duration // silence of the primary after which the others elect another one; default 1 s
 	Log      *slog.Logger  // default slog.Default()
+	// AllowHosts are further names that HTTP requests may have as their Host when there is no
+	// Secret. Loopback addresses, localhost and the node's own names are always allowed.
+	AllowHosts []string
 }
 
 // Server is a running node with its clients.
@@ -42,12 +49,14 @@ type Server struct {
 	o        Options
 	node     *node.Node
 	listener net.Listener
+	handler  http.Handler
 	wg       sync.WaitGroup
 	mu       struct {
 		sync.Mutex
 		conns   map[net.Conn]*conn // nil while it is not known who it is, and for other nodes
 		members map[string]*conn
 		waiting map[string][]chan struct{} // by queue, who came first is woken first
+		leases  map[string]chan struct{}   // by request id; closed when a retry supersedes the waiting LEASE
 		changed chan struct{}              // closed when a term ends
 	}
 }
@@ -61,15 +70,17 @@ func Start(o Options) (*Server, error) {
 	if o.Listen == "" {
 		o.Listen = o.Addr
 	}
-	if err := mayListen(o); err != nil {
+	if err := errors.Join(mayListen(o), hostguard.Validate(o.AllowHosts)); err != nil {
 		return nil, err
 	}
 	l, err := net.Listen("tcp", o.Listen)
 	if err != nil {
 		return nil, err
 	}
+	// A cluster that has a member at this address tries it at least once per election timeout.
+	foundAfter := min(cmp.Or(o.Failover, time.Second), 2*time.Second)
 	if _, port, _ := net.SplitHostPort(o.Addr); port == "0" {
-		o.Addr = l.Addr().String()
+		o.Addr, foundAfter = l.Addr().String(), 0
 	}
 	if o.TLS != nil {
 		l = tls.NewListener(l, o.TLS)
@@ -77,9 +88,10 @@ func Start(o Options) (*Server, error) {
 	s := &Server{o: o, listener: l}
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[string]*conn{}
 	s.mu.waiting, s.mu.changed = map[string][]chan struct{}{}, make(chan struct{})
+	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
-		Dial: s.dial, Log: o.Log, Events: s.happened, Changed: s.changed,
+		Dial: s.dial, Log: o.Log, Events: s.happened, Changed: s.changed, FoundAfter: foundAfter,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -111,10 +123,7 @@ func mayListen(o Options) error {
 
 // dial connects to another node.
 func (s *Server) dial(ctx context.Context, addr string) (net.Conn, error) {
-	if s.o.TLS == nil {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
-	}
-	return (&tls.Dialer{Config: s.o.TLS}).DialContext(ctx, "tcp", addr)
+	return peer.Dialer(s.o.TLS)(ctx, addr)
 }
 
 // Addr is where clients reach it.
@@ -141,7 +150,7 @@ func (s *Server) accept() {
 	}
 }
 
-// greet serves a connection. The first byte tells who comes: another node, a GET, or a client.
+// greet serves a connection. The first byte tells who comes: another node, HTTP, or a client.
 func (s *Server) greet(c net.Conn) {
 	defer s.forget(c)
 	var first [1]byte
@@ -152,9 +161,8 @@ func (s *Server) greet(c net.Conn) {
 	switch first[0] {
 	case node.First:
 		s.node.Peer(c)
-	case 'G':
-		s.http(c)
-		_ = c.Close()
+	case 'G', 'H':
+		s.http(c, first[0])
 	default:
 		client := newConn(s, c)
 		s.mu.Lock()
@@ -193,8 +201,7 @@ func (s *Server) changed() {
 // Close hands the primary's role to another node, if there is one, answers what was accepted and
 // ends within seconds.
 func (s *Server) Close() error {
-	err := s.listener.Close()
-	err = errors.Join(err, s.node.Close())
+	err := errors.Join(s.node.Close(), s.listener.Close()) // the successor needs this node's vote
 	s.changed()
 	done := make(chan struct{})
 	go func() {

@@ -20,23 +20,21 @@ func (c *conn) take(frame []byte) {
 	} else if greets || !c.known {
 		err = wire.Refuse(wire.NoAuth, "HELLO %s AUTH with the secret comes first", wire.Protocol)
 	}
-	if err == nil {
-		switch q.(type) {
-		case wire.Submit, wire.Renew, wire.Finish, wire.Cancel, wire.Retry:
-			c.run = append(c.run, frame...)
-			c.count++
-			if len(c.run) >= maxEntry {
-				c.flush()
-			}
-			return
+	if id, ok := writes(q); ok && err == nil {
+		c.order.await(id)
+		c.run = append(c.run, frame...)
+		c.count++
+		if len(c.run) >= maxEntry {
+			c.flush()
 		}
+		return
 	}
 	c.flush()
 	if err != nil {
 		c.replies <- said(wire.AppendError(nil, err))
 		return
 	}
-	c.replies <- c.answer(q, frame)
+	c.replies <- c.answer(q)
 }
 
 // secret compares in constant time.
@@ -47,7 +45,9 @@ func (s *Server) secret(said string) bool {
 // flush hands what was collected to the node.
 func (c *conn) flush() {
 	if c.count > 0 {
-		c.replies <- written{c.s.node.Apply(c.served(false), c.run), c.count}
+		pending := c.s.node.Apply(c.served(false), c.run)
+		c.note(pending.Refused())
+		c.replies <- written{pending, c.count}
 		c.run, c.count = c.run[:0], 0
 	}
 }
@@ -70,13 +70,14 @@ func (w written) append(dst []byte) []byte {
 }
 
 // answer answers what changes nothing in the log, and LEASE, which may have to wait before it does.
-func (c *conn) answer(q wire.Request, frame []byte) reply {
+func (c *conn) answer(q wire.Request) reply {
 	if _, ok := q.(wire.Ping); ok {
 		return said("+PONG\r\n")
 	}
 	_, greets := q.(wire.Hello)
 	term := c.served(greets)
 	if c.s.node.Term() != term {
+		c.refuse()
 		return said(wire.AppendError(nil, c.s.node.Refusal()))
 	}
 	switch q := q.(type) {
@@ -91,9 +92,13 @@ func (c *conn) answer(q wire.Request, frame []byte) reply {
 		}
 		return said(wire.AppendOK(nil))
 	case wire.Lease:
-		return lease{c, term, q, slices.Clone(frame)}
+		return c.order.add(q, lease{c, term, wire.LeaseOnce{Lease: q}})
+	case wire.LeaseOnce:
+		return c.order.add(q, lease{c, term, q})
 	}
-	return read{c.s, c.s.node.Read(term), term, q}
+	reading := c.s.node.Read(term)
+	c.note(reading.Refused())
+	return c.order.add(q, read{c.s, reading, term, q})
 }
 
 // read answers from the state when the node is known to be the primary still.

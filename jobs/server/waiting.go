@@ -27,14 +27,15 @@ func (s *Server) leaveLocked(name string, me chan struct{}) {
 
 // lease answers a LEASE, when there is work or its time is over.
 type lease struct {
-	c     *conn
-	term  uint64
-	q     wire.Lease
-	frame []byte
+	c    *conn
+	term uint64
+	q    wire.LeaseOnce
 }
 
 func (l lease) append(dst []byte) []byte {
 	s := l.c.s
+	superseded, done := s.register(l.q.ID)
+	defer done()
 	timeout := time.NewTimer(l.q.Wait)
 	defer timeout.Stop()
 	for last := l.q.Wait == 0; ; {
@@ -51,19 +52,52 @@ func (l lease) append(dst []byte) []byte {
 			case <-changed:
 			case <-timeout.C:
 				last = true
+			case <-superseded:
 			case <-l.c.gone:
-				l.leave(woken)
-				return dst
+			}
+			if isClosed(superseded) || isClosed(l.c.gone) { // even if work came at the same moment
+				got = wire.AppendJobs(nil, nil)
 			}
 		} else if none {
 			got = wire.AppendJobs(nil, nil)
 		}
 		l.leave(woken)
 		if err != nil {
+			l.c.note(err)
 			return wire.AppendError(dst, err)
 		}
 		if len(got) > 0 {
 			return append(dst, got...)
+		}
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// register ends the wait of an earlier LEASE with that id: its client has abandoned that connection.
+func (s *Server) register(id string) (superseded chan struct{}, done func()) {
+	if id == "" {
+		return nil, func() {}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if earlier := s.mu.leases[id]; earlier != nil {
+		close(earlier)
+	}
+	superseded = make(chan struct{})
+	s.mu.leases[id] = superseded
+	return superseded, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.mu.leases[id] == superseded {
+			delete(s.mu.leases, id)
 		}
 	}
 }
@@ -75,11 +109,14 @@ func (l lease) try() (got []byte, err error) {
 		return nil, n.Refusal()
 	}
 	ready := false
-	n.View(func(s *queue.State) { ready = s.Ready(l.q.Queue) })
+	n.View(func(s *queue.State) { ready = s.Ready(l.q.Queue) || s.Granted(l.q.ID) })
 	if !ready {
 		return nil, nil
 	}
-	got, err = n.Apply(l.term, l.frame).Wait()
+	if n.Version() < 2 { // some member cannot read the options
+		l.q = wire.LeaseOnce{Lease: l.q.Lease}
+	}
+	got, err = n.Apply(l.term, l.q.Append(nil)).Wait()
 	if bytes.HasPrefix(got, []byte("*0\r\n")) {
 		return nil, nil
 	}

@@ -3,7 +3,8 @@
 // sides use these. It does no I/O and knows nothing of queues or leases.
 //
 // The protocol is RESP: a request is an array of bulk strings, replies come in the order of the
-// requests, any number of which may be under way. Each request is whole in one round trip. Words of
+// requests, any number of which may be under way. A request sees the effects of the earlier ones on
+// its connection, and of no later one. Each is whole in one round trip. Words of
 // requests may be in any letter case.
 //
 //	HELLO FD1 [AUTH secret]  [node, term]; refused by all but the primary that is ready

@@ -1,0 +1,76 @@
+package server
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/node"
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// metrics writes what Prometheus reads. The queues are those of this node, which may be behind.
+func (s *Server) metrics(to io.Writer) {
+	s.mu.Lock()
+	conns, members := len(s.mu.conns), len(s.mu.members)
+	s.mu.Unlock()
+	gauge := func(name, help string, value int) {
+		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s gauge\n%s %d\n", name, help, name, name, value)
+	}
+	gauge("jobd_primary", "Whether this node is the primary.", bit(s.node.Term() != 0))
+	gauge("jobd_ready", "Whether /readyz succeeds.", bit(s.node.Ready() == nil))
+	gauge("jobd_voters", "Voting members of the cluster.", len(s.node.Nodes()))
+	followerMetrics(to, s.node.Followers())
+	gauge("jobd_connections", "Connections of clients.", conns)
+	gauge("jobd_members", "Workers and others that joined.", members)
+	var queues []queueMetrics
+	var version int
+	s.node.View(func(st *queue.State) {
+		version = st.Version()
+		for _, q := range st.Queues() {
+			queues = append(queues, queueMetrics{q.Name, []uint64{
+				uint64(q.Waiting), uint64(q.Delayed), uint64(q.Running), uint64(q.Failed), q.Submitted, q.Done, q.Failures,
+			}})
+		}
+	})
+	gauge("jobd_cluster_version", "Version of the replicated state.", version)
+	for i, m := range []struct{ name, kind, help string }{
+		{"jobd_jobs_waiting", "gauge", "Jobs that a worker can have."},
+		{"jobd_jobs_delayed", "gauge", "Jobs that are not due."},
+		{"jobd_jobs_running", "gauge", "Jobs that a worker has."},
+		{"jobd_jobs_failed", "gauge", "Jobs that failed for good and are kept."},
+		{"jobd_jobs_submitted_total", "counter", "Jobs made."},
+		{"jobd_jobs_done_total", "counter", "Jobs done."},
+		{"jobd_runs_failed_total", "counter", "Runs that failed."},
+	} {
+		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
+		for _, q := range queues {
+			fmt.Fprintf(to, "%s{queue=%s} %d\n", m.name, text.Label(q.name), q.values[i])
+		}
+	}
+}
+
+type queueMetrics struct {
+	name   string
+	values []uint64
+}
+
+// followerMetrics has samples only on the leader.
+func followerMetrics(to io.Writer, followers []node.Follower) {
+	gauge := func(name, help string, value func(node.Follower) int) {
+		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name)
+		for _, f := range followers {
+			fmt.Fprintf(to, "%s{peer=%s} %d\n", name, text.Label(f.Addr), value(f))
+		}
+	}
+	gauge("jobd_peer_up", "Whether the member answers the leader.", func(f node.Follower) int { return bit(f.Reachable) })
+	gauge("jobd_peer_voter", "Whether the member is a voter.", func(f node.Follower) int { return bit(f.Voter) })
+	gauge("jobd_peer_lag_entries", "Log entries that the member has not acknowledged.", func(f node.Follower) int { return int(f.Lag) })
+}
+
+func bit(set bool) int {
+	if set {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// order makes a pipeline behave as if it ran in order. Writes start as soon as they are read, while
+// reads and LEASE are deferred until the earlier replies are ready. So a write waits for the deferred
+// requests that could observe it: a GET of its id, and any LIST, STATS or LEASE.
+type order struct {
+	// Owned by the reader. Deferred requests are numbered from 1.
+	deferred uint64
+	all      uint64      // the latest that observes all jobs
+	byID     [256]uint64 // the latest GET, by hash of its id
+
+	finished atomic.Uint64
+	wake     chan struct{}
+}
+
+func (o *order) slot(id string) *uint64 { return &o.byID[uint8(xxhash.Sum64String(id))] }
+
+// deferred is a reply whose request runs in the writer.
+type deferred struct {
+	reply
+	o *order
+}
+
+func (o *order) add(q wire.Request, r reply) deferred {
+	o.deferred++
+	if get, ok := q.(wire.Get); ok {
+		*o.slot(get.ID) = o.deferred
+	} else {
+		o.all = o.deferred
+	}
+	return deferred{r, o}
+}
+
+func (d deferred) append(dst []byte) []byte {
+	defer d.finish()
+	return d.reply.append(dst)
+}
+
+func (d deferred) finish() {
+	d.o.finished.Add(1)
+	select {
+	case d.o.wake <- struct{}{}:
+	default:
+	}
+}
+
+// await blocks until a write to that job may start.
+func (o *order) await(id string) {
+	for o.finished.Load() < max(o.all, *o.slot(id)) {
+		<-o.wake
+	}
+}
+
+// writes returns the id of the job that a request changes. LEASE does not count.
+func writes(q wire.Request) (id string, ok bool) {
+	switch q := q.(type) {
+	case wire.Submit:
+		return q.ID, true
+	case wire.Renew:
+		return q.ID, true
+	case wire.Finish:
+		return q.ID, true
+	case wire.Cancel:
+		return q.ID, true
+	case wire.Retry:
+		return q.ID, true
+	}
+	return "", false
+}
