@@ -13,6 +13,7 @@ package jobs
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"iter"
 	"time"
 
@@ -151,11 +152,19 @@ func (c *Client) Stats(ctx context.Context) (wire.Stats, error) {
 	return do(ctx, c, wire.GetStats{}, wire.ReadStats)
 }
 
-// Lease returns jobs to work on, as wire describes it. It holds back everything else on the connection while it
-// waits: a Worker has a Client for that alone. When its ctx ends while it waits, jobs may be leased and nobody knows;
-// they run again when that lease ends.
+// Lease returns jobs to work on, as wire describes it. It is retried under a request id, so a lost reply spends no
+// try. It holds back everything else on the connection while it waits: a Worker has a Client for that alone. If ctx
+// ends first, jobs may have been leased; each then loses a try when its lease expires.
 func (c *Client) Lease(ctx context.Context, q wire.Lease) ([]wire.Record, error) {
-	return do(ctx, c, q, wire.ReadJobs)
+	return c.lease(ctx, q, false)
+}
+
+func (c *Client) lease(ctx context.Context, q wire.Lease, confirm bool) ([]wire.Record, error) {
+	leased, err := do(ctx, c, wire.LeaseOnce{Lease: q, ID: rand.Text(), Confirm: confirm}, wire.ReadJobs)
+	if errors.Is(err, wire.Invalid) { // a version 1 leader does not know the options
+		return do(ctx, c, q, wire.ReadJobs)
+	}
+	return leased, err
 }
 
 // Renew makes the lease of j end after d from now. Error: wire.Stale.

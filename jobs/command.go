@@ -34,13 +34,16 @@ func (c *command[T]) DecodeReply(r fdengine.Reply) (err error) {
 // Submission is the command that makes a job, for who has many of them: see Client.Engine.
 type Submission struct {
 	wire.Job
-	// Since is when the job was submitted first, for who keeps it over his own restarts; zero = now. When that is
-	// longer ago than wire.Keep, and the id is not known, the answer is wire.Expired.
+	// Since is the time of the first attempt; zero = now. Persist it if you retry after a restart: the answer is then
+	// wire.Expired instead of a second job if the id may have been forgotten.
 	Since time.Time
 
 	Index uint64 // its place in the order of all jobs
-	Known bool   // it was there already
+	Known bool   // the id existed when the last send arrived
 	Sends int    // of which the last one was answered
+	// Existed reports that the job certainly existed before this call. Known without Existed means that an earlier
+	// send of this call, whose reply was lost, may have created it.
+	Existed bool
 
 	failFast bool
 }
@@ -63,12 +66,12 @@ func (s *Submission) AppendRequest(dst []byte) ([]byte, error) {
 
 // DecodeReply implements fdengine.Command.
 func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
-	s.Sends, s.Known = r.Sends, false
+	s.Sends, s.Known, s.Existed = r.Sends, false, false
 	if s.Index, err = wire.ReadIndex(r.Frame); err == nil {
 		return nil
 	}
-	if r, ok := err.(*wire.Refusal); ok && r.Word == wire.Exists {
-		s.Index, s.Known = r.Index, true
+	if refusal, ok := err.(*wire.Refusal); ok && refusal.Word == wire.Exists {
+		s.Index, s.Known, s.Existed = refusal.Index, true, !r.Maybe
 		return nil
 	}
 	return err

@@ -55,8 +55,8 @@ func (o Options) Validate() error {
 // beat is how often a member is heard of at least.
 const beat = wire.MemberTimeout / 3
 
-// budget is how often a command that may have run is sent again. All commands are safe to repeat: an id makes one
-// job, a token ends one lease.
+// budget is how often a command that may have run is sent again. An id makes one job, a request id one lease,
+// and a token ends one lease.
 const budget = 100
 
 func (o *Options) engine(p *pool.Pool) fdengine.Options {

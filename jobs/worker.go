@@ -30,8 +30,10 @@ type Worker struct {
 	Lease    time.Duration // after which another worker gets the job of one that has died; default 30 s
 }
 
-// idle is how long a lease waits for work.
-const idle = 5 * time.Second
+const (
+	idle     = time.Second     // how long a LEASE waits for work
+	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight
+)
 
 func (w Worker) withDefaults() Worker {
 	host, _ := os.Hostname()
@@ -58,8 +60,8 @@ func (w Worker) validate() error {
 	return errors.Join(errs...)
 }
 
-// Run works until ctx ends, and then returns nil when the jobs at hand have ended. It waits for a primary as long
-// as there is none. An error is one that does not heal: an option, or a wrong secret.
+// Run works until ctx ends. It then completes the LEASE in flight, runs and reports every job that it holds, and
+// returns nil. It waits for a leader as long as there is none. An error is permanent: an option, or a wrong secret.
 func (w Worker) Run(ctx context.Context) (err error) {
 	w = w.withDefaults()
 	if err := w.validate(); err != nil {
@@ -79,6 +81,8 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 	defer leases.Close()
 
+	leasing, abandon := outlive(ctx, stopWait)
+	defer abandon()
 	free := make(chan struct{}, w.Parallel)
 	for range w.Parallel {
 		free <- struct{}{}
@@ -87,10 +91,12 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		select {
 		case <-free:
 		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
 			return nil
 		}
 		count := 1 + len(free)
-		got, err := leases.Lease(ctx, wire.Lease{Queue: w.Queue, Worker: w.Name, Count: count, For: w.Lease, Wait: idle})
+		got, err := leases.lease(leasing, wire.Lease{Queue: w.Queue, Worker: w.Name, Count: count, For: w.Lease, Wait: idle}, true)
 		if ctx.Err() != nil && err != nil {
 			return nil
 		}
@@ -108,8 +114,22 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 }
 
+// outlive returns a context that ends d after ctx does.
+func outlive(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
 // work runs one job.
 func (w *Worker) work(c *Client, j *wire.Record) {
+	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
+	if j.Runs >= j.Tries && errors.Is(c.Renew(context.Background(), j, w.Lease), wire.Stale) {
+		return
+	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { w.renew(ctx, cancel, c, j) })
