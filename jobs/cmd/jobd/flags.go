@@ -25,7 +25,7 @@ type flags struct {
 	dir                   string
 	addr, listen          string
 	id, nodes             int
-	peers                 []string
+	peers, allowHosts     []string
 	secret, cert, key, ca string
 	restore               string
 	failover              time.Duration
@@ -42,7 +42,8 @@ func (f *flags) add(c *cobra.Command) {
 	fs.StringVar(&f.cert, "tls-cert", "", "`FILE` with the certificate of this node, PEM")
 	fs.StringVar(&f.key, "tls-key", "", "`FILE` with its key, PEM")
 	fs.StringVar(&f.ca, "tls-ca", "", "`FILE` with the certificate that signed those of the nodes, PEM; default the system's")
-	fs.StringVar(&f.restore, "restore", "", "`FILE` with a backup that a new cluster starts with; DIR must be empty")
+	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "further `NAMES` to accept in the HTTP Host header when there is no secret")
+	fs.StringVar(&f.restore, "restore", "", "`FILE` with a backup that a new cluster starts with; the directories of all nodes must be empty")
 	fs.DurationVar(&f.failover, "failover", time.Second, "silence of the primary after which the others elect another one; they do so at once when its process has ended")
 }
 
@@ -50,7 +51,7 @@ func (f *flags) add(c *cobra.Command) {
 func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	o = server.Options{Dir: f.dir, Addr: f.addr, Listen: f.listen, Failover: f.failover, Log: slog.New(slog.NewTextHandler(s.err, nil))}
+	o = server.Options{Dir: f.dir, Addr: f.addr, Listen: f.listen, Failover: f.failover, AllowHosts: f.allowHosts, Log: slog.New(slog.NewTextHandler(s.err, nil))}
 	done = func() {}
 	if f.failover < 50*time.Millisecond || f.failover > time.Minute {
 		bad("--failover is %v: want 50ms to 1m", f.failover)

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -29,6 +31,9 @@ func run(args []string, s std) int {
 	}
 	f.add(root)
 	root.AddCommand(workCommand(s), scheduleCommand(s), apiCommand(s))
+	if !namesDirectory(args) {
+		root.AddCommand(memberCommand(s), backupCommand(s), recoverCommand(s))
+	}
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
@@ -37,6 +42,19 @@ func run(args []string, s std) int {
 		return exitFailed
 	}
 	return exitDone
+}
+
+// namesDirectory reports whether args start a node, whose DIR may have a subcommand's name.
+func namesDirectory(args []string) bool {
+	c := &cobra.Command{}
+	new(flags).add(c)
+	fs := c.Flags()
+	return fs.Parse(args) == nil && fs.NArg() == 1 && (fs.NFlag() > 0 || isNodeDir(fs.Arg(0)))
+}
+
+func isNodeDir(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "node"))
+	return err == nil
 }
 
 const rootHelp = `jobd is a job server that survives its primary. Jobs are submitted with ids of the submitter's choice, and one id
@@ -53,11 +71,15 @@ TRYING A FAILOVER
 A CLUSTER
   Three machines tolerate the loss of one, five that of two. Each runs jobd with the same --peers, its own place in that
   list as --id, and the same --secret-file, --tls-cert, --tls-key and --tls-ca. The first start waits until all are there.
-  Clients need all addresses. Nodes are upgraded one after another: SIGTERM hands the primary's role over.
-  When a disk is lost, start the node with an empty DIR: it takes the place of the old one, and gets everything from the
-  others. A single node becomes a cluster when others are started with its address among their --peers.
+  Clients need all addresses. Upgrade one node at a time: SIGTERM transfers leadership.
 
-WATCHING AND BACKUPS
-  curl http://127.0.0.1:9991/metrics is for Prometheus. curl -f http://127.0.0.1:9991/backup -o FILE saves all jobs, from
-  the primary; jobd --restore FILE DIR begins a new cluster with them. With a secret, both want the header
+REPAIRS
+  After a disk loss, start the node with its usual flags and an empty DIR. It waits for the others to have a leader,
+  copies their log, and votes only once it has caught up. A new machine joins the same way, with --peers naming it and
+  the members; jobd member remove takes the old one out. If a majority is lost for good, see jobd recover -h.
+
+MONITORING AND BACKUPS
+  jobd member list shows each node's state and lag. Each node serves /healthz, /readyz and /metrics over HTTP.
+  jobd backup FILE saves all jobs, as does curl -f http://127.0.0.1:9991/backup -o FILE on the leader.
+  jobd --restore FILE DIR begins a new cluster with them. With a secret, /metrics and /backup require the header
   "Authorization: Bearer SECRET".`

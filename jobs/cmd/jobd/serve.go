@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs/server"
 )
+
+const stopTimeout = 30 * time.Second
 
 // serve runs one node until it is told to end, or cannot go on.
 func serve(ctx context.Context, f *flags, s std) error {
@@ -29,5 +32,12 @@ func serve(ctx context.Context, f *flags, s std) error {
 	case err = <-node.Failed():
 	}
 	stop() // a second signal ends the process at once
-	return errors.Join(err, node.Close())
+	closed := make(chan error, 1)
+	go func() { closed <- node.Close() }()
+	select {
+	case closeErr := <-closed:
+		return errors.Join(err, closeErr)
+	case <-time.After(stopTimeout): // everything acknowledged is on disk already
+		return errors.Join(err, fmt.Errorf("shutdown took more than %v: check the disk", stopTimeout))
+	}
 }

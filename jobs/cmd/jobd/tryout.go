@@ -43,7 +43,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 		args := []string{
 			"--id", strconv.Itoa(i + 1), "--peers", all, "--failover", f.failover.String(),
 			"--secret-file", f.secret, "--tls-cert", f.cert, "--tls-key", f.key, "--tls-ca", f.ca,
-			filepath.Join(f.dir, strconv.Itoa(i+1)),
+			"--allow-host", strings.Join(f.allowHosts, ","), filepath.Join(f.dir, strconv.Itoa(i+1)),
 		}
 		wg.Go(func() {
 			for ctx.Err() == nil {

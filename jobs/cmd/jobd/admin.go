@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// leaderWait is how long an administrative command waits for a leader.
+const leaderWait = 15 * time.Second
+
+// admin reaches a running cluster for the administrative commands.
+type admin struct {
+	client peer.Client
+	addrs  []string // given, and learned since
+}
+
+func newAdmin(to string, s std) (*admin, error) {
+	o, err := connection(to, s)
+	addrs, _ := cluster.ParseAddrs(o.Addrs, defaultPort)
+	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs}, err
+}
+
+// permanent is an error that an election does not cure.
+type permanent struct{ error }
+
+// untilLeader repeats an idempotent step across elections.
+func untilLeader(ctx context.Context, wait time.Duration, step func() error) error {
+	for end := time.Now().Add(wait); ; time.Sleep(200 * time.Millisecond) {
+		err := step()
+		_, final := errors.AsType[permanent](err)
+		if r, ok := errors.AsType[*wire.Refusal](err); ok {
+			final = !r.Word.NotHere() && r.Word != wire.Uncertain
+		}
+		if err == nil || final || ctx.Err() != nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+// survey returns the nodes' answers, and the address of the leader among them or "".
+func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leader string, err error) {
+	if answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second); len(answers) == 0 {
+		return nil, "", fmt.Errorf("no node answers: %w", err)
+	}
+	for addr, i := range answers {
+		switch {
+		case i.Leader != "" && !slices.Contains(a.addrs, i.Leader):
+			a.addrs = append(a.addrs, i.Leader)
+			return a.survey(ctx)
+		case i.Leader == addr && leader != "":
+			return nil, "", fmt.Errorf("both %s and %s claim to lead: --to may name two clusters", leader, addr)
+		case i.Leader == addr:
+			leader = addr
+		}
+	}
+	return answers, leader, nil
+}
+
+// members returns the leader's view if possible. Without a leader it returns another node's view
+// together with an error.
+func (a *admin) members(ctx context.Context) (view peer.View, err error) {
+	answers, leader, err := a.survey(ctx)
+	if err != nil {
+		return view, err
+	}
+	err = errors.New("the nodes that answer have no cluster yet, or need an upgrade for this command")
+	for _, addr := range append([]string{leader}, slices.Sorted(maps.Keys(answers))...) {
+		if i := answers[addr]; i.Version >= 2 && i.Last > 0 {
+			if view, err = a.client.Members(ctx, addr); err == nil {
+				break
+			}
+		}
+	}
+	if err == nil && (leader == "" || view.Leader == "") {
+		err = fmt.Errorf("%s sees no reachable leader: start the missing members, or see jobd recover -h", view.From)
+	}
+	return view, err
+}
