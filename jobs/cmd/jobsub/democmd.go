@@ -32,7 +32,7 @@ func demoCommand(s std, code *int) *cobra.Command {
 
 Each file below GOROOT becomes a job with its path, size and hash; the list is repeated under new ids until
 there are enough jobs. They go to a server inside this process unless --to names another. Afterwards every job
-is read back, and id, queue and payload are compared.`,
+is read back, and id, queue and payload are compared. Without a Go installation, the only file is jobsub itself.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			w := &work{std: s, flags: f, in: strings.NewReader("")}
@@ -40,16 +40,8 @@ is read back, and id, queue and payload are compared.`,
 			if jobs < 1 {
 				faults = append(faults, fmt.Errorf("--jobs is %d: want at least 1", jobs))
 			}
-			var err error
-			if root == "" {
-				root, err = goroot(c.Context())
-				faults = append(faults, err)
-			}
-			var files []fileInfo
-			if root != "" {
-				files, err = survey(root)
-				faults = append(faults, err)
-			}
+			files, source, err := demoFiles(c.Context(), root)
+			faults = append(faults, err)
 			if err := errors.Join(faults...); err != nil {
 				*code = w.do(c.Context(), err)
 				return nil
@@ -59,7 +51,7 @@ is read back, and id, queue and payload are compared.`,
 			if w.exact {
 				where = "a server inside this process"
 			}
-			fmt.Fprintf(s.err, "%d files below %s become %d jobs for %s\n", len(files), root, jobs, where)
+			fmt.Fprintf(s.err, "%d files below %s become %d jobs for %s\n", len(files), source, jobs, where)
 			w.target, w.options = to, f.submitOptions()
 			w.options.Format = submit.FormatNDJSON
 			in, out := io.Pipe()
@@ -74,6 +66,26 @@ is read back, and id, queue and payload are compared.`,
 	f.soften(c, "jobs")
 	c.Flags().StringVar(&root, "root", "", "make the jobs of the files below `DIR` instead of GOROOT")
 	return c
+}
+
+// demoFiles returns the files that become jobs and their directory: root, or else GOROOT. On a
+// machine without Go it returns the running executable.
+func demoFiles(ctx context.Context, root string) (files []fileInfo, dir string, err error) {
+	if root == "" {
+		root, err = goroot(ctx)
+	}
+	if errors.Is(err, exec.ErrNotFound) {
+		self, err := os.Executable()
+		if err != nil {
+			return nil, "", err
+		}
+		hash, size, err := hashFile(self)
+		return []fileInfo{{filepath.Base(self), size, fmt.Sprintf("%016x", hash)}}, filepath.Dir(self), err
+	}
+	if err == nil {
+		files, err = survey(root)
+	}
+	return files, root, err
 }
 
 // goroot asks the go command where it lives.

@@ -251,6 +251,13 @@ func TestWaitingForTypedJobsIsSaid(t *testing.T) {
 	require.NotContains(t, piped, "reading jobs")
 }
 
+func TestTheDemoRunsWithoutAGoInstallation(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	code, out, errs := jobsub("", "demo", "--jobs", "100")
+	require.Zero(t, code, errs)
+	require.Contains(t, out, "accepted=100 answered=100 not_sent=0 maybe=0 lost=0 duplicated=0 ")
+}
+
 func TestTheDemoReadsBackEveryJob(t *testing.T) {
 	root := t.TempDir()
 	for i := range 7 {
