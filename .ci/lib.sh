@@ -33,3 +33,10 @@ use_local_origin() {
   export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1
   export GIT_CONFIG_KEY_0=url.file://$work/origin.git.insteadOf GIT_CONFIG_VALUE_0=https://$module
 }
+
+# The packages of the four commands.
+commands=("$module/jobs/cmd/jobd" "$module/jobs/cmd/jobsub" "$module/fdproxy" "$module/fleet")
+
+sha256() {
+  if command -v sha256sum >/dev/null; then sha256sum "$@"; else shasum -a 256 "$@"; fi
+}
