@@ -34,7 +34,7 @@ func TestClientsOfOtherLanguagesWorkUnchanged(t *testing.T) {
 				}
 				why = append(out, err.Error()...)
 			}
-			t.Skipf("%s", why)
+			t.Skipf("the client library is not installed: %s", why)
 		})
 	}
 }
@@ -66,7 +66,7 @@ func runClient(t *testing.T, args ...string) {
 
 func TestRedisCLIWorks(t *testing.T) {
 	if _, err := exec.LookPath("redis-cli"); err != nil {
-		t.Skip(err)
+		t.Skip("redis-cli is not installed")
 	}
 	socket, _ := start(t, durable(t).Addr())
 	for script, want := range map[string]string{
