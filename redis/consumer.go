@@ -72,6 +72,11 @@ type StreamConsumer struct {
 	behind bool          // there may be pending entries above last
 	cursor string        // where to look on for entries whose time to run is over
 	look   time.Time     // when to do that
+
+	// The server may run the read of a cut connection after the check for pending entries. Its entries
+	// then lie between last and the first entry of the next read.
+	inDoubt bool                           // a read was cut, and none has been answered since
+	gap     struct{ after, before string } // the ids still to check, exclusive; none if before is empty
 }
 
 // NewStreamConsumer makes a StreamConsumer. It sends nothing before the first Reserve.
@@ -94,6 +99,7 @@ const (
 // Reserve waits for a job until ctx ends. That loses nothing: what the server hands out at that moment
 // is for the next Reserve. Errors are fdengine.ErrUnavailable when there was no server for MaxOutage,
 // ErrClosed, and what the server refuses for good; the consumer can be used after each but ErrClosed.
+// A deadline must leave time to dial a connection: the dial is canceled with ctx.
 func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -157,7 +163,7 @@ func codeOf(err error) string {
 
 // makeGroup makes the group, and the stream where there is none.
 func (c *StreamConsumer) makeGroup(ctx context.Context) error {
-	c.last, c.cursor = noID, noID
+	c.last, c.cursor, c.gap.before = noID, noID, ""
 	make := NewCmd("XGROUP", "CREATE", c.o.Stream, c.o.Group, "0", "MKSTREAM").WithClass(carry.Replay)
 	if err := c.client.Do(ctx, make); codeOf(err) != "BUSYGROUP" {
 		return err
@@ -197,6 +203,17 @@ func (c *StreamConsumer) fresh() bool { return time.Since(c.since) < c.o.TTR/2 }
 // fetch reads entries: first those that this consumer has and does not know of, then those whose time
 // to run is over, then new ones, for which it waits until it is time to look again.
 func (c *StreamConsumer) fetch(ctx context.Context) ([]StreamEntry, error) {
+	if c.gap.before != "" {
+		left, _, err := c.pending(ctx, "("+c.gap.after, "("+c.gap.before, c.o.Batch)
+		if err != nil {
+			return nil, err
+		}
+		if len(left) > 0 {
+			c.gap.after = left[len(left)-1].ID
+			return left, nil
+		}
+		c.gap.before = ""
+	}
 	if c.behind {
 		left, _, err := c.pending(ctx, "("+c.last, "+", c.o.Batch)
 		if err != nil || len(left) > 0 {
@@ -221,15 +238,28 @@ func (c *StreamConsumer) fetch(ctx context.Context) ([]StreamEntry, error) {
 			return late, nil
 		}
 	}
+	return c.readNew(ctx)
+}
+
+// readNew waits for entries that no consumer has read yet.
+func (c *StreamConsumer) readNew(ctx context.Context) ([]StreamEntry, error) {
 	read := XReadGroup(c.o.Group, c.o.Name, c.o.Stream, ">", c.o.Batch, max(time.Until(c.look), time.Millisecond))
 	if err := c.client.Blocking(ctx, read); err != nil {
+		c.inDoubt = c.inDoubt || fdengine.FateOf(err) == carry.MaybeExecuted
 		return nil, err
 	}
 	streams, err := read.StreamEntries()
 	if err == Nil {
 		err = nil
 	}
-	return streams[c.o.Stream], err
+	entries := streams[c.o.Stream]
+	if c.inDoubt {
+		c.inDoubt, c.behind = false, true
+		if len(entries) > 0 {
+			c.gap.after, c.gap.before = c.last, entries[0].ID
+		}
+	}
+	return entries, err
 }
 
 // again reads an entry that may have been handed out before, or be another consumer's by now. Its

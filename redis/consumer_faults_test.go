@@ -69,13 +69,15 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 	require.Equal(t, "0", s.Text("XLEN", "jobs"))
 }
 
+// The deadline doubles after a cancellation and halves after a job, so it falls in every phase of
+// Reserve on any machine. A fixed one shorter than a dial never gets a cut connection replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	for name, wait := range map[string]time.Duration{"the server is asked": 0, "the connection is cut": -1} {
 		t.Run(name, func(t *testing.T) {
 			s.Text("FLUSHALL")
 			client := connect(t, Options{Addr: s.Addr(), CancelWait: wait})
-			c := consume(t, client, "me", nil)
+			c := consume(t, client, "me", func(o *StreamOptions) { o.TTR = time.Hour })
 			var wg sync.WaitGroup
 			wg.Go(func() {
 				for i := range 500 {
@@ -84,15 +86,18 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 			})
 			seen := map[string]int{}
 			cancelled := 0
-			for len(seen) < 500 {
-				ctx, cancel := context.WithTimeout(bg, 300*time.Microsecond)
+			for timeout := time.Millisecond; len(seen) < 500; {
+				require.Less(t, timeout, 30*time.Second, "an entry is stranded after %d jobs", len(seen))
+				ctx, cancel := context.WithTimeout(bg, timeout)
 				job, err := c.Reserve(ctx)
 				cancel()
 				if err != nil {
 					require.ErrorIs(t, err, context.DeadlineExceeded)
 					cancelled++
+					timeout = 2*timeout + time.Microsecond
 					continue
 				}
+				timeout /= 2
 				seen[job.Fields["n"]]++
 				require.NoError(t, job.Ack(bg))
 			}
@@ -116,14 +121,15 @@ func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
 		c := consume(t, client, fmt.Sprint("c", i), nil)
 		for range 4 {
 			wg.Go(func() {
-				for ctx.Err() == nil {
-					short, leave := context.WithTimeout(ctx, 5*time.Millisecond)
+				for misses := 0; ctx.Err() == nil; misses++ {
+					short, leave := context.WithTimeout(ctx, 5*time.Millisecond<<(misses/4))
 					job, err := c.Reserve(short)
 					leave()
 					if err != nil {
 						require.ErrorIs(t, err, short.Err())
 						continue
 					}
+					misses = 0
 					for job.Ack(bg) != nil { // as often as it takes
 					}
 					done <- job.Fields["n"]
@@ -216,6 +222,45 @@ func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testin
 	_, err := c.Reserve(ctx)
 	require.ErrorIs(t, err, fdengine.ErrTooLarge)
 	reserve("6-0", 2)
+}
+
+// lateRead reports the first blocking read as cut, and runs it just before the second.
+type lateRead struct {
+	*Client
+	reads int
+}
+
+func (l *lateRead) Blocking(ctx context.Context, cmd *Cmd) error {
+	switch l.reads++; l.reads {
+	case 1:
+		return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: io.EOF}
+	case 2:
+		if err := l.Client.Blocking(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	return l.Client.Blocking(ctx, cmd)
+}
+
+// A server may run the read of a cut connection after the consumer has checked its pending entries.
+func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	client := connect(t, Options{Addr: s.Addr()})
+	for _, jobs := range []int{5, 25} { // the next read is empty, or returns later entries
+		s.Text("FLUSHALL")
+		addJobs(t, client, 0, jobs)
+		c := consume(t, &lateRead{Client: client}, "me", func(o *StreamOptions) { o.TTR = time.Hour })
+		ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+		defer cancel()
+		seen := map[string]int{}
+		for range jobs {
+			job, err := c.Reserve(ctx) // not acknowledged: a job that is held must not come again
+			require.NoError(t, err)
+			seen[job.Fields["n"]]++
+		}
+		require.Equal(t, once(0, jobs), seen)
+		require.Empty(t, work(t, c, 0))
+	}
 }
 
 func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
