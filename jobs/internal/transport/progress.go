@@ -1,11 +1,14 @@
 package transport
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
+
+var errLaterTerm = errors.New("the member is in a later term")
 
 // Progress is what a follower has acknowledged in the leader's term.
 type Progress struct {
@@ -68,8 +71,11 @@ func (t *Transport) members(term uint64) []raft.Server {
 // backoff grows to 10 s, during which a restarted follower cannot help to commit.
 func (t *Transport) awaitContact(id raft.ServerID, term uint64) {
 	failed := time.Now()
-	for slices.ContainsFunc(t.members(term), func(s raft.Server) bool { return s.ID == id }) &&
-		!t.Progress(id, term).Contact.After(failed) {
+	for slices.ContainsFunc(t.members(term), func(s raft.Server) bool { return s.ID == id }) {
+		// A leader learns of a later term only from replication, not from heartbeats.
+		if p := t.Progress(id, term); p.Contact.After(failed) || errors.Is(p.Err, errLaterTerm) {
+			return
+		}
 		time.Sleep(pollInterval)
 	}
 }

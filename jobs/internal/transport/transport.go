@@ -80,7 +80,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *
 	if err == nil && a.Success {
 		match = lastIndex(q)
 	}
-	if err != nil || a.Term == q.Term {
+	if err == nil && a.Term != q.Term {
+		t.record(id, q.Term, sent, 0, errLaterTerm)
+	} else {
 		t.record(id, q.Term, sent, match, err)
 	}
 	if err != nil && lastIndex(q) != 0 {
