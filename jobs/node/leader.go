@@ -95,8 +95,10 @@ func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
 		return
 	}
 	answers := n.surveyMembers(ctx, timeout)
-	n.membershipMu.Lock()
-	defer n.membershipMu.Unlock()
+	if !n.beginChange(ctx) {
+		return
+	}
+	defer n.endChange()
 	version := queue.Version
 	for _, s := range n.servers() {
 		version = min(version, answers[s.ID].Version)

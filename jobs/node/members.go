@@ -50,11 +50,25 @@ func (n *Node) Joined() bool {
 	return ok && s.Suffrage == raft.Voter && string(s.Address) == n.o.Addr
 }
 
+// beginChange waits for other changes of membership or version. It returns false if ctx ends first.
+func (n *Node) beginChange(ctx context.Context) bool {
+	select {
+	case n.changing <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (n *Node) endChange() { <-n.changing }
+
 // changeMembers calls decide on the leader while the membership is committed. decide returns the
 // change that it requested, if any; Raft rejects it unless prev is still the membership's index.
 func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev uint64) (raft.Future, error)) error {
-	n.membershipMu.Lock()
-	defer n.membershipMu.Unlock()
+	if !n.beginChange(ctx) {
+		return n.Refusal()
+	}
+	defer n.endChange()
 	r, term := n.raft.Load(), n.leading.Load()
 	if !leads(r, term) || await(ctx, r.Barrier(enqueueTimeout)) != nil || !leads(r, term) {
 		return n.Refusal()

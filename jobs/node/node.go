@@ -90,15 +90,15 @@ type Node struct {
 	caller  atomic.Pointer[string] // a node whose cluster expects a member at this address
 	sponsor atomic.Pointer[string] // the version 1 leader that is admitting this node
 
-	// Leading. Lock order: membershipMu, proposer.
-	leading      atomic.Uint64 // latest term in which it caught up as the leader
-	term         atomic.Uint64 // latest term in which it served
-	suspended    atomic.Int32  // requests are refused while this is positive
-	version      atomic.Int64  // of new entries
-	membershipMu sync.Mutex    // serializes changes of membership and version
-	proposer     proposer
-	reads        chan struct{} // a read is waiting for heartbeats
-	hangups      chan string   // a connection from this leader has closed
+	// Leading. Lock order: changing, proposer.
+	leading   atomic.Uint64 // latest term in which it caught up as the leader
+	term      atomic.Uint64 // latest term in which it served
+	suspended atomic.Int32  // requests are refused while this is positive
+	version   atomic.Int64  // of new entries
+	changing  chan struct{} // a semaphore for changes of membership and version
+	proposer  proposer
+	reads     chan struct{} // a read is waiting for heartbeats
+	hangups   chan string   // a connection from this leader has closed
 
 	ctx     context.Context // ends at Close or the first failure
 	cancel  context.CancelFunc
@@ -118,7 +118,7 @@ func Open(o Options) (_ *Node, err error) {
 	}
 	n := &Node{
 		o: o, failed: make(chan error, 1), stopped: make(chan struct{}),
-		reads: make(chan struct{}, 1), hangups: make(chan string, 1),
+		changing: make(chan struct{}, 1), reads: make(chan struct{}, 1), hangups: make(chan string, 1),
 	}
 	if n.store, err = store.Open(store.Options{Dir: o.Dir, OnFailure: n.fail}); err != nil {
 		return nil, advise(o.Dir, err)

@@ -1,0 +1,178 @@
+package node
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// cluster runs real nodes over in-memory links that a test can cut.
+type cluster struct {
+	t     *testing.T
+	peers []string
+	dirs  map[string]string
+	wg    sync.WaitGroup
+	mu    struct {
+		sync.Mutex
+		nodes map[string]*Node
+		links map[link][]net.Conn
+		cut   map[link]bool
+		log   strings.Builder
+	}
+}
+
+type link struct{ from, to string }
+
+func newCluster(t *testing.T, peers ...string) *cluster {
+	c := &cluster{t: t, peers: peers, dirs: map[string]string{}}
+	c.mu.nodes, c.mu.links, c.mu.cut = map[string]*Node{}, map[link][]net.Conn{}, map[link]bool{}
+	for _, addr := range []string{"a", "b", "c", "d"} {
+		c.dirs[addr] = t.TempDir()
+	}
+	t.Cleanup(func() {
+		c.kill("a", "b", "c", "d")
+		c.wg.Wait()
+		if t.Failed() {
+			t.Log(c.log())
+		}
+	})
+	return c
+}
+
+// three returns a serving cluster of a, b and c.
+func three(t *testing.T) *cluster {
+	c := newCluster(t, "a", "b", "c")
+	c.start(c.peers...)
+	c.ready(c.peers...)
+	return c
+}
+
+func (c *cluster) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.log.Write(b)
+}
+
+func (c *cluster) log() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.log.String()
+}
+
+func (c *cluster) node(addr string) *Node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.nodes[addr]
+}
+
+func (c *cluster) start(addrs ...string) {
+	for _, addr := range addrs {
+		c.open(Options{Addr: addr, Peers: c.peers})
+	}
+}
+
+func (c *cluster) open(o Options) *Node {
+	o.Dir, o.Log = c.dirs[o.Addr], slog.New(slog.NewTextHandler(c, nil)).With("node", o.Addr)
+	o.Dial = func(_ context.Context, to string) (net.Conn, error) { return c.dial(link{o.Addr, to}) }
+	n, err := Open(o)
+	require.NoError(c.t, err)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.nodes[o.Addr] = n
+	return n
+}
+
+func (c *cluster) dial(l link) (net.Conn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.mu.nodes[l.to]
+	if n == nil || c.mu.cut[l] {
+		return nil, syscall.ECONNREFUSED
+	}
+	here, there := net.Pipe()
+	c.mu.links[l] = append(c.mu.links[l], there)
+	c.wg.Go(func() {
+		if _, err := io.ReadFull(there, make([]byte, 1)); err == nil {
+			n.Peer(there)
+		}
+	})
+	return here, nil
+}
+
+// sever resets and refuses the connections that from makes, or allows them again.
+func (c *cluster) sever(from, to string, cut bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.cut[link{from, to}] = cut
+	for _, conn := range c.mu.links[link{from, to}] {
+		_ = conn.Close()
+	}
+	delete(c.mu.links, link{from, to})
+}
+
+// kill stops nodes without a leadership transfer.
+func (c *cluster) kill(addrs ...string) {
+	for _, addr := range addrs {
+		if n := c.node(addr); n != nil {
+			c.mu.Lock()
+			delete(c.mu.nodes, addr)
+			c.mu.Unlock()
+			n.cancel()
+			require.NoError(c.t, n.Close())
+		}
+	}
+}
+
+func (c *cluster) wipe(addr string) {
+	c.kill(addr)
+	require.NoError(c.t, os.RemoveAll(c.dirs[addr]))
+}
+
+func (c *cluster) until(f func() bool) {
+	c.t.Helper()
+	require.Eventually(c.t, f, time.Minute, 10*time.Millisecond)
+}
+
+func (c *cluster) ready(addrs ...string) {
+	c.t.Helper()
+	for _, addr := range addrs {
+		c.until(func() bool { return c.node(addr).Ready() == nil })
+	}
+}
+
+func (c *cluster) leader() (n *Node) {
+	c.t.Helper()
+	c.until(func() bool {
+		for addr := range c.dirs {
+			if n = c.node(addr); n != nil && n.Term() != 0 {
+				return true
+			}
+		}
+		return false
+	})
+	return n
+}
+
+func (c *cluster) submit(id string) {
+	n := c.leader()
+	_, err := n.Apply(n.Term(), wire.Submit{Job: wire.Job{ID: id, Queue: "q"}}.Append(nil)).Wait()
+	require.NoError(c.t, err)
+}
+
+func (c *cluster) job(id string) (j *wire.Record) {
+	n := c.leader()
+	require.NoError(c.t, n.Read(n.Term()).Do(func(s *queue.State) { j = s.Get(id) }))
+	return j
+}

@@ -1,0 +1,73 @@
+package node
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+var seeds = flag.Uint64("node.seeds", 4, "random fault schedules")
+
+// Virtual time lets faults land between the steps of an election or a replacement.
+func TestRandomFaultsLoseNothingAndHeal(t *testing.T) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { randomFaults(three(t), rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+func randomFaults(c *cluster, rnd *rand.Rand) {
+	defer time.AfterFunc(5*time.Minute, func() { panic("no progress:\n" + c.log()) }).Stop()
+	var acked []string
+	wiped := "" // at most one node is without its history
+	for step := range 80 {
+		if n := c.node(wiped); n != nil && n.Ready() == nil {
+			wiped = ""
+		}
+		switch addr, kind := c.peers[rnd.IntN(3)], rnd.IntN(8); {
+		case c.node(addr) == nil:
+			c.start(addr)
+		case kind == 0:
+			c.kill(addr)
+		case kind == 1:
+			require.NoError(c.t, c.node(addr).Close())
+			c.kill(addr)
+		case kind == 2 && (wiped == "" || wiped == addr):
+			wiped = addr
+			c.wipe(addr)
+			c.start(addr)
+		default:
+			c.sever(addr, c.peers[rnd.IntN(3)], kind == 3)
+		}
+		time.Sleep(time.Duration(rnd.IntN(1<<rnd.IntN(13))) * time.Millisecond)
+		for _, addr := range c.peers {
+			if n, id := c.node(addr), fmt.Sprint(addr, step); n != nil {
+				if _, err := n.Apply(n.Term(), wire.Submit{Job: wire.Job{ID: id, Queue: "q"}}.Append(nil)).Wait(); err == nil {
+					acked = append(acked, id)
+				}
+				require.True(c.t, n.Healthy(), addr)
+			}
+		}
+	}
+	for _, from := range c.peers {
+		for _, to := range c.peers {
+			c.sever(from, to, false)
+		}
+		if c.node(from) == nil {
+			c.start(from)
+		}
+	}
+	time.Sleep(3 * time.Second)
+	c.ready(c.peers...)
+	for _, id := range acked {
+		require.NotNil(c.t, c.job(id), id)
+	}
+}

@@ -1,0 +1,151 @@
+package node
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// elections is long enough for several of them.
+const elections = 10 * time.Second
+
+// A wiped node used to vote as its predecessor, and so elected a follower that had missed jobs.
+func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.kill("c")
+		c.submit("acknowledged")
+		c.kill("b")
+		c.wipe("a")
+		c.start("a", "c")
+		time.Sleep(elections)
+		require.ErrorContains(t, c.node("a").Ready(), "cannot vote")
+		require.ErrorContains(t, c.node("c").Ready(), "no leader")
+		c.start("b")
+		c.ready("a", "b", "c")
+		require.NotNil(t, c.job("acknowledged"))
+	})
+}
+
+func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		old := c.node("b").id()
+		c.wipe("b")
+		c.sever("a", "b", true)
+		c.start("b")
+		c.until(func() bool { return c.node("b").raft.Load() != nil })
+		for _, target := range []string{string(old), ""} { // version 1 names none
+			require.ErrorIs(t, c.node("c").client().Call(t.Context(), "b", peer.Log, "c", target), wire.Conflict)
+		}
+		c.kill("a")
+		time.Sleep(elections)
+		require.Zero(t, c.node("c").Term())
+	})
+}
+
+func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.wipe("a")
+		n := c.open(Options{Addr: "a", FoundAfter: time.Second})
+		c.ready("a")
+		require.Len(t, n.Nodes(), 3)
+		c.until(func() bool { return strings.Contains(c.log(), "--peers differs") })
+	})
+}
+
+func TestAFounderDoesNotServeAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		c.sever("b", "a", true)
+		c.sever("c", "a", true)
+		c.start("a", "b", "c")
+		time.Sleep(elections)
+		require.ErrorContains(t, c.node("a").Ready(), "1 of 3 founding peers")
+		c.sever("b", "a", false)
+		c.submit("on a majority")
+	})
+}
+
+func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		a := c.open(Options{Addr: "a"})
+		c.submit("before")
+		c.start("b")
+		c.until(func() bool { return len(a.servers()) == 2 })
+		c.kill("b")
+		time.Sleep(elections)
+		require.Equal(t, []string{"a"}, a.Nodes())
+		c.kill("a")
+		c.start("a")
+		c.submit("after")
+	})
+}
+
+func TestAVoterThatMissedAPromotionElectsThePromotedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.kill("c")
+		c.open(Options{Addr: "d", Peers: []string{"a", "d"}})
+		c.ready("d")
+		require.NoError(t, c.leader().remove(t.Context(), c.node("b").id()))
+		c.submit("acknowledged")
+		c.kill("a", "b")
+		c.start("c")
+		require.NotNil(t, c.job("acknowledged"))
+	})
+}
+
+func TestRemovalKeepsAQuorumAndIsFinal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		dead := c.node("c").id()
+		c.kill("c")
+		require.ErrorContains(t, c.leader().remove(t.Context(), c.node("b").id()), "no quorum")
+		require.NoError(t, c.leader().remove(t.Context(), dead))
+		require.NoError(t, c.leader().remove(t.Context(), dead), "a retry")
+		c.start("c")
+		require.ErrorIs(t, <-c.node("c").Failed(), errRemoved)
+		require.ElementsMatch(t, []string{"a", "b"}, c.leader().Nodes())
+	})
+}
+
+func TestAMemberMovesToANewAddressWithItsDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.kill("c")
+		c.dirs["d"], c.peers = c.dirs["c"], []string{"a", "b", "d"}
+		c.start("d")
+		c.ready("d")
+		require.ElementsMatch(t, c.peers, c.leader().Nodes())
+	})
+}
+
+func TestABackupIsRestoredFromAnyPeerOrRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backup := func(requests []byte) *bytes.Buffer {
+			s, b := queue.New(), new(bytes.Buffer)
+			_, err := s.Apply(nil, append(queue.AppendEntry(nil, time.Now()), requests...))
+			require.NoError(t, err)
+			require.NoError(t, s.Snapshot().WriteBackup(b))
+			return b
+		}
+		c := newCluster(t, "a", "b", "c")
+		c.start("a", "c")
+		c.open(Options{Addr: "b", Peers: c.peers, Backup: backup(submit)})
+		require.NotNil(t, c.job("a"))
+		c.wipe("c")
+		n := c.open(Options{Addr: "c", Peers: c.peers, Backup: backup(nil)})
+		require.ErrorContains(t, <-n.Failed(), "the backup was not restored")
+	})
+}
