@@ -49,7 +49,7 @@ func (s *Server) routes() http.Handler {
 }
 
 func (s *Server) authorized(r *http.Request) bool {
-	return s.secret(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+	return s.o.Secret == "" || s.secret(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 }
 
 func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {

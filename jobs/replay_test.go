@@ -1,0 +1,103 @@
+package jobs_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/server"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// lossy starts a server behind a relay, which cuts the connection instead of passing on the first
+// reply that contains mark.
+func lossy(t *testing.T, mark string) jobs.Options {
+	backend := start(t, server.Options{}).Addr()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	var wg sync.WaitGroup
+	var dropped atomic.Bool
+	relay := func(client net.Conn) {
+		defer client.Close()
+		node, err := net.Dial("tcp", backend)
+		if err != nil {
+			return
+		}
+		wg.Go(func() {
+			defer node.Close()
+			_, _ = io.Copy(node, client)
+		})
+		for b := make([]byte, 4096); ; {
+			n, err := node.Read(b)
+			if err != nil || bytes.Contains(b[:n], []byte(mark)) && !dropped.Swap(true) {
+				return
+			}
+			_, _ = client.Write(b[:n])
+		}
+	}
+	wg.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			wg.Go(func() { relay(c) })
+		}
+	})
+	t.Cleanup(func() {
+		_ = l.Close()
+		wg.Wait()
+		require.True(t, dropped.Load())
+	})
+	return jobs.Options{Addrs: []string{l.Addr().String()}}
+}
+
+func TestALeaseWhoseReplyIsLostStillDeliversItsJob(t *testing.T) {
+	c := connect(t, lossy(t, "the payload"))
+	_, err := c.Submit(t.Context(), wire.Job{Queue: "q", Payload: []byte("the payload"), Tries: 1})
+	require.NoError(t, err)
+	leased, err := c.Lease(t.Context(), wire.Lease{Queue: "q", Count: 1, For: time.Minute})
+	require.NoError(t, err)
+	require.Len(t, leased, 1)
+	require.Equal(t, 1, leased[0].Runs)
+}
+
+func TestASubmissionTellsItsOwnReplayFromAnEarlierJob(t *testing.T) {
+	c := connect(t, lossy(t, ":1\r\n"))
+	for _, existed := range []bool{false, true} {
+		s, err := c.Submit(t.Context(), wire.Job{ID: "a", Queue: "q"})
+		require.NoError(t, err)
+		require.True(t, s.Known)
+		require.Equal(t, existed, s.Existed)
+	}
+}
+
+// A stopping worker used to abandon its LEASE in flight, whose one-try jobs then failed unrun.
+func TestAStoppingWorkerLeavesNoJobLeased(t *testing.T) {
+	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
+	c := connect(t, o)
+	var ran atomic.Uint64
+	for round := range 20 {
+		for i := range 20 {
+			_, err := c.Submit(t.Context(), wire.Job{ID: fmt.Sprint(round, "-", i), Queue: "q", Tries: 1})
+			require.NoError(t, err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		require.NoError(t, jobs.Worker{Options: o, Queue: "q", Parallel: 4, Handle: func(context.Context, *wire.Record) ([]byte, error) {
+			if ran.Add(1)%10 == 0 {
+				stop()
+			}
+			return nil, nil
+		}}.Run(ctx))
+		stop()
+		stats, err := c.Stats(t.Context())
+		require.NoError(t, err)
+		require.Zero(t, stats.Queues[0].Running)
+		require.Equal(t, ran.Load(), stats.Queues[0].Done)
+	}
+}

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func TestAForeignHostIsRefusedUnlessAllowed(t *testing.T) {
+	s := start(t, Options{AllowHosts: []string{"jobs.example"}})
+	require.NoError(t, primary(t, s).Close())
+	for host, want := range map[string]string{"other.example": "403", "jobs.example:80": "200", "localhost": "200"} {
+		for _, request := range []string{"GET /backup", "GET /metrics", "HEAD /healthz"} {
+			c := dial(t, s)
+			fmt.Fprintf(c, "%s HTTP/1.1\r\nHost: %s\r\n\r\n", request, host)
+			reply, err := io.ReadAll(c)
+			require.NoError(t, err)
+			require.Contains(t, string(reply), "HTTP/1.1 "+want)
+		}
+	}
+}
+
+func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
+	addrs := freeAddrs(t, 3)
+	o := Options{Peers: addrs, Secret: "open sesame"}
+	var all []*Server
+	for _, o.Addr = range addrs {
+		if len(all) > 0 {
+			alive, _ := get(t, "http://"+addrs[0]+"/healthz", "")
+			ready, _ := get(t, "http://"+addrs[0]+"/readyz", "")
+			require.Equal(t, []int{200, 503}, []int{alive, ready})
+		}
+		all = append(all, start(t, o))
+	}
+	shows := func(path, want string, on ...string) {
+		require.Eventually(t, func() (found bool) {
+			for _, addr := range on {
+				status, body := get(t, "http://"+addr+path, o.Secret)
+				found = found || status == 200 && strings.Contains(body, want)
+			}
+			return found
+		}, time.Minute, 20*time.Millisecond, want)
+	}
+	for _, addr := range addrs {
+		shows("/readyz", "ok", addr)
+	}
+	require.NoError(t, all[2].Close())
+	shows("/metrics", fmt.Sprintf("jobd_peer_up{peer=%q} 0", addrs[2]), addrs[:2]...)
+}
+
+func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {
+	s := start(t, Options{})
+	primary(t, s).do(wire.Submit{Job: wire.Job{ID: "a", Queue: "\t\xff\"\n"}})
+	_, body := get(t, "http://"+s.Addr()+"/metrics", "")
+	require.Contains(t, body, `jobd_jobs_waiting{queue="\\x09\\xff\"\n"} 1`)
+}
+
+func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
+	s := start(t, Options{})
+	c := primary(t, s)
+	for i := range 32 { // more than the sockets buffer
+		c.do(wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: make([]byte, wire.MaxPayload)}})
+	}
+	reply, err := http.Get("http://" + s.Addr() + "/backup")
+	require.NoError(t, err)
+	defer reply.Body.Close()
+	require.NoError(t, s.Close())
+	_, err = io.Copy(io.Discard, reply.Body)
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+}
