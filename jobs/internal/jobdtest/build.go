@@ -1,0 +1,91 @@
+package jobdtest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// Release is the commit that upgrades start from. Its nodes speak cluster version 1.
+const Release = "20726d2"
+
+// ErrNoHistory means that [Release] is unavailable, as in a source archive or a shallow clone.
+var ErrNoHistory = errors.New("building the previous release needs git and commit " + Release)
+
+// Overlay maps file names, relative to the jobs module, to the source that replaces them in a build.
+type Overlay map[string]string
+
+// ModuleDir returns the root of the jobs module, which must contain the working directory.
+func ModuleDir() (string, error) {
+	gomod, err := runTool("", "go", "env", "GOMOD")
+	return filepath.Dir(gomod), err
+}
+
+// Build compiles jobd from the working tree into dir and returns the path of the binary.
+func Build(dir string, overlay Overlay) (string, error) {
+	module, err := ModuleDir()
+	if err != nil {
+		return "", err
+	}
+	replace := map[string]string{}
+	for name, source := range overlay {
+		file := filepath.Join(dir, strings.ReplaceAll(name, "/", "-"))
+		if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
+			return "", err
+		}
+		replace[filepath.Join(module, name)] = file
+	}
+	spec, err := json.Marshal(struct{ Replace map[string]string }{replace})
+	if err != nil {
+		return "", err
+	}
+	specFile, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "jobd")
+	if err := os.WriteFile(specFile, spec, 0o600); err != nil {
+		return "", err
+	}
+	_, err = runTool(module, "go", "build", "-trimpath", "-buildvcs=false", "-overlay", specFile, "-o", binary, "./cmd/jobd")
+	return binary, err
+}
+
+// BuildRelease compiles a command of [Release], "jobd" or "jobsub", into dir and returns the path
+// of the binary. The error is [ErrNoHistory] if the commit is unavailable.
+func BuildRelease(dir, command string) (string, error) {
+	module, err := ModuleDir()
+	if err != nil {
+		return "", err
+	}
+	if _, err := runTool(module, "git", "cat-file", "-e", Release+"^{commit}"); err != nil {
+		return "", ErrNoHistory
+	}
+	source, err := os.MkdirTemp(dir, "source")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(source)
+	archive, binary := filepath.Join(source, "release.tar"), filepath.Join(dir, command+"-"+Release)
+	if _, err := runTool(filepath.Dir(module), "git", "archive", "-o", archive, Release); err != nil {
+		return "", err
+	}
+	if _, err := runTool(source, "tar", "-xf", archive); err != nil {
+		return "", err
+	}
+	// -trimpath keeps the temporary directory out of the build cache's keys.
+	_, err = runTool(filepath.Join(source, "jobs"), "env", "GOWORK=off",
+		"go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/"+command)
+	return binary, err
+}
+
+func runTool(dir, name string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", cmd, err, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
+}

@@ -1,0 +1,166 @@
+// Package jobdtest runs jobd clusters as real processes behind loopback relays. It uses only what an
+// operator has: the command line, signals, HTTP and the client. It needs Linux.
+//
+// Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command shares the rig.
+package jobdtest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Cluster is a fixed set of machines, any of which may be members.
+type Cluster struct {
+	Nodes   []*Node
+	Network Network
+	Client  *jobs.Client // knows every node and waits out any outage
+	Binary  string       // jobd, for operator commands
+
+	ctx    context.Context // bounds the relayed connections
+	cancel context.CancelFunc
+}
+
+// NewCluster prepares size nodes, with their data and logs below dir. It starts none of them.
+func NewCluster(dir, binary string, size int) (c *Cluster, err error) {
+	c = &Cluster{Binary: binary}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	for i := range size {
+		l, err := net.Listen("tcp", reserveHost+":0")
+		if err != nil {
+			c.Close()
+			return nil, err
+		}
+		name, port := fmt.Sprint("node", i+1), strings.TrimPrefix(l.Addr().String(), reserveHost)
+		c.Nodes = append(c.Nodes, &Node{
+			Name: name, Addr: relayHost + port, Dir: filepath.Join(dir, name), Binary: binary,
+			cluster: c, listen: listenHost + port, reservation: l,
+		})
+	}
+	c.Network.nodes = c.Nodes
+	if c.Client, err = jobs.New(c.Options()); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close kills the nodes and stops the relays. The files stay.
+func (c *Cluster) Close() {
+	if c.Client != nil {
+		_ = c.Client.Close()
+	}
+	c.cancel()
+	for _, n := range c.Nodes {
+		n.Process().Kill()
+	}
+	c.Network.wg.Wait()
+	for _, n := range c.Nodes {
+		_ = n.reservation.Close()
+	}
+}
+
+// Addrs returns the advertised addresses of nodes.
+func Addrs(nodes []*Node) (addrs []string) {
+	for _, n := range nodes {
+		addrs = append(addrs, n.Addr)
+	}
+	return addrs
+}
+
+// Without returns a copy of nodes that lacks n.
+func Without(nodes []*Node, n *Node) []*Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(m *Node) bool { return m == n })
+}
+
+// URL returns the argument for --to.
+func (c *Cluster) URL() string { return "jobd://" + strings.Join(Addrs(c.Nodes), ",") }
+
+// Options returns the options of [Cluster.Client].
+func (c *Cluster) Options() jobs.Options { return jobs.Options{Addrs: Addrs(c.Nodes), MaxOutage: -1} }
+
+// Command runs jobd and returns its standard output. If it fails, the error wraps an
+// [exec.ExitError] and includes the standard error.
+func (c *Cluster) Command(ctx context.Context, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, c.Binary, args...)
+	cmd.Stderr = &stderr
+	killWithParent(cmd)
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("jobd %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
+	}
+	return string(out), err
+}
+
+// Member is an element of the output of jobd member list --json.
+type Member struct {
+	Addr, ID, Role, State string
+}
+
+// Members runs jobd member list, which fails without a leader.
+func (c *Cluster) Members(ctx context.Context) (members []Member, err error) {
+	out, err := c.Command(ctx, "member", "list", "--to", c.URL(), "--json")
+	if err == nil {
+		err = json.Unmarshal([]byte(out), &members)
+	}
+	return members, err
+}
+
+// AwaitVoters waits until a leader serves and lists exactly these voters, and returns that leader.
+func (c *Cluster) AwaitVoters(ctx context.Context, voters []*Node) (leader *Node, err error) {
+	addrs := Addrs(voters)
+	err = Await(ctx, "a leader and its voters", func() error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		stats, err := c.Client.Stats(ctx)
+		if err != nil {
+			return err
+		}
+		slices.Sort(stats.Nodes)
+		i := slices.Index(addrs, stats.Node)
+		if i < 0 || !slices.Equal(stats.Nodes, slices.Sorted(slices.Values(addrs))) {
+			return fmt.Errorf("leader %s has the voters %v, want %v", stats.Node, stats.Nodes, addrs)
+		}
+		leader = voters[i]
+		return nil
+	})
+	return leader, err
+}
+
+// AwaitVersion waits until all of nodes report the given cluster version.
+func AwaitVersion(ctx context.Context, nodes []*Node, version int) error {
+	return Await(ctx, "the cluster version", func() error {
+		for _, n := range nodes {
+			if err := n.CheckMetric("jobd_cluster_version", version); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// List returns all jobs that match q.
+func (c *Cluster) List(ctx context.Context, q wire.List) (all []wire.Record, err error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	q.Count = wire.MaxCount
+	for j, err := range c.Client.All(ctx, q) {
+		if err != nil {
+			return nil, fmt.Errorf("listing jobs: %w", err)
+		}
+		all = append(all, j)
+	}
+	return all, nil
+}

@@ -1,0 +1,144 @@
+package jobdtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Failover is the --failover of every node.
+const Failover = 500 * time.Millisecond
+
+// A node uses one port number on three loopback addresses. The first stays bound for the life of
+// the cluster, so concurrent clusters cannot take the port while the node is down.
+const (
+	reserveHost = "127.0.0.2"
+	relayHost   = "127.0.0.3"
+	listenHost  = "127.0.0.4"
+)
+
+// Node is a machine: an address, a data directory and at most one jobd process. One goroutine at a
+// time may configure, start or stop it; any may query it.
+type Node struct {
+	Name string
+	Addr string // advertised; a relay listens here while the process runs
+	Dir  string
+
+	Binary  string   // jobd, for the next start
+	Wrapper []string // a command that execs Binary, such as env
+
+	cluster     *Cluster
+	listen      string
+	reservation net.Listener
+	process     atomic.Pointer[Process]
+}
+
+// String returns the node's name.
+func (n *Node) String() string { return n.Name }
+
+// Process returns the latest process, or nil before the first start.
+func (n *Node) Process() *Process { return n.process.Load() }
+
+// Launch starts jobd without waiting for it. peers becomes --peers and must include n.
+func (n *Node) Launch(ctx context.Context, peers []*Node, flags ...string) error {
+	var relay net.Listener
+	if err := Await(ctx, "the previous relay to close", func() (err error) {
+		relay, err = net.Listen("tcp", n.Addr)
+		return err
+	}); err != nil {
+		return err
+	}
+	args := slices.Concat(n.Wrapper, []string{
+		n.Binary, "--peers", strings.Join(Addrs(peers), ","), "--id", strconv.Itoa(slices.Index(peers, n) + 1),
+		"--listen", n.listen, "--failover", Failover.String(),
+	}, flags, []string{n.Dir})
+	p, err := Start(exec.Command(args[0], args[1:]...), n.Dir+".log")
+	if err != nil {
+		return errors.Join(err, relay.Close())
+	}
+	n.process.Store(p)
+	network := &n.cluster.Network
+	network.wg.Go(func() { network.serve(n.cluster.ctx, relay, n) })
+	network.wg.Go(func() {
+		<-p.done
+		_ = relay.Close()
+	})
+	return nil
+}
+
+// Start is [Node.Launch] followed by a wait until the node answers requests.
+func (n *Node) Start(ctx context.Context, peers []*Node, flags ...string) error {
+	if err := n.Launch(ctx, peers, flags...); err != nil {
+		return err
+	}
+	return n.awaitOK(ctx, "/metrics") // the previous release has no /healthz
+}
+
+// ErrExited means that a node that should be running is not.
+var ErrExited = errors.New("the process has exited")
+
+// AwaitReady waits until /readyz returns 200. It returns [ErrExited] if the node exits first.
+func (n *Node) AwaitReady(ctx context.Context) error { return n.awaitOK(ctx, "/readyz") }
+
+func (n *Node) awaitOK(ctx context.Context, path string) error {
+	p := n.Process()
+	err := Await(ctx, n.Name, func() (err error) {
+		if p.Running() {
+			_, err = n.Get(path)
+		}
+		return err
+	})
+	if !p.Running() {
+		return fmt.Errorf("%s: %w", n, ErrExited)
+	}
+	return err
+}
+
+// StopRelease stops a node of [Release], which can hang on SIGTERM and is then killed.
+func (n *Node) StopRelease(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	if n.Process().Terminate(ctx) != nil {
+		n.Process().Kill()
+	}
+}
+
+// Wipe kills the node and leaves its directory empty.
+func (n *Node) Wipe() error {
+	n.Process().Kill()
+	return errors.Join(os.RemoveAll(n.Dir), os.Mkdir(n.Dir, 0o700))
+}
+
+// Get fetches an HTTP path, bypassing the relay. Any status other than 200 is an error.
+func (n *Node) Get(path string) (string, error) {
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Get("http://" + n.listen + path)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s%s: %s: %s", n, path, resp.Status, strings.TrimSpace(string(body)))
+	}
+	return string(body), err
+}
+
+// CheckMetric returns an error unless the metric has the given value.
+func (n *Node) CheckMetric(name string, want int) error {
+	body, err := n.Get("/metrics")
+	if err == nil && !strings.Contains(body, fmt.Sprintf("\n%s %d\n", name, want)) {
+		err = fmt.Errorf("%s: %s is not %d", n, name, want)
+	}
+	return err
+}
