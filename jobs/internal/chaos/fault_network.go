@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+)
+
+// partition separates up to half of the members from the rest. Clients still reach both sides.
+func (r *run) partition(ctx context.Context, f fault) error {
+	nodes := r.targets(ctx, f)
+	side := nodes[:1+f.rand.IntN(len(nodes)/2)]
+	r.log.Printf("%s: %v", f.name, side)
+	return r.hold(ctx, f, f.either(), func(flow jobdtest.Flow) bool {
+		return flow.Peer && slices.Contains(side, flow.Target) != slices.Contains(side, flow.Dialer())
+	})
+}
+
+// partitionOneWay stalls either the bytes or the connections between a node and its peers, in one
+// direction only.
+func (r *run) partitionOneWay(ctx context.Context, f fault) error {
+	n, inbound, bytes := r.targets(ctx, f)[0], f.either(), f.either()
+	r.log.Printf("%s: %s inbound=%t bytes=%t", f.name, n, inbound, bytes)
+	return r.hold(ctx, f, f.either(), func(flow jobdtest.Flow) bool {
+		if !flow.Peer {
+			return false
+		}
+		from, to := flow.Dialer(), flow.Target
+		if bytes && flow.Reply {
+			from, to = to, from
+		}
+		return inbound && to == n || !inbound && from == n
+	})
+}
+
+// breakLink separates two nodes that both still reach the others.
+func (r *run) breakLink(ctx context.Context, f fault) error {
+	pair := r.targets(ctx, f)[:2]
+	r.log.Printf("%s: %v", f.name, pair)
+	return r.hold(ctx, f, f.either(), func(flow jobdtest.Flow) bool {
+		return flow.Peer && slices.Contains(pair, flow.Target) && slices.Contains(pair, flow.Dialer())
+	})
+}
+
+// dropReplies lets client requests execute and discards their replies.
+func (r *run) dropReplies(ctx context.Context, f fault) error {
+	r.log.Printf("%s: all clients", f.name)
+	return r.hold(ctx, f, true, func(flow jobdtest.Flow) bool { return !flow.Peer && flow.Reply })
+}
+
+// cutConnections closes every connection several times.
+func (r *run) cutConnections(ctx context.Context, f fault) error {
+	r.log.Printf("%s: all clients and peers", f.name)
+	const times = 4
+	for range times {
+		r.cluster.Network.Cut(func(jobdtest.Flow) bool { return true })
+		jobdtest.Sleep(ctx, f.duration/times)
+	}
+	return ctx.Err()
+}
+
+// hold stalls flows for the fault's duration. Their data is then discarded or delivered late.
+func (r *run) hold(ctx context.Context, f fault, discard bool, match jobdtest.Filter) error {
+	release := r.cluster.Network.Hold(match)
+	defer release()
+	jobdtest.Sleep(ctx, f.duration)
+	if discard {
+		r.cluster.Network.Cut(match)
+	}
+	return ctx.Err()
+}

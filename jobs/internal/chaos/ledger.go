@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// violation is a kind of broken guarantee.
+type violation string
+
+const (
+	lost       violation = "lost"       // an acknowledged job is missing
+	duplicated violation = "duplicated" // one id made two jobs, or an attempt ran twice
+	neverRan   violation = "never_ran"  // no worker ran an acknowledged job
+	badToken   violation = "bad_token"  // a fencing token repeated or decreased
+	corrupted  violation = "corrupted"  // a job differs from what was submitted
+)
+
+// execution is one run of a job, as its worker saw it.
+type execution struct {
+	token   uint64
+	attempt int
+}
+
+// entry is the history of one job id.
+type entry struct {
+	sent     time.Time
+	checksum uint32
+	tries    int
+	index    uint64    // 0 until the cluster reports one
+	acked    time.Time // of the first acknowledgement
+	runs     []execution
+}
+
+// ledger records what submitters and workers observed and checks the cluster against it. It shares
+// no logic with the server, and is safe for concurrent use.
+type ledger struct {
+	mu struct {
+		sync.Mutex
+		jobs       map[string]*entry
+		acked      int
+		tokens     map[uint64]string               // job id by token
+		lastToken  map[string]uint64               // by sequential worker
+		violations map[violation]map[string]string // evidence by job id
+	}
+}
+
+func newLedger() *ledger {
+	l := &ledger{}
+	l.mu.jobs, l.mu.tokens, l.mu.lastToken = map[string]*entry{}, map[uint64]string{}, map[string]uint64{}
+	l.mu.violations = map[violation]map[string]string{}
+	return l
+}
+
+func (l *ledger) flagLocked(v violation, id, evidence string) {
+	if l.mu.violations[v] == nil {
+		l.mu.violations[v] = map[string]string{}
+	}
+	l.mu.violations[v][id] = cmp.Or(l.mu.violations[v][id], evidence)
+}
+
+// send records a job before its first submission.
+func (l *ledger) send(j wire.Job) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.jobs[j.ID] = &entry{sent: time.Now(), checksum: crc32.ChecksumIEEE(j.Payload), tries: j.Tries}
+}
+
+// observeLocked records that the cluster has a job at index, which is 0 if unknown. It returns nil
+// for a job that was never sent.
+func (l *ledger) observeLocked(id string, index uint64) *entry {
+	e := l.mu.jobs[id]
+	switch {
+	case e == nil:
+		l.flagLocked(corrupted, id, "was never submitted")
+	case e.index == 0:
+		e.index = index
+	case index != 0 && index != e.index:
+		l.flagLocked(duplicated, id, fmt.Sprintf("has the indexes %d and %d", e.index, index))
+	}
+	return e
+}
+
+// ack records the acknowledgement of a submission or of its replay.
+func (l *ledger) ack(id string, index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.observeLocked(id, index); e != nil && e.acked.IsZero() {
+		e.acked = time.Now()
+		l.mu.acked++
+	}
+}
+
+// ran records a run. Runs may be recorded in any order.
+func (l *ledger) ran(j *wire.Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.observeLocked(j.ID, j.Index)
+	if e == nil {
+		return
+	}
+	if crc32.ChecksumIEEE(j.Payload) != e.checksum {
+		l.flagLocked(corrupted, j.ID, "ran with a different payload")
+	}
+	if other, used := l.mu.tokens[j.Token]; used {
+		l.flagLocked(badToken, j.ID, fmt.Sprintf("shares token %d with a run of %s", j.Token, other))
+	}
+	l.mu.tokens[j.Token] = j.ID
+	for _, r := range e.runs {
+		evidence := fmt.Sprintf("ran attempt %d with token %d and attempt %d with token %d", r.attempt, r.token, j.Runs, j.Token)
+		if r.attempt == j.Runs {
+			l.flagLocked(duplicated, j.ID, evidence)
+		} else if cmp.Compare(r.attempt, j.Runs) != cmp.Compare(r.token, j.Token) {
+			l.flagLocked(badToken, j.ID, evidence)
+		}
+	}
+	if e.runs = append(e.runs, execution{j.Token, j.Runs}); len(e.runs) > e.tries {
+		l.flagLocked(duplicated, j.ID, fmt.Sprintf("ran %d times with %d tries", len(e.runs), e.tries))
+	}
+}
+
+// ranInOrder records a run by a worker that leases one job at a time, so that its tokens must
+// increase across jobs.
+func (l *ledger) ranInOrder(j *wire.Record) {
+	l.ran(j)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if last := l.mu.lastToken[j.Worker]; j.Token <= last {
+		l.flagLocked(badToken, j.ID, fmt.Sprintf("got token %d after token %d", j.Token, last))
+	}
+	l.mu.lastToken[j.Worker] = j.Token
+}
+
+// audit checks a listing of all jobs that was started at began. Every job acknowledged before then
+// must be in it, unless it has run and was sent before retainedSince: jobd forgets finished jobs.
+func (l *ledger) audit(listing []wire.Record, began, retainedSince time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	listed := map[string]bool{}
+	for _, j := range listing {
+		if listed[j.ID] {
+			l.flagLocked(duplicated, j.ID, "is listed twice")
+		}
+		listed[j.ID] = true
+		l.observeLocked(j.ID, j.Index)
+	}
+	for id, e := range l.mu.jobs {
+		forgettable := len(e.runs) > 0 && e.sent.Before(retainedSince)
+		if !e.acked.IsZero() && e.acked.Before(began) && !listed[id] && !forgettable {
+			l.flagLocked(lost, id, "was acknowledged at "+e.acked.Format(timeFormat))
+		}
+	}
+}
+
+// auditRuns checks that every acknowledged job has run. Call it after the queues have drained.
+func (l *ledger) auditRuns() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, e := range l.mu.jobs {
+		if !e.acked.IsZero() && len(e.runs) == 0 {
+			l.flagLocked(neverRan, id, "was acknowledged at "+e.acked.Format(timeFormat))
+		}
+	}
+}
+
+// verdict summarizes a ledger.
+type verdict struct {
+	acked    int
+	counts   map[violation]int // of jobs; empty if all guarantees held
+	examples []string          // a few of each kind
+}
+
+func (l *ledger) verdict() verdict {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v := verdict{acked: l.mu.acked, counts: map[violation]int{}}
+	for kind, evidence := range l.mu.violations {
+		v.counts[kind] = len(evidence)
+		for _, id := range slices.Sorted(maps.Keys(evidence))[:min(len(evidence), 5)] {
+			v.examples = append(v.examples, fmt.Sprintf("%s: %s %s", kind, id, evidence[id]))
+		}
+	}
+	slices.Sort(v.examples)
+	return v
+}

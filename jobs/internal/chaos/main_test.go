@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestAShortRunLosesNothing(t *testing.T) {
+	if err := jobdtest.Supported(); err != nil {
+		t.Skip(err)
+	}
+	var out strings.Builder
+	o := options{seed: 1, faults: 30, gap: 500 * time.Millisecond, verbose: true}
+	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
+	require.Regexp(t, `\nchaos: seed=1 faults=3\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())
+}
+
+func TestTheRevertsStillApplyAndCompile(t *testing.T) {
+	for _, name := range []string{"identity", "lease"} {
+		files, err := overlay(name)
+		require.NoError(t, err)
+		_, err = jobdtest.Build(t.TempDir(), files)
+		require.NoError(t, err)
+	}
+	_, err := overlay("unknown")
+	require.ErrorContains(t, err, "want identity or lease")
+}
+
+func TestTheSeedDeterminesTheSchedule(t *testing.T) {
+	describe := func(seed uint64) (lines []string) {
+		for _, f := range slices.Concat(schedule(options{seed: seed, faults: 200, gap: time.Second}, true)...) {
+			lines = append(lines, fmt.Sprint(f.name, f.delay, f.duration, f.rand.Uint64()))
+		}
+		return lines
+	}
+	require.Equal(t, describe(1), describe(1))
+	require.NotEqual(t, describe(1), describe(2))
+}
+
+func TestEveryScheduleHasEnoughFaultsAndEveryKind(t *testing.T) {
+	for _, faults := range []int{1, 30, 200} {
+		all := slices.Concat(schedule(options{faults: faults, gap: time.Second}, true)...)
+		require.GreaterOrEqual(t, len(all), faults)
+		counts := map[string]int{}
+		for _, f := range all {
+			counts[f.name]++
+		}
+		require.Equal(t, minMembers, counts[upgrade.name])
+		for _, k := range slices.Concat(basicKinds, version2Kinds, []kind{staleMajority, killAll}) {
+			require.Positive(t, counts[k.name], k.name)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+)
+
+// patch replaces text that occurs exactly once in a file of the jobs module.
+type patch struct{ file, old, new string }
+
+// reverts are the negative controls. Each removes a fix, and the run must then fail.
+var reverts = map[string][]patch{}
+
+// overlay returns the sources that differ from the product's: the clock, and the named revert if any.
+func overlay(revert string) (jobdtest.Overlay, error) {
+	patches, known := reverts[revert]
+	if !known && revert != "" {
+		return nil, fmt.Errorf("-revert is %q: want identity or lease", revert)
+	}
+	module, err := jobdtest.ModuleDir()
+	if err != nil {
+		return nil, err
+	}
+	files := jobdtest.Overlay{"node/clock.go": clockSource}
+	for _, p := range patches {
+		if files[p.file] == "" {
+			source, err := os.ReadFile(filepath.Join(module, p.file))
+			if err != nil {
+				return nil, err
+			}
+			files[p.file] = string(source)
+		}
+		if count := strings.Count(files[p.file], p.old); count != 1 {
+			return nil, fmt.Errorf("-revert %s: %s contains %q %d times, want once", revert, p.file, p.old, count)
+		}
+		files[p.file] = strings.Replace(files[p.file], p.old, p.new, 1)
+	}
+	return files, nil
+}

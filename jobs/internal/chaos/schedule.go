@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// kind is a kind of fault. inject causes the fault and returns once it has been repaired.
+type kind struct {
+	name   string
+	inject func(*run, context.Context, fault) error
+}
+
+var (
+	// basicKinds are the faults that the previous release also tolerates.
+	basicKinds = []kind{
+		{"kill", (*run).killNode},
+		{"pause", (*run).pauseNode},
+		{"partition", (*run).partition},
+		{"one-way partition", (*run).partitionOneWay},
+		{"broken link", (*run).breakLink},
+		{"cut connections", (*run).cutConnections},
+		{"drop replies", (*run).dropReplies},
+		{"stop worker", (*run).stopWorker},
+		{"kill worker", (*run).killWorker},
+		{"pause worker", (*run).pauseWorker},
+	}
+	// version2Kinds need a cluster without nodes of the previous release.
+	version2Kinds = []kind{
+		{"terminate", (*run).terminateNode},
+		{"wipe disk", (*run).wipeDisk},
+		{"damage disk", (*run).damageDisk},
+		{"change membership", (*run).changeMembership},
+		{"change membership", (*run).changeMembership},
+		{"skew clock", (*run).skewClock},
+		{"jump clock", (*run).jumpClock},
+	}
+	upgrade       = kind{"upgrade", (*run).upgradeNode}
+	staleMajority = kind{"stale majority", (*run).staleMajority}
+	killAll       = kind{"kill all", (*run).killAll}
+)
+
+// fault is a scheduled fault.
+type fault struct {
+	kind
+	delay    time.Duration // after the start of the previous fault
+	duration time.Duration
+	rand     *rand.Rand // for its own choices, so that they do not depend on goroutine order
+}
+
+// round is a series of overlapping faults, after which the cluster must serve and is audited.
+type round []fault
+
+// schedule derives at least o.faults faults from the seed, and includes every kind however few are
+// asked for. If mixed is set, the first round upgrades the cluster.
+func schedule(o options, mixed bool) (rounds []round) {
+	rng := rand.New(rand.NewPCG(o.seed, 0))
+	count := 0
+	add := func(kinds ...kind) {
+		var r round
+		for _, k := range kinds {
+			r = append(r, fault{
+				kind:     k,
+				delay:    time.Duration(rng.Int64N(int64(2 * o.gap))),
+				duration: time.Duration(rng.Int64N(int64(4 * o.gap))),
+				rand:     rand.New(rand.NewPCG(rng.Uint64(), 0)),
+			})
+		}
+		rounds, count = append(rounds, r), count+len(r)
+	}
+	shuffled := func(groups ...[]kind) []kind {
+		kinds := slices.Concat(groups...)
+		rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+		return kinds
+	}
+	if mixed {
+		one := []kind{upgrade}
+		add(slices.Concat(one, shuffled(slices.Repeat(basicKinds, 1+o.faults/200), one), one)...)
+	}
+	for i := 0; i == 0 || count < o.faults; i++ {
+		if i%4 == 0 { // these two need the whole cluster
+			add(staleMajority)
+			add(killAll)
+		}
+		add(shuffled(basicKinds, version2Kinds)...)
+	}
+	return rounds
+}
+
+// either returns true half of the time.
+func (f fault) either() bool { return f.rand.IntN(2) == 0 }
+
+func pick[T any](f fault, from []T) T { return from[f.rand.IntN(len(from))] }
