@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// binary returns the result of build, or skips the test if it cannot run here.
-func binary(t *testing.T, build func() (string, error)) string {
+// built returns the result of build, or skips the test if it cannot run here.
+func built(t *testing.T, build func() (string, error)) string {
 	t.Helper()
 	if err := Supported(); err != nil {
 		t.Skip(err)
@@ -59,7 +59,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, size int) *fixture {
-	jobd, dir := binary(t, currentJobd), t.TempDir()
+	jobd, dir := built(t, currentJobd), t.TempDir()
 	c, err := NewCluster(dir, jobd, size)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*Timeout)

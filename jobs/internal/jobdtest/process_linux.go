@@ -1,17 +1,36 @@
 package jobdtest
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // Supported returns an error on systems where the rig cannot run.
-func Supported() error { return nil }
+func Supported() error {
+	l, err := net.Listen("tcp", reserveHost+":0")
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	conn, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if remoteSocket(conn) == "" {
+		return errors.New("the jobd test rig needs a kernel with sock_diag for TCP")
+	}
+	return nil
+}
 
 func killWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -23,23 +42,47 @@ func (p *Process) Pause() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
 // Resume sends SIGCONT.
 func (p *Process) Resume() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
 
+// diagRequest is a netlink message with a struct inet_diag_req_v2; see sock_diag(7).
+type diagRequest struct {
+	Header                 unix.NlMsghdr
+	Family, Protocol, _, _ uint8
+	States                 uint32
+	SrcPort, DstPort       [2]byte
+	Src, Dst               [16]byte
+	_                      uint32
+	Cookie                 uint64
+}
+
+// diagReply is a netlink message with a struct inet_diag_msg.
+type diagReply struct {
+	Header unix.NlMsghdr
+	_      [68]byte
+	Inode  uint32
+}
+
 // remoteSocket returns the name in /proc of the other end of a loopback connection, or "" if that
-// end is closed.
+// end is gone. Scanning /proc/net/tcp would be too slow with thousands of sockets in TIME_WAIT.
 func remoteSocket(conn net.Conn) string {
-	from := fmt.Sprintf(":%04X", conn.RemoteAddr().(*net.TCPAddr).Port)
-	to := fmt.Sprintf(":%04X", conn.LocalAddr().(*net.TCPAddr).Port)
-	table, _ := os.ReadFile("/proc/net/tcp")
-	for line := range strings.Lines(string(table)) {
-		if !strings.Contains(line, from) {
-			continue
-		}
-		const local, remote, inode = 1, 2, 9
-		f := strings.Fields(line)
-		if strings.HasSuffix(f[local], from) && strings.HasSuffix(f[remote], to) && f[inode] != "0" {
-			return "socket:[" + f[inode] + "]"
-		}
+	src, dst := conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr)
+	q := diagRequest{Family: unix.AF_INET, Protocol: unix.IPPROTO_TCP, States: math.MaxUint32, Cookie: math.MaxUint64}
+	q.Header = unix.NlMsghdr{Len: uint32(binary.Size(q)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
+	binary.BigEndian.PutUint16(q.SrcPort[:], uint16(src.Port))
+	binary.BigEndian.PutUint16(q.DstPort[:], uint16(dst.Port))
+	copy(q.Src[:], src.IP.To4())
+	copy(q.Dst[:], dst.IP.To4())
+
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return ""
 	}
-	return ""
+	kernel := os.NewFile(uintptr(fd), "sock_diag")
+	defer kernel.Close()
+	var reply diagReply // an error reply quotes the request, so it is at least as long
+	if binary.Write(kernel, binary.NativeEndian, q) != nil || binary.Read(kernel, binary.NativeEndian, &reply) != nil ||
+		reply.Header.Type != unix.SOCK_DIAG_BY_FAMILY {
+		return ""
+	}
+	return fmt.Sprintf("socket:[%d]", reply.Inode)
 }
 
 // owns reports whether the process has the socket open.

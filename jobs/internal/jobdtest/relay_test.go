@@ -7,6 +7,7 @@ import (
 )
 
 func TestHoldingTheConnectionsThatTheLeaderDialedForcesAnElection(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, 3)
 	old := f.start(f.Nodes)
 	f.submit(5)
@@ -18,6 +19,7 @@ func TestHoldingTheConnectionsThatTheLeaderDialedForcesAnElection(t *testing.T) 
 }
 
 func TestCuttingAHeldReplyMakesTheClientReplayAnExecutedRequest(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, 1)
 	n := f.start(f.Nodes)
 	replies := func(flow Flow) bool { return flow.Reply }
