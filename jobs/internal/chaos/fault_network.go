@@ -43,10 +43,14 @@ func (r *run) breakLink(ctx context.Context, f fault) error {
 	})
 }
 
-// dropReplies lets client requests execute and discards their replies.
+// dropReplies lets client requests execute and discards their replies, on about half of the
+// connections. A worker may thus receive a job and then lose the reply to its RENEW or DONE.
 func (r *run) dropReplies(ctx context.Context, f fault) error {
-	r.log.Printf("%s: all clients", f.name)
-	return r.hold(ctx, f, true, func(flow jobdtest.Flow) bool { return !flow.Peer && flow.Reply })
+	mask := f.rand.Uint64()
+	r.log.Printf("%s: half of the client connections", f.name)
+	return r.hold(ctx, f, true, func(flow jobdtest.Flow) bool {
+		return !flow.Peer && flow.Reply && mask>>(flow.Serial%64)&1 == 1
+	})
 }
 
 // cutConnections closes every connection several times.

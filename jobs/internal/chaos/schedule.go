@@ -23,6 +23,7 @@ var (
 		{"broken link", (*run).breakLink},
 		{"cut connections", (*run).cutConnections},
 		{"drop replies", (*run).dropReplies},
+		{"drop replies", (*run).dropReplies},
 		{"stop worker", (*run).stopWorker},
 		{"kill worker", (*run).killWorker},
 		{"pause worker", (*run).pauseWorker},

@@ -6,14 +6,16 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // Flow is one direction of a relayed connection.
 type Flow struct {
-	Target *Node // accepted the connection
-	Peer   bool  // the connection speaks the peer protocol
-	Reply  bool  // the direction is from Target to the dialer
+	Target *Node  // accepted the connection
+	Serial uint64 // numbers the connections
+	Peer   bool   // the connection speaks the peer protocol
+	Reply  bool   // the direction is from Target to the dialer
 	// Dialer returns the node that opened the connection, or nil. The first call searches /proc.
 	Dialer func() *Node
 }
@@ -24,10 +26,11 @@ type Filter func(Flow) bool
 // Network relays connections from the nodes' advertised addresses to their real ones. It is safe
 // for concurrent use.
 type Network struct {
-	nodes []*Node
-	wg    sync.WaitGroup
-	holds sync.Map // set of *Filter
-	links sync.Map // set of *link
+	nodes  []*Node
+	wg     sync.WaitGroup
+	serial atomic.Uint64
+	holds  sync.Map // set of *Filter
+	links  sync.Map // set of *link
 }
 
 // link is a relayed connection.
@@ -87,7 +90,8 @@ func (w *Network) relay(ctx context.Context, front net.Conn, target *Node) {
 	}
 	context.AfterFunc(ctx, func() { _ = back.Close() })
 
-	flow := Flow{Target: target, Peer: first[0] == '>', Dialer: sync.OnceValue(func() *Node { return w.dialer(front) })}
+	flow := Flow{Target: target, Serial: w.serial.Add(1), Peer: first[0] == '>'}
+	flow.Dialer = sync.OnceValue(func() *Node { return w.dialer(front) })
 	l := &link{requests: flow, replies: flow, cut: cut}
 	l.replies.Reply = true
 	w.links.Store(l, nil)
