@@ -1,0 +1,148 @@
+package jobdtest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
+	t.Parallel()
+	release, jobsub := built(t, releasedJobd), built(t, releasedJobsub)
+	f := newFixture(t, 3)
+	for _, n := range f.Nodes {
+		n.Binary = release
+	}
+	f.start(f.Nodes)
+	f.submit(20)
+	load := startReleasedLoad(f, release, jobsub)
+	load.awaitProgress()
+
+	restart := func(n *Node, binary string) {
+		t.Log("restarting", n, "as", filepath.Base(binary))
+		if n.Binary == release {
+			n.StopRelease(f.ctx)
+		} else {
+			require.NoError(t, n.Process().Terminate(f.ctx))
+		}
+		n.Binary = binary
+		f.start(f.Nodes)
+		load.awaitProgress()
+		f.requireIntact()
+		require.NoError(t, Await(f.ctx, "replication", func() error {
+			return n.CheckMetric(`jobd_jobs_waiting{queue="kept"}`, len(f.acked))
+		}))
+	}
+	restart(f.Nodes[0], f.Binary)
+	restart(f.Nodes[1], f.Binary)
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[:2], 1))
+	restart(f.Nodes[0], release)
+	restart(f.Nodes[2], f.Binary)
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[1:], 1))
+	restart(f.Nodes[0], f.Binary)
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, 2))
+
+	// A rollback is now refused, and the attempt does the directory no harm.
+	n := f.Nodes[1]
+	require.NoError(t, n.Process().Terminate(f.ctx))
+	n.Binary = release
+	require.NoError(t, n.Launch(f.ctx, f.Nodes))
+	require.NoError(t, n.Process().AwaitExit(f.ctx, 1))
+	restart(n, f.Binary)
+	load.finish()
+}
+
+func TestAnEmptyNodeJoinsALeaderOfThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	release := built(t, releasedJobd)
+	f := newFixture(t, 3)
+	old := f.Nodes[:2]
+	for _, n := range old {
+		n.Binary = release
+	}
+	f.start(old)
+	f.submit(20)
+	f.start(f.Nodes)
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[2:], 1))
+	f.requireIntact()
+	old[1].Process().Kill() // the quorum now depends on the new node
+	f.requireIntact()
+}
+
+// releasedLoad is a jobsub and a worker of the previous release.
+type releasedLoad struct {
+	*fixture
+	submitter *Process
+	runs      string // file to which the worker appends the id of each job
+	endInput  context.CancelFunc
+	input     chan []string // the ids given to jobsub, after endInput
+}
+
+func startReleasedLoad(f *fixture, jobd, jobsub string) *releasedLoad {
+	ctx, cancel := context.WithCancel(f.ctx)
+	l := &releasedLoad{fixture: f, runs: filepath.Join(f.dir, "runs"), endInput: cancel, input: make(chan []string, 1)}
+	require.NoError(f.t, os.WriteFile(l.runs, nil, 0o600))
+	f.spawn("worker", exec.Command(jobd, "work", "--to", f.URL(), "--parallel", "4", "--lease", "2s",
+		"--", "sh", "-c", `echo "$JOBD_ID" >>"$0"`, l.runs))
+	cmd := exec.Command(jobsub, "submit", "--to", f.URL(), "--quiet", "--max-outage", Timeout.String(), "-")
+	stdin, err := cmd.StdinPipe()
+	require.NoError(f.t, err)
+	l.submitter = f.spawn("jobsub", cmd)
+	go func() {
+		defer stdin.Close()
+		var ids []string
+		for Sleep(ctx, 20*time.Millisecond) {
+			id := fmt.Sprint("load-", len(ids))
+			fmt.Fprintf(stdin, "{\"id\":%q,\"payload\":1}\n", id)
+			ids = append(ids, id)
+		}
+		l.input <- ids
+	}()
+	return l
+}
+
+func (l *releasedLoad) ran() []string {
+	b, err := os.ReadFile(l.runs)
+	require.NoError(l.t, err)
+	return strings.Fields(string(b))
+}
+
+func (l *releasedLoad) awaitProgress() {
+	want := len(l.ran()) + 10
+	require.NoError(l.t, Await(l.ctx, "the worker", func() error {
+		if got := len(l.ran()); got < want {
+			return fmt.Errorf("%d runs, want %d", got, want)
+		}
+		return nil
+	}))
+}
+
+// finish requires that every job of the input was accepted once, has run and is done.
+func (l *releasedLoad) finish() {
+	l.endInput()
+	require.NoError(l.t, l.submitter.AwaitExit(l.ctx, 0))
+	ids := <-l.input
+	var done []string
+	require.NoError(l.t, Await(l.ctx, "the queue to drain", func() error {
+		all, err := l.List(l.ctx, wire.List{Queue: "default"})
+		done = nil
+		for _, j := range all {
+			if j.State != wire.Done {
+				return fmt.Errorf("%s is %s", j.ID, j.State)
+			}
+			done = append(done, j.ID)
+		}
+		return err
+	}))
+	require.ElementsMatch(l.t, ids, done)
+	require.Subset(l.t, l.ran(), ids)
+}
