@@ -1,0 +1,159 @@
+package jobdtest
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	crashSeed   = flag.Uint64("crash.seed", 1, "seed for the choice of crash points")
+	crashPoints = flag.Int("crash.points", 5, "crash points for each operation")
+)
+
+func TestACrashDuringTheFirstStartLeavesADirectoryThatOpens(t *testing.T) {
+	t.Parallel()
+	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
+		crash(f.launchSlowly())
+		f.start(f.Nodes)
+	})
+}
+
+func TestACrashDuringARestoreLeavesADirectoryThatOpens(t *testing.T) {
+	t.Parallel()
+	source := newFixture(t, 1)
+	source.start(source.Nodes)
+	source.submit(20)
+	file := filepath.Join(source.dir, "backup")
+	source.jobd("backup", "--to", source.URL(), file)
+
+	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
+		f.acked = slices.Clone(source.acked)
+		crash(f.launchSlowly("--restore", file))
+		// Repeating the command either restores, or is refused because the restore was complete.
+		n := f.Nodes[0]
+		require.NoError(f.t, n.Launch(f.ctx, f.Nodes, "--restore", file))
+		if n.AwaitReady(f.ctx) != nil {
+			require.NoError(f.t, n.Process().AwaitExit(f.ctx, 1))
+		}
+		f.start(f.Nodes)
+	})
+}
+
+func TestACrashDuringMigrationLeavesADirectoryThatOpens(t *testing.T) {
+	t.Parallel()
+	release := built(t, releasedJobd)
+	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
+		n := f.Nodes[0]
+		n.Binary = release
+		f.start(f.Nodes)
+		f.submit(20)
+		n.Process().Kill()
+		n.Binary = f.Binary
+		crash(f.launchSlowly())
+		f.start(f.Nodes)
+		require.NoError(f.t, AwaitVersion(f.ctx, f.Nodes, 2))
+	})
+}
+
+func TestACrashDuringRecoverLeavesADirectoryThatOpens(t *testing.T) {
+	t.Parallel()
+	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
+		n := f.start(f.Nodes)
+		f.submit(20)
+		n.Process().Kill()
+		args := append(slowDisk(f.t), f.Binary, "recover", n.Dir)
+		p := f.spawn("recover", exec.Command(args[0], args[1:]...))
+		crash(p, func() error { return p.AwaitExit(f.ctx, 0) })
+		f.start(f.Nodes)
+	})
+}
+
+// crashFunc kills p at the crash point, or at the latest when awaitDone returns.
+type crashFunc func(p *Process, awaitDone func() error)
+
+// crashAtSeededPoints runs a single-node scenario once to count the changes that its operation makes
+// to the directory, then again with a crash after some of them. The scenario ends with a restart.
+func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
+	run := func(name string, limit int) (changes int) {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 1)
+			n := f.Nodes[0]
+			scenario(f, func(p *Process, awaitDone func() error) { changes = killAfter(t, p, n.Dir, limit, awaitDone) })
+			f.requireIntact()
+			require.NoError(t, n.Process().Terminate(f.ctx))
+			require.NoError(t, fs.WalkDir(os.DirFS(n.Dir), ".", func(path string, _ fs.DirEntry, err error) error {
+				require.Regexp(t, `^(\.|node|log|snapshots(/[0-9-]+(/meta\.json|/state\.bin)?)?)$`, path, "leftover file")
+				return err
+			}))
+		})
+		return changes
+	}
+	total := run("after the last change", math.MaxInt)
+	points := rand.New(rand.NewPCG(*crashSeed, 0)).Perm(total)
+	for _, point := range points[:min(total, *crashPoints)] {
+		run(fmt.Sprintf("after change %d of %d", point+1, total), point+1)
+	}
+}
+
+// killAfter kills p when dir has changed limit times or awaitDone returns. It returns the count.
+func killAfter(t *testing.T, p *Process, dir string, limit int, awaitDone func() error) (changes int) {
+	defer p.Kill()
+	done := make(chan error, 1)
+	go func() { done <- awaitDone() }()
+	for last := fingerprint(dir); changes < limit; {
+		select {
+		case err := <-done:
+			require.NoError(t, err)
+			return changes
+		case <-time.After(200 * time.Microsecond):
+		}
+		if now := fingerprint(dir); now != last {
+			last = now
+			changes++
+		}
+	}
+	return changes
+}
+
+func fingerprint(dir string) string {
+	var b strings.Builder
+	_ = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err == nil { // files come and go during the walk
+			fmt.Fprintln(&b, path, info.Size(), info.ModTime())
+		}
+		return nil
+	})
+	return b.String()
+}
+
+// slowDisk returns a wrapper that pauses before each sync, rename and removal, so that polling
+// sees the states between them.
+func slowDisk(t *testing.T) []string {
+	wrapper, err := strace("/^(f(data)?sync|rename.*|unlink.*)$", "delay_enter=4000")
+	if err != nil {
+		t.Log("crash points are coarser: ", err)
+	}
+	return wrapper
+}
+
+// launchSlowly launches the only node on a slow disk and returns the arguments for a crashFunc.
+func (f *fixture) launchSlowly(flags ...string) (*Process, func() error) {
+	n := f.Nodes[0]
+	n.Wrapper = slowDisk(f.t)
+	require.NoError(f.t, n.Launch(f.ctx, f.Nodes, flags...))
+	n.Wrapper = nil
+	return n.Process(), func() error { return errors.Join(n.AwaitReady(f.ctx), AwaitVersion(f.ctx, f.Nodes, 2)) }
+}
