@@ -13,7 +13,21 @@ import (
 type patch struct{ file, old, new string }
 
 // reverts are the negative controls. Each removes a fix, and the run must then fail.
-var reverts = map[string][]patch{}
+var reverts = map[string][]patch{
+	// An empty node starts Raft without a leader, and accepts traffic that is meant for an earlier
+	// node at its address.
+	"identity": {
+		{"node/bootstrap.go", "case exists:", `case exists:
+			for _, a := range answers {
+				if a.Cluster != "" {
+					return "joining the cluster", n.create(store.Identity{Cluster: a.Cluster, Founders: a.Founders}, nil)
+				}
+			}`},
+		{"node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
+	},
+	// The server ignores the ID and CONFIRM options of LEASE.
+	"lease": {{"server/take.go", "case wire.LeaseOnce:", "case wire.LeaseOnce:\nq = wire.LeaseOnce{Lease: q.Lease}"}},
+}
 
 // overlay returns the sources that differ from the product's: the clock, and the named revert if any.
 func overlay(revert string) (jobdtest.Overlay, error) {
