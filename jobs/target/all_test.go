@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"strings"
 	"testing"
 
@@ -128,14 +126,14 @@ type hashes map[uint64]int
 
 func (h hashes) add(b []byte) { h[xxhash.Sum64(b)]++ }
 
-// The jobs of real webhooks, 0.6 to 27 KB each, through every kind of target and through several at once, compared
-// with the file by hash.
-func TestWebhooksArriveAtEveryTargetAsTheyAre(t *testing.T) {
-	data, err := os.ReadFile("../../../shared/data/webhooks.ndjson")
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("the webhooks are not at ../shared/data/webhooks.ndjson, seen from the checkout")
+// JSON documents of 0.6 to 27 KB go through every kind of target, and through several at once, and are compared
+// with the input by hash.
+func TestLargeDocumentsArriveAtEveryTargetAsTheyAre(t *testing.T) {
+	var data []byte
+	for i := range 300 {
+		items := strings.Repeat(`{"text": "é \u00e9 \"<\n", "n": 1.50}, `, 15+i*9/4)
+		data = fmt.Appendf(data, `{"id":%d,"queue":"hooks","payload":{"items": [%s%[1]d]}}`+"\n", i, items)
 	}
-	require.NoError(t, err)
 	want := hashes{}
 	n := 0
 	for line := range bytes.Lines(data) {
