@@ -176,9 +176,12 @@ func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
 	first, second := realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
 	old, err := first.Reserve(bg)
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(bg, 50*time.Millisecond)
-	defer cancel()
-	_, err = first.Reserve(ctx) // gives up, and with it the connection
+	testserver.Escalate(t, func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		_, err = first.Reserve(ctx) // gives up, and with it the connection
+		return !errors.Is(err, fdengine.ErrNotSent)
+	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	mine, err := second.Reserve(bg)
 	require.NoError(t, err)

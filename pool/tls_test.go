@@ -54,7 +54,7 @@ func echo(c net.Conn) { _, _ = io.Copy(c, c) }
 func TestATLSDialToAMutePeerEndsAtTheDialTimeout(t *testing.T) {
 	addr := listen(t, drain)
 	p := newPool(t, pool.Options{
-		Addr: addr, TLS: &tls.Config{InsecureSkipVerify: true}, DialTimeout: 50 * time.Millisecond,
+		Addr: addr, TLS: &tls.Config{InsecureSkipVerify: true}, DialTimeout: testserver.ShortTimeout,
 	})
 	_, err := p.Lease(context.Background())
 	requireDialTimeout(t, err, pool.PhaseTLS)

@@ -272,9 +272,13 @@ func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
 		job, err := c.Reserve(bg)
 		require.NoError(t, err)
 		s.Stop()
-		ctx, cancel := context.WithTimeout(bg, 50*time.Millisecond)
-		requireMaybe(t, done(job, ctx))
-		cancel()
+		testserver.Escalate(t, func(timeout time.Duration) bool {
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
+			defer cancel()
+			err = done(job, ctx)
+			return fdengine.FateOf(err) != carry.NotSent
+		})
+		requireMaybe(t, err)
 		s.Cont()
 		require.NoError(t, done(job, bg))
 	}
@@ -288,7 +292,7 @@ func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
 	require.ErrorContains(t, err, "Batch is -1")
 	require.ErrorContains(t, err, "TTR is 1µs")
 	s := start(t, testserver.RedisOptions{})
-	client := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 200 * time.Millisecond}})
+	client := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}})
 	c := consume(t, client, "me", nil)
 	do(t, client, Set("jobs", "no stream"))
 	_, err = c.Reserve(bg)

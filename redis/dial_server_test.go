@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,15 +28,17 @@ func TestAServerThatCannotBeUsedIsAnErrorThatSaysWhatToDo(t *testing.T) {
 			"the server wants a password, set Password in Options":      {Addr: locked},
 			"the server refuses the Username and Password of Options":   {Addr: locked, Password: "wrong"},
 		} {
-			o.Protocol, o.Engine.MaxOutage = protocol, 100*time.Millisecond
-			c, err := New(o)
-			require.NoError(t, err)
-			err = c.Do(context.Background(), Get("k"))
-			require.ErrorIs(t, err, fdengine.ErrUnavailable)
+			testserver.Escalate(t, func(timeout time.Duration) bool {
+				o.Protocol, o.Engine.MaxOutage = protocol, timeout
+				c, invalid := New(o)
+				require.NoError(t, invalid)
+				err = c.Do(context.Background(), Get("k"))
+				require.NoError(t, c.Close())
+				<-c.Done()
+				require.ErrorIs(t, err, fdengine.ErrUnavailable)
+				return strings.Contains(err.Error(), want)
+			})
 			require.ErrorContains(t, err, o.Addr)
-			require.ErrorContains(t, err, want)
-			require.NoError(t, c.Close())
-			<-c.Done()
 		}
 	}
 }

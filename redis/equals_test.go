@@ -14,7 +14,7 @@ func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
 	one, two := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	to := func(s *testserver.Redis) *Client {
 		o := Options{Addr: s.Addr()}
-		o.Engine.MaxOutage = 100 * time.Millisecond
+		o.Engine.MaxOutage = testserver.ShortTimeout
 		return connect(t, o)
 	}
 	a, b := to(one), to(two)

@@ -194,15 +194,16 @@ func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.
 	primary, _ := s.Failover()
 	answer := "[" + strings.Replace(primary.Addr(), ":", " ", 1) + "]"
 	promoted, named, lost := time.Now(), time.Time{}, 0
+	lostBeforeNamed := 0
 	for ; ; lost++ {
 		require.NoError(t, c.Do(bg, Set("k", "v")))
-		if primary.Text("GET", "k") == "v" {
-			break
-		}
 		for _, n := range s.Sentinels {
 			if named.IsZero() && n.Text("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testserver.PrimaryName) == answer {
-				named = time.Now()
+				named, lostBeforeNamed = time.Now(), lost
 			}
+		}
+		if primary.Text("GET", "k") == "v" {
+			break
 		}
 		require.Less(t, time.Since(promoted), 20*time.Second)
 		time.Sleep(5 * time.Millisecond)
@@ -211,5 +212,5 @@ func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.
 	stop()
 	require.False(t, named.IsZero(), "a client cannot know before the Sentinels do")
 	t.Logf("named after %v, followed %v later; %d writes of one caller were lost", named.Sub(promoted), followed.Sub(named), lost)
-	require.Less(t, followed.Sub(named), time.Second)
+	require.Less(t, lost-lostBeforeNamed, 150, "writes to the old primary, 5 ms apart, after the new one was named")
 }

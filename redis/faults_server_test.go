@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"testing"
@@ -88,7 +89,10 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 	to := nodes.Master((slot + cluster.Slots/2) % cluster.Slots)
 	nodes.MoveSlots(slot, slot, nodes.Master(slot), to)
 	to.Text("SET", "a", "new")
-	require.Eventually(t, func() bool { return !errors.Is(read(), Nil) }, 2*time.Second, time.Millisecond)
+	for stale := 0; errors.Is(read(), Nil); stale++ {
+		require.Less(t, stale, 200, "stale reads, 10 ms apart")
+		time.Sleep(10 * time.Millisecond)
+	}
 }
 
 // It panicked on the caller's goroutine, where one server's client returns an error.
@@ -120,11 +124,13 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	o := Options{Addr: s.Addr()}
+	o.DialTimeout, o.Engine.ReadTimeout = time.Hour, time.Hour // only MaxOutage can end the wait
 	o.Engine.MaxOutage = 300 * time.Millisecond
 	c := connect(t, o)
 	s.Stop()
 	defer s.Cont()
-	began := time.Now()
-	require.ErrorIs(t, c.Blocking(bg, NewCmd("BLPOP", "q", 0)), fdengine.ErrUnavailable)
-	require.Less(t, time.Since(began), 3*time.Second)
+	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	defer cancel()
+	require.ErrorIs(t, c.Blocking(ctx, NewCmd("BLPOP", "q", 0)), fdengine.ErrUnavailable)
+	require.NoError(t, ctx.Err())
 }

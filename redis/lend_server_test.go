@@ -25,7 +25,8 @@ import (
 func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
 	t.Helper()
 	w := s.Witness()
-	for {
+	for began := time.Now(); ; time.Sleep(time.Millisecond) {
+		require.Less(t, time.Since(began), time.Minute, "waiting for %d blocked clients", n)
 		info, err := w.Do("INFO", "clients")
 		require.NoError(t, err)
 		if strings.Contains(info.(string), fmt.Sprintf("blocked_clients:%d\r\n", n)) {
@@ -100,6 +101,14 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 	do(t, c, Echo("connected"))
 	var first, late atomic.Int64
 	var wg sync.WaitGroup
+	for range lanes { // dial now, so that no deadline below cancels a dial
+		wg.Go(func() { require.NoError(t, c.Blocking(bg, split("BLPOP warm 0"))) })
+	}
+	awaitBlocked(t, s, lanes)
+	for range lanes {
+		do(t, c, RPush("warm", "x"))
+	}
+	wg.Wait()
 	for lane := range lanes {
 		w := s.Witness()
 		wg.Go(func() {
@@ -177,8 +186,12 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 // A timeout that only forgets the command would leave it armed on the server.
 func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
-	c := connect(t, Options{Addr: s.Addr()})
-	err := c.Blocking(context.Background(), split("BLPOP q 0").WithTimeout(50*time.Millisecond))
+	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
+	var err error
+	testserver.Escalate(t, func(timeout time.Duration) bool {
+		err = c.Blocking(context.Background(), split("BLPOP q 0").WithTimeout(timeout))
+		return fdengine.FateOf(err) != carry.NotSent
+	})
 	require.ErrorIs(t, err, fdengine.ErrTimeout)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Equal(t, carry.Answered, fdengine.FateOf(err))
@@ -245,9 +258,12 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 	require.NoError(t, err)
 	b, err := c.Lend(context.Background())
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
-	defer cancel()
-	_, err = c.Lend(ctx)
+	testserver.Escalate(t, func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		_, err = c.Lend(ctx)
+		return strings.Contains(fmt.Sprint(err), "are in use")
+	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 	require.ErrorContains(t, err, "Options.Lent")
@@ -266,9 +282,12 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 	pop := split("BLPOP q 0")
 	go func() { waited <- c.Blocking(context.Background(), pop) }()
 	awaitBlocked(t, s, 1)
-	ctx, cancel = context.WithTimeout(context.Background(), 10*time.Millisecond)
-	defer cancel()
-	err = c.Blocking(ctx, split("WAIT 0 0"))
+	testserver.Escalate(t, func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		err = c.Blocking(ctx, split("WAIT 0 0"))
+		return strings.Contains(fmt.Sprint(err), "are in use")
+	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "Options.Blocking")
 	require.Equal(t, carry.NotSent, fdengine.FateOf(err))
@@ -385,7 +404,7 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 	awaitBlocked(t, s, 1)
 	s.Kill9()
 	requireMaybe(t, <-out)
-	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), testserver.ShortTimeout)
 	defer cancel()
 	err := c.Blocking(ctx, split("BLPOP q 0"))
 	require.ErrorIs(t, err, context.DeadlineExceeded)

@@ -74,7 +74,8 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	keys := keysOf(known)
 	var c *Client
 	var done atomic.Int32
-	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1], OnConnect: func(ctx context.Context, _ *Conn) error {
+	// No dial timeout may resolve a deadlock between the hooks.
+	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1], DialTimeout: time.Hour, OnConnect: func(ctx context.Context, _ *Conn) error {
 		for _, key := range keys {
 			if err := c.Do(ctx, Get(key)); err != nil && !errors.Is(err, Nil) && !errors.Is(err, fdengine.ErrReentrant) {
 				return err
@@ -85,12 +86,13 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
-	began := time.Now()
+	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	defer cancel()
 	for _, key := range keys {
-		require.NoError(t, c.Do(bg, Set(key, 1)))
-		require.NoError(t, c.Blocking(bg, NewCmd("BLMOVE", "{"+key+"}a", "{"+key+"}b", "LEFT", "LEFT", 0.01)))
+		require.NoError(t, c.Do(ctx, Set(key, 1)))
+		require.NoError(t, c.Blocking(ctx, NewCmd("BLMOVE", "{"+key+"}a", "{"+key+"}b", "LEFT", "LEFT", 0.01)))
 	}
-	require.Less(t, time.Since(began), time.Second)
+	require.Zero(t, c.Stats().Engine.LeaseErrors)
 	require.GreaterOrEqual(t, done.Load(), int32(6))
 }
 

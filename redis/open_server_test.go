@@ -42,12 +42,12 @@ func TestOpenWaitsAsACommandWould(t *testing.T) {
 	_, err := redis.Open(context.Background(), redis.Options{Addr: s.Addr(), Password: "wrong"})
 	require.ErrorContains(t, err, "the server refuses the Username and Password of Options")
 	s.Kill9()
-	o := redis.Options{Addr: s.Addr(), Password: "right", Engine: fdengine.Options{MaxOutage: 200 * time.Millisecond}}
+	o := redis.Options{Addr: s.Addr(), Password: "right", Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}}
 	start := time.Now()
 	_, err = redis.Open(context.Background(), o)
 	require.ErrorIs(t, err, fdengine.ErrUnavailable)
 	require.ErrorContains(t, err, "connection refused")
-	require.GreaterOrEqual(t, time.Since(start), 200*time.Millisecond)
+	require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
 
 	o.Engine.MaxOutage = 30 * time.Second
 	ctx, cancel := context.WithCancel(context.Background())

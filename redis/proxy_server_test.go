@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -73,7 +72,7 @@ func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
 		}
 		require.EqualValues(t, 3, c.Stats().Lent.Dials)
 	}
-	c := connect(t, Options{Addr: addr, DB: 1, Engine: fdengine.Options{MaxOutage: 300 * time.Millisecond}})
+	c := connect(t, Options{Addr: addr, DB: 1, Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}})
 	require.ErrorContains(t, c.Ping(ctx), "SELECT was not answered", "what the options need is asked for")
 }
 

@@ -126,7 +126,7 @@ func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} 
 // old connection would win over a later one.
 func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
-	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: 300 * time.Millisecond}})
+	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: testserver.ShortTimeout}})
 	id, err := do(t, c, NewCmd("CLIENT", "ID")).Int64()
 	require.NoError(t, err)
 	// A blocking command keeps the server from running what follows it on this connection.
@@ -231,7 +231,7 @@ func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
 	w := s.Witness()
 	_, err := w.Do("CONFIG", "SET", "maxclients", "1")
 	require.NoError(t, err)
-	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 300 * time.Millisecond, BackoffMax: 20 * time.Millisecond}})
+	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout, BackoffMax: 20 * time.Millisecond}})
 	err = c.Do(context.Background(), Incr("n"))
 	require.ErrorIs(t, err, fdengine.ErrUnavailable)
 	require.Equal(t, carry.NotSent, fdengine.FateOf(err))

@@ -55,7 +55,7 @@ func TestAProgramOnRedigoRunsUnchanged(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	d := dialer(t)
 	pool := &redigo.Pool{DialContext: func(ctx context.Context) (redigo.Conn, error) {
-		return redigo.DialContext(ctx, "tcp", s.Addr(), redigo.DialContextFunc(d.DialContext), redigo.DialReadTimeout(time.Second))
+		return redigo.DialContext(ctx, "tcp", s.Addr(), redigo.DialContextFunc(d.DialContext), redigo.DialReadTimeout(time.Minute))
 	}}
 	defer pool.Close()
 	c := pool.Get()

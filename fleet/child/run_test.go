@@ -127,7 +127,7 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 }
 
 func TestAProgramThatHasShownSomethingMayBeSilentForLong(t *testing.T) {
-	require.Equal(t, Result{Stderr: []byte("begun\n")}, newRig(t, "").sh(time.Second, "echo begun >&2; sleep 1.2"))
+	require.Equal(t, Result{Stderr: []byte("begun\n")}, newRig(t, "").sh(3*time.Second, "echo begun >&2; sleep 3.2"))
 }
 
 func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {

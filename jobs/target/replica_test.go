@@ -108,14 +108,14 @@ func TestAServerThatRefusesForLongerThanAnOutageMayLastEndsTheRunWithItsReason(t
 			if name == "without" {
 				r.line = refusals[0]
 			}
-			to := open(t, "redis://"+r.listen(t), target.Options{MaxOutage: 300 * time.Millisecond})
+			to := open(t, "redis://"+r.listen(t), target.Options{MaxOutage: testserver.ShortTimeout})
 			run, err := submit.New(submit.Options{Format: formatOf(jobs), Window: 100, Hopeless: func(err error) bool { return fdengine.ErrUnavailable == unavailable(err) }})
 			require.NoError(t, err)
 			start := time.Now()
 			a, err := run.Run(context.Background(), strings.NewReader(jobs), to)
 			require.ErrorIs(t, err, submit.ErrHopeless)
 			require.ErrorContains(t, err, "READONLY You can't write")
-			require.Greater(t, time.Since(start), 300*time.Millisecond)
+			require.Greater(t, time.Since(start), testserver.ShortTimeout)
 			require.Zero(t, a.Answered+a.Maybe, "each send was refused, so nothing ran")
 			require.Equal(t, a.Accepted, a.NotSent)
 			require.Empty(t, r.mu.added)

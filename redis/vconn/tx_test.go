@@ -17,7 +17,7 @@ import (
 func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
 	s, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
-	d.Options.Engine.MaxOutage = 100 * time.Millisecond
+	d.Options.Engine.MaxOutage = testserver.ShortTimeout
 	c := dial(t, d, s.Addr())
 	c.do([]string{"GET x", "MULTI", "INCR x"}, "$-1", "+OK", "+QUEUED")
 	s.Kill9()

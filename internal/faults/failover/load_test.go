@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/faults/tally"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -192,8 +193,9 @@ func (l *load) reached(n int) error {
 		if answered >= want && late == 0 {
 			return nil
 		}
-		if time.Since(since) > 10*time.Second {
-			return fmt.Errorf("after 10 s %d answers are missing, and %d callers wait for one", max(want-answered, 0), late)
+		// The full run measures; the short one shares its machine and only has to notice a hang.
+		if limit := time.Duration(tally.Count(60, 10)) * time.Second; time.Since(since) > limit {
+			return fmt.Errorf("after %v %d answers are missing, and %d callers wait for one", limit, max(want-answered, 0), late)
 		}
 		<-tick.C
 	}

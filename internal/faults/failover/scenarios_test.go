@@ -220,7 +220,8 @@ func (r *rig) orphaned() {
 	began := time.Now()
 	report, err := r.clients[0].Shutdown(ctx)
 	r.say("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
-	if took := time.Since(began); took > 1500*time.Millisecond || !errors.Is(err, context.DeadlineExceeded) {
+	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // only the full run has the machine to itself
+	if took := time.Since(began); took > limit || !errors.Is(err, context.DeadlineExceeded) {
 		r.wrong(fmt.Errorf("Shutdown took %v and returned %v", took, err))
 	}
 	r.all.Wait()

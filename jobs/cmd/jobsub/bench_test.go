@@ -55,12 +55,12 @@ func second(_ int, out, _ string) string { return out }
 
 func TestABenchForSomeTimeEndsThen(t *testing.T) {
 	begin := time.Now()
-	code, out, errs := jobsub("", "bench", "embedded:", "--for", "300ms", "--rate", "1000", "--quiet", "--json")
+	code, out, errs := jobsub("", "bench", "embedded:", "--for", testserver.ShortTimeout.String(), "--rate", "1000", "--quiet", "--json")
 	require.Zero(t, code, errs)
 	var m measured
 	require.NoError(t, json.Unmarshal([]byte(out), &m))
 	require.Positive(t, m.Jobs)
-	require.GreaterOrEqual(t, time.Since(begin), 300*time.Millisecond)
+	require.GreaterOrEqual(t, time.Since(begin), testserver.ShortTimeout)
 }
 
 func TestBenchTellsAllFaultsAtOnce(t *testing.T) {

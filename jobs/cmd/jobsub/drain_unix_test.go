@@ -3,9 +3,10 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
-	"strings"
+	"io"
 	"syscall"
 	"testing"
 
@@ -21,23 +22,27 @@ const handedOver = 5000 // jobs
 func handOver(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
 	t.Helper()
 	args = append([]string{"submit", "--to", "beanstalk://" + one + "/in", "--to", "beanstalk://" + two + "/in",
-		"--failover", "--json", "--rate", "10000", "--max-outage", "200ms", "--format", "lines"}, args...)
-	var in strings.Builder
-	for i := range handedOver {
-		fmt.Fprintln(&in, "job", i)
-	}
+		"--failover", "--json", "--rate", "10000", "--max-outage", testserver.ShortTimeout.String(), "--format", "lines"}, args...)
+	in, feed := io.Pipe()
+	defer feed.Close()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		var out string
-		_, out, errs = jobsub(in.String(), args...)
-		assert.NoError(t, json.Unmarshal([]byte(out), &s))
+		defer in.Close()
+		var out, stderr bytes.Buffer
+		run(args, std{in, &out, &stderr})
+		errs = stderr.String()
+		assert.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	}()
-	if fail != nil {
-		for w := testserver.AskTubes(t, one); w.Stat("stats", "total-jobs") < 1000; {
+	for i := range handedOver {
+		if i == 1200 && fail != nil { // the rest of the input waits, so the run cannot finish first
+			w := testserver.AskTubes(t, one)
+			require.Eventually(t, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }, testWait, testPoll)
+			fail()
 		}
-		fail()
+		fmt.Fprintln(feed, "job", i)
 	}
+	require.NoError(t, feed.Close())
 	<-ended
 	require.Len(t, s.Targets, 2, errs)
 	require.EqualValues(t, handedOver, s.Accepted)

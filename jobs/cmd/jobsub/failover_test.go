@@ -145,7 +145,7 @@ func TestTheJobsOfADeadServerWaitForItAndAreCountedByItsName(t *testing.T) {
 	require.Equal(t, 8000, alive.Int("XLEN", "jobs")+dies.Int("XLEN", "jobs"))
 
 	dies.Text("FLUSHALL")
-	s = during(dies.Kill9, append(args, "--max-outage", "300ms")...)
+	s = during(dies.Kill9, append(args, "--max-outage", testserver.ShortTimeout.String())...)
 	require.Contains(t, s.Error, dies.Addr())
 	require.Zero(t, s.Targets[0].NotSent+s.Targets[0].Maybe)
 	require.Equal(t, "redis://"+dies.Addr()+"/0?stream=jobs", s.Targets[1].Name)

@@ -106,9 +106,9 @@ func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
 	require.NoError(t, l.Close())
 	for _, to := range []string{"redis://" + nobody, "redis://" + nobody + "?list=l", "beanstalk://" + nobody + "/t"} {
 		start := time.Now()
-		code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", "400ms")
+		code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", testserver.ShortTimeout.String())
 		require.Equal(t, exitFailed, code)
-		require.GreaterOrEqual(t, time.Since(start), 400*time.Millisecond)
+		require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
 		require.Contains(t, errs, "connection refused")
 		require.Regexp(t, accountLine, lastLine(out))
 	}

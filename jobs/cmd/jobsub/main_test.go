@@ -65,7 +65,7 @@ func TestExitCodesAndTheAccountLine(t *testing.T) {
 		"the rest of a file": {"", []string{"submit", "--to", "embedded:", "--from-line", "3", good}, 0, "account: accepted=1 ", ""},
 		"no target":          {"", []string{"submit", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "--to is not given"},
 		"a bad target":       {"", []string{"submit", "--to", "ftp://x", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "want embedded:"},
-		"a dead target":      {"", []string{"submit", "--to", "redis://127.0.0.1:1", "--max-outage", "100ms", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "connection refused"},
+		"a dead target":      {"", []string{"submit", "--to", "redis://127.0.0.1:1", "--max-outage", testserver.ShortTimeout.String(), good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "connection refused"},
 		"no such file":       {"", []string{"submit", "--to", "embedded:", good + "x"}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "no such file"},
 		"a directory":        {"", []string{"submit", "--to", "embedded:", t.TempDir()}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "is a directory"},
 		"no such format":     {"", []string{"submit", "--to", "embedded:", "--format", "xml", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", `"xml"`},
@@ -221,7 +221,7 @@ func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
 	ended := make(chan result, 1)
 	go func() {
 		var o, e bytes.Buffer
-		code := run([]string{"submit", "--format", "lines", "--to", "redis://" + s.Addr(), "--max-outage", "200ms"}, std{pr, &o, &e})
+		code := run([]string{"submit", "--format", "lines", "--to", "redis://" + s.Addr(), "--max-outage", testserver.ShortTimeout.String()}, std{pr, &o, &e})
 		ended <- result{code, o.String(), e.String()}
 	}()
 	_, err = fmt.Fprintln(pw, "one")

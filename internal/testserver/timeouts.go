@@ -1,0 +1,22 @@
+package testserver
+
+import (
+	"testing"
+	"time"
+)
+
+// ShortTimeout is for a limit that a test must see expire, but that also applies to a dial or a
+// round trip that has to succeed. It is far above the scheduling delays of a busy machine.
+const ShortTimeout = 2 * time.Second
+
+// Escalate calls try with a timeout that doubles from 10 ms, until try reports that its operation
+// reached the phase under test before the timeout expired. It fails the test if none does.
+func Escalate(tb testing.TB, try func(timeout time.Duration) (reached bool)) {
+	tb.Helper()
+	for timeout := 10 * time.Millisecond; timeout < awaitTimeout; timeout *= 2 {
+		if try(timeout) {
+			return
+		}
+	}
+	tb.Fatalf("no timeout below %v gave the expected outcome", awaitTimeout)
+}
