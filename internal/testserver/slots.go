@@ -1,8 +1,10 @@
 package testserver
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // Scripts save a round trip for each slot, of which there are thousands.
@@ -18,6 +20,7 @@ const (
 // are marked first, so that clients meet ASK and TRYAGAIN until the last key has moved, and MOVED from then on.
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
+	c.awaitEpoch(to)
 	a, b := strconv.Itoa(first), strconv.Itoa(last)
 	fromID, toID := from.Text("CLUSTER", "MYID"), to.Text("CLUSTER", "MYID")
 	to.Text("EVAL", setSlots, "0", a, b, "IMPORTING", fromID)
@@ -46,6 +49,25 @@ func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 		from.Text("EVAL", setSlots, "0", a, b, "NODE", toID)
 	}
 	c.AwaitHealthy()
+}
+
+// awaitEpoch waits until n has heard of the highest configuration epoch. A node that imports a slot
+// takes the next epoch it knows of. If that collides, the old owner can win the slot back by gossip.
+func (c *Cluster) awaitEpoch(n *Redis) {
+	c.tb.Helper()
+	await(c.tb, func() error {
+		_, rest, _ := strings.Cut(n.Text("CLUSTER", "INFO"), "cluster_current_epoch:")
+		var known int
+		if _, err := fmt.Sscan(rest, &known); err != nil {
+			return err
+		}
+		for _, other := range running(c.Nodes) {
+			if epoch := askSelf(other).epoch; epoch > known {
+				return fmt.Errorf("%s knows epoch %d, %s has %d", n.Addr(), known, other.Addr(), epoch)
+			}
+		}
+		return nil
+	})
 }
 
 // Add starts a further node and returns it when all know it: a replica of a master, or with nil a master without slots.
