@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/fdengine/fullduplex/cluster"
@@ -19,7 +20,9 @@ func (o *Options) handshake(_ context.Context, d *pool.Dial) error {
 		requests = append(requests, wire.Join{Member: *o.Member})
 	}
 	replies, err := exchange(d.Conn, requests)
-	if err != nil {
+	if errors.Is(err, io.EOF) && o.TLS == nil {
+		return fmt.Errorf("%w (if the node uses TLS, write jobds://)", err)
+	} else if err != nil {
 		return err
 	}
 	w, err := wire.ReadWelcome(replies[0])

@@ -72,6 +72,9 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer results.Close()
+	defer context.AfterFunc(ctx, func() {
+		results.o.Logger.Log(slog.LevelInfo, "stopping once the leased jobs have run and a leader has their results")
+	})()
 	var wg sync.WaitGroup
 	defer wg.Wait() // after leases has closed, so that no further job comes
 	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, idle

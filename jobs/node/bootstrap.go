@@ -17,11 +17,11 @@ import (
 // readBackup verifies the backup before anything is written.
 func (n *Node) readBackup() (err error) {
 	if !n.store.Empty() {
-		return errors.New("it has jobs already: a backup needs an empty directory")
+		return errors.New("it has jobs already: drop --restore to start this node, or restore into another directory")
 	}
 	digest := sha256.New()
 	if n.backup, err = queue.Read(io.TeeReader(n.o.Backup, digest)); err != nil {
-		return fmt.Errorf("the backup: %w", err)
+		return fmt.Errorf("the backup given to --restore: %w", err)
 	}
 	n.origin = fmt.Sprintf("%x", digest.Sum(nil)[:16])
 	return nil
@@ -68,6 +68,10 @@ func (n *Node) bootstrap() (why string, err error) {
 	}
 	switch leaders := n.findLeaders(answers); {
 	case len(leaders) == 1:
+		n.o.Log.Info("the directory is empty; joining the cluster as a new node", "dir", n.o.Dir, "leader", leaders[0].Leader)
+		if n.origin != "" {
+			n.o.Log.Warn("the cluster was already restored from this backup; it is not restored again")
+		}
 		return "joining the cluster", n.create(store.Identity{
 			Cluster: leaders[0].Cluster, Origin: leaders[0].Origin, Founders: leaders[0].Founders,
 		}, nil)

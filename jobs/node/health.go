@@ -72,6 +72,8 @@ func (n *Node) Ready() error {
 		return nil
 	case n.leader() == "" || n.leader() == n.o.Addr || n.store.Identity().Founders > 0:
 		return errors.New(cmp.Or(*n.waits.Load(), "electing a leader"))
+	case !n.dials.Load():
+		return errors.New(cmp.Or(*n.waits.Load(), "connecting to the leader"))
 	case !n.Joined() || commit == 0 || n.raft.Load().CommitIndex() == 0 || int64(commit)-n.machine.applied.Load() > maxLag:
 		return errors.New("catching up with the leader")
 	}
@@ -145,7 +147,7 @@ func (n *Node) comparePeers() {
 	peers := cmp.Or(join(n.o.Peers), n.o.Addr)
 	for p := (persistent{}); pause(n.ctx, 250*time.Millisecond); {
 		if members := join(addresses(n.servers())); p.report(members, 2*time.Second) && members != peers {
-			n.o.Log.Warn("--peers differs from the membership: update the flag, or use jobd member remove",
+			n.o.Log.Warn("--peers differs from the membership: start the missing peers, update the flag, or use jobd member remove",
 				"peers", peers, "members", members)
 		}
 	}

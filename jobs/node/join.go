@@ -4,18 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 const noLeader = "the cluster has no leader: start the missing members with their directories, " +
 	"or see jobd recover -h if a majority is lost for good"
 
-var errRemoved = errors.New("this node was removed from its cluster. To add the machine again, start it with an empty directory")
+var errRemoved = errors.New("this node was removed from its cluster, or replaced by one with another directory at its address. " +
+	"To add the machine again, start it with an empty directory")
 
 // join brings the node into its cluster, and notices when it has been removed.
 func (n *Node) join() {
@@ -33,6 +36,7 @@ func (n *Node) join() {
 			n.fail(err)
 			return
 		}
+		why = strings.ReplaceAll(why, "\n", "; ")
 		n.waits.Store(&why)
 		if waiting.report(why, 2*time.Second+n.o.Failover) {
 			n.o.Log.Warn("waiting for the cluster", "addr", n.o.Addr, "why", why)
@@ -51,7 +55,7 @@ func (n *Node) rejoin() (why string, err error) {
 	case listed && n.leader() != "" && id.Founders > 0:
 		return fmt.Sprintf("%d of %d founding peers have joined", len(n.voters()), id.Founders), nil
 	case listed && n.leader() != "":
-		return "", nil
+		return n.checkOutbound(), nil
 	case n.raft.Load().State() == raft.Leader:
 		if err := n.admit(n.ctx, n.id(), raft.ServerAddress(n.o.Addr), true); err != nil {
 			return err.Error(), nil
@@ -61,7 +65,7 @@ func (n *Node) rejoin() (why string, err error) {
 	answers, silent := n.client().Survey(n.ctx, n.contacts(), surveyTimeout)
 	leaders := n.findLeaders(answers)
 	if len(leaders) == 0 {
-		return errors.Join(errors.New(noLeader), silent).Error(), nil
+		return n.whyLeaderless(len(answers), silent), nil
 	}
 	leader := leaders[0].Leader
 	why = "waiting for the log from " + leader
@@ -83,6 +87,34 @@ func (n *Node) rejoin() (why string, err error) {
 		return why, nil
 	}
 	return why, n.store.UpdateIdentity(func(id *store.Identity) { id.Admitted = true })
+}
+
+// checkOutbound dials the leader until that has worked once. A follower only accepts connections,
+// so a wrong CA or a firewall would otherwise go unnoticed until the next election.
+func (n *Node) checkOutbound() (why string) {
+	if !n.dials.Load() {
+		if _, err := n.client().Survey(n.ctx, n.others([]string{n.leader()}), surveyTimeout); err != nil {
+			return "this node cannot connect to its leader: " + err.Error()
+		}
+		n.dials.Store(true)
+	}
+	return ""
+}
+
+// whyLeaderless explains why a survey found no leader. silent has the errors of its requests.
+func (n *Node) whyLeaderless(answers int, silent error) string {
+	switch self, listed := n.server(n.id()); {
+	case errors.Is(silent, wire.Conflict):
+		return fmt.Sprintf("%v. If that cluster was recovered or restored from this one, this directory is obsolete: "+
+			"start the node with an empty one", silent)
+	case listed && string(self.Address) != n.o.Addr:
+		return fmt.Sprintf("this directory belongs to the member at %s, and changing its address needs a leader: "+
+			"check --id, --peers and the directory", self.Address)
+	case silent != nil && answers == 0:
+		return fmt.Sprintf("no other node answers (%v). If they are running, check the network, secret and TLS flags. "+
+			"Otherwise %s", silent, noLeader)
+	}
+	return errors.Join(errors.New(noLeader), silent).Error()
 }
 
 // form holds a new cluster back until all founding peers vote, or a majority has for a while. A

@@ -149,3 +149,33 @@ func TestABackupIsRestoredFromAnyPeerOrRefused(t *testing.T) {
 		require.ErrorContains(t, <-n.Failed(), "the backup was not restored")
 	})
 }
+
+func TestAFollowerThatCannotDialIsNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.kill("b")
+		c.sever("b", "a", true)
+		c.start("b")
+		time.Sleep(elections)
+		require.ErrorContains(t, c.node("b").Ready(), "cannot connect to its leader")
+		c.sever("b", "a", false)
+		c.ready("b")
+	})
+}
+
+func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := three(t)
+		c.kill("c")
+		c.wipe("b")
+		c.start("b") // while a still claims to lead
+		c.until(func() bool { return c.node("b").raft.Load() != nil })
+		c.kill("a", "b")
+		_, err := Recover(c.dirs["a"])
+		require.NoError(t, err)
+		c.start("a", "b", "c")
+		time.Sleep(elections)
+		c.ready("a", "b")
+		require.ErrorContains(t, c.node("c").Ready(), "this directory is obsolete")
+	})
+}

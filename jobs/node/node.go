@@ -89,6 +89,7 @@ type Node struct {
 	waits   atomic.Pointer[string] // what the node is waiting for
 	caller  atomic.Pointer[string] // a node whose cluster expects a member at this address
 	sponsor atomic.Pointer[string] // the version 1 leader that is admitting this node
+	dials   atomic.Bool            // it has connected to a leader
 
 	// Leading. Lock order: changing, proposer.
 	leading   atomic.Uint64 // latest term in which it caught up as the leader

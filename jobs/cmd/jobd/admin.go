@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"time"
@@ -48,6 +49,9 @@ func untilLeader(ctx context.Context, wait time.Duration, step func() error) err
 // survey returns the nodes' answers, and the address of the leader among them or "".
 func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leader string, err error) {
 	if answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second); len(answers) == 0 {
+		if errors.Is(err, io.EOF) {
+			err = fmt.Errorf("%w\nIf the nodes use TLS, write jobds://", err)
+		}
 		return nil, "", fmt.Errorf("no node answers: %w", err)
 	}
 	for addr, i := range answers {

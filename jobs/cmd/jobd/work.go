@@ -43,7 +43,7 @@ If a worker dies, its jobs run again when their --lease expires, so commands sho
 its lease is lost or the worker is killed, the command's process group gets SIGTERM, then SIGKILL after 10 s.
 
 On SIGINT or SIGTERM the worker stops asking for jobs. It finishes the lease request in flight (up to about 1 s, or 5 s
-during an outage), runs any jobs that it returns, and exits after the last command. A second signal, or SIGHUP, aborts:
+during an outage), runs any jobs that it returns, and exits once a leader has all results. A second signal, or SIGHUP, aborts:
 the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed.`,
 		Example: `  jobd work --queue mail -- ./send-mail
   jobd work --parallel 4 -- sh -c 'jq -r .url | xargs curl -fsS'`,

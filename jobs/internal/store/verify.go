@@ -38,8 +38,8 @@ func (s *Store) verify() error {
 	if m.Node != l.Node {
 		return fmt.Errorf(`%w: the files "node" and "log" name different nodes`, ErrDamaged)
 	}
-	if l.Format != Format && m.Entries == 0 && m.Snapshot == "" && decodeUint(m.Values[termKey]) <= 1 {
-		return s.closeLog() // format 1 wrote the label first, and this creation got no further
+	if m.Entries == 0 && m.Snapshot == "" && decodeUint(m.Values[termKey]) <= 1 {
+		return s.closeLog() // it never got any history, so it may as well join as a new node
 	}
 	s.manifest.Store(m)
 	var snapshotIndex uint64
