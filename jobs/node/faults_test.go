@@ -4,12 +4,14 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -32,7 +34,7 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 		if n := c.node(wiped); n != nil && n.Ready() == nil {
 			wiped = ""
 		}
-		switch addr, kind := c.peers[rnd.IntN(3)], rnd.IntN(8); {
+		switch addr, kind := c.peers[rnd.IntN(3)], rnd.IntN(9); {
 		case c.node(addr) == nil:
 			c.start(addr)
 		case kind == 0:
@@ -44,6 +46,12 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 			wiped = addr
 			c.wipe(addr)
 			c.start(addr)
+		case kind == 4 && c.node(addr).Joined():
+			r := c.node(addr).raft.Load()
+			config := r.ReloadableConfig()
+			config.TrailingLogs = rnd.Uint64N(3)
+			require.NoError(c.t, r.ReloadConfig(config))
+			_ = r.Snapshot().Error() // there may be nothing new
 		default:
 			c.sever(addr, c.peers[rnd.IntN(3)], kind == 3)
 		}
@@ -67,6 +75,15 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 	}
 	time.Sleep(3 * time.Second)
 	c.ready(c.peers...)
+	c.until(func() bool {
+		states := map[string]bool{}
+		for _, addr := range c.peers {
+			var b strings.Builder
+			c.node(addr).View(func(s *queue.State) { _ = s.Snapshot().Write(&b) })
+			states[b.String()] = true
+		}
+		return len(states) == 1
+	})
 	for _, id := range acked {
 		require.NotNil(c.t, c.job(id), id)
 	}

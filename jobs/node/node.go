@@ -130,7 +130,7 @@ func Open(o Options) (_ *Node, err error) {
 	broken := make(chan error, 1)
 	n.machine = &machine{state: queue.New(), events: o.Events, failed: broken}
 	n.transport = transport.New(transport.Options{
-		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, Logger: logger(o.Log),
+		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Logger: logger(o.Log),
 		Dial: func(ctx context.Context, node, addr string) (net.Conn, error) {
 			return n.client().DialRaft(ctx, node, addr)
 		},

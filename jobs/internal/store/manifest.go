@@ -23,10 +23,11 @@ type Identity struct {
 // manifest describes everything that the directory must contain.
 type manifest struct {
 	Identity
-	Entries     int               `json:"entries"`
-	Snapshot    string            `json:"snapshot"`
-	SnapshotSum uint64            `json:"snapshot_sum"` // of its meta.json, which has the state's CRC
-	Values      map[string][]byte `json:"values"`       // Raft's term and vote
+	Entries       int               `json:"entries"`
+	Snapshot      string            `json:"snapshot"`
+	SnapshotIndex uint64            `json:"-"`
+	SnapshotSum   uint64            `json:"snapshot_sum"` // of its meta.json, which has the state's CRC
+	Values        map[string][]byte `json:"values"`       // Raft's term and vote
 }
 
 const manifestKey = "manifest"

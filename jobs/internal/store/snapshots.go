@@ -80,6 +80,9 @@ func (s *Store) removeOtherSnapshots() error {
 // log may no longer reach back to an older one.
 func (s *Store) Snapshots() raft.SnapshotStore { return snapshots{s} }
 
+// SnapshotIndex returns the last log index that the snapshot covers, or 0.
+func (s *Store) SnapshotIndex() uint64 { return s.manifest.Load().SnapshotIndex }
+
 type snapshots struct{ s *Store }
 
 func (f snapshots) List() ([]*raft.SnapshotMeta, error) {
@@ -197,7 +200,15 @@ func (k *sink) commit(also func(*bbolt.Bucket, *manifest) error) error {
 		return s.sinkError(errors.Join(err, k.remove()))
 	}
 	err = s.update(func(entries *bbolt.Bucket, m *manifest) error {
-		m.Snapshot, m.SnapshotSum = meta.ID, meta.sum
+		m.Snapshot, m.SnapshotIndex, m.SnapshotSum = meta.ID, meta.Index, meta.sum
+		// Entries that do not lead up to the snapshot may be from a lost term. Raft would keep them,
+		// and replicate them if this node became the leader.
+		var last raft.Log
+		if s.decodeEntry(meta.Index, entries.Get(encodeUint(meta.Index)), &last) != nil || last.Term != meta.Term {
+			if err := deleteRange(entries, m, 0, meta.Index); err != nil {
+				return err
+			}
+		}
 		return also(entries, m)
 	})
 	if err == nil && id != "" {

@@ -179,3 +179,15 @@ func TestRaftStoresItsTermUnderTermKey(t *testing.T) {
 	require.NoError(t, raft.BootstrapCluster(c, s, s, s.Snapshots(), nil, raft.Configuration{Servers: []raft.Server{{ID: "n", Address: "a:1"}}}))
 	require.EqualValues(t, 1, s.Term())
 }
+
+func TestASnapshotDiscardsTheEntriesThatItContradicts(t *testing.T) {
+	for term, want := range map[uint64]uint64{2: 2, 3: 11} {
+		s := filled(t)
+		to, err := s.Snapshots().Create(1, 10, term, raft.Configuration{}, 1, nil)
+		require.NoError(t, err)
+		require.NoError(t, to.Close())
+		first, err := s.FirstIndex()
+		require.NoError(t, err)
+		require.Equal(t, want, first)
+	}
+}

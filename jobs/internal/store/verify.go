@@ -42,15 +42,14 @@ func (s *Store) verify() error {
 		return s.closeLog() // it never got any history, so it may as well join as a new node
 	}
 	s.manifest.Store(m)
-	var snapshotIndex uint64
 	if m.Snapshot != "" {
 		meta, state, err := s.Snapshots().Open(m.Snapshot)
 		if err != nil {
 			return err
 		}
-		snapshotIndex, _ = meta.Index, state.Close()
+		m.SnapshotIndex, _ = meta.Index, state.Close()
 	}
-	return s.view(func(tx *bbolt.Tx) error { return s.verifyEntries(tx, snapshotIndex, m.Entries) })
+	return s.view(func(tx *bbolt.Tx) error { return s.verifyEntries(tx, m.SnapshotIndex, m.Entries) })
 }
 
 // verifyEmpty checks that a directory without a label holds no history.

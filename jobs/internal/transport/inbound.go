@@ -49,13 +49,19 @@ func (t *Transport) receive() {
 	}
 }
 
-// adjust corrects two deviations of the library from the Raft algorithm.
+// adjust corrects deviations of the library from the Raft algorithm.
 func (t *Transport) adjust(rpc raft.RPC) {
 	switch q := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		// Entries after those of this request may be stale, and must not be committed.
 		t.leaderCommit.Store(q.LeaderCommitIndex)
 		q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastIndex(q))
+		// What the snapshot covers is committed, so it matches the leader's log. The library would
+		// look for it in the local log, and reject the request.
+		if covered := t.o.SnapshotIndex(); q.PrevLogEntry <= covered {
+			q.Entries = q.Entries[min(covered-q.PrevLogEntry, uint64(len(q.Entries))):]
+			q.PrevLogEntry, q.PrevLogTerm = 0, 0
+		}
 	case *raft.RequestVoteRequest:
 		t.admitCandidate(&q.RPCHeader, q.LastLogIndex)
 	case *raft.RequestPreVoteRequest:

@@ -17,11 +17,12 @@ import (
 
 // Options of a Transport. All are required.
 type Options struct {
-	Addr   string
-	Raft   func() *raft.Raft // returns nil until Raft has started
-	Dial   func(ctx context.Context, node, addr string) (net.Conn, error)
-	Hangup func(from string) // an incoming connection has closed; must not block
-	Logger hclog.Logger
+	Addr          string
+	Raft          func() *raft.Raft // returns nil until Raft has started
+	Dial          func(ctx context.Context, node, addr string) (net.Conn, error)
+	Hangup        func(from string) // an incoming connection has closed; must not block
+	SnapshotIndex func() uint64     // of this node
+	Logger        hclog.Logger
 }
 
 // Transport is a raft.Transport.
