@@ -42,7 +42,7 @@ func (r *run) damageDisk(ctx context.Context, f fault) error {
 			} else if !errors.Is(err, jobdtest.ErrExited) {
 				return err
 			}
-			if err := n.Process().AwaitExit(ctx, 1); err != nil {
+			if err := n.AwaitFailure(ctx, "damaged"); err != nil {
 				return err
 			}
 			r.log.Printf("%s: %s exited: %s", f.name, n, strings.TrimSpace(n.Process().Output()))

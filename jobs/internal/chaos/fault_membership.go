@@ -69,7 +69,7 @@ func (r *run) removeMember(ctx context.Context, n *jobdtest.Node) error {
 		return err
 	}
 	r.roster.remove(n)
-	if err := n.Process().AwaitExit(ctx, 1); err != nil {
+	if err := n.AwaitFailure(ctx, "was removed"); err != nil {
 		return err
 	}
 	return n.Wipe()

@@ -104,6 +104,16 @@ func (n *Node) awaitOK(ctx context.Context, path string) error {
 	return err
 }
 
+// AwaitFailure waits for the node to exit with code 1 and a message that contains reason.
+func (n *Node) AwaitFailure(ctx context.Context, reason string) error {
+	p := n.Process()
+	err := p.AwaitExit(ctx, 1)
+	if err == nil && !strings.Contains(p.Output(), reason) {
+		err = fmt.Errorf("%s exited without mentioning %q: %s", n, reason, p.Output())
+	}
+	return err
+}
+
 // StopRelease stops a node of [Release], which can hang on SIGTERM and is then killed.
 func (n *Node) StopRelease(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
