@@ -20,10 +20,10 @@ func TestReplaceADisk(t *testing.T) {
 		n.Process().Kill()
 		require.NoError(t, os.Truncate(filepath.Join(n.Dir, "log"), 0))
 		require.NoError(t, n.Launch(f.ctx, f.Nodes))
-		require.NoError(t, n.Process().AwaitExit(f.ctx, 1))
-		require.Contains(t, n.Process().Output(), "damaged")
+		require.NoError(t, n.AwaitFailure(f.ctx, "damaged"))
 		f.submit(20)
 
+		f.awaitMember(n, "unreachable")
 		f.wipe(n)
 		f.start(f.Nodes)
 		require.NotEqual(t, before.ID, f.awaitMember(n, "ok").ID)
@@ -41,13 +41,17 @@ func TestReplaceAMachine(t *testing.T) {
 	members := Without(f.Nodes, dead)
 	f.jobdFails("member", "remove", "--to", f.URL(), members[0].Addr) // would leave one of two
 
-	f.jobd("member", "remove", "--to", f.URL(), dead.Addr)
+	require.NoError(t, f.Nodes[3].Start(f.ctx, members))
+	require.NoError(t, f.Nodes[3].AwaitReady(f.ctx))
 	f.submit(20)
-	f.start(members)
+	f.jobd("member", "remove", "--to", f.URL(), dead.Addr)
+	for _, n := range members[:2] {
+		require.NoError(t, n.Process().Terminate(f.ctx))
+		f.start(members) // with the new --peers and --id
+	}
 
 	require.NoError(t, dead.Launch(f.ctx, f.Nodes[:3]))
-	require.NoError(t, dead.Process().AwaitExit(f.ctx, 1))
-	require.Contains(t, dead.Process().Output(), "removed")
+	require.NoError(t, dead.AwaitFailure(f.ctx, "removed"))
 
 	members[0].Process().Kill() // the quorum now depends on the new machine
 	f.requireIntact()
@@ -62,12 +66,10 @@ func TestARemovedLeaderStaysOutUntilItsDirectoryIsEmptied(t *testing.T) {
 		f.awaitMember(n, "ok")
 	}
 	f.jobd("member", "remove", "--to", f.URL(), leader.Addr)
-	require.NoError(t, leader.Process().AwaitExit(f.ctx, 1))
-	require.Contains(t, leader.Process().Output(), "removed")
+	require.NoError(t, leader.AwaitFailure(f.ctx, "removed"))
 
 	require.NoError(t, leader.Launch(f.ctx, f.Nodes))
-	require.NoError(t, leader.Process().AwaitExit(f.ctx, 1))
-	require.Contains(t, leader.Process().Output(), "removed")
+	require.NoError(t, leader.AwaitFailure(f.ctx, "removed"))
 	f.leader(Without(f.Nodes, leader))
 	f.requireIntact()
 

@@ -26,6 +26,8 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	f.submit(20)
 	load := startReleasedLoad(f, release, jobsub)
 	load.awaitProgress()
+	backup := filepath.Join(f.dir, "backup")
+	f.jobd("backup", "--to", f.URL(), backup)
 
 	restart := func(n *Node, binary string) {
 		t.Log("restarting", n, "as", filepath.Base(binary))
@@ -59,6 +61,12 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	require.NoError(t, n.Process().AwaitExit(f.ctx, 1))
 	restart(n, f.Binary)
 	load.finish()
+
+	// The backup from before the upgrade is still usable.
+	f.wipe(f.Nodes...)
+	f.start(f.Nodes, "--restore", backup)
+	f.acked = f.acked[:20]
+	f.requireIntact()
 }
 
 func TestAnEmptyNodeJoinsALeaderOfThePreviousRelease(t *testing.T) {
