@@ -88,7 +88,12 @@ func requireJobs(t *testing.T, node *testserver.Process, listing string) {
 		want := strings.Split(job, "\t")
 		id := want[idField]
 		if *fresh || want[stateField] == `"waiting"` {
-			require.Equal(t, want, got[id][:min(len(want), len(got[id]))])
+			require.GreaterOrEqual(t, len(got[id]), len(want), "job %s is missing or lacks fields", id)
+			if want[stateField] == `"running"` { // a new leader may extend a lease, but not shorten it
+				require.GreaterOrEqual(t, got[id][untilField], want[untilField], id)
+				want[untilField] = got[id][untilField]
+			}
+			require.Equal(t, want, got[id][:len(want)])
 		}
 		delete(got, id)
 	}

@@ -50,7 +50,7 @@ func ask(t *testing.T, conn *testserver.Witness, format string, args ...any) any
 }
 
 // Positions in a job record.
-const idField, stateField, tokenField = 0, 7, 9
+const idField, stateField, tokenField, untilField = 0, 7, 9, 10
 
 // lease leases the next job of a queue for a day and returns its token.
 func lease(t *testing.T, conn *testserver.Witness, queue string) string {
