@@ -58,8 +58,12 @@ tools/bin/%: FORCE
 format: ## Check formatting
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not formatted:"; echo "$$bad"; exit 1; fi
 
+# Code compiled for another system only supplies types, so it is not optimized.
 vet: ## Run go vet for Linux, macOS and Windows
-	for m in $(MODULES); do for s in $(SYSTEMS); do (cd $$m && GOOS=$$s $(GO) vet ./...); done; done
+	@for s in $(SYSTEMS); do echo "vet $$s"; \
+	  if [ $$s = "$$($(GO) env GOHOSTOS)" ]; then GOOS=$$s $(GO) vet work; \
+	  else GOOS=$$s $(GO) vet -gcflags='all=-N -l -dwarf=false' work; fi; \
+	done
 
 # Its settings are in staticcheck.conf. For this system only: what no system uses shows here, what one lacks in vet.
 staticcheck: tools/bin/staticcheck ## Run staticcheck
