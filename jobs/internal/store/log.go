@@ -9,7 +9,11 @@ import (
 )
 
 // An entry is stored under its index as MessagePack, followed by a checksum.
-var msgpack = &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
+var msgpack = func() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.TimeNotBuiltin = true // as format 1 encodes times
+	return h
+}()
 
 // decodeEntry accepts a value without a checksum only in format 1.
 func (s *Store) decodeEntry(index uint64, value []byte, l *raft.Log) error {
