@@ -30,7 +30,7 @@ INPUT
   jobs. Anything else (a JSON array, objects over several lines, a table, packed data) is refused by its first line.
   A later line that is no job, or an object with other fields, is reported with its number and skipped, and the exit code
   is 1, unless --skip-corrupt is given. A job without id gets file name and line as one.
-  --format auto selects ndjson if the first non-blank line starts with {, and lines otherwise.
+  --format auto selects ndjson if the first non-blank line starts with {, and lines otherwise, even for a JSON array.
 
 ONCE OR TWICE
   A job controller makes one job of an id, so all jobs are sent again until there is an answer, over the death of its

@@ -30,7 +30,7 @@ func run(args []string, s std) int {
 		err = fmt.Errorf("standard output: %w", out.err)
 	}
 	if err != nil {
-		fmt.Fprintf(s.err, "jobsub: %v\n", err)
+		s.say("%v", err)
 		return max(code, exitFailed)
 	}
 	return code
