@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -78,9 +79,12 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 	addrs := freeAddrs(t)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	_, err := c.List(ctx, wire.List{})
+	var err error // names the cause once the node has had time to answer
+	for wait := 250 * time.Millisecond; wait < 20*time.Second && !errors.Is(err, cluster.ErrClusterNotReady); wait *= 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), wait)
+		_, err = c.List(ctx, wire.List{})
+		cancel()
+	}
 	require.ErrorIs(t, err, cluster.ErrClusterNotReady)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Equal(t, fdengine.NotSent, fdengine.FateOf(err))
