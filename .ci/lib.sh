@@ -30,6 +30,7 @@ use_local_origin() {
   GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
   export GOPROXY GOMODCACHE=$work/modcache GOWORK=off
   export GOPRIVATE=${module%/*} GONOPROXY=${module%/*} GONOSUMDB=${module%/*}
+  export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 # the user's own insteadOf would win
   export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1
   export GIT_CONFIG_KEY_0=url.file://$work/origin.git.insteadOf GIT_CONFIG_VALUE_0=https://$module
 }
