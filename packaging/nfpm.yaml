@@ -22,7 +22,9 @@ contents:
   - {src: packaging/fdproxy.default, dst: /etc/default/fdproxy, type: config, file_info: {mode: 0600}}
   - {src: LICENSE, dst: /usr/share/doc/fullduplex/copyright}
   - {src: THIRD-PARTY-LICENSES, dst: /usr/share/doc/fullduplex/}
-  - {src: docs/*.md, dst: /usr/share/doc/fullduplex/}
+  - {src: "*.md", dst: /usr/share/doc/fullduplex/}
+  - {src: docs, dst: /usr/share/doc/fullduplex/docs, type: tree}
+  - {src: jobs/README.md, dst: /usr/share/doc/fullduplex/jobs/}
 scripts:
   postinstall: packaging/postinst
   preremove: packaging/prerm
