@@ -160,9 +160,16 @@ func (c *Client) Lease(ctx context.Context, q wire.Lease) ([]wire.Record, error)
 }
 
 func (c *Client) lease(ctx context.Context, q wire.Lease, confirm bool) ([]wire.Record, error) {
-	leased, err := do(ctx, c, wire.LeaseOnce{Lease: q, ID: rand.Text(), Confirm: confirm}, wire.ReadJobs)
-	if errors.Is(err, wire.Invalid) { // a version 1 leader does not know the options
-		return do(ctx, c, q, wire.ReadJobs)
+	first := &command[[]wire.Record]{
+		request: wire.LeaseOnce{Lease: q, ID: rand.Text(), Confirm: confirm}, read: wire.ReadJobs, failFast: c.o.FailFast,
+	}
+	if err := c.engine.Do(ctx, first); !errors.Is(err, wire.Invalid) {
+		return first.reply, err
+	}
+	// A version 1 leader does not know the options. Its predecessor may have run the first request.
+	leased, err := do(ctx, c, q, wire.ReadJobs)
+	if e, ok := errors.AsType[*fdengine.CallError](err); ok && first.maybeRan {
+		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause}
 	}
 	return leased, err
 }

@@ -13,6 +13,7 @@ type command[T any] struct {
 	read     func(frame []byte) (T, error)
 	failFast bool
 	reply    T
+	maybeRan bool // a send before the answered one may have run
 }
 
 func readOK(frame []byte) (struct{}, error) { return struct{}{}, wire.ReadOK(frame) }
@@ -27,6 +28,7 @@ func (c *command[T]) AppendRequest(dst []byte) ([]byte, error) { return c.reques
 
 // DecodeReply implements fdengine.Command.
 func (c *command[T]) DecodeReply(r fdengine.Reply) (err error) {
+	c.maybeRan = r.Maybe
 	c.reply, err = c.read(r.Frame)
 	return err
 }
