@@ -71,6 +71,7 @@ func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 	reply, err := http.Get("http://" + s.Addr() + "/backup")
 	require.NoError(t, err)
 	defer reply.Body.Close()
+	require.Positive(t, reply.ContentLength, "HTTP/1.0 clients have no chunks to detect a cut by")
 	require.NoError(t, s.Close())
 	_, err = io.Copy(io.Discard, reply.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
