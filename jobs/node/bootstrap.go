@@ -106,7 +106,7 @@ func (n *Node) found() (err error) {
 	state := n.backup
 	seed := store.Seed{Addr: n.o.Addr, Index: 1, Term: 1, Write: queue.New().Snapshot().Write}
 	if state != nil {
-		if seed, err = successor(state, seed, wallClock()); err != nil {
+		if seed, err = fencedSeed(state, seed, wallClock()); err != nil {
 			return err
 		}
 	}
@@ -120,9 +120,9 @@ func (n *Node) found() (err error) {
 	return nil
 }
 
-// successor completes the seed of a cluster that continues from an earlier one's state. That one
+// fencedSeed completes the seed of a cluster that continues from an earlier one's state. That one
 // may have run on, so tokens and terms jump ahead: clients reject a term lower than one they saw.
-func successor(state *queue.State, seed store.Seed, now time.Time) (store.Seed, error) {
+func fencedSeed(state *queue.State, seed store.Seed, now time.Time) (store.Seed, error) {
 	if err := state.Fence(now); err != nil {
 		return seed, err
 	}

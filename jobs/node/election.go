@@ -81,14 +81,14 @@ func (n *Node) watchLeader() {
 	for {
 		select {
 		case addr := <-n.hangups:
-			n.succeed(addr)
+			n.campaignIfGone(addr)
 		case <-n.ctx.Done():
 			return
 		}
 	}
 }
 
-func (n *Node) succeed(leader string) {
+func (n *Node) campaignIfGone(leader string) {
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
 	r := n.raft.Load()

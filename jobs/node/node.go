@@ -35,8 +35,8 @@ type Options struct {
 	Addr string // host:port by which the other nodes and clients reach it
 	// Peers are the addresses of all nodes, Addr among them, in the same order everywhere. A node
 	// with an empty directory joins the cluster that one of them knows. While there is none, and
-	// all of them are there, the first founds it. Without Peers, a node with an empty directory
-	// founds its own.
+	// all of them are there, the first that has a Backup, or else the first, founds it. Without
+	// Peers, a node with an empty directory founds its own; see FoundAfter.
 	Peers    []string
 	Backup   io.Reader     // for a new cluster; the node fails if it cannot be used; nil = none
 	Secret   string        // that nodes tell each other; empty = none

@@ -43,7 +43,7 @@ func Recover(dir string) (Summary, error) {
 		if sum.Addr == "" {
 			return errors.New("this node is not a member in its own log: use jobd backup and --restore instead")
 		}
-		seed, err := successor(state, store.Seed{Addr: sum.Addr, Index: sum.Index + 1, Term: s.Term() + 1}, wallClock())
+		seed, err := fencedSeed(state, store.Seed{Addr: sum.Addr, Index: sum.Index + 1, Term: s.Term() + 1}, wallClock())
 		if err != nil {
 			return err
 		}

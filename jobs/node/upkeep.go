@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
@@ -26,10 +25,13 @@ func (n *Node) save() {
 	}
 }
 
+// sealVersion is the first cluster version whose members all read the newest directory format.
+const sealVersion = 2
+
 // seal closes the directory to older programs once the cluster no longer supports them.
 func (n *Node) seal() {
 	for version := 0; pause(n.ctx, tickInterval); {
-		if n.View(func(s *queue.State) { version = s.Version() }); version >= store.Format {
+		if n.View(func(s *queue.State) { version = s.Version() }); version >= sealVersion {
 			_ = n.store.Seal() // a failure stops the node
 			return
 		}

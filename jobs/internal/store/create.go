@@ -109,7 +109,7 @@ func (s *Store) Create(id Identity, seed *Seed) (err error) {
 	if seed == nil {
 		err = s.UpdateIdentity(func(to *Identity) { *to = id })
 	} else {
-		err = s.plant(id, *seed)
+		err = s.writeSeed(id, *seed)
 	}
 	if err != nil {
 		return err
@@ -124,10 +124,10 @@ func (s *Store) Reset(cluster string, seed Seed) error {
 	if err := s.Seal(); err != nil {
 		return err
 	}
-	return s.plant(Identity{Cluster: cluster, Node: s.Identity().Node, Admitted: true}, seed)
+	return s.writeSeed(Identity{Cluster: cluster, Node: s.Identity().Node, Admitted: true}, seed)
 }
 
-func (s *Store) plant(id Identity, seed Seed) error {
+func (s *Store) writeSeed(id Identity, seed Seed) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.Node), Address: raft.ServerAddress(seed.Addr)}}}
 	to, err := s.newSink(seed.Index, seed.Term, alone, seed.Index)
 	if err != nil {
