@@ -199,12 +199,12 @@ func (c *Client) Stats() Stats {
 // or ctx ends and the rest is failed, and reports how they ended. A command that blocks on the
 // server is waited for like any other. It may be called again and by several goroutines.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
-	c.leases.close()
 	var r fdengine.Report
 	var err error
 	if c.router != nil {
-		r, err = c.router.shutdown(ctx)
+		r, err = c.router.shutdown(ctx, c.leases)
 	} else {
+		c.leases.close()
 		r, err = c.engine.Shutdown(ctx)
 	}
 	return r, errors.Join(err, c.leases.drain(ctx, &r))

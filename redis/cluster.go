@@ -256,7 +256,7 @@ func (r *router) each(f func(c *Client)) {
 
 // shutdown waits until no master owes anything any more, and only then ends the clients, since what
 // one refuses may belong to another.
-func (r *router) shutdown(ctx context.Context) (report fdengine.Report, err error) {
+func (r *router) shutdown(ctx context.Context, subscriptions *leases) (report fdengine.Report, err error) {
 	r.closing.Store(true)
 	var mu sync.Mutex
 	before := map[*Client]fdengine.Stats{}
@@ -266,6 +266,7 @@ func (r *router) shutdown(ctx context.Context) (report fdengine.Report, err erro
 		defer mu.Unlock()
 		before[c] = s
 	})
+	subscriptions.close()
 	for busy := true; busy && ctx.Err() == nil; {
 		r.each(func(c *Client) { _ = c.engine.Flush(ctx) })
 		busy = false

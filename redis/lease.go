@@ -29,7 +29,7 @@ type leases struct {
 	mu    struct {
 		sync.Mutex
 		running int    // commands
-		ended   [3]int // those that ended after open, by fate
+		ended   [3]int // those that ended during a shutdown, by fate
 	}
 }
 
@@ -149,16 +149,17 @@ func (l *leases) pause(ctx context.Context, failures int, moves <-chan struct{})
 	}
 }
 
-// finish is told how the command ended.
+// finish records a command's outcome for the report of a Shutdown in progress. On a cluster that
+// starts before the leases of each master close.
 func (l *leases) finish(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.running--
-	if l.open.Err() == nil {
-		return
+	closed := l.open.Err() != nil
+	if r := l.client.pool.router; closed || r != nil && r.closing.Load() {
+		l.mu.ended[fdengine.FateOf(err)]++
 	}
-	l.mu.ended[fdengine.FateOf(err)]++
-	if l.mu.running == 0 {
+	if closed && l.mu.running == 0 {
 		close(l.idle)
 	}
 }

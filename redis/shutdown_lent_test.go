@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
@@ -32,4 +33,31 @@ func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
 		require.ErrorIs(t, <-out, fdengine.ErrMaybeExecuted)
 	}
 	<-c.Done()
+}
+
+// On a cluster, a blocking command that was answered while Shutdown drained the shared connections
+// was missing from the report.
+func TestShutdownCountsABlockingCommandThatEndsWhileOthersDrain(t *testing.T) {
+	nodes, c := startCluster(t)
+	require.NoError(t, c.Ping(bg))
+	keys := keysOf(c)
+	blocked, paused := nodes.Master(int(cluster.Slot([]byte(keys[0])))), nodes.Master(int(cluster.Slot([]byte(keys[1]))))
+	out := make(chan error, 2)
+	go func() { out <- c.Blocking(bg, NewCmd("BLPOP", keys[0], 0)) }()
+	awaitBlocked(t, blocked, 1)
+	paused.Text("CLIENT", "PAUSE", "60000", "WRITE")
+	go func() { out <- c.Do(bg, Set(keys[1], "v")) }()
+	awaitBlocked(t, paused, 1)
+
+	report := make(chan fdengine.Report, 1)
+	go func() {
+		r, _ := c.Shutdown(bg)
+		report <- r
+	}()
+	<-c.leases.open.Done()
+	blocked.Text("RPUSH", keys[0], "job")
+	require.NoError(t, <-out)
+	paused.Text("CLIENT", "UNPAUSE")
+	require.NoError(t, <-out)
+	require.Equal(t, fdengine.Report{Answered: 2}, <-report)
 }
