@@ -191,3 +191,10 @@ dropin: servers ## Run the go-redis and redigo suites over virtual connections
 .PHONY: proxy
 proxy: servers ## Benchmark fdproxy
 	.ci/proxy
+
+.PHONY: matrix frameworks
+matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
+	@.ci/matrix $(ARGS)
+
+frameworks: servers ## Run job frameworks under faults, direct and through fdproxy (ARGS=)
+	@.ci/frameworks $(ARGS)
