@@ -28,19 +28,20 @@ const (
 // mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
 // below it. Whatever is not listed may import nothing of ours.
 var mayImport = map[string][]string{
-	"panics":         {},
-	"carry":          {},
-	"proto/":         {},
-	"pool":           {"panics"},
-	"fdengine":       {"carry", "pool", "panics"},
-	"cluster/policy": {},
-	"cluster":        {"cluster/policy", "fdengine", "pool", "carry", "panics"},
-	"redis":          {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
-	"beanstalkd":     {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
-	"redis/vconn":    {"redis", "fdengine", "cluster", "proto/"},
-	"fdproxy":        {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
-	"statuspage":     {"fdengine", "redis"}, // its tests; the page knows only names of numbers
-	"internal/":      {""},                  // mostly test support, which may import everything
+	"panics":          {},
+	"carry":           {},
+	"proto/":          {},
+	"pool":            {"panics"},
+	"fdengine":        {"carry", "pool", "panics"},
+	"cluster/policy":  {},
+	"cluster":         {"cluster/policy", "fdengine", "pool", "carry", "panics"},
+	"redis/internal/": {"redis/internal/", "cluster", "fdengine", "carry", "proto/"},
+	"redis":           {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
+	"beanstalkd":      {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
+	"redis/vconn":     {"redis", "redis/internal/", "pool", "fdengine", "cluster", "proto/"},
+	"fdproxy":         {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
+	"statuspage":      {"fdengine", "redis"}, // its tests; the page knows only names of numbers
+	"internal/":       {""},                  // mostly test support, which may import everything
 }
 
 // thirdParty is what the code of the root module may import beside the standard library; tests may also use
