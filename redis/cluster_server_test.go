@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-
 	"sync"
 	"testing"
 	"time"
@@ -22,9 +20,6 @@ func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	t.Helper()
 	if onCluster() {
 		t.Skip("it has a cluster in the first run already")
-	}
-	if other := os.Getenv("FULLDUPLEX_REDIS_SERVER"); other != "" {
-		t.Skip("slots are moved by a script here, at which " + other + " may crash; redis-server has had this test")
 	}
 	nodes := testserver.StartCluster(t, args...)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})

@@ -41,7 +41,11 @@ func StartCluster(tb testing.TB, args ...string) *Cluster {
 		n := c.start()
 		n.Text("CLUSTER", "SET-CONFIG-EPOCH", strconv.Itoa(i+1))
 		if i < masters {
-			n.Text("CLUSTER", "ADDSLOTSRANGE", strconv.Itoa(i*slots/masters), strconv.Itoa((i+1)*slots/masters-1))
+			add := []string{"CLUSTER", "ADDSLOTS"} // Redis 6.2 has no ADDSLOTSRANGE
+			for slot := i * slots / masters; slot < (i+1)*slots/masters; slot++ {
+				add = append(add, strconv.Itoa(slot))
+			}
+			n.Text(add...)
 		}
 	}
 	for i, n := range c.Nodes {

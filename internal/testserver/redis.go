@@ -40,9 +40,12 @@ type Redis struct {
 // StartRedis runs a redis-server and returns when it answers PING with PONG.
 func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 	tb.Helper()
-	o.Binary = cmp.Or(o.Binary, os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
+	o.Binary = cmp.Or(o.Binary, redisBinary())
 	r := &Redis{password: o.Password, first: o.First}
 	extra := o.Args
+	if versionOf(o.Binary).AtLeast(7, 0) { // older servers always allow DEBUG
+		extra = append([]string{"--enable-debug-command", "local"}, extra...)
+	}
 	if o.Password != "" {
 		extra = append([]string{"--requirepass", o.Password}, extra...)
 	}
@@ -74,7 +77,7 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 			}
 			args := append([]string{
 				"--port", strconv.Itoa(p.Port), "--bind", "127.0.0.1", "--dir", p.Dir, "--daemonize", "no",
-				"--save", "", "--appendonly", "no", "--enable-debug-command", "local",
+				"--save", "", "--appendonly", "no",
 			}, extra...)
 			if o.Config != "" {
 				args = slices.Insert(args, 0, o.Config)

@@ -45,6 +45,12 @@ func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	periods := []string{
 		"SENTINEL", "DEBUG", "PUBLISH-PERIOD", "200", "INFO-PERIOD", "500", "PING-PERIOD", "250", "TILT-PERIOD", "1000",
 	}
+	if !RedisVersion().AtLeast(7, 0) {
+		periods = nil // not configurable: failovers take longer
+	}
+	for _, n := range s.Nodes[1:] { // so that the first INFO of each Sentinel lists them
+		await(tb, func() error { return inSync(n) })
+	}
 	for range 3 {
 		config := filepath.Join(tb.TempDir(), "sentinel.conf")
 		if err := os.WriteFile(config, nil, 0o600); err != nil {

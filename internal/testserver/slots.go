@@ -1,19 +1,11 @@
 package testserver
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-)
-
-// Scripts save a round trip for each slot, of which there are thousands.
-const (
-	setSlots = `for slot = ARGV[1], ARGV[2] do redis.call('CLUSTER', 'SETSLOT', slot, ARGV[3], ARGV[4]) end`
-	nextKeys = `for slot = ARGV[1], ARGV[2] do
-		local keys = redis.call('CLUSTER', 'GETKEYSINSLOT', slot, 100)
-		if #keys > 0 then return {slot, keys} end
-	end`
 )
 
 // MoveSlots moves slots, first to last, with their keys from one master to another, while clients go on. All of them
@@ -21,34 +13,57 @@ const (
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
 	c.awaitEpoch(to)
-	a, b := strconv.Itoa(first), strconv.Itoa(last)
 	fromID, toID := from.Text("CLUSTER", "MYID"), to.Text("CLUSTER", "MYID")
-	to.Text("EVAL", setSlots, "0", a, b, "IMPORTING", fromID)
-	from.Text("EVAL", setSlots, "0", a, b, "MIGRATING", toID)
-	for {
-		v, err := from.Do("EVAL", nextKeys, "0", a, b)
-		if err != nil {
-			c.tb.Fatal(err)
+	to.eachSlot(first, last, "SETSLOT", "IMPORTING", fromID)
+	from.eachSlot(first, last, "SETSLOT", "MIGRATING", toID)
+	for i, count := range from.eachSlot(first, last, "COUNTKEYSINSLOT") {
+		for more := count != int64(0); more; {
+			keys := from.eachSlot(first+i, first+i, "GETKEYSINSLOT", "100")[0].([]any)
+			migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.place.Port), "", "0", "5000", "KEYS"}
+			for _, key := range keys {
+				migrate = append(migrate, key.(string))
+			}
+			if more = len(keys) > 0; more {
+				from.Text(migrate...)
+			}
 		}
-		if v == nil {
-			break
-		}
-		next := v.([]any)
-		a = text(next[0])
-		migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.place.Port), "", "0", "5000", "KEYS"}
-		for _, key := range next[1].([]any) {
-			migrate = append(migrate, key.(string))
-		}
-		from.Text(migrate...)
 	}
-	// Redis tells all nodes of each slot: with many at once the target would not answer for longer than the node timeout.
-	const most = 100
-	for slot := first; slot <= last; slot += most {
-		a, b := strconv.Itoa(slot), strconv.Itoa(min(slot+most-1, last))
-		to.Text("EVAL", setSlots, "0", a, b, "NODE", toID)
-		from.Text("EVAL", setSlots, "0", a, b, "NODE", toID)
+	for slot := first; slot <= last; slot += slotBatch {
+		end := min(slot+slotBatch-1, last)
+		to.eachSlot(slot, end, "SETSLOT", "NODE", toID)
+		from.eachSlot(slot, end, "SETSLOT", "NODE", toID)
 	}
 	c.AwaitHealthy()
+}
+
+// slotBatch bounds a pipeline of SETSLOT. The server broadcasts each change, and a longer pipeline
+// could keep it busy beyond the node timeout.
+const slotBatch = 100
+
+// eachSlot pipelines CLUSTER sub <slot> args... for a range of slots and returns the replies.
+func (r *Redis) eachSlot(first, last int, sub string, args ...string) (replies []any) {
+	r.tb.Helper()
+	must := func(err error) {
+		if err != nil {
+			r.tb.Fatalf("CLUSTER %s %v at %s: %v", sub, args, r.Addr(), err)
+		}
+	}
+	w, err := r.dial(context.Background(), r.Addr())
+	must(err)
+	defer w.Close()
+	for ; first <= last; first += slotBatch {
+		var batch [][]string
+		for slot := first; slot <= min(first+slotBatch-1, last); slot++ {
+			batch = append(batch, append([]string{"CLUSTER", sub, strconv.Itoa(slot)}, args...))
+		}
+		must(w.send(batch...))
+		for range batch {
+			v, err := w.receive()
+			must(err)
+			replies = append(replies, v)
+		}
+	}
+	return replies
 }
 
 // awaitEpoch waits until n has heard of the highest configuration epoch. A node that imports a slot

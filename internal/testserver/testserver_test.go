@@ -34,7 +34,7 @@ func TestAStrangerOnThePortIsNotTakenForTheServer(t *testing.T) {
 		require.Equal(t, "OK", stranger.Text("CONFIG", "SET", "port", addr[strings.LastIndexByte(addr, ':')+1:]))
 		r.Restart()
 	})
-	require.Contains(t, f.failed, "restart of redis-server")
+	require.Regexp(t, `^restart of \S+-server`, f.failed)
 }
 
 // fakeTB is a test whose end is looked at. Skip and Fatal end its goroutine as the real ones do.

@@ -49,16 +49,28 @@ func (w *Witness) Close() error { return w.c.Close() }
 // Do sends a command and returns its answer: string, int64, nil, or []any of those and of Error. An error reply
 // is returned as err, an Error; any other err means that the connection failed.
 func (w *Witness) Do(args ...string) (any, error) {
+	if err := w.send(args); err != nil {
+		return nil, err
+	}
+	return w.receive()
+}
+
+func (w *Witness) send(commands ...[]string) error {
 	if err := w.c.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
-		return nil, err
+		return err
 	}
-	req := fmt.Appendf(nil, "*%d\r\n", len(args))
-	for _, a := range args {
-		req = fmt.Appendf(req, "$%d\r\n%s\r\n", len(a), a)
+	var req []byte
+	for _, args := range commands {
+		req = fmt.Appendf(req, "*%d\r\n", len(args))
+		for _, a := range args {
+			req = fmt.Appendf(req, "$%d\r\n%s\r\n", len(a), a)
+		}
 	}
-	if _, err := w.c.Write(req); err != nil {
-		return nil, err
-	}
+	_, err := w.c.Write(req)
+	return err
+}
+
+func (w *Witness) receive() (any, error) {
 	v, err := w.read()
 	if e, ok := v.(Error); ok && err == nil {
 		return nil, e
