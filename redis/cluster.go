@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -95,6 +94,10 @@ type router struct {
 	closing   atomic.Bool            // nothing new is taken
 	done      chan struct{}          // closed when all clients have ended
 
+	targets struct { // locked before mu, and while shards is replaced
+		sync.Mutex
+		byAddr map[string]redirectTarget
+	}
 	mu struct {
 		sync.Mutex
 		open   map[*Client]struct{} // also those of shards that are gone, until they have ended
@@ -122,14 +125,17 @@ func newRouter(o Options) *router {
 	r := &router{options: o, done: make(chan struct{})}
 	r.options.Addrs, r.options.Engine.Rerouter = nil, r
 	r.mu.open = map[*Client]struct{}{}
-	r.shards.Store(&shards{clients: []*Client{r.newClient()}})
+	r.targets.byAddr = map[string]redirectTarget{}
+	r.shards.Store(&shards{clients: []*Client{r.newClient("")}})
 	r.refresher = cluster.NewRefresher(cluster.RefresherOptions{Seeds: seeds, Map: o.Map, Ask: o.askSlots, Changed: r.changed})
 	go watch(r.refresher.Done(), func() []*Client { return r.shards.Load().clients }, func() { r.refresher.Refresh("") })
+	r.ended.Go(r.expireTargets)
 	return r
 }
 
-// newClient makes the client of one shard; nil when the router is closed.
-func (r *router) newClient() *Client {
+// newClient makes the client of one shard, or of the redirect target at an address; nil when the
+// router is closed.
+func (r *router) newClient(target string) *Client {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.closed {
@@ -137,7 +143,7 @@ func (r *router) newClient() *Client {
 	}
 	var c *Client
 	o := r.options
-	o.find = func(ctx context.Context, failed bool) (string, error) { return r.find(ctx, c, failed) }
+	o.find = func(ctx context.Context, failed bool) (string, error) { return r.find(ctx, c, target, failed) }
 	c, err := New(o)
 	if err != nil {
 		panic(err) // NewCluster has validated them
@@ -158,7 +164,7 @@ func (r *router) newClient() *Client {
 // find says where the shard of c is served. One that is gone is served by any master, which says
 // where each command belongs now. A connection that was lost is dialed again while others are asked: a
 // master that has lost its role knows it when it serves again. When that fails, their answer is waited for.
-func (r *router) find(ctx context.Context, c *Client, failed bool) (string, error) {
+func (r *router) find(ctx context.Context, c *Client, target string, failed bool) (string, error) {
 	if failed {
 		r.refresher.Refresh("")
 	}
@@ -168,6 +174,13 @@ func (r *router) find(ctx context.Context, c *Client, failed bool) (string, erro
 		}
 	}
 	s := r.shards.Load()
+	if target != "" && !slices.Contains(s.clients, c) {
+		if shard := s.byAddr[target]; shard != nil {
+			c = shard
+		} else if !c.pool.unreached.Load() {
+			return target, nil
+		}
+	}
 	if addr := s.master(max(slices.Index(s.clients, c), 0)); addr != "" {
 		return addr, nil
 	}
@@ -181,23 +194,56 @@ func (s *shards) master(i int) string {
 	return ""
 }
 
-// changed is told of a new topology. Whatever waits for a shard stays with its client.
+// changed applies a new topology. Commands queued for a shard stay with its client.
 func (r *router) changed(old, next cluster.Topology) {
+	was := r.shards.Load()
+	s, targets := r.replaceShards(old, next)
+	if s == nil {
+		return
+	}
+	follow := func(c *Client, shard int) {
+		if addr := s.master(shard); addr != "" {
+			c.moved(addr, c.silent())
+		}
+	}
+	for i, c := range s.clients {
+		follow(c, i)
+	}
+	for addr, t := range targets {
+		if shard := s.byAddr[addr]; shard != nil {
+			follow(t.client, slices.Index(s.clients, shard))
+		}
+	}
+	for _, c := range was.clients {
+		if !slices.Contains(s.clients, c) {
+			follow(c, 0) // any master redirects its commands
+			go c.retire()
+		}
+	}
+}
+
+// replaceShards gives each shard of next a client and publishes the result, which is nil if the
+// router is closed. It also returns the remaining redirect targets.
+func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]redirectTarget) {
+	r.targets.Lock()
+	defer r.targets.Unlock()
 	was := r.shards.Load()
 	s := &shards{Topology: next, byAddr: map[string]*Client{}}
 	from, _ := cluster.Continue(old, next)
 	for i, before := range from {
-		var c *Client
+		c := r.targets.byAddr[s.master(i)].client
 		switch {
 		case before >= 0:
 			c = was.clients[before]
 		case i == 0 && len(old.Shards()) == 0:
 			c = was.clients[0] // the one for all, before there were shards
+		case c != nil:
+			delete(r.targets.byAddr, s.master(i))
 		default:
-			c = r.newClient()
+			c = r.newClient("")
 		}
 		if c == nil {
-			return // closed
+			return nil, nil
 		}
 		s.clients = append(s.clients, c)
 		for _, addr := range next.Shards()[i].Addrs() {
@@ -205,41 +251,7 @@ func (r *router) changed(old, next cluster.Topology) {
 		}
 	}
 	r.shards.Store(s)
-	for i, c := range s.clients {
-		if addr := s.master(i); addr != "" {
-			c.moved(addr, c.silent())
-		}
-	}
-	for _, c := range was.clients {
-		if slices.Contains(s.clients, c) {
-			continue
-		}
-		go func() { // what it still has, or who waits there for room, goes where it belongs now
-			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-			defer cancel()
-			_ = c.engine.Flush(ctx)
-			_, _ = c.Shutdown(ctx)
-		}()
-	}
-}
-
-// Reroute implements fdengine.Rerouter. A slot that is only about to move changes nothing for others.
-func (r *router) Reroute(h fdengine.Hint) *fdengine.Engine {
-	addr := cluster.Announced(h.Addr, "", r.options.Map)
-	if len(h.Prefix) == 0 {
-		r.refresher.Refresh(addr)
-	}
-	if c := r.shards.Load().byAddr[addr]; c != nil {
-		return c.engine
-	}
-	r.refresher.Refresh(addr)
-	return nil
-}
-
-// learn is told how a connection without an engine ended: perhaps with a redirect.
-func (r *router) learn(err error) {
-	e, _ := errors.AsType[*ServerError](err)
-	r.refresher.Refresh(cluster.Announced(judge(e, "").Hint.Addr, "", r.options.Map))
+	return s, maps.Clone(r.targets.byAddr)
 }
 
 // each calls f for all clients that have not ended, at the same time, and returns when all calls have.
@@ -272,6 +284,8 @@ func (r *router) shutdown(ctx context.Context, subscriptions *leases) (report fd
 		busy = false
 		r.each(func(c *Client) {
 			if s := c.engine.Stats(); s.QueueCommands+s.InFlightCommands > 0 {
+				mu.Lock()
+				defer mu.Unlock()
 				busy = true
 			}
 		})
