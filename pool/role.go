@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 )
 
 // A pool with Options.Find leads to a role, such as the primary of some data, that is served at one
@@ -15,7 +16,8 @@ var errMoved = errors.New("given up, since this is served elsewhere now")
 // Moved says that the role of the pool is served at addr now, for who has learned it otherwise than
 // by a dial. If that is new, idle connections to other addresses are closed, those on lease are
 // marked for handoff (aborted, when nothing that they still answer can be trusted), and dials and
-// pauses (see Moves) end. Safe from any goroutine; it does not wait.
+// pauses (see Moves) end. Leases outlive Close, so it applies to them afterwards too. Safe from any
+// goroutine; it does not wait.
 func (p *Pool) Moved(addr string, abort bool) {
 	idle, lent := p.move(addr)
 	for _, c := range idle {
@@ -29,11 +31,35 @@ func (p *Pool) Moved(addr string, abort bool) {
 	}
 }
 
+// Evict closes the idle connections created before t and marks the leased ones for handoff. Use it
+// when the pool's address leads to another server now, as after a DNS change. It does not wait.
+func (p *Pool) Evict(t time.Time) {
+	var idle []*Conn
+	p.mu.Lock()
+	p.mu.idle = slices.DeleteFunc(p.mu.idle, func(c *Conn) bool {
+		if !c.created.Before(t) {
+			return false
+		}
+		c.expiry.Stop()
+		idle = append(idle, c)
+		return true
+	})
+	for c := range p.mu.lent {
+		if c.created.Before(t) {
+			c.MarkHandoff()
+		}
+	}
+	p.mu.Unlock()
+	for _, c := range idle {
+		p.discard(c, ReasonMoved)
+	}
+}
+
 // move takes note of the address and returns the connections to other ones.
 func (p *Pool) move(addr string) (idle, lent []*Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.home == addr || p.closedLocked() {
+	if p.mu.home == addr {
 		return nil, nil
 	}
 	p.mu.home = addr

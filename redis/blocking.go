@@ -81,8 +81,11 @@ func (c *Client) block(ctx context.Context, cmd *Cmd, asking bool) (*Conn, error
 // elsewhere says whether err is a server's word that it did not run a command, because another one is
 // the primary now: c can find that.
 func (c *Client) elsewhere(err error) bool {
+	if errors.Is(err, ErrMasterChanged) {
+		return fdengine.FateOf(err) == carry.NotSent
+	}
 	var e *ServerError
-	if c.options.find == nil && c.router == nil || !errors.As(err, &e) {
+	if !errors.As(err, &e) || c.options.find == nil && c.router == nil && e.Code != "REDIRECT" {
 		return false
 	}
 	v := judge(e, "")
@@ -139,8 +142,9 @@ type sharedPool struct {
 	*pool.Pool
 	router  *router // of a cluster; else nil
 	session atomic.Pointer[Session]
-	addr    string // of the connection; the engine's goroutine has it
-	cache   *cache // nil: there is none
+	conn    atomic.Pointer[pool.Conn] // on lease; nil: none
+	addr    string                    // of the connection; the engine's goroutine has it
+	cache   *cache                    // nil: there is none
 
 	unreached atomic.Bool // the last dial of the client has failed, for this pool or the other one
 }
@@ -167,6 +171,7 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 	}
 	s, _ := c.Session.(*Session)
 	p.session.Store(s)
+	p.conn.Store(c)
 	p.addr = c.Addr()
 	p.cache.follow(c)
 	return c, nil
@@ -175,11 +180,13 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 // Put implements pool.Leaser.
 func (p *sharedPool) Put(c *pool.Conn) {
 	p.cache.follow(nil)
+	p.conn.CompareAndSwap(c, nil)
 	p.Pool.Put(c)
 }
 
 // Remove implements pool.Leaser.
 func (p *sharedPool) Remove(c *pool.Conn, why error) {
 	p.cache.follow(nil)
+	p.conn.CompareAndSwap(c, nil)
 	p.Pool.Remove(c, why)
 }

@@ -26,7 +26,8 @@ var (
 
 // Conn is a connection that its holder alone uses: for commands that block or change its state,
 // several in a row. It writes one request and reads its replies; it sends nothing twice and never
-// moves to another connection. It belongs to one goroutine at a time.
+// moves to another connection: after a failover its commands fail with ErrMasterChanged.
+// It belongs to one goroutine at a time.
 type Conn struct {
 	router  *router // of a cluster, until there was a first command: nothing else is set then
 	client  *Client
@@ -34,6 +35,8 @@ type Conn struct {
 	stream  *respConn
 	places  chan struct{} // where it is counted; nil: it is not lent, but being made
 	release func() bool   // ends the loan; false: the end of the client has done so
+
+	unmonitor func()
 
 	lost    error // why nothing more can be sent; nil: it can
 	refused error // why the server does not serve here, such as one that is no primary any more
@@ -129,6 +132,7 @@ func (c *Conn) Close() {
 		return
 	}
 	c.closed = true
+	c.unmonitor()
 	if c.release() {
 		if c.lost == nil && !c.dirty && !c.watches && len(c.stream.buf) == 0 {
 			c.client.leases.pool.Put(c.conn)
@@ -141,7 +145,8 @@ func (c *Conn) Close() {
 }
 
 // NetConn is the connection itself, for who speaks the protocol on it in place of Do, with all that
-// was received and not read. Close closes it then, unless Reuse was called.
+// was received and not read. Close closes it then, unless Reuse was called. When its server stops
+// being the master the client closes it, so that Read and Write fail.
 func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 	received, c.stream.buf, c.dirty = c.stream.buf, nil, true
 	return c.conn, received
@@ -171,8 +176,15 @@ func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
 
 // run sends cmd and decodes its reply, which the server may hold for that long; negative: for ever.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
+	if c.closed {
+		return notSent(fdengine.ErrClosed, nil)
+	}
 	l := c.client.leases
-	if c.closed || c.places != nil && !l.enter(func() { l.mu.running++ }) {
+	if c.stale() || c.places != nil && !l.enter(func() { l.mu.running++ }) {
+		if c.stale() {
+			c.dirty = true
+			return notSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
+		}
 		return notSent(fdengine.ErrClosed, nil)
 	}
 	if c.places != nil {
@@ -228,6 +240,9 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	}
 	return err
 }
+
+// stale reports whether the connection leads to a former master.
+func (c *Conn) stale() bool { return c.places != nil && c.client.leases.monitor.stale(c.conn) }
 
 // settle reads what came since the last reply, which may only be pushes.
 func (c *Conn) settle() error {
@@ -309,6 +324,8 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) erro
 	switch {
 	case cut != nil:
 		e = ended(ctx, fate)
+	case c.stale() && !errors.Is(err, fdengine.ErrTooLarge):
+		e.Cause = fmt.Errorf("%w: %w", ErrMasterChanged, err)
 	case c.client.leases.alive.Err() != nil:
 		e.Class = fdengine.ErrClosed
 	case errors.Is(err, fdengine.ErrTooLarge):
@@ -334,6 +351,10 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte) error {
 		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // perhaps a script's own word
 		if v.Conn != fdengine.Keep && !own {
 			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
+		}
+		if v.Conn != fdengine.Keep {
+			c.dirty = c.dirty || codeOf(v.Err) == "READONLY"
+			c.client.refreshTopology() // also resolves a script's ambiguous refusal
 		}
 		c.importing = c.client.redirected(v)
 		return cmd.DecodeReply(fdengine.Reply{Frame: reply, Sends: 1})

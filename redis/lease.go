@@ -17,6 +17,7 @@ import (
 type leases struct {
 	client   *Client
 	pool     *pool.Pool
+	monitor  leaseMonitor
 	blocking chan struct{} // holds a value for each connection that is out for Client.Blocking
 	lent     chan struct{} // likewise, for Lend and Watch
 
@@ -39,6 +40,7 @@ func newLeases(c *Client, p *pool.Pool) *leases {
 		blocking: make(chan struct{}, cmp.Or(c.options.Blocking, 1000)),
 		lent:     make(chan struct{}, cmp.Or(c.options.Lent, 16)),
 	}
+	l.monitor.leases = l
 	l.open, l.shut = context.WithCancel(context.Background())
 	l.alive, l.kill = context.WithCancel(context.Background())
 	return l
@@ -90,12 +92,12 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string) 
 		e.Cause = fmt.Errorf("redis: all %d connections of Options.%s are in use: %w", cap(places), option, e.Cause)
 		return nil, e
 	}
-	conn, err := l.dial(ctx)
+	conn, unmonitor, err := l.dial(ctx)
 	if err != nil {
 		<-places
 		return nil, err
 	}
-	c = &Conn{client: l.client, conn: conn, places: places, stream: l.client.options.stream(conn)}
+	c = &Conn{client: l.client, conn: conn, places: places, unmonitor: unmonitor, stream: l.client.options.stream(conn)}
 	c.stream.pushed = l.client.pushed
 	c.release = context.AfterFunc(l.alive, func() {
 		l.pool.Remove(conn, fdengine.ErrClosed)
@@ -111,26 +113,26 @@ func (l *leases) lease(ctx context.Context) (*pool.Conn, error) {
 	return conn, err
 }
 
-func (l *leases) dial(ctx context.Context) (*pool.Conn, error) {
+func (l *leases) dial(ctx context.Context) (*pool.Conn, func(), error) {
 	var last error
 	end := time.Now().Add(l.client.options.outage())
 	for failures := 0; ; failures++ {
 		moves := l.pool.Moves()
 		limited, cancel := context.WithDeadline(ctx, end)
-		conn, err := l.lease(limited)
+		conn, unmonitor, err := l.monitor.lease(limited)
 		cancel()
 		switch {
 		case err == nil:
-			return conn, nil
+			return conn, unmonitor, nil
 		case l.open.Err() != nil:
-			return nil, notSent(fdengine.ErrClosed, err)
+			return nil, nil, notSent(fdengine.ErrClosed, err)
 		case ctx.Err() != nil:
-			return nil, unavailable(ended(ctx, carry.NotSent), last)
+			return nil, nil, unavailable(ended(ctx, carry.NotSent), last)
 		case pool.IsPermanent(err), !time.Now().Before(end):
 			if errors.Is(err, context.DeadlineExceeded) && last != nil {
 				err = last
 			}
-			return nil, notSent(fdengine.ErrUnavailable, err)
+			return nil, nil, notSent(fdengine.ErrUnavailable, err)
 		case !errors.Is(err, context.DeadlineExceeded): // a dial may notice that before ctx does
 			last = err
 		}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -71,6 +72,10 @@ func (s *subscriber) master() *Client {
 			return s.client.router.at([]byte(t.name))
 		}
 	}
+	if s.failures > 1 { // the preferred master may be down without a replacement
+		masters := s.client.Masters()
+		return masters[s.failures%len(masters)]
+	}
 	return s.client.router.any()
 }
 
@@ -81,13 +86,18 @@ func (s *subscriber) listen() (err error) {
 		return fdengine.ErrClosed
 	}
 	defer master.leases.users.Done()
-	conn, err := master.leases.lease(s.ctx)
+	conn, unmonitor, err := master.leases.monitor.lease(s.ctx)
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(s.ctx, func() { _ = conn.Abort() })
+	defer unmonitor()
+	abort := func() { _ = conn.Abort() }
+	defer context.AfterFunc(s.ctx, abort)()
+	defer context.AfterFunc(master.leases.alive, abort)() // its shard may leave the cluster
 	defer func() {
-		stop()
+		if master.leases.monitor.stale(conn) {
+			err = fmt.Errorf("%w: %w", ErrMasterChanged, err)
+		}
 		s.end(err)
 		if s.ctx.Err() != nil {
 			err = nil // nothing is left to be fenced

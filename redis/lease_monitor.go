@@ -1,0 +1,166 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// ErrMasterChanged is the cause when a dedicated connection is closed because its server is no longer
+// the master. The fate of the error says whether the command may have run there.
+var ErrMasterChanged = errors.New("redis: the server is no longer the master")
+
+const (
+	sweepEvery      = 250 * time.Millisecond
+	leaseProbeEvery = time.Second
+	// moveGrace lets a demoted master answer its blocked commands. Its refusal proves that they did
+	// not run, so they can be retried.
+	moveGrace = time.Second
+)
+
+// leaseMonitor makes dedicated connections of one master follow the role. A blocked or subscribed
+// connection is silent whether its server is healthy, halted or demoted, so the monitor probes the
+// server on another connection and requests a topology refresh when in doubt. It closes connections
+// only after the topology has changed. Its goroutine runs while dedicated connections are in use.
+type leaseMonitor struct {
+	leases *leases
+	owned  atomic.Bool // the shard has been seen to own slots
+	mu     struct {
+		sync.Mutex
+		running bool
+		used    time.Time // when the last lease began
+		held    map[*heldConn]struct{}
+	}
+}
+
+// heldConn is a dedicated connection in use. Its fields are guarded by leaseMonitor.mu.
+type heldConn struct {
+	conn  *pool.Conn // nil while dialing
+	since time.Time
+	stale time.Time // when it was first seen to lead to a former master
+}
+
+// lease makes one attempt to get a connection, and monitors it until release is called. The caller
+// must be counted in leases.users.
+func (m *leaseMonitor) lease(ctx context.Context) (conn *pool.Conn, release func(), err error) {
+	l := m.leases
+	h := &heldConn{since: time.Now()}
+	m.mu.Lock()
+	if !m.mu.running {
+		m.mu.running, m.mu.held = true, map[*heldConn]struct{}{}
+		l.users.Go(m.run)
+	}
+	m.mu.held[h], m.mu.used = struct{}{}, h.since
+	m.mu.Unlock()
+	release = func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.mu.held, h)
+	}
+	if conn, err = l.lease(ctx); err != nil {
+		release()
+		return nil, nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	h.conn = conn
+	return conn, release, nil
+}
+
+// stale reports whether conn leads to a former master.
+func (m *leaseMonitor) stale(conn *pool.Conn) bool { return conn.ShouldHandoff() || m.retired() }
+
+// retired reports whether the client was shut down because its shard left the cluster.
+func (m *leaseMonitor) retired() bool {
+	r := m.leases.client.pool.router
+	return r != nil && m.leases.open.Err() != nil && !r.closing.Load()
+}
+
+// departed reports whether the shard has lost its last slot since the previous call. That precedes
+// retired by as long as the shared connection takes to drain.
+func (m *leaseMonitor) departed() bool {
+	c := m.leases.client
+	owns := c.pool.router != nil && slices.Contains(c.pool.router.shards.Load().clients, c)
+	return m.owned.Swap(owns) && !owns
+}
+
+func (m *leaseMonitor) run() {
+	c := m.leases.client
+	ctx, cancel := context.WithCancel(m.leases.alive)
+	targets := make(chan string)
+	defer cancel()
+	defer close(targets)
+	m.leases.users.Go(func() { c.probeMasters(ctx, targets) })
+	tick := time.NewTicker(sweepEvery)
+	defer tick.Stop()
+	var probed time.Time
+	for {
+		expired, oldest, running := m.sweep(time.Now())
+		for _, conn := range expired {
+			_ = conn.Abort()
+		}
+		if !running {
+			return
+		}
+		due := time.Since(oldest.since) >= leaseProbeEvery && time.Since(probed) >= leaseProbeEvery-sweepEvery/2
+		if due && (len(c.options.Addrs) > 0 || c.pool.router != nil) {
+			probed = time.Now()
+			if oldest.conn == nil || !offerTarget(targets, oldest.conn.Addr()) {
+				c.refreshTopology() // a dial or the previous probe hangs
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func offerTarget(targets chan<- string, addr string) bool {
+	select {
+	case targets <- addr:
+		return true
+	default:
+		return false
+	}
+}
+
+// sweep returns the connections to close, the oldest lease on the current master (one that begins now
+// if there is none), and whether the monitor is still needed.
+func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldConn, running bool) {
+	departed, closed := m.departed(), m.leases.alive.Err() != nil
+	oldest.since = now
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for h := range m.mu.held {
+		if h.conn != nil && h.stale.IsZero() && (departed || m.stale(h.conn)) {
+			h.conn.MarkHandoff()
+			h.stale = now
+		}
+		switch {
+		case h.stale.IsZero():
+			if h.since.Before(oldest.since) {
+				oldest = *h
+			}
+		case now.Sub(h.stale) >= moveGrace:
+			expired = append(expired, h.conn)
+			delete(m.mu.held, h)
+		}
+	}
+	m.mu.running = !closed && (len(m.mu.held) > 0 || now.Sub(m.mu.used) < 2*leaseProbeEvery)
+	return expired, oldest, m.mu.running
+}
+
+// refreshTopology requests a new lookup of the master. It never blocks.
+func (c *Client) refreshTopology() {
+	if r := c.pool.router; r != nil {
+		r.refresher.Refresh("")
+	} else if c.finder != nil {
+		c.finder.Refresh()
+	}
+}

@@ -1,0 +1,214 @@
+package redis
+
+import (
+	"context"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// followLimit is below the periodic cluster refresh, so that cannot make a test pass.
+const followLimit = 20 * time.Second
+
+// topologyTest marks a test that starts its own servers and mostly waits for them.
+func topologyTest(t *testing.T) {
+	if onCluster() {
+		t.Skip("starts its own topology, which the standalone run covers")
+	}
+	t.Parallel()
+}
+
+// replicatedPair starts a master and a replica that is in sync.
+func replicatedPair(t *testing.T, args ...string) (master, replica *testserver.Redis) {
+	o := testserver.RedisOptions{Args: append([]string{"--repl-diskless-sync-delay", "0"}, args...)}
+	master, replica = testserver.StartRedis(t, o), testserver.StartRedis(t, o)
+	makeReplica(replica, master)
+	require.Eventually(t, func() bool { return master.Replicated(1) == nil }, time.Minute, 10*time.Millisecond)
+	return master, replica
+}
+
+func makeReplica(n, master *testserver.Redis) {
+	host, port, _ := net.SplitHostPort(master.Addr())
+	n.Text("REPLICAOF", host, port)
+}
+
+func clientFactory(t *testing.T, build func(Options) (*Client, error), o Options) func() *Client {
+	return func() *Client {
+		c, err := build(o)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+		return c
+	}
+}
+
+// dedicatedTag is a hash tag in slot 0.
+const dedicatedTag = "{06S}"
+
+// holdDedicated opens each kind of dedicated connection to old, each on an otherwise idle client.
+// verify checks that all of them have moved to next or failed.
+func holdDedicated(t *testing.T, client func() *Client, old *testserver.Redis) (verify func(next *testserver.Redis)) {
+	const tag = dedicatedTag
+	require.Zero(t, cluster.Slot([]byte(tag)))
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	async := func(f func() error) <-chan error {
+		result := make(chan error, 1)
+		go func() { result <- f() }()
+		return result
+	}
+	lend := func() *Conn {
+		conn, err := client().Lend(ctx)
+		require.NoError(t, err)
+		require.NoError(t, conn.Do(ctx, NewCmd("WATCH", tag+"watched")))
+		t.Cleanup(conn.Close)
+		return conn
+	}
+
+	blocker, closing := client(), client()
+	popped := async(func() error { return blocker.Blocking(ctx, NewCmd("BLPOP", tag+"list", 0)) })
+	drained := async(func() error { return closing.Blocking(ctx, NewCmd("BLPOP", tag+"empty", 0)) })
+	awaitBlocked(t, old, 2)
+	shutdown := async(func() error { _, err := closing.Shutdown(ctx); return err })
+	watching := lend()
+	raw, _ := lend().NetConn()
+	require.NoError(t, raw.SetReadDeadline(time.Time{}))
+	sub, err := client().Subscribe(ctx, "news")
+	require.NoError(t, err)
+	require.Equal(t, "[news 1]", old.Text("PUBSUB", "NUMSUB", "news"))
+	consumer, err := NewStreamConsumer(client(), StreamOptions{Stream: tag + "jobs", Group: "g", Name: "n"})
+	require.NoError(t, err)
+	reserved := async(func() error { _, err := consumer.Reserve(ctx); return err })
+	awaitBlocked(t, old, 3)
+
+	return func(next *testserver.Redis) {
+		defer time.AfterFunc(followLimit, cancel).Stop()
+		_ = raw.SetReadDeadline(time.Now().Add(followLimit)) // fails if it is closed already
+		_, err := raw.Read(make([]byte, 1))
+		require.Error(t, err)
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the raw connection stayed open")
+
+		require.Eventually(t, func() bool {
+			_, err := next.Do("RPUSH", tag+"list", "x")
+			if err == nil {
+				_, err = next.Do("XADD", tag+"jobs", "*", "f", "v")
+			}
+			return err == nil
+		}, time.Minute, 10*time.Millisecond)
+		if err := <-popped; err != nil {
+			requireMaybe(t, err)
+			require.NotErrorIs(t, err, fdengine.ErrClosed)
+			require.Positive(t, next.Int("LLEN", tag+"list"), "a BLPOP in doubt was resent")
+		}
+		require.Error(t, <-drained)
+		require.NoError(t, <-shutdown)
+		require.NoError(t, <-reserved)
+
+		err = watching.Do(ctx, NewTx(Set(tag+"watched", 1)))
+		require.NotErrorIs(t, err, fdengine.ErrClosed)
+		if fdengine.FateOf(err) != fdengine.MaybeExecuted {
+			require.ErrorIs(t, err, ErrTxAborted)
+		}
+
+		m, err := sub.Receive(ctx)
+		require.NoError(t, err)
+		require.NotNil(t, m.Missed)
+		next.Text("PUBLISH", "news", "moved")
+		m, err = sub.Receive(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "moved", string(m.Payload))
+	}
+}
+
+// BLPOP stayed blocked on a halted master for ever: only the shared connection noticed failovers.
+func TestDedicatedConnectionsFollowAListOfAddresses(t *testing.T) {
+	topologyTest(t)
+	for name, fault := range map[string]func(old, next *testserver.Redis){
+		"halted":  func(old, _ *testserver.Redis) { old.Stop() },
+		"killed":  func(old, _ *testserver.Redis) { old.Kill9() },
+		"demoted": makeReplica,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			old, next := replicatedPair(t)
+			verify := holdDedicated(t, clientFactory(t, New, Options{Addrs: []string{old.Addr(), next.Addr()}}), old)
+			next.Text("REPLICAOF", "NO", "ONE")
+			fault(old, next)
+			verify(next)
+		})
+	}
+}
+
+func TestDedicatedConnectionsFollowSentinels(t *testing.T) {
+	topologyTest(t)
+	s := testserver.StartSentinel(t)
+	verify := holdDedicated(t, clientFactory(t, New, Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName}), s.Nodes[0])
+	s.Nodes[0].Stop()
+	next, _ := s.AwaitPrimary(s.Nodes[0])
+	verify(next)
+}
+
+// stableCluster starts a cluster that never fails over by itself, however slow the machine is.
+func stableCluster(t *testing.T, args ...string) (*testserver.Cluster, func() *Client) {
+	nodes := testserver.StartCluster(t, append(args, "--cluster-replica-no-failover", "yes", "--cluster-require-full-coverage", "no")...)
+	return nodes, clientFactory(t, NewCluster, Options{Addrs: nodes.Addrs()})
+}
+
+func TestDedicatedConnectionsFollowACluster(t *testing.T) {
+	topologyTest(t)
+	nodes, client := stableCluster(t)
+	first, second := nodes.Nodes[0], nodes.Nodes[3]
+	step := func(name string, old, next *testserver.Redis, fault func()) {
+		var clients []*Client
+		t.Log(name)
+		verify := holdDedicated(t, func() *Client {
+			clients = append(clients, client())
+			return clients[len(clients)-1]
+		}, old)
+		fault()
+		verify(next)
+		for _, c := range clients {
+			_ = c.Close()
+			<-c.Done()
+		}
+		next.Text("FLUSHALL")
+	}
+	step("demoted", first, second, func() { nodes.Failover(0); nodes.AwaitHealthy() })
+	added := nodes.Add(nil)
+	nodes.MoveSlots(0, 0, second, added)
+	step("removed but still running", added, second, func() { nodes.MoveSlots(0, 0, added, second) })
+	step("halted", second, first, func() {
+		second.Stop()
+		first.Text("CLUSTER", "FAILOVER", "TAKEOVER")
+		nodes.AwaitMaster(0, second)
+	})
+}
+
+func TestMonitoringAHealthyMasterReusesOneConnection(t *testing.T) {
+	topologyTest(t)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	sub, err := clientFactory(t, New, Options{Addrs: []string{s.Addr()}})().Subscribe(bg, "news")
+	require.NoError(t, err)
+	probed := func() bool {
+		for line := range strings.Lines(s.Text("CLIENT", "LIST")) {
+			if strings.Contains(line, "cmd=hello") && strings.Contains(line, " idle=0 ") && !strings.Contains(line, " age=0 ") {
+				return true
+			}
+		}
+		return false
+	}
+	require.Eventually(t, probed, time.Minute, 20*time.Millisecond)
+	require.Equal(t, 1, s.Int("PUBLISH", "news", "m"))
+	m, err := sub.Receive(bg)
+	require.NoError(t, err)
+	require.Nil(t, m.Missed)
+	require.NoError(t, sub.Close())
+	require.Eventually(t, func() bool { return !strings.Contains(s.Text("CLIENT", "LIST"), "cmd=hello") }, time.Minute, 20*time.Millisecond)
+}
