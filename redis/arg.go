@@ -74,23 +74,34 @@ func (a *args) appendTo(dst []byte) []byte {
 
 // bytes is argument at, which must be there. It belongs to the command; a large one is copied.
 func (a *args) bytes(at int) []byte {
-	large, pos := a.larges(), 0
-	for ; ; at-- {
-		size, from := 0, pos+1 // behind the dollar
+	var c argCursor
+	return c.seek(a, at)
+}
+
+// argCursor remembers a position in args, so that reading them in ascending order takes linear time.
+type argCursor struct{ index, pos, large int }
+
+// seek is args.bytes.
+func (c *argCursor) seek(a *args, at int) []byte {
+	if at < c.index {
+		*c = argCursor{}
+	}
+	for large := a.larges(); ; c.index++ {
+		size, from := 0, c.pos+1 // after the dollar
 		for ; a.enc[from] != '\r'; from++ {
 			size = size*10 + int(a.enc[from]-'0')
 		}
 		from += 2
-		if len(large) > 0 && large[0].at == from {
-			if at == 0 {
-				return append([]byte(large[0].s), large[0].b...)
+		if c.large < len(large) && large[c.large].at == from {
+			if c.index == at {
+				return append([]byte(large[c.large].s), large[c.large].b...)
 			}
-			large, size = large[1:], 0
+			c.large, size = c.large+1, 0
 		}
-		if at == 0 {
+		if c.index == at {
 			return a.enc[from : from+size : from+size]
 		}
-		pos = from + size + 2
+		c.pos = from + size + 2
 	}
 }
 

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"fmt"
+	"iter"
 	"log/slog"
 	"math"
 	"strings"
@@ -27,8 +28,8 @@ type Cmd struct {
 	chosen  bool // class was set by WithClass
 	looked  bool // entry holds what the table says
 	fast    bool // FailFast was called
-	entry   entry
 	budget  int16
+	entry   *entry // valid after look
 	timeout time.Duration
 
 	*answer              // nil: there was none yet
@@ -187,23 +188,26 @@ func (c *Cmd) Name() string {
 
 // check says why the command cannot be sent on a shared connection; nil when it can.
 func (c *Cmd) check() error {
+	c.look()
 	if c.args.more != nil && c.args.more.bad != nil {
 		return c.args.more.bad
 	}
 	if !c.args.worded {
 		return errNoName
 	}
-	if c.look(); c.entry.why != shares {
-		_, word := lookup(&c.args)
+	if c.entry.why != shares {
 		conflict := conflicts[c.entry.why]
-		return &NotSharedError{Command: strings.ReplaceAll(word, "|", " "), Why: conflict.why, Instead: conflict.instead}
+		if c.entry.hold == holdLastMillis { // WAIT and WAITAOF
+			conflict.instead = "use Client.DoAndWait, or send the write and then this command on one connection from Client.Lend"
+		}
+		return &NotSharedError{Command: strings.ReplaceAll(c.entry.word, "|", " "), Why: conflict.why, Instead: conflict.instead}
 	}
 	return nil
 }
 
 // look finds the command in the table, once.
 func (c *Cmd) look() {
-	if !c.looked && c.args.n > 0 {
+	if !c.looked {
 		c.entry, _ = lookup(&c.args)
 		c.looked = true
 	}
@@ -224,7 +228,16 @@ func (c *Cmd) Class() carry.Class {
 // belong to the command until it is changed; a key of 16 KiB or more is copied.
 func (c *Cmd) Key() (key []byte, ok bool) {
 	c.look()
-	return c.entry.key.of(&c.args)
+	return c.entry.firstKey(&c.args)
+}
+
+// Keys yields all keys of the command, like COMMAND GETKEYS; channels are not keys. Unknown
+// commands and the ownership of the bytes are as for Key. A range over it does not allocate.
+func (c *Cmd) Keys() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		c.look()
+		c.entry.eachKey(&c.args, false, yield)
+	}
 }
 
 // Spec implements fdengine.Speccer.

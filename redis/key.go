@@ -1,72 +1,97 @@
 package redis
 
-import "bytes"
+import "github.com/fdengine/fullduplex/redis/internal/command"
 
-// keyRule says where the first key of a command is.
+// keyRule is a shortcut to the first key of a command, which routing needs on every call.
 type keyRule uint8
 
 const (
 	noKey      keyRule = iota
 	behindName         // argument 1
-	behindSub          // argument 2, of those with a subcommand or something like it
-	countAt1           // argument 2, if the number before it says that there are keys
-	countAt2           // argument 3, likewise
-	streamsOf          // behind STREAMS
-	migrated           // argument 3, or behind KEYS when that is empty
+	bySpecs            // evaluate the key specs
 )
 
-// of returns the first key, and false when there is none.
-func (r keyRule) of(a *args) (key []byte, ok bool) {
-	if a.count() < 2 {
-		return nil, false
+func keyRuleOf(info *command.Info) keyRule {
+	if len(info.Keys) == 0 {
+		return noKey
 	}
-	at := r.find(a)
-	if at == 0 || at >= a.count() {
-		return nil, false
+	if s := info.Keys[0]; s.Index == 1 && s.Keyword == "" && !s.Counted {
+		return behindName
 	}
-	return a.bytes(at), true
+	return bySpecs
 }
 
-// find is the position of the first key; 0 when there is none. It may lie behind the last argument.
-func (r keyRule) find(a *args) int {
-	switch r {
-	case behindName:
-		return 1
-	case behindSub:
-		return 2
-	case countAt1:
-		return counted(a, 1)
-	case countAt2:
-		return counted(a, 2)
-	case streamsOf:
-		return behind(a, 1, "STREAMS")
-	case migrated:
-		if a.count() <= 3 || len(a.bytes(3)) > 0 {
-			return 3
+// firstKey returns the argument that selects the slot: a key, a channel or a CLUSTERSCAN cursor.
+func (e *entry) firstKey(a *args) (key []byte, ok bool) {
+	switch {
+	case e.key == noKey || a.count() < 2:
+		return nil, false
+	case e.key == behindName:
+		return a.bytes(1), true
+	}
+	e.eachKey(a, true, func(first []byte) bool {
+		key, ok = first, true
+		return false
+	})
+	return key, ok
+}
+
+// eachKey yields the keys, and with notKeys the other arguments that select a slot.
+func (e *entry) eachKey(a *args, notKeys bool, yield func([]byte) bool) {
+	// Key specs cannot locate the destination of SORT, and can mistake an option's value for a
+	// keyword. Servers parse the options of these commands too.
+	specs := e.specs
+	switch e.word {
+	case "SORT":
+		specs = []command.KeySpec{specs[0], {Index: sortDestination(a), Step: 1}}
+	case "XREAD", "XREADGROUP":
+		specs = []command.KeySpec{{Index: behind(a, 1, "STREAMS"), Last: -1, Limit: 2, Step: 1}}
+	case "MIGRATE":
+		if specs = specs[:1]; a.count() > 3 && len(a.bytes(3)) == 0 {
+			specs = []command.KeySpec{{Index: behind(a, 6, "KEYS"), Last: -1, Step: 1}}
 		}
-		return behind(a, 6, "KEYS")
 	}
-	return 0
+	var c argCursor
+	arg := func(i int) []byte { return c.seek(a, i) }
+	for i := range specs {
+		s := &specs[i]
+		if s.NotKey && !notKeys {
+			continue
+		}
+		for at, last := s.Range(a.count(), arg); at <= last; at += s.Step {
+			if !yield(arg(at)) {
+				return
+			}
+		}
+	}
 }
 
-// counted is the position behind the number of keys; 0 when that is zero.
-func counted(a *args, at int) int {
-	if at >= a.count() || len(bytes.Trim(a.bytes(at), "0")) == 0 {
-		return 0
+// sortDestination is the position after the last STORE option of a SORT, or 0.
+func sortDestination(a *args) (at int) {
+	var c argCursor
+	for i := 2; i < a.count()-1; i++ {
+		switch word := c.seek(a, i); {
+		case isWord(word, "STORE"):
+			i++
+			at = i
+		case isWord(word, "BY"), isWord(word, "GET"):
+			i++
+		}
 	}
-	return at + 1
+	return at
 }
 
-// behind is the position behind an option, or 0, among those of XREAD, XREADGROUP or MIGRATE from
-// there on. Their values are passed over: a group or password may have the name of an option.
+// behind is the position after an option of XREAD, XREADGROUP or MIGRATE, or 0. It skips the values
+// of other options: a group or password may have the name of an option.
 func behind(a *args, from int, option string) int {
+	var c argCursor
 	for i := from; i < a.count(); i++ {
-		switch word := a.bytes(i); {
+		switch word := c.seek(a, i); {
 		case isWord(word, option):
 			return i + 1
 		case isWord(word, "STREAMS"):
 			return 0
-		case isWord(word, "COUNT"), isWord(word, "BLOCK"), isWord(word, "AUTH"):
+		case isWord(word, "COUNT"), isWord(word, "BLOCK"), isWord(word, "CLAIM"), isWord(word, "AUTH"):
 			i++
 		case isWord(word, "GROUP"), isWord(word, "AUTH2"):
 			i += 2

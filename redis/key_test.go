@@ -1,7 +1,8 @@
 package redis
 
 import (
-	"context"
+	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -34,6 +35,7 @@ var keySamples = []string{
 	"SORT k BY w_* GET o_* STORE d", "SORT_RO k GET #", "GEORADIUS k 0 0 1 m STORE d", "GEORADIUSBYMEMBER k m 1 m STOREDIST d", "GEOSEARCHSTORE d k FROMMEMBER m BYRADIUS 1 m",
 	"COPY a b REPLACE", "RENAME a b", "LMOVE a b LEFT RIGHT", "SMOVE a b m", "RPOPLPUSH a b", "MSET a 1 b 2", "DEL a b", "LCS a b", "PFMERGE d a", "PFCOUNT a b",
 	"SET k v EX 5", "GETEX k PERSIST", "XADD k NOMKSTREAM * f v", "XAUTOCLAIM k g c 0 0", "ZADD k NX 1 m", "RESTORE k 0 v", "BLMOVE a b LEFT RIGHT 0", "WATCH a b",
+	"MSETEX 1 a v EX 60", "MSETEX 2 a v b w NX", "SORT k STORE a STORE b", "SORT k BY store LIMIT 0 1 GET store ALPHA", "BLPOP a b c 0",
 }
 
 // migrateKeys has an empty argument, which no line of words can show.
@@ -41,87 +43,82 @@ func migrateKeys(behind ...any) *Cmd {
 	return NewCmd("MIGRATE", "h", 1, "", 0, 5, "AUTH2", "KEYS", "x").Args(behind...)
 }
 
-// getKeys asks a server for the first key of a command; "-" when it says that there is none, and empty when it cannot
-// say anything about it.
-func getKeys(t *testing.T, c *Client, cmd *Cmd) string {
+// getKeys asks a server for the keys of a command.
+func getKeys(t *testing.T, s *testserver.Witness, cmd *Cmd) (keys []string) {
 	t.Helper()
-	ask := Build("COMMAND").Arg("GETKEYS")
+	ask := []string{"COMMAND", "GETKEYS"}
 	for i := range cmd.args.count() {
-		ask.ArgBytes(cmd.args.bytes(i))
+		ask = append(ask, string(cmd.args.bytes(i)))
 	}
-	err := c.Do(context.Background(), ask)
-	if err != nil {
-		for _, known := range []string{"no key arguments", "Invalid arguments", "Invalid command", "Invalid number of arguments"} {
-			if strings.Contains(err.Error(), known) {
-				if known == "no key arguments" {
-					return "-"
-				}
-				return "? " + known
-			}
-		}
-		require.NoError(t, err)
+	reply, err := s.Do(ask...)
+	if err != nil { // "Invalid arguments" is the reply to a count of zero
+		require.Regexp(t, "no key arguments|Invalid arguments", err.Error(), ask)
+		return nil
 	}
-	keys, err := ask.Strings()
-	require.NoError(t, err)
-	if len(keys) == 0 {
-		return "-"
+	for _, key := range reply.([]any) {
+		keys = append(keys, key.(string))
 	}
-	return keys[0]
+	return keys
 }
 
-func TestTheFirstKeyIsTheOneThatARealServerFinds(t *testing.T) {
-	s := start(t, testserver.RedisOptions{})
-	c := connect(t, Options{Addr: s.Addr()})
+// sampleCommands has at least one call of each command of the server.
+func sampleCommands(t *testing.T, s *testserver.Redis) []*Cmd {
+	cmds := []*Cmd{NewCmd("MIGRATE", "h", 1, "", 0, 5, "KEYS", "k", "l")}
+	if testserver.RedisVersion().AtLeast(7, 0) { // 6.2 takes the password for the option
+		cmds = append(cmds, migrateKeys("KEYS", "k", "l"), migrateKeys("AUTH", "KEYS", "KEYS", "k"))
+	}
 	sampled := map[string]bool{}
-	check := func(cmd *Cmd, shown string) {
-		t.Helper()
-		want := getKeys(t, c, cmd)
-		if strings.HasPrefix(want, "? Invalid arguments") { // what the server says about a count of zero
-			want = "-"
-		}
-		require.Equal(t, want, keyOf(cmd), shown)
-		_, word := lookup(&cmd.args)
-		sampled[string(word)] = true
-	}
 	for _, line := range keySamples {
-		check(split(line), line)
+		if cmd := split(line); s.Has(cmd.Name()) {
+			cmds, sampled[cmd.Name()] = append(cmds, cmd), true
+		}
 	}
-	check(migrateKeys("KEYS", "k", "l"), "MIGRATE with KEYS")
-	check(migrateKeys("AUTH", "KEYS", "KEYS", "k"), "MIGRATE with a password")
-
-	// All others of the server's list, with plain arguments.
-	seen := 0
-	for _, sc := range serverCommands(t, c) {
-		word := strings.ReplaceAll(sc.words, " ", "|")
-		if sampled[word] || sc.subs {
+	for _, sc := range serverCommands(t, connect(t, Options{Addr: s.Addr()})) {
+		if slices.Contains(sc.flags, "movablekeys") {
+			require.True(t, sampled[sc.words], "%s needs a sample", sc.words)
 			continue
 		}
-		cmd := split(sc.words)
-		for i := cmd.args.count(); i < max(sc.arity, -sc.arity)+2; i++ {
-			if sc.arity > 0 && i >= sc.arity {
-				break
+		for _, argc := range []int{max(sc.arity, -sc.arity), max(sc.arity, 4-sc.arity)} {
+			cmd := split(sc.words)
+			for i := cmd.args.count(); i < argc; i++ {
+				cmd.Arg(fmt.Sprint("a", i))
 			}
-			cmd.Arg("a" + string(rune('0'+i)))
+			if !sc.subs && cmd.args.count() > 1 {
+				cmds = append(cmds, cmd)
+			}
 		}
-		if cmd.args.count() == 1 { // which GETKEYS does not take
-			require.Equal(t, "-", keyOf(cmd), sc.words)
-			continue
-		}
-		switch want := getKeys(t, c, cmd); {
-		case slices.Contains([]string{"PUBLISH", "SPUBLISH"}, word):
-			require.Equal(t, "-", want, "a channel is no key to the server")
-			require.Equal(t, "a1", keyOf(cmd), sc.words)
-		default:
-			require.False(t, strings.HasPrefix(want, "?"), "%v: %s", cmd, want)
-			require.Equal(t, want, keyOf(cmd), sc.words)
-		}
-		seen++
 	}
-	require.Greater(t, seen, 250)
-	for word, e := range table {
-		if e.key != noKey && !sampled[word] && e.key != behindName {
-			t.Errorf("%s has no sample", word)
+	require.Greater(t, len(cmds), 400)
+	return cmds
+}
+
+func keyStrings(keys iter.Seq[[]byte]) (all []string) {
+	for key := range keys {
+		all = append(all, string(key))
+	}
+	return all
+}
+
+func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	w := s.Witness()
+	for _, cmd := range sampleCommands(t, s) {
+		frame := cmd.appendTo(nil)
+		want, shown := getKeys(t, w, cmd), encoded(t, frame)
+		if shown[0] == "PFMERGE a1" { // GETKEYS of some servers fails if there is no source
+			want = []string{"a1"}
 		}
+		require.ElementsMatch(t, want, keyStrings(cmd.Keys()), shown)
+		request, _, err := ParseRequest(frame)
+		require.NoError(t, err)
+		require.Equal(t, keyStrings(cmd.Keys()), keyStrings(request.Keys()), shown)
+		if !testserver.RedisVersion().AtLeast(7, 0) { // 6.2 lists the destination of ZUNIONSTORE last
+			want = keyStrings(cmd.Keys())
+		}
+		if slices.Contains([]string{"PUBLISH", "SPUBLISH", "CLUSTERSCAN"}, cmd.Name()) {
+			want = []string{"a1"} // not a key, but it selects the slot
+		}
+		require.Equal(t, append(want, "-")[0], keyOf(cmd), shown)
 	}
 }
 
@@ -169,10 +166,22 @@ func TestAKeyMayBeAnythingAndBeMissing(t *testing.T) {
 }
 
 func TestAllocNothingToFindAKey(t *testing.T) {
-	for _, cmd := range []*Cmd{Get("k"), NewCmd("EVAL", "return", 1, "k"), NewCmd("XREAD", "COUNT", 1, "STREAMS", "s", "0"), NewCmd("JSON.GET", "k")} {
+	for _, cmd := range []*Cmd{Get("k"), NewCmd("EVAL", "return", 1, "k"), NewCmd("XREAD", "COUNT", 1, "STREAMS", "s", "0"), NewCmd("JSON.GET", "k"), split("MSETEX 2 a v b w"), split("SORT a STORE b")} {
+		frame := cmd.appendTo(nil)
 		require.Zero(t, testing.AllocsPerRun(100, func() {
 			cmd.looked = false
 			_, _ = cmd.Key()
+			request, _, _ := ParseRequest(frame)
+			n := 0
+			for range cmd.Keys() {
+				n++
+			}
+			for range request.Keys() {
+				n--
+			}
+			if _, ok := request.Key(); !ok || n != 0 {
+				panic("wrong keys")
+			}
 		}))
 	}
 }

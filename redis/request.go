@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -20,13 +21,28 @@ type Request struct {
 	Shares bool // it may share a connection with the commands of others
 	Blocks bool // it may not, for no other reason than that the server may hold its reply
 	Spread bool // it concerns more than one master of a cluster: only Client.Do can send it there
+	Writes bool // it may modify data: a write, a script that is not read-only, or an unknown command
 
-	args args
-	key  keyRule
+	args  args
+	entry *entry
 }
 
 // Key is what Cmd.Key returns. The bytes are a part of Frame.
-func (r *Request) Key() (key []byte, ok bool) { return r.key.of(&r.args) }
+func (r *Request) Key() (key []byte, ok bool) {
+	if r.entry == nil {
+		return nil, false
+	}
+	return r.entry.firstKey(&r.args)
+}
+
+// Keys yields what Cmd.Keys does. The bytes are a part of Frame.
+func (r *Request) Keys() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if r.entry != nil {
+			r.entry.eachKey(&r.args, false, yield)
+		}
+	}
+}
 
 // Cmd makes a command of the request. Frame belongs to it.
 func (r *Request) Cmd() *Cmd { return &Cmd{args: r.args} }
@@ -82,8 +98,8 @@ func ParseRequest(buf []byte) (r Request, need int, err error) {
 	e, word := lookup(&a)
 	return Request{
 		Frame: buf[:at:at],
-		Name:  word, Class: e.class, Opaque: e.script || !e.known,
-		Shares: e.why == shares, Blocks: e.why == blocks, Spread: e.scope != oneMaster, args: a, key: e.key,
+		Name:  word, Class: e.class, Opaque: e.script || !e.known, Writes: e.writes,
+		Shares: e.why == shares, Blocks: e.why == blocks, Spread: e.scope != oneMaster, args: a, entry: e,
 	}, at, nil
 }
 

@@ -30,7 +30,7 @@ func TestTheClassOfACommandIsReplayOnlyForReadsAndWholeOverwrites(t *testing.T) 
 			"GET k", "MGET a b", "HGETALL h", "ZRANGE z 0 -1", "XRANGE s - +", "SCAN 0", "EXISTS k", "TTL k", "PING", "ECHO x", "INFO",
 			"SET k v", "SET k v EX 10", "SET k v PX 10", "SET k v EXAT 10", "SET k v PXAT 10", "SETEX k 1 v", "MSET a 1 b 2", "HMSET h f v",
 			"XREAD COUNT 1 STREAMS s 0", "OBJECT ENCODING k", "CONFIG GET x", "CLIENT ID", "SCRIPT LOAD x", "EVAL_RO x 0", "COMMAND",
-			"COMMAND COUNT", "MEMORY USAGE k", "BITFIELD_RO k", "SORT_RO l",
+			"COMMAND COUNT", "MEMORY USAGE k", "BITFIELD_RO k", "SORT_RO l", "HTTL h FIELDS 1 f", "ARGET a 0", "VCARD v",
 			"SET k NX", "SET NX XX EX 5", // a value and a key that look like options
 		},
 		carry.NoRetry: {

@@ -1,0 +1,61 @@
+package redis
+
+// A command is Replay if running it twice in a row leaves the same data and gives the same reply as
+// running it once. That holds for commands with the readonly flag, for HELP subcommands and for the
+// two lists below. Everything else is NoRetry.
+
+// idempotentWrites replace the whole value that they name. DEL, SADD, HSET and EXPIRE are absent:
+// their second reply differs, or they act on whatever value exists by then. A retried write can
+// still overwrite what another client wrote in between.
+const idempotentWrites = `SET SETEX PSETEX MSET HMSET SCRIPT|LOAD`
+
+// introspection reads server state. It lacks the readonly flag, which covers only the keyspace.
+const introspection = `
+	SCRIPT|EXISTS SCRIPT|SHOW CLUSTER|MYSHARDID CLUSTER|SLOT-STATS FUNCTION|LIST FUNCTION|DUMP
+	FUNCTION|STATS PING ECHO TIME LASTSAVE ROLE INFO COMMAND COMMAND|COUNT COMMAND|DOCS
+	COMMAND|GETKEYS COMMAND|GETKEYSANDFLAGS COMMAND|INFO COMMAND|LIST CONFIG|GET CLIENT|ID
+	CLIENT|INFO CLIENT|LIST CLIENT|GETNAME CLIENT|GETREDIR CLIENT|TRACKINGINFO ACL|CAT
+	ACL|DRYRUN ACL|GENPASS ACL|GETUSER ACL|LIST ACL|USERS ACL|WHOAMI
+	CLUSTER|COUNT-FAILURE-REPORTS CLUSTER|COUNTKEYSINSLOT CLUSTER|GETKEYSINSLOT CLUSTER|INFO
+	CLUSTER|KEYSLOT CLUSTER|LINKS CLUSTER|MYID CLUSTER|NODES CLUSTER|REPLICAS CLUSTER|SHARDS
+	CLUSTER|SLAVES CLUSTER|SLOTS LATENCY|DOCTOR LATENCY|GRAPH LATENCY|HISTOGRAM LATENCY|HISTORY
+	LATENCY|LATEST MEMORY|DOCTOR MEMORY|MALLOC-STATS MEMORY|STATS MODULE|LIST SLOWLOG|GET
+	SLOWLOG|LEN PUBSUB|CHANNELS PUBSUB|NUMPAT PUBSUB|NUMSUB PUBSUB|SHARDCHANNELS
+	PUBSUB|SHARDNUMSUB COMMANDLOG|GET COMMANDLOG|LEN HOTKEYS|GET CLUSTER|GETSLOTMIGRATIONS`
+
+// cacheableReads read one key, and their reply changes only when that key does. Tips cannot decide
+// this: Valkey 9.1 does not mark HTTL as nondeterministic.
+const cacheableReads = `
+	GET GETRANGE SUBSTR STRLEN GETBIT BITCOUNT BITPOS BITFIELD_RO HGET HMGET HGETALL HKEYS
+	HVALS HLEN HEXISTS HSTRLEN LRANGE LINDEX LLEN LPOS SMEMBERS SISMEMBER SMISMEMBER SCARD
+	ZCARD ZCOUNT ZLEXCOUNT ZMSCORE ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK ZREVRANGE
+	ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCORE XLEN XRANGE XREVRANGE GEODIST GEOHASH
+	GEOPOS GEOSEARCH GEORADIUS_RO GEORADIUSBYMEMBER_RO TYPE DUMP DIGEST`
+
+// onlyExpiry says whether a SET has no options but those that set the expiry of the new value.
+func onlyExpiry(a *args) bool {
+	var c argCursor
+	for i := 3; i < a.count(); i += 2 {
+		word := c.seek(a, i)
+		if !isWord(word, "EX") && !isWord(word, "PX") && !isWord(word, "EXAT") && !isWord(word, "PXAT") {
+			return false
+		}
+	}
+	return true
+}
+
+// answersOld says whether a SET has the option GET: a null is then the old value.
+func answersOld(a *args) bool {
+	var c argCursor
+	for i := 3; i < a.count(); i++ {
+		word := c.seek(a, i)
+		switch {
+		case isWord(word, "GET"):
+			return true
+		case isWord(word, "NX"), isWord(word, "XX"), isWord(word, "KEEPTTL"):
+		default: // all others have a value
+			i++
+		}
+	}
+	return false
+}

@@ -1,0 +1,65 @@
+package command
+
+import (
+	"strconv"
+	"strings"
+)
+
+// KeySpec locates one run of keys among the arguments of a command, whose name is argument 0.
+type KeySpec struct {
+	// The run starts at Index. With a Keyword it starts after that word, which is searched from
+	// Index on, or backwards from the end if Index is negative.
+	Index   int
+	Keyword string
+
+	// If Counted, the number of keys is at offset Count from the start, and the first key at First.
+	Counted      bool
+	Count, First int
+
+	// Otherwise the last key is at offset Last, or counted from the end if that is negative. A
+	// Limit of n > 1 means that only 1/n of the remaining arguments are keys.
+	Last, Limit int
+
+	Step   int  // distance between keys, at least 1
+	NotKey bool // selects a slot without being a key, like a sharded channel
+}
+
+// Range returns the positions of the first and last key among argc arguments; last < first if there
+// is none. Positions stay within the arguments, also for a malformed command.
+func (s *KeySpec) Range(argc int, arg func(int) []byte) (first, last int) {
+	if first = s.start(argc, arg); first < 1 || first >= argc {
+		return 0, -1
+	}
+	switch {
+	case s.Counted:
+		if first+s.Count >= argc {
+			return 0, -1
+		}
+		n, err := strconv.Atoi(string(arg(first + s.Count)))
+		if err != nil || n < 1 {
+			return 0, -1
+		}
+		first += s.First
+		last = first + (min(n, argc)-1)*s.Step
+	case s.Last >= 0:
+		last = first + s.Last
+	default:
+		last = first + (argc-first)/max(s.Limit, 1) + s.Last
+	}
+	return first, min(last, argc-1)
+}
+
+// start reads arguments in ascending order only, since callers decode them sequentially.
+func (s *KeySpec) start(argc int, arg func(int) []byte) (at int) {
+	if s.Keyword == "" {
+		return s.Index
+	}
+	for i := max(s.Index, 1); i < argc && i <= argc+s.Index; i++ {
+		if word := arg(i); len(word) == len(s.Keyword) && strings.EqualFold(string(word), s.Keyword) {
+			if at = i + 1; s.Index >= 0 {
+				break
+			}
+		}
+	}
+	return at
+}
