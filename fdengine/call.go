@@ -140,8 +140,8 @@ func (c *call) encode() (err error) {
 		c.spec = s.Spec()
 	}
 	_, c.judges = c.cmd.(Verdicter)
-	if n, ok := c.cmd.(interface{ Name() string }); ok && c.home.opt.Observer != nil {
-		c.name = n.Name()
+	if c.home.opt.Observer != nil {
+		c.name = NameOf(c.cmd)
 	}
 	own := c.request[:0]
 	c.request, err = c.cmd.AppendRequest(own)

@@ -1,6 +1,7 @@
 package fdengine
 
 import (
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -37,9 +38,22 @@ const (
 // Sample is one command that has its outcome. It names the command and does not hold it, because
 // that belongs to its caller again.
 type Sample struct {
-	Command string        // what its method Name() string returned at submit, such as GET; empty without one
+	Command string        // NameOf the command at submit, such as GET
 	Took    time.Duration // since submit
 	Fate    carry.Fate
 	Sends   int
 	Err     error
+}
+
+// NameOf returns the name of cmd for telemetry: the result of its method Name() string, or "" without
+// one. A command whose Name can contain user data provides a method SafeName() string, which is
+// used in its place.
+func NameOf(cmd Command) string {
+	switch c := cmd.(type) {
+	case interface{ SafeName() string }:
+		return c.SafeName()
+	case interface{ Name() string }:
+		return strings.ToValidUTF8(c.Name(), "?")
+	}
+	return ""
 }

@@ -43,6 +43,11 @@ type Options struct {
 	Observer Observer
 	OnPush   func(frame []byte) // push frames, on the reader's goroutine; frame valid during the call
 	Logger   *pool.Logger       // outages and panics; nil = silent. Share it with the pool behind Leaser
+
+	// OnReply receives the encoded request of each command whose reply has arrived, before the reply
+	// is judged or delivered, even if the caller has left. It runs on the reader's goroutine and must
+	// not block, or modify or keep request. A panic cuts the connection.
+	OnReply func(request []byte)
 }
 
 const (

@@ -203,6 +203,11 @@ func (r *reader) push(frame []byte) {
 // reply decides what becomes of the oldest call, all frames of whose reply are here. Whoever has
 // left it is not told; its verdict still counts for the connection.
 func (r *reader) reply(c *call) error {
+	if f := r.s.e.opt.OnReply; f != nil {
+		r.running = "OnReply"
+		f(c.request)
+		r.running = ""
+	}
 	frames := r.buf[r.r : r.r+r.have]
 	refused := r.refusalAt[1] > 0
 	var v Verdict

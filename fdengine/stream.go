@@ -13,7 +13,8 @@ import (
 // that was turned away at once, is no gap. Safe for concurrent use; the order is then the order in
 // which the queue takes them.
 type Stream struct {
-	pick func(context.Context, Command) (*Engine, error) // nil: it stays on its engine
+	pick  func(context.Context, Command) (*Engine, error)               // nil: it stays on its engine
+	trace func(context.Context, Command) (context.Context, func(error)) // nil: not traced
 
 	mu struct {
 		sync.Mutex
@@ -45,8 +46,30 @@ func NewStream(pick func(ctx context.Context, cmd Command) (*Engine, error)) *St
 	return &Stream{pick: pick, section: new(section)}
 }
 
+// Trace makes the stream call start before each command, and end with the command's outcome. It
+// must be called before the stream is used.
+func (s *Stream) Trace(start func(ctx context.Context, cmd Command) (_ context.Context, end func(error))) {
+	s.trace = start
+}
+
+type tracedCompletion struct {
+	next Completion
+	end  func(error)
+}
+
+// Complete implements Completion.
+func (t tracedCompletion) Complete(cmd Command, err error) {
+	defer t.next.Complete(cmd, err) // even if end panics
+	t.end(err)
+}
+
 // Do is Engine.Do in the order of the stream.
-func (s *Stream) Do(ctx context.Context, cmd Command) error {
+func (s *Stream) Do(ctx context.Context, cmd Command) (err error) {
+	if s.trace != nil {
+		var end func(error)
+		ctx, end = s.trace(ctx, cmd)
+		defer func() { end(err) }()
+	}
 	e, err := s.enter(ctx, cmd)
 	if err != nil {
 		return err
@@ -65,7 +88,17 @@ func (s *Stream) TrySubmit(cmd Command, done Completion) error {
 	return s.submit(context.Background(), cmd, done, false)
 }
 
-func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait bool) error {
+func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait bool) (err error) {
+	if s.trace != nil && done != nil {
+		var end func(error)
+		ctx, end = s.trace(ctx, cmd)
+		done = tracedCompletion{done, end}
+		defer func() {
+			if err != nil {
+				end(err)
+			}
+		}()
+	}
 	at := ctx
 	if !wait {
 		at = over
