@@ -15,12 +15,15 @@ type cache struct {
 	most         int                       // bytes
 	conn         atomic.Pointer[pool.Conn] // that tells of changes; nil: there is none
 	hits, misses atomic.Uint64
+	writes       [stripes]atomic.Uint64 // of this client, by stripeOf their keys
+	opaque       atomic.Uint64          // writes of this client whose keys are not all known
+	synced       atomic.Uint64          // how many of those have had their invalidations delivered
 	mu           struct {
 		sync.RWMutex
 		replies map[string]*cachedReply // by arguments
 		keys    map[string]*cachedKey
 		bytes   int
-		asked   map[string]chan struct{} // by arguments: closed when the server has answered
+		asked   map[string]*fetch // by arguments
 	}
 }
 
@@ -47,7 +50,7 @@ type CacheStats struct {
 
 func newCache(most int) *cache {
 	s := &cache{most: most}
-	s.mu.asked = map[string]chan struct{}{}
+	s.mu.asked = map[string]*fetch{}
 	s.clearLocked()
 	return s
 }
@@ -61,19 +64,27 @@ func (s *cache) stats() CacheStats {
 	return CacheStats{Keys: len(s.mu.keys), Bytes: s.mu.bytes, Hits: s.hits.Load(), Misses: s.misses.Load()}
 }
 
-// answer gives c its reply, if there is one and the connection that tells of changes still leads to the
-// right server.
-func (s *cache) answer(c *Cmd) bool {
+// lookup returns the unexpired reply to c, if the tracking connection still leads to the right server.
+func (s *cache) lookup(c *Cmd) *cachedReply {
 	if s == nil || c.args.more != nil || !c.args.worded {
-		return false
+		return nil
 	}
 	if conn := s.conn.Load(); conn == nil || conn.ShouldHandoff() {
-		return false
+		return nil
 	}
 	s.mu.RLock()
 	r := s.mu.replies[string(c.args.enc)]
 	s.mu.RUnlock()
 	if r == nil || time.Until(r.until) <= 0 {
+		return nil
+	}
+	return r
+}
+
+// answer gives c its cached reply, if there is one.
+func (s *cache) answer(c *Cmd) bool {
+	r := s.lookup(c)
+	if r == nil {
 		return false
 	}
 	if !r.key.used.Load() {
@@ -84,30 +95,39 @@ func (s *cache) answer(c *Cmd) bool {
 	return true
 }
 
-// asking is closed when somebody who asks the server what c does has an answer. nil: nobody does; the
-// caller is to do it, and to call over then.
-func (s *cache) asking(c *Cmd) (asked <-chan struct{}, over func()) {
+// fetch is a read in flight, shared by concurrent misses.
+type fetch struct {
+	request  string
+	failFast bool
+	done     chan struct{}
+	err      error // valid once done is closed
+}
+
+// join returns the fetch for c. The leader must send the read and then call finish.
+func (s *cache) join(c *Cmd) (f *fetch, leader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	request := string(c.args.enc)
-	if asked := s.mu.asked[request]; asked != nil {
-		return asked, nil
+	if f = s.mu.asked[string(c.args.enc)]; f != nil {
+		return f, false
 	}
-	answered := make(chan struct{})
-	s.mu.asked[request] = answered
-	return nil, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.mu.asked, request)
-		close(answered)
-	}
+	f = &fetch{request: string(c.args.enc), failFast: c.fast, done: make(chan struct{})}
+	s.mu.asked[f.request] = f
+	return f, true
+}
+
+func (s *cache) finish(f *fetch, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.asked, f.request)
+	f.err = err
+	close(f.done)
 }
 
 // overhead is about what a reply takes beside its bytes, and a key likewise.
 const overhead = 200
 
-// keep takes the reply of c until then.
-func (s *cache) keep(c *Cmd, until time.Time) {
+// keep takes the reply of c until then, unless its key's write counter has moved on from writes.
+func (s *cache) keep(c *Cmd, until time.Time, writes uint64) {
 	key, _ := c.Key()
 	size := len(c.args.enc) + len(c.reply) + overhead
 	if len(key)+size+overhead > s.most {
@@ -115,6 +135,9 @@ func (s *cache) keep(c *Cmd, until time.Time) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.writes[stripeOf(key)].Load() != writes {
+		return
+	}
 	k := s.mu.keys[string(key)]
 	if k == nil {
 		k = &cachedKey{bytes: len(key) + overhead}

@@ -15,10 +15,11 @@ import (
 //
 //	name, err := redis.Ask(ctx, c.Cached(time.Minute), redis.Get("name"), (*redis.Cmd).Text)
 //
-// The server says when a key changes, and the reply is dropped when that arrives: for a write of one's
-// own that is just behind its reply. It is also dropped after ttl, when the key expires, and when the
-// connection is lost. One that dies in silence is noticed after Engine.PingEvery and ReadTimeout at
-// most: so long a reply may be out of date. Servers say nothing of a SWAPDB.
+// A cached read sees every write of this client whose reply was delivered before the read began. A
+// write of another client is seen once the server's invalidation arrives; servers send none for
+// SWAPDB. A reply is also dropped after ttl, when its key expires, and when the connection is lost.
+// A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
+// bounds how stale a reply can be.
 //
 // Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
 // same reply at once one asks the server.
@@ -30,50 +31,65 @@ type cached struct {
 }
 
 // Do implements Doer.
-func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
+func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 	c := d.Client
+	if c.tracer != nil {
+		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return cached{d.untraced, d.ttl}.Do(ctx, cmd) })
+	}
 	read, ok := cmd.(*Cmd)
-	if ok && c.cache.answer(read) { // asked first: only what is cacheable is there
+	if ok && c.cache.current() && c.cache.answer(read) { // asked first: only what is cacheable is there
 		return nil
 	}
 	if !ok || d.options.CacheBytes == 0 || !read.cacheable() {
 		return c.Do(ctx, cmd)
 	}
 	if c.router != nil {
-		var err error
-		if c, err = c.router.client(cmd); err != nil || c.cache.answer(read) {
+		if c, err = c.router.client(cmd); err != nil {
 			return err
 		}
 	}
-	if asked, over := c.cache.asking(read); asked != nil && !read.fast {
-		if err := read.await(ctx, asked); err != nil || c.cache.answer(read) {
+	opaque := c.cache.opaque.Load()
+	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
+		return err
+	}
+	if f, leader := c.cache.join(read); leader {
+		defer func() { c.cache.finish(f, err) }()
+	} else if !read.fast {
+		if err := f.await(ctx, read.timeout); err != nil {
 			return err
 		}
-	} else if asked == nil {
-		defer over()
+	}
+	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
+		return err
 	}
 	c.cache.misses.Add(1)
 	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.router != nil}
-	if err := c.engine.Do(ctx, t); !t.again {
-		return err
+	err = c.engine.Do(ctx, t)
+	if t.again || t.cluster && errors.Is(err, fdengine.ErrClosed) { // the shard may have left
+		return d.Client.Do(ctx, cmd)
 	}
-	return d.Client.Do(ctx, cmd)
+	return err
 }
 
-// await waits until somebody else's question was answered.
-func (c *Cmd) await(ctx context.Context, asked <-chan struct{}) error {
-	var late <-chan time.Time
-	if c.timeout > 0 {
-		late = time.After(c.timeout)
-	}
+// fetchWait bounds the wait for another caller's read, which cannot finish if the waiter is a
+// callback on the reader.
+const fetchWait = 5 * time.Second
+
+// await waits for the fetch. Waiters share its failure in an outage, so that none waits for
+// MaxOutage twice.
+func (f *fetch) await(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := within(ctx, timeout)
+	defer cancel()
 	select {
-	case <-asked:
-		return nil
+	case <-f.done:
+		if e, ok := errors.AsType[*fdengine.CallError](f.err); ok && !f.failFast && e.Class == fdengine.ErrUnavailable {
+			return notSent(e.Class, e.Cause)
+		}
 	case <-ctx.Done():
-		return notSent(nil, ctx.Err())
-	case <-late:
-		return notSent(fdengine.ErrTimeout, context.DeadlineExceeded)
+		return ended(ctx, fdengine.NotSent)
+	case <-time.After(fetchWait):
 	}
+	return nil
 }
 
 // cacheable says whether the reply stays the same until the key changes.
@@ -93,13 +109,14 @@ func (c *Cmd) cacheable() bool {
 // the cache has is what the server said last.
 type trackedRead struct {
 	*Cmd
-	cache   *cache
-	asked   time.Time
-	ttl     time.Duration
-	expiry  Cmd
-	tx      Tx
-	cluster bool
-	again   bool // it did not run: the key is served elsewhere, or the user may not do all of this
+	cache          *cache
+	asked          time.Time
+	ttl            time.Duration
+	writes, opaque uint64 // the cache's counters before the read was sent
+	expiry         Cmd
+	tx             Tx
+	cluster        bool
+	again          bool // it did not run: the key is served elsewhere, or the user may not do all of this
 }
 
 // Spec implements fdengine.Speccer.
@@ -112,6 +129,7 @@ func (t *trackedRead) Spec() fdengine.Spec {
 // AppendRequest implements fdengine.Command.
 func (t *trackedRead) AppendRequest(dst []byte) ([]byte, error) {
 	key, _ := t.Key()
+	t.writes, t.opaque = t.cache.writes[stripeOf(key)].Load(), t.cache.opaque.Load()
 	t.tx.Add(t.Cmd, t.expiry.Arg("PTTL").ArgBytes(key))
 	return t.tx.AppendRequest(append(dst, "*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n"...))
 }
@@ -127,6 +145,7 @@ func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 
 // DecodeReply implements fdengine.Command.
 func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
+	t.cache.markSynced(t.opaque)
 	if err := t.tx.DecodeReply(r); err != nil {
 		var failed *TxError
 		t.again = !errors.As(err, &failed) || failed.Aborted
@@ -140,9 +159,17 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 		if ms == -2 && t.cluster { // the old master has nothing to tell when another one gets the key
 			left = min(left, time.Second)
 		}
-		t.cache.keep(t.Cmd, t.asked.Add(left))
+		t.cache.keep(t.Cmd, t.asked.Add(left), t.writes)
 	}
 	return nil
+}
+
+// answered is the engine's OnReply for a client with a cache.
+func (c *Client) answered(request []byte) {
+	c.cache.written(request)
+	if f := c.options.Engine.OnReply; f != nil {
+		f(request)
+	}
 }
 
 // invalidated is told of pushes on the shared connection.

@@ -22,6 +22,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
@@ -40,7 +41,12 @@ type Client struct {
 	finder  finder // of the primary; nil when there is one address
 	leases  *leases
 	done    chan struct{}
-	number  int // in a cluster: the least that no other master's client has, which a cursor names it by
+	number  int                     // in a cluster: the least that no other master's client has, which a cursor names it by
+	primary *atomic.Pointer[string] // the address discovered last; nil for a cluster
+
+	// Set in the shallow copy that WithTracer makes, so no field may change after construction.
+	tracer   Tracer
+	untraced *Client
 }
 
 // New makes a Client. It does not dial; an error means that o is not valid.
@@ -54,10 +60,12 @@ func New(o Options) (*Client, error) {
 	if c.finder = c.options.finder(c.moved); c.finder != nil {
 		c.options.find = c.finder.Find
 	}
+	c.trackPrimary()
 	shared := c.options
 	if o.CacheBytes > 0 {
 		c.cache = newCache(o.CacheBytes)
 		c.pool.cache, shared.tracks, shared.OnPush = c.cache, true, c.invalidated
+		shared.Engine.OnReply = c.answered
 	}
 	own, main := c.options.ownPool(), shared.pool()
 	if o.OnConnect != nil {
@@ -101,6 +109,7 @@ func (c *Client) reap() {
 
 // moved says that the primary is at addr now.
 func (c *Client) moved(addr string, abort bool) {
+	c.primary.Store(&addr)
 	c.pool.Moved(addr, abort)
 	c.leases.pool.Moved(addr, abort)
 }
@@ -109,6 +118,9 @@ func (c *Client) moved(addr string, abort bool) {
 // or what refused the command; fdengine.FateOf says whether it may have run. When ctx ends first,
 // Do returns at once and the engine does not touch cmd any more.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
+	if c.tracer != nil {
+		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Do(ctx, cmd) })
+	}
 	if c.router != nil {
 		return c.router.do(ctx, cmd)
 	}
@@ -118,6 +130,11 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 // Submit queues cmd; done is told its outcome, exactly once, if and only if Submit returns nil. ctx
 // bounds the wait for room in the queue, and its deadline the command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
+	if c.tracer != nil {
+		return c.tracedSubmit(ctx, cmd, done, func(ctx context.Context, done fdengine.Completion) error {
+			return c.untraced.Submit(ctx, cmd, done)
+		})
+	}
 	if c.router != nil {
 		sent, told := routed(cmd, done)
 		return c.router.on(cmd, func(master *Client) error { return master.engine.Submit(ctx, sent, told) })
@@ -127,6 +144,11 @@ func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine
 
 // TrySubmit is Submit without waiting: fdengine.ErrQueueFull when there is no room.
 func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
+	if c.tracer != nil {
+		return c.tracedSubmit(context.Background(), cmd, done, func(_ context.Context, done fdengine.Completion) error {
+			return c.untraced.TrySubmit(cmd, done)
+		})
+	}
 	if c.router != nil {
 		sent, told := routed(cmd, done)
 		return c.router.on(cmd, func(master *Client) error { return master.engine.TrySubmit(sent, told) })
@@ -139,6 +161,11 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // use a Tx for all or nothing, a Stream for nothing after a failure. That of Engine takes a Tx
 // among them.
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	if c.tracer != nil {
+		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error {
+			return c.untraced.DoBatch(ctx, cmds, errs)
+		})
+	}
 	if c.router != nil {
 		return c.router.doBatch(ctx, cmds, errs)
 	}
@@ -153,6 +180,13 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 // An error reply of the server is an answer like any other, but for those by which it refuses to serve now,
 // such as READONLY or CLUSTERDOWN: they break the Stream, until its Reset.
 func (c *Client) Stream() *fdengine.Stream {
+	if c.tracer != nil {
+		s := c.untraced.Stream()
+		s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
+			return c.startCall(ctx, describe(cmd))
+		})
+		return s
+	}
 	if c.router != nil {
 		return c.router.stream()
 	}
@@ -160,7 +194,12 @@ func (c *Client) Stream() *fdengine.Stream {
 }
 
 // Ping asks the server for a PONG; of a cluster any master.
-func (c *Client) Ping(ctx context.Context) error { return c.any().engine.Ping(ctx) }
+func (c *Client) Ping(ctx context.Context) error {
+	if c.tracer != nil {
+		return c.traced(ctx, operation{name: "PING"}, c.untraced.Ping)
+	}
+	return c.any().engine.Ping(ctx)
+}
 
 // Ready is closed when there has been a first usable connection. The client dials only when there
 // is work: Ping asks for one.

@@ -63,11 +63,16 @@ func (s *Script) Eval(keys []string, args ...any) *Cmd { return s.call("EVAL", s
 // Load makes the command that lets the server know the script.
 func (s *Script) Load() *Cmd { return Build("SCRIPT").Arg("LOAD").Arg(s.source) }
 
-func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
+// command returns the variant of EVAL or EVALSHA that runs s.
+func (s *Script) command(name string) string {
 	if s.read {
-		name += "_RO"
+		return name + "_RO"
 	}
-	c := putAll(Build(name).Arg(script).ArgInt(int64(len(keys))), keys).Args(args...)
+	return name
+}
+
+func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
+	c := putAll(Build(s.command(name)).Arg(script).ArgInt(int64(len(keys))), keys).Args(args...)
 	return c.WithClass(s.class)
 }
 
@@ -79,6 +84,14 @@ func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
 // twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
 // each time.
 func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
+	if c.tracer != nil {
+		var cmd *Cmd
+		err := c.traced(ctx, keyedOperation(s.command("EVALSHA"), keys), func(ctx context.Context) (err error) {
+			cmd, err = c.untraced.EvalScript(ctx, s, keys, args...)
+			return err
+		})
+		return cmd, err
+	}
 	if !c.options.peer.load().bare {
 		known, cmd := Build("SCRIPT").Arg("EXISTS").Arg(s.digest), s.EvalSha(keys, args...)
 		var err error

@@ -1,0 +1,36 @@
+package redis
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// standardCodes are the error codes that servers define. Any other code may be data: a script can
+// return whatever it likes as an error.
+var standardCodes = strings.Fields(`ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INPROG
+	INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGOODSLAVE NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM
+	NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE`)
+
+// safeCode returns the code of the error reply in err for telemetry, or "" if there is none.
+func safeCode(err error) string {
+	e, ok := errors.AsType[*ServerError](err)
+	switch {
+	case !ok:
+		return ""
+	case slices.Contains(standardCodes, e.Code):
+		return e.Code
+	}
+	return "_OTHER"
+}
+
+// SafeName is the name of the command in spans and metrics: the first word of Name, up to 64 bytes.
+// A whole command line that was passed as the name by mistake thus keeps its arguments private.
+func (c *Cmd) SafeName() string {
+	name := c.Name()
+	name = name[:min(len(name), 64)]
+	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
+		return name[:i]
+	}
+	return name
+}
