@@ -57,9 +57,7 @@ func New(o Options) (*Client, error) {
 	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{})}
 	c.pool.router, _ = o.Engine.Rerouter.(*router)
 	c.options.peer = cmp.Or(o.peer, o.newPeer())
-	if c.finder = c.options.finder(c.moved); c.finder != nil {
-		c.options.find = c.finder.Find
-	}
+	c.initDiscovery()
 	c.trackPrimary()
 	shared := c.options
 	if o.CacheBytes > 0 {
@@ -82,9 +80,7 @@ func New(o Options) (*Client, error) {
 		return nil, err
 	}
 	c.leases = newLeases(c, second)
-	if c.finder != nil {
-		go watch(c.finder.Done(), c.Masters, c.finder.Refresh)
-	}
+	c.startDiscovery()
 	go c.reap()
 	return c, nil
 }
@@ -100,10 +96,7 @@ func (c *Client) reap() {
 	_ = c.pool.Close()
 	<-c.pool.Done()
 	<-c.leases.pool.Done()
-	if c.finder != nil {
-		c.finder.Close()
-		<-c.finder.Done()
-	}
+	c.stopDiscovery()
 	close(c.done)
 }
 
@@ -120,6 +113,9 @@ func (c *Client) moved(addr string, abort bool) {
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Do(ctx, cmd) })
+	}
+	if scan := cursorCommand(cmd); scan != nil {
+		return c.scan(ctx, scan)
 	}
 	if c.router != nil {
 		return c.router.do(ctx, cmd)

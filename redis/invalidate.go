@@ -32,12 +32,13 @@ func (s *cache) written(requests []byte) {
 		switch {
 		case r.Name == "FLUSHALL", r.Name == "FLUSHDB", r.Name == "SWAPDB":
 			s.dropAll()
-		case r.Name == "PING":
-		default:
-			if key, ok := r.Key(); ok && r.Class != fdengine.Replay {
+		case r.Writes:
+			for key := range r.Keys() {
 				s.drop(key)
 			}
-			s.opaque.Add(1)
+			if r.Opaque {
+				s.opaque.Add(1)
+			}
 		}
 	}
 }
