@@ -13,6 +13,26 @@ func (r *router) stats() (sum Stats) {
 	return sum
 }
 
+// addCounters adds the counters of one to s, and none of its gauges.
+func (s *Stats) addCounters(one Stats) {
+	v := reflect.ValueOf(&one).Elem()
+	clearGauges(v)
+	add(reflect.ValueOf(s).Elem(), v)
+}
+
+// clearGauges zeroes everything but the counters, which are uint64 or maps of it.
+func clearGauges(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Struct:
+		for i := range v.NumField() {
+			clearGauges(v.Field(i))
+		}
+	case reflect.Uint64, reflect.Map:
+	default:
+		v.SetZero()
+	}
+}
+
 // add adds the numbers of a snapshot. Of an age the greater one counts, of texts all that differ.
 func add(to, one reflect.Value) {
 	switch to.Kind() {
