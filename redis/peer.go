@@ -14,6 +14,8 @@ import (
 type peer struct {
 	rotates bool // user and password are asked for at each dial; constant
 	known   atomic.Pointer[traits]
+
+	commands catalog // descriptions of commands that the table lacks
 }
 
 // traits do not change once they are stored.
@@ -55,7 +57,7 @@ func (p *peer) believe(err error, known *traits) error {
 
 // exchange leaves out what was refused before, and notes what is refused now.
 func (t *traits) exchange(w *respConn, steps []step) error {
-	steps = slices.DeleteFunc(steps, func(s step) bool { return slices.Contains(t.refused, s.name) })
+	steps = slices.DeleteFunc(steps, func(s step) bool { return s.spare && s.denied == nil && slices.Contains(t.refused, s.name) })
 	err := w.exchange(steps)
 	for _, s := range steps {
 		if s.refused {
