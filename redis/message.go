@@ -23,18 +23,18 @@ type Missed struct {
 	Cause    error // what ended the connection
 }
 
-// add makes one of two that follow each other.
+// add merges n into m. The gaps of different shards may overlap.
 func (m *Missed) add(n Missed) {
 	m.Dropped += n.Dropped
-	if m.From.IsZero() {
+	if m.From.IsZero() || !n.From.IsZero() && n.From.Before(m.From) {
 		m.From = n.From
 	}
-	if !n.To.IsZero() {
+	if !n.To.IsZero() && !n.To.Before(m.To) {
 		m.To, m.Cause = n.To, n.Cause
 	}
 }
 
-// inbox is the bounded buffer between one goroutine that puts and any number of receivers.
+// inbox is the bounded buffer between the connections of a subscription and any number of receivers.
 type inbox struct {
 	limit   int  // messages
 	block   bool // put waits for room instead of dropping

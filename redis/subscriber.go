@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,12 +15,14 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/keyspace"
 )
 
 // subscriber is the goroutine of a Subscription that dials, writes and reads. Callers put requests
 // into the queue, and end its Read with a deadline that has passed.
 type subscriber struct {
 	*Subscription
+	feed     bool   // it is one of keyspaceFeeds
 	gap      Missed // since the connection was lost
 	failures int    // to connect, since the server was heard
 
@@ -39,15 +42,31 @@ func (s *subscriber) run() {
 		for range s.out { //nolint:revive // until its goroutine has ended
 		}
 		s.box.end(fdengine.ErrClosed) // unless it has ended for another reason
+		if s.feeds != nil {
+			s.feeds.wait()
+		}
 		close(s.done)
 		s.client.leases.users.Done()
 	}()
 	context.AfterFunc(s.ctx, func() { s.box.end(fdengine.ErrClosed) }) // run may wait for room there
+	if err := s.reconnect(); err != nil {
+		s.box.end(err)
+	}
+}
+
+// reconnect serves one connection after another until ctx ends, or returns a permanent error.
+func (s *subscriber) reconnect() error {
+	var reported time.Time // the start of the outage, or its last report
 	for ; s.ctx.Err() == nil; s.failures++ {
 		err := s.listen()
 		if pool.IsPermanent(err) {
-			s.box.end(err)
-			return
+			return err
+		}
+		if s.failures == 0 {
+			reported = time.Now()
+		} else if s.feed && time.Since(reported) >= s.client.options.outage() && s.subscribed() && s.ctx.Err() == nil {
+			reported = time.Now() // the events of the other shards would hide this outage
+			s.box.miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
 		}
 		s.mu.Lock()
 		s.mu.fault = err
@@ -57,6 +76,19 @@ func (s *subscriber) run() {
 		}
 		s.client.leases.pause(s.ctx, s.failures, nil)
 	}
+	return nil
+}
+
+// subscribed reports whether any topic has been confirmed.
+func (s *subscriber) subscribed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.mu.topics {
+		if r.answered {
+			return true
+		}
+	}
+	return false
 }
 
 // master is the client whose server publishes what is subscribed to: in a cluster a sharded channel has
@@ -105,6 +137,9 @@ func (s *subscriber) listen() (err error) {
 		master.leases.pool.Remove(conn, err)
 	}()
 	return panics.Catch("subscription", func() error {
+		if s.feed && !slices.Contains(master.pool.router.shards.Load().clients, master) {
+			return errShardLeft // its client dials another shard's master now
+		}
 		s.begin(s.client.options.stream(conn))
 		err := s.write()
 		for err == nil {
@@ -210,6 +245,8 @@ func (s *subscriber) write() error {
 func (s *subscriber) take(frame []byte, kind resp.Kind) error {
 	p := parts(frame)
 	switch word := string(p[0]); {
+	case word == "pmessage" && (s.feed || s.feeds != nil) && keyspace.Is(string(p[2])) != s.feed:
+		// Another connection of the subscription delivers it.
 	case word == "message", word == "smessage":
 		s.deliver(Message{Channel: string(p[1]), Payload: bytes.Clone(p[2])})
 	case word == "pmessage":

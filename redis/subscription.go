@@ -3,15 +3,10 @@ package redis
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
-	"time"
 
-	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
@@ -27,12 +22,26 @@ type SubscribeOptions struct {
 	Block bool
 }
 
+// command names the first command that o sends.
+func (o SubscribeOptions) command() string {
+	switch {
+	case len(o.Channels) == 0 && len(o.Patterns) > 0:
+		return "PSUBSCRIBE"
+	case len(o.Channels) == 0 && len(o.ShardChannels) > 0:
+		return "SSUBSCRIBE"
+	}
+	return "SUBSCRIBE"
+}
+
 // Subscription receives what is published on channels, over a connection of its own. When that is
 // lost, it is made again, all subscriptions are restored, and a Message with Missed says for how
 // long nothing was heard. Its methods may be called from any goroutine.
+//
+// On a cluster, keyspace notifications come from all masters, over one more connection to each.
 type Subscription struct {
 	client *Client
 	box    *inbox
+	feeds  *keyspaceFeeds  // on a cluster; else nil
 	ctx    context.Context // ends with Close, or with the client
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -71,7 +80,14 @@ func (c *Client) SSubscribe(ctx context.Context, channels ...string) (*Subscript
 }
 
 // SubscribeTo is the general form of Subscribe. An error means that there is no subscription.
-func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (*Subscription, error) {
+func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscription, err error) {
+	if c.tracer != nil {
+		err = c.traced(ctx, operation{name: o.command()}, func(ctx context.Context) (err error) {
+			s, err = c.untraced.SubscribeTo(ctx, o)
+			return err
+		})
+		return s, err
+	}
 	if o.Buffer < 0 {
 		return nil, fmt.Errorf("redis: Buffer is %d, it must be at least 0", o.Buffer)
 	}
@@ -81,16 +97,24 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (*Subscrip
 	if !c.leases.enter(func() { c.leases.users.Add(1) }) {
 		return nil, notSent(fdengine.ErrClosed, nil)
 	}
-	s := &Subscription{client: c, box: newInbox(cmp.Or(o.Buffer, 1024), o.Block), done: make(chan struct{}), out: make(chan Message)}
-	s.ctx, s.cancel = context.WithCancel(c.leases.open)
-	s.mu.topics = map[topic]*request{}
+	s = newSubscription(c.leases.open, c, newInbox(cmp.Or(o.Buffer, 1024), o.Block))
+	if c.router != nil {
+		s.feeds = newKeyspaceFeeds(s)
+	}
 	go (&subscriber{Subscription: s}).run()
-	err := cmp.Or(s.Subscribe(ctx, o.Channels...), s.PSubscribe(ctx, o.Patterns...), s.SSubscribe(ctx, o.ShardChannels...))
+	err = cmp.Or(s.Subscribe(ctx, o.Channels...), s.PSubscribe(ctx, o.Patterns...), s.SSubscribe(ctx, o.ShardChannels...))
 	if err != nil {
 		_ = s.Close()
 		return nil, err
 	}
 	return s, nil
+}
+
+func newSubscription(ctx context.Context, c *Client, box *inbox) *Subscription {
+	s := &Subscription{client: c, box: box, done: make(chan struct{}), out: make(chan Message)}
+	s.ctx, s.cancel = context.WithCancel(ctx)
+	s.mu.topics = map[topic]*request{}
+	return s
 }
 
 // Subscribe adds channels and returns when they are confirmed. After an error it has added none.
@@ -172,126 +196,3 @@ func (s *Subscription) Close() error {
 
 // Done is closed when the subscription has ended and its goroutines and connection are gone.
 func (s *Subscription) Done() <-chan struct{} { return s.done }
-
-// request is what a Subscription asks the server. Without a connection it waits for the next one.
-type request struct {
-	verb     string // as the server confirms it, or ping
-	topic    topic
-	callers  int           // who wait for the answer, or had it
-	written  bool          // on whatever connection
-	answered bool          // likewise
-	done     chan struct{} // closed when it is answered
-	err      error         // the first answer
-}
-
-func (r *request) answer(err error) {
-	if !r.answered {
-		r.answered, r.err = true, err
-		close(r.done)
-	}
-}
-
-// ask sends a request for each name and waits for the answers. After an error nothing of it stays.
-func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
-	var rs []*request
-	s.mu.Lock()
-	if verb == "subscribe" && form == "s" && !s.oneSlotLocked(names) {
-		s.mu.Unlock()
-		return notSent(nil, errChannelSlots)
-	}
-	for _, name := range names {
-		t := topic{form, name}
-		r := s.mu.topics[t]
-		if r == nil || verb != "subscribe" {
-			r = s.requestLocked(verb, t)
-		}
-		r.callers++
-		rs = append(rs, r)
-	}
-	s.unlock()
-
-	var refused, ended error
-	for i := 0; i < len(rs) && ended == nil; i++ {
-		select {
-		case <-rs[i].done:
-			refused = cmp.Or(refused, rs[i].err)
-		case <-ctx.Done():
-			ended = ctx.Err()
-		case <-s.done:
-			ended = s.Err()
-		}
-	}
-	if refused == nil && ended == nil {
-		return s.Err()
-	}
-
-	s.mu.Lock()
-	defer s.unlock()
-	e := &fdengine.CallError{Fate: carry.NotSent, Cause: ended}
-	for _, r := range rs {
-		if r.written || s.mu.conn != nil {
-			e.Fate = carry.MaybeExecuted
-		}
-		if r.callers--; r.callers == 0 && s.mu.topics[r.topic] == r {
-			s.requestLocked("unsubscribe", r.topic)
-		}
-	}
-	switch {
-	case ended == nil:
-		return refused
-	case s.mu.conn == nil:
-		return unavailable(e, s.mu.fault)
-	}
-	return e
-}
-
-var errChannelSlots = errors.New("redis: the sharded channels of one Subscription are in different slots of the cluster; use one for each slot")
-
-// oneSlotLocked says whether one master has all sharded channels, those of names included.
-func (s *Subscription) oneSlotLocked(names []string) bool {
-	if s.client.router == nil || len(names) == 0 {
-		return true
-	}
-	slot := cluster.Slot([]byte(names[0]))
-	for t := range s.mu.topics {
-		if t.form == "s" {
-			names = append(slices.Clip(names), t.name)
-		}
-	}
-	return !slices.ContainsFunc(names, func(name string) bool { return cluster.Slot([]byte(name)) != slot })
-}
-
-func (s *Subscription) requestLocked(verb string, t topic) *request {
-	r := &request{verb: t.form + verb, topic: t, done: make(chan struct{})}
-	switch verb {
-	case "subscribe":
-		s.mu.topics[t] = r
-	case "unsubscribe":
-		delete(s.mu.topics, t)
-	}
-	s.mu.queue = append(s.mu.queue, r)
-	return r
-}
-
-// unlock makes the goroutine that reads look at the queue.
-func (s *Subscription) unlock() {
-	conn := s.mu.conn
-	if conn == nil {
-		s.pruneLocked()
-	}
-	s.mu.Unlock()
-	if conn != nil {
-		_ = conn.SetReadDeadline(time.Unix(1, 0))
-	}
-}
-
-// pruneLocked leaves in the queue what the next connection is to be asked: it begins with nothing.
-func (s *Subscription) pruneLocked() {
-	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
-		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {
-			return false
-		}
-		r.answer(nil)
-		return true
-	})
-}

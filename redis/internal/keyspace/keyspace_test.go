@@ -1,0 +1,21 @@
+package keyspace
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// KEYS uses the same matcher as PSUBSCRIBE.
+func TestPatternsAreClassifiedAsTheServerMatchesThem(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("MSET", "__keyspace@0__:k", "", "__keyevent@0__:set", "")
+	for _, pattern := range []string{
+		"*", "*:set", "__key*__:*", "__keyspace@0__:?", "??key*", `\_\_key*`, "[_a]_key*", "[^a]*", "__[z-a]ey*", `[\_]*`,
+		"", "news.*", "__key", "__keys@*", "?a*", "[a-z]*", "[^_]*", `\*`, `\`, "[", "[]*", "__KEY*",
+	} {
+		require.Equal(t, s.Text("KEYS", pattern) != "[]", MayMatch(pattern), pattern)
+	}
+}

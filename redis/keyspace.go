@@ -1,0 +1,193 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/redis/internal/keyspace"
+)
+
+var (
+	errShardJoined = errors.New("redis: a shard joined the cluster")
+	errShardLeft   = errors.New("redis: a shard left the cluster")
+)
+
+// keyspaceFeeds collects the keyspace notifications of a cluster for one Subscription. Each shard has a
+// feed: an internal Subscription on that shard's client, which shares the parent's inbox. Feeds deliver
+// only notifications and the parent only other messages, so a pattern that matches both yields no
+// duplicates. Lock order: keyspaceFeeds.mu, then Subscription.mu.
+type keyspaceFeeds struct {
+	parent  *Subscription
+	running sync.WaitGroup // raised under mu, while the parent's ctx is live
+	mu      struct {
+		sync.Mutex
+		topics map[topic]*int // how many calls have subscribed to each, or are trying to
+		feeds  map[*Client]*Subscription
+		since  time.Time // of the first subscription; zero: none yet
+	}
+}
+
+func newKeyspaceFeeds(parent *Subscription) *keyspaceFeeds {
+	k := &keyspaceFeeds{parent: parent}
+	k.mu.topics, k.mu.feeds = map[topic]*int{}, map[*Client]*Subscription{}
+	return k
+}
+
+// splitKeyspace returns the names that need every master, and those that need any one. A pattern can be
+// in both.
+func splitKeyspace(form string, names []string) (local, broadcast []string) {
+	if form == "s" {
+		return nil, names
+	}
+	for _, name := range names {
+		if keyspace.Is(name) || form == "p" && keyspace.MayMatch(name) {
+			local = append(local, name)
+		}
+		if !keyspace.Is(name) {
+			broadcast = append(broadcast, name)
+		}
+	}
+	return local, broadcast
+}
+
+// ask subscribes or unsubscribes on the parent and all feeds. A failed subscribe is undone on all.
+func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broadcast []string) error {
+	s := k.parent
+	if verb == "subscribe" {
+		if err := k.loadTopology(ctx); err != nil {
+			return err
+		}
+	}
+	k.mu.Lock()
+	k.reconcileLocked(verb == "subscribe")
+	counts := make([]*int, len(local))
+	for i, name := range local {
+		if t := (topic{form, name}); verb == "subscribe" {
+			counts[i] = cmp.Or(k.mu.topics[t], new(int))
+			*counts[i]++
+			k.mu.topics[t] = counts[i]
+		} else {
+			delete(k.mu.topics, t)
+		}
+	}
+	own := s.enqueue(verb, form, broadcast)
+	pending := map[*Subscription][]*request{}
+	for _, feed := range k.mu.feeds {
+		pending[feed] = feed.enqueue(verb, form, local)
+	}
+	k.mu.Unlock()
+
+	err := s.await(ctx, own)
+	for feed, requests := range pending {
+		if err == nil {
+			if err = feed.await(ctx, requests); feed.ctx.Err() != nil {
+				err = s.closed() // nil if only the feed was dropped
+			}
+		}
+	}
+	if err == nil {
+		return nil
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	s.withdraw(own)
+	for i, count := range counts {
+		if t := (topic{form, local[i]}); count != nil && k.mu.topics[t] == count {
+			if *count--; *count == 0 {
+				delete(k.mu.topics, t)
+				for _, feed := range k.mu.feeds {
+					feed.enqueue("unsubscribe", form, local[i:i+1])
+				}
+			}
+		}
+	}
+	return err
+}
+
+// loadTopology refreshes the slot map before the first feeds start. Afterwards their monitors do.
+func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
+	k.mu.Lock()
+	started := len(k.mu.feeds) > 0
+	k.mu.Unlock()
+	if started {
+		return nil
+	}
+	r := k.parent.client.router
+	_, _ = r.refresher.Wait(ctx) // a shard that is found later is reported as a gap
+	return r.learned(ctx)
+}
+
+// reconcileLocked keeps one feed for each shard while there are topics, or some are about to be added.
+func (k *keyspaceFeeds) reconcileLocked(adding bool) {
+	if k.parent.ctx.Err() != nil {
+		return
+	}
+	var masters []*Client
+	if adding || len(k.mu.topics) > 0 {
+		masters = k.parent.client.Masters()
+	}
+	if adding && k.mu.since.IsZero() {
+		k.mu.since = time.Now()
+		k.running.Go(k.followShards)
+	}
+	for master, feed := range k.mu.feeds {
+		if !slices.Contains(masters, master) {
+			feed.cancel()
+			delete(k.mu.feeds, master)
+		}
+	}
+	for _, master := range masters {
+		if k.mu.feeds[master] == nil {
+			k.startLocked(master)
+		}
+	}
+}
+
+func (k *keyspaceFeeds) followShards() {
+	tick := time.NewTicker(sweepEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-k.parent.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		k.mu.Lock()
+		k.reconcileLocked(false)
+		k.mu.Unlock()
+	}
+}
+
+// startLocked starts a feed, which restores the current topics as it would after a reconnect. A new
+// shard serves imported keys before it owns a slot, so the start of its gap is unknown.
+func (k *keyspaceFeeds) startLocked(master *Client) {
+	feed := newSubscription(k.parent.ctx, master, k.parent.box)
+	for t := range k.mu.topics {
+		feed.requestLocked("subscribe", t).answer(nil)
+	}
+	feed.mu.queue = nil
+	k.mu.feeds[master] = feed
+	s := &subscriber{Subscription: feed, feed: true, gap: Missed{From: k.mu.since, Cause: errShardJoined}}
+	k.running.Go(func() {
+		defer close(feed.done)
+		if err := s.reconnect(); err != nil {
+			feed.box.end(err)
+			k.parent.cancel()
+		} else if k.parent.ctx.Err() == nil && s.subscribed() {
+			feed.box.miss(Missed{From: s.gap.From, To: time.Now(), Cause: errShardLeft})
+		}
+	})
+}
+
+// wait returns when all feeds have stopped. The parent's ctx must have ended.
+func (k *keyspaceFeeds) wait() {
+	k.mu.Lock()
+	clear(k.mu.feeds)
+	k.mu.Unlock()
+	k.running.Wait()
+}

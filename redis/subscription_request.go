@@ -1,0 +1,176 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// request is what a Subscription asks the server. Without a connection it waits for the next one.
+type request struct {
+	verb     string // as the server confirms it, or ping
+	topic    topic
+	callers  int           // who wait for the answer, or had it
+	written  bool          // on whatever connection
+	answered bool          // likewise
+	done     chan struct{} // closed when it is answered
+	err      error         // the first answer
+}
+
+func (r *request) answer(err error) {
+	if !r.answered {
+		r.answered, r.err = true, err
+		close(r.done)
+	}
+}
+
+// ask sends a request for each name and waits for the answers. After an error nothing of it stays.
+func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
+	if s.feeds != nil {
+		if local, broadcast := splitKeyspace(form, names); len(local) > 0 {
+			return s.feeds.ask(ctx, verb, form, local, broadcast)
+		}
+	}
+	s.mu.Lock()
+	if verb == "subscribe" && form == "s" && !s.oneSlotLocked(names) {
+		s.mu.Unlock()
+		return notSent(nil, errChannelSlots)
+	}
+	rs := s.enqueueLocked(verb, form, names)
+	s.unlock()
+	err := s.await(ctx, rs)
+	if err != nil {
+		s.withdraw(rs)
+	}
+	return err
+}
+
+func (s *Subscription) enqueue(verb, form string, names []string) []*request {
+	s.mu.Lock()
+	defer s.unlock()
+	return s.enqueueLocked(verb, form, names)
+}
+
+// enqueueLocked returns a request for each name. Calls that subscribe to the same topic share one.
+func (s *Subscription) enqueueLocked(verb, form string, names []string) (rs []*request) {
+	for _, name := range names {
+		t := topic{form, name}
+		r := s.mu.topics[t]
+		if r == nil || verb != "subscribe" {
+			r = s.requestLocked(verb, t)
+		}
+		r.callers++
+		rs = append(rs, r)
+	}
+	return rs
+}
+
+// withdraw unsubscribes from the topics of a failed call, unless another call wants them.
+func (s *Subscription) withdraw(rs []*request) {
+	s.mu.Lock()
+	defer s.unlock()
+	for _, r := range rs {
+		if r.callers--; r.callers == 0 && s.mu.topics[r.topic] == r {
+			s.requestLocked("unsubscribe", r.topic)
+		}
+	}
+}
+
+// closed is Err, but does not lag behind the client's Close.
+func (s *Subscription) closed() error {
+	if s.ctx.Err() != nil {
+		return cmp.Or(s.Err(), fdengine.ErrClosed)
+	}
+	return s.Err()
+}
+
+// await waits for the replies to rs.
+func (s *Subscription) await(ctx context.Context, rs []*request) error {
+	var refused, ended error
+	for i := 0; i < len(rs) && ended == nil; i++ {
+		select {
+		case <-rs[i].done:
+			refused = cmp.Or(refused, rs[i].err)
+		case <-ctx.Done():
+			ended = ctx.Err()
+		case <-s.done:
+			ended = s.Err()
+		}
+	}
+	if refused == nil && ended == nil {
+		return s.Err()
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := &fdengine.CallError{Fate: carry.NotSent, Cause: ended}
+	for _, r := range rs {
+		if r.written || s.mu.conn != nil {
+			e.Fate = carry.MaybeExecuted
+		}
+	}
+	switch {
+	case ended == nil:
+		return refused
+	case s.mu.conn == nil:
+		return unavailable(e, s.mu.fault)
+	}
+	return e
+}
+
+var errChannelSlots = errors.New("redis: the sharded channels of one Subscription are in different slots of the cluster; use one for each slot")
+
+// oneSlotLocked says whether one master has all sharded channels, those of names included.
+func (s *Subscription) oneSlotLocked(names []string) bool {
+	if s.client.router == nil || len(names) == 0 {
+		return true
+	}
+	slot := cluster.Slot([]byte(names[0]))
+	for t := range s.mu.topics {
+		if t.form == "s" {
+			names = append(slices.Clip(names), t.name)
+		}
+	}
+	return !slices.ContainsFunc(names, func(name string) bool { return cluster.Slot([]byte(name)) != slot })
+}
+
+func (s *Subscription) requestLocked(verb string, t topic) *request {
+	r := &request{verb: t.form + verb, topic: t, done: make(chan struct{})}
+	switch verb {
+	case "subscribe":
+		s.mu.topics[t] = r
+	case "unsubscribe":
+		delete(s.mu.topics, t)
+	}
+	s.mu.queue = append(s.mu.queue, r)
+	return r
+}
+
+// unlock makes the goroutine that reads look at the queue.
+func (s *Subscription) unlock() {
+	conn := s.mu.conn
+	if conn == nil {
+		s.pruneLocked()
+	}
+	s.mu.Unlock()
+	if conn != nil {
+		_ = conn.SetReadDeadline(time.Unix(1, 0))
+	}
+}
+
+// pruneLocked leaves in the queue what the next connection is to be asked: it begins with nothing.
+func (s *Subscription) pruneLocked() {
+	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
+		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {
+			return false
+		}
+		r.answer(nil)
+		return true
+	})
+}
