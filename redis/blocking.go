@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 )
 
 // Blocking runs one command that may block (BLPOP and its relatives, XREAD and XREADGROUP with
-// BLOCK, WAIT) on a connection of its own, and waits for its reply, for as long as the server holds
-// it, and before that while Options.Blocking others are waiting. The command is sent once.
+// BLOCK) on a connection of its own, and waits for its reply, for as long as the server holds
+// it, and before that while Options.Blocking others are waiting. The command runs at most once: it moves to
+// a new master if the old one refuses it, and otherwise fails with [ErrMasterChanged], fate
+// MaybeExecuted. To wait for replicas use [Client.DoAndWait].
 //
 // When ctx ends, the server is told to stop blocking, and nothing is lost: either the command has
 // taken something after all, and Blocking returns nil with that reply; or it returns an error that
@@ -23,59 +24,19 @@ import (
 // round trips more, at most Options.CancelWait. When the server cannot be asked (no right to CLIENT
 // UNBLOCK, no answer, another server by now), the connection is cut, fate MaybeExecuted.
 func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
+	if c.tracer != nil {
+		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Blocking(ctx, cmd) })
+	}
 	if err := cmd.checkOwn(false); err != nil {
 		return notSent(nil, err)
 	}
 	ctx, cancel := within(ctx, cmd.timeout)
 	defer cancel()
-	return c.follow(ctx, func(importing *Client) (conn *Conn, err error) {
-		switch {
-		case importing != nil:
-			return importing.block(ctx, cmd, true)
-		case c.router != nil:
-			err = c.router.on(cmd, func(master *Client) error { conn, err = master.block(ctx, cmd, false); return err })
-			return conn, err
-		}
-		return c.block(ctx, cmd, false)
-	})
-}
-
-// follow calls f again for as long as an outage may last while servers refuse, unrun, what it sends,
-// because another one is the primary now. f returns the connection that it has used. importing is the
-// master that the server there has named for this one time, since it moves the slot there; nil: there is none.
-func (c *Client) follow(ctx context.Context, f func(importing *Client) (*Conn, error)) error {
-	var since time.Time
-	var importing *Client
-	for failures := 0; ; failures++ {
-		conn, err := f(importing)
-		if !c.elsewhere(err) || ctx.Err() != nil {
-			return err
-		}
-		if since.IsZero() {
-			since = time.Now()
-		}
-		if time.Since(since) > c.options.outage() {
-			return err
-		}
-		before := importing
-		if importing = nil; conn != nil {
-			importing = conn.importing
-		}
-		if importing == nil || before != nil { // two may each name the other for a while
-			c.leases.pause(ctx, min(failures, 4), nil)
-		}
+	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
+	if err == nil {
+		conn.Close()
 	}
-}
-
-// block is one attempt of Blocking.
-func (c *Client) block(ctx context.Context, cmd *Cmd, asking bool) (*Conn, error) {
-	conn, err := c.leases.take(ctx, c.leases.blocking, "Blocking")
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	conn.asking = asking
-	return conn, conn.Do(ctx, cmd)
+	return err
 }
 
 // elsewhere says whether err is a server's word that it did not run a command, because another one is
@@ -98,7 +59,7 @@ func (c *Client) redirected(v fdengine.Verdict) (importing *Client) {
 	if r := c.options.Engine.Rerouter; r != nil && v.Then == fdengine.Reroute {
 		r.Reroute(v.Hint)
 		if r := c.pool.router; r != nil && len(v.Hint.Prefix) > 0 {
-			return r.shards.Load().byAddr[cluster.Announced(v.Hint.Addr, "", r.options.Map)]
+			return r.masterAt(v.Hint.Addr)
 		}
 	}
 	return nil

@@ -11,9 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 var (
@@ -37,6 +35,7 @@ type Conn struct {
 	release func() bool   // ends the loan; false: the end of the client has done so
 
 	unmonitor func()
+	tracer    Tracer // nil: none
 
 	lost    error // why nothing more can be sent; nil: it can
 	refused error // why the server does not serve here, such as one that is no primary any more
@@ -44,16 +43,22 @@ type Conn struct {
 	watches bool  // the server may watch keys for it
 	single  bool  // it is for one transaction: that of a Watch
 	over    bool  // which was given
+	wrote   bool  // its holder has sent a write, which WAIT can confirm
 	closed  bool
 
 	asking    bool    // the slot of its command is being moved here, which the command must say that it knows
+	retryable bool    // the last reply proves that the command did not run and can be retried
 	importing *Client // the master that the last reply has named for one time; nil: none
 }
 
 // Do sends cmd and waits for its reply, as Client.Do and, for one that blocks, as Client.Blocking.
 // WATCH, SELECT and the like are allowed. When ctx ends before the reply to another one, the
 // connection is cut. On a lost one errors match ErrSessionLost, and for a Tx ErrTxAborted too.
+// WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
+	if c.tracer != nil {
+		return c.tracedDo(ctx, &c.tracer, cmd)
+	}
 	if c.router != nil && !c.closed {
 		if err := c.bind(ctx, cmd); err != nil {
 			return err
@@ -67,6 +72,9 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		if err := v.checkOwn(true); err != nil {
 			return notSent(nil, err)
 		}
+		if !c.wrote && v.isWait() {
+			return c.waitWithoutWrite(ctx, v)
+		}
 		switch v.entry.why {
 		case watches:
 			c.watches = true
@@ -74,6 +82,7 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 			c.dirty = true
 		}
 		err := c.run(ctx, ownCmd{v}, v.entry.holds(&v.args))
+		c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(v)
 		if c.watches && v.entry.why != watches && !v.Spec().Opaque && c.client.elsewhere(err) {
 			return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
 		}
@@ -82,24 +91,31 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		c.over = c.single
 		err := c.run(ctx, v, 0)
 		var t *TxError
+		if err == nil || errors.As(err, &t) && !t.Aborted {
+			c.wrote = c.wrote || slices.ContainsFunc(v.cmds, c.canConfirm)
+		}
 		if err == nil || errors.Is(err, ErrTxAborted) {
 			c.watches = false // EXEC was answered
 		} else if errors.Is(err, ErrSessionLost) || errors.As(err, &t) && t.Aborted && c.client.elsewhere(err) {
 			return fmt.Errorf("%w: %w", ErrTxAborted, err)
 		}
 		return err
+	case *wrappedScript:
+		c.wrote = true
+		return c.run(ctx, v, 0)
 	}
-	c.dirty = true // nobody knows what it leaves behind
+	c.dirty, c.wrote = true, true // nobody knows what it leaves behind
 	return c.run(ctx, cmd, 0)
 }
 
 // bind borrows the connection from the master that serves cmd.
 func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
+	since := time.Now()
 	if err := c.router.learned(ctx); err != nil {
 		return err
 	}
 	return c.router.on(cmd, func(master *Client) error {
-		lent, err := master.Lend(ctx)
+		lent, err := master.leases.take(ctx, master.leases.lent, "Lent", &since)
 		if err == nil {
 			lent.single = c.single
 			*c = *lent
@@ -172,195 +188,4 @@ type ownCmd struct{ *Cmd }
 func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
 	o.forget()
 	return o.args.appendTo(dst), nil
-}
-
-// run sends cmd and decodes its reply, which the server may hold for that long; negative: for ever.
-func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
-	if c.closed {
-		return notSent(fdengine.ErrClosed, nil)
-	}
-	l := c.client.leases
-	if c.stale() || c.places != nil && !l.enter(func() { l.mu.running++ }) {
-		if c.stale() {
-			c.dirty = true
-			return notSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
-		}
-		return notSent(fdengine.ErrClosed, nil)
-	}
-	if c.places != nil {
-		defer func() { l.finish(err) }()
-	}
-	var spec fdengine.Spec
-	var req []byte
-	err = panics.Catch("AppendRequest", func() (err error) {
-		if s, ok := cmd.(fdengine.Speccer); ok {
-			spec = s.Spec()
-		}
-		req, err = cmd.AppendRequest(nil)
-		return err
-	})
-	if err != nil {
-		return notSent(nil, err)
-	}
-	ctx, cancel := within(ctx, spec.Timeout)
-	defer cancel()
-	if ctx.Err() != nil {
-		return ended(ctx, carry.NotSent)
-	}
-	if spec.Atomic && c.conn.NotAtomic != nil {
-		return notSent(nil, c.conn.NotAtomic)
-	}
-	if c.lost == nil {
-		c.lost = c.settle()
-	}
-	if c.lost != nil {
-		return notSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
-	}
-
-	c.lost = errNoReturn // for a decoder that ends the goroutine
-	answered := c.interrupt(ctx, hold)
-	var reply []byte
-	var fate carry.Fate
-	err = panics.Catch("connection", func() (err error) { // it may be a caller's own type
-		reply, fate, err = c.exchange(req, max(spec.Frames, 1), hold)
-		return err
-	})
-	cut := answered()
-	if err != nil {
-		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort() // the server must not go on with it
-		return c.failed(ctx, fate, err, cut)
-	}
-	err = c.decode(cmd, reply)
-	if c.lost = cut; errors.As(err, new(*panics.Error)) {
-		c.lost = err
-	}
-	if r := resp.NewReader(reply); hold != 0 && ctx.Err() != nil && r.Null() {
-		return ended(ctx, carry.Answered) // it had nothing
-	}
-	return err
-}
-
-// stale reports whether the connection leads to a former master.
-func (c *Conn) stale() bool { return c.places != nil && c.client.leases.monitor.stale(c.conn) }
-
-// settle reads what came since the last reply, which may only be pushes.
-func (c *Conn) settle() error {
-	for len(c.stream.buf) > 0 || !c.conn.Quiet() {
-		if err := c.allow(0); err != nil {
-			return err
-		}
-		switch frame, kind, err := c.stream.frame(); {
-		case err != nil:
-			return err
-		case kind != resp.Push:
-			return errSurplus
-		default:
-			c.client.pushed(frame)
-		}
-	}
-	return nil
-}
-
-// allow gives the server ReadTimeout more than hold for the next frame.
-func (c *Conn) allow(hold time.Duration) error {
-	timeout := c.client.options.readTimeout()
-	if timeout += hold; hold < 0 || timeout < hold {
-		timeout = -1
-	}
-	return c.conn.SetReadDeadline(deadline(time.Now(), timeout))
-}
-
-// exchange writes a request and reads its reply; fate is that of the error.
-func (c *Conn) exchange(req []byte, frames int, hold time.Duration) (reply []byte, fate carry.Fate, err error) {
-	skip := 0
-	if c.asking {
-		req, skip = append([]byte(askingRequest), req...), 1
-	}
-	n, err := c.stream.write(req, c.client.options.writeTimeout())
-	if err != nil && (n == 0 || n < len(req) && c.conn.ExactWrite()) {
-		return nil, carry.NotSent, err
-	}
-	for ; err == nil && frames > 0; frames-- {
-		var frame []byte
-		if err = c.allow(hold); err == nil {
-			frame, err = c.stream.reply()
-		}
-		if skip > 0 {
-			skip, frames = 0, frames+1
-		} else if reply == nil {
-			reply = frame
-		} else {
-			reply = append(reply, frame...)
-		}
-	}
-	return reply, carry.MaybeExecuted, err
-}
-
-// interrupt makes the end of ctx end the command that is about to be sent: by an answer where the
-// server can be asked for one, else by a cut. answered undoes that, and says why there was a cut.
-func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func() error) {
-	var cut error
-	reply, gone := make(chan struct{}), make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(gone)
-		if hold == 0 || c.places == nil || !c.client.unblock(c.conn, reply) {
-			cut = ctx.Err()
-			_ = c.conn.Abort()
-		}
-	})
-	return func() error {
-		close(reply)
-		if !stop() {
-			<-gone // an unblocking on its way must not meet the next command
-		}
-		return cut
-	}
-}
-
-// failed makes the error of a command that got no whole reply.
-func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) error {
-	e := &fdengine.CallError{Fate: fate, Cause: err}
-	switch {
-	case cut != nil:
-		e = ended(ctx, fate)
-	case c.stale() && !errors.Is(err, fdengine.ErrTooLarge):
-		e.Cause = fmt.Errorf("%w: %w", ErrMasterChanged, err)
-	case c.client.leases.alive.Err() != nil:
-		e.Class = fdengine.ErrClosed
-	case errors.Is(err, fdengine.ErrTooLarge):
-		e.Fate, e.Class = carry.Answered, fdengine.ErrTooLarge
-	}
-	if fate == carry.NotSent {
-		e.Cause = fmt.Errorf("%w: %w", ErrSessionLost, e.Cause)
-	} else {
-		e.Sends = 1
-	}
-	return e
-}
-
-// decode gives cmd its reply.
-func (c *Conn) decode(cmd fdengine.Command, reply []byte) error {
-	err := panics.Catch("DecodeReply", func() error {
-		host, _, _ := net.SplitHostPort(c.conn.Addr())
-		v := judge(errorOf(reply), host)
-		if j, ok := cmd.(fdengine.Verdicter); ok {
-			v = j.Verdict(reply, false)
-		}
-		s, ok := cmd.(fdengine.Speccer)
-		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // perhaps a script's own word
-		if v.Conn != fdengine.Keep && !own {
-			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
-		}
-		if v.Conn != fdengine.Keep {
-			c.dirty = c.dirty || codeOf(v.Err) == "READONLY"
-			c.client.refreshTopology() // also resolves a script's ambiguous refusal
-		}
-		c.importing = c.client.redirected(v)
-		return cmd.DecodeReply(fdengine.Reply{Frame: reply, Sends: 1})
-	})
-	if fdengine.FateOf(err) != carry.Answered {
-		return &fdengine.CallError{Fate: carry.Answered, Sends: 1, Cause: err}
-	}
-	return err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -18,8 +19,9 @@ type leases struct {
 	client   *Client
 	pool     *pool.Pool
 	monitor  leaseMonitor
-	blocking chan struct{} // holds a value for each connection that is out for Client.Blocking
-	lent     chan struct{} // likewise, for Lend and Watch
+	blocking chan struct{}              // holds a value for each connection that is out for Client.Blocking
+	lent     chan struct{}              // likewise, for Lend and Watch
+	outage   atomic.Pointer[dialOutage] // nil: the last dial succeeded
 
 	open  context.Context // ends under mu, when nothing more is lent; subscriptions end with it
 	shut  context.CancelFunc
@@ -32,6 +34,12 @@ type leases struct {
 		running int    // commands
 		ended   [3]int // those that ended during a shutdown, by fate
 	}
+}
+
+// dialOutage is a series of failed dials.
+type dialOutage struct {
+	since time.Time
+	last  error
 }
 
 func newLeases(c *Client, p *pool.Pool) *leases {
@@ -50,10 +58,18 @@ func newLeases(c *Client, p *pool.Pool) *leases {
 // waits for one, first come first served, and for a dial; in a cluster not yet: the connection is that
 // of the master which serves the first command.
 func (c *Client) Lend(ctx context.Context) (*Conn, error) {
+	if c.tracer != nil {
+		conn, err := c.untraced.Lend(ctx)
+		if err == nil {
+			conn.tracer = c.tracer
+		}
+		return conn, err
+	}
 	if c.router != nil && c.leases.open.Err() == nil {
 		return &Conn{router: c.router}, nil
 	}
-	return c.leases.take(ctx, c.leases.lent, "Lent")
+	since := time.Now()
+	return c.leases.take(ctx, c.leases.lent, "Lent", &since)
 }
 
 // enter runs count under the lock; false, and it does not, when the client is closed.
@@ -67,8 +83,9 @@ func (l *leases) enter(count func()) bool {
 	return true
 }
 
-// take lends a connection when it has a place, and dials as long as an outage may last.
-func (l *leases) take(ctx context.Context, places chan struct{}, option string) (c *Conn, err error) {
+// take lends a connection when it has a place, and dials until MaxOutage after since. It advances since
+// by the time spent queueing while the server was reachable.
+func (l *leases) take(ctx context.Context, places chan struct{}, option string, since *time.Time) (c *Conn, err error) {
 	if ctx.Err() != nil {
 		return nil, ended(ctx, carry.NotSent)
 	}
@@ -83,6 +100,7 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string) 
 			l.users.Done()
 		}
 	}()
+	queued := time.Now()
 	select {
 	case places <- struct{}{}:
 	case <-l.open.Done():
@@ -92,7 +110,12 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string) 
 		e.Cause = fmt.Errorf("redis: all %d connections of Options.%s are in use: %w", cap(places), option, e.Cause)
 		return nil, e
 	}
-	conn, unmonitor, err := l.dial(ctx)
+	healthyUntil := time.Now()
+	if o := l.outage.Load(); o != nil {
+		healthyUntil = o.since
+	}
+	*since = since.Add(max(healthyUntil.Sub(queued), 0))
+	conn, unmonitor, err := l.dial(ctx, since.Add(l.client.options.outage()))
 	if err != nil {
 		<-places
 		return nil, err
@@ -110,17 +133,20 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string) 
 func (l *leases) lease(ctx context.Context) (*pool.Conn, error) {
 	conn, err := l.pool.Lease(ctx)
 	l.client.pool.note(err)
+	if err == nil {
+		l.outage.Store(nil)
+	}
 	return conn, err
 }
 
-func (l *leases) dial(ctx context.Context) (*pool.Conn, func(), error) {
+// dial retries until end. The function that it returns stops monitoring the connection.
+func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), error) {
+	limited, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
 	var last error
-	end := time.Now().Add(l.client.options.outage())
 	for failures := 0; ; failures++ {
-		moves := l.pool.Moves()
-		limited, cancel := context.WithDeadline(ctx, end)
+		moves, began := l.pool.Moves(), time.Now()
 		conn, unmonitor, err := l.monitor.lease(limited)
-		cancel()
 		switch {
 		case err == nil:
 			return conn, unmonitor, nil
@@ -128,15 +154,17 @@ func (l *leases) dial(ctx context.Context) (*pool.Conn, func(), error) {
 			return nil, nil, notSent(fdengine.ErrClosed, err)
 		case ctx.Err() != nil:
 			return nil, nil, unavailable(ended(ctx, carry.NotSent), last)
-		case pool.IsPermanent(err), !time.Now().Before(end):
-			if errors.Is(err, context.DeadlineExceeded) && last != nil {
-				err = last
-			}
-			return nil, nil, notSent(fdengine.ErrUnavailable, err)
 		case !errors.Is(err, context.DeadlineExceeded): // a dial may notice that before ctx does
 			last = err
 		}
-		l.pause(ctx, failures, moves)
+		if o := l.outage.Load(); o != nil {
+			began, last = o.since, cmp.Or(last, o.last)
+		}
+		l.outage.Store(&dialOutage{began, last})
+		if pool.IsPermanent(err) || !time.Now().Before(end) {
+			return nil, nil, notSent(fdengine.ErrUnavailable, cmp.Or(last, err))
+		}
+		l.pause(limited, failures, moves)
 	}
 }
 

@@ -111,7 +111,7 @@ func (m *leaseMonitor) run() {
 		if due && (len(c.options.Addrs) > 0 || c.pool.router != nil) {
 			probed = time.Now()
 			if oldest.conn == nil || !offerTarget(targets, oldest.conn.Addr()) {
-				c.refreshTopology() // a dial or the previous probe hangs
+				c.RefreshTopology() // a dial or the previous probe hangs
 			}
 		}
 		select {
@@ -154,13 +154,4 @@ func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldCo
 	}
 	m.mu.running = !closed && (len(m.mu.held) > 0 || now.Sub(m.mu.used) < 2*leaseProbeEvery)
 	return expired, oldest, m.mu.running
-}
-
-// refreshTopology requests a new lookup of the master. It never blocks.
-func (c *Client) refreshTopology() {
-	if r := c.pool.router; r != nil {
-		r.refresher.Refresh("")
-	} else if c.finder != nil {
-		c.finder.Refresh()
-	}
 }

@@ -28,7 +28,7 @@ func (c *Client) probeMasters(ctx context.Context, targets <-chan string) {
 	defer p.close()
 	for addr := range targets {
 		if !p.check(ctx, addr) && ctx.Err() == nil {
-			c.refreshTopology()
+			c.RefreshTopology()
 		}
 	}
 }

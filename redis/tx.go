@@ -265,15 +265,16 @@ func rest(r resp.Reader) (all [][]byte, err error) {
 // ErrSessionLost, and that of the Tx with an error that matches ErrTxAborted as well, unless EXEC
 // was already on its way (MaybeExecuted). tx must not be used after fn returned.
 func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
-	var tx *Conn
-	err := c.follow(ctx, func(*Client) (_ *Conn, err error) { // who imports the slot of a key may not have the others yet
-		if tx, err = c.Lend(ctx); err == nil && len(keys) > 0 {
-			if err = tx.Do(ctx, putAll(Build("WATCH"), keys)); err != nil {
-				tx.Close()
-			}
-		}
-		return nil, err
-	})
+	if c.tracer != nil {
+		return c.traced(ctx, keyedOperation("WATCH", keys), func(ctx context.Context) error {
+			return c.untraced.Watch(ctx, func(tx *Conn) error {
+				tx.tracer = c.tracer
+				defer func() { tx.tracer = nil }()
+				return fn(tx)
+			}, keys...)
+		})
+	}
+	tx, err := c.watching(ctx, keys)
 	if err != nil {
 		return err
 	}
@@ -284,4 +285,18 @@ func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...str
 		tx.watches = false
 	}
 	return err
+}
+
+// watching borrows a connection that watches keys.
+func (c *Client) watching(ctx context.Context, keys []string) (*Conn, error) {
+	if len(keys) == 0 {
+		return c.Lend(ctx)
+	}
+	first := firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true, since: time.Now()}
+	if c.router != nil {
+		if err := c.router.learned(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return c.follow(ctx, first)
 }

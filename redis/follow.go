@@ -1,0 +1,107 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// firstCommand is the command that selects the master of a dedicated connection.
+type firstCommand struct {
+	cmd   fdengine.Command
+	watch bool      // it is the WATCH of Client.Watch
+	since time.Time // MaxOutage counts from here
+}
+
+// follow runs a command on a dedicated connection to its master, and on success returns the connection
+// for the caller to close. Within MaxOutage it retries attempts that provably had no effect.
+func (c *Client) follow(ctx context.Context, f firstCommand) (*Conn, error) {
+	var importing *Client // named by an ASK redirect
+	for failures := 0; ; failures++ {
+		conn, err := c.borrow(ctx, &f, importing)
+		if err != nil {
+			return nil, err
+		}
+		sent := time.Now()
+		if err = f.run(ctx, conn); err == nil {
+			return conn, nil
+		}
+		moved := errors.Is(err, ErrMasterChanged) && (f.watch || fdengine.FateOf(err) == carry.NotSent)
+		if !moved && !conn.retryable || ctx.Err() != nil {
+			return nil, err
+		}
+		if time.Since(sent) > min(time.Second, c.options.outage()/2) && f.blocks() {
+			f.since, failures = time.Now(), 0 // it was being served until now
+		}
+		asked := importing != nil
+		if !f.watch { // an importing node may not have the transaction's other keys yet
+			importing = conn.importing
+		}
+		end := f.since.Add(c.options.outage())
+		if importing == nil || asked { // two nodes may redirect to each other for a while
+			limited, cancel := context.WithDeadline(ctx, end)
+			c.leases.pause(limited, min(failures, 4), nil)
+			cancel()
+		}
+		if !time.Now().Before(end) {
+			return nil, err
+		}
+	}
+}
+
+// borrow takes a connection for one attempt.
+func (c *Client) borrow(ctx context.Context, f *firstCommand, importing *Client) (conn *Conn, err error) {
+	take := func(master *Client) (err error) {
+		if l := master.leases; f.watch {
+			conn, err = l.take(ctx, l.lent, "Lent", &f.since)
+		} else {
+			conn, err = l.take(ctx, l.blocking, "Blocking", &f.since)
+		}
+		return err
+	}
+	if importing != nil {
+		if err = take(importing); err == nil {
+			conn.asking = true
+		}
+		if !errors.Is(err, fdengine.ErrClosed) {
+			return conn, err
+		}
+	}
+	if c.router == nil {
+		err = take(c)
+	} else {
+		err = c.router.on(f.cmd, take)
+	}
+	return conn, err
+}
+
+func (f *firstCommand) blocks() bool {
+	cmd, ok := f.cmd.(*Cmd)
+	return ok && !f.watch && cmd.entry.why == blocks
+}
+
+// run sends the command and closes conn unless it succeeds.
+func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
+	cmd := f.cmd
+	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.script && conn.client.pool.router != nil {
+		cmd, _ = routed(script, nil) // tells a redirect from the script's own error
+	}
+	err = errNoReturn // a callback may end the goroutine
+	defer func() {
+		if conn.asking = false; err != nil {
+			conn.Close()
+		}
+	}()
+	return conn.Do(ctx, cmd)
+}
+
+// refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.
+func refusedUnrun(cmd fdengine.Command, v fdengine.Verdict) bool {
+	if own, ok := cmd.(ownCmd); ok && own.Spec().Opaque && (own.entry.script || v.Then != fdengine.Reroute) {
+		return false // user code may have produced the error after it wrote
+	}
+	return v.Ran == fdengine.RanNo && (v.Then == fdengine.Reroute || v.Then == fdengine.RetryHere)
+}

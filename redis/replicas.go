@@ -1,0 +1,177 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+var (
+	// ErrUnconfirmed means that the write of DoAndWait ran on the master but did not get the requested
+	// acknowledgements. It is not rolled back, and a failover may lose it. Its fate is Answered.
+	ErrUnconfirmed = errors.New("redis: the write ran but is not confirmed")
+	// ErrWaitWithoutWrite refuses a WAIT or WAITAOF on a connection that its holder has not written on.
+	ErrWaitWithoutWrite = errors.New("redis: WAIT and WAITAOF cover only the writes of their own connection; " +
+		"use Client.DoAndWait, or send the write first on the same connection from Client.Lend")
+
+	errNotAWrite = errors.New("redis: DoAndWait needs a *Cmd or *Tx that writes")
+)
+
+// WaitOptions are the acknowledgements that DoAndWait waits for. The fsync options use WAITAOF, which
+// needs Redis 7.2 or Valkey, with appendonly enabled.
+type WaitOptions struct {
+	Replicas     int  // how many must acknowledge the write
+	ReplicaFsync bool // count a replica only once it has synced the write to disk
+	LocalFsync   bool // wait for the master's fsync; implies ReplicaFsync
+	// Timeout limits the wait after the write; default 5 s, negative: none.
+	Timeout time.Duration
+}
+
+// Validate checks that o asks for some acknowledgement.
+func (o WaitOptions) Validate() error {
+	if o.Replicas < 0 || o.Replicas == 0 && !o.LocalFsync {
+		return fmt.Errorf("redis: Replicas is %d, it must be at least 1, or 0 with LocalFsync", o.Replicas)
+	}
+	return nil
+}
+
+// Acks are the acknowledgements of a write.
+type Acks struct {
+	Replicas   int
+	LocalFsync bool // reported only with an fsync option
+}
+
+// DoAndWait runs a write, a *Cmd or *Tx, and waits for replicas to acknowledge it. Both use one
+// dedicated connection, which counts against Options.Blocking. The write follows redirects, and is
+// never resent once it may have run.
+//
+// A nil error means that o is satisfied. With [ErrUnconfirmed] the write ran and cmd has its reply, but
+// the wait timed out or failed. Any other error is that of the write, as from Do, and nothing was
+// waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
+func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
+	if c.tracer != nil {
+		err = c.traced(ctx, describe(cmd), func(ctx context.Context) (err error) {
+			acks, err = c.untraced.DoAndWait(ctx, cmd, o)
+			return err
+		})
+		return acks, err
+	}
+	if err := o.Validate(); err != nil {
+		return acks, notSent(nil, err)
+	}
+	timeout, err := checkWrite(cmd)
+	if err != nil {
+		return acks, notSent(nil, err)
+	}
+	ctx, cancel := within(ctx, timeout)
+	defer cancel()
+	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
+	if err != nil {
+		return acks, err
+	}
+	defer conn.Close()
+	if acks, err = o.wait(ctx, conn); err == nil {
+		return acks, nil
+	}
+	if e, ok := errors.AsType[*fdengine.CallError](err); ok {
+		err = errors.Join(e.Class, e.Cause) // the fate of WAIT is not that of the write
+	}
+	return acks, &fdengine.CallError{Fate: carry.Answered, Sends: 1, Class: ErrUnconfirmed, Cause: err}
+}
+
+// checkWrite validates the command of DoAndWait and returns its timeout.
+func checkWrite(cmd fdengine.Command) (time.Duration, error) {
+	switch v := cmd.(type) {
+	case *Cmd:
+		if err := v.checkOwn(false); err != nil || v.mayWrite() {
+			return v.timeout, err
+		}
+	case *Tx:
+		if slices.ContainsFunc(v.cmds, (*Cmd).mayWrite) {
+			return v.timeout, nil
+		}
+	}
+	return 0, errNotAWrite
+}
+
+// wait sends WAIT or WAITAOF, and returns an error unless the reply satisfies o.
+func (o WaitOptions) wait(ctx context.Context, conn *Conn) (acks Acks, err error) {
+	var millis int64 // 0 means no limit
+	if o.Timeout >= 0 {
+		millis = max(cmp.Or(o.Timeout, 5*time.Second).Milliseconds(), 1)
+	}
+	cmd := Build("WAIT")
+	if o.LocalFsync {
+		cmd = Build("WAITAOF").ArgInt(1)
+	} else if o.ReplicaFsync {
+		cmd = Build("WAITAOF").ArgInt(0)
+	}
+	if err := conn.Do(ctx, cmd.ArgInt(int64(o.Replicas)).ArgInt(millis)); err != nil {
+		return acks, err
+	}
+	switch acks, err = As(cmd, readAcks); {
+	case err != nil:
+		return Acks{}, err
+	case acks.Replicas < o.Replicas:
+		return acks, errors.Join(fmt.Errorf("%d of %d replicas acknowledged it", acks.Replicas, o.Replicas), ctx.Err())
+	case o.LocalFsync && !acks.LocalFsync:
+		return acks, errors.Join(errors.New("the master has not synced it"), ctx.Err())
+	}
+	return acks, nil
+}
+
+func readAcks(r *resp.Reader) (Acks, error) {
+	var local int64
+	if r.Type() == resp.TypeArray {
+		_, err := r.Array()
+		if err == nil {
+			local, err = r.Int()
+		}
+		if err != nil {
+			return Acks{}, err
+		}
+	}
+	replicas, err := r.Int()
+	return Acks{Replicas: int(replicas), LocalFsync: local > 0}, err
+}
+
+func (c *Cmd) mayWrite() bool {
+	c.look()
+	return c.args.worded && c.entry.writes
+}
+
+// canConfirm reports whether cmd, which was sent, may have left something for WAIT to confirm.
+func (c *Conn) canConfirm(cmd *Cmd) bool {
+	published := cmd.entry.word == "PUBLISH" && c.client.pool.router == nil // a cluster does not replicate it
+	return (cmd.mayWrite() || published) && cmd.replied() && (cmd.err == nil || cmd.Spec().Opaque)
+}
+
+// isWait reports whether c, which was checked, is WAIT or WAITAOF.
+func (c *Cmd) isWait() bool { return c.entry.word == "WAIT" || c.entry.word == "WAITAOF" }
+
+// waitWithoutWrite handles WAIT and WAITAOF before the holder's first write, when the server would count
+// replicas that lack the caller's writes. One that requests acknowledgements is refused. One that
+// requests none is a plain round trip, and reports none.
+func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
+	for i := 1; i < cmd.args.count()-1; i++ {
+		if string(cmd.args.bytes(i)) != "0" {
+			cmd.forget()
+			return notSent(nil, ErrWaitWithoutWrite)
+		}
+	}
+	if err := c.run(ctx, ownCmd{cmd}, cmd.entry.holds(&cmd.args)); err != nil {
+		return err
+	}
+	none := ":0\r\n"
+	if cmd.entry.word == "WAITAOF" {
+		none = "*2\r\n:0\r\n:0\r\n"
+	}
+	return cmd.DecodeReply(fdengine.Reply{Frame: []byte(none), Sends: 1})
+}
