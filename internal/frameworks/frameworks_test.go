@@ -45,7 +45,7 @@ var frameworks = map[string]framework{
 		poppers: 1, unackedHash: "unacked",
 	},
 	"rq":     {interpreter: "/usr/bin/python3", program: "rq_app.py", onFailure: "close", crashInJob: true},
-	"bullmq": {interpreter: "node", program: "bullmq_app.js", onFailure: "reply"},
+	"bullmq": {interpreter: "node", program: "bullmq_app.js", onFailure: "close"},
 }
 
 type fault struct {

@@ -60,7 +60,8 @@ func (s *servers) saveLog(name string, p *testserver.Process) {
 func (s *servers) startProxy(onFailure string) {
 	to := s.primary.Addr()
 	if s.sentinel != nil {
-		to = strings.Join(s.sentinel.Addrs(), ",") + "?master_name=" + testserver.PrimaryName
+		addrs := s.sentinel.Addrs()
+		to = addrs[0] + "?master_name=" + testserver.PrimaryName + "&addr=" + strings.Join(addrs[1:], "&addr=")
 	}
 	binary, err := filepath.Abs(*proxyBinary)
 	require.NoError(s.t, err)

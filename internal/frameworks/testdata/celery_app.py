@@ -18,7 +18,10 @@ def add(queue, job_id):
 
 
 def work(queue):
-    app.worker_main(["worker", "-Q", queue, "-n", f"{queue}@localhost", "-c", "2", "-l", "info"])
+    # With these features, Celery 5.2 sometimes stops consuming after a reconnect, even without a
+    # proxy: https://github.com/celery/celery/issues/8082
+    disabled = ["--without-heartbeat", "--without-gossip", "--without-mingle"]
+    app.worker_main(["worker", "-Q", queue, "-n", f"{queue}@localhost", "-c", "2", "-l", "info", *disabled])
 
 
 common.main(add, work)
