@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
 
@@ -14,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/faults/tally"
+	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -46,6 +49,17 @@ func (r repeating) Do(ctx context.Context, cmd fdengine.Command) error {
 	return err
 }
 
+// repeated reports whether n has more entries from some waiting NoRetry caller than that has sent.
+func (r *rig) repeated(n *testserver.Redis) bool {
+	return slices.ContainsFunc(r.callers[:waiting], func(c *caller) bool {
+		reply, err := n.Do("XLEN", c.key)
+		entries, _ := strconv.Atoi(fmt.Sprint(reply))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return err == nil && c.class == fdengine.NoRetry && entries > len(c.mu.told)
+	})
+}
+
 // The scenarios prove something only if a client that breaks the promises fails them.
 func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 	cut := func(r *rig) {
@@ -54,12 +68,20 @@ func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 			c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 			return forgetful{c, &reads}, err
 		}
-		r.cluster()
+		c := r.cluster()
 		r.begin(single)
+		// A cut may miss the few commands that the broken client would repeat.
+		for round := 0; r.wrap != nil && round < 100 && !r.repeated(c.Master(0)); round++ {
+			reads.Store(0)
+			r.wrong(r.reached(1000))
+		}
 		r.end()
 		require.Positive(t, r.maybe.Load())
 	}
 	t.Run("not one that says maybe", func(t *testing.T) {
+		if !tally.Full() {
+			t.Skip("the scenarios are the control in the short run")
+		}
 		r := &rig{T: t}
 		cut(r)
 		require.NotContains(t, fmt.Sprint(r.wrongs), "ran ")

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +48,8 @@ func (l *listener) run() {
 // moves, and while their master dies.
 func (r *rig) lent() {
 	c := r.cluster()
+	r.keep(r.nodes())
+	r.startOperations()
 	client, ctx := r.clients[0], r.Context()
 	subscribe := func(s *redis.Subscription, err error) *listener {
 		require.NoError(r, err)
@@ -83,6 +85,8 @@ func (r *rig) lent() {
 		func() { c.Nodes[1].Kill9(); c.AwaitMaster(0, c.Nodes[1]) },
 	} {
 		c.AwaitHealthy()
+		r.keep(r.nodes())
+		r.wrong(r.operations.recovered())
 		popped := make(chan error, 1)
 		if i < 2 { // it is sent once: what a dead master did with it nobody knows
 			go func() {
@@ -94,7 +98,7 @@ func (r *rig) lent() {
 				popped <- err
 			}()
 			master := c.Master(0)
-			require.Eventually(r, func() bool { return blocked(master.Text("INFO", "clients")) }, 10*time.Second, time.Millisecond)
+			require.Eventually(r, func() bool { return blocked(master.Text("CLIENT", "LIST")) }, 10*time.Second, time.Millisecond)
 		}
 		r.fault(fault)
 		if i < 2 {
@@ -112,7 +116,7 @@ func (r *rig) lent() {
 	r.wrong(errors.Join(all.Close(), shard.Close()))
 	r.all.Wait()
 	r.wrong(errors.Join(all.wrong, shard.wrong))
-	r.leave()
+	r.account()
 }
 
 func increment(ctx context.Context, c *redis.Client, key string) error {
@@ -125,7 +129,7 @@ func increment(ctx context.Context, c *redis.Client, key string) error {
 	}, key)
 }
 
-func blocked(info string) bool { return !strings.Contains(info, "blocked_clients:0\r\n") }
+var blocked = regexp.MustCompile(` flags=b .* cmd=blpop `).MatchString
 
 // publish sends a message until a server says that it has taken it.
 func publish(ctx context.Context, c *redis.Client, cmd *redis.Cmd) {

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,8 +17,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// durable keeps what a server did on disk, in the order of its answers; nobody pulls the plug here.
-var durable = []string{"--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0"}
+// durable keeps what a server did on disk, in the order of its answers; nobody pulls the plug here. It also
+// enables the keyspace notifications that the operations subscribe to.
+var durable = []string{"--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0", "--notify-keyspace-events", "Kh"}
 
 // rig is one run of a scenario. What is wrong is collected, so that a test can want it to be.
 type rig struct {
@@ -30,6 +32,9 @@ type rig struct {
 	nodes   func() []*testserver.Redis          // all that there are
 	holds   func(c *caller) []*testserver.Redis // who may have its key at the end
 	ignore  goleak.Option
+
+	build      func(redis.Options) (*redis.Client, error) // New or NewCluster
+	operations *operations                                // nil until the load begins, and for a deliberately broken client
 
 	inFlight int64
 	at       time.Time        // of the fault
@@ -76,6 +81,7 @@ func (r *rig) connect(make func(redis.Options) (*redis.Client, error)) {
 	if r.ignore == nil {
 		r.ignore = goleak.IgnoreCurrent()
 	}
+	r.build = make
 	c, err := make(r.options)
 	require.NoError(r, err)
 	r.clients, r.client = append(r.clients, c), c
@@ -92,9 +98,15 @@ func (r *rig) begin(k kind) {
 	for _, c := range r.clients {
 		r.wrong(c.Ping(context.Background())) // a Stream of a cluster that is not known yet begins with a redirect
 	}
+	if r.options.DialFunc == nil {
+		r.startOperations()
+	}
 	r.start(r.clients[0].Stream)
 	r.wrong(r.reached(tally.Count(3_000, 30_000)))
 }
+
+// reached waits for n more replies to the main load, and for every other operation to succeed.
+func (r *rig) reached(n int) error { return errors.Join(r.load.reached(n), r.operations.recovered()) }
 
 // fault does harm, and notes how long it took until another server served.
 func (r *rig) fault(do func()) {
@@ -122,7 +134,7 @@ func (r *rig) replace(s *testserver.Sentinel, end func()) (next *testserver.Redi
 
 // end goes on for a while, stops the load, and judges.
 func (r *rig) end() {
-	r.wrong(r.reached(tally.Count(2_000, 20_000)))
+	r.wrong(r.load.reached(tally.Count(2_000, 20_000)))
 	close(r.load.stop)
 	if len(r.wrongs) > 0 {
 		for _, c := range r.clients {
@@ -135,6 +147,7 @@ func (r *rig) end() {
 
 // leave ends the clients.
 func (r *rig) leave() {
+	r.finishOperations()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	for _, c := range r.clients {
@@ -152,8 +165,12 @@ func (r *rig) account() {
 	r.leave()
 	r.keep(r.nodes())
 	r.read()
-	for i, c := range r.callers {
-		if i < waiting {
+	callers := r.callers
+	if r.operations != nil {
+		callers = slices.Concat(callers, r.operations.writes.callers)
+	}
+	for i, c := range callers {
+		if i < min(waiting, len(r.callers)) {
 			r.gaps[i%2] = max(r.gaps[i%2], c.mu.gap)
 		}
 		lost, wrongs := c.judge(r.ran[c.key], r.has(c), r.at.Add(r.elected))
@@ -186,6 +203,11 @@ func (r *rig) has(c *caller) (has []entry) {
 func (r *rig) exact() {
 	if n := r.refused.Load() + r.maybe.Load() + int64(r.lost); n > 0 {
 		r.wrong(fmt.Errorf("%d commands got an error or were lost", n))
+	}
+	if tally.Full() { // on a busy machine the cluster bus itself drops messages
+		for _, f := range r.operations.flows {
+			r.wrong(f.exactlyOnce())
+		}
 	}
 }
 

@@ -111,6 +111,27 @@ var scenarios = []struct {
 	{"Shutdown without a primary", false, (*rig).orphaned},
 	{"Gate and Observer see each command once", false, (*rig).observed},
 	{"what blocks, watches or listens survives", false, (*rig).lent},
+	{"scale-out to a fourth shard", false, func(r *rig) {
+		c := r.cluster()
+		r.begin(single)
+		r.inFlight = r.owed()
+		c.MoveSlots(0, 999, c.Nodes[0], c.Add(nil))
+		r.end()
+		r.exact()
+	}},
+	{"scale-in from four shards", false, func(r *rig) {
+		c := r.cluster()
+		fourth := c.Add(nil)
+		c.MoveSlots(0, 999, c.Nodes[0], fourth)
+		r.begin(single)
+		r.inFlight = r.owed()
+		c.MoveSlots(0, 999, fourth, c.Nodes[0])
+		r.wrong(r.reached(0)) // while the empty node still runs
+		c.Remove(fourth, c.Nodes[0])
+		r.end()
+		r.exact()
+	}},
+	{"Shutdown drains across a Sentinel failover", false, (*rig).drained},
 }
 
 func (r *rig) planned(k kind) {
@@ -184,7 +205,12 @@ func (r *rig) shards() {
 	r.client = independent{shards}
 	of := func(c *caller) *testserver.Redis { return servers[shards.For([]byte(c.key))] }
 	r.nodes = func() []*testserver.Redis { return all }
-	r.holds = func(c *caller) []*testserver.Redis { return []*testserver.Redis{of(c)} }
+	r.holds = func(c *caller) []*testserver.Redis {
+		if slices.Contains(r.operations.writes.callers, c) {
+			return all[:1]
+		}
+		return []*testserver.Redis{of(c)}
+	}
 	r.begin(single)
 	r.fault(func() {
 		all[0].Kill9()
@@ -234,6 +260,39 @@ func (r *rig) orphaned() {
 	r.account()
 }
 
+// drained calls Shutdown while the primary is dead. Accepted commands must complete on the next one.
+func (r *rig) drained() {
+	s := r.sentinel()
+	r.begin(single)
+	var report fdengine.Report
+	r.fault(func() {
+		for _, n := range s.Sentinels { // no election before Shutdown
+			n.Stop()
+		}
+		s.Nodes[0].Kill9()
+		time.Sleep(300 * time.Millisecond) // fills the queue
+		close(r.load.stop)
+		done := make(chan error, 1)
+		go func() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			var err error
+			report, err = r.clients[0].Shutdown(ctx)
+			done <- err
+		}()
+		for _, n := range s.Sentinels {
+			n.Cont()
+		}
+		r.wrong(<-done)
+	})
+	r.all.Wait()
+	r.say("report=%+v", report)
+	if report.Answered < waiting || report.NotSent+report.MaybeExecuted > 0 {
+		r.wrong(fmt.Errorf("Shutdown did not drain: %+v", report))
+	}
+	r.account()
+}
+
 // observer counts the commands of the load that it is told about, by several engines.
 type observer struct{ atomic.Int64 }
 
@@ -275,8 +334,8 @@ func (r *rig) observed() {
 func TestScenarios(t *testing.T) {
 	var excess []time.Duration // how much longer than an election somebody waited
 	for i, s := range scenarios {
-		if i >= 4 && !tally.Full() {
-			break // the first four belong to make test
+		if (i < 1 || i > 3) && !tally.Full() {
+			continue // make test has a killed, a halted and a demoted master
 		}
 		t.Run(s.name, func(t *testing.T) {
 			r := &rig{T: t}
