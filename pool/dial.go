@@ -162,8 +162,11 @@ func (p *Pool) establish(a *attempt) {
 	}
 	stop := context.AfterFunc(a.ctx, func() { _ = a.conn.Abort() })
 	defer stop()
-	if p.opts.TLS != nil {
-		t := tls.Client(a.conn.Conn, tlsFor(p.opts.TLS, addr))
+	if config := p.opts.TLS; config != nil {
+		if p.opts.TLSFor != nil {
+			a.run(PhaseTLS, func() error { config = cmp.Or(p.opts.TLSFor(addr), config); return nil })
+		}
+		t := tls.Client(a.conn.Conn, tlsFor(config, addr))
 		a.conn.Conn = t
 		a.run(PhaseTLS, func() error { return t.HandshakeContext(a.ctx) })
 	}

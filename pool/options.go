@@ -34,6 +34,9 @@ type Options struct {
 	// TLS, when set, is spoken on what DialFunc returned. An empty ServerName is taken from Addr.
 	// It is cloned.
 	TLS *tls.Config
+	// TLSFor returns the configuration for a dial of addr, or nil to use TLS. It is called only when
+	// TLS is set.
+	TLSFor func(addr string) *tls.Config
 	// DialTimeout covers connect, TLS, Credentials, Handshake and OnConnect together, and a call of
 	// OnPut; default 5 s, negative = none.
 	DialTimeout time.Duration

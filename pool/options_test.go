@@ -77,6 +77,14 @@ func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
 			}})
 			p.Put(lease(t, p))
 		},
+		"TLSFor": func(t *testing.T, s *peer) {
+			p := newPool(t, pool.Options{Addr: "x.test:7", DialFunc: s.dial, TLS: &tls.Config{}, TLSFor: func(addr string) *tls.Config {
+				require.Equal(t, "x.test:7", addr)
+				return &tls.Config{NextProtos: []string{""}} // rejected before any I/O
+			}})
+			_, err := p.Lease(context.Background())
+			require.ErrorContains(t, err, "NextProtos")
+		},
 		"Find": func(t *testing.T, s *peer) {
 			p := newPool(t, pool.Options{Find: at("found.test:7"), DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
 				require.Equal(t, "found.test:7", a)

@@ -158,3 +158,21 @@ func TestWhoFindsTheRoleLearnsWhetherWhatHeSaidLastIsInDoubt(t *testing.T) {
 	p.Put(lease(t, p))
 	require.Equal(t, []bool{false, false, true, false, true, true, false}, asked)
 }
+
+func TestEvictSparesNewerConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &peer{}
+		p := newPool(t, pool.Options{DialFunc: s.dial, Size: 3})
+		lent, idle := lease(t, p), lease(t, p)
+		time.Sleep(time.Second)
+		newer := lease(t, p)
+		p.Put(idle)
+		p.Evict(newer.Created())
+		require.Equal(t, 2, s.open())
+		require.True(t, lent.ShouldHandoff())
+		require.False(t, newer.ShouldHandoff())
+		p.Put(lent)
+		p.Put(newer)
+		require.Equal(t, 1, s.open())
+	})
+}
