@@ -51,8 +51,8 @@ type call struct {
 	// Who is told: a waiting Do or DoBatch, or a completion.
 	ready chan struct{} // cap 1. A signal may be an old one: who waits believes the state
 	done  Completion
-	entry chan error // cap 1: where its submitter waits for room; guarded by the engine's lock
-	err   error      // the outcome
+	entry *entry // where its submitter waits for room; guarded by the engine's lock
+	err   error  // the outcome
 
 	// The history of its sends.
 	asking   asking // what the last redirect put before the request
@@ -96,6 +96,9 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	}
 	if ctx.Done() != nil && ctx.Err() != nil {
 		return notSent(nil, ctx.Err())
+	}
+	if c.done == nil && e.blocksReader() || e.teller.inSubmitAll.Load() && currentTeller() == e.teller {
+		return notSent(ErrReentrant, nil)
 	}
 	if e.opt.Gate != nil && c.done != (pinged{}) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {

@@ -16,13 +16,17 @@ type Report struct {
 // Shutdown accepts nothing more, writes and drains what was accepted, over new connections if need
 // be, until all of it is settled or ctx ends; then it ends the rest as Close does. Calls may be
 // repeated and concurrent. The error is ctx's when it cut the drain short. A completion that blocks
-// delays it until ctx ends, no longer; when ctx did end, completions may run until Done.
+// delays it until ctx ends, no longer; when ctx did end, completions may run until Done. Called
+// from a callback with a ctx that never ends, it starts the drain and returns ErrReentrant.
 func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 	var before [3]uint64
 	e.change(func() {
 		before = e.mu.out.fates
 		e.refuseMoreLocked()
 	})
+	if ctx.Done() == nil && e.inCallback() {
+		return Report{}, ErrReentrant
+	}
 	var err error
 	select {
 	case <-e.done:
@@ -53,12 +57,7 @@ func (e *Engine) Flush(ctx context.Context) error {
 	quiet := e.mu.quiet
 	e.mu.Unlock()
 	e.change(func() {}) // it may be so now
-	select {
-	case <-quiet:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return awaitUnless(ctx, quiet, e.onReader)
 }
 
 // refuseMoreLocked turns away who waits for room.

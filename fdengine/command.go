@@ -48,8 +48,8 @@ const maxFrames = 65535
 // Completion is told the outcome of a Submit. One object may serve many commands. Complete runs
 // exactly once per accepted command, in the order of the outcomes, on a goroutine that the engine
 // has for that: while it blocks, other completions wait, and nothing else. It may use the engine;
-// Submit may wait there for room that only later completions make, TrySubmit and Do do not. A panic
-// in it is counted and changes nothing.
+// a call that would wait for later completions, such as Submit when Window + Queue of them are
+// pending, fails with ErrReentrant. A panic in it is counted and changes nothing.
 type Completion interface{ Complete(cmd Command, err error) }
 
 // Submitter is what SubmitAll needs; Engine, Stream and the bindings' clients have it.

@@ -1,6 +1,8 @@
 package fdengine
 
 import (
+	"sync/atomic"
+
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -68,10 +70,14 @@ type teller struct {
 	e    *Engine
 	list []notice
 	next int
+
+	waitsFor    *teller     // guarded by the lock of tellers
+	inSubmitAll atomic.Bool // its callback is submitting a command whose completion it will wait for
 }
 
 // run tells user code what there is to tell, in order, until the engine has ended.
 func (t *teller) run() {
+	defer t.register()()
 	exited := func(p *panics.Error) { // by user code: another goroutine goes on behind that
 		t.e.caught(p)
 		t.e.start(t.run)
@@ -131,6 +137,9 @@ func (t *teller) more() bool {
 		if len(o.told) > 0 {
 			t.list, o.told, t.next = o.told, t.list[:0], 0
 			e.letInLocked()
+			if e.unparkLocked() {
+				signal(e.wake)
+			}
 			return true
 		}
 		if e.mu.ended {

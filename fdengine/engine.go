@@ -26,6 +26,10 @@ type Engine struct {
 	opt     Options
 	backoff pool.Backoff
 	base    time.Time // the clock's zero
+	teller  *teller
+
+	readerID atomic.Uint64 // the goroutine of the latest reader
+	suspect  atomic.Bool   // the reader is in OnPush or has stalled: waiters check whether they are it
 
 	calls, parts, entries sync.Pool
 	rejected, panicked    atomic.Uint64
@@ -95,13 +99,14 @@ func New(o Options) (*Engine, error) {
 	e.backoff = pool.Backoff{Min: e.opt.BackoffMin, Max: e.opt.BackoffMax}
 	e.calls.New = func() any { return new(call) }
 	e.parts.New = func() any { return new([]*call) }
-	e.entries.New = func() any { return make(chan error, 1) }
+	e.entries.New = func() any { return &entry{result: make(chan error, 1), alert: make(chan struct{}, 1)} }
 	e.mu.outage.known = believed
 	e.mu.out.e, e.mu.tell = e, sync.NewCond(&e.mu)
 	e.stop, e.stopNow = context.WithCancel(context.Background())
+	e.teller = &teller{e: e}
 	e.start(e.run)
 	e.start(e.sweep)
-	e.start((&teller{e: e}).run)
+	e.start(e.teller.run)
 	return e, nil
 }
 
@@ -164,6 +169,7 @@ func (e *Engine) awaitWork() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for !e.overLocked() && len(e.mu.queue) == 0 && !e.mu.outage.probe {
+		e.mu.outage.deadline = 0 // the next call gets an attempt of its own
 		e.park()
 	}
 	e.mu.outage.probe = false
@@ -179,6 +185,9 @@ func (e *Engine) overLocked() bool {
 // park lets go of the lock until somebody finds that due is true.
 func (e *Engine) park() {
 	e.mu.parked = true
+	if e.mu.held.calls == 0 {
+		e.mu.outage.idle = true
+	}
 	e.mu.Unlock()
 	defer e.mu.Lock()
 	<-e.wake

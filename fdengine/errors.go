@@ -19,7 +19,7 @@ var (
 	ErrStreamBroken  = errors.New("stream broken by an earlier failure")
 	ErrTooLarge      = errors.New("too large") // a request (NotSent) or a reply (Answered) over its limit
 	ErrBroken        = errors.New("engine stopped after an internal fault")
-	ErrReentrant     = errors.New("called by what makes the connection, which it would wait for")
+	ErrReentrant     = errors.New("called from a callback or connect hook that it would wait for")
 	ErrTimeout       = errors.New("settle-by time passed") // Spec.Timeout, or the deadline of Submit's ctx
 )
 

@@ -46,6 +46,7 @@ func (e *Engine) letInLocked() {
 				e.acceptLocked(c)
 			} else {
 				e.mu.passed = append(e.mu.passed, c)
+				c.alertLocked()
 			}
 		}
 		e.mu.waiting[0] = nil
@@ -69,11 +70,17 @@ func (e *Engine) acceptLocked(c *call) {
 	c.answerEntryLocked(nil)
 }
 
+// entry is where a Submit waits for room. Both channels have capacity 1.
+type entry struct {
+	result chan error
+	alert  chan struct{} // the wait may be a deadlock; may be left over from an earlier use
+}
+
 // answerEntryLocked tells the submitter of c who waits for room, if there is one, whether it has
 // found some.
 func (c *call) answerEntryLocked(err error) {
 	if c.entry != nil {
-		c.entry <- err
+		c.entry.result <- err
 		c.entry = nil
 	}
 }
@@ -81,20 +88,36 @@ func (c *call) answerEntryLocked(err error) {
 // awaitRoom waits until c, a Submit's, was let in by others. An error: it was not, and is not going
 // to be. c may be answered and in use again by then, so its submitter waits at a channel of his
 // own.
-func (e *Engine) awaitRoom(ctx context.Context, c *call, entry chan error) error {
-	defer e.entries.Put(entry)
-	select {
-	case err := <-entry:
-		return err
-	case <-ctx.Done():
+func (e *Engine) awaitRoom(ctx context.Context, c *call, at *entry) error {
+	defer e.entries.Put(at)
+	var self *teller
+	defer func() { self.waitFor(nil) }()
+	var left error
+	for left == nil {
+		select {
+		case err := <-at.result:
+			return err
+		case <-ctx.Done():
+			left = notSent(nil, ctx.Err())
+		case <-at.alert:
+			if self = currentTeller(); e.blocksReader() || self != nil && e.backlogged() && !self.waitFor(e.teller) {
+				left = notSent(ErrQueueFull, ErrReentrant)
+			}
+		}
 	}
-	left := notSent(nil, ctx.Err())
 	e.change(func() {
-		if len(entry) == 0 { // else it has found room, or was turned away, meanwhile
+		if len(at.result) == 0 { // else it has found room, or was turned away, meanwhile
 			c.state.Store(withdrawn)
 			c.answerEntryLocked(left)
 			e.letInLocked() // a smaller one behind it may fit
 		}
 	})
-	return <-entry
+	return <-at.result
+}
+
+// backlogged reports whether Submit has to wait until pending completions have run.
+func (e *Engine) backlogged() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.mu.out.told) >= e.opt.Window+e.opt.Queue
 }

@@ -15,9 +15,11 @@ import (
 type outage struct {
 	since     int64 // 0 = there is none
 	last      int64 // failed attempt
+	deadline  int64 // when waiting calls fail even if a dial is in progress; 0 = none
 	failures  int   // attempts so far
 	err       error // of the last one
 	permanent int   // of the last ones, in a row, that will not heal by trying again
+	idle      bool  // at some time since the last attempt no call was waiting
 	known     bool  // the address is believed: a server was reached there, or MaxOutage was set
 	probe     bool  // a FailFast command asks for an attempt though nothing waits for it
 	said      int64 // when it was logged last; 0: it was not
@@ -70,10 +72,10 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		o, now := &e.mu.outage, e.now()
 		o.known = o.known || reached
 		most := o.most(e.opt.MaxOutage)
-		if o.since == 0 || most > 0 && began-o.last > most {
+		if o.since == 0 || o.idle && most > 0 && began-o.last > most {
 			o.since = began // also after a long silence, since nobody knows what was then
 		}
-		o.last, o.err = now, err
+		o.last, o.err, o.idle = now, err, false
 		e.mu.lost = loss{err, now}
 		o.failures++
 		if o.permanent++; !permanent {
@@ -88,11 +90,25 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		all := o.permanent >= enough || most > 0 && lasts >= most
 		e.endUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
 		e.pruneLocked()
-		if pause = e.backoff.Pause(o.failures); most > lasts {
+		pause, o.deadline = e.backoff.Pause(o.failures), 0
+		if most > lasts {
 			pause = min(pause, time.Duration(most-lasts))
+			o.deadline = o.since + min(most, int64(farAway)) + int64(tick)
+			e.sweepByLocked(o.deadline)
+		} else if most > 0 { // a new call waits for this pause and one dial: see patience
+			pause = min(pause, time.Duration(most/2))
 		}
 	})
 	return pause
+}
+
+// expireOutageLocked fails the waiting calls when the last dial runs past MaxOutage.
+func (e *Engine) expireOutageLocked(by func(int64) bool) {
+	if o := &e.mu.outage; o.deadline != 0 && by(o.deadline) {
+		if o.deadline = 0; e.mu.sess == nil {
+			e.endUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
+		}
+	}
 }
 
 // classify asks an error, whose methods may be anybody's, whether it will not heal by trying again,

@@ -3,6 +3,7 @@ package fdengine
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/panics"
@@ -19,6 +20,8 @@ type reader struct {
 	s     *session
 	proto Protocol
 	over  chan struct{}
+
+	progress atomic.Uint64 // frames looked at; the sweeper reads it
 
 	buf  []byte
 	r, w int // unread bytes
@@ -66,6 +69,7 @@ var (
 // run reads until the connection dies, or the read is interrupted because it is given back.
 func (r *reader) run() {
 	defer close(r.over)
+	r.s.e.readerID.Store(goroutineID())
 	err := panics.ErrGoexit
 	defer func() { // also when user code ends this goroutine
 		if err != nil {
@@ -132,6 +136,7 @@ func (r *reader) answerAll() error {
 // answer takes frames off the buffer until it needs more bytes.
 func (r *reader) answer() error {
 	for r.r+r.have < r.w {
+		r.progress.Add(1)
 		rest := r.buf[r.r+r.have : r.w]
 		r.running = "Next"
 		n, need, kind, err := r.proto.Next(rest)
@@ -195,7 +200,9 @@ func (r *reader) push(frame []byte) {
 	}()
 	if f := r.s.e.opt.OnPush; f != nil {
 		r.running = "OnPush"
+		r.s.e.suspect.Store(true)
 		f(frame)
+		r.s.e.suspect.Store(false)
 		r.running = ""
 	}
 }

@@ -44,6 +44,9 @@ func (r *reader) again(c *call, v *Verdict) bool {
 	pause := min(v.After, longestAfter)
 	if pause <= 0 {
 		pause = e.opt.BackoffMin/2 + e.backoff.Pause(min(int(c.refusals), 4)) // the server is there: not for long
+		if e.opt.MaxOutage > 0 {
+			pause = min(pause, e.opt.MaxOutage-time.Duration(now-c.refusedAt))
+		}
 	}
 	if to != nil && to != e {
 		r.move(c, v.Hint, to, pause)
@@ -124,6 +127,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		}
 		c.state.Store(queued)
 		signal(c.ready)
+		e.watchReaderLocked()
 		e.endAtomicLocked()
 	})
 	return ok

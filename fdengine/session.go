@@ -15,8 +15,10 @@ import (
 // session is one connection's time with the engine. The writer and the reader, each a goroutine of
 // its own, share what is here: it is guarded by the engine's lock, but for the constants.
 type session struct {
-	e    *Engine
-	conn *pool.Conn // constant
+	e      *Engine
+	conn   *pool.Conn // constant
+	reader *reader    // constant
+	stall  stall
 
 	dead   bool   // the connection is closed
 	cause  error  // why it ends; the first one wins
@@ -107,6 +109,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}
 	w, r := newWriter(s), newReader(s, proto)
+	s.reader = r
 	e.change(func() { e.beginLocked(s) })
 	e.start(r.run)
 	if err := panics.Isolate("writer", w.run); err != nil { // apart, since the connection's code may end it
@@ -300,6 +303,9 @@ func (s *session) handedOut(r *reader) {
 	e.change(func() {
 		now, began := e.now(), s.handsOut
 		s.handsOut = 0
+		if e.suspect.Load() {
+			e.suspect.Store(false)
+		}
 		s.unanswered = len(r.calls) - r.next
 		s.countFlightLocked(now)
 		s.flying.sub(r.flown)

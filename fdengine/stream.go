@@ -121,11 +121,9 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 // Flush waits until nothing of the stream is under way, or ctx ends; who keeps submitting meanwhile
 // keeps it waiting. It returns ErrStreamBroken when the stream is broken then.
 func (s *Stream) Flush(ctx context.Context) error {
-	if empty := s.awaitEmpty(); empty != nil {
-		select {
-		case <-empty:
-		case <-ctx.Done():
-			return ctx.Err()
+	if e, empty := s.awaitEmpty(); empty != nil {
+		if err := awaitUnless(ctx, empty, e.inCallback); err != nil {
+			return err
 		}
 	}
 	s.mu.Lock()
@@ -146,14 +144,14 @@ func (s *Stream) brokenLocked() bool {
 	return s.section.broken
 }
 
-// awaitEmpty returns what is closed when nothing is under way; nil when that is so now.
-func (s *Stream) awaitEmpty() chan struct{} {
+// awaitEmpty returns the engine, and what is closed when nothing is under way; nil when that is so now.
+func (s *Stream) awaitEmpty() (*Engine, chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.open > 0 && s.mu.empty == nil {
 		s.mu.empty = make(chan struct{})
 	}
-	return s.mu.empty
+	return s.mu.e, s.mu.empty
 }
 
 // Reset makes a broken stream usable again: what was under way when it broke has failed, what comes

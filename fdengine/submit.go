@@ -62,6 +62,12 @@ func (e *Engine) await(ctx context.Context, c *call) error {
 		case withdrawn, ghost: // ended by the sweeper or by Close
 			return c.err
 		}
+		if e.blocksReader() {
+			if err, ok := c.leave(ErrReentrant); ok {
+				c.home.left(c, err)
+				return err
+			}
+		}
 		if gone == nil {
 			<-c.ready
 			continue
@@ -129,7 +135,7 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	if at, ok := ctx.Deadline(); ok {
 		c.settleWithin(at.Sub(e.base))
 	}
-	var entry chan error
+	var entry *entry
 	if err == nil {
 		entry, err = e.submit(c, wait)
 	}
@@ -145,16 +151,19 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	return nil
 }
 
-// submit hands a prepared call over. entry: it has no room yet, and its submitter has to wait
+// submit hands a prepared call over. at: it has no room yet, and its submitter has to wait
 // there.
-func (e *Engine) submit(c *call, wait bool) (entry chan error, err error) {
+func (e *Engine) submit(c *call, wait bool) (at *entry, err error) {
 	e.change(func() {
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
-			entry = e.entries.Get().(chan error)
-			c.entry = entry
+			at = e.entries.Get().(*entry)
+			c.entry = at
+			if !e.tellableLocked(c) || e.suspect.Load() {
+				c.alertLocked()
+			}
 		}
 	})
-	return entry, err
+	return at, err
 }
 
 // admitLocked accepts c, or lets it wait for room behind those who do already.
@@ -184,6 +193,7 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 	default:
 		return notSent(ErrQueueFull, nil)
 	}
+	e.watchReaderLocked()
 	if c.settleBy != 0 {
 		e.sweepByLocked(c.settleBy)
 	}

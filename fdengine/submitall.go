@@ -20,9 +20,10 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 			open = open[1:]
 			return yield(o.cmd, <-o.err)
 		}
+		self := currentTeller()
 		for cmd := range in {
 			o := &outcome[C]{cmd, make(chan error, 1)}
-			if err := s.Submit(ctx, cmd, o); err != nil {
+			if err := self.submitAwaited(ctx, s, cmd, o); err != nil {
 				o.err <- err
 			}
 			open = append(open, o)
@@ -38,6 +39,16 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 			}
 		}
 	}
+}
+
+// submitAwaited submits a command whose completion the caller will wait for. If the caller is a
+// callback of t, which may be nil, the engine of t rejects it.
+func (t *teller) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
+	if t != nil {
+		t.inSubmitAll.Store(true)
+		defer t.inSubmitAll.Store(false)
+	}
+	return s.Submit(ctx, cmd, done)
 }
 
 // outcome is one command under way in SubmitAll.

@@ -71,6 +71,10 @@ func (e *Engine) lookLocked() (late error, ping bool) {
 		return at <= now
 	}
 	e.expireLocked(by)
+	e.expireOutageLocked(by)
+	if s := e.mu.sess; s != nil && s.handsOut > 0 && !e.mu.closed {
+		s.checkReaderLocked(by)
+	}
 	if len(e.mu.later) > 0 && by(e.mu.laterAt) {
 		later := e.mu.later
 		e.mu.later = nil

@@ -1,0 +1,154 @@
+package fdengine_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/scripted"
+)
+
+// flood submits until that fails, which it must when no completion can run.
+func flood(r *rig) (err error) {
+	for i := 0; i < 100 && err == nil; i++ {
+		err = r.Submit(bg, scripted.Echo("flood"), does{func() {}})
+	}
+	return err
+}
+
+func TestACallbackOnTheReaderCannotWaitForTheEngine(t *testing.T) {
+	for name, call := range map[string]func(*rig) error{
+		"Do":      func(r *rig) error { return r.Do(bg, scripted.Echo("inner")) },
+		"DoBatch": func(r *rig) error { return r.DoBatch(bg, commands(echoes("inner", 9, carry.Replay)), nil) },
+		"Stream":  func(r *rig) error { return r.Stream().Do(bg, scripted.Echo("inner")) },
+		"Flush":   func(r *rig) error { return r.Flush(bg) },
+		"Submit":  flood,
+	} {
+		for _, hook := range []string{"OnPush", "DecodeReply"} {
+			t.Run(name+" in "+hook, func(t *testing.T) {
+				hooks := map[string]func(){"OnPush": func() {}, "DecodeReply": func() {}}
+				s := script{"a": always(scripted.Action{PushBefore: scripted.PushFrame("x")})}
+				o := fdengine.Options{Window: 2, Queue: 2, OnPush: func([]byte) { hooks["OnPush"]() }}
+				bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
+					var err error
+					var bystander <-chan error
+					hooks[hook] = func() { bystander = r.later(bg, scripted.Echo("b")); err = call(r) }
+					a := scripted.Echo("a")
+					a.OnDecode = func(fdengine.Reply) { hooks["DecodeReply"]() }
+					outer := r.later(bg, a)
+					pass(time.Second)
+					require.ErrorIs(t, err, fdengine.ErrReentrant)
+					require.NoError(t, <-outer)
+					require.NoError(t, <-bystander)
+					require.Zero(t, r.server.Executions("inner"))
+				})
+			})
+		}
+	}
+}
+
+func TestCallsFailWhileACallbackBlocksTheReader(t *testing.T) {
+	for token, fate := range map[string]carry.Fate{"small": carry.NotSent, strings.Repeat("x", 40<<10): carry.MaybeExecuted} {
+		bubble(t, setup{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
+			var err error
+			a := scripted.Echo("a")
+			a.OnDecode = func(fdengine.Reply) { err = <-r.later(bg, scripted.Echo(token)) }
+			outer := r.later(bg, a)
+			pass(4 * time.Second)
+			failsAs(t, err, fate, os.ErrDeadlineExceeded)
+			require.NoError(t, <-outer)
+			require.NoError(t, r.Ping(bg))
+		})
+	}
+}
+
+func TestSlowDecodersThatMakeProgressFailNoCall(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
+		cs := echoes("c", 30, carry.NoRetry)
+		for _, c := range cs {
+			c.OnDecode = func(fdengine.Reply) { time.Sleep(time.Second) }
+		}
+		r.together(func() { submitAll(t, r, &outcomes{}, cs...) })
+		pass(5 * time.Second)
+		require.NoError(t, r.Ping(bg))
+	})
+}
+
+func TestACompletionCannotWaitForCompletions(t *testing.T) {
+	for name, call := range map[string]func(*rig) error{
+		"Submit":   flood,
+		"Shutdown": func(r *rig) error { _, err := r.Shutdown(bg); return err },
+		"Stream.Flush": func(r *rig) error {
+			s := r.Stream()
+			if err := s.Submit(bg, scripted.Echo("inner"), &outcomes{}); err != nil {
+				return err
+			}
+			return s.Flush(bg)
+		},
+		"SubmitAll": func(r *rig) (err error) {
+			for _, err = range fdengine.SubmitAll(bg, r, slices.Values(echoes("inner", 1, carry.Replay))) {
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+				var err error
+				submitAll(t, r, does{func() { err = call(r) }}, scripted.Echo("a"))
+				pass(time.Second)
+				require.ErrorIs(t, err, fdengine.ErrReentrant)
+			})
+		})
+	}
+}
+
+func TestAnObserverCannotWaitForCompletions(t *testing.T) {
+	observer := &events{}
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1, Observer: observer}}, func(t *testing.T, r *rig) {
+		var err error
+		observer.then = func(ev fdengine.Event) {
+			if ev.Kind == fdengine.EventSessionStart {
+				err = flood(r)
+			}
+		}
+		require.NoError(t, r.Ping(bg))
+		pass(time.Second)
+		failsAs(t, err, carry.NotSent, fdengine.ErrReentrant, fdengine.ErrQueueFull)
+		require.NoError(t, flood(r))
+	})
+}
+
+func TestCompletionsOfTwoEnginesCannotWaitForEachOther(t *testing.T) {
+	small := setup{Engine: fdengine.Options{Window: 1, Queue: 1}}
+	bubble(t, small, func(t *testing.T, a *rig) {
+		b := newRig(t, small)
+		defer b.abandon()
+		errs := make(chan error, 2)
+		submitAll(t, a, does{func() { time.Sleep(time.Second); errs <- flood(b) }}, scripted.Echo("a"))
+		submitAll(t, b, does{func() { time.Sleep(2 * time.Second); errs <- flood(a) }}, scripted.Echo("b"))
+		pass(3 * time.Second)
+		require.Len(t, errs, 2)
+		require.ErrorIs(t, <-errs, fdengine.ErrReentrant)
+		b.finish()
+	})
+}
+
+// A Submit that was admitted when the backlog of completions cleared waited for the next sweep.
+func TestASlowCompletionAppliesBackpressureAndReleasesItAtOnce(t *testing.T) {
+	const slow = time.Minute + 33*time.Millisecond
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+		submitAll(t, r, does{func() { time.Sleep(slow) }}, scripted.Echo("slow"))
+		pass(0)
+		submitAll(t, r, &outcomes{}, echoes("backlog", 2, carry.NoRetry)...)
+		pass(0)
+		require.Equal(t, slow, took(func() { submitAll(t, r, &outcomes{}, scripted.Echo("last")) }))
+		pass(0)
+		require.Equal(t, 1, r.server.Executions("last"))
+	})
+}
