@@ -5,6 +5,7 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"errors"
+	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -108,7 +109,7 @@ func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args 
 		// A user may have the right to EVAL and to nothing else that was asked: then nothing has run.
 		fate := fdengine.FateOf(err)
 		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || hasPrefixFold(e.Message, "unknown command"))
-		if !mayNot && (e.Code != "NOSCRIPT" || fate != carry.Answered) {
+		if !mayNot && (!e.unknownScript() || fate != carry.Answered) {
 			return cmd, err
 		}
 		if is, _ := SliceOf(known, (*resp.Reader).Bool); len(is) == 1 && is[0] {
@@ -117,6 +118,12 @@ func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args 
 	}
 	cmd := s.Eval(keys, args...)
 	return cmd, c.Do(ctx, s.vouched(cmd))
+}
+
+// unknownScript recognizes NOSCRIPT, which some compatible servers and proxies prefix with ERR.
+func (e *ServerError) unknownScript() bool {
+	word, _, _ := strings.Cut(e.Message, " ")
+	return e.Code == "NOSCRIPT" || e.Code == "ERR" && word == "NOSCRIPT"
 }
 
 // vouched is cmd with what the caller vouches for.

@@ -56,6 +56,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	c := connect(t, Options{Addr: s.Addr()})
 	for i, source := range []string{
 		"redis.call('INCR', KEYS[1]) return redis.error_reply('NOSCRIPT my own words')",
+		"redis.call('INCR', KEYS[1]) return redis.error_reply('ERR NOSCRIPT No matching script.')",
 		"redis.call('INCR', KEYS[1]) return redis.error_reply('NOSCRIPT No matching script.')",
 		"redis.call('INCR', KEYS[1]) return redis.error_reply('NOSCRIPT No matching script. Please use EVAL.')",
 		"redis.call('INCR', KEYS[1]) error({err='NOSCRIPT No matching script. Please use EVAL.'})",
@@ -73,7 +74,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 }
 
 func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) {
-	words := []string{"NOSCRIPT No matching script. Please use EVAL.", "NOSCRIPT No matching script.", "NOSCRIPT so what", "NOSCRIPT"}
+	words := []string{"NOSCRIPT No matching script. Please use EVAL.", "NOSCRIPT No matching script.", "NOSCRIPT so what", "NOSCRIPT", "ERR NOSCRIPT No matching script."}
 	said := 0
 	so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		switch {
