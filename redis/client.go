@@ -67,7 +67,7 @@ func New(o Options) (*Client, error) {
 	}
 	own, main := c.options.ownPool(), shared.pool()
 	if o.OnConnect != nil {
-		own.OnConnect, main.OnConnect = c.connected, c.connected
+		own.OnConnect, main.OnConnect = c.onConnect, c.onConnect
 	}
 	second, err := pool.New(own)
 	if err == nil {

@@ -1,9 +1,12 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // standardCodes are the error codes that servers define. Any other code may be data: a script can
@@ -34,3 +37,23 @@ func (c *Cmd) SafeName() string {
 	}
 	return name
 }
+
+// onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
+// ends where the server starts quoting; errors.As still finds the whole reply.
+func (c *Client) onConnect(ctx context.Context, conn *pool.Conn) error {
+	err := c.connected(ctx, conn)
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		if i := strings.IndexAny(e.Message, "'`\""); i >= 0 {
+			return &redactedError{err, strings.ReplaceAll(err.Error(), e.Message, e.Message[:i]+"...")}
+		}
+	}
+	return err
+}
+
+type redactedError struct {
+	cause error
+	text  string
+}
+
+func (e *redactedError) Error() string { return e.text }
+func (e *redactedError) Unwrap() error { return e.cause }
