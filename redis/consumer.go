@@ -291,11 +291,14 @@ func above(a, b string) bool {
 // and says how often the last one was delivered.
 func (c *StreamConsumer) pending(ctx context.Context, from, to string, n int) (has []StreamEntry, deliveries int, err error) {
 	entry := func(r *resp.Reader) (e StreamEntry, err error) {
-		_, noArray := r.Array()
+		fields, noArray := r.Array()
 		e.ID, err = r.Text()
 		err = errors.Join(noArray, err, r.Skip(), r.Skip()) // the consumer and the idle time
 		n, noInt := r.Int()
 		deliveries = int(n)
+		for ; fields > 4 && err == nil; fields-- { // added by a newer server
+			err = r.Skip()
+		}
 		return e, errors.Join(err, noInt)
 	}
 	cmd := NewCmd("XPENDING", c.o.Stream, c.o.Group, from, to, n, c.o.Name)

@@ -88,25 +88,50 @@ func streamEntries(r *resp.Reader) ([]StreamEntry, error) {
 	return sliceOf(r, (*resp.Reader).Array, streamEntry)
 }
 
-func streamEntry(r *resp.Reader) (e StreamEntry, err error) {
-	if r.Type() != resp.TypeArray {
-		e.ID, err = r.Text()
-		return e, err
-	}
-	if e.ID, err = pair(r); err == nil {
-		e.Fields, err = orZero(r, func(r *resp.Reader) (map[string]string, error) { return mapOf(r, (*resp.Reader).Text) })
-	}
-	return e, err
+func streamEntry(r *resp.Reader) (StreamEntry, error) {
+	d, err := streamDelivery(r)
+	return d.StreamEntry, err
 }
 
-// pair enters an array of two and reads the first.
-func pair(r *resp.Reader) (string, error) {
-	t := r.Type()
-	switch n, err := r.Array(); {
-	case err != nil:
-		return "", err
-	case n != 2:
-		return "", &resp.TypeMismatch{Got: t, Want: "a pair"}
+// StreamDelivery is an entry with the history that XREADGROUP reports with its CLAIM option. Idle and
+// Deliveries are zero for a new entry, and without that option.
+type StreamDelivery struct {
+	StreamEntry
+	Idle       time.Duration // since the previous delivery
+	Deliveries int64         // before this one
+}
+
+// StreamDeliveries is StreamEntries with the delivery history of each entry.
+func (c *Cmd) StreamDeliveries() (map[string][]StreamDelivery, error) {
+	return MapOf(c, func(r *resp.Reader) ([]StreamDelivery, error) {
+		return sliceOf(r, (*resp.Reader).Array, streamDelivery)
+	})
+}
+
+func streamDelivery(r *resp.Reader) (d StreamDelivery, err error) {
+	if r.Type() != resp.TypeArray {
+		d.ID, err = r.Text()
+		return d, err
 	}
-	return r.Text()
+	n, err := r.Array()
+	if err == nil && n < 2 {
+		err = &resp.TypeMismatch{Got: resp.TypeArray, Want: "a stream entry"}
+	}
+	for i := 0; i < n && err == nil; i++ {
+		switch {
+		case i == 0:
+			d.ID, err = r.Text()
+		case i == 1:
+			d.Fields, err = orZero(r, func(r *resp.Reader) (map[string]string, error) { return mapOf(r, (*resp.Reader).Text) })
+		case i == 2 && n >= 4:
+			var millis int64
+			millis, err = r.Int()
+			d.Idle = time.Duration(millis) * time.Millisecond
+		case i == 3:
+			d.Deliveries, err = r.Int()
+		default: // added by a newer server
+			err = r.Skip()
+		}
+	}
+	return d, err
 }

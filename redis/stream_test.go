@@ -91,3 +91,27 @@ func TestAReplyThatHoldsNoEntriesIsAMismatch(t *testing.T) {
 	require.Equal(t, []StreamEntry{{}, {ID: "1-0"}}, got, "as redis 6 tells of deleted entries")
 	require.ErrorAs(t, entries(answered(t, ok)), new(*resp.TypeMismatch))
 }
+
+func TestXReadGroupWithClaimParses(t *testing.T) {
+	if v := testserver.RedisVersion(); v.Valkey || !v.AtLeast(8, 4) {
+		t.Skip("CLAIM needs Redis 8.4")
+	}
+	s := start(t, testserver.RedisOptions{})
+	s.Text("XADD", "s", "1-0", "a", "1")
+	s.Text("XADD", "s", "2-0", "a", "2")
+	want := []StreamEntry{{"1-0", map[string]string{"a": "1"}}, {"2-0", map[string]string{"a": "2"}}}
+	for protocol, group := range map[int]string{2: "two", 3: "three"} {
+		s.Text("XGROUP", "CREATE", "s", group, "0")
+		s.Text("XREADGROUP", "GROUP", group, "other", "COUNT", "1", "STREAMS", "s", ">")
+		s.Text("XCLAIM", "s", group, "other", "0", "1-0", "IDLE", "5000", "RETRYCOUNT", "3")
+		cmd := do(t, connect(t, Options{Addr: s.Addr(), Protocol: protocol}), split("XREADGROUP GROUP "+group+" me CLAIM 1000 STREAMS s >"))
+		streams, err := cmd.StreamEntries()
+		require.NoError(t, err)
+		require.Equal(t, want, streams["s"])
+		history, err := cmd.StreamDeliveries()
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, history["s"][0].Idle, 5*time.Second)
+		require.EqualValues(t, 3, history["s"][0].Deliveries)
+		require.Equal(t, StreamDelivery{StreamEntry: want[1]}, history["s"][1])
+	}
+}
