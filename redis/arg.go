@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -20,8 +21,9 @@ type args struct {
 
 // moreArgs is what few commands have. It lies apart, so that the others are small.
 type moreArgs struct {
-	large []largeArg // payloads that enc only has room for
-	bad   error      // arguments that cannot be sent
+	large  []largeArg    // payloads that enc only has room for
+	bad    error         // arguments that cannot be sent
+	waited time.Duration // for the last lookup; it counts against the timeout
 }
 
 // others is more, made if need be.

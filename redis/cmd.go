@@ -213,6 +213,12 @@ func (c *Cmd) look() {
 	}
 }
 
+// described returns the entry of the command.
+func (c *Cmd) described() *entry {
+	c.look()
+	return c.entry
+}
+
 // Class is what WithClass said, else what the class table says.
 func (c *Cmd) Class() carry.Class {
 	if c.chosen {
@@ -223,9 +229,9 @@ func (c *Cmd) Class() carry.Class {
 }
 
 // Key returns the first key of the command as the server will see it, and false when it has none.
-// Of a publishing command it is the channel. A command that the class table does not know, of a
-// module or a newer server, is taken to have its key right behind its name or subcommand. The bytes
-// belong to the command until it is changed; a key of 16 KiB or more is copied.
+// Of a publishing command it is the channel. A command of a module or a newer server is assumed to
+// have its key right after its name or subcommand, until a Client has looked it up to send it. The
+// bytes belong to the command until it is changed; a key of 16 KiB or more is copied.
 func (c *Cmd) Key() (key []byte, ok bool) {
 	c.look()
 	return c.entry.firstKey(&c.args)
@@ -245,7 +251,11 @@ func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
 	// A script, or a module, may answer LOADING or BUSY in its own words after it wrote.
 	opaque := c.entry.script || !c.entry.known
-	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: opaque, FailFast: c.fast}
+	timeout := c.timeout
+	if timeout > 0 && c.args.more != nil {
+		timeout = max(timeout-c.args.more.waited, 1)
+	}
+	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
 }
 
 // AppendRequest implements fdengine.Command. A command that must not share the connection gives a

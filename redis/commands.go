@@ -20,7 +20,11 @@ type entry struct {
 	cached bool     // Client.Cached may keep its reply
 	key    keyRule
 	specs  []command.KeySpec
-	scope  scope // in a cluster, when it has no key
+
+	// In a cluster:
+	routing
+	keyspace  bool // see spansKeyspace
+	unchecked bool // some servers do not check the slots of its keys; see slotGuard
 
 	variant *entry // replaces this entry for certain options; see with
 }
@@ -35,6 +39,9 @@ var (
 	unknownSubEntry = &entry{writes: true, key: bySpecs, specs: []command.KeySpec{{Index: 2, Step: 1}}}
 )
 
+// guessed reports whether neither the table nor the server has described the command.
+func (e *entry) guessed() bool { return e.word == "" }
+
 // newEntry derives an entry from the server's description alone.
 func newEntry(info *command.Info) *entry {
 	e := &entry{word: info.Name, writes: info.Flags&command.Write != 0, key: keyRuleOf(info), specs: info.Keys}
@@ -44,7 +51,7 @@ func newEntry(info *command.Info) *entry {
 	if info.Flags&command.Blocking != 0 {
 		e.why, e.hold = blocks, holdUnknown
 	}
-	e.scope = scopes[info.Name]
+	e.routing, e.keyspace = routingOf(info), spansKeyspace(info)
 	return e
 }
 
@@ -93,6 +100,7 @@ func buildTable() map[string]*entry {
 		}
 	}
 	t["PUBLISH"].key = behindName // routing by channel keeps its messages in order
+	t["MSETEX"].unchecked = true
 
 	vary := func(name string) *entry {
 		t[name].variant = new(*t[name])
@@ -101,6 +109,7 @@ func buildTable() map[string]*entry {
 	vary("SET").class = carry.NoRetry
 	vary("XREAD").why = shares
 	vary("XREADGROUP").why = shares
+	vary("CLUSTER|SLOT-STATS").scope = eachMaster
 	return t
 }
 
@@ -115,6 +124,8 @@ func (e *entry) with(a *args) *entry {
 		varies = !onlyExpiry(a)
 	case "XREAD", "XREADGROUP":
 		varies = behind(a, 1, "BLOCK") == 0
+	case "CLUSTER|SLOT-STATS": // rankings cannot be concatenated
+		varies = a.count() > 2 && isWord(a.bytes(2), "ORDERBY")
 	}
 	if varies {
 		return e.variant

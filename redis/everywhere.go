@@ -1,56 +1,38 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
-
-// scope says which masters of a cluster a command without a key concerns.
-type scope uint8
-
-const (
-	oneMaster  scope = iota // any of them
-	eachMaster              // each by itself: the caller has to keep them apart
-	inTurn                  // one after the other, as the cursor says
-	allSame                 // all, and the first reply stands for those of the others
-	allSum                  // all, and the reply is the sum
-	allJoined               // all, and the reply is the elements of all
-	allLeast                // all, and the reply is the least of each element
-)
-
-// scopes are the commands that concern more than one master. The joined replies follow the tips of
-// COMMAND INFO.
-var scopes = map[string]scope{
-	"SCAN": inTurn, "CLUSTER|FAILOVER": eachMaster, "CLIENT|KILL": eachMaster, "CLIENT|UNBLOCK": eachMaster, "CLIENT|LIST": eachMaster,
-	"FLUSHALL": allSame, "FLUSHDB": allSame, "SCRIPT|LOAD": allSame, "SCRIPT|FLUSH": allSame, "CONFIG|SET": allSame, "CONFIG|RESETSTAT": allSame,
-	"FUNCTION|LOAD": allSame, "FUNCTION|DELETE": allSame, "FUNCTION|FLUSH": allSame, "FUNCTION|RESTORE": allSame,
-	"DBSIZE": allSum, "KEYS": allJoined, "SCRIPT|EXISTS": allLeast,
-}
 
 // do is Client.Do in a cluster.
 func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
-	sent, _ := routed(cmd, nil)
-	if m, ok := sent.(*wrappedScript); ok && !m.fast {
-		_ = r.learned(ctx) // a redirect may have to be its answer; what is wrong it finds out itself
-	}
-	err := r.on(cmd, func(master *Client) error { return master.engine.Do(ctx, sent) })
-	switch c, ok := cmd.(*Cmd); {
-	case !ok || err == nil:
-	case errors.Is(err, errForAll):
-		return r.doBatch(ctx, []*Cmd{c}, nil)
-	case errors.Is(err, errInTurn):
+	if c, ok := cmd.(*Cmd); ok && c.described().scope >= allShards {
+		return r.fanOut(ctx, c)
+	} else if ok && c.entry.scope == inTurn {
 		return r.scan(ctx, c)
+	}
+	sent, _ := routed(cmd, nil)
+	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
+		if err := r.learned(ctx); errors.Is(err, fdengine.ErrUnavailable) {
+			return withFate(ctx, carry.NotSent, err)
+		}
+	}
+	send := func(master *Client) error { return master.engine.Do(ctx, sent) }
+	err := r.on(cmd, send)
+	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.learned(ctx) == nil {
+		return r.on(cmd, send) // the cluster may turn out to have a single shard
 	}
 	return err
 }
 
-// doBatch is Client.DoBatch in a cluster: each master gets its commands in order, among them a copy of
-// each that concerns all.
+// doBatch is Client.DoBatch in a cluster. A command for all shards runs after the commands before
+// it have finished, and before the later ones start.
 func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
@@ -61,122 +43,46 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		}
 		return err
 	}
+	from := 0
+	for i, cmd := range cmds {
+		if cmd.described().scope >= allShards {
+			r.pipeline(ctx, cmds[from:i], errs[from:i])
+			errs[i], from = r.fanOut(ctx, cmd), i+1
+		}
+	}
+	r.pipeline(ctx, cmds[from:], errs[from:])
+	return cmp.Or(errs[:len(cmds)]...)
+}
+
+// pipeline sends each master its commands in order, and waits for all.
+func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error) {
 	type part struct {
-		cmds []fdengine.Command
-		errs []*error // where their outcomes go
+		cmds    []fdengine.Command
+		indexes []int // in errs
 	}
 	parts := map[*Client]*part{}
-	add := func(master *Client, cmd *Cmd, err *error) {
-		if parts[master] == nil {
-			parts[master] = new(part)
-		}
-		sent, _ := routed(cmd, nil)
-		parts[master].cmds, parts[master].errs = append(parts[master].cmds, sent), append(parts[master].errs, err)
-	}
-	clients := r.shards.Load().clients
-	copies, outcomes := map[int][]Cmd{}, map[int][]error{} // of those that concern all, by their place in cmds
 	for i, cmd := range cmds {
 		master, err := r.client(cmd)
-		switch {
-		case err == nil:
-			add(master, cmd, &errs[i])
-		case errors.Is(err, errForAll):
-			copies[i], outcomes[i] = make([]Cmd, len(clients)), make([]error, len(clients))
-			for j, c := range clients {
-				copies[i][j] = Cmd{args: cmd.args, class: cmd.class, chosen: cmd.chosen, budget: cmd.budget, timeout: cmd.timeout, fast: cmd.fast}
-				add(c, &copies[i][j], &outcomes[i][j])
-			}
-		default:
-			errs[i] = err
+		if errs[i] = err; err != nil {
+			continue
 		}
+		p := parts[master]
+		if p == nil {
+			p = new(part)
+			parts[master] = p
+		}
+		sent, _ := routed(cmd, nil)
+		p.cmds, p.indexes = append(p.cmds, sent), append(p.indexes, i)
 	}
 	var all sync.WaitGroup
 	for master, p := range parts {
 		all.Go(func() {
-			errs := make([]error, len(p.cmds))
-			_ = master.engine.DoBatch(ctx, p.cmds, errs)
-			for i, err := range errs {
-				*p.errs[i] = err
+			outcomes := make([]error, len(p.cmds))
+			_ = master.engine.DoBatch(ctx, p.cmds, outcomes)
+			for i, err := range outcomes {
+				errs[p.indexes[i]] = err
 			}
 		})
 	}
 	all.Wait()
-	for i, of := range copies {
-		errs[i] = cmds[i].joined(of, outcomes[i])
-	}
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// joined gives c the replies of its copies as one, or the first error among them.
-func (c *Cmd) joined(copies []Cmd, errs []error) error {
-	for _, err := range errs {
-		if err != nil {
-			c.fail(err)
-			return err
-		}
-	}
-	frame, err := join(c.entry.scope, copies)
-	if err != nil {
-		c.fail(err)
-		return err
-	}
-	return c.DecodeReply(fdengine.Reply{Frame: frame, Sends: len(copies)})
-}
-
-// join makes one reply of several.
-func join(how scope, of []Cmd) ([]byte, error) {
-	switch how {
-	case allSum:
-		var sum int64
-		for i := range of {
-			n, err := of[i].Int64()
-			if err != nil {
-				return nil, err
-			}
-			sum += n
-		}
-		return fmt.Appendf(nil, ":%d\r\n", sum), nil
-	case allJoined:
-		var elements []byte
-		count := 0
-		for i := range of {
-			r := resp.NewReader(of[i].reply)
-			n, err := r.Array()
-			for ; n > 0 && err == nil; n-- {
-				var raw []byte
-				raw, err = r.Raw()
-				elements = append(elements, raw...)
-				count++
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-		return append(resp.AppendArrayHeader(nil, count), elements...), nil
-	case allLeast:
-		var least []int64
-		for i := range of {
-			ns, err := SliceOf(&of[i], (*resp.Reader).Int)
-			if err != nil {
-				return nil, err
-			}
-			if least == nil {
-				least = ns
-			}
-			for j := range min(len(least), len(ns)) {
-				least[j] = min(least[j], ns[j])
-			}
-		}
-		frame := resp.AppendArrayHeader(nil, len(least))
-		for _, n := range least {
-			frame = fmt.Appendf(frame, ":%d\r\n", n)
-		}
-		return frame, nil
-	}
-	return of[0].reply, nil
 }

@@ -20,7 +20,7 @@ type Request struct {
 	Opaque bool // its reply may be the words of user code, as fdengine.Spec says
 	Shares bool // it may share a connection with the commands of others
 	Blocks bool // it may not, for no other reason than that the server may hold its reply
-	Spread bool // it concerns more than one master of a cluster: only Client.Do can send it there
+	Spread bool // in a cluster only Client.Do routes it correctly; it may concern several nodes
 	Writes bool // it may modify data: a write, a script that is not read-only, or an unknown command
 
 	args  args
@@ -96,11 +96,15 @@ func ParseRequest(buf []byte) (r Request, need int, err error) {
 	}
 	a.enc = buf[first:at:at]
 	e, word := lookup(&a)
-	return Request{
-		Frame: buf[:at:at],
-		Name:  word, Class: e.class, Opaque: e.script || !e.known, Writes: e.writes,
-		Shares: e.why == shares, Blocks: e.why == blocks, Spread: e.scope != oneMaster, args: a, entry: e,
-	}, at, nil
+	r = Request{Frame: buf[:at:at], Name: word, args: a}
+	r.setEntry(e)
+	return r, at, nil
+}
+
+func (r *Request) setEntry(e *entry) {
+	r.entry, r.Class, r.Opaque, r.Writes = e, e.class, e.script || !e.known, e.writes
+	r.Shares, r.Blocks = e.why == shares, e.why == blocks
+	r.Spread = e.scope != oneMaster || e.unchecked || !e.known
 }
 
 // header reads the number behind kind at buf[at:], of up to 9 digits, and says where it ends; 0: it is not whole, or

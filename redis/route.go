@@ -31,7 +31,7 @@ var (
 	errManySlots = errors.New("redis: the keys of a transaction are in different slots of the cluster; a {hash tag} in them puts them into one")
 	errEachHasIt = errors.New("redis: in a cluster this concerns one master at a time; use each of Client.Masters")
 	errInTurn    = errors.New("redis: in a cluster this goes from one master to the next; use Client.Do, or Keys")
-	errForAll    = errors.New("redis: in a cluster this concerns all masters; use Client.Do or DoBatch, or each of Client.Masters")
+	errForAll    = errors.New("redis: in a cluster this concerns all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
 )
 
 // keyed is a command that has a key, perhaps.
@@ -42,26 +42,40 @@ func (r *router) client(cmd fdengine.Command) (*Client, error) {
 	if r.closing.Load() {
 		return nil, notSent(fdengine.ErrClosed, nil)
 	}
-	if t, ok := cmd.(*Tx); ok && !t.oneSlot() {
-		return nil, notSent(nil, errManySlots)
+	if err := r.check(cmd, false); err != nil {
+		return nil, err
 	}
 	if k, ok := cmd.(keyed); ok {
 		if key, ok := k.Key(); ok {
 			return r.at(key), nil
 		}
 	}
-	if c, ok := cmd.(*Cmd); ok {
-		switch c.look(); c.entry.scope {
-		case oneMaster:
-		case eachMaster:
-			return nil, notSent(nil, errEachHasIt)
-		case inTurn:
-			return nil, notSent(nil, errInTurn)
-		default:
-			return nil, notSent(nil, errForAll)
-		}
+	if c, ok := cmd.(*Cmd); ok && !c.entry.known && c.args.count() > 1 {
+		return r.at(c.args.bytes(1)), nil // a module may keep an index or cursor of that name on one node
 	}
 	return r.any(), nil
+}
+
+// check returns why a single master cannot serve cmd, or nil. See checkScope for pinned.
+func (r *router) check(cmd fdengine.Command, pinned bool) error {
+	switch v := cmd.(type) {
+	case *Cmd:
+		return r.checkScope(v.described(), pinned)
+	case *Tx:
+		if !pinned && !v.oneSlot() {
+			return notSent(nil, errManySlots)
+		}
+		_, keyed := v.Key()
+		for _, c := range v.cmds {
+			keyed = keyed || c.described().script // EvalScript without keys
+		}
+		for _, c := range v.cmds {
+			if err := r.checkScope(c.described(), pinned || keyed); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // at is the client of the master that has a key.
@@ -81,11 +95,11 @@ func (r *router) any() *Client {
 	return clients[0]
 }
 
-// oneSlot says whether all keys of t, as far as they are known, are in one slot.
+// oneSlot reports whether the first keys of the commands share a slot. The server checks the others.
 func (t *Tx) oneSlot() bool {
 	first := -1
 	for _, c := range t.cmds {
-		if key, ok := c.Key(); ok {
+		if key, ok := c.Key(); ok && !c.entry.guessed() {
 			slot := int(cluster.Slot(key))
 			if first >= 0 && slot != first {
 				return false
@@ -103,6 +117,9 @@ func (r *router) stream() *fdengine.Stream {
 		if err := r.learned(ctx); err != nil {
 			return nil, err
 		}
+		if err := r.any().resolve(ctx, cmd, true); err != nil {
+			return nil, err
+		}
 		c, err := r.client(cmd)
 		if err != nil {
 			return nil, err
@@ -116,6 +133,9 @@ func (r *router) stream() *fdengine.Stream {
 				}
 			}
 		}
+		if err := r.checkPinned(ctx, c, cmd); err != nil {
+			return nil, err
+		}
 		return c.engine, nil
 	})
 }
@@ -127,5 +147,8 @@ func (r *router) learned(ctx context.Context) error {
 	if r.shards.Load().Covered() > 0 {
 		return nil
 	}
-	return r.any().Ping(ctx)
+	if err := r.any().Ping(ctx); err != nil && r.shards.Load().Covered() == 0 { // an ACL may deny PING
+		return err
+	}
+	return nil
 }

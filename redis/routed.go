@@ -16,11 +16,18 @@ type wrappedScript struct {
 
 // routed makes what the router sends in place of cmd, and whom it tells in place of done.
 func routed(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
+	if guard := slotGuard(cmd); guard != nil {
+		g := newGuardedCmd(cmd, guard, done)
+		if done == nil {
+			return g, nil
+		}
+		return g, g
+	}
 	c, ok := cmd.(*Cmd)
 	if !ok || !c.Spec().Opaque {
 		return cmd, done
 	}
-	if _, keyed := c.Key(); !keyed {
+	if _, keyed := c.Key(); !keyed && c.entry.script {
 		return cmd, done
 	}
 	if !c.entry.script { // a module may have to ask other masters, which it cannot between MULTI and EXEC

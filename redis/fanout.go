@@ -1,0 +1,261 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/fanout"
+)
+
+// ErrIncomplete means that a command for all shards or nodes of a cluster cannot be shown to have
+// reached them all. The fate is NotSent if it ran nowhere, and MaybeExecuted otherwise.
+var ErrIncomplete = errors.New("redis: cluster-wide command incomplete")
+
+var errUnsettled = fmt.Errorf("%w: slots are migrating or the topology is changing", ErrIncomplete)
+
+const (
+	settleWait  = 5 * time.Second // for a changing topology, unless MaxOutage is shorter
+	replicaWait = 2 * time.Second // for a replica that is optional
+)
+
+// fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
+// it asks the nodes for their roles and slots before the command and again after it.
+func (r *router) fanOut(ctx context.Context, cmd *Cmd) error {
+	cmd.forget()
+	if err := cmd.check(); err != nil {
+		return notSent(nil, err)
+	}
+	ctx, stop := within(ctx, cmd.Spec().Timeout)
+	defer stop()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { // Close must cut the temporary connections too
+		select {
+		case <-r.refresher.Done():
+			cancel(fdengine.ErrClosed)
+		case <-ctx.Done():
+		}
+	}()
+
+	ran, giveUp := false, time.Now().Add(min(settleWait, r.options.outage()))
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+		frame, err := (&broadcast{router: r, cmd: cmd}).run(ctx)
+		if err == nil {
+			return cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
+		}
+		ran = ran || fdengine.FateOf(err) == carry.MaybeExecuted
+		repeatable := !ran || cmd.Class() == carry.Replay && cmd.budget >= 0
+		if errors.Is(err, errUnsettled) && repeatable && !cmd.fast && time.Until(giveUp) > pause {
+			r.refresher.Refresh("")
+			select {
+			case <-time.After(pause):
+				continue
+			case <-ctx.Done():
+				err = withFate(ctx, carry.NotSent, fmt.Errorf("%w: %w", errUnsettled, ctx.Err()))
+			}
+		}
+		if ran {
+			err = withFate(ctx, carry.MaybeExecuted, err)
+		}
+		if e, ok := errors.AsType[*fdengine.CallError](err); ok && context.Cause(ctx) == fdengine.ErrClosed {
+			e.Class = fdengine.ErrClosed
+		}
+		cmd.fail(err)
+		return err
+	}
+}
+
+// broadcast is one attempt of fanOut.
+type broadcast struct {
+	router  *router
+	cmd     *Cmd
+	members []*member
+	seen    map[string]bool // node IDs
+}
+
+func eachMember(members []*member, f func(*member)) {
+	var all sync.WaitGroup
+	for _, m := range members {
+		if m.err == nil {
+			all.Go(func() { f(m) })
+		}
+	}
+	all.Wait()
+}
+
+func (b *broadcast) run(ctx context.Context) ([]byte, error) {
+	r, c, e := b.router, b.cmd, b.cmd.entry
+	if r.closing.Load() {
+		return nil, notSent(fdengine.ErrClosed, nil)
+	}
+	if err := r.learned(ctx); err != nil {
+		return nil, withFate(ctx, carry.NotSent, err)
+	}
+	s := r.shards.Load()
+	for i, shard := range s.Shards() {
+		n := shard.Nodes[0]
+		b.members = append(b.members, &member{id: cmp.Or(n.ID, n.Addr), addr: n.Addr, options: &r.options, shared: s.clients[i]})
+	}
+	defer func() {
+		for _, m := range b.members {
+			if m.release != nil {
+				m.release()
+			}
+		}
+	}()
+	targets := b.members
+	surveyed := e.merge != fanout.Any // the node that SCRIPT KILL is meant for answers nothing else
+	if surveyed {
+		if err := b.survey(ctx, s); err != nil {
+			return nil, withFate(ctx, carry.NotSent, err)
+		}
+		targets = slices.DeleteFunc(slices.Clone(b.members), func(m *member) bool { return e.scope == allShards && !m.view.Self.Master })
+	}
+	eachMember(targets, func(m *member) {
+		one := &Cmd{args: c.args, entry: e, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: c.fast}
+		if m.err = m.do(ctx, one); m.err == nil {
+			m.reply = one.reply
+		}
+	})
+	if surveyed {
+		if e.scope == allCaches {
+			targets = slices.DeleteFunc(targets, func(m *member) bool { return !m.view.Self.Master })
+		}
+		eachMember(targets, func(m *member) {
+			if err := b.verify(ctx, m); err != nil {
+				m.err = withFate(ctx, carry.MaybeExecuted, err)
+			}
+		})
+	}
+	return b.outcome(ctx, targets)
+}
+
+// concerns reports whether a node of some view has to be contacted.
+func (b *broadcast) concerns(n fanout.Node) bool {
+	e := b.cmd.entry
+	if n.Failed && len(n.Slots) == 0 { // it serves nobody, but could return without a change
+		return e.scope == allNodes && e.class != carry.Replay
+	}
+	return n.Master || e.scope != allShards
+}
+
+// survey adds the nodes that the masters in the slot map know of, and checks that the members hold
+// all slots. An unreachable node that holds none stays a member, with its error.
+func (b *broadcast) survey(ctx context.Context, s *shards) error {
+	eachMember(b.members, func(m *member) { m.view, m.err = m.askView(ctx, b.cmd) })
+	b.seen = map[string]bool{}
+	var known []*member
+	for _, m := range b.members {
+		switch {
+		case m.err != nil && !slices.Contains(b.router.shards.Load().clients, m.shared):
+			return errUnsettled
+		case m.err != nil:
+			return m.err
+		case !b.seen[m.view.Self.ID]: // the client of a shard that left connects to another master
+			b.seen[m.view.Self.ID], known = true, append(known, m)
+		}
+	}
+	b.members = known
+	for fresh := known; len(fresh) > 0; {
+		fresh = b.contactPeers(ctx, fresh, s)
+		b.members = append(b.members, fresh...)
+	}
+	var views []fanout.View
+	for _, m := range b.members {
+		views = append(views, m.view)
+		if (m.shared == nil) == (len(m.view.Self.Slots) > 0) { // the slot map is stale
+			b.router.refresher.Refresh("")
+		}
+	}
+	if complete, settled := fanout.Coverage(views); !complete || !settled && b.cmd.entry.keyspace {
+		return errUnsettled
+	}
+	return nil
+}
+
+// contactPeers connects to the nodes in the views of from that are not members yet.
+func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards) (peers []*member) {
+	var all sync.WaitGroup
+	for _, via := range from {
+		for _, n := range via.view.Nodes {
+			if b.seen[n.ID] || !b.concerns(n) {
+				continue
+			}
+			m := &member{id: n.ID, addr: via.addrOf(n, s), options: new(*via.options)}
+			if b.cmd.entry.scope == allCaches && !n.Master {
+				m.options.DialTimeout = replicaWait
+			}
+			b.seen[n.ID], peers = true, append(peers, m)
+			all.Go(func() {
+				err := m.dial(ctx)
+				if err == nil {
+					m.view, err = m.askView(ctx, b.cmd)
+				}
+				if err == nil && m.view.Self.ID != n.ID {
+					err = errors.New("the address belongs to another node now")
+				}
+				if err != nil {
+					m.view, m.err = fanout.View{}, withFate(ctx, carry.NotSent, err)
+				}
+			})
+		}
+	}
+	all.Wait()
+	return peers
+}
+
+// verify checks that the survey still holds for m after all nodes ran the command.
+func (b *broadcast) verify(ctx context.Context, m *member) error {
+	now, err := m.askView(ctx, b.cmd)
+	if err != nil {
+		return err
+	}
+	e, was := b.cmd.entry, m.view.Self
+	joined := slices.ContainsFunc(now.Nodes, func(n fanout.Node) bool {
+		return !b.seen[n.ID] && b.concerns(n) && (e.scope == allNodes || len(n.Slots) > 0)
+	})
+	if joined || now.Self.ID != was.ID || e.scope != allNodes && !now.Self.Master || e.keyspace && !fanout.SameSlots(was, now.Self) {
+		return errUnsettled
+	}
+	return nil
+}
+
+// outcome merges the replies, or reports a failure with the fate of the command as a whole.
+func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, error) {
+	var replies [][]byte
+	var failed *member // the most informative failure
+	fates := map[carry.Fate]int{}
+	for _, m := range targets {
+		if fates[fdengine.FateOf(m.err)]++; m.err == nil {
+			replies = append(replies, m.reply)
+		} else if failed == nil || codeOf(failed.err) == "NOTBUSY" || fdengine.FateOf(m.err) != carry.Answered {
+			failed = m
+		}
+	}
+	merge := b.cmd.entry.merge
+	switch {
+	case len(targets) == 0:
+		return nil, notSent(nil, errUnsettled)
+	case failed == nil, merge == fanout.Any && len(replies) > 0:
+		frame, err := merge.Apply(replies)
+		if err != nil {
+			return nil, withFate(ctx, carry.Answered, err)
+		}
+		return frame, nil
+	case len(replies) == 0 && fates[carry.Answered] == len(targets):
+		return nil, failed.err // every node rejected it
+	}
+	err := withFate(ctx, carry.MaybeExecuted, failed.err)
+	if fates[carry.NotSent] == len(targets) {
+		err.Fate = carry.NotSent
+	}
+	err.Cause = fmt.Errorf("%w: confirmed by %d of %d nodes; %s: %w", ErrIncomplete, len(replies), len(targets), failed.addr, cmp.Or(err.Cause, err.Class))
+	return nil, err
+}

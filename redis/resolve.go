@@ -1,0 +1,192 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+// Resolve updates a request that the built-in table lacks with the server's description of it. It
+// waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
+// the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
+func (c *Client) Resolve(ctx context.Context, r *Request) error {
+	if r.entry == nil || r.entry.known {
+		return nil
+	}
+	cmd := Cmd{args: r.args}
+	err := c.resolveCmd(ctx, &cmd, true)
+	r.setEntry(cmd.entry)
+	return err
+}
+
+// resolve gives the unknown commands in cmd the server's description. Without wait it uses only
+// cached ones, looks the others up in the background and never fails.
+func (c *Client) resolve(ctx context.Context, cmd fdengine.Command, wait bool) error {
+	switch v := cmd.(type) {
+	case *Cmd:
+		return c.resolveCmd(ctx, v, wait)
+	case *Tx:
+		return c.resolveAll(ctx, v.cmds, wait && v.timeout <= 0)
+	}
+	return nil
+}
+
+// resolveBatch is resolve for DoBatch. It fills errs if it fails.
+func (c *Client) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	err := c.resolveAll(ctx, cmds, true)
+	if err == nil || c.router != nil { // other shards may be available
+		return nil
+	}
+	for i := range min(len(errs), len(cmds)) {
+		errs[i] = err
+	}
+	return err
+}
+
+func (c *Client) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
+	if !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && !cmd.described().known }) {
+		return nil
+	}
+	// A lookup for one command must not make another miss its deadline.
+	wait = wait && !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && (cmd.timeout > 0 || cmd.fast) })
+	for _, cmd := range cmds {
+		if err := c.resolveCmd(ctx, cmd, wait); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
+	if cmd == nil || cmd.described().known || !cmd.args.worded {
+		return nil
+	}
+	var room [maxName]byte
+	name := appendUpper(room[:0], cmd.args.bytes(0))
+	if len(name) == 0 {
+		return nil
+	}
+	if cmd.args.more != nil {
+		cmd.args.more.waited = 0
+	}
+	d := c.options.peer.commands.get(name)
+	if now := time.Now(); d == nil || now.After(d.expires) {
+		key, _ := cmd.Key()
+		q := &infoQuery{client: c.MasterOf(key), name: string(name), old: d}
+		if wait && (d == nil || d.entry == nil) {
+			var err error
+			if d, err = q.run(ctx, cmd.timeout, cmd.fast); err != nil {
+				return err
+			}
+			cmd.args.others().waited = time.Since(now)
+		} else {
+			q.start()
+		}
+	}
+	if d != nil {
+		cmd.entry = d.entryFor(&cmd.args)
+	}
+	return nil
+}
+
+// infoQuery is one COMMAND INFO on a shared connection.
+type infoQuery struct {
+	client *Client
+	name   string
+	old    *description // in the catalog; may be nil
+	cmd    Cmd
+}
+
+// safe reports whether a handshake has shown that the peer tolerates COMMAND. Some proxies disconnect.
+func (q *infoQuery) safe() bool { return q.connected() && !q.client.options.peer.load().bare }
+
+func (q *infoQuery) connected() bool {
+	select {
+	case <-q.client.engine.Ready():
+		return true
+	default:
+		return false
+	}
+}
+
+func (q *infoQuery) request() *Cmd {
+	return q.cmd.Reset("COMMAND").Arg("INFO").Arg(q.name).WithBudget(1)
+}
+
+// run waits for the description, which is nil if the command should go ahead without one.
+func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (*description, error) {
+	ctx, cancel := within(ctx, timeout)
+	defer cancel()
+	var err error
+	send := func(cmd *Cmd) {
+		cmd.fast = fast
+		err = q.client.engine.Do(ctx, cmd)
+	}
+	if !q.connected() {
+		send(Ping())
+	}
+	if fdengine.FateOf(err) == carry.Answered && q.safe() {
+		send(q.request())
+	}
+	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // perhaps only this shard is gone
+		return d, nil
+	}
+	return nil, withFate(ctx, carry.NotSent, err)
+}
+
+// start begins a background lookup, unless one is under way.
+func (q *infoQuery) start() {
+	if !q.safe() {
+		return
+	}
+	if q.old == nil {
+		if q.old = new(description); !q.client.options.peer.commands.put(q.name, nil, q.old) {
+			return
+		}
+	}
+	if !q.old.pending.Swap(true) && q.client.engine.TrySubmit(q.request(), q) != nil {
+		q.old.pending.Store(false)
+	}
+}
+
+// Complete implements fdengine.Completion.
+func (q *infoQuery) Complete(_ fdengine.Command, err error) {
+	q.store(err)
+	q.old.pending.Store(false)
+}
+
+// store caches the outcome. It returns nil if the server was not reached.
+func (q *infoQuery) store(err error) *description {
+	if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
+		return nil
+	}
+	d := &description{expires: time.Now().Add(describedFor)}
+	if q.old != nil { // a failed refresh loses nothing
+		d.entry, d.subs = q.old.entry, q.old.subs
+	}
+	if err == nil && q.cmd.replied() {
+		if infos, err := command.Parse(q.cmd.reply); err == nil {
+			d = newDescription(infos)
+		}
+	}
+	q.client.options.peer.commands.put(q.name, q.old, d)
+	return d
+}
+
+// withFate turns the error of an auxiliary request into that of the caller's command. It keeps the
+// class and cause, and drops the request's own fate.
+func withFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
+	e := &fdengine.CallError{Fate: fate, Cause: err}
+	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {
+		e.Class, e.Cause = inner.Class, inner.Cause
+	}
+	if context.Cause(ctx) == fdengine.ErrTimeout {
+		e.Class = fdengine.ErrTimeout
+	}
+	return e
+}
