@@ -122,6 +122,7 @@ var scenarios = []struct {
 	{"scale-in from four shards", false, func(r *rig) {
 		c := r.cluster()
 		fourth := c.Add(nil)
+		c.Add(fourth)
 		c.MoveSlots(0, 999, c.Nodes[0], fourth)
 		r.begin(single)
 		r.inFlight = r.owed()
