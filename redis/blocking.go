@@ -27,10 +27,13 @@ func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Blocking(ctx, cmd) })
 	}
+	if err := c.resolve(ctx, cmd, true); err != nil {
+		return err
+	}
 	if err := cmd.checkOwn(false); err != nil {
 		return notSent(nil, err)
 	}
-	ctx, cancel := within(ctx, cmd.timeout)
+	ctx, cancel := within(ctx, cmd.Spec().Timeout)
 	defer cancel()
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err == nil {

@@ -28,6 +28,7 @@ var (
 // It belongs to one goroutine at a time.
 type Conn struct {
 	router  *router // of a cluster, until there was a first command: nothing else is set then
+	cluster *router // set if a cluster client lent it, not one of its Masters
 	client  *Client
 	conn    *pool.Conn
 	stream  *respConn
@@ -67,6 +68,9 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.over {
 		return notSent(nil, errTxDone)
 	}
+	if err := c.admit(ctx, cmd); err != nil {
+		return err
+	}
 	switch v := cmd.(type) {
 	case *Cmd:
 		if err := v.checkOwn(true); err != nil {
@@ -100,12 +104,27 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 			return fmt.Errorf("%w: %w", ErrTxAborted, err)
 		}
 		return err
-	case *wrappedScript:
+	case *wrappedScript, *guardedCmd:
 		c.wrote = true
 		return c.run(ctx, v, 0)
 	}
 	c.dirty, c.wrote = true, true // nobody knows what it leaves behind
 	return c.run(ctx, cmd, 0)
+}
+
+// admit looks up unknown commands, and refuses those that this master alone cannot serve correctly.
+func (c *Conn) admit(ctx context.Context, cmd fdengine.Command) error {
+	if c.closed || c.places == nil || c.stale() {
+		return nil
+	}
+	if err := c.client.resolve(ctx, cmd, true); err != nil {
+		return err
+	}
+	err := c.cluster.checkPinned(ctx, c.client, cmd)
+	if c.watches && c.client.elsewhere(err) {
+		return fmt.Errorf("%w: %w", ErrTxAborted, err)
+	}
+	return err
 }
 
 // bind borrows the connection from the master that serves cmd.
@@ -114,10 +133,13 @@ func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 	if err := c.router.learned(ctx); err != nil {
 		return err
 	}
+	if err := c.router.any().resolve(ctx, cmd, true); err != nil {
+		return err
+	}
 	return c.router.on(cmd, func(master *Client) error {
 		lent, err := master.leases.take(ctx, master.leases.lent, "Lent", &since)
 		if err == nil {
-			lent.single = c.single
+			lent.single, lent.cluster = c.single, c.router
 			*c = *lent
 		}
 		return err

@@ -25,6 +25,7 @@ func (c *Client) follow(ctx context.Context, f firstCommand) (*Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+		conn.cluster = c.router
 		sent := time.Now()
 		if err = f.run(ctx, conn); err == nil {
 			return conn, nil
@@ -88,6 +89,8 @@ func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 	cmd := f.cmd
 	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.script && conn.client.pool.router != nil {
 		cmd, _ = routed(script, nil) // tells a redirect from the script's own error
+	} else if conn.cluster != nil && slotGuard(cmd) != nil {
+		cmd, _ = routed(cmd, nil)
 	}
 	err = errNoReturn // a callback may end the goroutine
 	defer func() {

@@ -66,6 +66,9 @@ func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOpti
 	if err := o.Validate(); err != nil {
 		return acks, notSent(nil, err)
 	}
+	if err := c.resolve(ctx, cmd, true); err != nil {
+		return acks, err
+	}
 	timeout, err := checkWrite(cmd)
 	if err != nil {
 		return acks, notSent(nil, err)
@@ -91,11 +94,11 @@ func checkWrite(cmd fdengine.Command) (time.Duration, error) {
 	switch v := cmd.(type) {
 	case *Cmd:
 		if err := v.checkOwn(false); err != nil || v.mayWrite() {
-			return v.timeout, err
+			return v.Spec().Timeout, err
 		}
 	case *Tx:
 		if slices.ContainsFunc(v.cmds, (*Cmd).mayWrite) {
-			return v.timeout, nil
+			return v.Spec().Timeout, nil
 		}
 	}
 	return 0, errNotAWrite
