@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // KEYS uses the same matcher as PSUBSCRIBE.
 func TestPatternsAreClassifiedAsTheServerMatchesThem(t *testing.T) {
