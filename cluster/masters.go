@@ -16,6 +16,9 @@ type Role struct {
 	Primary bool   // it is the primary itself
 	Master  string // else the address of the one that it follows, as it announces it; "" = nobody
 	Term    uint64 // of that primary; 0 = these servers have none
+	// Lineage holds IDs of the server's process and replication history; any may be empty. A server
+	// that shares one with the last primary is preferred to a server that shares none.
+	Lineage [3]string
 }
 
 // MastersOptions configure Masters. Addrs and Ask are required.
@@ -32,14 +35,15 @@ type MastersOptions struct {
 }
 
 // Masters finds the primary among several servers. It asks all of them at once, when somebody needs
-// to know. The highest term is right; of equals the one that was found last, then the first of the
-// list. A server that no one listed is found when a replica names it. All methods are safe for
-// concurrent use.
+// to know. The highest term is right; of equals the one that was found last, then the one with most
+// replicas, then the first of the list. A server that no one listed is found when a replica names it.
+// All methods are safe for concurrent use.
 type Masters struct {
-	o      MastersOptions
-	rounds rounds[string]
-	known  atomic.Pointer[string]
-	term   uint64 // of the known one; owned by the goroutine
+	o       MastersOptions
+	rounds  rounds[string]
+	known   atomic.Pointer[string]
+	term    uint64    // of the known one; owned by the goroutine
+	lineage [3]string // likewise
 }
 
 // NewMasters starts Masters, which asks nothing before the first Find.
@@ -80,8 +84,11 @@ func (m *Masters) ask(ctx context.Context) (string, time.Duration, error) {
 		r.Master = Announced(r.Master, addr, m.o.Map)
 		return r, err
 	}, func(all []said[Role]) bool {
-		return slices.ContainsFunc(all, func(s said[Role]) bool { return s.err == nil && s.answer.Primary && s.answer.Term >= m.term })
+		return slices.ContainsFunc(all, func(s said[Role]) bool {
+			return s.err == nil && s.answer.Primary && s.answer.Term >= m.term && (m.lineage == [3]string{} || m.continues(s))
+		})
 	})
+	m.rejectForeign(all)
 	known := *m.known.Load()
 	addr, term := primary(m.o.Addrs, all, known, m.term)
 	if addr != "" {
@@ -92,6 +99,9 @@ func (m *Masters) ask(ctx context.Context) (string, time.Duration, error) {
 		}
 		m.known.Store(&addr)
 		m.term = term
+		if i := slices.Index(m.o.Addrs, addr); i >= 0 {
+			m.lineage = all[i].answer.Lineage
+		}
 		return addr, never, nil
 	}
 	if found, why := answers(all); len(found) == 0 {
@@ -103,8 +113,14 @@ func (m *Masters) ask(ctx context.Context) (string, time.Duration, error) {
 // primary is the decision: the address of the primary and its term; "" when there is none. all[i] is
 // what addrs[i] said.
 func primary(addrs []string, all []said[Role], known string, least uint64) (addr string, term uint64) {
+	support := map[string]int{known: len(all) + 1} // a lagging replica must not lead back to an old primary
+	for _, s := range all {
+		if s.err == nil {
+			support[s.answer.Master]++
+		}
+	}
 	better := func(a string, t uint64) bool {
-		return t >= least && (addr == "" || t > term || t == term && a == known)
+		return t >= least && (addr == "" || t > term || t == term && support[a] > support[addr])
 	}
 	for i, s := range all {
 		if s.err == nil && s.answer.Primary && better(addrs[i], s.answer.Term) {

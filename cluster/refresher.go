@@ -32,13 +32,17 @@ type RefresherOptions struct {
 // random. Rounds are at least 100 ms apart, longer in large clusters, and delayed at random.
 //
 // An answer that covers fewer slots than the topology in use comes from a node that does not know
-// all of the cluster, so it is dropped, unless no better one has come for 10 s. All methods are safe
-// for concurrent use.
+// all of the cluster, so it is dropped, unless no better one has come for 10 s. An answer that has no
+// node in common with it comes from another cluster, and is dropped as long as a known node answers.
+// All methods are safe for concurrent use.
 type Refresher struct {
 	o      RefresherOptions
 	rounds rounds[Topology]
-	worse  doubt // owned by the goroutine, as seeds is
-	seeds  bool  // no known node has answered: ask the seeds
+
+	// Owned by the goroutine.
+	worse   doubt // about answers that cover fewer slots
+	foreign doubt // about a seed in another cluster
+	lost    bool  // no member answered in the last round: ask the seeds and all known nodes
 
 	mu struct {
 		sync.Mutex
@@ -111,14 +115,24 @@ func (r *Refresher) ask(ctx context.Context) (_ Topology, again time.Duration, e
 
 	const soon = time.Second
 	var all []said[Topology]
+	var asked []string
 	if named != "" {
-		all = r.askAll(ctx, []string{named}, 500*time.Millisecond)
+		asked = []string{named}
+		all = r.askAll(ctx, old, asked, 500*time.Millisecond)
 	}
 	if !complete(all) {
-		all = append(all, r.askAll(ctx, r.others(old, named), 2*time.Second)...)
+		others := r.others(old, named)
+		asked, all = append(asked, others...), append(all, r.askAll(ctx, old, others, 2*time.Second)...)
 	}
 	found, why := answers(all)
-	r.seeds = len(found) == 0 && !r.seeds
+	if len(found) == 0 && r.lost {
+		if next, ok := r.replacement(old, asked, all); ok {
+			found = []Topology{next}
+		}
+	} else {
+		r.foreign = doubt{}
+	}
+	r.lost = len(found) == 0 || !old.related(found[0])
 	if len(found) == 0 {
 		return old, soon, why
 	}
@@ -134,7 +148,7 @@ func (r *Refresher) ask(ctx context.Context) (_ Topology, again time.Duration, e
 		if err := r.change(old, next); err != nil {
 			return old, soon, err
 		}
-		old = next
+		old, r.lost = next, false
 	}
 	return old, 30 * time.Second, nil
 }
@@ -151,8 +165,9 @@ func (r *Refresher) change(old, next Topology) error {
 	return nil
 }
 
-// askAll asks addrs, and makes of the addresses that they announce those to dial.
-func (r *Refresher) askAll(ctx context.Context, addrs []string, limit time.Duration) []said[Topology] {
+// askAll asks addrs, and makes of the addresses that they announce those to dial. An answer that is
+// unrelated to old comes with errForeign.
+func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, limit time.Duration) []said[Topology] {
 	return askAll(ctx, addrs, limit, func(ctx context.Context, addr string) (Topology, error) {
 		t, err := r.o.Ask(ctx, addr)
 		if err != nil {
@@ -165,7 +180,10 @@ func (r *Refresher) askAll(ctx context.Context, addrs []string, limit time.Durat
 				rows[i].Nodes[j].Addr = Announced(n.Addr, addr, r.o.Map)
 			}
 		}
-		return NewTopology(rows), nil
+		if t = NewTopology(rows); !old.related(t) {
+			return t, errForeign
+		}
+		return t, nil
 	}, complete)
 }
 
@@ -174,18 +192,22 @@ func complete(all []said[Topology]) bool {
 	return slices.ContainsFunc(all, func(s said[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// others picks whom to ask: three at random of the known nodes, or of the seeds.
+// others picks the nodes to ask: three at random of the known nodes, or at first of the seeds. After
+// a round without an answer it is all seeds and up to MaxAddrs known nodes.
 func (r *Refresher) others(t Topology, named string) []string {
-	var addrs []string
-	for _, s := range t.shards {
-		addrs = append(addrs, s.Addrs()...)
-	}
-	if len(addrs) == 0 || r.seeds {
+	addrs := t.addrs()
+	if len(addrs) == 0 {
 		addrs = slices.Clone(r.o.Seeds)
+	}
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	limit := 3
+	if r.lost {
+		addrs = append(addrs[:min(MaxAddrs, len(addrs))], r.o.Seeds...)
+		slices.Sort(addrs)
+		addrs, limit = slices.Compact(addrs), len(addrs)
 	}
 	if len(addrs) > 1 {
 		addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == named })
 	}
-	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	return addrs[:min(3, len(addrs))]
+	return addrs[:min(limit, len(addrs))]
 }

@@ -37,6 +37,9 @@ type SentinelOptions struct {
 	// Moved is called with the address of the master when that is another one than before, one call at
 	// a time, before Find returns it: for pool.Pool.Moved. It must not wait for a Find.
 	Moved func(addr string)
+	// Role asks the data server at addr for its role, when epochs cannot decide: the Sentinels
+	// disagree within one epoch, or report a lower one. It is called like Ask. nil: nobody is asked.
+	Role func(ctx context.Context, addr string) (Role, error)
 }
 
 // Sentinel finds the master that Redis Sentinels name. One goroutine asks all of them at once: for
@@ -45,8 +48,8 @@ type SentinelOptions struct {
 //
 // The highest epoch is right. An answer below the epoch that is known comes from a Sentinel that was
 // restarted or cut off. It leads back to an old master, whose writes get lost, so the known master
-// stays, unless most Sentinels have said so for a minute: then they were set up anew. All methods are
-// safe for concurrent use.
+// stays, unless most Sentinels have said so for a minute, or for 2 s during which the known master did
+// not serve: then they were rebuilt. All methods are safe for concurrent use.
 type Sentinel struct {
 	o      SentinelOptions
 	rounds rounds[[]string]
@@ -59,6 +62,8 @@ type Sentinel struct {
 	known   atomic.Pointer[string] // the address that Find has returned last; "" once the master has moved
 	epoch   uint64                 // of them
 	lower   doubt
+	dead    doubt    // about a lower epoch while the known master does not serve
+	group   []string // the Sentinels of this deployment, as they name each other
 }
 
 // NewSentinel starts a Sentinel, which asks nothing before the first Find or Refresh.
@@ -152,6 +157,7 @@ func (s *Sentinel) ask(ctx context.Context) (_ []string, again time.Duration, er
 		return 2*len(found) > voters
 	}
 	all := askAll(ctx, addrs, 2*time.Second, s.askOne, most)
+	s.rejectForeign(addrs, all)
 	s.learn(addrs, all)
 	found, why := answers(all)
 	if len(found) == 0 {
@@ -160,8 +166,20 @@ func (s *Sentinel) ask(ctx context.Context) (_ []string, again time.Duration, er
 	s.offer(addrs, all)
 	masters, epoch, down := elect(found, s.masters)
 	lower, majority := epoch < s.epoch, most(all)
-	if stayed := s.lower.believe(lower && majority, time.Minute); lower && !(majority && stayed) {
+	stayed := s.lower.believe(lower && majority, time.Minute)
+	gone := lower && majority && s.o.Role != nil && s.serving(ctx, s.masters) < 0
+	gone = s.dead.believe(gone, 2*time.Second) && gone
+	confirmed := len(found) >= voters && slices.Equal(masters, s.masters) // only the epoch was reset
+	if lower && !(majority && stayed) && !gone && !confirmed {
 		return s.masters, soon, nil
+	}
+	again = 10 * time.Second
+	if len(masters) > 1 { // a failover is spreading, and the epochs may be unreadable
+		again = soon
+		if s.o.Role != nil {
+			i := max(s.serving(ctx, masters), 0)
+			masters, down = masters[i:i+1], down && i == 0
+		}
 	}
 	if len(s.masters) > 0 && s.masters[0] != masters[0] && s.o.Moved != nil {
 		s.known.Store(new(string)) // no dial may lead back: the old one serves for seconds more
@@ -173,7 +191,14 @@ func (s *Sentinel) ask(ctx context.Context) (_ []string, again time.Duration, er
 	if down {
 		return nil, soon, fmt.Errorf("%w: Sentinels say that the master %s is down", ErrClusterNotReady, masters[0])
 	}
-	return masters, 10 * time.Second, nil
+	return masters, again, nil
+}
+
+// serving returns the index of the first of addrs that reports to be a primary, or -1.
+func (s *Sentinel) serving(ctx context.Context, addrs []string) int {
+	primary := func(s said[Role]) bool { return s.err == nil && s.answer.Primary }
+	all := askAll(ctx, addrs, 2*time.Second, s.o.Role, func(all []said[Role]) bool { return primary(all[0]) })
+	return slices.IndexFunc(all, primary)
 }
 
 // askOne asks one Sentinel, and makes of the addresses that it announces those to dial.
@@ -209,6 +234,10 @@ func (s *Sentinel) learn(addrs []string, all []said[Master]) {
 	}
 	if len(learned) > 0 {
 		s.learned = learned
+		return
+	}
+	for addr := range s.learned { // those that are gone must not count towards a majority
+		s.learned[addr] = all[slices.Index(addrs, addr)].err == nil
 	}
 }
 

@@ -1,0 +1,68 @@
+package cluster_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+)
+
+func TestANodeOfAnotherClusterDoesNotOverrideTheKnownNodes(t *testing.T) {
+	const foreign = "x=0-16383"
+	for name, tc := range map[string]struct {
+		views map[string]string
+		want  string
+	}{
+		"the others answer":       {map[string]string{"a:1": foreign, "a2:1": failed, "b:1": failed, "b2:1": failed}, "a2"},
+		"one other answers":       {map[string]string{"a:1": foreign, "s:1": foreign, "b2:1": failed}, "a2"},
+		"the others are down":     {map[string]string{"a:1": foreign}, "a"},
+		"the others are halted":   {map[string]string{"s:1": foreign, "a:1": foreign, "a2:1": "hang", "b:1": "hang", "b2:1": "hang"}, "a"},
+		"the cluster was rebuilt": {everywhere(foreign, ""), "x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
+				n.set(tc.views)
+				for range 20 {
+					r.Refresh("a:1")
+					time.Sleep(time.Second)
+				}
+				require.Equal(t, tc.want, masters(r.Topology(), 0))
+			})
+		})
+	}
+}
+
+// Many deployments use the same master name, and their epochs are unrelated.
+func TestASentinelOfAnotherDeploymentDoesNotOverrideTheKnownOnes(t *testing.T) {
+	for _, fromStart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var reused, down atomic.Bool
+			reused.Store(fromStart)
+			ours := []string{"s1:1", "s2:1", "s3:1"}
+			finder := cluster.NewSentinel(cluster.SentinelOptions{Sentinels: ours, Ask: func(_ context.Context, addr string) (cluster.Master, error) {
+				switch {
+				case addr == "s1:1" && reused.Load(), addr[0] == 'x':
+					return cluster.Master{Addr: "other:1", Epoch: 99, Sentinels: []string{"x2:1", "x3:1"}}, nil
+				case down.Load():
+					return cluster.Master{}, errRefused
+				}
+				return cluster.Master{Addr: "a:1", Epoch: 5, Sentinels: ours}, nil
+			}})
+			defer finder.Close()
+			for range 3 {
+				addr, err := finder.Find(t.Context(), true)
+				require.NoError(t, err)
+				require.Equal(t, "a:1", addr)
+				reused.Store(true)
+			}
+			down.Store(true)
+			_, err := finder.Find(t.Context(), true)
+			require.ErrorIs(t, err, errRefused)
+		})
+	}
+}
