@@ -2,14 +2,17 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -21,7 +24,12 @@ func (o Options) sentinel() Options {
 	return o
 }
 
-// hearSentinel waits until a Sentinel tells of a failover, for cluster.Sentinel.
+const (
+	sentinelPing    = time.Second     // of silence on the subscription, before a PING
+	sentinelSilence = 3 * time.Second // before the subscription is replaced
+)
+
+// hearSentinel waits until a Sentinel announces a failover or stops answering, for cluster.Sentinel.
 func (o Options) hearSentinel(ctx context.Context, addr string) error {
 	o = o.sentinel()
 	o.Addr, o.find = addr, nil
@@ -30,13 +38,19 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 		return err
 	}
 	defer p.Close()
-	c, err := p.Lease(ctx)
+	dialing, cancel := context.WithTimeout(ctx, sentinelSilence)
+	defer cancel()
+	c, err := p.Lease(dialing)
 	if err != nil {
+		if dialing.Err() != nil {
+			return nil
+		}
 		return err
 	}
 	defer p.Remove(c, nil)
 	defer context.AfterFunc(ctx, func() { _ = c.Abort() })()
-	silent := time.AfterFunc(2*time.Second, func() { _ = c.Abort() })
+	var timedOut atomic.Bool
+	silent := time.AfterFunc(sentinelSilence, func() { timedOut.Store(true); _ = c.Abort() })
 	defer silent.Stop()
 	// The Sentinel that leads a failover says +promoted-slave when the new primary serves, and +switch-master when all
 	// replicas follow that, which may take long. The others say +switch-master as soon as they know.
@@ -45,12 +59,18 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 	if _, err := c.Write(req); err != nil {
 		return err
 	}
+	ping := time.AfterFunc(sentinelPing, func() { // if the write fails, so does the read
+		_ = panics.Catch("conn.Write", func() error { _, err := c.Write(Ping().appendTo(nil)); return err })
+	})
+	defer ping.Stop()
 	s, subscribed := o.stream(c), false
 	for {
 		frame, _, err := s.frame()
+		silent.Reset(sentinelSilence) // a denied PING is a sign of life too
+		ping.Reset(sentinelPing)
 		refused, p := errorOf(frame), parts(frame)
 		switch {
-		case err != nil && subscribed:
+		case err != nil && (subscribed || timedOut.Load()):
 			return nil
 		case err != nil:
 			return err
@@ -58,17 +78,17 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 			return refused
 		case string(p[0]) == "subscribe":
 			subscribed = true
-			silent.Stop()
 		case string(p[0]) == "message" && slices.Contains(strings.Fields(string(p[2])), o.MasterName):
 			return nil // others are about other masters
 		}
 	}
 }
 
-// askSentinel asks a Sentinel for the master, for cluster.Sentinel.
+// askSentinel asks a Sentinel for the master, for cluster.Sentinel. Only
+// GET-MASTER-ADDR-BY-NAME is required; the other commands add the epoch and the other Sentinels.
 func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, error) {
 	m, err := ask(ctx, o.sentinel(), addr, func(m *cluster.Master) []step {
-		return []step{{name: "SENTINEL MASTER", args: []any{o.MasterName}, read: func(reply []byte) error {
+		return []step{{name: "SENTINEL MASTER", spare: true, args: []any{o.MasterName}, read: func(reply []byte) error {
 			r := resp.NewReader(reply)
 			fields, err := stringMap(&r)
 			m.Addr = net.JoinHostPort(fields["ip"], fields["port"])
@@ -78,7 +98,9 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 		}}, {name: "SENTINEL GET-MASTER-ADDR-BY-NAME", args: []any{o.MasterName}, read: func(reply []byte) error {
 			// Until a failover has ended the reply above has the new epoch and the old address, this one the new address.
 			r := resp.NewReader(reply)
-			if n, err := r.Array(); err != nil || n != 2 {
+			if n, err := r.Array(); errors.Is(err, resp.ErrNull) {
+				return pool.Permanent(&ServerError{Code: "ERR", Message: "No such master with that name"}) // as SENTINEL MASTER replies
+			} else if err != nil || n != 2 {
 				return err
 			}
 			host, err := r.Text()
@@ -90,7 +112,7 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 				m.Addr, m.Down = now, false
 			}
 			return err
-		}}, {name: "SENTINEL SENTINELS", args: []any{o.MasterName}, read: func(reply []byte) error {
+		}}, {name: "SENTINEL SENTINELS", spare: true, args: []any{o.MasterName}, read: func(reply []byte) error {
 			r := resp.NewReader(reply)
 			n, err := r.Array()
 			for ; n > 0 && err == nil; n-- {
