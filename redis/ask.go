@@ -3,10 +3,8 @@ package redis
 import (
 	"context"
 	"errors"
-	"iter"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // Doer sends a command and waits for its reply, as a Client, a Stream and a Conn do.
@@ -30,37 +28,4 @@ func Ask[T any](ctx context.Context, d Doer, cmd *Cmd, read func(*Cmd) (T, error
 		err = &fdengine.CallError{Fate: fdengine.Answered, Cause: err}
 	}
 	return v, err
-}
-
-// Keys goes through the keys that match a pattern, as SCAN does: one that is there all the time
-// comes at least once. An error comes last, without a key.
-func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for cursor := "0"; ; {
-			scan := NewCmd("SCAN", cursor, "MATCH", pattern, "COUNT", 1000)
-			keys, err := Ask(ctx, d, scan, func(c *Cmd) ([]string, error) {
-				return As(c, func(r *resp.Reader) (keys []string, err error) {
-					if _, err = r.Array(); err == nil {
-						cursor, err = r.Text()
-					}
-					if err == nil {
-						keys, err = sliceOf(r, (*resp.Reader).Array, (*resp.Reader).Text)
-					}
-					return keys, err
-				})
-			})
-			if err != nil {
-				yield("", err)
-				return
-			}
-			for _, key := range keys {
-				if !yield(key, nil) {
-					return
-				}
-			}
-			if cursor == "0" {
-				return
-			}
-		}
-	}
 }

@@ -32,14 +32,12 @@ import (
 //
 // All masters are written to and read from; replicas are not. The user needs the right to CLUSTER SLOTS,
 // and to MULTI and EXEC for scripts to follow a slot that has moved: else the redirect is their answer.
+// A DB other than 0 needs Valkey 9 with cluster-databases; on other servers commands fail at once.
 func NewCluster(o Options) (*Client, error) {
 	if o.Addr != "" && len(o.Addrs) == 0 {
 		o.Addrs, o.Addr = []string{o.Addr}, ""
 	}
 	err := o.Validate()
-	if o.DB != 0 {
-		err = errors.Join(err, fmt.Errorf("redis: DB is %d, a cluster has 0 only", o.DB))
-	}
 	if o.MasterName != "" {
 		err = errors.Join(err, errors.New("redis: MasterName is for Sentinels, a cluster has none"))
 	}
@@ -54,6 +52,7 @@ func NewCluster(o Options) (*Client, error) {
 	}
 	c := &Client{options: o.sealed(), done: make(chan struct{})}
 	c.options.peer = o.newPeer()
+	c.options.cursors = new(cursorLog)
 	c.leases = newLeases(c, nil)
 	c.router = newRouter(c.options)
 	go func() {
@@ -100,8 +99,9 @@ type router struct {
 	}
 	mu struct {
 		sync.Mutex
-		open   map[*Client]struct{} // also those of shards that are gone, until they have ended
-		closed bool                 // no more are made
+		open    map[*Client]struct{} // also those of shards that are gone, until they have ended
+		retired Stats                // the counters of clients that have ended
+		closed  bool                 // no more are made
 	}
 	ended sync.WaitGroup // clients
 }
@@ -148,14 +148,12 @@ func (r *router) newClient(target string) *Client {
 	if err != nil {
 		panic(err) // NewCluster has validated them
 	}
-	for slices.ContainsFunc(slices.Collect(maps.Keys(r.mu.open)), func(other *Client) bool { return other.number == c.number }) {
-		c.number++
-	}
 	r.mu.open[c] = struct{}{}
 	r.ended.Go(func() {
 		<-c.Done()
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		r.mu.retired.addCounters(c.Stats())
 		delete(r.mu.open, c)
 	})
 	return c

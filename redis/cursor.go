@@ -1,10 +1,34 @@
 package redis
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
 )
+
+// ErrScanInterrupted means that a SCAN, HSCAN, SSCAN or ZSCAN could miss elements because of a
+// failover, restart or slot migration. A cursor is valid only on the server process that issued it.
+// Start again from cursor 0.
+var ErrScanInterrupted = errors.New("redis: scan interrupted")
+
+func scanInterrupted(why string) error {
+	return &fdengine.CallError{Fate: fdengine.Answered, Cause: fmt.Errorf("%w: %s", ErrScanInterrupted, why)}
+}
+
+func errServerChanged() error {
+	return scanInterrupted("the cursor was issued by another server process")
+}
 
 // cursorCommand returns cmd if it is a SCAN, HSCAN, SSCAN or ZSCAN, and otherwise nil.
 func cursorCommand(cmd fdengine.Command) *Cmd {
@@ -21,10 +45,149 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	return nil
 }
 
-// scan is Do for a command with a cursor.
+// scan is Do for a command with a cursor. It fails if the page does not come from the server process
+// that issued the cursor.
 func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
-	if c.router != nil {
-		return c.router.do(ctx, cmd)
+	at := 2 // the index of the cursor
+	if isWord(cmd.args.bytes(0), "SCAN") {
+		at = 1
 	}
-	return c.engine.Do(ctx, cmd)
+	malformed := cmd.check() != nil || cmd.args.count() <= at
+	switch {
+	case c.router != nil && at == 1:
+		return c.router.scan(ctx, cmd)
+	case c.router != nil && malformed:
+		return c.router.do(ctx, cmd)
+	case malformed:
+		return c.engine.Do(ctx, cmd)
+	}
+	key, _ := cmd.Key()
+	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.bytes(at))}
+	issuer := c.options.cursors.issuer(cursor)
+	it, _ := ctx.Value(iterationKey{}).(*iteration)
+	if it != nil {
+		issuer = it.server
+	}
+	var server string
+	send := func(master *Client) (err error) {
+		server, err = master.doIdentified(ctx, cmd, func() bool {
+			r := resp.NewReader(cmd.reply)
+			cursor.value, _ = readCursor(&r)
+			return issuer != "" || cursor.value != "0" // a scan of one page needs no check
+		})
+		return err
+	}
+	var err error
+	if c.router != nil {
+		err = c.router.on(cmd, send)
+	} else {
+		err = send(c)
+	}
+	switch {
+	case err != nil:
+	case issuer != "" && issuer != server:
+		err = errServerChanged()
+		cmd.fail(err)
+	case it != nil:
+		it.server = server
+	case cursor.value != "0":
+		c.options.cursors.record(cursor, server)
+	}
+	return err
+}
+
+// maxCursors is how many recent cursors a client remembers at least, for callers that run their own
+// loop over Do. An unknown cursor is sent unchecked.
+const maxCursors = 4096
+
+// issuedCursor is a cursor with the hash of its key.
+type issuedCursor struct {
+	key   uint64
+	value string
+}
+
+// cursorLog remembers which server process issued which cursor.
+type cursorLog struct {
+	server atomic.Pointer[serverIdentity] // of the shared connection, when last asked
+	mu     struct {
+		sync.Mutex
+		recent, older map[issuedCursor]string
+	}
+}
+
+// serverIdentity names the process behind a connection.
+type serverIdentity struct {
+	conn *pool.Conn
+	id   string
+}
+
+func (l *cursorLog) issuer(c issuedCursor) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return cmp.Or(l.mu.recent[c], l.mu.older[c])
+}
+
+func (l *cursorLog) record(c issuedCursor, server string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.recent == nil || len(l.mu.recent) == maxCursors {
+		l.mu.older, l.mu.recent = l.mu.recent, map[issuedCursor]string{}
+	}
+	l.mu.recent[c] = server
+}
+
+// doIdentified sends the read-only cmd and, if needed returns true after the reply, identifies the
+// process that answered. That costs one INFO for each connection. Where INFO is denied the
+// connection stands for the process.
+func (c *Client) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (server string, err error) {
+	for range 4 {
+		sent := &locatedCmd{Cmd: cmd, master: c}
+		if err := c.engine.Do(ctx, sent); err != nil || !needed() {
+			return "", err
+		}
+		last := &sent.master.options.cursors.server
+		if known := last.Load(); known != nil && known.conn == sent.conn {
+			return known.id, nil
+		}
+		if !c.options.peer.load().bare {
+			info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay().WithTimeout(cmd.timeout), master: sent.master}
+			info.fast = cmd.fast
+			if err := sent.master.engine.Do(ctx, info); err != nil && !errors.As(err, new(*ServerError)) {
+				cmd.fail(err)
+				return "", err
+			}
+			if info.conn != sent.conn {
+				continue
+			}
+			server = infoValue(info.reply, "run_id")
+		}
+		if sent.conn != nil {
+			server = cmp.Or(server, fmt.Sprint(sent.conn.Addr(), sent.conn.Created()))
+			last.Store(&serverIdentity{sent.conn, server})
+			return server, nil
+		}
+	}
+	err = scanInterrupted("the connection was lost repeatedly")
+	cmd.fail(err)
+	return "", err
+}
+
+// locatedCmd records the master and the connection that answered a command.
+type locatedCmd struct {
+	*Cmd
+	master *Client
+	conn   *pool.Conn
+}
+
+// Verdict implements fdengine.Verdicter. It runs on the reader of each connection that replies.
+func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
+	host := ""
+	if l.conn = l.master.pool.conn.Load(); l.conn != nil {
+		host, _, _ = net.SplitHostPort(l.conn.Addr())
+	}
+	v := judge(errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))), host) // the reply to ASKING
+	if r := l.master.pool.router; r != nil && v.Then == fdengine.Reroute {
+		l.master = cmp.Or(r.masterAt(v.Hint.Addr), l.master)
+	}
+	return v
 }

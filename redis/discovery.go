@@ -1,21 +1,41 @@
 package redis
 
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
 // initDiscovery prepares c to find its primary. New calls it before it makes the pools.
 func (c *Client) initDiscovery() {
 	if c.finder = c.options.finder(c.moved); c.finder != nil {
 		c.options.find = c.finder.Find
 	}
+	c.options.roles = &roleChecker{client: c, suspect: make(chan *pool.Conn, 1)}
+	c.options.cursors = new(cursorLog)
 }
 
 // startDiscovery starts the background role checks. New calls it when c is complete.
 func (c *Client) startDiscovery() {
+	r := c.options.roles
+	ctx, cancel := context.WithCancel(context.Background())
+	r.cancel = cancel
+	if c.pool.router != nil {
+		return
+	}
+	r.running.Go(func() { r.run(ctx) })
 	if c.finder != nil {
-		go watch(c.finder.Done(), c.Masters, c.finder.Refresh)
+		r.running.Go(func() { watch(ctx.Done(), c.Masters, c.finder.Refresh) })
+		if c.options.MasterName == "" {
+			r.running.Go(func() { r.poll(ctx) })
+		}
 	}
 }
 
 // stopDiscovery stops the role checks and waits for their goroutines.
 func (c *Client) stopDiscovery() {
+	c.options.roles.cancel()
+	c.options.roles.running.Wait()
 	if c.finder != nil {
 		c.finder.Close()
 		<-c.finder.Done()
@@ -31,7 +51,7 @@ func (c *Client) RefreshTopology() {
 		c.router.refresher.Refresh("")
 	case c.pool.router != nil:
 		c.pool.router.refresher.Refresh("")
-	case c.finder != nil:
-		c.finder.Refresh()
+	default:
+		c.options.roles.trigger()
 	}
 }

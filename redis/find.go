@@ -1,17 +1,18 @@
 package redis
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
-	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -55,7 +56,7 @@ func (o Options) finder(moved func(addr string, abort bool)) finder {
 	case o.MasterName != "":
 		sentinels, _ := cluster.ParseAddrs(o.Addrs, 26379)
 		return cluster.NewSentinel(cluster.SentinelOptions{
-			Sentinels: sentinels, Map: o.Map, Ask: o.askSentinel, Listen: o.hearSentinel,
+			Sentinels: sentinels, Map: o.Map, Ask: o.askSentinel, Listen: o.hearSentinel, Role: o.askRole,
 			Moved: func(addr string) { moved(addr, true) }, // what the old one still takes is about to be lost
 		})
 	case len(o.Addrs) > 0:
@@ -68,7 +69,7 @@ func (o Options) finder(moved func(addr string, abort bool)) finder {
 // ask dials the server at addr for an answer, which the questions write where they are told.
 func ask[T any](ctx context.Context, o Options, addr string, questions func(to *T) []step) (answer T, err error) {
 	to := new(T)
-	o.Addr, o.find = addr, nil
+	o.Addr, o.find, o.roles = addr, nil, nil
 	p, err := pool.New(o.pool(questions(to)...))
 	if err != nil {
 		return answer, err
@@ -82,14 +83,45 @@ func ask[T any](ctx context.Context, o Options, addr string, questions func(to *
 	return *to, nil
 }
 
-// askRole asks a server for its role, for cluster.Masters.
+// askRole asks a server for its role and lineage. ROLE and INFO are in the ACL category @dangerous,
+// so HELLO, which every user may send, is the fallback.
 func (o Options) askRole(ctx context.Context, addr string) (cluster.Role, error) {
-	return ask(ctx, o, addr, func(role *cluster.Role) []step {
+	role, err := ask(ctx, o, addr, func(role *cluster.Role) []step {
 		return []step{{name: "ROLE", read: func(reply []byte) (err error) {
 			*role, err = readRole(resp.NewReader(reply))
 			return err
+		}}, {name: "INFO", spare: true, read: func(reply []byte) error {
+			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
+				role.Lineage[i] = strings.TrimLeft(infoValue(reply, field), "0") // all zeros: none
+			}
+			return nil
 		}}}
 	})
+	if e, ok := errors.AsType[*ServerError](err); !ok || e.Code != "NOPERM" && !unknown(e.Message) {
+		return role, err
+	}
+	word, _ := ask(ctx, o, addr, func(word *string) []step {
+		return []step{helloQuery(func(reply []byte) { *word = helloRole(reply) })}
+	})
+	if word == "" {
+		return role, err
+	}
+	return cluster.Role{Primary: word == "master"}, nil
+}
+
+// helloQuery is a HELLO that only asks for the server's properties. It may be refused.
+func helloQuery(read func(reply []byte)) step {
+	return step{name: "HELLO", spare: true, denied: func(*ServerError) {}, read: func(reply []byte) error {
+		read(reply)
+		return nil
+	}}
+}
+
+// infoValue returns a field of a reply to INFO, or "".
+func infoValue(reply []byte, field string) string {
+	_, value, _ := bytes.Cut(reply, []byte("\n"+field+":"))
+	value, _, _ = bytes.Cut(value, []byte("\r\n"))
+	return string(value)
 }
 
 // readRole reads the reply of ROLE.
@@ -195,86 +227,4 @@ func readNode(r *resp.Reader) (node cluster.Node, err error) {
 		}
 	}
 	return node, err
-}
-
-// Open makes the Client for whatever o leads to: it asks the first of the servers that answers whether it
-// is a node of a cluster, then that is NewCluster, else New. For programs whose users say where to
-// connect. It waits for an answer as a first command would: until ctx ends, or for Engine.MaxOutage,
-// which is 5 s here by default. The error tells why the last server asked did not answer.
-func Open(ctx context.Context, o Options) (*Client, error) {
-	if err := o.Validate(); err != nil || o.MasterName != "" {
-		return New(o)
-	}
-	addrs := []string{o.Addr}
-	if o.Addr == "" {
-		addrs, _ = cluster.ParseAddrs(o.Addrs, 6379)
-	}
-	most := o.outage()
-	if o.Engine.MaxOutage == 0 {
-		most = 5 * time.Second
-	}
-	limited, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	backoff := pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax}
-	last := fmt.Errorf("nothing was heard from the server for %v", most)
-	for failures := 1; ; failures++ {
-		addr, mode, err := o.askMode(limited, addrs)
-		switch {
-		case err != nil:
-		case mode == "cluster":
-			return NewCluster(o)
-		case mode == "sentinel":
-			return nil, fmt.Errorf("redis: %s is a Sentinel: set MasterName, in a URL master_name, to the name of what it watches", addr)
-		default:
-			return New(o)
-		}
-		if limited.Err() == nil { // else it says only that the time is over
-			last = err
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil, unavailable(ended(ctx, carry.NotSent), last)
-		case limited.Err() != nil, pool.IsPermanent(err):
-			return nil, notSent(fdengine.ErrUnavailable, last)
-		}
-		select {
-		case <-time.After(backoff.Pause(failures)):
-		case <-limited.Done():
-		}
-	}
-}
-
-// askMode asks addrs in turn what they are, until one answers: standalone, cluster or sentinel, or "" from
-// who does not say.
-func (o Options) askMode(ctx context.Context, addrs []string) (addr, mode string, err error) {
-	o = o.sealed()
-	o.DB = 0 // a cluster has no other
-	for _, addr = range addrs {
-		mode, err = ask(ctx, o, addr, func(mode *string) []step {
-			return []step{{name: "HELLO", spare: true, read: func(reply []byte) error {
-				*mode, _ = readMode(resp.NewReader(reply)) // a proxy may say anything
-				return nil
-			}}}
-		})
-		if err == nil {
-			break
-		}
-	}
-	return addr, mode, err
-}
-
-// readMode reads what HELLO says of the server: standalone, cluster or sentinel.
-func readMode(r resp.Reader) (mode string, err error) {
-	n, err := r.Map()
-	for ; n > 0 && err == nil; n-- {
-		var name string
-		if name, err = r.Text(); err != nil {
-			break
-		}
-		if name == "mode" {
-			return r.Text()
-		}
-		err = r.Skip()
-	}
-	return "", err
 }

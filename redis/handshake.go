@@ -30,7 +30,8 @@ type handshake struct {
 	db       int
 	name     string
 	peer     *peer
-	tracks   bool // the server is to tell of keys that change: see Client.Cached
+	tracks   bool    // the server is to tell of keys that change: see Client.Cached
+	router   *router // the server must be a node of its cluster; nil: any will do
 
 	questions []step // behind all else, for who makes the handshake
 }
@@ -42,11 +43,16 @@ type step struct {
 	spare   bool               // the server need not know it, nor permit it
 	read    func([]byte) error // looks at a reply that is no error; nil: any will do
 	denied  func(*ServerError) // hears that it was refused, and it is asked again next time; nil: it is left out then
+	login   bool               // a HELLO with credentials
+	authed  bool               // a HELLO after a successful AUTH
 	refused bool               // so it was, and that is fine
 }
 
 // errFallback says that the server does not know HELLO or the version asked for.
 var errFallback = errors.New("redis: HELLO not supported")
+
+// errAuthFirst means that the server accepts no HELLO before AUTH.
+var errAuthFirst = errors.New("redis: AUTH must precede HELLO")
 
 // errNoTracking: with version 2 the server would agree to track and then say nothing.
 var errNoTracking = errors.New("redis: the server does not know HELLO 3, which CacheBytes in Options needs")
@@ -78,8 +84,19 @@ func (h handshake) shake(w *respConn, d *pool.Dial, known *traits) (served bool,
 		}
 		served = true
 	}
+	var node string
+	if h.router != nil {
+		h.questions = append(slices.Clip(h.questions), step{name: "CLUSTER MYID", spare: true, read: func(reply []byte) error {
+			r := resp.NewReader(reply)
+			node, _ = r.Text()
+			return nil
+		}})
+	}
 	if !known.bare || len(h.questions) > 0 {
-		if err := h.all(w, d, known); err != nil {
+		if err = h.all(w, d, known); err == nil && h.router != nil {
+			err = h.router.checkMember(w, node)
+		}
+		if err != nil {
 			return served, err
 		}
 		known.doubt = false
@@ -92,11 +109,17 @@ func (h handshake) shake(w *respConn, d *pool.Dial, known *traits) (served bool,
 func (h handshake) all(w *respConn, d *pool.Dial, known *traits) error {
 	err := errFallback
 	if h.protocol != 2 && !slices.Contains(known.refused, "HELLO") {
-		steps := []step{h.hello(d)}
-		if h.tracks {
-			steps = append(steps, step{name: "CLIENT TRACKING", args: []any{"ON", "OPTIN"}})
+		greet := func(steps ...step) error {
+			if h.tracks {
+				steps = append(steps, step{name: "CLIENT TRACKING", args: []any{"ON", "OPTIN"}})
+			}
+			return known.exchange(w, append(steps, h.session(d)...))
 		}
-		err = known.exchange(w, append(steps, h.session(d)...))
+		if err = greet(h.hello(d)); errors.Is(err, errAuthFirst) {
+			hello := h.hello(new(pool.Dial))
+			hello.authed = true
+			err = greet(append(login(d), hello)...)
+		}
 	}
 	if errors.Is(err, errFallback) && h.tracks {
 		return errNoTracking
@@ -120,7 +143,7 @@ func (h handshake) hello(d *pool.Dial) step {
 	if h.name != "" {
 		args = append(args, "SETNAME", h.name)
 	}
-	return step{name: "HELLO", args: args}
+	return step{name: "HELLO", args: args, login: login(d) != nil}
 }
 
 // login is AUTH, where there is something to say.
@@ -216,8 +239,17 @@ func (s *step) check(frame []byte, refused *ServerError) error {
 	v := judge(refused, "")
 	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS"
 	switch {
+	case s.login && refused.Code == "NOAUTH":
+		return errAuthFirst
+	case s.authed && refused.Code == "NOAUTH" && !hasPrefixFold(refused.Message, "HELLO must be called"):
+		s.refused = true // a server that knows HELLO uses those words, and then AUTH had no effect
+		return errFallback
+	case s.name == "SELECT" && hasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
+		return pool.Permanent(fmt.Errorf("redis: DB is %d, on this server a cluster has 0 only: %w", s.args[0], refused))
+	case s.name == "SELECT" && hasPrefixFold(refused.Message, "DB index is out of range"):
+		return pool.Permanent(fmt.Errorf("redis: handshake: SELECT: DB is %d, the server has no such database: %w", s.args[0], refused))
 	case state, s.name == "PING" && refused.Code == "ERR" && !unknown(refused.Message):
-	case s.name == "HELLO" && refused.Code != "NOPERM":
+	case s.name == "HELLO" && !s.spare && refused.Code != "NOPERM":
 		s.refused = true
 		return errFallback
 	case s.spare && s.denied != nil:

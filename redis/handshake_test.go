@@ -245,3 +245,28 @@ func TestAPasswordThatTheServerQuotesIsNotInTheError(t *testing.T) {
 		require.NotContains(t, err.Error(), secret)
 	}
 }
+
+// Some proxies reply NOAUTH to everything before AUTH, including a HELLO with credentials.
+func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
+	const noAuth = "-NOAUTH Authentication required.\r\n"
+	for _, afterAuth := range []string{hello3, "-ERR unknown command 'HELLO'\r\n", noAuth} {
+		authed := false
+		_, log, err := shake(t, handshake{db: 2, tracks: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+			switch authed = authed || cmd == "AUTH u p"; {
+			case !authed:
+				return noAuth
+			case strings.HasPrefix(cmd, "HELLO"):
+				return afterAuth
+			}
+			return normal(cmd)
+		})
+		require.NoError(t, err, afterAuth)
+		require.Regexp(t, "AUTH u p,HELLO 3,.*SELECT 2", strings.Join(log, ","))
+	}
+}
+
+func TestAPasswordThatIsPartOfAnErrorCodeDoesNotHideTheCode(t *testing.T) {
+	_, _, err := shake(t, handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
+	require.Equal(t, "WRONGPASS", codeOf(err))
+	require.True(t, pool.IsPermanent(err))
+}

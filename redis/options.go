@@ -43,7 +43,7 @@ type Options struct {
 	SentinelPassword string      `json:"-"`
 	SentinelTLS      *tls.Config // nil: Sentinels are reached without, whatever TLS says
 
-	DB         int    // selected in each session
+	DB         int    // selected in each session; in a cluster it needs Valkey 9 with cluster-databases
 	ClientName string // shown by CLIENT LIST; without spaces
 	Protocol   int    // 3 (default; falls back when the server has no HELLO) or 2
 
@@ -85,9 +85,12 @@ type Options struct {
 	// all other connections as well, and PingEvery for subscriptions.
 	Engine fdengine.Options
 
-	find   func(ctx context.Context, failed bool) (addr string, err error) // where the primary is, in place of Addr
-	tracks bool                                                            // the server is to tell of keys that change
-	peer   *peer                                                           // of the client; nil: each pool has its own
+	find    func(ctx context.Context, failed bool) (addr string, err error) // where the primary is, in place of Addr
+	tracks  bool                                                            // the server is to tell of keys that change
+	peer    *peer                                                           // of the client; nil: each pool has its own
+	roles   *roleChecker                                                    // of the client; nil for connections that only ask about the topology
+	tlsName string                                                          // host of a URL with several servers; see tlsFor
+	cursors *cursorLog                                                      // of the client
 }
 
 // Validate returns all faults at once, each with value and bound; never a password. Faults of
@@ -144,7 +147,10 @@ func (o Options) pool(questions ...step) pool.Options {
 	h := handshake{protocol: o.Protocol, db: o.DB, name: o.ClientName, peer: cmp.Or(o.peer, new(peer)), tracks: o.tracks, questions: questions}
 	if o.find != nil {
 		h.questions = append(h.questions, primaryOnly())
+		h.router, _ = o.Engine.Rerouter.(*router)
 		o.Addr = ""
+	} else if o.roles != nil && o.roles.client.options.find == nil {
+		o.Addr, o.find = "", o.roles.resolve
 	}
 	return pool.Options{
 		Network: o.Network, Addr: o.Addr, Find: o.find, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
@@ -171,6 +177,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 		}
 		p := newProtocol(addr, limits)
 		p.answered = true // in the handshake
+		p.watcher.roles, p.follows = o.roles, o.Engine.Rerouter == nil
 		return p
 	}
 	eo.Leaser = l
@@ -199,13 +206,16 @@ func (o Options) writeTimeout() time.Duration { return cmp.Or(o.Engine.WriteTime
 // stream makes what speaks on a connection of the second pool.
 func (o Options) stream(c *pool.Conn) *respConn {
 	w := &respConn{conn: c.Conn, scan: resp.NewScanner(o.limits()), buf: c.Unread, limit: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk)}
-	c.Unread = nil
+	w.watcher.roles, c.Unread = o.roles, nil
 	return w
 }
 
 // limits let through replies longer than the usual. A lower MaxReply fails one command only.
 func (o Options) limits() resp.Limits {
-	return resp.Limits{Bulk: max(o.Engine.MaxReply, resp.DefaultBulk)}
+	if most := o.Engine.MaxReply; most > resp.DefaultBulk { // the caller accepts whatever a server can send
+		return resp.Limits{Bulk: most, Line: most, Depth: 1 << 16, Elements: -1}
+	}
+	return resp.Limits{Bulk: resp.DefaultBulk}
 }
 
 // String names server, or servers and master, user and database.

@@ -14,6 +14,8 @@ type protocol struct {
 	scan     *resp.Scanner
 	host     string // of the server, for redirects that name only a port
 	answered bool   // a reply has been seen
+	follows  bool   // a new connection follows REDIRECT, so no Rerouter is needed
+	watcher  replyWatcher
 }
 
 // NewProtocol returns what Options.Protocol of an engine returns, for the server at addr.
@@ -36,6 +38,7 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	case n == 0:
 		return 0, need, 0, nil
 	}
+	p.watcher.observe(buf[:n], k)
 	first := !p.answered
 	p.answered = true
 	if k != resp.Refusal {
@@ -51,7 +54,13 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 
 // Verdict implements fdengine.Protocol by the table of refusals.
 func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
-	return judge(errorOf(frame), p.host)
+	e := errorOf(frame)
+	if e != nil && e.Code == "REDIRECT" && !p.follows {
+		v := redirect
+		v.Hint.Addr = redirectAddr(e.Message, p.host)
+		return v
+	}
+	return judge(e, p.host)
 }
 
 // errorOf returns the error that a whole frame is, attributes aside; nil when it is no error.
@@ -88,10 +97,12 @@ var refusals = []refusal{
 	{code: "CLUSTERDOWN", v: later},
 	{code: "NOREPLICAS", v: later},
 	{code: "UNBLOCKED", text: "client unblocked via", v: fdengine.Verdict{Ran: fdengine.RanNo}},
+	// No role change: a dedicated connection returns it, and a StreamConsumer reads again.
+	{code: "UNBLOCKED", text: "the stream key no longer exists", v: fdengine.Verdict{Then: fdengine.RetryHere}},
 	{code: "UNBLOCKED", v: notHere},
 	{code: "MOVED", v: redirect},
 	{code: "ASK", v: redirect},
-	{code: "REDIRECT", v: redirect},
+	{code: "REDIRECT", v: notHere}, // the next dial finds the primary
 	{code: "NOAUTH", v: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Retire}},
 	{code: "ERR", text: "Protocol error", v: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},
 	{code: "ERR", text: maxClients, v: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},

@@ -15,12 +15,13 @@ import (
 
 // respConn speaks request and reply on a connection that no engine owns, within its deadline.
 type respConn struct {
-	conn   net.Conn
-	scan   *resp.Scanner
-	buf    []byte       // received and not consumed
-	limit  int          // of the bytes of one frame
-	secret string       // never to appear in an error; empty: none
-	pushed func([]byte) // gets the pushes between replies; nil: nobody
+	conn    net.Conn
+	scan    *resp.Scanner
+	buf     []byte       // received and not consumed
+	limit   int          // of the bytes of one frame
+	secret  string       // never to appear in an error; empty: none
+	pushed  func([]byte) // gets the pushes between replies; nil: nobody
+	watcher replyWatcher
 }
 
 // newRespConn is for a handshake.
@@ -29,8 +30,8 @@ func newRespConn(conn net.Conn, secret string) *respConn {
 }
 
 // exchange sends all steps at once and checks their replies in order. The first error ends it at
-// once, without waiting for the rest; except errFallback, which is returned when all replies are
-// read.
+// once, without waiting for the rest; except errFallback and errAuthFirst, which are returned when
+// all replies are read.
 func (w *respConn) exchange(steps []step) error {
 	var req []byte
 	for _, s := range steps {
@@ -56,7 +57,7 @@ func (w *respConn) exchange(steps []step) error {
 		if fallback != nil {
 			continue
 		}
-		if err := s.check(frame, w.refusal(frame)); err == errFallback {
+		if err := s.check(frame, w.refusal(frame)); err == errFallback || err == errAuthFirst {
 			fallback = err
 		} else if err != nil {
 			return err
@@ -69,7 +70,11 @@ func (w *respConn) exchange(steps []step) error {
 func (w *respConn) refusal(frame []byte) *ServerError {
 	e := errorOf(frame)
 	if e != nil && w.secret != "" {
-		e.Code, e.Message = redacted(e.Code, w.secret), redacted(e.Message, w.secret)
+		e.Message = redacted(e.Message, w.secret)
+		// A known code quotes nothing, even if a short password happens to be part of it.
+		if !permanent("", &ServerError{Code: e.Code}) && !slices.ContainsFunc(refusals, func(r refusal) bool { return r.code == e.Code }) {
+			e.Code = redacted(e.Code, w.secret)
+		}
 	}
 	return e
 }
@@ -120,6 +125,7 @@ func (w *respConn) frame() ([]byte, resp.Kind, error) {
 		case n > 0:
 			frame := w.buf[:n:n]
 			w.buf = w.buf[n:]
+			w.watcher.observe(frame, kind)
 			return frame, kind, nil
 		case need > w.limit:
 			return nil, 0, fmt.Errorf("%w: at least %d bytes, the limit is %d", fdengine.ErrTooLarge, need, w.limit)

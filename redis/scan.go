@@ -8,67 +8,223 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
 
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// mostMasters is how many a cursor can tell apart.
-const mostMasters = 1 << 10
+// A cluster's SCAN cursor is a uint64 that any client of the cluster can continue. From the high
+// bits down it holds the position (the master's own cursor times the number of masters, plus the
+// master's index), a hash of the list of masters, which each page checks, and a hash of the
+// cluster's state at the start, which the last page checks.
+const (
+	layoutBits = 6
+	stateBits  = 16
+	checkBits  = layoutBits + stateBits
+)
 
 var errNoCursor = errors.New("redis: that is no cursor of this cluster")
 
-// scan sends a SCAN to the master whose turn it is: its number is in the cursor, beside the master's own
-// cursor.
+// scan sends a SCAN to one master after another.
 func (r *router) scan(ctx context.Context, c *Cmd) error {
-	if err := r.learned(ctx); err != nil {
-		return err
+	if r.closing.Load() {
+		return notSent(fdengine.ErrClosed, nil)
 	}
 	if err := c.check(); err != nil || c.args.count() < 2 {
 		return notSent(nil, cmp.Or(err, errNoCursor))
 	}
-	clients := slices.Clone(r.shards.Load().clients)
-	slices.SortFunc(clients, func(a, b *Client) int { return a.number - b.number })
-	at, err := strconv.ParseUint(string(c.args.bytes(1)), 10, 64)
-	i := slices.IndexFunc(clients, func(c *Client) bool { return at == 0 || c.number == int(at%mostMasters) })
-	if err != nil || i < 0 { // shards have gone meanwhile
+	cursor, err := strconv.ParseUint(string(c.args.bytes(1)), 10, 64)
+	if err != nil {
 		return notSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.bytes(1)))
 	}
-	one := Build("SCAN").ArgUint(at / mostMasters).WithTimeout(c.timeout)
-	one.fast = c.fast
-	for j := 2; j < c.args.count(); j++ {
-		one.ArgBytes(c.args.bytes(j))
-	}
-	if err := clients[i].Do(ctx, one); err != nil {
-		c.fail(err)
-		return err
-	}
-	keys, err := As(one, func(r *resp.Reader) (keys []byte, err error) {
-		var cursor string
-		if _, err = r.Array(); err == nil {
-			cursor, err = r.Text()
-		}
-		if err == nil {
-			at, err = strconv.ParseUint(cursor, 10, 64)
-		}
-		if err == nil {
-			keys, err = r.Raw()
-		}
-		return keys, err
-	})
-	switch {
-	case err != nil:
-	case at > math.MaxUint64/mostMasters:
-		err = fmt.Errorf("redis: the cursor %d is too large to be told apart from those of other masters", at)
-	case at > 0:
-		at = at*mostMasters + uint64(clients[i].number)
-	case i+1 < len(clients):
-		at = uint64(clients[i+1].number)
+	ctx, cancel := within(ctx, c.timeout)
+	defer cancel()
+	cursor, keys, err := r.scanPage(ctx, c, cursor)
+	if errors.Is(err, fdengine.ErrClosed) && !r.closing.Load() {
+		err = scanInterrupted("a master left the cluster")
 	}
 	if err != nil {
 		c.fail(err)
 		return err
 	}
-	frame := resp.AppendBulkUint(resp.AppendArrayHeader(nil, 2), at)
+	frame := resp.AppendBulkUint(resp.AppendArrayHeader(nil, 2), cursor)
 	return c.DecodeReply(fdengine.Reply{Frame: append(frame, keys...), Sends: 1})
+}
+
+// scanPage returns the next cursor and the encoded keys of the page at cursor.
+func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint64, keys []byte, err error) {
+	if cursor == 0 {
+		cursor, err = r.scanCheck(ctx, c.fast)
+	} else {
+		err = r.learned(ctx)
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	position, check := cursor>>checkBits, cursor%(1<<checkBits)
+	masters, layout := r.shards.Load().scanOrder()
+	if layout != check>>stateBits {
+		return 0, nil, scanInterrupted("the masters of the cluster changed")
+	}
+	n := uint64(len(masters))
+	i := position % n
+	one := Build("SCAN").ArgUint(position / n)
+	one.fast = c.fast
+	for j := 2; j < c.args.count(); j++ {
+		one.ArgBytes(c.args.bytes(j))
+	}
+	keys, err = Ask(ctx, masters[i].engine, one, func(c *Cmd) ([]byte, error) {
+		return As(c, func(r *resp.Reader) ([]byte, error) {
+			text, err := readCursor(r)
+			if err == nil {
+				next, err = strconv.ParseUint(text, 10, 64)
+			}
+			if err != nil {
+				return nil, err
+			}
+			return r.Raw()
+		})
+	})
+	switch {
+	case err != nil:
+		return 0, nil, err
+	case next >= math.MaxUint64>>checkBits/n:
+		return 0, nil, fmt.Errorf("redis: the cursor %d is too large for a cluster-wide SCAN; scan each of Client.Masters", next)
+	case next > 0:
+		return (next*n+i)<<checkBits | check, keys, nil
+	case i+1 < n:
+		return (i+1)<<checkBits | check, keys, nil
+	}
+	now, err := r.scanCheck(ctx, c.fast)
+	if err == nil && now != check {
+		err = scanInterrupted("a master restarted or failed over, or slots moved")
+	}
+	return 0, keys, err
+}
+
+// scanOrder returns the masters in an order that does not depend on their slots, and its hash.
+func (s *shards) scanOrder() (masters []*Client, layout uint64) {
+	names := map[*Client]string{}
+	for i, shard := range s.Shards() {
+		names[s.clients[i]] = cmp.Or(shard.Nodes[0].ID, shard.Nodes[0].Addr)
+	}
+	masters = slices.SortedFunc(slices.Values(s.clients), func(a, b *Client) int { return cmp.Compare(names[a], names[b]) })
+	hash := xxhash.New()
+	for _, c := range masters {
+		_, _ = hash.WriteString(names[c])
+	}
+	return masters, hash.Sum64() % (1 << layoutBits)
+}
+
+// scanCheck asks every master for its state and returns the check bits of a cursor. If they are the
+// same before and after a scan, and no migration is open at either time, no key has changed servers.
+func (r *router) scanCheck(ctx context.Context, fast bool) (uint64, error) {
+	if err := r.learned(ctx); err != nil {
+		return 0, err
+	}
+	for refreshes := 0; ; refreshes++ {
+		s := r.shards.Load()
+		masters, layout := s.scanOrder()
+		states, errs := make([]masterState, len(masters)), make([]error, len(masters))
+		var all sync.WaitGroup
+		for i, c := range masters {
+			all.Go(func() { states[i], errs[i] = c.masterState(ctx, s, fast) })
+		}
+		all.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return 0, err
+		}
+		hash, owned, assigned, current := xxhash.New(), 0, 0, true
+		for _, state := range states {
+			_, _ = hash.WriteString(state.identity)
+			owned, assigned, current = owned+state.owned, max(assigned, state.assigned), current && state.owned > 0
+		}
+		if current && owned == assigned {
+			return layout<<stateBits | hash.Sum64()%(1<<stateBits), nil
+		}
+		if refreshes == 3 {
+			return 0, scanInterrupted("the known masters do not own all slots")
+		}
+		if _, err := r.refresher.Wait(ctx); err != nil {
+			return 0, notSent(fdengine.ErrUnavailable, err)
+		}
+	}
+}
+
+// masterState is a master's own view of its place in the cluster.
+type masterState struct {
+	identity string // its process, configuration epoch and slots
+	owned    int    // its slots; 0 for a replica
+	assigned int    // the slots of all masters
+}
+
+// masterState asks the server of c, which is one of the clients in s.
+func (c *Client) masterState(ctx context.Context, s *shards, fast bool) (state masterState, err error) {
+	query := func(subcommand string) (*Cmd, error) {
+		cmd := Build("CLUSTER").Arg(subcommand).AllowReplay()
+		cmd.fast = fast
+		state.identity, err = c.doIdentified(ctx, cmd, func() bool { return true })
+		return cmd, err
+	}
+	cmd, err := query("NODES")
+	if err == nil {
+		text, _ := cmd.Text()
+		err = state.readNodes(text)
+		return state, err
+	}
+	if !errors.As(err, new(*ServerError)) {
+		return state, err
+	}
+	// Every user may run CLUSTER SLOTS, but it does not show open migrations.
+	if cmd, err = query("SLOTS"); err != nil {
+		return state, err
+	}
+	rows, err := readSlots(resp.NewReader(cmd.reply))
+	self := s.Shards()[slices.Index(s.clients, c)].Nodes[0]
+	for _, shard := range cluster.NewTopology(rows).Shards() {
+		node := shard.Nodes[0]
+		for _, r := range shard.Slots {
+			state.add(int(r.First), int(r.Last), node.ID == self.ID && (self.ID != "" || node.Addr == self.Addr))
+		}
+	}
+	return state, err
+}
+
+// readNodes reads the reply to CLUSTER NODES.
+func (s *masterState) readNodes(text string) error {
+	const flags, epoch, firstRange = 2, 6, 8 // field numbers
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
+		if len(fields) <= firstRange {
+			continue
+		}
+		own := strings.Contains(fields[flags], "myself")
+		if own {
+			s.identity += " " + fields[epoch]
+		}
+		for _, slots := range fields[firstRange:] {
+			if slots[0] == '[' {
+				return scanInterrupted("a slot is being migrated: " + slots)
+			}
+			from, to, _ := strings.Cut(slots, "-")
+			first, _ := strconv.Atoi(from)
+			last, _ := strconv.Atoi(cmp.Or(to, from))
+			s.add(first, last, own)
+		}
+	}
+	return nil
+}
+
+// add counts a range of slots.
+func (s *masterState) add(first, last int, own bool) {
+	s.assigned += last - first + 1
+	if own {
+		s.owned += last - first + 1
+		s.identity = fmt.Sprint(xxhash.Sum64String(s.identity), first, last)
+	}
 }

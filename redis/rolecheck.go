@@ -1,0 +1,181 @@
+package redis
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+const (
+	roleCheckGap     = 250 * time.Millisecond // between checks that replies trigger
+	roleCheckTimeout = 2 * time.Second
+	rolePollEvery    = 2 * time.Second
+)
+
+// roleChecker notices that a client's server is no longer the primary when no reply proves it. A
+// script can make up a READONLY, so such a reply only triggers a check. Nothing is resent here.
+type roleChecker struct {
+	client   *Client
+	suspect  chan *pool.Conn        // capacity 1: the shared connection at the time of a refusal, or nil
+	redirect atomic.Pointer[string] // the address in the last REDIRECT; nil: there was none
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+}
+
+// trigger requests a check. It does not block.
+func (r *roleChecker) trigger() {
+	select {
+	case r.suspect <- r.client.pool.conn.Load():
+	default:
+	}
+}
+
+// run performs the requested checks until ctx ends.
+func (r *roleChecker) run(ctx context.Context) {
+	for {
+		select {
+		case conn := <-r.suspect:
+			if c := r.client; c.finder != nil {
+				c.finder.Refresh()
+			} else {
+				r.checkAddr(ctx, conn)
+			}
+			sleepFor(ctx, roleCheckGap)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// sleepFor waits for d and reports whether ctx is still live.
+func sleepFor(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// poll checks the server of the shared connection, for Addrs. There nobody announces a failover,
+// and a demoted primary keeps serving reads.
+func (r *roleChecker) poll(ctx context.Context) {
+	c := r.client
+	probe := masterProbe{client: c}
+	defer probe.close()
+	for sleepFor(ctx, rolePollEvery) {
+		if conn := c.pool.conn.Load(); conn == nil {
+			probe.close()
+			probe = masterProbe{client: c}
+		} else if !probe.check(ctx, conn.Addr()) {
+			c.finder.Refresh()
+		}
+	}
+}
+
+// checkAddr replaces the connections of a client with one Addr if they lead to a replica and a new
+// one would not. A client that is meant to use a replica keeps its connections.
+func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
+	c, began := r.client, time.Now()
+	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
+	defer cancel()
+	sleepFor(ctx, 20*time.Millisecond) // after an unambiguous refusal the engine reconnects by itself
+	if suspect != nil && suspect == c.pool.conn.Load() {
+		switch r.sharedRole(ctx) {
+		case "master":
+			return
+		case "": // a proxy may not report a role; reconnecting is harmless
+			suspect.MarkHandoff()
+			return
+		}
+	} else if c.leases.pool.Stats().Open == 0 {
+		return
+	}
+	addr, _ := r.resolve(ctx, true)
+	if role, err := c.options.askRole(ctx, addr); err == nil && role.Primary {
+		c.pool.Evict(began)
+		c.leases.pool.Evict(began)
+	}
+}
+
+// sharedRole returns the role of the server on the shared connection, or "" if it reports none.
+func (r *roleChecker) sharedRole(ctx context.Context) string {
+	hello := Build("HELLO").FailFast()
+	if r.client.options.peer.load().bare || r.client.engine.Do(ctx, ownCmd{hello}) != nil {
+		return ""
+	}
+	return helloRole(hello.reply)
+}
+
+// resolve is pool.Options.Find for a client with one Addr: that address, unless its server has sent
+// a REDIRECT. The server's own account of its primary takes precedence, because a script can make
+// up a REDIRECT too.
+func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error) {
+	o, named := r.client.options, r.redirect.Load()
+	if named == nil {
+		return o.Addr, nil
+	}
+	defer func() { r.client.primary.Store(new(addr)) }()
+	ctx, cancel := context.WithTimeout(ctx, roleCheckTimeout)
+	defer cancel()
+	role, err := o.askRole(ctx, o.Addr)
+	if err == nil && role.Primary {
+		r.redirect.CompareAndSwap(named, nil)
+		return o.Addr, nil
+	}
+	return cmp.Or(cluster.Announced(cmp.Or(role.Master, *named), o.Addr, o.Map), o.Addr), nil
+}
+
+// replyWatcher looks for signs of a role change in the replies of one connection. The zero value
+// does nothing.
+type replyWatcher struct {
+	roles  *roleChecker
+	queued bool // the last reply was QUEUED, so the next may be that of EXEC
+}
+
+// observe is called with each whole frame.
+func (w *replyWatcher) observe(frame []byte, kind resp.Kind) {
+	if kind == resp.Push {
+		return
+	}
+	if kind == resp.Refusal || w.queued && frame[0] == '*' {
+		w.inspect(frame)
+	}
+	w.queued = string(frame) == "+QUEUED\r\n"
+}
+
+// inspect examines an error reply, or the errors among the results of EXEC.
+func (w *replyWatcher) inspect(frame []byte) {
+	if w.roles == nil {
+		return
+	}
+	if frame[0] == '*' {
+		r := resp.NewReader(frame)
+		n, err := r.Array()
+		for ; n > 0 && err == nil; n-- {
+			if frame, err = r.Raw(); err == nil && (frame[0] == '-' || frame[0] == '!') {
+				w.inspect(frame)
+			}
+		}
+		return
+	}
+	// Servers and scripts may put their own text before the code.
+	has := func(code string) bool { return bytes.Contains(frame, []byte(code)) }
+	switch c := w.roles.client; {
+	case has("REDIRECT "):
+		if e := errorOf(frame); e != nil && c.options.Network != "unix" {
+			w.roles.redirect.Store(new(redirectAddr(e.Message, "")))
+		}
+		c.RefreshTopology()
+	case has("READONLY"), has("MASTERDOWN"),
+		c.pool.router != nil && (has("CLUSTERDOWN") || has("non local key")),
+		c.finder != nil && has("NOREPLICAS"): // the replicas may follow a new primary
+		c.RefreshTopology()
+	}
+}

@@ -1,0 +1,162 @@
+package redis
+
+import (
+	"context"
+	"net"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// standaloneServer starts a server for a test that sets up its own topology.
+func standaloneServer(t *testing.T) *testserver.Redis {
+	t.Helper()
+	if onCluster() {
+		t.Skip("the test sets up its own topology")
+	}
+	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
+}
+
+// pollUntil calls ok, on the goroutine of the test, until it returns true.
+func pollUntil(t *testing.T, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(40 * time.Second); !ok(); time.Sleep(10 * time.Millisecond) {
+		require.True(t, time.Now().Before(end), "the condition was not met in time")
+	}
+}
+
+// assignRoles makes primary a master and returns when replica has synchronized with it.
+func assignRoles(t *testing.T, primary, replica *testserver.Redis) {
+	t.Helper()
+	host, port, _ := net.SplitHostPort(primary.Addr())
+	primary.Text("REPLICAOF", "NO", "ONE")
+	replica.Text("REPLICAOF", host, port)
+	pollUntil(t, func() bool { return strings.Contains(replica.Text("ROLE"), " connected ") })
+}
+
+// addrAlias routes the dials of one address to another server, as DNS or address reuse would.
+type addrAlias struct {
+	from  string
+	to    atomic.Pointer[testserver.Redis]
+	dials atomic.Int32 // that were rerouted
+}
+
+func (a *addrAlias) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if to := a.to.Load(); to != nil && addr == a.from {
+		addr = to.Addr()
+		a.dials.Add(1)
+	}
+	return new(net.Dialer).DialContext(ctx, network, addr)
+}
+
+// opaqueCommand is a caller's own command type whose refusals prove nothing.
+type opaqueCommand struct{ fdengine.Command }
+
+func (opaqueCommand) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
+
+// A READONLY that a script might have made up was returned to the caller and otherwise ignored, so
+// a client that sent nothing else stayed on the replica.
+func TestAnAmbiguousRefusalTriggersARoleCheck(t *testing.T) {
+	t.Parallel()
+	a, b := standaloneServer(t), standaloneServer(t)
+	assignRoles(t, a, b)
+	incr := NewScript("return redis.call('INCR', KEYS[1])")
+	writes := map[string]func(c *Client, key string) error{
+		"EvalScript": func(c *Client, key string) error { _, err := c.EvalScript(bg, incr, []string{key}); return err },
+		"EXEC":       func(c *Client, key string) error { return c.Do(bg, NewTx(incr.Eval([]string{key}))) },
+		"opaque":     func(c *Client, key string) error { return c.Do(bg, opaqueCommand{Incr(key)}) },
+	}
+	if a.Has("FCALL") {
+		a.Text("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('incr', function(k) return redis.call('INCR', k[1]) end)")
+		writes["batch"] = func(c *Client, key string) error { return c.DoBatch(bg, []*Cmd{NewCmd("FCALL", "incr", 1, key)}, nil) }
+	}
+	for _, s := range []*testserver.Redis{a, b} {
+		s.Text("SCRIPT", "LOAD", incr.source)
+		s.Text("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@dangerous")
+	}
+	name := &addrAlias{from: a.Addr()}
+	tries := map[string]func() error{}
+	for topology, o := range map[string]Options{
+		"Addrs":             {Addrs: []string{a.Addr(), b.Addr()}},
+		"Addr":              {Addr: a.Addr(), DialFunc: name.dial},
+		"Addr without ROLE": {Addr: a.Addr(), DialFunc: name.dial, Username: "app", Password: "pw"},
+	} {
+		for kind, write := range writes {
+			c, key := connect(t, o), topology+" "+kind
+			tries[key] = func() error { return write(c, key) }
+			require.NoError(t, write(c, key))
+		}
+	}
+	pollUntil(t, func() bool { return b.Int("DBSIZE") == len(tries) })
+	assignRoles(t, b, a)
+	name.to.Store(b)
+	for key, try := range tries {
+		t.Run(key, func(t *testing.T) {
+			pollUntil(t, func() bool { return try() == nil })
+			require.Equal(t, 2, b.Int("GET", key))
+		})
+	}
+}
+
+// A replica serves reads without complaint, however stale they are.
+func TestAClientThatOnlyReadsFollowsThePrimary(t *testing.T) {
+	t.Parallel()
+	for _, rights := range []string{"+role", "-role"} {
+		t.Run(rights, func(t *testing.T) {
+			t.Parallel()
+			a, b := standaloneServer(t), standaloneServer(t)
+			assignRoles(t, a, b)
+			for _, s := range []*testserver.Redis{a, b} {
+				s.Text("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", rights)
+			}
+			c := connect(t, Options{Addrs: []string{b.Addr(), a.Addr()}, Username: "app", Password: "pw"})
+			require.NoError(t, c.Do(bg, Get("k")))
+			assignRoles(t, b, a)
+			pollUntil(t, func() bool {
+				require.NoError(t, c.Do(bg, Get("k")))
+				return strings.Contains(b.Text("INFO", "commandstats"), "cmdstat_get:")
+			})
+		})
+	}
+}
+
+func TestValkeysRedirectIsFollowed(t *testing.T) {
+	t.Parallel()
+	if onCluster() {
+		t.Skip("a cluster does not send REDIRECT")
+	}
+	valkey := testserver.RedisOptions{Binary: "valkey-server", Args: []string{"--repl-diskless-sync-delay", "0"}}
+	if testserver.RedisVersion().Valkey {
+		valkey.Binary = ""
+	} else if _, err := exec.LookPath(valkey.Binary); err != nil {
+		t.Skip("valkey-server is not installed")
+	}
+	a, b := testserver.StartRedis(t, valkey), testserver.StartRedis(t, valkey)
+	var clients []*Client
+	for _, o := range []Options{{Addr: a.Addr()}, {Addrs: []string{a.Addr(), b.Addr()}}} {
+		o.OnConnect = func(ctx context.Context, c *Conn) error { return c.Do(ctx, NewCmd("CLIENT", "CAPA", "redirect")) }
+		clients = append(clients, connect(t, o))
+	}
+	for _, write := range []func(c *Client) error{
+		func(c *Client) error { return c.Do(bg, RPush("l", 1)) },
+		func(c *Client) error { return c.Do(bg, RPush("l", 1)) },
+		func(c *Client) error { return c.Do(bg, NewTx(RPush("l", 1))) },
+		func(c *Client) error { return c.Blocking(bg, NewCmd("BLMOVE", "source", "l", "LEFT", "LEFT", 30)) },
+	} {
+		assignRoles(t, a, b)
+		a.Text("DEL", "l")
+		a.Text("RPUSH", "source", "x", "y")
+		for _, c := range clients {
+			require.NoError(t, write(c))
+		}
+		require.Equal(t, len(clients), a.Int("LLEN", "l"))
+		a, b = b, a
+	}
+}
