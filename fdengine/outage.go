@@ -20,6 +20,7 @@ type outage struct {
 	err       error // of the last one
 	permanent int   // of the last ones, in a row, that will not heal by trying again
 	idle      bool  // at some time since the last attempt no call was waiting
+	swept     bool  // the deadline has failed the calls that the attempt in progress was made for
 	known     bool  // the address is believed: a server was reached there, or MaxOutage was set
 	probe     bool  // a FailFast command asks for an attempt though nothing waits for it
 	said      int64 // when it was logged last; 0: it was not
@@ -87,7 +88,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 			e.opt.Logger.Log(slog.LevelWarn, "no answer from the server", "server", peer{conn}, "reason", err,
 				"for", time.Duration(lasts).Round(time.Second))
 		}
-		all := o.permanent >= enough || most > 0 && lasts >= most
+		all := o.permanent >= enough || most > 0 && lasts >= most && !o.swept
 		e.endUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
 		e.pruneLocked()
 		pause, o.deadline = e.backoff.Pause(o.failures), 0
@@ -95,9 +96,12 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 			pause = min(pause, time.Duration(most-lasts))
 			o.deadline = o.since + min(most, int64(farAway)) + int64(tick)
 			e.sweepByLocked(o.deadline)
+		} else if o.swept {
+			pause = 0
 		} else if most > 0 { // a new call waits for this pause and one dial: see patience
 			pause = min(pause, time.Duration(most/2))
 		}
+		o.swept = false
 	})
 	return pause
 }
@@ -106,6 +110,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 func (e *Engine) expireOutageLocked(by func(int64) bool) {
 	if o := &e.mu.outage; o.deadline != 0 && by(o.deadline) {
 		if o.deadline = 0; e.mu.sess == nil {
+			o.swept = true
 			e.endUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
 		}
 	}

@@ -66,3 +66,20 @@ func TestSilentConnectionsAreOneOutage(t *testing.T) {
 		require.Equal(t, 20, oc.count())
 	})
 }
+
+// The dial that outlived the first call failed the next one, although the server was back.
+func TestACallAfterAnExpiredOutageGetsItsOwnDial(t *testing.T) {
+	o := fdengine.Options{MaxOutage: shortOutage, BackoffMin: 1, BackoffMax: 1}
+	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+		start := time.Now()
+		r.leaser.OnLease = func(int) error {
+			if time.Since(start) > shortOutage {
+				return nil
+			}
+			time.Sleep(23 * time.Millisecond)
+			return errDown
+		}
+		failsAs(t, r.Do(bg, scripted.Echo("a")), carry.NotSent, fdengine.ErrUnavailable)
+		require.NoError(t, r.Do(bg, scripted.Echo("b")))
+	})
+}
