@@ -114,6 +114,9 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Do(ctx, cmd) })
 	}
+	if err := c.resolve(ctx, cmd, true); err != nil {
+		return err
+	}
 	if scan := cursorCommand(cmd); scan != nil {
 		return c.scan(ctx, scan)
 	}
@@ -131,6 +134,9 @@ func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine
 			return c.untraced.Submit(ctx, cmd, done)
 		})
 	}
+	if err := c.resolve(ctx, cmd, c.router != nil); err != nil { // only routing is worth a wait
+		return err
+	}
 	if c.router != nil {
 		sent, told := routed(cmd, done)
 		return c.router.on(cmd, func(master *Client) error { return master.engine.Submit(ctx, sent, told) })
@@ -145,6 +151,7 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 			return c.untraced.TrySubmit(cmd, done)
 		})
 	}
+	_ = c.resolve(context.Background(), cmd, false) // cannot fail without waiting
 	if c.router != nil {
 		sent, told := routed(cmd, done)
 		return c.router.on(cmd, func(master *Client) error { return master.engine.TrySubmit(sent, told) })
@@ -161,6 +168,9 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error {
 			return c.untraced.DoBatch(ctx, cmds, errs)
 		})
+	}
+	if err := c.resolveBatch(ctx, cmds, errs); err != nil {
+		return err
 	}
 	if c.router != nil {
 		return c.router.doBatch(ctx, cmds, errs)

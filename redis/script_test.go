@@ -33,6 +33,7 @@ func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "20", s.Text("GET", "n"))
 
+	testserver.NeedVersion(t, 7, 0)
 	get := NewScript("return redis.call('GET', KEYS[1])").ReadOnly()
 	cmd, err := c.EvalScript(ctx, get, []string{"n"})
 	require.NoError(t, err)
