@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -107,8 +108,8 @@ func TestDoAndWaitFollowsRedirects(t *testing.T) {
 	topologyTest(t)
 	nodes, client := stableCluster(t)
 	c, from, to := client(), nodes.Nodes[0], nodes.Nodes[1]
-	replica := nodes.Nodes[4].Witness()
-	keys := int64(0)
+	replica := nodes.Nodes[4]
+	writes := 0
 	write := func(prefix string) {
 		for _, cmd := range []fdengine.Command{
 			Incr(prefix + "cmd"), NewTx(Incr(prefix + "tx")), NewCmd("EVAL", "return redis.call('INCR', KEYS[1])", 1, prefix+"script"),
@@ -116,10 +117,8 @@ func TestDoAndWaitFollowsRedirects(t *testing.T) {
 			acks, err := c.DoAndWait(bg, cmd, WaitOptions{Replicas: 1, Timeout: time.Minute})
 			require.NoError(t, err, "%v", cmd)
 			require.Equal(t, 1, acks.Replicas)
-			n, err := replica.Do("DBSIZE")
-			require.NoError(t, err)
-			keys++
-			require.EqualValues(t, keys, n)
+			writes++
+			require.Contains(t, replica.Text("INFO", "commandstats"), fmt.Sprintf("cmdstat_incr:calls=%d,", writes))
 		}
 	}
 	to.Text("CLUSTER", "SETSLOT", "0", "IMPORTING", from.Text("CLUSTER", "MYID"))
