@@ -194,7 +194,6 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte) error {
 			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
 		}
 		if v.Conn != fdengine.Keep {
-			c.dirty = c.dirty || codeOf(v.Err) == "READONLY"
 			c.client.RefreshTopology() // also resolves a script's ambiguous refusal
 		}
 		c.importing = c.client.redirected(v)
