@@ -46,12 +46,9 @@ func (c *Client) stopDiscovery() {
 // of a cluster. It does not block. The client does this by itself for the replies that it reads;
 // call it for a READONLY or MOVED reply read from [Conn.NetConn].
 func (c *Client) RefreshTopology() {
-	switch {
-	case c.router != nil:
+	if c.router != nil {
 		c.router.refresher.Refresh("")
-	case c.pool.router != nil:
-		c.pool.router.refresher.Refresh("")
-	default:
-		c.options.roles.trigger()
+		return
 	}
+	c.options.roles.trigger(nil)
 }

@@ -97,8 +97,7 @@ var refusals = []refusal{
 	{code: "CLUSTERDOWN", v: later},
 	{code: "NOREPLICAS", v: later},
 	{code: "UNBLOCKED", text: "client unblocked via", v: fdengine.Verdict{Ran: fdengine.RanNo}},
-	// No role change: a dedicated connection returns it, and a StreamConsumer reads again.
-	{code: "UNBLOCKED", text: "the stream key no longer exists", v: fdengine.Verdict{Then: fdengine.RetryHere}},
+	{code: "UNBLOCKED", text: "the stream key no longer exists", v: later}, // deleted, or migrated
 	{code: "UNBLOCKED", v: notHere},
 	{code: "MOVED", v: redirect},
 	{code: "ASK", v: redirect},

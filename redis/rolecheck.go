@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,16 +24,20 @@ const (
 // script can make up a READONLY, so such a reply only triggers a check. Nothing is resent here.
 type roleChecker struct {
 	client   *Client
-	suspect  chan *pool.Conn        // capacity 1: the shared connection at the time of a refusal, or nil
+	suspect  chan *pool.Conn        // capacity 1: the connection that got a refusal, or nil
 	redirect atomic.Pointer[string] // the address in the last REDIRECT; nil: there was none
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 }
 
-// trigger requests a check. It does not block.
-func (r *roleChecker) trigger() {
+// trigger requests a check of a dedicated connection, or with nil of the shared one. It does not block.
+func (r *roleChecker) trigger(conn *pool.Conn) {
+	if router := r.client.pool.router; router != nil {
+		router.refresher.Refresh("")
+		return
+	}
 	select {
-	case r.suspect <- r.client.pool.conn.Load():
+	case r.suspect <- cmp.Or(conn, r.client.pool.conn.Load()):
 	default:
 	}
 }
@@ -86,7 +91,8 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
 	defer cancel()
 	sleepFor(ctx, 20*time.Millisecond) // after an unambiguous refusal the engine reconnects by itself
-	if suspect != nil && suspect == c.pool.conn.Load() {
+	shared := suspect != nil && suspect == c.pool.conn.Load()
+	if shared {
 		switch r.sharedRole(ctx) {
 		case "master":
 			return
@@ -94,14 +100,42 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 			suspect.MarkHandoff()
 			return
 		}
-	} else if c.leases.pool.Stats().Open == 0 {
+	} else if c.leases.pool.Stats().Open == 0 || c.options.peer.load().bare {
 		return
 	}
-	addr, _ := r.resolve(ctx, true)
-	if role, err := c.options.askRole(ctx, addr); err == nil && role.Primary {
-		c.pool.Evict(began)
+	// Any other connection cannot be asked. It is stale if the address leads to another server now.
+	server, primary := r.dialAgain(ctx)
+	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
+	if primary && (shared || stale(suspect)) {
 		c.leases.pool.Evict(began)
+		if shared || stale(c.pool.conn.Load()) {
+			c.pool.Evict(began)
+		}
 	}
+}
+
+// dialAgain reports which server a new connection reaches, and whether that is a primary.
+func (r *roleChecker) dialAgain(ctx context.Context) (server string, primary bool) {
+	var role string
+	p, err := pool.New(r.client.options.pool(helloQuery(func(reply []byte) { role = helloRole(reply) })))
+	if err != nil {
+		return "", false
+	}
+	defer p.Close()
+	conn, err := p.Lease(ctx)
+	if err != nil {
+		return "", false
+	}
+	defer p.Remove(conn, nil)
+	return serverBehind(conn), role == "master"
+}
+
+// serverBehind identifies the server of a connection by its addresses.
+func serverBehind(conn *pool.Conn) string {
+	if s, ok := conn.Session.(*Session); ok {
+		return s.Server
+	}
+	return fmt.Sprint(conn.RemoteAddr())
 }
 
 // sharedRole returns the role of the server on the shared connection, or "" if it reports none.
@@ -136,7 +170,8 @@ func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error
 // does nothing.
 type replyWatcher struct {
 	roles  *roleChecker
-	queued bool // the last reply was QUEUED, so the next may be that of EXEC
+	conn   *pool.Conn // nil: the shared connection
+	queued bool       // the last reply was QUEUED, so the next may be that of EXEC
 }
 
 // observe is called with each whole frame.
@@ -172,10 +207,10 @@ func (w *replyWatcher) inspect(frame []byte) {
 		if e := errorOf(frame); e != nil && c.options.Network != "unix" {
 			w.roles.redirect.Store(new(redirectAddr(e.Message, "")))
 		}
-		c.RefreshTopology()
+		w.roles.trigger(w.conn)
 	case has("READONLY"), has("MASTERDOWN"),
 		c.pool.router != nil && (has("CLUSTERDOWN") || has("non local key")),
 		c.finder != nil && has("NOREPLICAS"): // the replicas may follow a new primary
-		c.RefreshTopology()
+		w.roles.trigger(w.conn)
 	}
 }

@@ -71,7 +71,10 @@ func TestAnAmbiguousRefusalTriggersARoleCheck(t *testing.T) {
 	writes := map[string]func(c *Client, key string) error{
 		"EvalScript": func(c *Client, key string) error { _, err := c.EvalScript(bg, incr, []string{key}); return err },
 		"EXEC":       func(c *Client, key string) error { return c.Do(bg, NewTx(incr.Eval([]string{key}))) },
-		"opaque":     func(c *Client, key string) error { return c.Do(bg, opaqueCommand{Incr(key)}) },
+		"lent": func(c *Client, key string) error {
+			return c.Watch(bg, func(conn *Conn) error { return conn.Do(bg, NewTx(incr.Eval([]string{key}))) })
+		},
+		"opaque": func(c *Client, key string) error { return c.Do(bg, opaqueCommand{Incr(key)}) },
 	}
 	if a.Has("FCALL") {
 		a.Text("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('incr', function(k) return redis.call('INCR', k[1]) end)")

@@ -52,7 +52,7 @@ func TestEachErrorReplyHasTheVerdictOfTheTable(t *testing.T) {
 		"-EXECABORT Transaction discarded because of previous errors.": deliver,
 		"-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)": newConn,
 		"-UNBLOCKED client unblocked via CLIENT UNBLOCK":                                                {Ran: fdengine.RanNo},
-		"-UNBLOCKED the stream key no longer exists":                                                    {Then: fdengine.RetryHere},
+		"-UNBLOCKED the stream key no longer exists":                                                    retry,
 		"-ERR max number of clients reached":                                                            cut,
 		"-ERR Protocol error: invalid bulk length":                                                      cut,
 		"-NOAUTH Authentication required.":                                                              retired,
