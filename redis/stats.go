@@ -1,15 +1,29 @@
 package redis
 
 import (
+	"cmp"
+	"maps"
 	"reflect"
 	"strings"
 )
 
-// stats adds up those of all masters.
+// stats adds up the statistics of all masters. Shards that have left keep contributing their
+// counters, so that no sum falls.
 func (r *router) stats() (sum Stats) {
+	r.mu.Lock()
+	sum.addCounters(r.mu.retired)
+	open := maps.Clone(r.mu.open)
+	r.mu.Unlock()
 	for _, c := range r.shards.Load().clients {
-		add(reflect.ValueOf(&sum).Elem(), reflect.ValueOf(c.Stats()))
+		if _, ok := open[c]; ok {
+			add(reflect.ValueOf(&sum).Elem(), reflect.ValueOf(c.Stats()))
+			delete(open, c)
+		}
 	}
+	for c := range open { // draining, or without slots
+		sum.addCounters(c.Stats())
+	}
+	sum.Engine.State = cmp.Or(sum.Engine.State, "closed")
 	return sum
 }
 
