@@ -36,6 +36,10 @@ func FuzzParseURL(f *testing.F) {
 			return
 		}
 		require.NoError(t, o.Validate())
+		if len(o.Addrs) > 0 {
+			require.Empty(t, o.Addr)
+			return
+		}
 		require.NotEmpty(t, o.Addr)
 		if len(o.Password) > 8 && !strings.Contains(o.Addr+o.Username+o.Network, o.Password) && !strings.Contains("redis  with credentials password", o.Password) {
 			require.NotContains(t, o.String(), o.Password)

@@ -21,19 +21,13 @@ import (
 //	unix://[[user]:password@]/path/of/socket[?query]
 //
 // A missing host is localhost, a missing port 6379. One word before the @, without a colon, is a
-// password, as redis-cli reads it. The query may have
+// password, as redis-cli reads it. The query takes go-redis's parameters where they apply, such as
+// db, read_timeout, addr for further servers, and master_name for Sentinel. docs/OPTIONS.md lists
+// them all. Two that differ from go-redis:
 //
-//	db, protocol, client_name          as the fields of Options
-//	skip_verify=true                   with TLS: the certificate is not checked
-//	dial_timeout, read_timeout, write_timeout, conn_max_lifetime,
-//	min_retry_backoff, max_retry_backoff
-//	                                   a Go duration, or a number of seconds; negative = none, the backoffs excepted
-//	max_retries                        Engine.Budget; 0 is the default, negative = none
-//	pool_size                          Lent
-//	addr                               another host:port, as often as there are: then they are Addrs
-//	master_name                        MasterName; the hosts are Sentinels, port 26379 by default
-//	sentinel_username, sentinel_password
-//	                                   of the Sentinels; with rediss they speak TLS too
+//   - A timeout of 0 selects the default. Use -1 for none.
+//   - With master_name, the credentials before the @ are the master's, unless the query has
+//     username or password. Then those are the master's, and the others are the Sentinels'.
 //
 // What is not understood is an error. Errors never quote the URL, which may hold a password.
 func ParseURL(s string) (Options, error) {
@@ -62,7 +56,9 @@ func ParseURL(s string) (Options, error) {
 			}
 			o.Addrs, o.Addr = append([]string{host}, q["addr"]...), ""
 			if o.TLS != nil {
-				o.TLS.ServerName = "" // that of each
+				if o.tlsName = o.TLS.ServerName; q.Has("master_name") {
+					o.TLS.ServerName = "" // the host is a Sentinel, not the server
+				}
 			}
 		}
 	case "unix":
@@ -76,40 +72,64 @@ func ParseURL(s string) (Options, error) {
 	if u.Fragment != "" || !strings.HasPrefix(s[len(u.Scheme)+1:], "//") {
 		return Options{}, errors.New("redis: URL must have // behind its scheme, and no part behind a #")
 	}
-	if err := o.query(u.RawQuery, db); err != nil {
+	if err := o.query(u, db); err != nil {
 		return Options{}, err
+	}
+	if o.Network == "tcp" && strings.ContainsAny(o.Addr+strings.Join(o.Addrs, ""), "@=?/") { // Validate would quote it
+		return Options{}, errors.New("redis: URL: the host and each addr must be a plain host:port")
 	}
 	return o, o.Validate()
 }
 
 // parameters are what a query may have.
 var parameters = map[string]func(o *Options, text string) error{
-	"master_name":       func(o *Options, text string) error { o.MasterName, o.SentinelTLS = text, o.TLS; return nil },
-	"sentinel_username": func(o *Options, text string) error { o.SentinelUsername = text; return nil },
-	"sentinel_password": func(o *Options, text string) error { o.SentinelPassword = text; return nil },
-	"client_name":       func(o *Options, text string) error { o.ClientName = text; return nil },
-	"db":                func(o *Options, text string) error { return number(&o.DB, text) },
-	"protocol":          func(o *Options, text string) error { return number(&o.Protocol, text) },
-	"pool_size":         func(o *Options, text string) error { return number(&o.Lent, text) },
-	"max_retries":       func(o *Options, text string) error { return number(&o.Engine.Budget, text) },
-	"dial_timeout":      func(o *Options, text string) error { return span(&o.DialTimeout, text) },
-	"conn_max_lifetime": func(o *Options, text string) error { return span(&o.MaxAge, text) },
-	"read_timeout":      func(o *Options, text string) error { return span(&o.Engine.ReadTimeout, text) },
-	"write_timeout":     func(o *Options, text string) error { return span(&o.Engine.WriteTimeout, text) },
-	"min_retry_backoff": func(o *Options, text string) error { return span(&o.Engine.BackoffMin, text) },
-	"max_retry_backoff": func(o *Options, text string) error { return span(&o.Engine.BackoffMax, text) },
-	"skip_verify": func(o *Options, text string) error {
-		skip, err := strconv.ParseBool(text)
+	"master_name":          func(o *Options, text string) error { o.MasterName, o.SentinelTLS = text, o.TLS; return nil },
+	"sentinel_username":    func(o *Options, text string) error { o.SentinelUsername = text; return nil },
+	"sentinel_password":    func(o *Options, text string) error { o.SentinelPassword = text; return nil },
+	"username":             func(o *Options, text string) error { o.Username = text; return nil },
+	"password":             func(o *Options, text string) error { o.Password = text; return nil },
+	"client_name":          func(o *Options, text string) error { o.ClientName = text; return nil },
+	"db":                   func(o *Options, text string) error { return number(&o.DB, text) },
+	"protocol":             func(o *Options, text string) error { return number(&o.Protocol, text) },
+	"pool_size":            func(o *Options, text string) error { return number(&o.Lent, text) },
+	"max_retries":          func(o *Options, text string) error { return number(&o.Engine.Budget, text) },
+	"dial_timeout":         func(o *Options, text string) error { return span(&o.DialTimeout, text) },
+	"conn_max_lifetime":    func(o *Options, text string) error { return span(&o.MaxAge, text) },
+	"read_timeout":         func(o *Options, text string) error { return span(&o.Engine.ReadTimeout, text) },
+	"write_timeout":        func(o *Options, text string) error { return span(&o.Engine.WriteTimeout, text) },
+	"min_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMin, text) },
+	"max_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMax, text) },
+	"skip_verify":          tlsSwitch(func(o *Options) { o.TLS.InsecureSkipVerify = true }),
+	"tls_verify_node_host": tlsSwitch(func(o *Options) { o.TLS.ServerName, o.tlsName = "", "" }),
+}
+
+// unsupported are the other parameters of go-redis, by the reason why they are refused.
+var unsupported = map[string]string{
+	"all callers share one connection": `pool_fifo pool_timeout min_idle_conns max_idle_conns max_active_conns
+		max_concurrent_dials pipeline_pool_size pipeline_min_idle_conns conn_max_idle_time idle_timeout
+		conn_max_lifetime_jitter conn_max_lifetime_reap_interval`,
+	"buffers are sized automatically":               "read_buffer_size write_buffer_size pipeline_read_buffer_size pipeline_write_buffer_size",
+	"Engine.MaxOutage bounds redials and redirects": "dialer_retries dialer_retry_timeout max_redirects failing_timeout_seconds",
+	"all commands go to primaries":                  "read_only replica_only route_by_latency route_by_latency_tolerance route_randomly use_disconnected_replicas",
+	"context deadlines always apply":                "context_timeout_enabled",
+	"the handshake has no such setting": `auth_empty_password sentinel_auth_empty_password disable_identity disableIdentity
+		identity_suffix identitySuffix unstable_resp3`,
+}
+
+// tlsSwitch makes a boolean parameter that needs TLS.
+func tlsSwitch(enable func(*Options)) func(*Options, string) error {
+	return func(o *Options, text string) error {
+		on, err := strconv.ParseBool(text)
 		switch {
 		case err != nil:
 			return errors.New("is neither true nor false")
-		case skip && o.TLS == nil:
+		case on && o.TLS == nil:
 			return errors.New("without TLS")
-		case skip:
-			o.TLS.InsecureSkipVerify = true
+		case on:
+			enable(o)
 		}
 		return nil
-	},
+	}
 }
 
 func number(to *int, text string) (err error) {
@@ -131,33 +151,65 @@ func span(to *time.Duration, text string) (err error) {
 }
 
 // query applies the query of a URL; db is the database that the path named.
-func (o *Options) query(raw, db string) error {
-	q, err := url.ParseQuery(raw)
+func (o *Options) query(u *url.URL, db string) error {
+	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return errors.New("redis: URL query cannot be parsed")
 	}
 	if db != "" {
 		q.Add("db", db)
 	}
-	if len(o.Addrs) > 0 {
-		delete(q, "addr")
+	for _, age := range q["max_conn_age"] {
+		q.Add("conn_max_lifetime", age)
 	}
-	var faults []error
+	q.Del("max_conn_age")
+	if len(o.Addrs) > 0 {
+		q.Del("addr")
+	}
+	// An unescaped ? or & turns the rest of a password into the name of a parameter.
+	secret := strings.Contains(u.RawQuery, "@") || strings.Contains(u.RawQuery, "password=")
+	faults := []error{o.sentinelUser(u.User, q)}
 	for _, name := range slices.Sorted(maps.Keys(q)) {
-		apply, known := parameters[name]
-		switch {
-		case !known && len(name) <= 32 && !strings.ContainsFunc(name, func(c rune) bool { return c != '_' && (c < 'a' || c > 'z') }):
-			err = errors.New("is unknown")
+		values := slices.DeleteFunc(q[name], func(v string) bool { return v == "" })
+		switch apply, known := parameters[name]; {
 		case !known:
-			name, err = "a parameter", errors.New("is unknown") // its name may be a piece of a password
-		case len(q[name]) > 1:
-			err = errors.New("is given twice")
-		default:
-			err = apply(o, q.Get(name))
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("redis: URL: %s %w", name, err))
+			faults = append(faults, unknownParameter(name, secret))
+		case len(values) > 1:
+			faults = append(faults, fmt.Errorf("redis: URL: %s is given twice", name))
+		case len(values) == 1:
+			if err := apply(o, values[0]); err != nil {
+				faults = append(faults, fmt.Errorf("redis: URL: %s %w", name, err))
+			}
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// sentinelUser assigns the credentials before the @ to the Sentinels if the query has the master's,
+// which is the form of go-redis's ParseFailoverURL.
+func (o *Options) sentinelUser(user *url.Userinfo, q url.Values) error {
+	switch {
+	case !q.Has("username") && !q.Has("password"):
+		return nil
+	case q.Get("master_name") == "":
+		return errors.New("redis: URL: username or password in the query needs master_name; write redis://user:password@host")
+	case user != nil && (q.Has("sentinel_username") || q.Has("sentinel_password")):
+		return errors.New("redis: URL: the Sentinels' credentials are given twice, before the @ and in the query")
+	}
+	o.Username, o.Password, o.SentinelUsername = "", "", user.Username()
+	o.SentinelPassword, _ = user.Password()
+	return nil
+}
+
+// unknownParameter names the parameter unless it may be part of a password.
+func unknownParameter(name string, secret bool) error {
+	for reason, names := range unsupported {
+		if slices.Contains(strings.Fields(names), name) {
+			return fmt.Errorf("redis: URL: %s is unknown to this client (%s); remove it", name, reason)
+		}
+	}
+	if secret || len(name) > 32 || strings.ContainsFunc(name, func(c rune) bool { return c != '_' && (c < 'a' || c > 'z') }) {
+		return errors.New("redis: URL: a parameter is unknown; if it is part of a password, percent-encode the password")
+	}
+	return fmt.Errorf("redis: URL: %s is unknown", name)
 }

@@ -1,0 +1,51 @@
+package redis
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSentinelURLCredentials(t *testing.T) {
+	for url, want := range map[string][4]string{ // of the master, then of the Sentinels
+		"redis://s?master_name=m&password=p":                     {"", "p", "", ""},
+		"redis://su:sp@s?master_name=m&username=u&password=p":    {"u", "p", "su", "sp"},
+		"redis://:sp@s?master_name=m&password=":                  {"", "", "", "sp"},
+		"redis://s?master_name=m&password=p&sentinel_password=q": {"", "p", "", "q"},
+		"redis://u:p@s?master_name=m":                            {"u", "p", "", ""},
+	} {
+		o, err := ParseURL(url)
+		require.NoError(t, err, url)
+		require.Equal(t, want, [4]string{o.Username, o.Password, o.SentinelUsername, o.SentinelPassword}, url)
+	}
+}
+
+func TestURLParametersOfGoRedis(t *testing.T) {
+	o, err := ParseURL("rediss://name/2?addr=127.0.0.1:1&max_conn_age=60&pool_size=&db=&skip_verify=&read_timeout=0&write_timeout=-1")
+	require.NoError(t, err)
+	require.Equal(t, "name", o.TLS.ServerName)
+	require.Equal(t, time.Minute, o.MaxAge)
+	require.Equal(t, 2, o.DB)
+	require.Equal(t, 5*time.Second, o.readTimeout(), "0 keeps its released meaning")
+	require.Negative(t, o.writeTimeout())
+}
+
+func TestURLErrorsGiveAReasonAndNoPassword(t *testing.T) {
+	for url, want := range map[string]string{
+		"redis://h?password=hunter":                                      "needs master_name",
+		"redis://:hunter@h?master_name=m&password=a&sentinel_password=b": "twice",
+		"redis://h?addr=redis://:hunter@i:1":                             "host:port",
+		"redis://h?addr=i:1?password=hunter":                             "host:port",
+		"redis://h,password=hunter":                                      "host:port",
+		"redis://u:1?hunter=x@h":                                         "percent-encode",
+		"redis://h?master_name=m&password=a&hunter":                      "percent-encode",
+		"redis://h?master_name=m&password=hunter&replica_only=true":      "replica_only",
+		"redis://h?min_idle_conns=3":                                     "share one connection",
+		"redis://h?max_conn_age=1&conn_max_lifetime=2":                   "twice",
+	} {
+		_, err := ParseURL(url)
+		require.ErrorContains(t, err, want, url)
+		require.NotContains(t, err.Error(), "hunter", url)
+	}
+}
