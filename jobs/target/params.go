@@ -16,6 +16,7 @@ import (
 var redisParams = [...]string{ // never written
 	"addr", "client_name", "conn_max_lifetime", "db", "dial_timeout", "master_name", "max_retry_backoff", "min_retry_backoff", "protocol",
 	"read_timeout", "sentinel_password", "sentinel_username", "skip_verify", "write_timeout",
+	"max_conn_age", "password", "tls_verify_node_host", "username",
 }
 
 // take returns a parameter and takes it out of the query.
@@ -41,6 +42,8 @@ func (s *spec) unknown(own string, known ...string) (faults []error) {
 		s.query.Del(name)
 		if len(name) > 32 || strings.ContainsFunc(name, odd) {
 			name = "(its name does not look like one)" // it may be a piece of a password
+		} else if s.query.Has("password") || s.query.Has("sentinel_password") {
+			name = "(not shown: it may be part of the password)"
 		}
 		faults = append(faults, fmt.Errorf("unknown parameter %s; known are %s", name, strings.Join(append([]string{own}, known...), ", ")))
 	}

@@ -148,7 +148,7 @@ func (p *push) respelled(err error) bool {
 		return false
 	}
 	switch se := refusal(err); {
-	case !p.whole && se.Code == "NOSCRIPT":
+	case !p.whole && (se.Code == "NOSCRIPT" || se.Code == "ERR" && strings.HasPrefix(se.Message, "NOSCRIPT")):
 		p.t.loaded.Store(false)
 	case p.keys && se.Code == "NOPERM" && !strings.HasPrefix(se.Message, inScript):
 		p.t.writeOnly.Store(true)

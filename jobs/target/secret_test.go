@@ -19,3 +19,12 @@ func TestATargetThatCannotBeParsedDoesNotShowItsPassword(t *testing.T) {
 	}
 	require.Equal(t, "redis://u:xxxxx@h?master_name=m&sentinel_password=xxxxx", Redact("redis://u:s3cr3t@h?master_name=m&sentinel_password=s3cr3t"))
 }
+
+func TestASentinelTargetTakesAPasswordInItsQueryAndHidesIt(t *testing.T) {
+	const target = "redis://h?master_name=m&password=s3cr3t&username=u"
+	require.NotContains(t, Redact(target), "s3cr3t")
+	require.NoError(t, Check([]string{target}, Options{}))
+	err := Check([]string{"redis://h?master_name=m&password=top&hunter"}, Options{})
+	require.Error(t, err)
+	require.NotContains(t, err.Error(), "hunter")
+}

@@ -193,9 +193,11 @@ func Redact(spec string) string {
 	if err != nil {
 		return "(not a URL)"
 	}
-	if q := u.Query(); q.Has("sentinel_password") {
-		q.Set("sentinel_password", "xxxxx")
-		u.RawQuery = q.Encode()
+	for _, name := range []string{"password", "sentinel_password"} {
+		if q := u.Query(); q.Has(name) {
+			q.Set(name, "xxxxx")
+			u.RawQuery = q.Encode()
+		}
 	}
 	return u.Redacted()
 }
