@@ -41,7 +41,6 @@ type Client struct {
 	finder  finder // of the primary; nil when there is one address
 	leases  *leases
 	done    chan struct{}
-	number  int                     // in a cluster: the least that no other master's client has, which a cursor names it by
 	primary *atomic.Pointer[string] // the address discovered last; nil for a cluster
 
 	// Set in the shallow copy that WithTracer makes, so no field may change after construction.

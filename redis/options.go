@@ -153,7 +153,7 @@ func (o Options) pool(questions ...step) pool.Options {
 		o.Addr, o.find = "", o.roles.resolve
 	}
 	return pool.Options{
-		Network: o.Network, Addr: o.Addr, Find: o.find, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
+		Network: o.Network, Addr: o.Addr, Find: o.find, DialFunc: o.DialFunc, TLS: o.TLS, TLSFor: o.tlsFor, DialTimeout: o.DialTimeout,
 		KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.MaxAge, Size: 2,
 		Handshake: h.run, Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
 	}
