@@ -35,7 +35,7 @@ func TestLogsStatsAndSamplesContainNoArguments(t *testing.T) {
 	}
 	bubble(t, so, o, func(t *testing.T, r *rig) {
 		var reply *ServerError
-		require.ErrorAs(t, r.Do(bg, NewCmd("SET k secret")), &reply)
+		require.ErrorAs(t, r.Engine().Do(bg, NewCmd("SET k secret")), &reply)
 		require.Contains(t, reply.Message, "secret", "the caller gets the whole reply")
 		require.Equal(t, "SET", <-names)
 		for _, text := range []string{<-lines, r.Stats().Engine.LastError} {
