@@ -2,6 +2,7 @@ package target_test
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
@@ -39,8 +41,18 @@ func TestTheScriptIsSentAgainAfterERRNOSCRIPT(t *testing.T) {
 		}
 	}()
 	to := open(t, "redis://"+l.Addr().String()+"?list=l", target.Options{})
-	submitted(t, to, `{"id":"a","payload":1}`+"\n")
-	s.Text("SCRIPT", "FLUSH")
-	submitted(t, to, `{"id":"b","payload":2}`+"\n")
-	require.Equal(t, map[string]int{"1": 1, "2": 1}, listJobs(t, s, "l"))
+	const jobs = 2000
+	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: 16})
+	require.NoError(t, err)
+	_, err = r.Run(t.Context(), &lineReader{line: func(i int) string {
+		if i == jobs {
+			return ""
+		}
+		if i%100 == 0 {
+			s.Text("SCRIPT", "FLUSH")
+		}
+		return fmt.Sprintf("{\"id\":\"%d\",\"payload\":%q}\n", i, strings.Repeat("x", 1000))
+	}}, to)
+	require.NoError(t, err)
+	require.Equal(t, jobs, s.Int("LLEN", "l"))
 }
