@@ -44,11 +44,15 @@ func (r *router) fanOut(ctx context.Context, cmd *Cmd) error {
 		}
 	}()
 
-	ran, giveUp := false, time.Now().Add(min(settleWait, r.options.outage()))
+	var ran bool
+	var giveUp time.Time
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		frame, err := (&broadcast{router: r, cmd: cmd}).run(ctx)
 		if err == nil {
 			return cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
+		}
+		if giveUp.IsZero() {
+			giveUp = time.Now().Add(min(settleWait, r.options.outage()))
 		}
 		ran = ran || fdengine.FateOf(err) == carry.MaybeExecuted
 		repeatable := !ran || cmd.Class() == carry.Replay && cmd.budget >= 0

@@ -122,6 +122,19 @@ func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
 	}
 }
 
+// A node without slots must refuse every command with a key. One that it runs needs a slotGuard.
+func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
+	w := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}}).Witness()
+	for _, cmd := range sampleCommands(t, start(t, testserver.RedisOptions{})) {
+		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" { // which would dial
+			continue
+		}
+		words := strings.Fields(encoded(t, cmd.appendTo(nil))[0])
+		_, err := w.Do(words...)
+		require.Regexp(t, "^(CLUSTERDOWN|CROSSSLOT)", fmt.Sprint(err), words)
+	}
+}
+
 func TestAKeyMayBeAnythingAndBeMissing(t *testing.T) {
 	big := strings.Repeat("x", largeFrom)
 	for name, tc := range map[string]struct {

@@ -1,0 +1,47 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+func TestAFullCatalogEvictsMisspelledNamesFirst(t *testing.T) {
+	var c catalog
+	module := newDescription([]command.Info{{Name: "M.GET"}})
+	c.put("M.GET", nil, module)
+	for i := range maxCatalog + 10 {
+		c.put(fmt.Sprint(i), nil, newDescription(nil))
+		require.LessOrEqual(t, len(*c.byName.Load()), maxCatalog)
+	}
+	require.Same(t, module, c.get([]byte("M.GET")))
+}
+
+func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
+	reply := []byte(strings.ReplaceAll("*1 *10 +m :-2 *0 :0 :0 :0 *0 *0 *0 *3 "+
+		"*7 +m|get :-4 *1 +readonly :3 :-1 :2 *0 "+
+		"*7 +m|pop :3 *2 +write +blocking :2 :2 :1 *0 "+
+		"*10 +m|count :2 *0 :0 :0 :0 *0 *2 +request_policy:all_shards +response_policy:agg_sum *0 *0 ", " ", "\r\n"))
+	infos, err := command.Parse(reply)
+	require.NoError(t, err)
+	described := func(line string) *Cmd {
+		c := split(line)
+		c.entry, c.looked = newDescription(infos).entryFor(&c.args), true
+		return c
+	}
+	get := described("m get x a 1 b 2")
+	require.Equal(t, []string{"a", "b"}, keyStrings(get.Keys()))
+	require.Equal(t, fdengine.Spec{Class: fdengine.Replay, Opaque: true}, get.Spec())
+	require.ErrorIs(t, described("m pop a").check(), ErrNotShared)
+	require.Equal(t, allShards, described("m count").entry.scope)
+	require.Equal(t, fdengine.NoRetry, described("m other").Class())
+	for cut := range len(reply) - 2 {
+		_, err := command.Parse(reply[:cut])
+		require.Error(t, err, cut)
+	}
+}
