@@ -275,7 +275,9 @@ func (c *StreamConsumer) again(ctx context.Context, job *Job) error {
 	claim := c.claim(job.ID).Arg("RETRYCOUNT").ArgInt(int64(deliveries))
 	entries, err := Ask(ctx, c.client, claim, (*Cmd).Entries)
 	if len(entries) > 0 {
-		job.Fields = entries[0].Fields
+		if job.Fields = entries[0].Fields; job.Fields == nil { // Redis 6.2 keeps a deleted entry pending
+			err = c.client.Do(ctx, XAck(c.o.Stream, c.o.Group, job.ID).AllowReplay())
+		}
 	}
 	return err
 }
