@@ -266,6 +266,9 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 			do(t, c, Publish(key, "m"))
 			require.Equal(t, key, next(t, all).Channel)
 			require.Equal(t, key, next(t, some).Channel)
+			if !since7() {
+				continue
+			}
 			shard, err := c.SSubscribe(ctx, key, "{"+key+"}2")
 			require.NoError(t, err)
 			do(t, c, NewCmd("SPUBLISH", key, "m"))
@@ -312,6 +315,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 
 // Then a redirect has only a port, and the host is that of the server which says it.
 func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
 	nodes, _ := startCluster(t, "--cluster-preferred-endpoint-type", "unknown-endpoint")
 	for i := range 8 {
 		c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})

@@ -78,10 +78,17 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)
 	slot := func(key string) int { return int(cluster.Slot([]byte(key))) }
+	subscribe := func(t *testing.T, channel string) *Subscription {
+		if !since7() {
+			return nil
+		}
+		sub, err := c.SSubscribe(bg, channel)
+		require.NoError(t, err)
+		return sub
+	}
 
 	t.Run("a planned failover", func(t *testing.T) {
-		sub, err := c.SSubscribe(bg, keys[0])
-		require.NoError(t, err)
+		sub := subscribe(t, keys[0])
 		stop := useAll(t, c, "{"+keys[0]+"}")
 		_, took := nodes.Failover(slot(keys[0]))
 		errs := stop()
@@ -89,11 +96,12 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		for _, name := range []string{"a command", "several keys", "a transaction"} {
 			require.Empty(t, errs[name], name)
 		}
-		hears(t, c, sub, keys[0])
+		if since7() {
+			hears(t, c, sub, keys[0])
+		}
 	})
 	t.Run("a master that dies", func(t *testing.T) {
-		sub, err := c.SSubscribe(bg, keys[1])
-		require.NoError(t, err)
+		sub := subscribe(t, keys[1])
 		stop := useAll(t, c, "{"+keys[1]+"}")
 		old := nodes.Master(slot(keys[1]))
 		old.Kill9()
@@ -102,11 +110,12 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		errs := stop()
 		t.Logf("after %v and %v: %v", took, time.Since(since), errs)
 		require.Less(t, time.Since(since), 10*time.Second)
-		hears(t, c, sub, keys[1])
+		if since7() {
+			hears(t, c, sub, keys[1])
+		}
 	})
 	t.Run("a slot that moves to another shard", func(t *testing.T) {
-		sub, err := c.SSubscribe(bg, keys[2])
-		require.NoError(t, err)
+		sub := subscribe(t, keys[2])
 		stop := useAll(t, c, "{"+keys[2]+"}")
 		nodes.MoveSlots(slot(keys[2]), slot(keys[2]), nodes.Master(slot(keys[2])), nodes.Master(slot(keys[0])))
 		errs := stop()
@@ -114,7 +123,9 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		for _, name := range []string{"a command", "several keys", "a transaction"} {
 			require.Empty(t, errs[name], name)
 		}
-		require.ErrorContains(t, hears(t, c, sub, keys[2]), "moved")
+		if since7() {
+			require.ErrorContains(t, hears(t, c, sub, keys[2]), "moved")
+		}
 	})
 }
 
@@ -187,7 +198,9 @@ func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.
 	}
 	s := testserver.StartSentinel(t)
 	for _, n := range s.Sentinels { // the defaults, with which the old primary goes on for 8 s
-		n.Text("SENTINEL", "DEBUG", "PUBLISH-PERIOD", "2000", "INFO-PERIOD", "10000")
+		if since7() {
+			n.Text("SENTINEL", "DEBUG", "PUBLISH-PERIOD", "2000", "INFO-PERIOD", "10000")
+		}
 	}
 	c := connect(t, Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName})
 	stop := useAll(t, c, "load")

@@ -50,12 +50,16 @@ var provoked = []struct {
 // Fixtures of a shape that no server sends once passed every test. These are recorded from a real one, and
 // compared with it each time.
 func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
-	path := "testdata/refusals.golden"
-	if strings.Contains(start(t, testserver.RedisOptions{}).Text("INFO", "server"), "valkey_version:") {
-		path = "testdata/refusals.valkey.golden"
-	}
+	version := testserver.RedisVersion()
+	path := map[testserver.Version]string{
+		{Major: 7}:               "testdata/refusals.golden",
+		{Valkey: true, Major: 8}: "testdata/refusals.valkey.golden",
+	}[version]
 	var got bytes.Buffer
 	for _, p := range provoked {
+		if p.name == "no replicas, script" && !since7() { // 6.2 lets the script write
+			continue
+		}
 		s := start(t, testserver.RedisOptions{})
 		nc, err := new(net.Dialer).DialContext(context.Background(), "tcp", s.Addr())
 		require.NoError(t, err)
@@ -83,6 +87,9 @@ func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.
 		v.Err = nil
 		require.Equal(t, p.v, v, "%s: %s", p.name, frame)
 		got.WriteString(p.name + ": " + string(frame[:len(frame)-2]) + "\n")
+	}
+	if path == "" { // other versions differ in wording; their verdicts were checked above
+		return
 	}
 	if *update {
 		require.NoError(t, os.WriteFile(path, got.Bytes(), 0o644))

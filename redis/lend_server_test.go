@@ -48,7 +48,9 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 			"BLPOP l 0", "brpop l 0", "BRPOPLPUSH l {l}m 0", "BLMOVE l {l}m LEFT LEFT 0", "BLMPOP 0 1 l LEFT", "BZPOPMIN z 0", "BZPOPMAX z 0",
 			"BZMPOP 0 1 z MIN", "XREAD BLOCK 0 STREAMS x 0", "xreadgroup group g c block 0 streams x >", "WAIT 0 0", "GET nothing",
 		} {
-			require.NoError(t, c.Blocking(context.Background(), split(line)), line)
+			if cmd := split(line); s.Has(cmd.Name()) {
+				require.NoError(t, c.Blocking(context.Background(), cmd), line)
+			}
 		}
 		for _, line := range []string{"BLPOP empty 0.01", "XREAD BLOCK 10 STREAMS x $", "BZPOPMIN empty 0.01"} {
 			cmd := split(line)
@@ -155,7 +157,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 
 func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
-	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", "-client|unblock")
+	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", denyClient("unblock"))
 	for name, o := range map[string]Options{
 		"no right":   {Username: "worker", Password: "pw"},
 		"not wanted": {CancelWait: -1},

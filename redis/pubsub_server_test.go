@@ -26,6 +26,7 @@ func next(t *testing.T, s *Subscription) Message {
 }
 
 func TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
 	ctx := context.Background()
 	for _, version := range []int{2, 3} {
@@ -78,7 +79,11 @@ func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T
 		for i := range 1000 {
 			many = append(many, fmt.Sprintf("many%d", i))
 		}
-		sub, err := c.SubscribeTo(ctx, SubscribeOptions{Channels: many, Patterns: []string{"p*"}, ShardChannels: []string{"s"}})
+		o := SubscribeOptions{Channels: many, Patterns: []string{"p*"}}
+		if since7() {
+			o.ShardChannels = []string{"s"}
+		}
+		sub, err := c.SubscribeTo(ctx, o)
 		require.NoError(t, err)
 		for round := range 3 {
 			before := time.Now()
@@ -95,10 +100,12 @@ func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T
 			require.Error(t, m.Missed.Cause)
 			do(t, c, Publish("many999", "x"))
 			do(t, c, Publish("px", "y"))
-			do(t, c, NewCmd("SPUBLISH", "s", "z"))
 			require.Equal(t, "x", string(next(t, sub).Payload))
 			require.Equal(t, "y", string(next(t, sub).Payload))
-			require.Equal(t, "z", string(next(t, sub).Payload))
+			if since7() {
+				do(t, c, NewCmd("SPUBLISH", "s", "z"))
+				require.Equal(t, "z", string(next(t, sub).Payload))
+			}
 		}
 		require.NoError(t, sub.Close())
 		<-sub.Done()
@@ -172,6 +179,7 @@ func TestTheChannelOfASubscriptionEndsWithIt(t *testing.T) {
 }
 
 func TestARefusedChannelCostsNothingElse(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "resetchannels", "&good*", "+@all")
 	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw"})

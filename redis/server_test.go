@@ -77,7 +77,7 @@ func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
 
 func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	s := start(t, testserver.RedisOptions{TLS: true, Password: "secret"})
-	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "+@all", "-client|kill", "-flushall")
+	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "+@all", denyClient("kill"), "-flushall")
 	s.Text("ACL", "SETUSER", "least", "on", ">pw", "~*", "+echo")
 	for name, tc := range map[string]struct {
 		o    Options

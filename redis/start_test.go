@@ -15,6 +15,17 @@ import (
 // server a Redis Cluster, and connect its client by NewCluster: who changes only the constructor is not to be surprised.
 func onCluster() bool { return os.Getenv("FULLDUPLEX_REDIS_CLUSTER") == "1" }
 
+// since7 reports whether the server has the features of Redis 7.0, such as sharded channels.
+func since7() bool { return testserver.RedisVersion().AtLeast(7, 0) }
+
+// denyClient is the ACL rule against a CLIENT subcommand. Redis 6.2 can only deny all of them.
+func denyClient(sub string) string {
+	if since7() {
+		return "-client|" + sub
+	}
+	return "-client"
+}
+
 // notOnCluster says why some tests do not.
 var notOnCluster = map[string]string{
 	"TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain": noReplicaOf,

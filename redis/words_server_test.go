@@ -14,6 +14,7 @@ import (
 // A script answered "ERR Protocol error: no". That was taken for the server's word: the connection was cut, and what a
 // hundred others had in flight on it ended as maybe executed.
 func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // functions and read-only scripts
 	s := start(t, testserver.RedisOptions{})
 	s.Text("FUNCTION", "LOAD", `#!lua name=say
 redis.register_function{function_name='say', callback=function(_, a) return redis.error_reply(a[1]) end, flags={'no-writes'}}`)
