@@ -95,12 +95,19 @@ func Missing(tb testing.TB, what string) {
 	tb.Skip(what)
 }
 
+// freePort reserves a TCP port until the test ends. The UDP port of that number is the lock: it
+// keeps other tests, in any process, from starting a server where a killed one is still dialed.
 func freePort(tb testing.TB) int {
 	tb.Helper()
 	for range 100 {
 		port := firstPort + rand.IntN(ports)
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err == nil {
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		lock, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		tb.Cleanup(func() { _ = lock.Close() })
+		if l, err := net.Listen("tcp", addr); err == nil {
 			_ = l.Close()
 			return port
 		}
