@@ -14,8 +14,6 @@ import (
 func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok && c.described().scope >= allShards {
 		return r.fanOut(ctx, c)
-	} else if ok && c.entry.scope == inTurn {
-		return r.scan(ctx, c)
 	}
 	sent, _ := routed(cmd, nil)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
