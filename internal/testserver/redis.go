@@ -73,7 +73,7 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 		Binary: o.Binary, Package: "redis-server", Ready: r.pong,
 		Args: func(p Place) []string {
 			if o.Cluster {
-				writeNodes(tb, p)
+				writeNodes(tb, p, versionOf(o.Binary))
 			}
 			args := append([]string{
 				"--port", strconv.Itoa(p.Port), "--bind", "127.0.0.1", "--dir", p.Dir, "--daemonize", "no",
@@ -90,11 +90,15 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 
 // writeNodes lets a node come up as the replica of a master that is gone, so that it can take over all
 // slots: one that comes up as a master refuses to serve for two seconds.
-func writeNodes(tb testing.TB, p Place) {
+func writeNodes(tb testing.TB, p Place, v Version) {
 	tb.Helper()
 	self, gone := strings.Repeat("a", 40), strings.Repeat("b", 40)
-	nodes := fmt.Sprintf("%s :0@0 myself,slave %s 0 0 0 connected\n%s 127.0.0.1:1@10001 master - 0 0 1 connected 0-%d\n"+
-		"vars currentEpoch 1 lastVoteEpoch 0\n", self, gone, gone, slots-1)
+	var shard string
+	if v.AtLeast(7, 2) { // without it Valkey 9.1 crashes on SPUBLISH
+		shard = ",,shard-id=" + gone
+	}
+	nodes := fmt.Sprintf("%s :0@0%s myself,slave %s 0 0 0 connected\n%s 127.0.0.1:1@10001%s master - 0 0 1 connected 0-%d\n"+
+		"vars currentEpoch 1 lastVoteEpoch 0\n", self, shard, gone, gone, shard, slots-1)
 	if err := os.WriteFile(filepath.Join(p.Dir, "nodes.conf"), []byte(nodes), 0o600); err != nil {
 		tb.Fatal(err)
 	}
