@@ -38,7 +38,7 @@ var mayImport = map[string][]string{
 	"redis/internal/": {"redis/internal/", "cluster", "fdengine", "carry", "proto/"},
 	"redis":           {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
 	"beanstalkd":      {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
-	"redis/vconn":     {"redis", "redis/internal/", "pool", "fdengine", "cluster", "proto/"},
+	"redis/vconn":     {"redis", "redis/internal/", "pool", "panics", "fdengine", "cluster", "proto/"},
 	"fdproxy":         {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":      {"fdengine", "redis"}, // its tests; the page knows only names of numbers
 	"internal/":       {""},                  // mostly test support, which may import everything

@@ -57,9 +57,9 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 	require.Contains(t, b.reply(), "-CROSSSLOT")
 	b.do([]string{"MULTI", "SET k1 x", "SET k2 x", "EXEC"}, "+OK", "+QUEUED", "+QUEUED", "-CROSSSLOT Keys in request don't hash to the same slot")
 	b.send("SELECT 1")
-	require.Contains(t, b.reply(), "a cluster has 0 only")
+	require.Regexp(t, "^-ERR (SELECT is not allowed|DB index is out of range)", b.reply())
 	b.send("CLIENT LIST")
-	require.Contains(t, b.reply(), "one master at a time")
+	require.Contains(t, b.reply(), "cmd=subscribe")
 	b.do([]string{"GET k1"}, "$1 1")
 }
 

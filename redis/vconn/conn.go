@@ -1,57 +1,66 @@
 package vconn
 
 import (
+	"cmp"
 	"context"
-	"io"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
-// Conn is a virtual connection. Write takes whole requests out of what it gets and submits them;
-// Read gives their replies, in order. One goroutine may write while another one reads. Replies that
-// nobody reads stay in memory, as they would at the server.
+const (
+	// readAhead is how many bytes of requests may wait before Write blocks.
+	readAhead = 256 << 10
+	// stalledReadAhead replaces it while the server does not answer, so that a proxy can read on to
+	// its client's disconnect.
+	stalledReadAhead = 16 << 20
+	stallAfter       = 500 * time.Millisecond
+)
+
+// Conn is a virtual connection. Like a socket it has two buffers: Write queues requests, a
+// goroutine runs them in order, and Read returns their replies. Its methods are safe for concurrent
+// use.
 type Conn struct {
-	dialer *Dialer
-	addr   addr
-	ctx    context.Context // ends with the connection
-	cancel context.CancelFunc
+	dialer  *Dialer
+	addr    addr
+	peer    Peer
+	id      int64
+	created time.Time
 
-	writing sync.Mutex // guards what is below it up to tx
-	in      []byte     // a request that is not whole yet
-	need    int        // bytes that it will have at least
-	first   session    // as it was dialed
-	session session
-	name    string        // by CLIENT SETNAME
-	client  *redis.Client // of the session; nil: none was needed yet
-	cluster bool          // it is that of a cluster
-	paused  int           // bytes that were read when Write last waited for more of that
-	tx      *transaction  // between MULTI and EXEC; nil: there is none, or it is on a connection of its own
+	ctx      context.Context // ends when no more commands may be sent
+	cancel   context.CancelCauseFunc
+	inputEnd chan struct{} // closed when nothing more will be written
+	done     chan struct{} // closed when the worker has ended
 
-	reading         sync.Mutex    // held by Read
-	ready           chan struct{} // there may be something for Read
-	progress        chan struct{} // something is not under way any more, or was read
-	readBy, writeBy atomic.Int64  // deadlines, as nanoseconds since 1970; 0: none
+	reading, writing         sync.Mutex    // one Read and one Write at a time
+	readable, writable, work chan struct{} // wake Read, Write and the worker
+	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
 	mu struct {
 		sync.Mutex
-		calls []*call // oldest first
-		next  int     // the first of them that was not read
-		taken int     // bytes of its reply that were
-		bytes int     // of replies that are there and were not read
-		read  int     // bytes that were
-		large bool    // the last replies were
-		free  []*call
-		busy  []place // where something is under way
-		own   *own    // a real connection for this one alone; nil: it shares
-		err   error   // all that comes now ends with it
-		timer *time.Timer
-		fires int64 // when it does, as readBy; 0: it is not set
+		framer   framing.Framer
+		in       framing.Queue // complete requests
+		batch    []byte        // the chunk of in that the worker is running
+		inErr    error         // why Write takes no more
+		invalid  error         // the protocol error that follows the last request
+		admitted bool          // the client is logged in, or its session was accepted before
+
+		out    framing.Queue // replies
+		head   []byte        // the chunk of out that Read is returning
+		taken  int           // bytes of head that were read
+		read   int           // bytes read in total
+		outErr error         // follows the last reply
+
+		waiting  waiting
+		leftAt   time.Time // of CloseWrite or Close
+		closed   bool
+		identity identity
+
+		timer *time.Timer // of the read deadline
+		fires int64       // when, as readBy; 0: not set
 	}
 }
 
@@ -61,207 +70,182 @@ type addr struct{ network, text string }
 func (a addr) Network() string { return a.network }
 func (a addr) String() string  { return a.text }
 
-func newConn(d *Dialer, s session) *Conn {
+func newConn(d *Dialer, s session, peer Peer) *Conn {
 	c := &Conn{
-		dialer: d, addr: addr{s.network, s.addr}, first: s, session: s, paused: -1,
-		ready: make(chan struct{}, 1), progress: make(chan struct{}, 1),
+		dialer: d, addr: s.addr, peer: peer, created: time.Now(), inputEnd: make(chan struct{}), done: make(chan struct{}),
+		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1), work: make(chan struct{}, 1),
 	}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.mu.framer.Limit, c.mu.admitted = d.maxRequest(), s.inherited
+	c.mu.identity.session, c.mu.waiting.since = s, c.created
 	return c
 }
 
-// Read implements net.Conn. It gives out what is there also past the deadline. When the deadline passes
-// while a command is under way that must not run twice, the error is no timeout, but one that matches
-// fdengine.ErrMaybeExecuted.
-func (c *Conn) Read(p []byte) (n int, err error) {
-	c.reading.Lock()
-	defer c.reading.Unlock()
-	if len(p) == 0 {
-		return 0, nil
-	}
-	for {
-		n, own, err := c.take(p)
-		switch {
-		case n > 0 || err != nil:
-			return n, err
-		case own != nil:
-			err = c.receive(own)
-		default:
-			c.await()
-		}
-		if err != nil {
-			return 0, err
-		}
-	}
-}
-
-// take copies what there is to read. err: there will never be more. own: it comes from there.
-func (c *Conn) take(p []byte) (n int, own *own, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.err == ErrUnread { // there is a gap before what came since
-		return 0, nil, c.mu.err
-	}
-	for n < len(p) && c.mu.next < len(c.mu.calls) && c.mu.calls[c.mu.next].done {
-		head := c.mu.calls[c.mu.next]
-		if head.err != nil {
-			if n == 0 {
-				err = head.err
-			}
-			return n, nil, err
-		}
-		m := copy(p[n:], head.reply[c.mu.taken:])
-		n += m
-		much := c.muchLocked()
-		c.mu.bytes -= m
-		c.mu.read += m
-		if much && !c.muchLocked() {
-			c.lookAgain()
-		}
-		if c.mu.taken += m; c.mu.taken < len(head.reply) {
-			break
-		}
-		c.mu.calls[c.mu.next] = nil
-		c.mu.taken = 0
-		if c.mu.next++; c.mu.next == len(c.mu.calls) {
-			c.mu.calls, c.mu.next = c.mu.calls[:0], 0
-		}
-		head.done = false
-		c.reuseLocked(head)
-	}
-	if n > 0 {
-		return n, nil, nil
-	}
-	if len(c.mu.calls) == 0 {
-		own, err = c.mu.own, c.mu.err
-	}
-	if by := c.readBy.Load(); err == nil && by != 0 && time.Now().UnixNano() >= by {
-		err = c.lateLocked()
-	}
-	return 0, own, err
-}
-
-// wake makes a Read that waits look again.
-func (c *Conn) wake() {
+func signal(c chan struct{}) {
 	select {
-	case c.ready <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
 
-// expect adds a call to what Read gives out.
-func (c *Conn) expect(request []byte, spec fdengine.Spec) *call {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.expectLocked(request, spec)
-}
-
-func (c *Conn) expectLocked(request []byte, spec fdengine.Spec) *call {
-	var w *call
-	if last := len(c.mu.free) - 1; last >= 0 {
-		w, c.mu.free = c.mu.free[last], c.mu.free[:last]
-	} else {
-		w = &call{conn: c}
-	}
-	w.request, w.spec = request, spec
-	if c.mu.next > 1000 && 2*c.mu.next > len(c.mu.calls) { // who always has more under way never empties it
-		c.mu.calls, c.mu.next = slices.Delete(c.mu.calls, 0, c.mu.next), 0
-	}
-	c.mu.calls = append(c.mu.calls, w)
-	return w
-}
-
-// settle gives w its replies, of which it makes a copy, or the error that ends the connection.
-func (c *Conn) settle(w *call, reply []byte, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.settleLocked(w, reply, err)
-}
-
-func (c *Conn) settleLocked(w *call, reply []byte, err error) {
-	w.reply, w.err, w.done = append(w.reply[:0], reply...), err, true
-	w.refused = len(reply) > 0 && reply[0] == '-'
-	c.endsLocked(w)
-	if err != nil && c.mu.err == nil {
-		c.mu.err = err
-	}
-	c.mu.large = len(reply) > large
-	if most := c.dialer.MaxUnread; most > 0 && c.mu.bytes > most {
-		c.mu.calls, c.mu.next, c.mu.bytes, c.mu.err = nil, 0, 0, ErrUnread
-		c.wake()
-		return
-	}
-	c.mu.bytes += len(reply)
-	if c.mu.next < len(c.mu.calls) && c.mu.calls[c.mu.next] == w {
-		c.wake()
-	}
-}
-
-// let says that the engine does not know w any more.
-func (c *Conn) let(w *call) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	w.told = true
-	c.reuseLocked(w)
-}
-
-// reuseLocked keeps w for another use, if it was read and the engine has let go of it.
-func (c *Conn) reuseLocked(w *call) {
-	if w.told && !w.done && len(c.mu.free) < 16 && cap(w.reply) <= mostKept {
-		*w = call{conn: c, reply: w.reply[:0]}
-		c.mu.free = append(c.mu.free, w)
-	}
-}
-
-// answer gives the client a reply that does not come from the engine.
-func (c *Conn) answer(reply []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.answerLocked(reply)
-}
-
-func (c *Conn) answerLocked(reply []byte) {
-	w := c.expectLocked(nil, fdengine.Spec{})
-	c.settleLocked(w, reply, nil)
-	w.told = true
-}
-
-// fail ends the connection; what was answered can still be read.
-func (c *Conn) fail(err error) {
-	c.mu.Lock()
-	own := c.mu.own
-	if c.mu.err == nil {
-		c.mu.err = err
-	}
-	c.mu.own = nil
-	c.mu.Unlock()
-	if own != nil {
-		own.lent.Close()
-	}
-	c.wake()
-}
-
-// CloseWrite says that nothing more will be written. Read ends with io.EOF behind the replies that
-// are due; a command that blocks ends at once.
-func (c *Conn) CloseWrite() error {
+// Write implements net.Conn. Requests may be split anywhere. It blocks while many are waiting. A
+// protocol error ends the connection, after an error reply as from a server.
+func (c *Conn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	c.fail(io.EOF)
-	return nil
-}
-
-// Close implements net.Conn. What was written goes its way; nobody is told how it ends.
-func (c *Conn) Close() error {
-	c.cancel()
-	c.fail(net.ErrClosed)
+	defer signal(c.work)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.calls, c.mu.next, c.mu.err = nil, 0, net.ErrClosed
+	if err := c.awaitRoomLocked(); err != nil {
+		return 0, err
+	}
+	if err := c.mu.framer.Feed(b, &c.mu.in); err != nil {
+		c.mu.invalid = err
+		c.endInputLocked(err)
+		return 0, err
+	}
+	c.startBatchLocked()
+	return len(b), nil
+}
+
+// startBatchLocked gives an idle worker the next requests. Later writes do not join them, so they
+// do not share their fate.
+func (c *Conn) startBatchLocked() {
+	if c.mu.batch == nil && c.mu.in.Len() > 0 {
+		c.mu.batch, c.mu.waiting.since = c.mu.in.Pop(), time.Now()
+		signal(c.writable)
+	}
+}
+
+// awaitRoomLocked applies backpressure. It releases the lock while it waits.
+func (c *Conn) awaitRoomLocked() error {
+	for c.mu.inErr == nil {
+		queued, by := c.mu.in.Len(), c.writeBy.Load()
+		if !c.mu.admitted {
+			queued += len(c.mu.framer.Pending())
+		}
+		switch {
+		case by != 0 && (queued > 0 || c.mu.batch != nil) && time.Now().UnixNano() >= by:
+			return c.lateLocked()
+		case queued < readAhead:
+			return nil
+		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
+			return nil
+		}
+		wait := stallAfter / 4
+		if by != 0 {
+			wait = min(wait, time.Until(moment(by)))
+		}
+		c.mu.Unlock()
+		select {
+		case <-c.writable:
+		case <-time.After(wait):
+		}
+		c.mu.Lock()
+	}
+	return c.mu.inErr
+}
+
+// endInputLocked makes Write fail. The worker ends after the requests that are queued.
+func (c *Conn) endInputLocked(err error) {
+	if c.mu.inErr == nil {
+		c.mu.inErr = err
+		close(c.inputEnd)
+		signal(c.writable)
+		signal(c.work)
+	}
+}
+
+// Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
+// passes while a command that is not idempotent is unanswered, the error is no timeout but matches
+// fdengine.ErrMaybeExecuted.
+func (c *Conn) Read(p []byte) (int, error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	for len(p) > 0 {
+		if n, err := c.take(p); n > 0 || err != nil {
+			return n, err
+		}
+		<-c.readable
+	}
+	return 0, nil
+}
+
+// take copies buffered replies to p. If there are none and no error, it arms the deadline.
+func (c *Conn) take(p []byte) (n int, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	behind := c.behindLocked()
+	for n < len(p) && c.unreadLocked() > 0 {
+		if c.mu.head == nil {
+			c.mu.head = c.mu.out.Pop()
+		}
+		m := copy(p[n:], c.mu.head[c.mu.taken:])
+		if n, c.mu.taken = n+m, c.mu.taken+m; c.mu.taken == len(c.mu.head) {
+			c.mu.out.Recycle(c.mu.head)
+			c.mu.head, c.mu.taken = nil, 0
+		}
+	}
+	if c.mu.read += n; behind && !c.behindLocked() {
+		signal(c.work)
+	}
+	switch by := c.readBy.Load(); {
+	case n > 0:
+		return n, nil
+	case c.mu.outErr != nil:
+		return 0, c.mu.outErr
+	case by != 0 && time.Now().UnixNano() >= by:
+		return 0, c.lateLocked()
+	}
+	c.armLocked()
+	return 0, nil
+}
+
+func (c *Conn) unreadLocked() int { return c.mu.out.Len() + len(c.mu.head) - c.mu.taken }
+
+// behindLocked reports whether the client has so much to read that the worker should wait.
+func (c *Conn) behindLocked() bool {
+	return c.unreadLocked() > cmp.Or(max(c.dialer.MaxUnread, 0), 1<<30)/64
+}
+
+// deliverLocked queues replies for Read. It takes ownership of more than mostKept bytes.
+func (c *Conn) deliverLocked(replies []byte) {
+	switch most := c.dialer.MaxUnread; {
+	case len(replies) == 0 || c.mu.outErr != nil:
+		return
+	case most > 0 && c.unreadLocked() > most:
+		c.discardOutputLocked(ErrUnread)
+		c.abort(ErrUnread)
+	case len(replies) > mostKept:
+		c.mu.out.Adopt(replies)
+	default:
+		c.mu.out.Append(replies)
+	}
+	signal(c.readable)
+}
+
+// discardOutputLocked makes Read and Write fail at once.
+func (c *Conn) discardOutputLocked(err error) {
+	c.endInputLocked(err)
+	c.mu.out, c.mu.head, c.mu.taken, c.mu.inErr, c.mu.outErr = framing.Queue{}, nil, 0, err, err
+	signal(c.readable)
+}
+
+// finish ends the connection. Read returns err after the buffered replies.
+func (c *Conn) finish(err error) {
+	c.cancel(err)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endInputLocked(err)
+	c.mu.in, c.mu.batch, c.mu.framer = framing.Queue{}, nil, framing.Framer{}
+	if c.mu.outErr == nil {
+		c.mu.outErr = err
+	}
 	if c.mu.timer != nil {
 		c.mu.timer.Stop()
 	}
-	c.wake()
-	return nil
+	signal(c.readable)
+	close(c.done)
 }
 
 // LocalAddr implements net.Conn. A virtual connection has no address of its own.

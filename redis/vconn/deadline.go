@@ -2,9 +2,8 @@ package vconn
 
 import (
 	"os"
+	"slices"
 	"time"
-
-	"github.com/fdengine/fullduplex/fdengine"
 )
 
 // SetDeadline implements net.Conn.
@@ -18,17 +17,14 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.readBy.Store(nanos(t))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.own != nil {
-		return c.mu.own.conn.SetReadDeadline(t)
-	}
 	c.armLocked()
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn. It holds for the next Write; a write blocks while the
-// engine has no room, and while the client's session or a real connection is set up.
+// SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.writeBy.Store(nanos(t))
+	signal(c.writable)
 	return nil
 }
 
@@ -49,22 +45,10 @@ func moment(nanos int64) (t time.Time) {
 
 // lateLocked is the error of a deadline that has passed.
 func (c *Conn) lateLocked() error {
-	risk := c.mu.own != nil && c.mu.own.risk()
-	for _, w := range c.mu.calls[c.mu.next:] {
-		risk = risk || !w.done && w.spec.Class == fdengine.NoRetry
-	}
-	if risk {
+	if unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry) {
 		return &uncertainError{"the connection's deadline has passed"}
 	}
 	return os.ErrDeadlineExceeded
-}
-
-// await waits for something new, or the read deadline.
-func (c *Conn) await() {
-	c.mu.Lock()
-	c.armLocked()
-	c.mu.Unlock()
-	<-c.ready
 }
 
 // armLocked makes the timer fire at the read deadline, or before: then it is set again. So a client
@@ -89,6 +73,6 @@ func (c *Conn) fired() {
 	if time.Now().UnixNano() < c.readBy.Load() {
 		c.armLocked()
 	} else {
-		c.wake()
+		signal(c.readable)
 	}
 }

@@ -1,18 +1,18 @@
-// Package vconn lets clients written for a connection of their own share one: a Dialer makes
-// virtual connections, net.Conns that speak the protocol of Redis, and the commands of all go over
-// the shared connection of a redis.Client. A program on go-redis gains that by one line:
+// Package vconn lets clients written for a connection of their own share one. A [Dialer] makes
+// virtual connections: net.Conns that speak RESP and send their commands over the shared connection
+// of a [redis.Client]. A go-redis program needs one line:
 //
 //	var shared vconn.Dialer
 //	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: shared.DialContext})
 //
-// The package knows which state a connection has for its client, and which commands need a real one
-// for a while. It does not know how commands are queued or sent again: that is package redis and
-// the engine behind it.
+// A virtual connection behaves like a connection to the server, or it closes. It keeps its client's
+// login, database, name and transaction, and borrows a dedicated connection for subscriptions,
+// blocking commands, WATCH and other state that only the server can keep. docs/DROPIN.md lists the
+// remaining differences.
 //
-// What may be repeated is sent again unseen when the server or its connection goes away. What may
-// have run and must not run twice ends the virtual connection with an error that matches
-// fdengine.ErrMaybeExecuted, and that no client takes for a closed connection or a timeout, after
-// which it would send the command once more.
+// Idempotent commands are retried after a reconnect. Any other command that may have run ends the
+// virtual connection with an error that matches [fdengine.ErrMaybeExecuted]. That error is neither
+// io.EOF nor a timeout, so client libraries do not retry it.
 package vconn
 
 import (
@@ -21,263 +21,190 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Dialer makes virtual connections. Those to one server that have the same user, password, database
-// and version of the protocol share one real connection, of which a few are kept when the last of them has
-// closed. The zero value is ready for use; its methods may be called from any goroutine.
+// Dialer makes virtual connections. Those with the same server, credentials, database and protocol
+// version share one real connection. The zero value is ready for use, and its methods are safe for
+// concurrent use.
 type Dialer struct {
-	// Options are those of the shared connections. Addr or Addrs may be empty: then each
-	// virtual connection leads to the address that it is dialed with. What its client says of user,
-	// password, database and version outranks Options. Where they say nothing of it,
-	// Engine.ReadTimeout is 30 s, since clients have timeouts of their own, and Lent has no limit.
+	// Options configure the real connections. Without Addr or Addrs, each virtual connection leads
+	// to the address it is dialed with. A client's AUTH, SELECT and HELLO override Options. By
+	// default Engine.ReadTimeout is 30 s, since clients have their own timeouts, and Lent is unlimited.
 	Options redis.Options
-	// FindCluster asks the server whether it is a node of a Redis Cluster. If it is, the virtual connections
-	// lead to all of it, and each command to the master that has its key. Then only commands with keys in one slot
-	// stay in the order in which they were written; a SELECT is refused, and so is a command whose keys are in
-	// several slots. Without it a client that knows clusters finds its nodes itself.
+	// FindCluster detects a Redis Cluster and presents it as one server: each command goes to the
+	// master that has its key, and redirects are followed. The keys of a command or transaction must
+	// be in one slot, and pipelined commands for different slots may run in any order. Leave it off
+	// for a client that routes commands itself.
 	FindCluster bool
-	// ErrorReplies is for clients that know nothing of the errors of this package, behind a socket:
-	// they get an error reply, UNCERTAIN for what may have run and UNAVAILABLE for what has not,
-	// and the connection goes on.
+	// ErrorReplies reports a failed command as an error reply and keeps the virtual connection open:
+	// UNCERTAIN if the command may have run, UNAVAILABLE if not. Losing a dedicated connection still
+	// closes the virtual one.
 	ErrorReplies bool
-	// MaxUnread is how many bytes of replies a client may leave unread. When one more comes, its virtual connection ends
-	// with ErrUnread, and what it has not read is let go. Writes of a client that reads wait while a 64th of that is
-	// unread. 0: there is no limit.
+	// MaxUnread is how many bytes of replies a client may leave unread. The next reply ends its
+	// connection with ErrUnread. A client that is reading gets backpressure at a 64th of the limit.
+	// 0: no limit.
 	MaxUnread int
+	// MaxRequest is the size limit of a request and of a transaction, in bytes. The default is
+	// Options.Engine.MaxRequest, or 512 MiB.
+	MaxRequest int
 
 	mu struct {
 		sync.Mutex
-		clients map[session]*shared
-		closed  bool
+		backends map[session]*backend
+		conns    map[int64]*Conn // by id, while their workers run
+		departed map[int64]*Conn // those whose clients have left
+		lastID   int64
+		closed   bool
 	}
 }
 
-// shared is the client of a session. The dialer's lock guards the rest.
-type shared struct {
-	*redis.Client
-	proven bool           // the server has accepted its user and database
-	users  map[*Conn]bool // virtual connections that may send on it
-	left   time.Time      // when the last of them was
-}
-
-// mostUnused is how many clients are kept for the next virtual connection though there is none: where
-// each comes with a password of its own, it would be all that there ever were.
-const mostUnused = 8
-
-// ErrUnread ends a virtual connection whose client asks and does not read: see Dialer.MaxUnread.
+// ErrUnread ends a virtual connection whose client does not read its replies: see Dialer.MaxUnread.
 var ErrUnread = errors.New("vconn: the client does not read its replies")
 
-// session is what virtual connections that share a real one have in common.
-type session struct {
-	network, addr      string // the latter is only a name where Options.Addrs says where to connect
-	protocol, db       int
-	username, password string
+// Peer describes the client of a proxy.
+type Peer struct {
+	Addr, LocalAddr string // as CLIENT LIST shows them
+	// Trusted starts the connection logged in with the credentials of Dialer.Options. If there are
+	// any, an untrusted client must log in with its own.
+	Trusted bool
+	// OnUnread is called when the connection has ended with ErrUnread. The proxy's own Read may be
+	// stuck behind a write to that client. Optional.
+	OnUnread func()
 }
 
-// DialContext makes a virtual connection. It sends nothing and does not wait: errors of the address
-// come with the first command, and the only one here is that ctx has ended. What network and addr mean
-// is said at Options.
+// DialContext makes a virtual connection, which must be closed. It sends nothing and does not wait,
+// so a wrong address fails the first command. Its only error is that of ctx.
 func (d *Dialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	return d.dial(network, addr, Peer{Trusted: true}), nil
+}
+
+// DialFor makes a virtual connection to the server of Options for the client of a proxy.
+func (d *Dialer) DialFor(peer Peer) *Conn { return d.dial("", "", peer) }
+
+func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 	o := &d.Options
-	c := newConn(d, session{
-		network: cmp.Or(o.Network, network), addr: cmp.Or(o.Addr, o.MasterName, strings.Join(o.Addrs, " "), addr), protocol: 2,
-		db: o.DB, username: o.Username, password: o.Password,
-	})
-	context.AfterFunc(c.ctx, func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.leaveLocked(c)
-	})
-	return c, nil
-}
-
-// client is the one that serves s, for a virtual connection whose Write runs. Its errors say that nothing
-// was sent.
-func (d *Dialer) client(ctx context.Context, user *Conn, s session) (*redis.Client, error) {
-	if c, err := d.known(ctx, user, s, nil); c != nil || err != nil {
-		return c, err
+	s := session{
+		addr:     addr{cmp.Or(o.Network, network), cmp.Or(o.Addr, o.MasterName, strings.Join(o.Addrs, " "), address)},
+		protocol: 2, db: o.DB, inherited: peer.Trusted && d.hasCredentials(),
 	}
-	o := d.Options
-	o.Network, o.Protocol, o.DB, o.Username, o.Password = s.network, s.protocol, s.db, s.username, s.password
-	if len(o.Addrs) == 0 {
-		o.Addr = s.addr
+	if s.inherited {
+		s.username = o.Username
 	}
-	if s.username != d.Options.Username || s.password != d.Options.Password {
-		o.Credentials = nil
-	}
-	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
-	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, 30*time.Second)
-	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // many replies may come as one
-	var c *redis.Client
-	var err error
-	if d.FindCluster {
-		c, err = redis.Open(ctx, o)
-	} else {
-		c, err = redis.New(o)
-	}
-	if err != nil {
-		return nil, notSent(err)
-	}
-	return d.known(ctx, user, s, c)
-}
-
-// known is the client that serves s; if there is none, c becomes it.
-func (d *Dialer) known(ctx context.Context, user *Conn, s session, c *redis.Client) (*redis.Client, error) {
+	c := newConn(d, s, peer)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	there, err := d.mu.clients[s], ctx.Err()
 	if d.mu.closed {
-		err = net.ErrClosed
+		c.finish(notSent(net.ErrClosed))
+		return c
 	}
-	if c != nil && (there != nil || err != nil) {
-		_ = c.Close()
+	if d.mu.conns == nil {
+		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
+		// Far from the ids of the server and of other proxies, and exact as a float64.
+		d.mu.lastID = (1<<10 + rand.Int64N(1<<20)) << 32
 	}
-	switch {
-	case err != nil:
-		return nil, notSent(err)
-	case there == nil && c == nil:
-		return nil, nil
-	case there == nil:
-		there = &shared{Client: c, users: map[*Conn]bool{}}
-		if d.mu.clients == nil {
-			d.mu.clients = map[session]*shared{}
-		}
-		d.mu.clients[s] = there
-	}
-	there.users[user] = true
-	d.leaveLocked(user, user.client, there.Client) // the server may refuse s: then it stays with what it had
-	return there.Client, nil
+	d.mu.lastID++
+	c.id = d.mu.lastID
+	d.mu.conns[c.id] = c
+	go (&worker{Conn: c, session: s}).run()
+	return c
 }
 
-// leaveLocked says that a virtual connection will send on no clients but those, and closes the ones that were
-// unused for longest if there are too many. One with something to do is kept: who has written and closed
-// counts on it.
-func (d *Dialer) leaveLocked(user *Conn, but ...*redis.Client) {
-	var unused []session
-	for s, c := range d.mu.clients {
-		if c.users[user] && !slices.Contains(but, c.Client) {
-			delete(c.users, user)
-			c.left = time.Now()
-		}
-		if len(c.users) == 0 {
-			unused = append(unused, s)
-		}
-	}
-	slices.SortFunc(unused, func(a, b session) int { return d.mu.clients[a].left.Compare(d.mu.clients[b].left) })
-	for _, s := range unused[:max(len(unused)-mostUnused, 0)] {
-		c := d.mu.clients[s]
-		if e := c.Stats().Engine; e.QueueCommands+e.InFlightCommands == 0 {
-			delete(d.mu.clients, s)
-			_ = c.Close()
-		}
-	}
+func (d *Dialer) hasCredentials() bool {
+	return d.Options.Username != "" || d.Options.Password != "" || d.Options.Credentials != nil
 }
 
-// notSent is err as that of a command.
-func notSent(err error) error {
-	if fdengine.FateOf(err) == fdengine.NotSent {
-		return err
-	}
-	return &fdengine.CallError{Fate: fdengine.NotSent, Cause: err}
+func (d *Dialer) maxRequest() int {
+	return cmp.Or(max(d.MaxRequest, 0), d.Options.Engine.MaxRequest, 512<<20)
 }
 
-// judge notes whether the server has accepted s. The client of one that it never did is closed.
-func (d *Dialer) judge(s session, c *redis.Client, accepted bool) {
+// conns returns the open virtual connections, oldest first.
+func (d *Dialer) conns() []*Conn {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch there := d.mu.clients[s]; {
-	case there == nil || there.Client != c:
-	case accepted:
-		there.proven = true
-	case !there.proven:
-		delete(d.mu.clients, s)
-		_ = c.Close()
-	}
-}
-
-// close ends the dialer and returns its clients.
-func (d *Dialer) close() (all []*redis.Client) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.mu.closed = true
-	for _, c := range d.mu.clients {
-		all = append(all, c.Client)
-	}
+	all := slices.Collect(maps.Values(d.mu.conns))
+	d.mu.Unlock()
+	slices.SortFunc(all, func(a, b *Conn) int { return cmp.Compare(a.id, b.id) })
 	return all
 }
 
-// Shutdown takes no more commands, waits until all that were accepted have settled, or ctx ends,
-// and closes the real connections.
-func (d *Dialer) Shutdown(ctx context.Context) (err error) {
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	for _, c := range d.close() {
-		all.Go(func() {
-			_, e := c.Shutdown(ctx)
-			<-c.Done()
-			mu.Lock()
-			defer mu.Unlock()
-			err = errors.Join(err, e)
-		})
-	}
-	all.Wait()
-	return err
+func (d *Dialer) forget(c *Conn) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.mu.conns, c.id)
+	delete(d.mu.departed, c.id)
 }
 
-// Close fails what is unsettled and closes the real connections.
-func (d *Dialer) Close() error {
-	for _, c := range d.close() {
-		_ = c.Close()
-		<-c.Done()
+// backends returns the backends, oldest first.
+func (d *Dialer) backends() []*backend {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.SortedFunc(maps.Values(d.mu.backends), func(a, b *backend) int { return a.created.Compare(b.created) })
+}
+
+// stop refuses new virtual connections and returns the open ones.
+func (d *Dialer) stop() []*Conn {
+	d.mu.Lock()
+	d.mu.closed = true
+	d.mu.Unlock()
+	return d.conns()
+}
+
+// Shutdown takes no more commands, waits until those already written are answered or ctx ends, and
+// closes the real connections. Blocking commands end without a reply.
+func (d *Dialer) Shutdown(ctx context.Context) error {
+	defer d.Close()
+	conns := d.stop()
+	for _, c := range conns {
+		c.Drain()
+	}
+	for _, c := range conns {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			if c.busy() {
+				return fmt.Errorf("vconn: commands were still running at shutdown: %w", ctx.Err())
+			}
+		}
 	}
 	return nil
 }
 
-// Stats are those of the real connections, each under the server, database and user that it is for.
+// Close fails the unanswered commands and closes all virtual and real connections.
+func (d *Dialer) Close() error {
+	conns := d.stop()
+	for _, c := range conns {
+		c.abort(net.ErrClosed)
+	}
+	for _, c := range conns {
+		<-c.done
+	}
+	for _, b := range d.backends() {
+		b.close()
+		<-b.done
+	}
+	return nil
+}
+
+// Stats returns the statistics of each shared connection, under its server, database and user.
 func (d *Dialer) Stats() map[string]redis.Stats {
-	d.mu.Lock()
-	clients := maps.Clone(d.mu.clients)
-	d.mu.Unlock()
-	all := make(map[string]redis.Stats, len(clients))
-	for s, c := range clients {
-		all[s.String()] = c.Stats()
+	all, seen := map[string]redis.Stats{}, map[string]int{}
+	for _, b := range d.backends() {
+		if client := b.opened(); client != nil {
+			name := b.session.String()
+			if seen[name]++; seen[name] > 1 { // the passwords differ
+				name += fmt.Sprint(" #", seen[name])
+			}
+			all[name] = client.Stats()
+		}
 	}
 	return all
 }
-
-func (s session) String() string {
-	text := s.addr
-	if s.db != 0 {
-		text += fmt.Sprintf(" db %d", s.db)
-	}
-	if s.username != "" {
-		text += " user " + s.username
-	}
-	return fmt.Sprintf("%s RESP%d", text, s.protocol)
-}
-
-// uncertainError ends a virtual connection on which something may have run that must not run twice.
-// It hides its cause: a client that finds a closed connection or a timeout in it sends again.
-type uncertainError struct{ why string }
-
-func (e *uncertainError) Error() string {
-	return "vconn: the server may have run a command that must not run twice: " + e.why
-}
-
-func (e *uncertainError) Is(target error) bool { return target == fdengine.ErrMaybeExecuted }
-
-// Fate is MaybeExecuted.
-func (e *uncertainError) Fate() fdengine.Fate { return fdengine.MaybeExecuted }

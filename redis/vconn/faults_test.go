@@ -130,8 +130,8 @@ func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T
 	})
 	bubble(t, first("q", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
-		require.Contains(t, c.reply(), "-UNCERTAIN ")
-		c.do([]string{"INCR n"}, "$1 n")
+		_, err := c.read() // workers recover from a disconnect, and exit at an unknown error reply
+		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }
 

@@ -38,7 +38,7 @@ func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {
 			require.Equal(t, bulk(value), c.reply())
 			synctest.Wait()
 			if i > 64 { // those came together, since nothing was known of them
-				require.Less(t, c.conn.(*Conn).mu.bytes, 2*large)
+				require.Less(t, c.unread(), 2*large)
 			}
 		}
 	})
@@ -55,7 +55,7 @@ func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
 		require.ErrorIs(t, err, ErrUnread)
 		_, err = c.read()
 		require.ErrorIs(t, err, ErrUnread)
-		require.Empty(t, c.conn.(*Conn).mu.calls)
+		require.Zero(t, c.unread())
 	})
 }
 

@@ -109,3 +109,11 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	require.Eventually(t, ok, 10*time.Second, time.Millisecond, what)
 }
+
+// unread is the size of the replies that the virtual connection has buffered.
+func (c *client) unread() int {
+	conn := c.conn.(*Conn)
+	conn.mu.Lock()
+	defer conn.mu.Unlock()
+	return conn.unreadLocked()
+}

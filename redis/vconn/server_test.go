@@ -77,11 +77,11 @@ func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
 	a.do([]string{"WATCH n", "GET n"}, "+OK", "$1 2")
 	b.do([]string{"INCR n"}, ":3")
 	a.do([]string{"MULTI", "INCR n", "EXEC"}, "+OK", "+QUEUED", "*-1")
-	require.Nil(t, a.conn.(*Conn).holds())
+	require.Nil(t, a.conn.(*Conn).describe().link)
 	require.Equal(t, 2, connections(s), "the shared one and one that is kept for the next")
 
 	a.do([]string{"MULTI", "INCR n", "BLPOP none 0", "EXEC"}, "+OK", "+QUEUED", "+QUEUED", "*2 :4 *-1")
-	require.Nil(t, a.conn.(*Conn).holds())
+	require.Nil(t, a.conn.(*Conn).describe().link)
 	a.do([]string{"EXEC"}, "-ERR EXEC without MULTI")
 }
 

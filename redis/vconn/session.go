@@ -1,179 +1,272 @@
 package vconn
 
 import (
-	"context"
 	"errors"
-	"io"
+	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
-// alone deals with a request that must not go out among those of others: what sets up the client's
-// session is answered here, all else gets a real connection.
-func (c *Conn) alone(r *redis.Request) error {
-	if c.holds() == nil {
-		if done, err := c.setUp(r); done || err != nil {
-			return err
-		}
-	}
-	return c.pass(r)
+// session is what virtual connections that share a real one have in common.
+type session struct {
+	addr               addr // only a name if Options.Addrs is set
+	protocol, db       int
+	username, password string
+	inherited          bool // the credentials are those of Dialer.Options
 }
 
-// setUp does what changes the session. done false: this is none of it, or not in its usual form, on
-// which the server has the last word.
-func (c *Conn) setUp(r *redis.Request) (done bool, err error) {
-	args, next, request := words(r.Frame), c.session, r.Frame
-	switch r.Name {
-	case "CLIENT|GETNAME":
-		if len(args) != 2 {
-			return false, nil
-		}
-		name := "$-1\r\n"
-		if c.session.protocol == 3 {
-			name = "_\r\n"
-		}
-		if c.name != "" {
-			name = string(resp.AppendBulkString(nil, c.name))
-		}
-		c.answer([]byte(name))
-		return true, nil
-	case "CLIENT|SETNAME", "CLIENT|SETINFO":
-		if strings.ContainsFunc(args[len(args)-1], func(c rune) bool { return c < '!' || c > '~' }) {
-			return false, nil
-		}
-		switch {
-		case r.Name == "CLIENT|SETNAME" && len(args) == 3:
-			c.name = args[2]
-		case r.Name == "CLIENT|SETINFO" && len(args) == 4:
-		default:
-			return false, nil
-		}
-		c.answer([]byte("+OK\r\n"))
-		return true, nil
-	case "CLIENT|MAINT_NOTIFICATIONS":
-		c.answer([]byte("-ERR a shared connection has no maintenance notifications\r\n"))
-		return true, nil
-	case "SYNC", "PSYNC", "REPLCONF":
-		c.answer([]byte("-ERR a virtual connection cannot be that of a replica\r\n"))
-		return true, nil
-	case "POST", "HOST:": // a web page makes a browser send requests here, with commands in them
-		return true, errors.New("vconn: this is HTTP")
-	case "EXEC", "DISCARD":
-		c.answer([]byte("-ERR " + r.Name + " without MULTI\r\n"))
-		return true, nil
-	case "QUIT":
-		c.answer([]byte("+OK\r\n"))
-		return true, io.EOF
-	case "RESET":
-		if err := c.clear(0); err != nil {
-			return true, err
-		}
-		c.session, c.client, c.cluster, c.name = c.first, nil, false, ""
-		c.answer([]byte("+RESET\r\n"))
-		return true, nil
-	case "SELECT":
-		if len(args) != 2 {
-			return false, nil
-		}
-		if next.db, err = strconv.Atoi(args[1]); err != nil || next.db < 0 {
-			return false, nil
-		}
-	case "AUTH":
-		switch len(args) {
-		case 2:
-			next.username, next.password = "", args[1]
-		case 3:
-			next.username, next.password = args[1], args[2]
-		default:
-			return false, nil
-		}
-	case "HELLO":
-		name := c.name
-		if request, name, done = hello(args, &next, name); !done {
-			return false, nil
-		}
-		defer func() { c.name = name }()
-	default:
-		return false, nil
+func (s session) anonymous() bool { return !s.inherited && s.username == "" && s.password == "" }
+
+// namedUser reports whether the user is likely to be restricted by an ACL.
+func (s session) namedUser() bool { return s.username != "" && s.username != "default" }
+
+func (s session) String() string {
+	text := s.addr.text
+	if s.db != 0 {
+		text += fmt.Sprintf(" db %d", s.db)
 	}
-	return true, c.enter(next, request)
+	if s.namedUser() {
+		text += " user " + s.username
+	}
+	return fmt.Sprintf("%s RESP%d", text, s.protocol)
 }
 
-// hello reads the arguments of a HELLO into next and name, and returns it without the name.
-func hello(args []string, next *session, was string) (request []byte, name string, ok bool) {
-	name = was
-	if len(args) < 2 {
-		return nil, name, false
+// sessionChange is the effect of AUTH, HELLO or SELECT if the server accepts it.
+type sessionChange struct {
+	session session
+	name    string
+	login   bool     // it carries credentials
+	words   []string // the request without SETNAME; it changes nothing on a connection of the new session
+	invalid string   // the reply to a malformed request
+}
+
+func (c *sessionChange) logIn(username, password string) {
+	if username == "" && password == "" {
+		username = "default" // not an anonymous session
 	}
-	version, rest := args[1], args[2:]
-	if version != "2" && version != "3" {
-		return nil, name, false
+	c.login, c.session.inherited, c.session.username, c.session.password = true, false, username, password
+}
+
+// sessionChange parses AUTH, HELLO or SELECT; false if it is malformed.
+func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
+	c = sessionChange{session: w.session, name: w.labels.name, invalid: replySyntax}
+	if len(r.Frame) > maxShared {
+		return c, false
 	}
-	next.protocol = int(version[0] - '0')
-	cmd := []any{"HELLO", version}
-	for len(rest) > 0 {
+	args := words(r)
+	switch c.words = args; {
+	case r.Name == "HELLO":
+		ok = c.parseHello(args)
+		return c, ok
+	case r.Name == "SELECT" && len(args) == 2:
+		c.session.db, _ = strconv.Atoi(args[1])
+		return c, c.session.db >= 0 && c.session.db <= 1<<30 && strconv.Itoa(c.session.db) == args[1]
+	case r.Name == "AUTH" && len(args) == 2:
+		c.logIn("", args[1])
+	case r.Name == "AUTH" && len(args) == 3:
+		c.logIn(args[1], args[2])
+	case r.Name == "SELECT" || len(args) == 1:
+		c.invalid = arityError(r)
+	}
+	return c, c.login
+}
+
+func (c *sessionChange) parseHello(args []string) bool {
+	if len(args) == 1 {
+		return true
+	}
+	if args[1] != "2" && args[1] != "3" {
+		c.invalid = "-NOPROTO unsupported protocol version\r\n"
+		if _, err := strconv.Atoi(args[1]); err != nil {
+			c.invalid = "-ERR Protocol version is not an integer or out of range\r\n"
+		}
+		return false
+	}
+	c.session.protocol, c.words = int(args[1][0]-'0'), args[:2:2]
+	for rest := args[2:]; len(rest) > 0; {
 		switch {
 		case strings.EqualFold(rest[0], "AUTH") && len(rest) > 2:
-			next.username, next.password = rest[1], rest[2]
-			cmd = append(cmd, "AUTH", rest[1], rest[2])
-			rest = rest[3:]
-		case strings.EqualFold(rest[0], "SETNAME") && len(rest) > 1:
-			name, rest = rest[1], rest[2:]
+			c.logIn(rest[1], rest[2])
+			c.words, rest = append(args[:2:2], rest[:3]...), rest[3:]
+		case strings.EqualFold(rest[0], "SETNAME") && len(rest) > 1 && validLabel(rest[1]):
+			c.name, rest = rest[1], rest[2:]
 		default:
-			return nil, name, false
+			c.invalid = errorReply("ERR Syntax error in HELLO option '" + rest[0] + "'")
+			return false
 		}
 	}
-	request, err := resp.AppendCommand(nil, cmd...)
-	return request, name, err == nil
+	return true
 }
 
-// enter makes next the session, if the server agrees. It is asked on the connection that all with
-// that session share, where the request changes nothing.
-func (c *Conn) enter(next session, request []byte) error {
-	if next.username == "default" {
-		next.username = "" // the same, in the words of older servers
+func arityError(r *redis.Request) string {
+	return errorReply("ERR wrong number of arguments for '" + strings.ToLower(r.Name) + "' command")
+}
+
+// logIn runs the session commands of a client that is logged out. It returns false for a request
+// that needs admit.
+func (w *worker) logIn(r *redis.Request) (done bool, err error) {
+	if r.Name != "AUTH" && r.Name != "HELLO" && r.Name != "SELECT" || framing.CheckLoginLimits(r.Frame) != nil {
+		return false, nil
 	}
-	if err := c.clear(0); err != nil {
+	change, ok := w.sessionChange(r)
+	switch {
+	case ok:
+		return true, w.enter(r, change)
+	case r.Name == "SELECT" && framing.Count(r.Frame) == 2, !loginRefused(w.admit()):
+		return false, nil
+	}
+	w.answer(change.invalid)
+	return true, nil
+}
+
+// admit logs the client in without a password if the server would.
+func (w *worker) admit() (err error) {
+	if w.disconnect(); w.mustLogIn(w.session) {
+		return errNoAuth
+	}
+	if err = w.connect(); err != nil {
 		return err
 	}
-	w := c.expect(request, fdengine.Spec{Class: fdengine.Replay, Frames: 1})
-	for try := 0; ; try++ {
-		var client *redis.Client
-		var err error
-		over := c.within(func(ctx context.Context) {
-			if client, err = c.dialer.client(ctx, c, next); err == nil {
-				err = client.Do(ctx, w)
-			}
-		})
-		if over != nil {
-			c.settle(w, nil, over)
-			return over
-		}
-		refused := w.refused || errors.As(err, new(*redis.ServerError))
-		if client != nil && next != c.session && (err == nil || refused) {
-			c.dialer.judge(next, client, !refused)
-		}
-		if errors.Is(err, fdengine.ErrClosed) && try < 3 {
-			continue // another one has tried the same, and was refused
-		}
-		if err == nil && !refused {
-			c.enterWith(next, client)
-		}
-		w.Complete(w, err)
-		return nil
+	if w.backend.connected.Load() {
+		err = w.checkAnonymous(w.backend)
+	} else {
+		err = w.share(w.backend.client, single("PING")) // the handshake decides
 	}
+	if err != nil {
+		w.disconnect()
+		return notSent(err)
+	}
+	w.loggedIn = true
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.publishLocked()
+	signal(w.writable)
+	return nil
 }
 
-// words are the arguments of a request.
-func words(frame []byte) (all []string) {
-	r := resp.NewReader(frame)
-	for n, _ := r.Array(); n > 0; n-- {
-		word, _ := r.Text() // ParseRequest has seen that it is one
-		all = append(all, word)
+// admitOversize decides on an incomplete request that only a logged-in client may send.
+func (w *worker) admitOversize(oversize error) error {
+	err := w.admit()
+	if loginRefused(err) {
+		return w.protocolError(oversize)
 	}
-	return all
+	return err
+}
+
+var errNoAuth = notSent(&redis.ServerError{Code: "NOAUTH"})
+
+func (w *worker) mustLogIn(s session) bool { return s.anonymous() && w.dialer.hasCredentials() }
+
+// checkAnonymous asks whether the server still accepts new clients without a password. The shared
+// connection proves nothing, since it stays logged in when a password is set.
+func (w *worker) checkAnonymous(b *backend) (err error) {
+	o := &w.dialer.Options
+	// A hook or a client certificate may have chosen another user, and AUTH would undo that.
+	otherUser := o.OnConnect != nil || o.TLS != nil && (len(o.TLS.Certificates) > 0 || o.TLS.GetClientCertificate != nil)
+	switch {
+	case !b.session.anonymous():
+		return nil
+	case otherUser || !b.identified.Load():
+		err = w.checkByDial(b)
+	default:
+		x := single("AUTH", "default", "")
+		if err = w.share(b.client, x); err == nil && hasCode(x.reply, "WRONGPASS") {
+			err = errNoAuth
+		}
+	}
+	if err == nil || loginRefused(err) {
+		b.accepted.Store(err == nil)
+	}
+	return err
+}
+
+// checkByDial makes a new connection, unless one has succeeded in the last second.
+func (w *worker) checkByDial(b *backend) error {
+	if last := b.redialed.Load(); time.Since(b.created) < time.Second || last != nil && time.Since(*last) < time.Second {
+		return nil
+	}
+	now := time.Now()
+	client, err := b.open(w.ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if err = w.share(client, single("PING")); err == nil {
+		b.redialed.Store(&now)
+	}
+	w.waitFor(false)
+	return err
+}
+
+// changeSession runs AUTH, HELLO or SELECT for a client that is logged in.
+func (w *worker) changeSession(r *redis.Request) (err error) {
+	before := w.session
+	change, ok := w.sessionChange(r)
+	if ok && w.held == nil {
+		err = w.enter(r, change)
+	} else {
+		err = w.onLink(r)
+	}
+	if err == nil && w.watch != nil && w.session != before {
+		x := exchangeOf(r)
+		w.watch.dirty.Store(true)
+		if w.roundTrip(w.watch.link, x) != nil || isError(x.reply) {
+			return errReconnect
+		}
+	}
+	return err
+}
+
+// enter switches to the backend of a new session if the server accepts the request there.
+func (w *worker) enter(r *redis.Request, change sessionChange) error {
+	if w.mustLogIn(change.session) {
+		return w.fail(errNoAuth, 1)
+	}
+	x := single(change.words...)
+	b, err := w.open(change.session)
+	if err == nil {
+		defer b.release()
+		if !w.loggedIn && b.connected.Load() {
+			err = w.checkAnonymous(b)
+		}
+	}
+	if err == nil {
+		err = w.share(b.client, x)
+	}
+	refusal, refused := errors.AsType[*redis.ServerError](err)
+	switch {
+	case err == nil:
+		if change.login {
+			b.accepted.Store(!isError(x.reply))
+		}
+		if w.reply = append(w.reply, w.observe(r, x.reply, nil)...); !isError(x.reply) {
+			return w.connect()
+		}
+	case loginRefused(err) && w.loggedIn && !change.login:
+		return errReconnect // the password has changed: the client must log in again
+	case refused && refusal.Code == "NOPERM" && r.Name != "SELECT" && w.loggedIn && !w.cluster:
+		return w.pinSession(r)
+	case refused && (pool.IsPermanent(err) || loginRefused(err)):
+		w.answer(errorReply(refusalText(refusal)))
+	default:
+		return w.failAndClose(notSent(err))
+	}
+	return nil
+}
+
+// pinSession keeps a link for a session that no handshake can set up, such as that of a user who
+// may not SELECT the current database.
+func (w *worker) pinSession(r *redis.Request) error {
+	l, err := w.borrow(w.masterOf(nil))
+	if err != nil {
+		return err
+	}
+	l.pinned.Store(true)
+	w.settle(l)
+	return w.onLink(r)
 }

@@ -2,89 +2,301 @@ package vconn
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/fdengine/fullduplex/cluster"
-	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
 const (
-	mostInTx  = 65535     // requests, MULTI and EXEC included; the engine counts no further
-	largestTx = 512 << 20 // bytes
+	// maxSharedTx is the most commands of a transaction on the shared connection. The server counts
+	// its own overhead per command toward client-query-buffer-limit.
+	maxSharedTx = 4096
+
+	multiRequest   = "*1\r\n$5\r\nMULTI\r\n"
+	discardRequest = "*1\r\n$7\r\nDISCARD\r\n"
+	replyAborted   = "-EXECABORT Transaction discarded because of previous errors.\r\n"
 )
 
-// transaction is one that has no EXEC yet.
+// transaction is buffered until EXEC and then sent in one piece, so it needs no connection before
+// that and can follow a failover or redirect.
 type transaction struct {
-	group
-	manySlots bool // its keys are in several slots, which a cluster refuses
-	refused   bool // a command of it was: EXEC must not run the others
+	exchange
+	answered  int  // requests, including MULTI, whose reply the client has
+	doomed    bool // a command was refused, so EXEC must run nothing
+	observed  bool // a result may change the client's state
+	writes    bool
+	crossSlot bool
 }
 
-// begin takes the MULTI of a transaction. All of it stays here until there is an EXEC, and goes out as one command. So
-// whatever happens meanwhile, never a part of it runs. What the server has against one of its commands is known at EXEC.
-func (c *Conn) begin(r *redis.Request) {
-	c.tx = &transaction{group: group{request: bytes.Clone(r.Frame), n: 1, tx: true}}
-	c.answer([]byte("+OK\r\n"))
-}
-
-// queue deals with a request inside a transaction.
-func (c *Conn) queue(r *redis.Request) error {
-	tx, reply := c.tx, "+QUEUED\r\n"
-	key, keyed := r.Key()
-	switch {
-	case r.Name == "EXEC" && !tx.refused:
-		c.tx = nil
-		if there, err := c.open(); !there {
-			return err
-		}
-		if c.cluster && tx.manySlots {
-			reply = "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
-			break
-		}
-		tx.request, tx.n = append(tx.request, r.Frame...), tx.n+1
-		return c.submit(tx.group)
-	case r.Name == "EXEC":
-		c.tx, reply = nil, "-EXECABORT Transaction discarded because of previous errors.\r\n"
-	case r.Name == "DISCARD":
-		c.tx, reply = nil, "+OK\r\n"
-	case r.Name == "QUIT", r.Name == "RESET":
-		c.tx = nil
-		return c.alone(r)
-	case r.Name == "MULTI":
-		reply = "-ERR MULTI calls can not be nested\r\n"
-	case r.Name == "WATCH":
-		reply = "-ERR WATCH inside MULTI is not allowed\r\n"
-	case !r.Shares && !r.Blocks: // nothing blocks in a transaction
-		tx.refused, reply = true, "-ERR "+r.Name+" cannot be in a transaction on a shared connection\r\n"
-	case tx.n == mostInTx-1, len(tx.request)+len(r.Frame) > largestTx:
-		tx.refused, reply = true, "-ERR the transaction is too large\r\n"
-	default:
-		if keyed && tx.key == nil {
-			tx.key = bytes.Clone(key)
-		}
-		tx.manySlots = tx.manySlots || keyed && cluster.Slot(key) != cluster.Slot(tx.key)
-		tx.request, tx.n = append(tx.request, r.Frame...), tx.n+1
+// queue adds requests to the transaction, up to the one that ends it. Those that arrive together
+// with EXEC get the server's own replies.
+func (w *worker) queue(data []byte) (n int, err error) {
+	if w.tx == nil {
+		n = len(parse(data).Frame)
+		w.tx = &transaction{exchange: exchange{request: []byte(multiRequest), spec: fdengine.Spec{Atomic: true, Frames: 1}}, answered: 1}
+		w.answer(replyOK)
 	}
-	c.answer([]byte(reply))
+	tx, from := w.tx, n
+	for r := range requests(data[n:]) {
+		switch {
+		case r.Name == "EXEC" && !tx.doomed:
+			if n += len(r.Frame); tx.writes {
+				w.noteWrite(tx.key)
+			}
+			if err := w.exec(&r); err != nil {
+				return n, err
+			}
+			return w.checkScripts(n, tx.spec.Frames-2)
+		case r.Name == "EXEC", is(&r, "DISCARD"):
+			w.acknowledge(data[from:n])
+			if w.tx = nil; r.Name == "EXEC" {
+				w.answer(replyAborted)
+			} else {
+				w.answer(replyOK)
+			}
+			return n + len(r.Frame), w.unwatch()
+		case r.Name == "QUIT", r.Name == "POST", r.Name == "HOST:", is(&r, "RESET"):
+			w.acknowledge(data[from:n])
+			return n, nil
+		}
+		if refusal := w.add(&r); refusal != "" {
+			w.acknowledge(data[from:n])
+			w.answer(errorReply(refusal))
+			tx.doomed, tx.request = true, nil
+			return n + len(r.Frame), nil
+		}
+		n += len(r.Frame)
+	}
+	w.acknowledge(data[from:n])
+	return n, nil
+}
+
+// add appends a request to the transaction, or returns why it cannot.
+func (w *worker) add(r *redis.Request) (refusal string) {
+	tx := w.tx
+	switch limit := w.dialer.maxRequest(); {
+	case !w.allowedInTx(r):
+		return "ERR " + strings.ReplaceAll(r.Name, "|", " ") + " cannot be in a transaction on a shared connection"
+	case tx.doomed:
+		return ""
+	case len(tx.request)+len(r.Frame) > limit:
+		return fmt.Sprintf("ERR the transaction exceeds the limit of %d bytes", limit)
+	}
+	if w.cluster && r.Spread {
+		err := cmp.Or(w.resolve(r), w.backend.client.CheckTx(w.ctx, r.Cmd()))
+		if e, ok := errors.AsType[*redis.ServerError](err); ok && (e.Code == "MOVED" || e.Code == "ASK") {
+			return "TRYAGAIN the slot is being moved"
+		} else if err != nil {
+			return "ERR " + err.Error()
+		}
+	}
+	if cap(tx.request)-len(tx.request) < len(r.Frame) {
+		tx.request = slices.Grow(tx.request, max(len(r.Frame), len(tx.request))+256)
+	}
+	tx.request = append(tx.request, r.Frame...)
+	tx.spec.Frames++
+	tx.exclusive = tx.exclusive || !stateless(r) || w.needsLink(r) || tx.spec.Frames > maxSharedTx
+	tx.observed = tx.observed || !stateless(r) || usesScript(r)
+	tx.writes = tx.writes || r.Writes
+	if w.cluster && r.Name != "PUBLISH" && r.Name != "WATCH" {
+		w.broadcastScript(r)
+		for key := range r.Keys() {
+			if tx.key == nil {
+				tx.key = bytes.Clone(key)
+			}
+			tx.crossSlot = tx.crossSlot || cluster.Slot(key) != cluster.Slot(tx.key)
+			tx.asking = tx.asking || w.watch != nil && w.watch.importing && bytes.Equal(key, w.watch.key)
+		}
+	}
+	return ""
+}
+
+// allowedInTx excludes commands that do not give exactly one result, and on a cluster those that
+// would leave state on one master.
+func (w *worker) allowedInTx(r *redis.Request) bool {
+	switch r.Name {
+	case "MONITOR", "CLIENT|REPLY", "SCRIPT|DEBUG", "SYNC", "PSYNC", "REPLCONF":
+		return false
+	case "MULTI", "DISCARD", "WATCH", "UNWATCH", "RESET", "CLIENT|SETNAME", "CLIENT|SETINFO":
+		return true
+	}
+	if _, pubsub := subscriptionKind(r.Name); pubsub || r.Name == "" && ambiguous(r) {
+		return false
+	}
+	return !w.cluster || r.Shares || r.Blocks
+}
+
+// acknowledge answers queued requests before EXEC.
+func (w *worker) acknowledge(queued []byte) {
+	for r := range requests(queued) {
+		reply := w.validate(&r)
+		// Whether a nested MULTI or a WATCH aborts the transaction depends on the server, which gets them.
+		w.tx.doomed = w.tx.doomed || reply != replyQueued && r.Name != "MULTI" && r.Name != "WATCH"
+		w.tx.answered++
+		w.answer(reply)
+	}
+}
+
+// validate returns the server's reply to queuing r. If a refusal is likely it asks the server, in a
+// transaction that it discards. Any other refusal is reported by EXEC.
+func (w *worker) validate(r *redis.Request) string {
+	info := command.Table[r.Name]
+	usual := info != nil && info.Accepts(framing.Count(r.Frame)) && info.Flags&command.NoMulti == 0 && stateless(r) && (!r.Opaque || usesScript(r))
+	if usual && !w.session.namedUser() || len(r.Frame) > maxShared || w.tx.answered > maxValidated {
+		return replyQueued
+	}
+	master := w.masterOf(nil)
+	if master.Engine().Stats().Outage > 0 {
+		return replyQueued
+	}
+	x := &exchange{
+		request: slices.Concat([]byte(multiRequest), r.Frame, []byte(discardRequest)),
+		spec:    fdengine.Spec{Atomic: true, Frames: 3},
+	}
+	l, err := w.borrow(master)
+	if err != nil {
+		return replyQueued
+	}
+	defer w.release(l)
+	if w.roundTrip(l, x) != nil {
+		return replyQueued
+	}
+	multi, reply, discard := nextReply(&x.reply), nextReply(&x.reply), nextReply(&x.reply)
+	if isError(multi) || isError(discard) {
+		l.dirty.Store(true)
+	}
+	if isError(multi) && !isError(reply) || hasCode(reply, "ERR") || hasCode(reply, "NOPERM") {
+		return string(reply)
+	}
+	return replyQueued
+}
+
+// maxValidated is how many commands of a transaction may cost a round trip each. A longer one is a
+// pipeline, whose client reads no reply before EXEC.
+const maxValidated = 32
+
+// exec runs the transaction.
+func (w *worker) exec(exec *redis.Request) (err error) {
+	tx := w.tx
+	w.tx = nil
+	pending := strings.Repeat(replyQueued, tx.spec.Frames-tx.answered)
+	tx.request, tx.exclusive = append(tx.request, exec.Frame...), tx.exclusive || !is(exec, "EXEC")
+	tx.spec.Frames++
+	var l *link
+	switch {
+	case tx.crossSlot, w.watch != nil && tx.key != nil && cluster.Slot(tx.key) != cluster.Slot(w.watch.key):
+		w.answer(pending + replyCrossSlot)
+		return w.unwatch()
+	case w.watch != nil:
+		if l = w.watch.link; !w.watch.lost {
+			err = w.onHeld(l, &tx.exchange)
+		}
+		if err == nil && (w.watch.lost || tx.verdict().Then != fdengine.Deliver) {
+			w.backend.client.RefreshTopology()
+			w.answer(pending + w.null("*-1\r\n")) // the keys have moved, which counts as a change
+			w.release(l)
+			return nil
+		}
+	default:
+		if l, err = w.execute(&tx.exchange); err == nil && w.cluster && tx.verdict().Then == fdengine.Reroute {
+			w.settle(l)
+			err = errRedirected
+		}
+	}
+	if err != nil {
+		w.answer(pending)
+		if err = w.fail(err, 1); err == nil {
+			err = w.unwatch()
+		}
+		return err
+	}
+	result, clean := w.relayTx(tx, l)
+	if l != nil {
+		if l.observe(exec, result); !clean {
+			l.dirty.Store(true)
+		}
+		if l.watching || !clean && l == w.held {
+			return errReconnect // the server may still be inside MULTI
+		}
+		w.settle(l)
+	}
+	if result == nil {
+		return w.fail(errNotAtomic, 1)
+	}
 	return nil
 }
 
-// outcome is what EXEC was answered, of the replies to a transaction, with the reason if that is a refused command.
-func outcome(replies []byte) []byte {
-	r := resp.NewReader(replies)
-	multi, err := r.Raw()
-	var exec, refused []byte
-	for err == nil && r.More() {
-		if refused == nil && len(exec) > 0 && exec[0] == '-' {
-			refused = exec
+var errNotAtomic = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errors.New("the server refused MULTI and ran the commands one by one")}
+
+// relayTx answers the rest of a transaction and returns the reply to EXEC, or nil if its commands
+// ran outside MULTI. clean reports that the server has ended the transaction.
+func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
+	replies := tx.reply
+	multi := nextReply(&replies)
+	acknowledgements := replies
+	var unreported []byte // the first refusal of a command that the client saw queued
+	accepted := false
+	for i := 1; i < tx.spec.Frames-1; i++ {
+		reply := nextReply(&replies)
+		accepted = accepted || !isError(reply)
+		if i >= tx.answered {
+			w.reply = append(w.reply, reply...)
+		} else if unreported == nil && isError(reply) {
+			unreported = reply
 		}
-		exec, err = r.Raw()
 	}
-	switch {
-	case err != nil:
-		return replies
-	case refused != nil && exec[0] == '-' && multi[0] != '-': // else the commands have run one by one
-		return append([]byte("-EXECABORT Transaction discarded because of: "), refused[1:]...)
+	switch result = replies; {
+	case isError(multi) && (accepted || tx.observed):
+		return nil, false
+	case isError(multi):
+		w.reply = append(w.reply, multi...)
+	case unreported != nil && isError(result):
+		w.answer("-EXECABORT Transaction discarded because of: " + string(unreported[1:]))
+	case tx.observed && result[0] == '*' && result[1] != '-':
+		w.observeResults(tx, acknowledgements, result, l)
+	default:
+		w.reply = append(w.reply, result...)
 	}
-	return exec
+	return result, !isError(multi) && (!isError(result) || hasCode(result, "EXECABORT"))
+}
+
+// observeResults passes on the reply to EXEC, and observes each result in it.
+func (w *worker) observeResults(tx *transaction, acknowledgements, results []byte, l *link) {
+	header := bytes.IndexByte(results, '\n') + 1
+	w.reply, results = append(w.reply, results[:header]...), results[header:]
+	for r := range requests(tx.request[len(multiRequest):]) {
+		if isError(nextReply(&acknowledgements)) || len(results) == 0 {
+			continue
+		}
+		result := w.observe(&r, nextReply(&results), l)
+		w.reply = append(w.reply, w.unconfirmed(&r, result)...)
+	}
+}
+
+// unwatch ends a WATCH whose transaction was not sent.
+func (w *worker) unwatch() error {
+	l := w.held
+	if w.watch != nil {
+		l = w.watch.link
+	}
+	if l == nil || !l.watching {
+		return nil
+	}
+	x := single("UNWATCH")
+	err := w.roundTrip(l, x)
+	if l.watching = false; err != nil || isError(x.reply) {
+		if l.dirty.Store(true); l.hasState() {
+			return errReconnect
+		}
+	}
+	w.settle(l)
+	return nil
 }

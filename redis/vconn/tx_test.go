@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
@@ -27,9 +28,9 @@ func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
 	s.Restart()
 	require.Equal(t, "", s.Text("GET", "x")+s.Text("GET", "y"))
 
-	c.do([]string{"MULTI", "INCR x", "NONE y"}, "+OK", "+QUEUED", "+QUEUED")
-	c.send("EXEC")
-	require.Contains(t, c.reply(), "-EXECABORT Transaction discarded because of: ERR unknown command")
+	c.do([]string{"PING", "MULTI", "INCR x", "NONE y"}, "+PONG", "+OK", "+QUEUED")
+	require.Contains(t, c.reply(), "-ERR unknown command")
+	c.do([]string{"EXEC"}, "-EXECABORT Transaction discarded because of previous errors.")
 	c.do([]string{"MULTI", "INCR x"}, "+OK", "+QUEUED")
 	c.send("SUBSCRIBE c", "EXEC")
 	require.Contains(t, c.reply(), "-ERR SUBSCRIBE cannot be in a transaction")
@@ -102,7 +103,8 @@ func TestAConnectionOfItsOwnIsNotGivenBackWhileItIsWrittenTo(t *testing.T) {
 func TestWhatMayHaveRunIsNeverSaidToBeUnavailable(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"WATCH w"}, "$1 w")
-		c.send("SET a")
-		require.Contains(t, c.reply(), "-UNCERTAIN")
+		c.send("INCR a")
+		_, err := c.read()
+		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }

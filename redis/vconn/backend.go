@@ -1,0 +1,226 @@
+package vconn
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
+)
+
+const (
+	// mostUnused is how many backends are kept without a virtual connection. Rotating passwords
+	// would otherwise leave one behind each.
+	mostUnused = 8
+
+	defaultOutage = 30 * time.Second // of the engine
+)
+
+// upstream is what all backends for one address know about the server or cluster there.
+type upstream struct {
+	scripts      scriptcache.Cache
+	flushes      atomic.Uint64 // SCRIPT FLUSH commands
+	connects     atomic.Uint64 // connections that may have led to a new server process
+	standalone   atomic.Bool   // known not to be a cluster
+	limitsOutput atomic.Bool   // it disconnects a client whose replies exceed a limit
+}
+
+// backend is the redis.Client that the virtual connections with one session share.
+type backend struct {
+	dialer   *Dialer
+	session  session
+	upstream *upstream
+	created  time.Time
+	close    context.CancelFunc
+	done     chan struct{} // closed when the client has ended
+
+	ready  chan struct{} // closed when client or err is set
+	client *redis.Client
+	err    error
+
+	connected   atomic.Bool               // a handshake has succeeded
+	accepted    atomic.Bool               // and the server has not refused the login since
+	identified  atomic.Bool               // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
+	unreachable atomic.Bool               // the last dial failed
+	noConfig    atomic.Bool               // CONFIG GET is denied
+	redialed    atomic.Pointer[time.Time] // the last successful checkByDial
+
+	// Guarded by the dialer's lock.
+	refs     int
+	released time.Time
+}
+
+// acquire returns the backend of a session, which must be released.
+func (d *Dialer) acquire(s session) *backend {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.mu.backends[s]
+	if b == nil {
+		b = &backend{dialer: d, session: s, upstream: new(upstream), created: time.Now(), ready: make(chan struct{}), done: make(chan struct{})}
+		for _, other := range d.mu.backends {
+			if other.session.addr == s.addr {
+				b.upstream = other.upstream
+			}
+		}
+		var ctx context.Context
+		ctx, b.close = context.WithCancel(context.Background())
+		d.mu.backends[s] = b
+		go b.run(ctx)
+	}
+	b.refs++
+	return b
+}
+
+// release drops a reference, and closes backends that never connected or exceed mostUnused.
+func (b *backend) release() {
+	d := b.dialer
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if b.refs--; b.refs > 0 {
+		return
+	}
+	if b.released = time.Now(); !b.connected.Load() {
+		b.removeLocked()
+	}
+	if len(d.mu.backends) <= mostUnused {
+		return
+	}
+	var unused []*backend
+	for _, other := range d.mu.backends {
+		if other.refs == 0 {
+			unused = append(unused, other)
+		}
+	}
+	if len(unused) > mostUnused {
+		slices.MinFunc(unused, func(a, b *backend) int { return a.released.Compare(b.released) }).removeLocked()
+	}
+}
+
+func (b *backend) removeLocked() {
+	if b.close(); b.dialer.mu.backends[b.session] == b {
+		delete(b.dialer.mu.backends, b.session)
+	}
+}
+
+// run opens the client and closes it when ctx ends.
+func (b *backend) run(ctx context.Context) {
+	defer close(b.done)
+	if b.client, b.err = b.open(ctx); b.err != nil {
+		b.dialer.mu.Lock()
+		b.removeLocked()
+		b.dialer.mu.Unlock()
+		close(b.ready)
+		return
+	}
+	close(b.ready)
+	<-ctx.Done()
+	_ = b.client.Close()
+	<-b.client.Done()
+}
+
+// opened returns the client, or nil if there is none yet.
+func (b *backend) opened() *redis.Client {
+	select {
+	case <-b.ready:
+		return b.client
+	default:
+		return nil
+	}
+}
+
+// open makes a client for the session.
+func (b *backend) open(ctx context.Context) (*redis.Client, error) {
+	o, s := b.dialer.Options, b.session
+	o.Network, o.Protocol, o.DB = s.addr.network, s.protocol, s.db
+	if len(o.Addrs) == 0 {
+		o.Addr = s.addr.text
+	}
+	if !s.inherited {
+		o.Username, o.Password, o.Credentials = s.username, s.password, nil
+	}
+	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
+	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, 30*time.Second)
+	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the replies to a pipeline count as one
+	if b.upstream.connects.Load() > 0 {
+		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right
+	}
+	o.DialFunc, o.OnConnect = b.dial, b.onConnect
+	if !b.dialer.FindCluster || b.upstream.standalone.Load() {
+		return redis.New(o)
+	}
+	client, err := redis.Open(ctx, o)
+	if err == nil {
+		b.upstream.standalone.Store(client.Engine() != nil)
+	}
+	return client, err
+}
+
+func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	dial := b.dialer.Options.DialFunc
+	if dial == nil {
+		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
+	}
+	conn, err := dial(ctx, network, addr)
+	b.unreachable.Store(err != nil && len(b.dialer.Options.Addrs) <= 1) // one of several may be down for good
+	return conn, err
+}
+
+// onConnect prepares a new real connection before any command of a client is sent on it.
+func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
+	conn, _ := c.NetConn()
+	if hook := b.dialer.Options.OnConnect; hook != nil {
+		if err := hook(ctx, c); err != nil {
+			return err
+		}
+	}
+	if ctx.Value(forLink{}) != nil {
+		return nil // the shared connection to this server has done the rest
+	}
+	b.dialer.withdrawDeparted()
+	b.upstream.connects.Add(1)
+	server := serverSession(conn)
+	if server.ID != 0 {
+		b.upstream.restoreScripts(ctx, c)
+	}
+	if b.identified.Store(server.Addr != ""); b.identified.Load() {
+		b.readOutputLimit(ctx, c)
+	}
+	b.accepted.Store(true)
+	b.connected.Store(true)
+	return nil
+}
+
+// serverSession returns the server's id and address for a real connection, or zero if unknown.
+func serverSession(conn net.Conn) redis.Session {
+	if pooled, ok := conn.(*pool.Conn); ok {
+		if s, ok := pooled.Session.(*redis.Session); ok {
+			return *s
+		}
+	}
+	return redis.Session{}
+}
+
+// readOutputLimit finds out whether one client's large reply would close the shared connection.
+func (b *backend) readOutputLimit(ctx context.Context, c *redis.Conn) {
+	if b.noConfig.Load() {
+		return
+	}
+	x := single("CONFIG", "GET", "client-output-buffer-limit")
+	if c.Do(ctx, x) != nil {
+		return
+	}
+	b.noConfig.Store(hasCode(x.reply, "NOPERM") || hasCode(x.reply, "ERR"))
+	_, limits, found := strings.Cut(string(x.reply), "normal ")
+	if found && !strings.HasPrefix(limits, "0 0 ") && !b.upstream.limitsOutput.Swap(true) {
+		b.dialer.Options.Engine.Logger.Log(slog.LevelWarn,
+			"the server has a client-output-buffer-limit for normal clients: commands that may have large replies use dedicated connections")
+	}
+}

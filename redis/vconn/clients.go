@@ -1,0 +1,237 @@
+package vconn
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// CLIENT LIST, KILL, UNBLOCK and TRACKING name other clients. The server runs them first, which
+// checks the ACL and the syntax and covers its real clients. The virtual ones are added here.
+
+// neighbours describes the dialer's virtual connections to the same address.
+func (w *worker) neighbours() (all []description) {
+	w.mu.Lock()
+	w.publishLocked()
+	w.mu.Unlock()
+	for _, c := range w.dialer.conns() {
+		if c.addr == w.addr && c.ctx.Err() == nil {
+			all = append(all, c.describe())
+		}
+	}
+	return all
+}
+
+// matches applies the filters of CLIENT LIST or KILL. An unknown filter matches nothing.
+func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
+	for len(filters) > 1 {
+		name, negated := strings.CutPrefix(strings.ToLower(filters[0]), "not-")
+		value, n, match := filters[1], 2, true
+		switch name {
+		case "id":
+			for n < len(filters) && strings.Trim(filters[n], "0123456789") == "" {
+				n++
+			}
+			match = slices.Contains(filters[1:n], d.fields["id"])
+		case "type":
+			match = strings.EqualFold(value, "pubsub") && d.fields["flags"] == "P" || strings.EqualFold(value, "normal") && d.fields["flags"] != "P"
+		case "addr", "laddr", "user", "name", "db", "lib-name", "lib-ver":
+			match = d.fields[name] == value
+		case "maxage", "idle":
+			least, _ := strconv.Atoi(value)
+			seconds, _ := strconv.Atoi(d.fields[strings.TrimPrefix(name, "max")])
+			match = seconds >= least
+		case "skipme":
+			skipSelf = strings.EqualFold(value, "yes")
+		default:
+			return false
+		}
+		if filters = filters[n:]; match == negated {
+			return false
+		}
+	}
+	return !skipSelf || d.conn != self
+}
+
+// onEachMaster runs a request on all masters. If it returns no replies, the client has its answer.
+func (w *worker) onEachMaster(r *redis.Request) (replies [][]byte, err error) {
+	for _, master := range w.backend.client.Masters() {
+		x := exchangeOf(r)
+		if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME spares the shared connection
+			err = w.share(master, x)
+		} else {
+			x.exclusive = w.needsLink(r)
+			var l *link
+			l, err = w.execute(x)
+			w.settle(l)
+		}
+		if err != nil {
+			return nil, w.fail(err, 1)
+		}
+		if isError(x.reply) && !hasCode(x.reply, "ERR No such client") {
+			w.reply = append(w.reply, x.reply...)
+			return nil, nil
+		}
+		replies = append(replies, x.reply)
+	}
+	return replies, nil
+}
+
+func (w *worker) listClients(r *redis.Request) error {
+	replies, err := w.onEachMaster(r)
+	if replies == nil {
+		return err
+	}
+	neighbours := w.neighbours()
+	linkLines := map[string]string{} // by the first two fields
+	start := func(l *link) string { return fmt.Sprintf("id=%d addr=%s", l.server.ID, l.server.Addr) }
+	for _, d := range neighbours {
+		if d.link != nil {
+			linkLines[start(d.link)] = ""
+		}
+	}
+	var list strings.Builder
+	template := "id addr laddr fd name age idle flags db sub psub multi qbuf qbuf-free obl oll omem events cmd user redir"
+	for _, reply := range replies {
+		for line := range strings.Lines(replyText(reply)) {
+			template = line
+			key, _, _ := strings.Cut(line, " laddr=")
+			if _, borrowed := linkLines[key]; borrowed {
+				linkLines[key] = line
+			} else {
+				list.WriteString(line)
+			}
+		}
+	}
+	filters := words(r)[2:]
+	for _, d := range neighbours {
+		switch {
+		case !d.matches(filters, w.Conn, false):
+		case d.link != nil && linkLines[start(d.link)] != "":
+			list.WriteString(d.line(linkLines[start(d.link)], true))
+		default:
+			list.WriteString(d.line(template, false))
+		}
+	}
+	w.reply = append(w.reply, w.textReply(list.String())...)
+	return nil
+}
+
+func (w *worker) killClients(r *redis.Request) error {
+	filters := words(r)[2:]
+	byAddress := len(filters) == 1 // the old form
+	if byAddress {
+		filters = []string{"ADDR", filters[0]}
+	}
+	filtersBy := func(names ...string) bool {
+		return slices.ContainsFunc(filters, func(word string) bool { return slices.Contains(names, strings.ToUpper(word)) })
+	}
+	victims := slices.DeleteFunc(w.neighbours(), func(d description) bool { return !d.matches(filters, w.Conn, !byAddress) })
+	if w.cluster && len(victims) == 0 && filtersBy("ID") {
+		w.answer(":0\r\n") // a real id names another client on each master
+		return nil
+	}
+	replies, err := w.onEachMaster(r)
+	if replies == nil {
+		return err
+	}
+	var killed int64
+	for _, reply := range replies {
+		reader := resp.NewReader(reply)
+		n, _ := reader.Int()
+		if killed += n; string(reply) == replyOK {
+			killed++
+		}
+	}
+	for _, d := range victims {
+		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // else the server has counted its link
+			killed++
+		}
+		d.conn.abort(io.EOF)
+	}
+	switch {
+	case !byAddress:
+		w.reply = fmt.Appendf(w.reply, ":%d\r\n", killed)
+	case killed > 0:
+		w.answer(replyOK)
+	default:
+		w.reply = append(w.reply, replies[0]...)
+	}
+	return nil
+}
+
+// withNeighbour calls f for the virtual connection with an id, if it has a link. That link is not
+// released during the call.
+func (w *worker) withNeighbour(id string, f func(*identity)) {
+	n, _ := strconv.ParseInt(id, 10, 64)
+	w.dialer.mu.Lock()
+	c := w.dialer.mu.conns[n]
+	w.dialer.mu.Unlock()
+	if c == nil || c.addr != w.addr {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.identity.link != nil {
+		f(&c.mu.identity)
+	}
+}
+
+func (w *worker) unblockClient(r *redis.Request) error {
+	args := words(r)
+	if len(args) < 3 || len(r.Frame) > maxShared {
+		return w.onLink(r)
+	}
+	var target *link
+	w.withNeighbour(args[2], func(id *identity) {
+		if id.blocked {
+			target = id.link
+			target.dirty.Store(true) // the command must not reach the link's next user
+		}
+	})
+	// The client's own connection checks the ACL and the syntax. On a cluster a real id is ambiguous.
+	if _, err := strconv.ParseInt(args[2], 10, 64); err == nil && w.cluster {
+		args[2] = "0"
+	}
+	x := single(args...)
+	x.spec.Class = r.Class
+	err := w.share(w.backend.client, x)
+	if err == nil && target != nil && !isError(x.reply) {
+		args[2] = strconv.FormatInt(target.server.ID, 10)
+		x.request = appendRequest(nil, args...)
+		master := w.backend.client
+		if w.cluster {
+			master = target.master
+		}
+		err = w.share(master, x)
+	}
+	if err != nil {
+		return w.fail(err, 1)
+	}
+	w.reply = append(w.reply, x.reply...)
+	return nil
+}
+
+// track runs CLIENT TRACKING, and points its REDIRECT at the link of a subscribed virtual connection.
+func (w *worker) track(r *redis.Request) error {
+	args := words(r)
+	var redirect int64
+	if i := slices.IndexFunc(args, func(word string) bool { return strings.EqualFold(word, "REDIRECT") }); i > 0 && i+1 < len(args) {
+		w.withNeighbour(args[i+1], func(id *identity) {
+			id.link.pinned.Store(true)
+			redirect, _ = strconv.ParseInt(args[i+1], 10, 64)
+			args[i+1] = strconv.FormatInt(id.link.server.ID, 10)
+		})
+	}
+	translated := parse(appendRequest(nil, args...))
+	err := w.onLink(&translated)
+	if err == nil && w.held != nil && !isError(w.reply) {
+		w.held.redirect = redirect
+	}
+	return err
+}

@@ -1,0 +1,160 @@
+package vconn
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/keyspace"
+)
+
+// scatter runs the stateless requests at the start of data in parallel, as far as their slots
+// differ. A second request for a slot could overtake a redirected one.
+func (w *worker) scatter(data []byte) (n int, err error) {
+	var (
+		cmds    []*redis.Cmd
+		slots   []uint16
+		masters []*redis.Client
+	)
+	for r := range requests(data) {
+		if w.resolve(&r) != nil && n > 0 {
+			break
+		}
+		key, keyed := r.Key()
+		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
+		alone := exclusive || !keyed || r.Spread
+		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
+			break
+		}
+		if w.broadcastScript(&r); exclusive {
+			return w.forward(&r, r.Frame)
+		}
+		if r.Writes {
+			w.noteWrite(key)
+		}
+		n, cmds, slots = n+len(r.Frame), append(cmds, r.Cmd()), append(slots, slot)
+		if master := w.masterOf(key); !slices.Contains(masters, master) {
+			masters = append(masters, master)
+		}
+		if r.Spread && !keyed {
+			masters = w.backend.client.Masters()
+		}
+		if alone {
+			break
+		}
+	}
+	errs := make([]error, len(cmds))
+	if w.waitFor(false, masters...); len(cmds) == 1 {
+		errs[0] = w.backend.client.Do(w.ctx, cmds[0])
+	} else {
+		_ = w.backend.client.DoBatch(w.ctx, cmds, errs)
+	}
+	i := 0
+	for r := range requests(data[:n]) {
+		if err := w.gather(&r, cmds[i], errs[i]); err != nil {
+			if unsafeToRetry(data[:n]) && len(cmds) > 1 {
+				err = &uncertainError{err.Error()}
+			}
+			return n, err
+		}
+		i++
+	}
+	w.groupSize = max(min(len(cmds)*large/max(len(w.reply), 1), maxGroup), 1)
+	return w.checkScripts(n, len(cmds))
+}
+
+// gather answers one request of scatter.
+func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
+	reply, unanswered := redis.As(cmd, (*resp.Reader).Raw)
+	refusal, refused := errors.AsType[*redis.ServerError](err)
+	failure, _ := errors.AsType[*fdengine.CallError](err)
+	switch fate := fdengine.FateOf(err); {
+	case unanswered == nil:
+	case refused && fate != fdengine.MaybeExecuted && !loginRefused(err):
+		reply = []byte(errorReply(refusalText(refusal)))
+	case fate == fdengine.NotSent && w.ctx.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && (failure == nil || failure.Class == nil):
+		reply = []byte(errorReply("ERR " + err.Error())) // a cluster cannot run it
+	default:
+		return w.fail(err, 1)
+	}
+	switch {
+	case isRedirect(reply) && usesScript(r): // the script may have returned this itself
+		return w.fail(&fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errRedirected.Cause}, 1)
+	case isRedirect(reply):
+		return w.fail(errRedirected, 1)
+	}
+	w.reply = append(w.reply, w.observe(r, reply, nil)...)
+	return nil
+}
+
+// statefulOnCluster runs a stateful request whose meaning differs when there are several masters.
+func (w *worker) statefulOnCluster(r *redis.Request) error {
+	switch {
+	case r.Name == "WATCH":
+		return w.watchSlot(r)
+	case is(r, "UNWATCH"):
+		w.answer(replyOK)
+		return w.unwatch()
+	case is(r, "READONLY"), is(r, "READWRITE"), is(r, "ASKING"): // masters serve all commands
+		w.answer(replyOK)
+	case (r.Name == "CLIENT|TRACKING" || r.Name == "CLIENT|NO-TOUCH") && bytes.EqualFold(argument(r, 2), []byte("ON")):
+		w.answer(errorReply("ERR " + strings.ReplaceAll(r.Name, "|", " ") + " is not supported in front of a cluster"))
+	case r.Name == "EXEC": // with arguments, which the server refuses, and which ends a WATCH
+		if err := w.onLink(r); err != nil {
+			return err
+		}
+		return w.unwatch()
+	default:
+		return w.onLink(r)
+	}
+	return nil
+}
+
+// partialSubscription reports whether r asks for keyspace notifications, of which one link would
+// receive only those of its master.
+func (w *worker) partialSubscription(r *redis.Request) bool {
+	return w.cluster && (r.Name == "SUBSCRIBE" || r.Name == "PSUBSCRIBE") && len(w.backend.client.Masters()) > 1 &&
+		slices.ContainsFunc(words(r), keyspace.Is)
+}
+
+// watch is the link to the master of the watched slot. Only WATCH and the transaction use it.
+type watch struct {
+	*link
+	key       []byte // the first watched key
+	importing bool   // the link leads to the master that imports the slot and has that key
+	lost      bool   // a key could not be watched, so EXEC must abort
+}
+
+func (w *worker) watchSlot(r *redis.Request) error {
+	x := exchangeOf(r)
+	switch {
+	case w.watch == nil:
+		l, err := w.onBorrowed(x)
+		if errors.Is(err, errLinkLost) {
+			return errReconnect
+		} else if err != nil {
+			return err
+		}
+		if l.observe(r, x.reply); l.watching {
+			w.watch = &watch{link: l, key: bytes.Clone(x.key), importing: x.asking}
+		} else {
+			w.release(l)
+		}
+	case x.key != nil && cluster.Slot(x.key) != cluster.Slot(w.watch.key):
+		x.reply, w.watch.lost = []byte(replyCrossSlot), true
+	default:
+		if err := w.onHeld(w.watch.link, x); err != nil {
+			return err
+		}
+		if x.verdict().Then != fdengine.Deliver {
+			x.reply, w.watch.lost = []byte(replyOK), true
+		}
+	}
+	w.reply = append(w.reply, x.reply...)
+	return nil
+}

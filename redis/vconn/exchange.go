@@ -1,0 +1,175 @@
+package vconn
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+const (
+	// A group's replies are buffered together, so its size adapts to keep them near large bytes.
+	firstGroup = 64
+	maxGroup   = 256
+	large      = 1 << 20
+
+	// maxShared is the largest request for the shared connection. A server closes the connection of
+	// a request beyond proto-max-bulk-len or client-query-buffer-limit, which are at least 1 MiB.
+	maxShared = 512 << 10
+)
+
+// exchange is one or more requests that are sent, answered and retried together.
+type exchange struct {
+	request   []byte
+	spec      fdengine.Spec // Atomic: from MULTI to EXEC
+	key       []byte        // routes it on a cluster; nil: any master
+	exclusive bool          // it needs a link
+	blocks    bool
+	pubsub    bool // the replies are subscription confirmations, or one error
+	asking    bool // it follows an ASK redirect on a link
+
+	reply []byte
+	got   int // frames in reply
+}
+
+// single makes the exchange of one idempotent command.
+func single(words ...string) *exchange {
+	return &exchange{request: appendRequest(nil, words...), spec: fdengine.Spec{Class: fdengine.Replay, Frames: 1}}
+}
+
+// exchangeOf makes the exchange of a client's request.
+func exchangeOf(r *redis.Request) *exchange {
+	x := &exchange{request: r.Frame, spec: fdengine.Spec{Class: r.Class, Opaque: r.Opaque, Frames: 1}, blocks: r.Blocks}
+	x.key, _ = r.Key()
+	return x
+}
+
+// Spec implements fdengine.Speccer.
+func (x *exchange) Spec() fdengine.Spec { return x.spec }
+
+// Key routes the exchange on a cluster.
+func (x *exchange) Key() (key []byte, ok bool) { return x.key, x.key != nil }
+
+// AppendRequest implements fdengine.Command.
+func (x *exchange) AppendRequest(dst []byte) ([]byte, error) { return append(dst, x.request...), nil }
+
+// DecodeReply implements fdengine.Command.
+func (x *exchange) DecodeReply(r fdengine.Reply) error {
+	x.reply, x.got = append(x.reply[:0], r.Frame...), x.spec.Frames
+	return nil
+}
+
+func (x *exchange) verdict() fdengine.Verdict { return redis.JudgeAll(x.reply, x.got, x.spec.Atomic) }
+
+// group is an exchange of several requests, which is retried if the server refused all of them.
+type group struct{ *exchange }
+
+// Verdict implements fdengine.Verdicter.
+func (g group) Verdict(replies []byte, _ bool) fdengine.Verdict {
+	return redis.JudgeAll(replies, g.spec.Frames, g.spec.Atomic)
+}
+
+// share runs x on the shared connection of client.
+func (w *worker) share(client *redis.Client, x *exchange) error {
+	w.waitFor(false, client.MasterOf(x.key))
+	if x.spec.Frames > 1 {
+		return client.Do(w.ctx, group{x})
+	}
+	return client.Do(w.ctx, x)
+}
+
+// execute runs x on the connection that it needs. If that is a link, the caller must settle it.
+func (w *worker) execute(x *exchange) (*link, error) {
+	switch {
+	case w.held != nil && !w.cluster:
+		return w.held, w.onHeld(w.held, x)
+	case x.exclusive || len(x.request) > maxShared:
+		return w.onBorrowed(x)
+	}
+	return nil, w.share(w.backend.client, x)
+}
+
+// forward runs the stateless requests at the start of data, of which r is the first, as one group.
+func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
+	x := &w.x
+	x.spec, x.exclusive = fdengine.Spec{Class: r.Class, Opaque: r.Opaque}, w.needsLink(r)
+	if w.cluster {
+		x.key, _ = r.Key()
+	}
+	limit := cmp.Or(w.groupSize, firstGroup)
+	var scripts, writes bool
+	for next := *r; ; {
+		n += len(next.Frame)
+		x.spec.Frames++
+		x.spec.Class = min(x.spec.Class, next.Class)
+		scripts, writes = scripts || usesScript(&next), writes || next.Writes
+		if n == len(data) || x.spec.Frames == limit {
+			break
+		}
+		next = parse(data[n:])
+		if w.resolve(&next) != nil || !stateless(&next) || next.Opaque != r.Opaque || n+len(next.Frame) > maxShared {
+			break
+		}
+		x.exclusive = x.exclusive || w.needsLink(&next)
+	}
+	if x.request = data[:n]; writes {
+		w.noteWrite(x.key)
+	}
+	l, err := w.execute(x)
+	w.settle(l)
+	w.groupSize = max(min(x.spec.Frames*large/max(len(x.reply), 1), 2*limit, maxGroup), 1)
+	w.reply, x.reply = x.reply, w.reply
+	switch {
+	case errors.Is(err, errReconnect):
+		return n, err
+	case err != nil:
+		return n, w.fail(err, x.spec.Frames-x.got)
+	case l != nil && !r.Opaque && hasCode(w.reply, "ERR Protocol error"):
+		return 0, errReconnect // as the server has done
+	case scripts:
+		replies := w.reply
+		for r := range requests(x.request) {
+			w.observe(&r, nextReply(&replies), l)
+		}
+	}
+	return w.checkScripts(n, x.spec.Frames)
+}
+
+// needsLink reports whether a stateless request or its reply could close the shared connection.
+func (w *worker) needsLink(r *redis.Request) bool {
+	if len(r.Frame) > maxShared {
+		return true
+	}
+	if !w.backend.upstream.limitsOutput.Load() {
+		return false
+	}
+	switch r.Name { // frequent commands with short replies
+	case "SET":
+		return r.Class != fdengine.Replay // it may have the GET option
+	case "PING":
+		return framing.Count(r.Frame) > 1
+	case "SETEX", "SETNX", "MSET", "DEL", "UNLINK", "EXISTS", "EXPIRE", "PEXPIRE", "TTL", "PTTL", "INCR", "INCRBY", "DECR", "DECRBY",
+		"LPUSH", "RPUSH", "LLEN", "LREM", "LTRIM", "HSET", "HMSET", "HDEL", "HINCRBY", "SADD", "SREM", "SCARD", "SISMEMBER",
+		"ZADD", "ZREM", "ZCARD", "XADD", "XACK", "XDEL", "XLEN", "PUBLISH":
+		return false
+	}
+	return true
+}
+
+// permitted checks the ACL for a command that is emulated here, by sending a form of it that has no
+// effect. If the command is denied, the client has its reply.
+func (w *worker) permitted(words ...string) (bool, error) {
+	if !w.session.namedUser() {
+		return true, nil
+	}
+	x := single(words...)
+	if err := w.share(w.backend.client, x); err != nil {
+		return false, w.fail(err, 1)
+	}
+	if isError(x.reply) {
+		w.reply = append(w.reply, x.reply...)
+	}
+	return !isError(x.reply), nil
+}

@@ -1,0 +1,141 @@
+package vconn
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+// errReconnect closes a virtual connection whose state is lost, so that its client connects and
+// sets the state up again.
+var errReconnect = errors.New("the connection to the server was lost")
+
+// uncertainError ends a virtual connection on which a command may have run that must not run twice.
+// It hides its cause, since client libraries retry after a closed connection or a timeout.
+type uncertainError struct{ why string }
+
+func (e *uncertainError) Error() string {
+	return "vconn: the server may have run a command that must not run twice: " + e.why
+}
+
+func (e *uncertainError) Is(target error) bool { return target == fdengine.ErrMaybeExecuted }
+
+// Fate is MaybeExecuted.
+func (e *uncertainError) Fate() fdengine.Fate { return fdengine.MaybeExecuted }
+
+// notSent is the error of a command that was not sent because of err.
+func notSent(err error) error {
+	if fdengine.FateOf(err) == fdengine.NotSent {
+		return err
+	}
+	if fdengine.FateOf(err) == fdengine.MaybeExecuted && errors.As(err, new(*fdengine.CallError)) {
+		err = errors.New(err.Error()) // that fate is the one of our own probe
+	}
+	return &fdengine.CallError{Fate: fdengine.NotSent, Cause: err}
+}
+
+func isTimeout(err error) bool {
+	e, ok := errors.AsType[net.Error](err)
+	return ok && e.Timeout()
+}
+
+// loginRefused reports whether the server has rejected a session's credentials, or their absence.
+func loginRefused(err error) bool {
+	e, ok := errors.AsType[*redis.ServerError](err)
+	return ok && (e.Code == "NOAUTH" || e.Code == "WRONGPASS")
+}
+
+var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
+
+func errorReply(text string) string { return "-" + oneLine.Replace(text) + "\r\n" }
+
+// fail reports n stateless commands that ended with err: as error replies, or by returning the
+// error that ends the connection.
+func (w *worker) fail(err error, n int) error {
+	refusal, refused := errors.AsType[*redis.ServerError](err)
+	fate, text := fdengine.FateOf(err), ""
+	switch {
+	case errors.Is(err, errReconnect):
+		return err
+	case loginRefused(err) && fate == fdengine.NotSent && w.loggedIn:
+		w.backend.accepted.Store(false)
+		return err // the password has changed: the client must log in again
+	case refused && fate != fdengine.MaybeExecuted:
+		text = refusalText(refusal)
+	case fate == fdengine.Answered:
+		text = "ERR " + err.Error()
+	case !w.dialer.ErrorReplies || w.ctx.Err() != nil:
+		return connectionError(err)
+	case fate == fdengine.NotSent:
+		text = "UNAVAILABLE not sent: " + err.Error()
+	default:
+		text = "UNCERTAIN the server may have run this: " + err.Error()
+	}
+	w.answer(strings.Repeat(errorReply(text), n))
+	if _, leftAt, _ := w.departure(); !refused && !leftAt.IsZero() {
+		return connectionError(err)
+	}
+	return nil
+}
+
+// failAndClose reports a failed command on which the next ones depend, such as SELECT.
+func (w *worker) failAndClose(err error) error { return cmp.Or(w.fail(err, 1), connectionError(err)) }
+
+// connectionError is what Read returns for a failed command.
+func connectionError(err error) error {
+	if errors.Is(err, errReconnect) || fdengine.FateOf(err) == fdengine.NotSent {
+		return err
+	}
+	return &uncertainError{err.Error()}
+}
+
+// refusalText is a server's error without the redaction that a handshake applies.
+func refusalText(e *redis.ServerError) string {
+	switch e.Code {
+	case "WRONGPASS":
+		return "WRONGPASS invalid username-password pair or user is disabled."
+	case "NOAUTH":
+		return "NOAUTH Authentication required."
+	}
+	return strings.TrimSpace(e.Code + " " + e.Message)
+}
+
+// refuse answers requests for which there is no backend, and returns their length.
+func (w *worker) refuse(r *redis.Request, data []byte, err error) (int, error) {
+	switch {
+	case loginRefused(err) && w.loggedIn:
+		return 0, errReconnect
+	case loginRefused(err):
+		if oversize := framing.CheckLoginLimits(r.Frame); oversize != nil {
+			return 0, w.protocolError(oversize)
+		}
+		if r.Name == "EXEC" {
+			w.answer("-EXECABORT Transaction discarded because of: NOAUTH Authentication required.\r\n")
+			return len(r.Frame), nil
+		}
+		return len(r.Frame), w.fail(err, 1)
+	case !r.Shares:
+		return 0, err
+	}
+	n, count := 0, 0
+	for next := range requests(data) {
+		if !next.Shares {
+			break
+		}
+		n, count = n+len(next.Frame), count+1
+	}
+	return n, w.fail(err, count)
+}
+
+// protocolError answers an invalid request and returns the error that ends the connection.
+func (w *worker) protocolError(err error) error {
+	if err != framing.ErrHTTP {
+		w.answer(errorReply("ERR Protocol error: " + err.Error()))
+	}
+	return err
+}

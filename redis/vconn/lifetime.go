@@ -1,0 +1,173 @@
+package vconn
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// The commands of a client that has left still run while the server is healthy, as they would from
+// the server's socket buffer. An outage withdraws them: the client may have retried them elsewhere,
+// and nobody would receive what they pop.
+
+const (
+	outagePoll = 20 * time.Millisecond
+	// silentOutage is how long a dial or a series of refusals may last before it counts as an outage.
+	silentOutage = 2 * time.Second
+)
+
+// waiting describes what the worker's current step waits for.
+type waiting struct {
+	since   time.Time
+	opening *backend
+	masters []*redis.Client
+	dialing bool // for a link
+}
+
+// waitFor records the masters on which the current step depends.
+func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := &c.mu.waiting
+	w.opening, w.dialing, w.masters = nil, dialing, append(w.masters[:0], masters...)
+}
+
+// Drain ends the input on behalf of a client that is still connected. Read returns io.EOF after the
+// replies to everything written. A command that blocks ends the connection without a reply.
+func (c *Conn) Drain() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endInputLocked(io.EOF)
+}
+
+// CloseWrite is Drain for a client that may have left: during an outage its unsent commands are
+// withdrawn.
+func (c *Conn) CloseWrite() error {
+	c.leave()
+	return nil
+}
+
+// Close implements net.Conn. Commands already written still run, except blocking commands and
+// those that are unsent during an outage.
+func (c *Conn) Close() error {
+	c.mu.Lock()
+	c.mu.closed = true
+	c.discardOutputLocked(net.ErrClosed)
+	signal(c.work)
+	c.mu.Unlock()
+	c.leave()
+	return nil
+}
+
+// abort withdraws the unsent commands and ends the worker.
+func (c *Conn) abort(cause error) {
+	c.cancel(cause)
+	signal(c.work)
+}
+
+// busy reports whether any request is unanswered.
+func (c *Conn) busy() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.batch != nil || c.mu.in.Len() > 0 || len(c.mu.framer.Pending()) > 0
+}
+
+func (c *Conn) leave() {
+	c.mu.Lock()
+	first := c.mu.leftAt.IsZero()
+	if first {
+		c.mu.leftAt = time.Now()
+	}
+	c.endInputLocked(io.EOF)
+	c.mu.Unlock()
+	if !first || !c.busy() {
+		return
+	}
+	d := c.dialer
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.mu.conns[c.id] != nil {
+		d.mu.departed[c.id] = c
+		go c.watchForOutage()
+	}
+}
+
+// departure returns the current wait, and when the client left; zero if it has not.
+func (c *Conn) departure() (w waiting, leftAt time.Time, closed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w = c.mu.waiting
+	w.masters = slices.Clone(w.masters)
+	return w, c.mu.leftAt, c.mu.closed
+}
+
+// watchForOutage runs from the client's departure until its last command has run or is withdrawn.
+func (c *Conn) watchForOutage() {
+	defer c.abort(io.EOF)
+	for probed := false; !c.inOutage(); {
+		w, _, _ := c.departure()
+		for _, master := range w.masters {
+			// The engine may be in a backoff pause, so it does not know whether the server is back.
+			if s := master.Engine().Stats(); !probed && s.Outage > 0 && s.State != running {
+				if probed = true; c.dialFails(master) {
+					return
+				}
+			}
+		}
+		select {
+		case <-c.done:
+			return
+		case <-time.After(outagePoll):
+		}
+	}
+}
+
+// running is fdengine.Stats.State of an engine that has a connection.
+const running = "running"
+
+func (c *Conn) dialFails(master *redis.Client) bool {
+	ctx, cancel := context.WithTimeout(context.WithValue(c.ctx, forLink{}, true), outagePoll)
+	defer cancel()
+	lent, err := master.Lend(ctx)
+	if err == nil {
+		lent.Close()
+	}
+	failure, ok := errors.AsType[*pool.DialError](err)
+	return ok && !isTimeout(failure)
+}
+
+// inOutage reports whether the current step of a client that has left waits for a failed server.
+func (c *Conn) inOutage() bool {
+	w, leftAt, _ := c.departure()
+	slow := time.Since(w.since) > silentOutage
+	if w.opening != nil {
+		return slow || w.opening.unreachable.Load()
+	}
+	return slices.ContainsFunc(w.masters, func(master *redis.Client) bool {
+		waited, left := time.Since(w.since), time.Since(leftAt)
+		s := master.Engine().Stats()
+		failed := s.LastError != "" && s.LastErrorAge <= waited
+		recovered := s.State == running && s.SessionAge > left // while the client was still there
+		refused := s.QueueCommands > 0 && s.InFlightCommands == 0
+		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaultOutage
+	})
+}
+
+// withdrawDeparted runs during each reconnect, which may be quicker than outagePoll.
+func (d *Dialer) withdrawDeparted() {
+	d.mu.Lock()
+	departed := slices.Collect(maps.Values(d.mu.departed))
+	d.mu.Unlock()
+	for _, c := range departed {
+		if c.inOutage() {
+			c.abort(io.EOF)
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package vconn
+
+import (
+	"strings"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+// The kinds of subscription.
+const (
+	channels = iota
+	patterns
+	shardChannels
+	subscriptionKinds
+)
+
+// subscriptionKind returns the kind that a command changes.
+func subscriptionKind(command string) (kind int, ok bool) {
+	switch command {
+	case "SUBSCRIBE", "UNSUBSCRIBE":
+		return channels, true
+	case "PSUBSCRIBE", "PUNSUBSCRIBE":
+		return patterns, true
+	case "SSUBSCRIBE", "SUNSUBSCRIBE":
+		return shardChannels, true
+	}
+	return 0, false
+}
+
+func (l *link) subscribed() bool { return l.subscriptions != [subscriptionKinds]int{} }
+
+// expectConfirmations sets up x for a command that is answered once for each channel.
+func (w *worker) expectConfirmations(r *redis.Request, x *exchange) {
+	kind, ok := subscriptionKind(r.Name)
+	if !ok {
+		return
+	}
+	n := framing.Count(r.Frame) - 1
+	if n == 0 && w.held != nil {
+		n = w.held.subscriptions[kind]
+	}
+	if x.pubsub, x.spec.Frames, x.key = true, max(n, 1), nil; kind == shardChannels {
+		x.key = argument(r, 1)
+	}
+}
+
+type frameKind uint8
+
+const (
+	replyFrame        frameKind = iota
+	confirmationFrame           // of a subscribe or unsubscribe command
+	pushFrame                   // answers no request
+)
+
+// classify finds the kind of a frame, and counts the subscriptions that it confirms.
+func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind {
+	if l.monitoring && frame[0] == '+' && '0' <= frame[1] && frame[1] <= '9' {
+		return pushFrame
+	}
+	r := resp.NewReader(frame)
+	push := r.Type() == resp.TypePush
+	// In RESP2 a subscribed client can run no command whose reply looks like a message.
+	if !push && (r.Type() != resp.TypeArray || protocol != 2 || !subscribing && !l.subscribed()) {
+		return replyFrame
+	}
+	_, _ = r.Array()
+	word, _ := r.Bytes()
+	switch string(word) {
+	case "message", "pmessage", "smessage":
+		return pushFrame
+	}
+	if kind, ok := subscriptionKind(strings.ToUpper(string(word))); ok {
+		_ = r.Skip()
+		total, _ := r.Int()
+		if l.subscriptions[kind] = 0; kind != shardChannels { // channels and patterns are counted together
+			total -= int64(l.subscriptions[channels] + l.subscriptions[patterns])
+		}
+		l.subscriptions[kind] = int(total)
+		return confirmationFrame
+	}
+	if push {
+		return pushFrame
+	}
+	return replyFrame
+}
+
+// relay passes on a frame of the held link that answers no request; nil means that the link is lost.
+func (w *worker) relay(frame []byte) error {
+	if frame == nil {
+		return errReconnect
+	}
+	return w.push(frame, w.held.classify(frame, false, w.session.protocol))
+}
+
+func (w *worker) push(frame []byte, kind frameKind) error {
+	if kind == confirmationFrame && w.cluster {
+		return errReconnect // a shard channel has moved, which a client of one server does not expect
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deliverLocked(frame)
+	return nil
+}

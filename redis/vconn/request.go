@@ -1,0 +1,155 @@
+package vconn
+
+import (
+	"bytes"
+	"iter"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+const (
+	replyOK        = "+OK\r\n"
+	replyQueued    = "+QUEUED\r\n"
+	replySyntax    = "-ERR syntax error\r\n"
+	replyCrossSlot = "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+)
+
+// parse returns the first of the requests that a Framer has validated.
+func parse(data []byte) redis.Request {
+	r, _, err := redis.ParseRequest(data)
+	if err != nil || r.Frame == nil {
+		panic("vconn: a framed request does not parse")
+	}
+	return r
+}
+
+// requests iterates over validated requests.
+func requests(data []byte) iter.Seq[redis.Request] {
+	return func(yield func(redis.Request) bool) {
+		for len(data) > 0 {
+			r := parse(data)
+			if data = data[len(r.Frame):]; !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// is reports whether r is the named command without arguments.
+func is(r *redis.Request, name string) bool { return r.Name == name && framing.Count(r.Frame) == 1 }
+
+// stateless reports whether r has the same effect and reply on any connection of the session.
+func stateless(r *redis.Request) bool {
+	switch r.Name {
+	case "CLIENT|ID", "CLIENT|INFO", "CLIENT|GETNAME", "CLIENT|GETREDIR", "CLIENT|LIST", "CLIENT|KILL", "CLIENT|UNBLOCK":
+		return false
+	case "CLIENT|UNPAUSE": // the shared connection may be paused
+		return false
+	case "DEBUG": // may send extra frames
+		return false
+	}
+	return r.Shares && !ambiguous(r)
+}
+
+// ambiguous reports whether the server may take r for a stateful command that the command table
+// does not see in it. Servers compare some words only up to a NUL byte.
+func ambiguous(r *redis.Request) bool {
+	switch r.Name {
+	case "CLIENT": // an unknown subcommand
+		return true
+	case "":
+		return bytes.IndexByte(argument(r, 0), 0) >= 0
+	case "SCRIPT", "XREAD", "XREADGROUP":
+		return !r.Blocks && bytes.IndexByte(r.Frame, 0) >= 0
+	}
+	return false
+}
+
+// unsafeToRetry reports whether any of the requests must not run twice.
+func unsafeToRetry(data []byte) bool {
+	for r := range requests(data) {
+		if (r.Shares || r.Blocks) && r.Class == fdengine.NoRetry || r.Name == "EXEC" {
+			return true
+		}
+	}
+	return false
+}
+
+// argument returns argument i, where 0 is the command's name; nil if there is none.
+func argument(r *redis.Request, i int) []byte {
+	reader := resp.NewReader(r.Frame)
+	if n, _ := reader.Array(); i >= n {
+		return nil
+	}
+	for range i {
+		_ = reader.Skip()
+	}
+	b, _ := reader.Bytes()
+	return b
+}
+
+// words returns all arguments.
+func words(r *redis.Request) (all []string) {
+	reader := resp.NewReader(r.Frame)
+	for n, _ := reader.Array(); n > 0; n-- {
+		word, _ := reader.Text()
+		all = append(all, word)
+	}
+	return all
+}
+
+func appendRequest(dst []byte, words ...string) []byte {
+	dst = resp.AppendArrayHeader(dst, len(words))
+	for _, word := range words {
+		dst = resp.AppendBulkString(dst, word)
+	}
+	return dst
+}
+
+// nextReply removes the first value from replies and returns it; nil if there is none.
+func nextReply(replies *[]byte) []byte {
+	all := *replies
+	r := resp.NewReader(all)
+	value, err := r.Raw()
+	if err != nil {
+		return nil
+	}
+	end := len(value)
+	if all[0] == byte(resp.TypeAttribute) { // which Raw leaves out
+		end, _, _, _ = resp.NewScanner(anyReply).Next(all)
+	}
+	*replies = all[end:]
+	return all[:end:end]
+}
+
+// anyReply accepts whatever a server sends.
+var anyReply = resp.Limits{Depth: -1, Elements: -1, Line: -1, Bulk: -1}
+
+func isError(reply []byte) bool { return len(reply) > 0 && (reply[0] == '-' || reply[0] == '!') }
+
+// hasCode reports whether reply is an error that starts with these words.
+func hasCode(reply []byte, code string) bool {
+	return len(reply) > len(code)+1 && reply[0] == '-' && string(reply[1:len(code)+1]) == code && reply[len(code)+1] < 'A'
+}
+
+func isRedirect(reply []byte) bool { return hasCode(reply, "MOVED") || hasCode(reply, "ASK") }
+
+// null returns the null of the session's protocol; resp2 is its form in RESP2.
+func (w *worker) null(resp2 string) string {
+	if w.session.protocol == 3 {
+		return "_\r\n"
+	}
+	return resp2
+}
+
+// resolve asks the server about a command that the table lacks: a module's command may block.
+func (w *worker) resolve(r *redis.Request) error {
+	if !r.Opaque || !r.Spread || w.held != nil && !w.cluster || ambiguous(r) {
+		return nil
+	}
+	w.waitFor(false, w.masterOf(nil))
+	return w.backend.client.Resolve(w.ctx, r)
+}

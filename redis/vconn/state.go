@@ -1,0 +1,231 @@
+package vconn
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+// state decides how a request is run. Apart from MULTI, which is kept here until EXEC, a request
+// changes the state only through the server's reply to it: see observe.
+//
+//	loggedOut --AUTH, or the server needs none--> sharing
+//	sharing   --WATCH, CLIENT TRACKING, MONITOR, SUBSCRIBE in RESP3--> holding
+//	sharing, holding --SUBSCRIBE in RESP2--> subscribed
+//	sharing, holding --MULTI--> queuing --EXEC, DISCARD--> sharing, holding
+//	holding, subscribed --the server keeps no more state--> sharing
+//	any --RESET--> loggedOut
+type state uint8
+
+const (
+	loggedOut  state = iota // only AUTH and HELLO run
+	sharing                 // commands use the shared connection, or borrow a link for one step
+	holding                 // commands use the held link; on a cluster, only stateful ones do
+	subscribed              // all commands use the held link, where the server refuses most
+	queuing                 // commands are added to the transaction
+)
+
+func (w *worker) state() state {
+	switch {
+	case !w.loggedIn:
+		return loggedOut
+	case w.tx != nil:
+		return queuing
+	case w.held == nil:
+		return sharing
+	case w.held.subscribed() && w.session.protocol == 2:
+		return subscribed
+	}
+	return holding
+}
+
+// step runs one or more requests from the start of data and returns their length. An error ends the
+// connection.
+func (w *worker) step(data []byte) (n int, err error) {
+	if w.ctx.Err() != nil {
+		return 0, context.Cause(w.ctx)
+	}
+	r := parse(data)
+	n, w.command = len(r.Frame), r.Name
+	if w.muted = w.replies != repliesOn; w.replies == repliesSkip {
+		w.replies, data = repliesOn, r.Frame
+	}
+	switch {
+	case r.Name == "QUIT":
+		w.answer(replyOK)
+		return n, io.EOF
+	case r.Name == "POST", r.Name == "HOST:":
+		return 0, framing.ErrHTTP
+	case is(&r, "RESET"):
+		return n, w.reset()
+	case w.state() == loggedOut:
+		if done, err := w.logIn(&r); done {
+			return n, err
+		}
+		err = w.admit()
+	default:
+		err = w.connect()
+	}
+	if err == nil && w.tx == nil {
+		err = w.resolve(&r)
+	}
+	switch s := w.state(); {
+	case err != nil:
+		return w.refuse(&r, data, err)
+	case s == subscribed:
+		return n, w.onLink(&r)
+	case s == queuing, is(&r, "MULTI"):
+		return w.queue(data)
+	case !stateless(&r):
+		return n, w.stateful(&r)
+	case w.cluster:
+		return w.scatter(data)
+	}
+	return w.forward(&r, data)
+}
+
+// stateful runs a request that reads or changes the state of the connection, or blocks it.
+func (w *worker) stateful(r *redis.Request) error {
+	switch r.Name {
+	case "AUTH", "HELLO", "SELECT":
+		return w.changeSession(r)
+	case "CLIENT|ID", "CLIENT|INFO", "CLIENT|GETNAME", "CLIENT|SETNAME", "CLIENT|SETINFO":
+		return w.identify(r)
+	case "CLIENT|LIST":
+		return w.listClients(r)
+	case "CLIENT|KILL":
+		return w.killClients(r)
+	case "CLIENT|UNBLOCK":
+		return w.unblockClient(r)
+	case "CLIENT|TRACKING":
+		if !w.cluster {
+			return w.track(r)
+		}
+	case "CLIENT|REPLY":
+		return w.setReplyMode(r)
+	case "WAIT", "WAITAOF":
+		return w.waitForReplicas(r)
+	case "CLIENT|MAINT_NOTIFICATIONS":
+		w.answer("-ERR a shared connection has no maintenance notifications\r\n")
+		return nil
+	case "SYNC", "PSYNC", "REPLCONF":
+		w.answer("-ERR a virtual connection cannot be that of a replica\r\n")
+		return nil
+	case "EXEC", "DISCARD":
+		if is(r, r.Name) {
+			w.answer("-ERR " + r.Name + " without MULTI\r\n")
+			return nil
+		}
+	}
+	if w.cluster {
+		return w.statefulOnCluster(r)
+	}
+	return w.onLink(r)
+}
+
+// observe applies the effect of a request that the server has answered, and returns the reply for
+// the client. l is the link that carried it; nil for the shared connection.
+func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
+	if usesScript(r) {
+		w.observeScript(r, reply)
+		return reply
+	}
+	if l != nil {
+		l.observe(r, reply)
+	}
+	if isError(reply) {
+		return reply
+	}
+	switch r.Name {
+	case "AUTH", "HELLO", "SELECT":
+		change, ok := w.sessionChange(r)
+		if !ok {
+			l.pinned.Store(true) // only the server knows the session now
+			return reply
+		}
+		w.session, w.labels.name, w.loggedIn = change.session, change.name, true
+		if r.Name == "HELLO" {
+			return w.rewriteHello(reply)
+		}
+	case "CLIENT|ID", "CLIENT|INFO", "CLIENT|GETNAME", "CLIENT|SETNAME", "CLIENT|SETINFO", "CLIENT|GETREDIR":
+		return w.observeIdentity(r, reply, l)
+	}
+	return reply
+}
+
+// observe tracks the state that the server keeps for the link.
+func (l *link) observe(r *redis.Request, reply []byte) {
+	ok := !isError(reply)
+	switch r.Name {
+	case "WATCH":
+		l.watching = l.watching || ok
+	case "UNWATCH":
+		l.watching = l.watching && !ok
+	case "EXEC":
+		l.watching = l.watching && !ok && !hasCode(reply, "EXECABORT")
+	case "AUTH", "HELLO", "SELECT", "CLIENT|SETNAME", "CLIENT|SETINFO", "DEBUG":
+		l.dirty.Store(true) // a failed HELLO may have had part of its effect
+	default:
+		l.monitoring = l.monitoring || ok && r.Name == "MONITOR"
+		if _, pubsub := subscriptionKind(r.Name); ok && !pubsub && (!r.Shares && !r.Blocks || ambiguous(r)) {
+			l.pinned.Store(true)
+		}
+	}
+}
+
+// reset implements RESET. A client that has logged in itself does not get the dialer's credentials
+// back.
+func (w *worker) reset() error {
+	if w.held != nil { // the subscriptions must have ended by the time of the reply
+		w.held.dirty.Store(true)
+		if w.roundTrip(w.held, single("RESET")) != nil {
+			return errReconnect
+		}
+	}
+	w.dropLinks()
+	w.disconnect()
+	if !w.session.inherited {
+		w.session.username, w.session.password = "", ""
+	}
+	w.session.protocol, w.session.db = 2, w.dialer.Options.DB
+	w.loggedIn, w.tx, w.labels.name = false, nil, ""
+	w.muted = w.muted && w.replies == repliesOn // a SKIP applies to the RESET
+	w.replies = repliesOn
+	w.answer("+RESET\r\n")
+	return nil
+}
+
+// replyMode is the setting of CLIENT REPLY. The server always replies, and the worker drops replies.
+type replyMode uint8
+
+const (
+	repliesOn replyMode = iota
+	repliesOff
+	repliesSkip
+)
+
+func (w *worker) setReplyMode(r *redis.Request) error {
+	if framing.Count(r.Frame) != 3 {
+		return w.onLink(r)
+	}
+	if allowed, err := w.permitted("CLIENT", "REPLY", "ON"); !allowed {
+		return err
+	}
+	switch strings.ToUpper(string(argument(r, 2))) {
+	case "ON":
+		w.replies, w.muted = repliesOn, false
+		w.answer(replyOK)
+	case "OFF":
+		w.replies = repliesOff
+	case "SKIP":
+		if w.replies != repliesOff {
+			w.replies = repliesSkip
+		}
+	default:
+		w.answer(replySyntax)
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+package vconn
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// WAIT covers the writes of its own connection, and cannot block the shared one. So it runs on a
+// link, after a marker that is replicated later than the client's writes. That holds only if they
+// went to the same server process.
+
+// maxWriteTargets bounds a writeLog. Each change of session adds to it.
+const maxWriteTargets = 1024
+
+// writeLog lists the servers to which a client has written.
+type writeLog []writeTarget
+
+type writeTarget struct {
+	client     *redis.Client // of the session
+	master     *redis.Client
+	connection uint64 // fdengine.Stats.Sessions at the first write
+	moved      uint64 // fdengine.Stats.Moved, likewise
+	addr       string
+}
+
+func (log *writeLog) note(client, master *redis.Client) {
+	if len(*log) == maxWriteTargets || slices.ContainsFunc(*log, func(t writeTarget) bool { return t.master == master }) {
+		return
+	}
+	s := master.Engine().Stats()
+	if s.State != running {
+		s.Sessions++
+	}
+	*log = append(*log, writeTarget{client: client, master: master, connection: s.Sessions, moved: s.Moved})
+}
+
+// noteWrite is called before a write is sent. One without a key may reach any master.
+func (w *worker) noteWrite(key []byte) {
+	switch {
+	case w.held != nil && !w.cluster:
+		w.writes.note(w.backend.client, w.held.master)
+	case key != nil || !w.cluster:
+		w.writes.note(w.backend.client, w.masterOf(key))
+	default:
+		for _, master := range w.backend.client.Masters() {
+			w.writes.note(w.backend.client, master)
+		}
+	}
+}
+
+var errUnconfirmable = &fdengine.CallError{
+	Fate:  fdengine.MaybeExecuted,
+	Cause: errors.New("WAIT cannot confirm writes from before a reconnect or failover"),
+}
+
+// waitTargets returns the masters that may have the client's writes.
+func (w *worker) waitTargets() (targets writeLog, err error) {
+	everywhere := false
+	for _, t := range w.writes {
+		// The PING proves that the connection is still alive.
+		if err := w.share(t.master, single("PING")); err != nil || len(w.writes) == maxWriteTargets {
+			return nil, errUnconfirmable
+		}
+		s := t.master.Engine().Stats()
+		if s.Sessions != t.connection {
+			return nil, errUnconfirmable
+		}
+		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected
+		if t.addr = s.Addr; !w.cluster {
+			t.client, t.master = w.backend.client, w.backend.client
+		}
+		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return other.addr == t.addr }) {
+			targets = append(targets, t)
+		}
+	}
+	if everywhere {
+		for _, master := range w.backend.client.Masters() {
+			targets.note(w.backend.client, master)
+		}
+	}
+	return targets, nil
+}
+
+// waitForReplicas runs WAIT or WAITAOF. On a cluster the reply is the minimum over the masters.
+func (w *worker) waitForReplicas(r *redis.Request) error {
+	args := words(r)
+	timeout, err := strconv.ParseInt(args[len(args)-1], 10, 64)
+	if len(w.writes) == 0 || err != nil || timeout < 0 {
+		return w.onLink(r) // nothing to cover, or the server refuses it
+	}
+	targets, err := w.waitTargets()
+	if err != nil {
+		return w.failAndClose(err) // a second WAIT must not confirm them either
+	}
+	var least []int64
+	began := time.Now()
+	for _, t := range targets {
+		if timeout > 0 && least != nil {
+			args[len(args)-1] = strconv.FormatInt(max(timeout-time.Since(began).Milliseconds(), minWaitMillis), 10)
+		}
+		reply, err := w.waitOn(t, r.Name, single(args...))
+		if err != nil || isError(reply) {
+			w.reply = append(w.reply, reply...)
+			return err
+		}
+		reader := resp.NewReader(reply)
+		if reader.Type() == resp.TypeArray {
+			_, _ = reader.Array()
+		}
+		for i := 0; reader.More(); i++ {
+			n, err := reader.Int()
+			if err != nil {
+				return err
+			}
+			if i == len(least) {
+				least = append(least, n)
+			}
+			least[i] = min(least[i], n)
+		}
+	}
+	if _, err := w.waitTargets(); err != nil {
+		return w.failAndClose(err)
+	}
+	if r.Name == "WAITAOF" {
+		w.reply = resp.AppendArrayHeader(w.reply, len(least))
+	}
+	for _, n := range least {
+		w.reply = fmt.Appendf(w.reply, ":%d\r\n", n)
+	}
+	return nil
+}
+
+// minWaitMillis lets the replicas of further masters acknowledge after the timeout is used up.
+const minWaitMillis = 20
+
+// waitOn sends the marker and then x to one master, and returns the reply.
+func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byte, err error) {
+	l := w.held
+	if l == nil || w.cluster {
+		if l, err = w.borrow(t.master); err != nil {
+			return nil, err
+		}
+		defer w.release(l)
+	}
+	if t.addr != "" && t.addr != l.conn.RemoteAddr().String() {
+		return nil, w.failAndClose(errUnconfirmable)
+	}
+	for _, marker := range w.markers(t, command) {
+		if w.roundTrip(l, marker) != nil {
+			return nil, errReconnect
+		}
+		if reply = nextReply(&marker.reply); isError(reply) {
+			continue
+		}
+		if x.blocks = true; w.roundTrip(l, x) != nil {
+			return nil, errReconnect
+		}
+		return x.reply, nil
+	}
+	if reply == nil || isRedirect(reply) {
+		reply = []byte("-a slot is being moved\r\n")
+	}
+	return append([]byte("-ERR "+command+" cannot cover writes on a shared connection: "), reply[1:]...), nil
+}
+
+// markers returns commands that are replicated and leave no data, the least visible first.
+func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
+	name := fmt.Sprint("fullduplex:wait:", w.id)
+	if !w.cluster && command == "WAIT" { // messages are not in the AOF, nor in a cluster's replication stream
+		markers = append(markers, single("SPUBLISH", name, ""))
+	}
+	for i := range 1 << 17 { // enough to hit any single slot
+		if key := fmt.Sprint(name, ":", i); t.client.MasterOf([]byte(key)) == t.master {
+			x := single("SET", key, "", "PX", "1000")
+			x.request, x.spec.Frames = appendRequest(x.request, "DEL", key), 2
+			return append(markers, x)
+		}
+	}
+	return markers
+}
+
+// unconfirmed replaces the result of a WAIT inside a transaction, which has no marker.
+func (w *worker) unconfirmed(r *redis.Request, result []byte) []byte {
+	switch {
+	case len(w.writes) == 0 || isError(result):
+	case r.Name == "WAIT":
+		return []byte(":0\r\n")
+	case r.Name == "WAITAOF":
+		return []byte("*2\r\n:0\r\n:0\r\n")
+	}
+	return result
+}

@@ -1,0 +1,243 @@
+package vconn
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+// mostKept is the largest buffer, in bytes, that is reused.
+const mostKept = 64 << 10
+
+// worker runs the requests of one virtual connection, one step at a time. A step is one request or
+// a group of stateless ones, and ends when the server has answered it. So a retried command is never
+// overtaken, and each step sees the state that the server has confirmed. The worker's goroutine owns
+// all fields but Conn.
+type worker struct {
+	*Conn
+
+	session  session
+	loggedIn bool
+	backend  *backend // of session; nil until it is needed
+	cluster  bool
+	labels   labels
+	replies  replyMode
+	tx       *transaction
+	held     *link  // carries state that the server keeps for this client
+	watch    *watch // on a cluster, where WATCH has a link of its own
+	scripts  usedScripts
+	writes   writeLog
+
+	reply     []byte   // of the current step
+	pushes    []byte   // arrived between the replies of the current step, and follow them
+	muted     bool     // the current step's reply is dropped
+	x         exchange // reused for each group
+	groupSize int
+	pausedAt  int    // 1 + bytes that the client had read when pace last waited
+	command   string // the last one, for CLIENT LIST
+}
+
+func (w *worker) run() {
+	err := panics.ErrGoexit
+	defer func() {
+		w.dropLinks()
+		w.disconnect()
+		w.dialer.forget(w.Conn)
+		if context.Cause(w.ctx) == ErrUnread && w.peer.OnUnread != nil {
+			w.peer.OnUnread()
+		}
+		w.finish(err)
+	}()
+	if err = panics.Catch("virtual connection", w.serve); errors.As(err, new(*panics.Error)) {
+		w.dialer.Options.Engine.Logger.Log(slog.LevelError, "virtual connection failed", "error", err)
+		err = &uncertainError{err.Error()}
+	}
+}
+
+// serve returns the error that Read reports after the last reply.
+func (w *worker) serve() error {
+	for {
+		batch, err := w.next()
+		if err != nil {
+			w.commit(true)
+		}
+		at := 0
+		for err == nil && at < len(batch) {
+			var n int
+			n, err = w.step(batch[at:])
+			at += n
+			if behind := w.commit(err == nil && at == len(batch)); err == nil && behind {
+				w.pace()
+			}
+		}
+		switch {
+		case err == nil:
+		case !errors.Is(err, errReconnect):
+			return err
+		case unsafeToRetry(batch[:at]): // after io.EOF a client library resends its whole pipeline
+			return &uncertainError{err.Error()}
+		default:
+			return io.EOF
+		}
+	}
+}
+
+// next waits for requests, and meanwhile relays what the server pushes.
+func (w *worker) next() ([]byte, error) {
+	for w.ctx.Err() == nil {
+		w.mu.Lock()
+		w.startBatchLocked()
+		batch, ended, invalid, behind := w.mu.batch, w.mu.inErr != nil, w.mu.invalid, w.behindLocked()
+		var oversize error
+		if !w.loggedIn {
+			oversize = framing.CheckLoginLimits(w.mu.framer.Pending())
+		}
+		if oversize != nil {
+			w.mu.waiting.since = time.Now()
+		}
+		w.mu.Unlock()
+		var err error
+		switch {
+		case batch != nil:
+			return batch, nil
+		case invalid != nil:
+			err = w.protocolError(invalid)
+		case ended:
+			err = io.EOF
+		case oversize != nil:
+			err = w.admitOversize(oversize)
+		default:
+			err = w.idle(behind)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, context.Cause(w.ctx)
+}
+
+// idle waits for one event. Messages for a client that is behind stay at the server, which limits
+// them.
+func (w *worker) idle(behind bool) error {
+	w.groupSize = min(w.groupSize, firstGroup)
+	if behind || w.held == nil && w.watch == nil {
+		<-w.work
+		return nil
+	}
+	var watched *link
+	if w.watch != nil {
+		watched = w.watch.link
+	}
+	select {
+	case <-w.work:
+		return nil
+	case frame := <-w.held.incoming():
+		return w.relay(frame)
+	case <-watched.incoming():
+		return errReconnect
+	}
+}
+
+// commit hands the step's replies to Read, and reports whether the client is behind with reading.
+func (w *worker) commit(batchDone bool) (behind bool) {
+	if w.muted {
+		w.reply = w.reply[:0]
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deliverLocked(w.reply)
+	w.deliverLocked(w.pushes)
+	w.reply, w.pushes, w.x = reuse(w.reply), nil, exchange{reply: reuse(w.x.reply)}
+	w.publishLocked()
+	w.mu.waiting.masters, w.mu.waiting.opening = w.mu.waiting.masters[:0], nil
+	if batchDone {
+		w.mu.in.Recycle(w.mu.batch)
+		w.mu.batch = nil
+	} else {
+		w.mu.waiting.since = time.Now()
+	}
+	return w.behindLocked()
+}
+
+func reuse(b []byte) []byte {
+	if cap(b) > mostKept {
+		return nil
+	}
+	return b[:0]
+}
+
+// pace waits while the client is behind and reading. One that reads nothing for a second may want
+// to write everything first, and may do so up to MaxUnread.
+func (w *worker) pace() {
+	for w.dialer.MaxUnread > 0 && w.ctx.Err() == nil {
+		read, behind := w.progress()
+		if !behind || w.pausedAt == read+1 {
+			return
+		}
+		w.pausedAt = read + 1
+		for timeout := time.After(time.Second); behind && w.ctx.Err() == nil; {
+			select {
+			case <-w.work:
+				_, behind = w.progress()
+			case <-timeout:
+				behind = false
+			}
+		}
+	}
+}
+
+func (w *worker) progress() (read int, behind bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.waiting.since = time.Now() // the wait is for the client
+	return w.mu.read, w.behindLocked()
+}
+
+func (w *worker) answer(reply string) { w.reply = append(w.reply, reply...) }
+
+// connect makes sure that there is a backend for the session.
+func (w *worker) connect() (err error) {
+	if w.backend == nil || w.backend.session != w.session {
+		w.disconnect()
+		w.backend, err = w.open(w.session)
+	}
+	return err
+}
+
+// open returns the backend of a session once it has a client.
+func (w *worker) open(s session) (*backend, error) {
+	b := w.dialer.acquire(s)
+	w.mu.Lock()
+	w.mu.waiting.opening = b
+	w.mu.admitted = w.mu.admitted || b.accepted.Load()
+	w.mu.Unlock()
+	var err error
+	select {
+	case <-b.ready:
+		err = b.err
+	case <-w.ctx.Done():
+		err = context.Cause(w.ctx)
+	}
+	if w.waitFor(false); err != nil {
+		b.release()
+		return nil, notSent(err)
+	}
+	w.cluster = b.client.Engine() == nil
+	return b, nil
+}
+
+func (w *worker) disconnect() {
+	if w.backend != nil {
+		w.backend.release()
+		w.backend = nil
+	}
+}
+
+// masterOf returns the client of the server that has a key; for nil, of any server.
+func (w *worker) masterOf(key []byte) *redis.Client { return w.backend.client.MasterOf(key) }
