@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/redis/vconn"
@@ -13,21 +15,31 @@ import (
 
 // proxy has a virtual connection for each client.
 type proxy struct {
+	*config
 	dialer *vconn.Dialer
-	most   int // clients at a time
 
 	all sync.WaitGroup // clients
 	mu  struct {
 		sync.Mutex
-		clients map[net.Conn]net.Conn // to the virtual connection of each
-		asking  int                   // those that have not ended: the others are there until their last command has
+		clients   map[net.Conn]*vconn.Conn
+		connected int // clients that have not left; the others stay until their last command has run
+		refusing  int // clients beyond the limit that are being sent the error
 	}
 }
+
+const (
+	handshakeTimeout = 10 * time.Second
+	maxRefusing      = 100
+
+	// Closing a socket with unread input discards the replies still on their way. So it is closed
+	// when the client has been quiet for lingerQuiet, or after lingerMax.
+	lingerQuiet = 100 * time.Millisecond
+	lingerMax   = 10 * time.Second
+)
 
 // serve accepts clients until ctx ends. Its error is that of the listener, which it closes.
 func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
-	p.mu.clients = map[net.Conn]net.Conn{}
 	for {
 		client, err := l.Accept()
 		switch {
@@ -50,46 +62,109 @@ func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 func (p *proxy) admit(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.asking >= p.most {
-		_ = client.SetWriteDeadline(time.Now().Add(time.Millisecond))
-		_, _ = client.Write([]byte("-ERR max number of clients reached\r\n"))
-		_ = client.Close()
+	if p.mu.connected >= p.maxClients {
+		p.refuseLocked(client)
 		return
 	}
-	conn, _ := p.dialer.DialContext(context.Background(), "", "") // has no errors
+	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: func() { cut(client) }}
+	if peer.LocalAddr = client.LocalAddr().String(); client.LocalAddr().Network() == "unix" {
+		peer.LocalAddr += ":0" // as a server shows it
+		peer.Addr = peer.LocalAddr
+	} else {
+		peer.Addr = client.RemoteAddr().String()
+	}
+	conn := p.dialer.DialFor(peer)
+	if p.mu.clients == nil {
+		p.mu.clients = map[net.Conn]*vconn.Conn{}
+	}
 	p.mu.clients[client] = conn
-	p.mu.asking++
-	p.all.Go(func() { p.attend(client, conn.(*vconn.Conn)) })
+	p.mu.connected++
+	p.all.Go(func() { p.attend(client, conn) })
 }
 
-// attend passes on what a client says, and what it is answered, until both have ended.
+// refuseLocked sends the server's error for too many clients, which may need a TLS handshake.
+func (p *proxy) refuseLocked(client net.Conn) {
+	if p.mu.refusing == maxRefusing {
+		cut(client)
+		return
+	}
+	p.mu.refusing++
+	p.all.Go(func() {
+		_ = client.SetDeadline(time.Now().Add(time.Second))
+		_, _ = io.WriteString(client, "-ERR max number of clients reached\r\n")
+		cut(client)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.mu.refusing--
+	})
+}
+
+// cut closes a socket without a TLS alert, which could block.
+func cut(client net.Conn) {
+	if secure, ok := client.(*tls.Conn); ok {
+		client = secure.NetConn()
+	}
+	_ = client.Close()
+}
+
+// attend copies requests and replies until both directions have ended. Neither stops because its
+// destination has failed: the commands of a client that has closed must still run, and a disconnect
+// is seen only by reading.
 func (p *proxy) attend(client net.Conn, conn *vconn.Conn) {
 	var replies sync.WaitGroup
+	var lastReply atomic.Pointer[time.Time]
 	replies.Go(func() {
-		_ = pass(client, conn)
-		part(client)
-		_ = conn.Close()
+		var failed error
+		pump(conn, func(b []byte) {
+			if failed == nil {
+				_, failed = client.Write(b)
+			}
+		})
+		if half, ok := client.(interface{ CloseWrite() error }); ok {
+			_ = half.CloseWrite()
+		}
+		lastReply.Store(new(time.Now()))
+		_ = client.SetReadDeadline(time.Now().Add(lingerQuiet))
 	})
-	if errors.Is(pass(conn, client), vconn.ErrUnread) {
-		_ = client.Close()
+	if handshake(client) == nil {
+		pump(client, func(b []byte) {
+			_, _ = conn.Write(b)
+			if at := lastReply.Load(); at != nil && time.Since(*at) < lingerMax {
+				_ = client.SetReadDeadline(time.Now().Add(lingerQuiet))
+			}
+		})
 	}
 	_ = conn.CloseWrite()
 	p.mu.Lock()
-	p.mu.asking--
+	p.mu.connected--
 	p.mu.Unlock()
 	replies.Wait()
+	_, _ = client.Close(), conn.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.mu.clients, client)
 }
 
-// pass copies from one to the other until one of them ends. Its error is that of the writes.
-func pass(to io.Writer, from io.Reader) error {
+func handshake(client net.Conn) error {
+	secure, ok := client.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
+	defer cancel()
+	return secure.HandshakeContext(ctx)
+}
+
+// pump passes all data from a reader to deliver.
+func pump(from io.Reader, deliver func([]byte)) {
 	buf := make([]byte, 4<<10)
 	for {
 		n, err := from.Read(buf)
-		if _, failed := to.Write(buf[:n]); err != nil || failed != nil {
-			return failed
+		if n > 0 {
+			deliver(buf[:n])
+		}
+		if err != nil {
+			return
 		}
 		if n == len(buf) && n < 64<<10 {
 			buf = make([]byte, 4*n)
@@ -97,47 +172,16 @@ func pass(to io.Writer, from io.Reader) error {
 	}
 }
 
-// part ends a connection when the client has sent nothing for a moment: a system that closes one on which unread bytes
-// are, or arrive, discards the replies that are still on their way.
-func part(client net.Conn) {
-	if half, ok := client.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite()
-	}
-	buf := make([]byte, 4<<10)
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
-		_ = client.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
-		if _, err := client.Read(buf); err != nil {
-			break
-		}
-	}
-	_ = client.Close()
-}
-
-// shutdown reads nothing more, and returns when all that was read is answered, or ctx ends.
+// shutdown takes no more commands, and returns when those taken are answered or ctx ends.
 func (p *proxy) shutdown(ctx context.Context) error {
-	p.each(func(client, _ net.Conn) { _ = client.SetReadDeadline(time.Unix(1, 0)) })
 	defer context.AfterFunc(ctx, func() {
-		p.each(func(client, conn net.Conn) { _, _ = client.Close(), conn.Close() })
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for client := range p.mu.clients {
+			cut(client)
+		}
 	})()
+	err := p.dialer.Shutdown(ctx)
 	p.all.Wait()
-	return p.dialer.Shutdown(ctx)
-}
-
-// stats is what the status page shows.
-func (p *proxy) stats() map[string]any {
-	p.mu.Lock()
-	all := map[string]any{"fdproxy": struct{ Clients, MostClients int }{len(p.mu.clients), p.most}}
-	p.mu.Unlock()
-	for name, s := range p.dialer.Stats() {
-		all[name] = s
-	}
-	return all
-}
-
-func (p *proxy) each(f func(client, conn net.Conn)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for client, conn := range p.mu.clients {
-		f(client, conn)
-	}
+	return err
 }

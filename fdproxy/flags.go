@@ -1,0 +1,111 @@
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/fdengine/fullduplex/redis"
+)
+
+const help = `fdproxy pipelines the commands of many Redis clients over one connection, and follows
+Sentinel failovers and cluster redirects. Point your clients at --listen.
+
+Examples:
+  # One server, or any node of a cluster
+  fdproxy --to redis://127.0.0.1:6379
+
+  # Sentinel, for a job framework such as Celery, RQ or BullMQ
+  fdproxy --to 'redis://127.0.0.1:26379?master_name=mymaster' --on-failure=close
+
+  # A sidecar that logs in for its local clients
+  fdproxy --to rediss://app@redis.example.com --password-file /run/secrets/redis
+
+  # For other machines, with TLS and a health check
+  fdproxy --listen :6380 --tls-cert cert.pem --tls-key key.pem --status 127.0.0.1:8081
+
+SIGHUP reloads the certificate and the password file. SIGTERM drains the clients and exits.
+
+Usage: fdproxy [flags]
+`
+
+// minRequestLimit leaves room for a login.
+const minRequestLimit = 1 << 10
+
+// config holds the flags.
+type config struct {
+	server                            redis.Options
+	listen, status, onFailure         string
+	cert, key, passwordFile           string
+	maxClients, maxUnread, maxRequest int
+	drain                             time.Duration
+	requireAuth, trustRemote, version bool
+}
+
+func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
+	c = new(config)
+	flags := flag.NewFlagSet("fdproxy", flag.ContinueOnError)
+	flags.SetOutput(io.Discard) // the caller prints errors
+	to := flags.String("to", "redis://127.0.0.1:6379", "`URL` of a server, a cluster node or a Sentinel: redis[s]://[[user]:password@]host[:port][/db][?master_name=...]")
+	flags.StringVar(&c.listen, "listen", "127.0.0.1:6380", "`address` for clients: host:port, or the path of a Unix socket")
+	flags.StringVar(&c.onFailure, "on-failure", "reply", "`mode` for a command that an outage fails: reply (-UNCERTAIN or -UNAVAILABLE), or close the client's connection")
+	flags.StringVar(&c.passwordFile, "password-file", "", "`file` with the server's password, in place of one in --to")
+	flags.BoolVar(&c.requireAuth, "require-auth", false, "make local clients log in too, in place of using the proxy's password")
+	flags.BoolVar(&c.trustRemote, "trust-remote", false, "let remote clients use the proxy's password too")
+	flags.StringVar(&c.cert, "tls-cert", "", "PEM `file` with a certificate; clients must then use TLS")
+	flags.StringVar(&c.key, "tls-key", "", "PEM `file` with the certificate's key")
+	flags.IntVar(&c.maxClients, "max-clients", 10000, "maximum `number` of clients; more are refused")
+	flags.IntVar(&c.maxRequest, "max-request", 512<<20, "maximum size of a request or transaction in `bytes`")
+	flags.IntVar(&c.maxUnread, "max-unread", 1<<30, "`bytes` of replies that a client may leave unread before it is disconnected")
+	flags.StringVar(&c.status, "status", "", "`address` for the status page and /healthz, such as 127.0.0.1:8081; it has no password")
+	flags.DurationVar(&c.drain, "drain", 10*time.Second, "how long SIGTERM waits for outstanding replies")
+	flags.BoolVar(&c.version, "version", false, "print the version and exit")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(stderr, help)
+		flags.SetOutput(stderr)
+		flags.PrintDefaults()
+		return nil, err
+	case err != nil:
+		return nil, fmt.Errorf("%w; see --help", err)
+	case c.version:
+		return c, nil
+	case flags.NArg() > 0:
+		return nil, errors.New("unexpected argument: give the server's URL with --to") // it may hold a password
+	}
+	if c.server, err = redis.ParseURL(*to); err != nil {
+		return nil, fmt.Errorf("--to: %w", err)
+	}
+	return c, c.validate()
+}
+
+func (c *config) validate() error {
+	switch {
+	case c.maxClients < 1:
+		return fmt.Errorf("--max-clients is %d, it must be at least 1", c.maxClients)
+	case c.maxRequest < minRequestLimit:
+		return fmt.Errorf("--max-request is %d, it must be at least %d", c.maxRequest, minRequestLimit)
+	case c.onFailure != "reply" && c.onFailure != "close":
+		return fmt.Errorf("--on-failure is %q, it must be reply or close", c.onFailure)
+	case c.requireAuth && c.trustRemote:
+		return errors.New("--require-auth and --trust-remote exclude each other")
+	case c.passwordFile != "" && c.server.Password != "":
+		return errors.New("--password-file and a password in --to exclude each other")
+	case (c.cert == "") != (c.key == ""):
+		return errors.New("--tls-cert and --tls-key must be given together")
+	}
+	return nil
+}
+
+func (c *config) hasCredentials() bool {
+	return c.server.Username != "" || c.server.Password != "" || c.passwordFile != ""
+}
+
+// trusts reports whether a client starts logged in with the proxy's credentials.
+func (c *config) trusts(client net.Addr) bool {
+	tcp, isTCP := client.(*net.TCPAddr)
+	return !c.requireAuth && (c.trustRemote || !isTCP || tcp.IP.IsLoopback())
+}

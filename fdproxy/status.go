@@ -1,0 +1,67 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/redis/vconn"
+	"github.com/fdengine/fullduplex/statuspage"
+)
+
+const healthTimeout = 2 * time.Second
+
+// statusHandler serves the status page and the health checks. serving ends at SIGTERM.
+func (p *proxy) statusHandler(serving context.Context) http.Handler {
+	live := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
+	ready := func(w http.ResponseWriter, r *http.Request) {
+		if serving.Err() != nil {
+			http.Error(w, "shutting down", http.StatusServiceUnavailable)
+		} else if err := p.ping(); err != nil {
+			http.Error(w, "the server does not answer PING: "+err.Error(), http.StatusServiceUnavailable)
+		} else {
+			live(w, r)
+		}
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", statuspage.Handler(p.stats))
+	mux.HandleFunc("/livez", live)
+	mux.HandleFunc("/healthz", ready)
+	mux.HandleFunc("/readyz", ready)
+	return mux
+}
+
+// ping takes the path of a client's command.
+func (p *proxy) ping() error {
+	conn := p.dialer.DialFor(vconn.Peer{Trusted: true})
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(healthTimeout))
+	if _, err := io.WriteString(conn, "PING\r\n"); err != nil {
+		return err
+	}
+	reply, err := bufio.NewReader(conn).ReadString('\n')
+	if err != nil {
+		return err
+	}
+	switch code, _, _ := strings.Cut(strings.TrimSpace(reply), " "); code {
+	case "+PONG", "-NOAUTH", "-NOPERM": // clients may bring their own logins
+		return nil
+	}
+	return errors.New(strings.TrimSpace(reply[1:]))
+}
+
+// stats is what the status page shows.
+func (p *proxy) stats() map[string]any {
+	p.mu.Lock()
+	all := map[string]any{"fdproxy": struct{ Clients, MostClients int }{len(p.mu.clients), p.maxClients}}
+	p.mu.Unlock()
+	for name, s := range p.dialer.Stats() {
+		all[name] = s
+	}
+	return all
+}
