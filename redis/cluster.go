@@ -201,7 +201,9 @@ func (r *router) changed(old, next cluster.Topology) {
 	}
 	follow := func(c *Client, shard int) {
 		if addr := s.master(shard); addr != "" {
-			c.moved(addr, c.silent())
+			// An old master that is still in the slot map was demoted and will answer, even if late.
+			conn := c.pool.conn.Load()
+			c.moved(addr, conn != nil && s.byAddr[conn.Addr()] == nil && c.silent())
 		}
 	}
 	for i, c := range s.clients {
