@@ -187,7 +187,11 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	}
 	v := judge(errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))), host) // the reply to ASKING
 	if r := l.master.pool.router; r != nil && v.Then == fdengine.Reroute {
-		l.master = cmp.Or(r.masterAt(v.Hint.Addr), l.master)
+		next, exists := r.target(v.Hint.Addr)
+		if !exists {
+			return later
+		}
+		l.master = next
 	}
 	return v
 }

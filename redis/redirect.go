@@ -22,8 +22,10 @@ const (
 // redirectTarget is a node that a redirect named and the slot map lacks, such as a new master that
 // is importing its first slot.
 type redirectTarget struct {
-	client *Client
-	named  time.Time // by the last redirect
+	client  *Client
+	named   time.Time // by the last redirect
+	probing bool      // reach is running
+	reached bool      // the node has answered once
 }
 
 // MasterAt returns the client of the cluster node that a MOVED or ASK reply names, even if that
@@ -39,6 +41,13 @@ func (c *Client) MasterAt(addr string) *Client {
 
 // masterAt implements Client.MasterAt. It does not block.
 func (r *router) masterAt(announced string) *Client {
+	c, _ := r.target(announced)
+	return c
+}
+
+// target is masterAt, and also reports whether the node is in the slot map or has answered. Queued
+// commands are not handed to any other: a script can make up a redirect.
+func (r *router) target(announced string) (_ *Client, exists bool) {
 	addr := cluster.Announced(announced, "", r.options.Map)
 	s := r.shards.Load()
 	c := s.byAddr[addr]
@@ -46,20 +55,40 @@ func (r *router) masterAt(announced string) *Client {
 		r.refresher.Refresh(addr)
 	}
 	if c != nil || addr == "" {
-		return c
+		return c, c != nil
 	}
 	r.targets.Lock()
 	defer r.targets.Unlock()
 	if c = r.shards.Load().byAddr[addr]; c != nil { // the slot map changed meanwhile
-		return c
+		return c, true
 	}
-	if c = r.targets.byAddr[addr].client; c == nil && len(r.targets.byAddr) < maxTargets {
-		c = r.newClient(addr)
+	t := r.targets.byAddr[addr]
+	if t.client == nil && len(r.targets.byAddr) < maxTargets {
+		t.client = r.newClient(addr)
 	}
-	if c != nil {
-		r.targets.byAddr[addr] = redirectTarget{c, time.Now()}
+	if t.client == nil {
+		return nil, false
 	}
-	return c
+	if l := t.client.leases; !t.reached && !t.probing {
+		t.probing = l.enter(func() { l.users.Go(func() { r.reach(l.open, addr) }) })
+	}
+	t.named = time.Now()
+	r.targets.byAddr[addr] = t
+	return t.client, t.reached
+}
+
+// reach checks that a redirect target answers.
+func (r *router) reach(ctx context.Context, addr string) {
+	_, err := r.options.askSlots(ctx, addr)
+	if err != nil {
+		sleepFor(ctx, roleCheckGap)
+	}
+	r.targets.Lock()
+	defer r.targets.Unlock()
+	if t, ok := r.targets.byAddr[addr]; ok {
+		t.probing, t.reached = false, err == nil
+		r.targets.byAddr[addr] = t
+	}
 }
 
 // Reroute implements fdengine.Rerouter. MOVED changes the slot map; ASK does not.
@@ -67,7 +96,7 @@ func (r *router) Reroute(h fdengine.Hint) *fdengine.Engine {
 	if len(h.Prefix) == 0 {
 		r.refresher.Refresh(cluster.Announced(h.Addr, "", r.options.Map))
 	}
-	if c := r.masterAt(h.Addr); c != nil {
+	if c, exists := r.target(h.Addr); exists {
 		return c.engine
 	}
 	return nil

@@ -29,6 +29,9 @@ func TestRedirectsAreFollowedDuringScaleOutAndScaleIn(t *testing.T) {
 	require.NoError(t, c.Do(ctx, Incr("a")))
 	require.Equal(t, 1, to.Int("DBSIZE"))
 	require.Len(t, c.Masters(), 3)
+	require.NoError(t, c.Do(ctx, RPush("{a}list", "x")))
+	require.NoError(t, c.Blocking(ctx, NewCmd("BLPOP", "{a}list", 0)))
+	require.Equal(t, 1, to.Int("DBSIZE"))
 
 	nodes.MoveSlots(slot, slot, from, to)
 	require.NoError(t, c.Do(ctx, Incr("a")))
