@@ -32,8 +32,9 @@ func TestKeyspaceEventsComeFromEveryMaster(t *testing.T) {
 			})
 		}, followLimit, 10*time.Millisecond)
 	}
-	// A duplicate displaces an expected payload, in this round or the next.
-	round := func(name string) {
+	// attempt reports false after a further gap: nodes may disagree on the topology for a moment.
+	seen := map[*Subscription]map[string]bool{byName: {}, byPattern: {}}
+	attempt := func(name string) bool {
 		want := []string{dedicatedTag + name}
 		for i := range 30 {
 			want = append(want, fmt.Sprint(name, i))
@@ -46,14 +47,21 @@ func TestKeyspaceEventsComeFromEveryMaster(t *testing.T) {
 		limited, cancel := context.WithTimeout(ctx, followLimit)
 		defer cancel()
 		for _, sub := range []*Subscription{byName, byPattern} {
-			var got []string
-			for range want {
+			for slices.ContainsFunc(want, func(payload string) bool { return !seen[sub][payload] }) {
 				m, err := sub.Receive(limited)
-				require.NoError(t, err, "%s: %d of %d", name, len(got), len(want))
-				require.Nil(t, m.Missed, name)
-				got = append(got, string(m.Payload))
+				require.NoError(t, err, "%s: events are missing", name)
+				if m.Missed != nil {
+					return false
+				}
+				require.False(t, seen[sub][string(m.Payload)], "duplicate %s", m.Payload)
+				seen[sub][string(m.Payload)] = true
 			}
-			require.ElementsMatch(t, want, got)
+		}
+		return true
+	}
+	round := func(name string) {
+		for i := 0; !attempt(fmt.Sprintf("%s.%d.", name, i)); i++ {
+			require.Less(t, i, 5, "%s: the gaps do not stop", name)
 		}
 	}
 	gap := func() {
