@@ -244,20 +244,29 @@ func (c *Consumer) connect(ctx context.Context) (*session, error) {
 	if c.session != nil && c.session.ctx.Err() == nil {
 		return c.session, nil
 	}
-	start := time.Now()
+	limited := ctx
+	if c.outage > 0 {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, c.outage)
+		defer cancel()
+	}
 	var last error // of a dial that failed
 	for {
 		if c.failures > 0 {
+			pause := c.backoff.Pause(c.failures)
+			if c.outage > 0 { // every call gets a dial
+				pause = min(pause, c.outage/2)
+			}
 			select {
-			case <-time.After(c.backoff.Pause(c.failures)):
-			case <-ctx.Done():
+			case <-time.After(pause):
+			case <-limited.Done():
 			case <-c.ctx.Done():
 			}
 		}
 		if err := c.ended(ctx); err != nil {
 			return nil, errors.Join(err, last)
 		}
-		conn, err := c.pool.Lease(ctx)
+		conn, err := c.pool.Lease(limited)
 		if err == nil {
 			c.session = c.open(conn)
 			return c.session, nil
@@ -266,9 +275,11 @@ func (c *Consumer) connect(ctx context.Context) (*session, error) {
 			continue // that is why the dial failed
 		}
 		c.failures++
-		last = err
-		if pool.IsPermanent(err) || c.outage > 0 && time.Since(start) >= c.outage {
-			return nil, err
+		if err != context.DeadlineExceeded { // a deadline of ours must not hide why dials fail
+			last = err
+		}
+		if pool.IsPermanent(err) || limited.Err() != nil && ctx.Err() == nil {
+			return nil, cmp.Or(last, pool.ErrDialTimeout)
 		}
 	}
 }

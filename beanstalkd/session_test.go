@@ -314,3 +314,18 @@ func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testi
 	}
 	t.Logf("%d had it, %d left it", taken, left)
 }
+
+func TestMaxOutageBoundsEveryReserve(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error { return errDown }
+		c := s.consumer(t, func(o *Options) { o.Engine.MaxOutage = 100 * time.Millisecond })
+		defer end(t, c)
+		for range 10 {
+			start := time.Now()
+			_, err := c.Reserve(bg)
+			require.ErrorIs(t, err, fdengine.ErrUnavailable)
+			require.ErrorIs(t, err, errDown)
+			require.LessOrEqual(t, time.Since(start), 100*time.Millisecond)
+		}
+	})
+}
