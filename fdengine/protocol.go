@@ -11,6 +11,7 @@ type Protocol interface {
 	// len(buf)), so that a frame over Options.MaxReply is refused before it is buffered. The next
 	// call gets the same start with more bytes; buf may have moved. Of an incomplete frame kind must
 	// say KindPush, if it is one: one over the limit answers nobody. err: the stream is lost.
+	// Next may reorder buf in place, to return first a push that arrived inside a reply.
 	Next(buf []byte) (n, need int, kind Kind, err error)
 	// Verdict judges a refusal frame, before DecodeReply. maybe: an earlier send of the command may
 	// have run.

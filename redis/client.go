@@ -73,7 +73,11 @@ func New(o Options) (*Client, error) {
 		c.pool.Pool, err = pool.New(main)
 	}
 	if err == nil {
-		c.engine, err = fdengine.New(shared.engine(c.pool))
+		engine := shared.engine(c.pool)
+		if c.cache != nil {
+			engine.Protocol = shared.tracking(engine.Protocol)
+		}
+		c.engine, err = fdengine.New(engine)
 	}
 	if err != nil {
 		return nil, err

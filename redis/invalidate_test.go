@@ -50,8 +50,8 @@ func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CacheBytes: 1 << 20, DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		if err != nil {
-			return nil, err
+		if err != nil || !testserver.RedisVersion().AtLeast(7, 0) { // latePushes cannot frame Redis 6's nested pushes
+			return conn, err
 		}
 		return &latePushes{Conn: conn, scan: resp.NewScanner(resp.Limits{})}, nil
 	}})
@@ -72,7 +72,7 @@ func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
 		"DoBatch":        func() error { return c.DoBatch(bg, []*Cmd{Del(other), push()}, nil) },
 		"Submit":         func() error { return errors.Join(submitAll(t, c, []*Cmd{push()})...) },
 		"Stream":         func() error { return c.Stream().Do(bg, push()) },
-		"Tx":             func() error { return c.Do(bg, NewTx(Del(other), push())) },
+		"Tx":             func() error { return c.Do(bg, NewTx(Del(other), push(), push())) },
 		"custom command": func() error { return c.Do(bg, struct{ *Cmd }{push()}) },
 		"second key":     func() error { return c.Do(bg, Del(other, key)) },
 		"SORT STORE":     func() error { return c.Do(bg, NewCmd("SORT", other, "STORE", key)) },
