@@ -108,8 +108,8 @@ func (l *load) wait(c *caller) {
 	for l.running() {
 		w, cmd := l.next(c, func() {})
 		w.Complete(cmd, l.client.Do(context.Background(), cmd))
-		if w.n > 1000 { // what takes long need not fill the disk
-			l.rest(5 * time.Millisecond)
+		if w.n > tally.Count(50, 1000) { // what takes long need not fill the disk
+			l.rest(time.Duration(tally.Count(50, 5)) * time.Millisecond)
 		}
 	}
 }
@@ -130,8 +130,8 @@ func (l *load) submit(c *caller) {
 		if err := to.Submit(context.Background(), cmd, w); err != nil {
 			w.Complete(cmd, err)
 		}
-		if n%each == 0 && n > 20*each { // likewise, in bursts
-			l.rest(200 * time.Millisecond)
+		if n%each == 0 && n > tally.Count(3, 20)*each { // likewise, in bursts
+			l.rest(time.Duration(tally.Count(1000, 200)) * time.Millisecond)
 		}
 	}
 	for range each {

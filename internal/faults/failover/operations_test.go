@@ -146,6 +146,7 @@ func (o *operations) startScans() error {
 	}
 	o.repeat("Keys", func(op *operation, _ int64) error {
 		seen := map[string]bool{}
+		defer time.Sleep(50 * time.Millisecond) // a scan costs more than the other operations
 		for key, err := range redis.Keys(o.ctx, o.sender, "scan:*") {
 			if err != nil {
 				return err

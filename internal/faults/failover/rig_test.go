@@ -100,9 +100,10 @@ func (r *rig) begin(k kind) {
 	}
 	if r.options.DialFunc == nil {
 		r.startOperations()
+		r.wrong(r.operations.recovered())
 	}
 	r.start(r.clients[0].Stream)
-	r.wrong(r.reached(tally.Count(3_000, 30_000)))
+	r.wrong(r.load.reached(tally.Count(3_000, 30_000)))
 }
 
 // reached waits for n more replies to the main load, and for every other operation to succeed.
