@@ -112,12 +112,18 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	other := NewCmd("EVAL", source, 1, "{e0}few")
 	require.NoError(t, few.Do(ctx, other))
 	a, b := nodes.Master(0), nodes.Master(10000)
-	nodes.MoveSlots(500, 999, a, b)
+	move := func(from, to *testserver.Redis) {
+		for _, key := range []string{"e0", "e4", "e8"} {
+			slot := int(cluster.Slot([]byte(key)))
+			nodes.MoveSlots(slot, slot, from, to)
+		}
+	}
+	move(a, b)
 	count(3)
 	require.Eventually(t, func() bool { return few.Do(ctx, other) == nil }, 5*time.Second, time.Millisecond, "without the right to MULTI too, once it was told")
-	nodes.MoveSlots(500, 999, b, a)
+	move(b, a)
 	batch(5)
-	nodes.MoveSlots(500, 999, a, b)
+	move(a, b)
 	submitted(6)
 
 	own := fmt.Sprintf("redis.call('INCR', KEYS[1]) return redis.error_reply('MOVED %d 127.0.0.1:1')", cluster.Slot([]byte("own")))

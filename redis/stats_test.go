@@ -12,11 +12,13 @@ import (
 func TestCountersDoNotFallWhenAShardLeaves(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
+	slot, added := int(cluster.Slot([]byte("a"))), nodes.Add(nil)
+	nodes.MoveSlots(slot, slot, nodes.Master(slot), added)
 	for range 1000 {
 		do(t, c, Get("a"))
 	}
 	leaving, last := c.MasterOf([]byte("a")), c.Stats()
-	nodes.Remove(nodes.Master(int(cluster.Slot([]byte("a")))), nodes.Master(0))
+	nodes.Remove(added, nodes.Master(0))
 	timeout := time.After(time.Minute)
 	for after := 0; after < 10; {
 		c.RefreshTopology()

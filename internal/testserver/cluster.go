@@ -137,7 +137,17 @@ func (c *Cluster) Failover(slot int) (*Redis, time.Duration) {
 	c.tb.Helper()
 	old := c.Master(slot)
 	c.Replica(old).Text("CLUSTER", "FAILOVER")
-	return c.AwaitMaster(slot, old)
+	master, took := c.AwaitMaster(slot, old)
+	if !RedisVersion().AtLeast(7, 0) { // 6.2 keeps the old master's writers paused after it stepped down
+		await(c.tb, func() error {
+			if askSelf(old).has(slot) {
+				return fmt.Errorf("%s has not stepped down", old.Addr())
+			}
+			return nil
+		})
+		old.Text("CLIENT", "UNPAUSE")
+	}
+	return master, took
 }
 
 // AwaitHealthy waits until all running nodes know the same nodes, roles and slots, serve, and are in sync.

@@ -10,6 +10,7 @@ import (
 
 // MoveSlots moves slots, first to last, with their keys from one master to another, while clients go on. All of them
 // are marked first, so that clients meet ASK and TRYAGAIN until the last key has moved, and MOVED from then on.
+// Keep the range small: Valkey waits for its replicas at each SETSLOT.
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
 	c.awaitEpoch(to)
