@@ -46,12 +46,15 @@ type backend struct {
 	client *redis.Client
 	err    error
 
-	connected   atomic.Bool               // a handshake has succeeded
-	accepted    atomic.Bool               // and the server has not refused the login since
-	identified  atomic.Bool               // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
-	unreachable atomic.Bool               // the last dial failed
-	noConfig    atomic.Bool               // CONFIG GET is denied
-	redialed    atomic.Pointer[time.Time] // the last successful checkByDial
+	connected  atomic.Bool // a handshake has succeeded
+	accepted   atomic.Bool // and the server has not refused the login since
+	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
+	dials      atomic.Int64
+	noConfig   atomic.Bool // CONFIG GET is denied
+	noACL      atomic.Bool // ACL GETUSER is denied
+
+	checking chan struct{} // a lock for checked that can be abandoned
+	checked  time.Time     // start of the last successful check of the login
 
 	// Guarded by the dialer's lock.
 	refs     int
@@ -65,6 +68,7 @@ func (d *Dialer) acquire(s session) *backend {
 	b := d.mu.backends[s]
 	if b == nil {
 		b = &backend{dialer: d, session: s, upstream: new(upstream), created: time.Now(), ready: make(chan struct{}), done: make(chan struct{})}
+		b.checking, b.checked = make(chan struct{}, 1), b.created
 		for _, other := range d.mu.backends {
 			if other.session.addr == s.addr {
 				b.upstream = other.upstream
@@ -145,6 +149,8 @@ func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 	}
 	if !s.inherited {
 		o.Username, o.Password, o.Credentials = s.username, s.password, nil
+	} else if o.Credentials != nil {
+		o.Username = "" // it only labels the session
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, 30*time.Second)
@@ -168,9 +174,13 @@ func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, err
 	if dial == nil {
 		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
 	}
-	conn, err := dial(ctx, network, addr)
-	b.unreachable.Store(err != nil && len(b.dialer.Options.Addrs) <= 1) // one of several may be down for good
-	return conn, err
+	b.dials.Add(1)
+	return dial(ctx, network, addr)
+}
+
+// retrying reports whether open, which has not returned, has found no server at its first attempt.
+func (b *backend) retrying() bool {
+	return b.opened() == nil && b.dials.Load() > int64(max(len(b.dialer.Options.Addrs), 1))
 }
 
 // onConnect prepares a new real connection before any command of a client is sent on it.

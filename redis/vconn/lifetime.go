@@ -148,7 +148,7 @@ func (c *Conn) inOutage() bool {
 	w, leftAt, _ := c.departure()
 	slow := time.Since(w.since) > silentOutage
 	if w.opening != nil {
-		return slow || w.opening.unreachable.Load()
+		return slow || w.opening.retrying()
 	}
 	return slices.ContainsFunc(w.masters, func(master *redis.Client) bool {
 		waited, left := time.Since(w.since), time.Since(leftAt)

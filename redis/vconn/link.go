@@ -39,13 +39,29 @@ type link struct {
 // forLink marks the context of a link's dial.
 type forLink struct{}
 
-// borrow gets a link to a master.
-func (w *worker) borrow(master *redis.Client) (*link, error) {
-	// The shared connection waits out an outage and restores the scripts.
+// awaitServer lets the shared connection wait out an outage and restore the scripts.
+func (w *worker) awaitServer(master *redis.Client) error {
 	if master.Engine().Stats().State != running {
 		if err := w.share(master, single("PING")); err != nil {
-			return nil, notSent(err)
+			return notSent(err)
 		}
+	}
+	return nil
+}
+
+// borrow gets a link to a master for the client's commands.
+func (w *worker) borrow(master *redis.Client) (*link, error) {
+	l, err := w.borrowFrom(w.backend, master)
+	if err == nil && w.labels.name != "" && l.server.ID != 0 {
+		l.named = true
+		l.prepend("CLIENT", "SETNAME", w.labels.name) // for CLIENT LIST at the server and at other proxies
+	}
+	return l, err
+}
+
+func (w *worker) borrowFrom(b *backend, master *redis.Client) (*link, error) {
+	if err := w.awaitServer(master); err != nil {
+		return nil, err
 	}
 	w.waitFor(true, master)
 	lent, err := master.Lend(context.WithValue(w.ctx, forLink{}, true))
@@ -54,14 +70,11 @@ func (w *worker) borrow(master *redis.Client) (*link, error) {
 	}
 	conn, received := lent.NetConn()
 	l := &link{
-		backend: w.dialer.acquire(w.backend.session), master: master, lent: lent, conn: conn, server: serverSession(conn),
+		backend: w.dialer.acquire(b.session), master: master, lent: lent, conn: conn, server: serverSession(conn),
 		frames: make(chan []byte, 8), stop: context.AfterFunc(w.ctx, func() { _ = conn.Close() }),
 	}
 	_ = conn.SetDeadline(time.Time{})
 	go l.read(received)
-	if l.named = w.labels.name != "" && l.server.ID != 0; l.named {
-		l.prepend("CLIENT", "SETNAME", w.labels.name) // for CLIENT LIST at the server and at other proxies
-	}
 	return l, nil
 }
 

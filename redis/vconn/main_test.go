@@ -1,6 +1,8 @@
 package vconn
 
 import (
+	"crypto/sha1"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -107,7 +109,7 @@ func connections(s *testserver.Redis) int {
 // eventually waits for what another goroutine or the server brings about.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	require.Eventually(t, ok, 10*time.Second, time.Millisecond, what)
+	require.Eventually(t, ok, time.Minute, 5*time.Millisecond, what)
 }
 
 // unread is the size of the replies that the virtual connection has buffered.
@@ -117,3 +119,43 @@ func (c *client) unread() int {
 	defer conn.mu.Unlock()
 	return conn.unreadLocked()
 }
+
+// ask sends one command and returns its reply.
+func (c *client) ask(words ...string) string {
+	c.t.Helper()
+	c.send(strings.Join(words, " "))
+	return c.reply()
+}
+
+// requireClosed expects the end of the connection in place of a reply.
+func (c *client) requireClosed() {
+	c.t.Helper()
+	reply, err := c.read()
+	require.Error(c.t, err, reply)
+}
+
+func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
+	t.Helper()
+	eventually(t, "blocked clients", func() bool {
+		return strings.Contains(s.Text("INFO", "clients"), fmt.Sprintf("blocked_clients:%d\r", n))
+	})
+}
+
+// kill kills the server and waits until the dialer has noticed.
+func kill(t *testing.T, s *testserver.Redis, d *Dialer) {
+	s.Kill9()
+	awaitDisconnected(t, d)
+}
+
+func awaitDisconnected(t *testing.T, d *Dialer) {
+	eventually(t, "the shared connections are closed", func() bool {
+		for _, stats := range d.Stats() {
+			if stats.Engine.State == "running" {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func digest(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }

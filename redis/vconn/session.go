@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
-	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
 // session is what virtual connections that share a real one have in common.
@@ -41,7 +39,7 @@ type sessionChange struct {
 	session session
 	name    string
 	login   bool     // it carries credentials
-	words   []string // the request without SETNAME; it changes nothing on a connection of the new session
+	words   []string // the request without options; it changes nothing on a connection of the new session
 	invalid string   // the reply to a malformed request
 }
 
@@ -92,7 +90,7 @@ func (c *sessionChange) parseHello(args []string) bool {
 		switch {
 		case strings.EqualFold(rest[0], "AUTH") && len(rest) > 2:
 			c.logIn(rest[1], rest[2])
-			c.words, rest = append(args[:2:2], rest[:3]...), rest[3:]
+			rest = rest[3:]
 		case strings.EqualFold(rest[0], "SETNAME") && len(rest) > 1 && validLabel(rest[1]):
 			c.name, rest = rest[1], rest[2:]
 		default:
@@ -105,102 +103,6 @@ func (c *sessionChange) parseHello(args []string) bool {
 
 func arityError(r *redis.Request) string {
 	return errorReply("ERR wrong number of arguments for '" + strings.ToLower(r.Name) + "' command")
-}
-
-// logIn runs the session commands of a client that is logged out. It returns false for a request
-// that needs admit.
-func (w *worker) logIn(r *redis.Request) (done bool, err error) {
-	if r.Name != "AUTH" && r.Name != "HELLO" && r.Name != "SELECT" || framing.CheckLoginLimits(r.Frame) != nil {
-		return false, nil
-	}
-	change, ok := w.sessionChange(r)
-	switch {
-	case ok:
-		return true, w.enter(r, change)
-	case r.Name == "SELECT" && framing.Count(r.Frame) == 2, !loginRefused(w.admit()):
-		return false, nil
-	}
-	w.answer(change.invalid)
-	return true, nil
-}
-
-// admit logs the client in without a password if the server would.
-func (w *worker) admit() (err error) {
-	if w.disconnect(); w.mustLogIn(w.session) {
-		return errNoAuth
-	}
-	if err = w.connect(); err != nil {
-		return err
-	}
-	if w.backend.connected.Load() {
-		err = w.checkAnonymous(w.backend)
-	} else {
-		err = w.share(w.backend.client, single("PING")) // the handshake decides
-	}
-	if err != nil {
-		w.disconnect()
-		return notSent(err)
-	}
-	w.loggedIn = true
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.publishLocked()
-	signal(w.writable)
-	return nil
-}
-
-// admitOversize decides on an incomplete request that only a logged-in client may send.
-func (w *worker) admitOversize(oversize error) error {
-	err := w.admit()
-	if loginRefused(err) {
-		return w.protocolError(oversize)
-	}
-	return err
-}
-
-var errNoAuth = notSent(&redis.ServerError{Code: "NOAUTH"})
-
-func (w *worker) mustLogIn(s session) bool { return s.anonymous() && w.dialer.hasCredentials() }
-
-// checkAnonymous asks whether the server still accepts new clients without a password. The shared
-// connection proves nothing, since it stays logged in when a password is set.
-func (w *worker) checkAnonymous(b *backend) (err error) {
-	o := &w.dialer.Options
-	// A hook or a client certificate may have chosen another user, and AUTH would undo that.
-	otherUser := o.OnConnect != nil || o.TLS != nil && (len(o.TLS.Certificates) > 0 || o.TLS.GetClientCertificate != nil)
-	switch {
-	case !b.session.anonymous():
-		return nil
-	case otherUser || !b.identified.Load():
-		err = w.checkByDial(b)
-	default:
-		x := single("AUTH", "default", "")
-		if err = w.share(b.client, x); err == nil && hasCode(x.reply, "WRONGPASS") {
-			err = errNoAuth
-		}
-	}
-	if err == nil || loginRefused(err) {
-		b.accepted.Store(err == nil)
-	}
-	return err
-}
-
-// checkByDial makes a new connection, unless one has succeeded in the last second.
-func (w *worker) checkByDial(b *backend) error {
-	if last := b.redialed.Load(); time.Since(b.created) < time.Second || last != nil && time.Since(*last) < time.Second {
-		return nil
-	}
-	now := time.Now()
-	client, err := b.open(w.ctx)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	if err = w.share(client, single("PING")); err == nil {
-		b.redialed.Store(&now)
-	}
-	w.waitFor(false)
-	return err
 }
 
 // changeSession runs AUTH, HELLO or SELECT for a client that is logged in.
@@ -231,19 +133,22 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	b, err := w.open(change.session)
 	if err == nil {
 		defer b.release()
-		if !w.loggedIn && b.connected.Load() {
+		// The first handshake is a check too, but HELLO accepts a password where none is set.
+		switch fresh := !b.connected.Load(); {
+		case change.login && (!fresh || b.session.protocol == 3 && b.session.username == ""):
+			err = w.checkPassword(b)
+		case !w.loggedIn && !fresh:
 			err = w.checkAnonymous(b)
 		}
 	}
-	if err == nil {
+	if err == nil && r.Name == "AUTH" {
+		x.reply, err = []byte(replyOK), w.awaitServer(b.client.MasterOf(nil))
+	} else if err == nil {
 		err = w.share(b.client, x)
 	}
 	refusal, refused := errors.AsType[*redis.ServerError](err)
 	switch {
 	case err == nil:
-		if change.login {
-			b.accepted.Store(!isError(x.reply))
-		}
 		if w.reply = append(w.reply, w.observe(r, x.reply, nil)...); !isError(x.reply) {
 			return w.connect()
 		}

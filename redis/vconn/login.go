@@ -1,0 +1,154 @@
+package vconn
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
+)
+
+// A shared connection stays logged in when a password changes, so each new client is checked with
+// the server. AUTH is never sent on a shared connection: Redis 8 drops the reply to a failed AUTH
+// while earlier replies are buffered, which would give each later reply to the wrong client.
+
+// logIn runs the session commands of a client that is logged out. It returns false for a request
+// that needs admit.
+func (w *worker) logIn(r *redis.Request) (done bool, err error) {
+	if r.Name != "AUTH" && r.Name != "HELLO" && r.Name != "SELECT" || framing.CheckLoginLimits(r.Frame) != nil {
+		return false, nil
+	}
+	change, ok := w.sessionChange(r)
+	switch {
+	case ok:
+		return true, w.enter(r, change)
+	case r.Name == "SELECT" && framing.Count(r.Frame) == 2, !loginRefused(w.admit()):
+		return false, nil
+	}
+	w.answer(change.invalid)
+	return true, nil
+}
+
+// admit logs the client in without a password if the server would.
+func (w *worker) admit() (err error) {
+	if w.disconnect(); w.mustLogIn(w.session) {
+		return errNoAuth
+	}
+	if err = w.connect(); err != nil {
+		return err
+	}
+	if w.backend.connected.Load() {
+		err = w.checkAnonymous(w.backend)
+	} else {
+		err = w.share(w.backend.client, single("PING")) // the handshake decides
+	}
+	if err != nil {
+		w.disconnect()
+		return notSent(err)
+	}
+	w.loggedIn = true
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.publishLocked()
+	signal(w.writable)
+	return nil
+}
+
+// admitOversize decides on an incomplete request that only a logged-in client may send.
+func (w *worker) admitOversize(oversize error) error {
+	err := w.admit()
+	if loginRefused(err) {
+		return w.protocolError(oversize)
+	}
+	return err
+}
+
+var errNoAuth = notSent(&redis.ServerError{Code: "NOAUTH"})
+
+func (w *worker) mustLogIn(s session) bool { return s.anonymous() && w.dialer.hasCredentials() }
+
+// checkAnonymous asks whether the server still accepts new clients without a password.
+func (w *worker) checkAnonymous(b *backend) error {
+	if !b.session.anonymous() {
+		return nil
+	}
+	maxAge := time.Second
+	if b.identified.Load() && !b.noACL.Load() {
+		x := single("ACL", "GETUSER", "default")
+		if err := w.share(b.client, x); err != nil {
+			return err
+		}
+		if bytes.Contains(x.reply, []byte("\n$2\r\non\r")) && bytes.Contains(x.reply, []byte("\n$6\r\nnopass\r")) {
+			b.accepted.Store(true)
+			return nil
+		}
+		if b.noACL.Store(isError(x.reply)); !isError(x.reply) {
+			maxAge = 0 // only a client certificate can still admit it
+		}
+	}
+	return w.check(b, maxAge, func() error {
+		client, err := b.open(w.ctx)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		defer w.waitFor(false)
+		return w.share(client, single("PING"))
+	})
+}
+
+// checkPassword sends the session's credentials on a link. A refusal is a *redis.ServerError.
+func (w *worker) checkPassword(b *backend) error {
+	x := single("AUTH", b.session.username, b.session.password)
+	if b.session.username == "" {
+		x = single("AUTH", b.session.password)
+	}
+	return w.check(b, 0, func() error {
+		l, err := w.borrowFrom(b, b.client.MasterOf(nil))
+		if err != nil {
+			return err
+		}
+		defer w.release(l)
+		if b.checked.Equal(b.created) || time.Since(b.checked) > time.Second {
+			l.dirty.Store(true) // only frequent logins are worth an idle connection
+		}
+		if err := w.roundTrip(l, x); err != nil || !isError(x.reply) {
+			return err
+		}
+		text := resp.Error(bytes.TrimSpace(x.reply[1:]))
+		return notSent(pool.Permanent(&redis.ServerError{Code: text.Code(), Message: strings.TrimSpace(string(text[len(text.Code()):]))}))
+	})
+}
+
+// check runs one verification of a backend's login at a time. Clients share the result of one that
+// succeeded and began at most maxAge before they asked.
+func (w *worker) check(b *backend, maxAge time.Duration, verify func() error) error {
+	asked := time.Now()
+	master := b.client.MasterOf(nil)
+	if err := w.awaitServer(master); err != nil { // all clients at once
+		return err
+	}
+	w.waitFor(false, master)
+	select {
+	case b.checking <- struct{}{}:
+		defer func() { <-b.checking }()
+	case <-w.ctx.Done():
+		return notSent(context.Cause(w.ctx))
+	}
+	if b.checked.After(asked.Add(-maxAge)) {
+		return nil
+	}
+	began := time.Now()
+	err := verify()
+	if err == nil {
+		b.checked = began
+	}
+	if err == nil || loginRefused(err) {
+		b.accepted.Store(err == nil)
+	}
+	return err
+}
