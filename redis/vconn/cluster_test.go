@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
@@ -81,8 +82,14 @@ func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
 		})
 	}
 	from, to := nodes.Master(0), nodes.Master(16383)
-	nodes.MoveSlots(0, 2000, from, to)
-	nodes.MoveSlots(0, 2000, to, from)
+	for g := range 8 {
+		if slot := int(cluster.Slot(fmt.Append(nil, g))); nodes.Master(slot) == from {
+			for range 5 {
+				nodes.MoveSlots(slot, slot, from, to)
+				nodes.MoveSlots(slot, slot, to, from)
+			}
+		}
+	}
 	over.Store(true)
 	all.Wait()
 }

@@ -103,7 +103,8 @@ func (w *worker) onBorrowed(x *exchange) (*link, error) {
 		if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 			w.backend.client.RefreshTopology()
 		}
-		if v.Ran != fdengine.RanNo || !redirected && (v.Then != fdengine.RetryHere || x.spec.Opaque) {
+		deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream; on a cluster it may have migrated
+		if deleted || v.Ran != fdengine.RanNo || !redirected && (v.Then != fdengine.RetryHere || x.spec.Opaque) {
 			return l, nil
 		}
 		if attempt == 0 || x.blocks && time.Since(sent) > silentOutage {

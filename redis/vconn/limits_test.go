@@ -65,6 +65,9 @@ func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
 		`ECHO a`, "  ECHO\ta  ", `ECHO "a b"`, `ECHO 'a b'`, `ECHO ""`, `ECHO "\x41\x4g\n\r\t\b\a\"\q\\"`, `ECHO 'it\'s\n'`,
 		`ECHO a"b c"`, `ECHO a\nb`, `ECHO "a"b`, `ECHO "a`, `ECHO 'a`, `ECHO "a\`, `ECHO "\x4"`,
 	} {
+		if line == `ECHO "a"b` && testserver.RedisVersion().Valkey {
+			continue // the syntax is that of Redis; newer Valkey joins the two parts
+		}
 		var replies []string
 		real, err := net.Dial("tcp", s.Addr())
 		require.NoError(t, err)

@@ -44,7 +44,7 @@ func (w *worker) observeScript(r *redis.Request, reply []byte) {
 			used.lost++
 		}
 		return
-	case isError(reply) && (byDigest || strings.HasPrefix(r.Name, "SCRIPT") || hasCode(reply, "NOPERM") || hasCode(reply, "ERR Error compiling")):
+	case w.state() == subscribed, isError(reply) && (byDigest || strings.HasPrefix(r.Name, "SCRIPT") || hasCode(reply, "NOPERM") || hasCode(reply, "ERR Error compiling")):
 		return
 	case r.Name == "SCRIPT|FLUSH":
 		u.scripts.Clear()

@@ -30,6 +30,7 @@ const (
 type transaction struct {
 	exchange
 	answered  int  // requests, including MULTI, whose reply the client has
+	validated int  // stateless commands that validate has sent and the server has queued
 	doomed    bool // a command was refused, so EXEC must run nothing
 	observed  bool // a result may change the client's state
 	writes    bool
@@ -149,8 +150,9 @@ func (w *worker) acknowledge(queued []byte) {
 // transaction that it discards. Any other refusal is reported by EXEC.
 func (w *worker) validate(r *redis.Request) string {
 	info := command.Table[r.Name]
-	usual := info != nil && info.Accepts(framing.Count(r.Frame)) && info.Flags&command.NoMulti == 0 && stateless(r) && (!r.Opaque || usesScript(r))
-	if usual && !w.session.namedUser() || len(r.Frame) > maxShared || w.tx.answered > maxValidated {
+	malformed := info != nil && (!info.Accepts(framing.Count(r.Frame)) || info.Flags&command.NoMulti != 0)
+	doubtful := w.session.namedUser() || r.Opaque && !usesScript(r) && !strings.HasPrefix(r.Name, "FCALL")
+	if !malformed && stateless(r) && (!doubtful || w.tx.validated >= maxValidated) || len(r.Frame) > maxShared {
 		return replyQueued
 	}
 	master := w.masterOf(nil)
@@ -176,11 +178,14 @@ func (w *worker) validate(r *redis.Request) string {
 	if isError(multi) && !isError(reply) || hasCode(reply, "ERR") || hasCode(reply, "NOPERM") {
 		return string(reply)
 	}
+	if stateless(r) {
+		w.tx.validated++
+	}
 	return replyQueued
 }
 
-// maxValidated is how many commands of a transaction may cost a round trip each. A longer one is a
-// pipeline, whose client reads no reply before EXEC.
+// maxValidated is how many valid commands of a transaction may cost a round trip each. A longer one
+// is a pipeline, whose client reads no reply before EXEC.
 const maxValidated = 32
 
 // exec runs the transaction.

@@ -1,0 +1,131 @@
+package vconn
+
+import (
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+var departures = map[string]func(*Conn) error{"Close": (*Conn).Close, "CloseWrite": (*Conn).CloseWrite}
+
+// Workers that timed out during an outage had their BRPOP sent afterwards, which lost a job each.
+func TestAnOutageWithdrawsTheCommandsOfAClientThatLeft(t *testing.T) {
+	for _, commands := range [][]string{
+		{"BRPOP q 0"}, {"LPOP q"}, {"SET q 1"}, {"MULTI", "LPOP q", "EXEC"}, {"SELECT 1", "LPOP q"}, {"WATCH w", "LPOP q"},
+		slices.Repeat([]string{"LPOP q"}, 1000),
+	} {
+		for name, leave := range departures {
+			for _, stay := range []time.Duration{0, 3 * time.Second} {
+				for _, warm := range []bool{false, true} {
+					d := &Dialer{FindCluster: true, ErrorReplies: true}
+					bubble(t, first("cut", scripted.DropAfter()), d, func(t *testing.T, s *scripted.Server, c *client) {
+						if warm {
+							c.do([]string{"GET a"}, "$1 a")
+						}
+						if s.RefuseConns(true); warm {
+							require.Contains(t, c.ask("INCR cut"), "-UNCERTAIN")
+						}
+						waiting := dial(t, d, "server")
+						waiting.send("INCR kept")
+						time.Sleep(time.Second)
+						c.send(commands...)
+						time.Sleep(stay)
+						require.NoError(t, leave(c.conn.(*Conn)))
+						time.Sleep(100 * time.Millisecond)
+						s.RefuseConns(false)
+						require.Equal(t, "$4 kept", waiting.reply())
+						time.Sleep(time.Minute)
+						require.Zero(t, s.Executions("q"), "%s after %v, %s, warm %v", name, stay, commands[0], warm)
+					})
+				}
+			}
+		}
+	}
+}
+
+func TestAHealthyServerRunsEverythingWrittenBeforeClose(t *testing.T) {
+	for _, leave := range departures {
+		for _, earlierOutage := range []bool{false, true} {
+			slow := func(scripted.Request) scripted.Action { return scripted.Delay(50 * time.Millisecond) }
+			bubble(t, slow, &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
+				if earlierOutage {
+					s.RefuseConns(true)
+					require.Contains(t, c.ask("GET a"), "-UNAVAILABLE")
+					s.RefuseConns(false)
+					time.Sleep(time.Millisecond)
+				}
+				c.send(slices.Repeat([]string{"INCR n"}, 500)...)
+				require.NoError(t, leave(c.conn.(*Conn)))
+				time.Sleep(time.Minute)
+				require.Equal(t, 500, s.Executions("n"))
+			})
+		}
+	}
+}
+
+func TestAHalfClosedClientGetsItsReplies(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	c := dial(t, d, s.Addr())
+	c.do([]string{"WATCH q", "UNWATCH"}, "+OK", "+OK")
+	c.send("RPUSH q a", "WATCH q", "MULTI", "INCR n", "EXEC", "BLPOP q 0", "INCR n", "BLPOP q 0", "INCR n")
+	require.NoError(t, c.conn.(*Conn).CloseWrite())
+	replies, _ := io.ReadAll(c.conn)
+	require.Equal(t, ":1\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n*2\r\n$1\r\nq\r\n$1\r\na\r\n:2\r\n", string(replies))
+	awaitBlocked(t, s, 0)
+	require.Equal(t, 2, s.Int("GET", "n"), "nothing runs after a command that blocks")
+}
+
+func TestABlockedCommandEndsWithItsClientAndAtShutdown(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	for _, end := range []func(*Conn) error{(*Conn).Close, (*Conn).CloseWrite, func(*Conn) error { return d.Shutdown(t.Context()) }} {
+		c := dial(t, d, s.Addr())
+		c.send("BRPOP q 0")
+		awaitBlocked(t, s, 1)
+		require.NoError(t, end(c.conn.(*Conn)))
+		c.requireClosed()
+		awaitBlocked(t, s, 0)
+	}
+}
+
+func TestLosingADedicatedConnectionClosesTheClient(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies = true
+	var all []*client
+	for _, command := range []string{"WATCH k", "SUBSCRIBE c", "CLIENT TRACKING on", "BRPOP q 0", "XREAD BLOCK 0 STREAMS s $"} {
+		c := dial(t, d, s.Addr())
+		if c.send(command); len(all) < 3 {
+			c.reply()
+		}
+		all = append(all, c)
+	}
+	awaitBlocked(t, s, 2)
+	s.Kill9()
+	for _, c := range all {
+		c.requireClosed()
+	}
+}
+
+// The commands after it would have run in the wrong database, as the wrong user, or unguarded.
+func TestNothingRunsAfterASetUpCommandThatAnOutageFailed(t *testing.T) {
+	for _, setUp := range []string{"SELECT 1", "AUTH ann pw", "HELLO 3", "WATCH w", "MULTI"} {
+		d := &Dialer{ErrorReplies: true}
+		d.Options.Engine.MaxOutage = time.Second
+		bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
+			s.RefuseConns(true)
+			c.send(setUp, "INCR n")
+			_, _ = c.read()
+			s.RefuseConns(false)
+			c.requireClosed()
+			require.Zero(t, s.Executions("n"), setUp)
+		})
+	}
+}

@@ -1,0 +1,41 @@
+package vconn
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// ioredis sends a source once per connection, so BullMQ flows got NOSCRIPT for ever after a restart.
+func TestScriptsSurviveAHiddenReconnect(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	c := dial(t, d, s.Addr())
+	call := func(script string) string { return "EVALSHA " + digest(script) + " 0" }
+	c.do([]string{"EVAL return(0) 0", "SCRIPT FLUSH", "EVAL return(1) 0", "MULTI", "EVAL return(2) 0", "EXEC", "SCRIPT LOAD return(3)", "SELECT 1"},
+		":0", "+OK", ":1", "+OK", "+QUEUED", "*1 :2", bulk(digest("return(3)")), "+OK")
+	for _, first := range []string{"SET k v", "WATCH k"} {
+		kill(t, s, d)
+		s.Restart()
+		c.do([]string{first, "MULTI", call("return(1)"), call("return(2)"), "EXEC", call("return(3)")}, "+OK", "+OK", "+QUEUED", "+QUEUED", "*2 :1 :2", ":3")
+		require.Contains(t, c.ask(call("return(0)")), "-NOSCRIPT")
+	}
+	s.Text("SCRIPT", "FLUSH")
+	require.Contains(t, c.ask(call("return(1)")), "-NOSCRIPT", "as on a direct connection")
+}
+
+func TestAClientWhoseScriptCannotBeRestoredIsClosed(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	c, uncached := dial(t, d, s.Addr()), "return(1)--"+strings.Repeat("x", 1<<20)
+	c.do([]string{"EVAL " + uncached + " 0"}, ":1")
+	kill(t, s, d)
+	s.Restart()
+	c.send("MULTI", "EVALSHA "+digest(uncached)+" 0", "EXEC")
+	_, err := c.read()
+	require.Equal(t, io.EOF, err, "nothing ran, so the client may retry")
+}

@@ -1,0 +1,40 @@
+package vconn
+
+import (
+	"net"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// WAIT ran on a connection that had not made the writes, and confirmed them for a halted replica.
+func TestWaitCoversTheClientsOwnWrites(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1000"}})
+	d.ErrorReplies = true
+	host, port, _ := net.SplitHostPort(s.Addr())
+	replica := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--replicaof", host, port}})
+	s.Text("ACL", "SETUSER", "keys", "on", ">pw", "+@all", "~*", "resetchannels")
+	s.Text("ACL", "SETUSER", "narrow", "on", ">pw", "+@all", "~k", "resetchannels")
+	c := dial(t, d, s.Addr())
+	for _, between := range []string{"PING", "WATCH k", "UNWATCH", "SELECT 1", "AUTH keys pw"} {
+		c.do([]string{"SET k 1", "WAIT 1 0"}, "+OK", ":1")
+		replica.Stop()
+		c.do([]string{"SET k 2"}, "+OK")
+		c.ask(between)
+		c.do([]string{"WAIT 1 20"}, ":0")
+		dial(t, d, s.Addr()).do([]string{"SET k 3", "MULTI", "WAIT 1 0", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 :0")
+		replica.Cont()
+	}
+	c.do([]string{"DBSIZE", "AUTH narrow pw"}, ":1", "+OK")
+	require.Contains(t, c.ask("WAIT 1 0"), "-ERR WAIT cannot cover writes on a shared connection: NOPERM")
+
+	c = dial(t, d, s.Addr())
+	c.do([]string{"SET lost 1"}, "+OK")
+	s.Kill9()
+	s.Restart()
+	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
+	c.requireClosed()
+}
