@@ -22,7 +22,7 @@ Examples:
   fdproxy --to 'redis://127.0.0.1:26379?master_name=mymaster' --on-failure=close
 
   # A sidecar that logs in for its local clients
-  fdproxy --to rediss://app@redis.example.com --password-file /run/secrets/redis
+  fdproxy --to rediss://app:@redis.example.com --password-file /run/secrets/redis
 
   # For other machines, with TLS and a health check
   fdproxy --listen :6380 --tls-cert cert.pem --tls-key key.pem --status 127.0.0.1:8081
@@ -93,7 +93,7 @@ func (c *config) validate() error {
 	case c.requireAuth && c.trustRemote:
 		return errors.New("--require-auth and --trust-remote exclude each other")
 	case c.passwordFile != "" && c.server.Password != "":
-		return errors.New("--password-file and a password in --to exclude each other")
+		return errors.New("--password-file and a password in --to exclude each other; to name only a user, write redis://user:@host")
 	case (c.cert == "") != (c.key == ""):
 		return errors.New("--tls-cert and --tls-key must be given together")
 	}

@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	options := c.server
 	options.Engine.Logger = pool.NewLogger(log)
 	if c.passwordFile != "" {
-		options.Username, options.Credentials = "", files.credentials
+		options.Credentials = files.credentials
 	}
 	l, err := listenOn(c.listen)
 	if err != nil {

@@ -59,6 +59,7 @@ func start(t *testing.T, server string, args ...string) (socket string, stop fun
 	select {
 	case <-log:
 	case err := <-ended:
+		over = true
 		t.Fatal(err)
 	}
 	return socket, stop
