@@ -219,7 +219,7 @@ func serverSession(conn net.Conn) redis.Session {
 }
 
 // readOutputLimit finds out whether one client's large reply would close the shared connection.
-func (b *backend) readOutputLimit(ctx context.Context, c *redis.Conn) {
+func (b *backend) readOutputLimit(ctx context.Context, c redis.Doer) {
 	if b.noConfig.Load() {
 		return
 	}

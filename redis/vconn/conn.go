@@ -112,8 +112,10 @@ func (c *Conn) Write(b []byte) (int, error) {
 // do not share their fate.
 func (c *Conn) startBatchLocked() {
 	if c.mu.batch == nil && c.mu.in.Len() > 0 {
+		if c.mu.in.Len() >= readAhead || !c.mu.admitted {
+			signal(c.writable)
+		}
 		c.mu.batch, c.mu.waiting.since = c.mu.in.Pop(), time.Now()
-		signal(c.writable)
 	}
 }
 
@@ -128,6 +130,8 @@ func (c *Conn) awaitRoomLocked() error {
 		case by != 0 && (queued > 0 || c.mu.batch != nil) && time.Now().UnixNano() >= by:
 			return c.lateLocked()
 		case queued < readAhead:
+			return nil
+		case c.mu.identity.blocked && queued < c.mu.framer.Limit: // a disconnect must end the command
 			return nil
 		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
 			return nil

@@ -107,7 +107,7 @@ func (w *worker) onBorrowed(x *exchange) (*link, error) {
 		if deleted || v.Ran != fdengine.RanNo || !redirected && (v.Then != fdengine.RetryHere || x.spec.Opaque) {
 			return l, nil
 		}
-		if attempt == 0 || x.blocks && time.Since(sent) > silentOutage {
+		if attempt == 0 || x.blocks && time.Since(sent) > time.Second {
 			attempt, refusedAt = 0, time.Now()
 		}
 		expired := o.MaxOutage >= 0 && time.Since(refusedAt) >= cmp.Or(o.MaxOutage, defaultOutage)
@@ -149,7 +149,7 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	var inputEnd <-chan struct{}
 	if x.blocks {
 		// A client that has only closed its sending side may still be waiting, but not after a delay.
-		if step, leftAt, closed := w.departure(); closed || !leftAt.IsZero() && time.Since(step.since) > silentOutage/2 {
+		if step, leftAt, closed := w.departure(); closed || !leftAt.IsZero() && time.Since(step.since) > time.Second {
 			return io.EOF
 		}
 		inputEnd = w.inputEnd
@@ -157,6 +157,7 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 		w.publishLocked()
 		w.mu.identity.link, w.mu.identity.blocked = l, true
 		w.mu.Unlock()
+		signal(w.writable)
 	}
 	if w.ctx.Err() != nil {
 		return notSent(context.Cause(w.ctx))

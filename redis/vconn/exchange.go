@@ -99,12 +99,12 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		x.key, _ = r.Key()
 	}
 	limit := cmp.Or(w.groupSize, firstGroup)
-	var scripts, writes bool
+	var observed, writes bool
 	for next := *r; ; {
 		n += len(next.Frame)
 		x.spec.Frames++
 		x.spec.Class = min(x.spec.Class, next.Class)
-		scripts, writes = scripts || usesScript(&next), writes || next.Writes
+		observed, writes = observed || usesScript(&next) || next.Name == "CONFIG|SET", writes || next.Writes
 		if n == len(data) || x.spec.Frames == limit {
 			break
 		}
@@ -128,7 +128,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		return n, w.fail(err, x.spec.Frames-x.got)
 	case l != nil && !r.Opaque && hasCode(w.reply, "ERR Protocol error"):
 		return 0, errReconnect // as the server has done
-	case scripts:
+	case observed:
 		replies := w.reply
 		for r := range requests(x.request) {
 			w.observe(&r, nextReply(&replies), l)

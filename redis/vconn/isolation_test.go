@@ -65,3 +65,15 @@ func TestATransactionIsLimitedByBytes(t *testing.T) {
 	dial(t, d, s.Addr()).do([]string{"MULTI", "INCR n", set, set, "INCR n", "EXEC", "GET n"}, "+OK", "+QUEUED", "+QUEUED",
 		"-ERR the transaction exceeds the limit of 2097152 bytes", "+QUEUED", "-EXECABORT Transaction discarded because of previous errors.", "$5 70000")
 }
+
+func TestAnOutputLimitThatAClientSetsAppliesAtOnce(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	s.Text("SETRANGE", "big", "30000000", "x")
+	c := dial(t, d, s.Addr())
+	_, _ = io.WriteString(c.conn, "CONFIG SET client-output-buffer-limit 'normal 1mb 0 0'\r\n")
+	require.Equal(t, "+OK", c.reply())
+	c.send("GET big")
+	c.requireClosed()
+	require.Contains(t, s.Text("CLIENT", "LIST"), "cmd=config", "the shared connection")
+}

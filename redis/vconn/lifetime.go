@@ -20,7 +20,7 @@ import (
 const (
 	outagePoll = 20 * time.Millisecond
 	// silentOutage is how long a dial or a series of refusals may last before it counts as an outage.
-	silentOutage = 2 * time.Second
+	silentOutage = 5 * time.Second
 )
 
 // waiting describes what the worker's current step waits for.

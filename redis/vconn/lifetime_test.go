@@ -3,6 +3,7 @@ package vconn
 import (
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -128,4 +129,16 @@ func TestNothingRunsAfterASetUpCommandThatAnOutageFailed(t *testing.T) {
 			require.Zero(t, s.Executions("n"), setUp)
 		})
 	}
+}
+
+// Backpressure hid the disconnect behind a long pipeline, and the blocked command took a job.
+func TestWriteDoesNotWaitBehindABlockedCommand(t *testing.T) {
+	bubble(t, first("q", scripted.Stall()), new(Dialer), func(t *testing.T, _ *scripted.Server, c *client) {
+		began := time.Now()
+		c.send("BRPOP q 0")
+		for range 4 {
+			c.send("SET k " + strings.Repeat("x", readAhead))
+		}
+		require.Zero(t, time.Since(began))
+	})
 }

@@ -3,9 +3,11 @@ package vconn
 import (
 	"bytes"
 	"context"
+	"errors"
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
@@ -79,7 +81,8 @@ func (w *worker) checkAnonymous(b *backend) error {
 	maxAge := time.Second
 	if b.identified.Load() && !b.noACL.Load() {
 		x := single("ACL", "GETUSER", "default")
-		if err := w.share(b.client, x); err != nil {
+		x.spec.Timeout = time.Second // the client may have come to end a CLIENT PAUSE
+		if err := w.share(b.client, x); err != nil && !errors.Is(err, fdengine.ErrTimeout) {
 			return err
 		}
 		if bytes.Contains(x.reply, []byte("\n$2\r\non\r")) && bytes.Contains(x.reply, []byte("\n$6\r\nnopass\r")) {
@@ -87,7 +90,7 @@ func (w *worker) checkAnonymous(b *backend) error {
 			return nil
 		}
 		if b.noACL.Store(isError(x.reply)); !isError(x.reply) {
-			maxAge = 0 // only a client certificate can still admit it
+			maxAge = 0
 		}
 	}
 	return w.check(b, maxAge, func() error {

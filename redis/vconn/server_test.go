@@ -135,6 +135,7 @@ func TestAPauseOfTheServerCanBeEnded(t *testing.T) {
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 	a.do([]string{"CLIENT PAUSE 100000 WRITE"}, "+OK")
 	b.send("INCR n")
-	a.do([]string{"CLIENT UNPAUSE"}, "+OK")
+	awaitBlocked(t, s, 1)
+	dial(t, d, s.Addr()).do([]string{"CLIENT UNPAUSE"}, "+OK")
 	require.Equal(t, ":1", b.reply())
 }

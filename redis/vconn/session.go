@@ -64,6 +64,8 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 	case r.Name == "SELECT" && len(args) == 2:
 		c.session.db, _ = strconv.Atoi(args[1])
 		return c, c.session.db >= 0 && c.session.db <= 1<<30 && strconv.Itoa(c.session.db) == args[1]
+	case r.Name == "AUTH" && len(args) == 2 && args[1] == "" && w.session.anonymous():
+		c.invalid = errorReply(refusalText(&redis.ServerError{Code: "WRONGPASS"})) // no handshake can send this
 	case r.Name == "AUTH" && len(args) == 2:
 		c.logIn("", args[1])
 	case r.Name == "AUTH" && len(args) == 3:

@@ -116,3 +116,13 @@ func TestFailedLoginsDoNotDisturbOtherClients(t *testing.T) {
 	require.Contains(t, late.ask("HELLO 2 AUTH ann old"), "-WRONGPASS")
 	require.Contains(t, s.Text("CLIENT", "LIST"), "cmd=incr ", "the last command of the shared connection")
 }
+
+func TestAnEmptyPasswordIsRefused(t *testing.T) {
+	t.Parallel()
+	for password, want := range map[string]string{"": "-ERR AUTH", "secret": "-WRONGPASS"} {
+		s, d := server(t, testserver.RedisOptions{Password: password})
+		c := dial(t, d, s.Addr())
+		_, _ = io.WriteString(c.conn, "AUTH ''\r\n")
+		require.Contains(t, c.reply(), want)
+	}
+}

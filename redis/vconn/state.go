@@ -1,6 +1,7 @@
 package vconn
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"strings"
@@ -152,6 +153,10 @@ func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 		}
 	case "CLIENT|ID", "CLIENT|INFO", "CLIENT|GETNAME", "CLIENT|SETNAME", "CLIENT|SETINFO", "CLIENT|GETREDIR":
 		return w.observeIdentity(r, reply, l)
+	case "CONFIG|SET":
+		if bytes.Contains(bytes.ToLower(r.Frame), []byte("client-output-buffer-limit")) {
+			w.backend.readOutputLimit(w.ctx, w.masterOf(nil))
+		}
 	}
 	return reply
 }

@@ -95,6 +95,8 @@ func (w *worker) add(r *redis.Request) (refusal string) {
 		err := cmp.Or(w.resolve(r), w.backend.client.CheckTx(w.ctx, r.Cmd()))
 		if e, ok := errors.AsType[*redis.ServerError](err); ok && (e.Code == "MOVED" || e.Code == "ASK") {
 			return "TRYAGAIN the slot is being moved"
+		} else if _, keyed := r.Key(); err != nil && !keyed && r.Name != "" {
+			return "ERR " + strings.ReplaceAll(r.Name, "|", " ") + " concerns several nodes and cannot be in a transaction"
 		} else if err != nil {
 			return "ERR " + err.Error()
 		}

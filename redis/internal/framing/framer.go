@@ -135,6 +135,9 @@ func (f *Framer) tooLarge() error {
 // number reads a decimal without leading zeros and its CRLF at data[at:]. end is 0 if the line is
 // incomplete.
 func number(data []byte, at int) (n, end int, ok bool) {
+	if at+2 < len(data) && data[at]-'0' <= 9 && data[at+1] == '\r' { // the most common case
+		return int(data[at] - '0'), at + 3, data[at+2] == '\n'
+	}
 	sign := 1
 	if at < len(data) && data[at] == '-' {
 		sign, at = -1, at+1
