@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -61,6 +62,7 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	flags.IntVar(&c.maxRequest, "max-request", 512<<20, "maximum size of a request or transaction in `bytes`")
 	flags.IntVar(&c.maxUnread, "max-unread", 1<<30, "`bytes` of replies that a client may leave unread before it is disconnected")
 	flags.StringVar(&c.status, "status", "", "`address` for the status page and /healthz, such as 127.0.0.1:8081; it has no password")
+	outage := flags.Duration("max-outage", 0, "how long commands wait for a server that is down or refuses them; 0 means 30s")
 	flags.DurationVar(&c.drain, "drain", 10*time.Second, "how long SIGTERM waits for outstanding replies")
 	flags.BoolVar(&c.version, "version", false, "print the version and exit")
 	switch err := flags.Parse(args); {
@@ -79,6 +81,10 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	if c.server, err = redis.ParseURL(*to); err != nil {
 		return nil, fmt.Errorf("--to: %w", err)
 	}
+	if *outage < 0 {
+		return nil, fmt.Errorf("--max-outage is %v, it must not be negative", *outage)
+	}
+	c.server.Engine.MaxOutage = cmp.Or(*outage, c.server.Engine.MaxOutage)
 	return c, c.validate()
 }
 

@@ -62,7 +62,8 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		return fmt.Errorf("--listen: %w", err)
 	}
 	if c.cert != "" {
-		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: files.certificate})
+		// An unread session ticket would turn a client's close into a reset, which discards its last commands.
+		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: files.certificate})
 	}
 	p := &proxy{config: c, dialer: &vconn.Dialer{
 		Options: options, FindCluster: true, ErrorReplies: c.onFailure == "reply", MaxUnread: c.maxUnread, MaxRequest: c.maxRequest,
