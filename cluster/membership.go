@@ -111,7 +111,7 @@ func (m *Masters) continues(s said[Role]) bool {
 }
 
 // rejectForeign turns the answers of unrelated servers into errors as long as a related one answers.
-// A server that a related replica follows is not foreign.
+// A server that a related replica synchronizes with is not foreign: that is how a restart looks.
 func (m *Masters) rejectForeign(all []said[Role]) {
 	if !slices.ContainsFunc(all, m.continues) {
 		return
@@ -123,9 +123,19 @@ func (m *Masters) rejectForeign(all []said[Role]) {
 		return
 	}
 	for i, s := range all {
-		followed := !serving && slices.ContainsFunc(all, func(s said[Role]) bool { return m.continues(s) && s.answer.Master == m.o.Addrs[i] })
+		followed := !serving && slices.ContainsFunc(all, func(r said[Role]) bool {
+			return m.continues(r) && r.answer.Master == m.o.Addrs[i] && (!r.answer.LinkDown || s.answer.SyncPending)
+		})
 		if s.err == nil && s.answer.Lineage != [3]string{} && !m.continues(s) && !followed {
 			all[i].err = fmt.Errorf("%s: %w", m.o.Addrs[i], errForeign)
+		}
+	}
+	// A replica may know the rejected server by an address that is not listed.
+	if slices.ContainsFunc(all, func(s said[Role]) bool { return errors.Is(s.err, errForeign) && !s.answer.SyncPending }) {
+		for i, s := range all {
+			if s.answer.LinkDown {
+				all[i].answer.Master = ""
+			}
 		}
 	}
 }

@@ -66,3 +66,22 @@ func TestASentinelOfAnotherDeploymentDoesNotOverrideTheKnownOnes(t *testing.T) {
 		})
 	}
 }
+
+// The answer that covered most slots, or came first, won regardless of the other seeds.
+func TestTheSeedsOutvoteAForeignNodeAtTheStart(t *testing.T) {
+	for _, seeds := range [][]string{{"a:1", "b:1", "b2:1"}, {"a:1", "b:1"}, {"a:1", "d:1", "e:1", "f:1", "b:1", "b2:1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := &nodes{views: map[string]string{"a:1": "x=0-16383", "b:1": whole, "b2:1": whole}}
+			r := cluster.NewRefresher(cluster.RefresherOptions{Seeds: seeds, Ask: func(ctx context.Context, addr string) (cluster.Topology, error) {
+				if addr != "a:1" {
+					time.Sleep(time.Second)
+				}
+				return n.Ask(ctx, addr)
+			}})
+			defer r.Close()
+			got, err := r.Wait(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, "b", masters(got, 9000), seeds)
+		})
+	}
+}

@@ -124,6 +124,9 @@ func (r *Refresher) ask(ctx context.Context) (_ Topology, again time.Duration, e
 		others := r.others(old, named)
 		asked, all = append(asked, others...), append(all, r.askAll(ctx, old, others, 2*time.Second)...)
 	}
+	if old.covered == 0 {
+		rejectOutvoted(asked, all)
+	}
 	found, why := answers(all)
 	if len(found) == 0 && r.lost {
 		if next, ok := r.replacement(old, asked, all); ok {
@@ -184,7 +187,9 @@ func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, li
 			return t, errForeign
 		}
 		return t, nil
-	}, complete)
+	}, func(all []said[Topology]) bool {
+		return complete(all) && (old.covered > 0 || seedsAgree(addrs, all))
+	})
 }
 
 // complete says whether somebody knows a master for every slot.
@@ -192,15 +197,14 @@ func complete(all []said[Topology]) bool {
 	return slices.ContainsFunc(all, func(s said[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// others picks the nodes to ask: three at random of the known nodes, or at first of the seeds. After
+// others picks the nodes to ask: three at random of the known nodes, or at first the seeds. After
 // a round without an answer it is all seeds and up to MaxAddrs known nodes.
 func (r *Refresher) others(t Topology, named string) []string {
-	addrs := t.addrs()
+	addrs, limit := t.addrs(), 3
 	if len(addrs) == 0 {
-		addrs = slices.Clone(r.o.Seeds)
+		addrs, limit = slices.Clone(r.o.Seeds), MaxAddrs
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	limit := 3
 	if r.lost {
 		addrs = append(addrs[:min(MaxAddrs, len(addrs))], r.o.Seeds...)
 		slices.Sort(addrs)

@@ -27,7 +27,7 @@ import (
 //     cluster says cluster-require-full-coverage no. What is behind a refused command may have run already, so
 //     that cannot go again in order: Stream.Reset begins anew;
 //   - Lend waits with the first command, which says from which master the connection is;
-//   - Watch of a key that does not exist waits while its slot is being moved;
+//   - Watch of a missing or already migrated key waits for the end of its slot's migration, up to MaxOutage;
 //   - a command that waits in Blocking when its slot begins to move goes on elsewhere when all of it has moved.
 //
 // All masters are written to and read from; replicas are not. The user needs the right to CLUSTER SLOTS,
@@ -89,9 +89,10 @@ func (c *Client) MasterOf(key []byte) *Client {
 type router struct {
 	options   Options // of each master's client
 	refresher *cluster.Refresher
-	shards    atomic.Pointer[shards] // written by the refresher's goroutine alone
-	closing   atomic.Bool            // nothing new is taken
-	done      chan struct{}          // closed when all clients have ended
+	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last answer of each seed; the keys are fixed
+	shards    atomic.Pointer[shards]                       // written by the refresher's goroutine alone
+	closing   atomic.Bool                                  // nothing new is taken
+	done      chan struct{}                                // closed when all clients have ended
 
 	targets struct { // locked before mu, and while shards is replaced
 		sync.Mutex
@@ -116,8 +117,9 @@ func (r *router) dialing(ctx context.Context) bool { return r != nil && ctx.Valu
 // shards is who serves which slot. It never changes.
 type shards struct {
 	cluster.Topology
-	clients []*Client // of each shard, in the order of the Topology; before there is one, one client for all
-	byAddr  map[string]*Client
+	clients  []*Client // of each shard, in the order of the Topology; before there is one, one client for all
+	byAddr   map[string]*Client
+	fallback int // the shard for commands that have none yet; its master redirects them
 }
 
 func newRouter(o Options) *router {
@@ -127,7 +129,11 @@ func newRouter(o Options) *router {
 	r.mu.open = map[*Client]struct{}{}
 	r.targets.byAddr = map[string]redirectTarget{}
 	r.shards.Store(&shards{clients: []*Client{r.newClient("")}})
-	r.refresher = cluster.NewRefresher(cluster.RefresherOptions{Seeds: seeds, Map: o.Map, Ask: o.askSlots, Changed: r.changed})
+	r.seedViews = map[string]*atomic.Pointer[cluster.Topology]{}
+	for _, addr := range seeds {
+		r.seedViews[addr] = new(atomic.Pointer[cluster.Topology])
+	}
+	r.refresher = cluster.NewRefresher(cluster.RefresherOptions{Seeds: seeds, Map: o.Map, Ask: r.recordSeeds(o), Changed: r.changed})
 	go watch(r.refresher.Done(), func() []*Client { return r.shards.Load().clients }, func() { r.refresher.Refresh("") })
 	r.ended.Go(r.expireTargets)
 	return r
@@ -179,7 +185,11 @@ func (r *router) find(ctx context.Context, c *Client, target string, failed bool
 			return target, nil
 		}
 	}
-	if addr := s.master(max(slices.Index(s.clients, c), 0)); addr != "" {
+	shard := slices.Index(s.clients, c)
+	if shard < 0 {
+		shard = s.fallback
+	}
+	if addr := s.master(shard); addr != "" {
 		return addr, nil
 	}
 	return "", fmt.Errorf("%w: the address of this shard's master is not known", cluster.ErrClusterNotReady)
@@ -216,7 +226,7 @@ func (r *router) changed(old, next cluster.Topology) {
 	}
 	for _, c := range was.clients {
 		if !slices.Contains(s.clients, c) {
-			follow(c, 0) // any master redirects its commands
+			follow(c, s.fallback) // any master redirects its commands
 			go c.retire()
 		}
 	}
@@ -228,14 +238,14 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 	r.targets.Lock()
 	defer r.targets.Unlock()
 	was := r.shards.Load()
-	s := &shards{Topology: next, byAddr: map[string]*Client{}}
+	s := &shards{Topology: next, byAddr: map[string]*Client{}, fallback: r.likelyUp(next)}
 	from, _ := cluster.Continue(old, next)
 	for i, before := range from {
 		c := r.targets.byAddr[s.master(i)].client
 		switch {
 		case before >= 0:
 			c = was.clients[before]
-		case i == 0 && len(old.Shards()) == 0:
+		case i == s.fallback && len(old.Shards()) == 0:
 			c = was.clients[0] // the one for all, before there were shards
 		case c != nil:
 			delete(r.targets.byAddr, s.master(i))

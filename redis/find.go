@@ -94,6 +94,8 @@ func (o Options) askRole(ctx context.Context, addr string) (cluster.Role, error)
 			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
 				role.Lineage[i] = strings.TrimLeft(infoValue(reply, field), "0") // all zeros: none
 			}
+			role.LinkDown = infoValue(reply, "master_link_status") == "down" && infoValue(reply, "master_sync_in_progress") != "1"
+			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave"))
 			return nil
 		}}}
 	})

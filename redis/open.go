@@ -13,8 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Open makes the Client for whatever o leads to: it asks the first of the servers that answers whether it
-// is a node of a cluster, then that is NewCluster, else New. For programs whose users say where to
+// Open makes the Client for whatever o leads to: it asks the servers whether they are nodes of a
+// cluster, and calls NewCluster if most are, else New. For programs whose users say where to
 // connect. It waits for an answer as a first command would: until ctx ends, or for Engine.MaxOutage,
 // which is 5 s here by default. The error tells why the last server asked did not answer.
 func Open(ctx context.Context, o Options) (*Client, error) {
@@ -31,7 +31,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	limited, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	answer := o.askModes(limited, addrs, min(250*time.Millisecond, most/time.Duration(2*len(addrs))))
+	answer := o.askModes(limited, addrs, min(2*time.Second, most/20))
 	switch {
 	case answer.addr == "":
 		last := cmp.Or(answer.err, fmt.Errorf("nothing was heard from the server for %v", most))
@@ -59,30 +59,41 @@ type modeAnswer struct {
 	err  error  // the last failure, if none answered
 }
 
-// askModes asks addrs concurrently, each headStart after the one before, and returns the first
-// answer. A halted server therefore delays the others only briefly.
-func (o Options) askModes(ctx context.Context, addrs []string, headStart time.Duration) (first modeAnswer) {
+// askModes asks addrs concurrently and returns the most frequent answer; at a tie, cluster. Without
+// a majority it waits for grace after the first answer, so a halted server delays it only briefly.
+func (o Options) askModes(ctx context.Context, addrs []string, grace time.Duration) (best modeAnswer) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan modeAnswer)
-	for i, addr := range addrs {
-		go func() { answers <- o.askMode(ctx, addr, time.Duration(i)*headStart) }()
+	for _, addr := range addrs {
+		go func() { answers <- o.askMode(ctx, addr) }()
 	}
+	votes := map[string]int{}
 	for range addrs {
-		switch a := <-answers; {
-		case first.addr != "":
-		case a.addr != "":
-			first = a
+		a := <-answers
+		if a.addr == "" {
+			if best.addr == "" && a.err != nil && !pool.IsPermanent(best.err) {
+				best = a
+			}
+			continue
+		}
+		votes[a.mode]++
+		if best.addr == "" {
+			best = a
+			defer time.AfterFunc(grace, cancel).Stop()
+		} else if lead := votes[a.mode] - votes[best.mode]; lead > 0 || lead == 0 && a.mode == "cluster" {
+			best = a
+		}
+		if 2*votes[best.mode] > len(addrs) {
 			cancel()
-		case a.err != nil && !pool.IsPermanent(first.err):
-			first = a
 		}
 	}
-	return first
+	return best
 }
 
-// askMode asks addr after a pause, and retries until it answers, refuses permanently or ctx ends.
-func (o Options) askMode(ctx context.Context, addr string, pause time.Duration) (a modeAnswer) {
+// askMode asks addr, and retries until it answers, refuses permanently or ctx ends.
+func (o Options) askMode(ctx context.Context, addr string) (a modeAnswer) {
+	var pause time.Duration
 	o = o.sealed()
 	o.DB = 0 // a Sentinel and most clusters have no other
 	backoff := pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax}

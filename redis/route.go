@@ -86,13 +86,13 @@ func (r *router) at(key []byte) *Client {
 
 // any is a client whose master serves, as far as is known.
 func (r *router) any() *Client {
-	clients := r.shards.Load().clients
-	for _, c := range clients {
+	s := r.shards.Load()
+	for _, c := range s.clients {
 		if c.pool.session.Load() != nil {
 			return c
 		}
 	}
-	return clients[0]
+	return s.clients[s.fallback]
 }
 
 // oneSlot reports whether the first keys of the commands share a slot. The server checks the others.

@@ -1,0 +1,67 @@
+package redis
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// A new client queued its first commands for the shard of slot 0, or adopted the server at its address.
+func TestANewClientUsesTheHealthyShards(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
+	dead, second, third := nodes.Master(0), nodes.Master(int(cluster.Slot([]byte("c")))), nodes.Master(cluster.Slots-1)
+	foreign := func(o testserver.RedisOptions) Options {
+		reused := &addrAlias{from: dead.Addr()}
+		reused.to.Store(testserver.StartRedis(t, o))
+		return Options{DialFunc: reused.dial}
+	}
+	cases := map[string]Options{
+		"closed port":        {},
+		"foreign cluster":    foreign(testserver.RedisOptions{Cluster: true}),
+		"foreign standalone": foreign(testserver.RedisOptions{}),
+		"no address": {Map: func(addr string) string {
+			if addr == dead.Addr() {
+				return ""
+			}
+			return addr
+		}},
+	}
+	dead.Kill9()
+	for name, o := range cases {
+		t.Run(name, func(t *testing.T) {
+			o.Addrs = []string{dead.Addr(), second.Addr(), third.Addr()}
+			o.Engine.MaxOutage = 30 * time.Second
+			c, err := Open(bg, o)
+			require.NoError(t, err)
+			defer func() { _ = c.Close(); <-c.Done() }()
+			require.NoError(t, c.Do(bg, Set("{c}"+name, 1)))
+			require.Equal(t, 1, second.Int("EXISTS", "{c}"+name))
+		})
+	}
+}
+
+// A replica that merely kept dialing the address made the server there the primary.
+func TestAServerThatTheReplicaCannotSyncWithGetsNoWrites(t *testing.T) {
+	t.Parallel()
+	a, b, other := standaloneServer(t), standaloneServer(t), standaloneServer(t)
+	assignRoles(t, a, b)
+	reused := &addrAlias{from: a.Addr()}
+	c := connect(t, Options{Addrs: []string{a.Addr(), b.Addr()}, DialFunc: reused.dial})
+	require.NoError(t, c.Ping(bg))
+	a.Kill9()
+	pollUntil(t, func() bool { return infoValue([]byte(b.Text("INFO")), "master_link_status") == "down" })
+	reused.to.Store(other)
+	done := make(chan error, 1)
+	before := reused.dials.Load()
+	go func() { done <- c.Do(bg, Set("k", 1)) }()
+	pollUntil(t, func() bool { return len(done) > 0 || reused.dials.Load() > before+2 })
+	b.Text("REPLICAOF", "NO", "ONE")
+	require.NoError(t, <-done)
+	require.Zero(t, other.Int("DBSIZE"))
+	require.Equal(t, 1, b.Int("GET", "k"))
+}
