@@ -192,7 +192,7 @@ func (s *subscriber) complete() {
 func (s *subscriber) end(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.conn, s.mu.sent = nil, 0
+	s.mu.conn, s.mu.sent, s.mu.lost = nil, 0, time.Now()
 	s.pruneLocked()
 	if s.gap.From.IsZero() {
 		s.gap = Missed{From: s.heard, Cause: why}

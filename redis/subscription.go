@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 )
@@ -53,6 +54,7 @@ type Subscription struct {
 		queue  []*request         // without an answer, in order
 		sent   int                // so many of queue are written on conn
 		conn   net.Conn           // nil: none
+		lost   time.Time          // when the last one ended
 		fault  error              // why the last one ended, or could not be had
 	}
 }
@@ -63,7 +65,8 @@ type topic struct {
 	name string
 }
 
-// Subscribe listens to channels; it returns when the server has confirmed all, or ctx ends.
+// Subscribe listens to channels; it returns when the server has confirmed all, or ctx ends. If
+// Engine.MaxOutage is set, it fails with fdengine.ErrUnavailable after that long without a connection.
 func (c *Client) Subscribe(ctx context.Context, channels ...string) (*Subscription, error) {
 	return c.SubscribeTo(ctx, SubscribeOptions{Channels: channels})
 }
@@ -102,7 +105,13 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscr
 		s.feeds = newKeyspaceFeeds(s)
 	}
 	go (&subscriber{Subscription: s}).run()
-	err = cmp.Or(s.Subscribe(ctx, o.Channels...), s.PSubscribe(ctx, o.Patterns...), s.SSubscribe(ctx, o.ShardChannels...))
+	err = s.Subscribe(ctx, o.Channels...)
+	if err == nil {
+		err = s.PSubscribe(ctx, o.Patterns...)
+	}
+	if err == nil {
+		err = s.SSubscribe(ctx, o.ShardChannels...)
+	}
 	if err != nil {
 		_ = s.Close()
 		return nil, err

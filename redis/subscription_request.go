@@ -90,13 +90,37 @@ func (s *Subscription) closed() error {
 	return s.Err()
 }
 
-// await waits for the replies to rs.
+var errMaxOutage = errors.New("redis: the subscription had no connection for MaxOutage")
+
+// downtime returns how long there has been no connection; if there never was one, the longest duration.
+func (s *Subscription) downtime() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.conn != nil {
+		return 0
+	}
+	return time.Since(s.mu.lost)
+}
+
+// await waits for the replies to rs. Only an explicit MaxOutage limits the wait for a connection.
 func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	var refused, ended error
-	for i := 0; i < len(rs) && ended == nil; i++ {
+	var outage <-chan time.Time
+	limit := s.client.options.Engine.MaxOutage
+	if limit > 0 {
+		outage = time.After(limit)
+	}
+	for i := 0; i < len(rs) && ended == nil; {
 		select {
 		case <-rs[i].done:
 			refused = cmp.Or(refused, rs[i].err)
+			i++
+		case <-outage:
+			if left := limit - s.downtime(); left > 0 {
+				outage = time.After(left)
+			} else {
+				ended = errMaxOutage
+			}
 		case <-ctx.Done():
 			ended = ctx.Err()
 		case <-s.done:
@@ -118,7 +142,7 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	switch {
 	case ended == nil:
 		return refused
-	case s.mu.conn == nil:
+	case s.mu.conn == nil, ended == errMaxOutage:
 		return unavailable(e, s.mu.fault)
 	}
 	return e
