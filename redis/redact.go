@@ -15,6 +15,23 @@ var standardCodes = strings.Fields(`ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSS
 	INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGOODSLAVE NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM
 	NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE`)
 
+// fixedAuthError reports whether frame is an authentication error that quotes nothing. Masking a
+// part of such a well-known text would reveal the password.
+func fixedAuthError(frame []byte) bool {
+	switch strings.TrimRight(string(frame[1:]), ".\r\n") {
+	case "WRONGPASS invalid username-password pair or user is disabled", "WRONGPASS invalid username-password pair",
+		"NOAUTH Authentication required", "ERR invalid password", "ERR Client sent AUTH, but no password is set":
+		return true
+	}
+	return false
+}
+
+// insideWord reports whether there is an ASCII letter on both sides of offset i.
+func insideWord(text string, i int) bool {
+	letter := func(c byte) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+	return i > 0 && i < len(text) && letter(text[i-1]) && letter(text[i])
+}
+
 // safeCode returns the code of the error reply in err for telemetry, or "" if there is none.
 func safeCode(err error) string {
 	e, ok := errors.AsType[*ServerError](err)

@@ -44,3 +44,17 @@ func TestLogsStatsAndSamplesContainNoArguments(t *testing.T) {
 		}
 	})
 }
+
+// The password "a" could be read from "inv***lid usern***me-p***ssword".
+func TestRedactionDoesNotRevealAPasswordThatOccursInFixedText(t *testing.T) {
+	for text, secrets := range map[string][]string{
+		"WRONGPASS invalid username-password pair or user is disabled.": {"a", "user", "password1"},
+		"NOAUTH Authentication required.":                               {"a", "required"},
+		"ERR max number of clients reached":                             {"a", "client"},
+	} {
+		for _, secret := range secrets {
+			frame := []byte("-" + text + "\r\n")
+			require.Equal(t, errorOf(frame), (&respConn{secret: secret}).refusal(frame))
+		}
+	}
+}

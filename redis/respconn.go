@@ -69,7 +69,7 @@ func (w *respConn) exchange(steps []step) error {
 // refusal is the error that frame is, without the secret, which servers quote.
 func (w *respConn) refusal(frame []byte) *ServerError {
 	e := errorOf(frame)
-	if e != nil && w.secret != "" {
+	if e != nil && w.secret != "" && !fixedAuthError(frame) {
 		e.Message = redacted(e.Message, w.secret)
 		// A known code quotes nothing, even if a short password happens to be part of it.
 		if !permanent("", &ServerError{Code: e.Code}) && !slices.ContainsFunc(refusals, func(r refusal) bool { return r.code == e.Code }) {
@@ -86,12 +86,14 @@ func redacted(text, secret string) string {
 	secret = strings.NewReplacer("\r", " ", "\n", " ").Replace(secret)
 	least := min(8, len(secret)) // so many bytes in a row are a quotation
 	var b strings.Builder
-	for len(text) > 0 {
+	for whole := text; len(text) > 0; {
 		n := 0
 		for n < len(text) && strings.Contains(secret, text[:n+1]) {
 			n++
 		}
-		if n >= least {
+		// Masking a short secret inside the server's own words would reveal it.
+		at := len(whole) - len(text)
+		if n >= least && (n >= 8 || !insideWord(whole, at) && !insideWord(whole, at+n)) {
 			b.WriteString("***")
 		} else {
 			n = 1
