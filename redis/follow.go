@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -18,7 +19,13 @@ type firstCommand struct {
 
 // follow runs a command on a dedicated connection to its master, and on success returns the connection
 // for the caller to close. Within MaxOutage it retries attempts that provably had no effect.
-func (c *Client) follow(ctx context.Context, f firstCommand) (*Conn, error) {
+func (c *Client) follow(ctx context.Context, f firstCommand) (_ *Conn, err error) {
+	migrating := false // the last reply to a WATCH was ASK or TRYAGAIN
+	defer func() {
+		if err != nil && migrating {
+			err = fmt.Errorf("redis: cannot watch a missing or moved key while its slot is migrating; retry when the migration ends: %w", err)
+		}
+	}()
 	var importing *Client // named by an ASK redirect
 	for failures := 0; ; failures++ {
 		conn, err := c.borrow(ctx, &f, importing)
@@ -29,6 +36,9 @@ func (c *Client) follow(ctx context.Context, f firstCommand) (*Conn, error) {
 		sent := time.Now()
 		if err = f.run(ctx, conn); err == nil {
 			return conn, nil
+		}
+		if e, ok := errors.AsType[*ServerError](err); ok && f.watch {
+			migrating = e.Code == "ASK" || e.Code == "TRYAGAIN"
 		}
 		moved := errors.Is(err, ErrMasterChanged) && (f.watch || fdengine.FateOf(err) == carry.NotSent)
 		if !moved && !conn.retryable || ctx.Err() != nil {

@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,6 +33,14 @@ func TestRedirectsAreFollowedDuringScaleOutAndScaleIn(t *testing.T) {
 	require.NoError(t, c.Do(ctx, RPush("{a}list", "x")))
 	require.NoError(t, c.Blocking(ctx, NewCmd("BLPOP", "{a}list", 0)))
 	require.Equal(t, 1, to.Int("DBSIZE"))
+
+	pollUntil(t, func() bool { // the deadline may pass before the first redirect
+		short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+		defer cancel()
+		err := c.Watch(short, func(*Conn) error { return nil }, "a")
+		require.Error(t, err)
+		return strings.Contains(err.Error(), "slot is migrating")
+	})
 
 	nodes.MoveSlots(slot, slot, from, to)
 	require.NoError(t, c.Do(ctx, Incr("a")))
