@@ -19,9 +19,9 @@ type Role struct {
 	// Lineage holds IDs of the server's process and replication history; any may be empty. A server
 	// that shares one with the last primary is preferred to a server that shares none.
 	Lineage [3]string
-	// LinkDown is set for a replica that is neither connected to Master nor receiving its snapshot.
+	// LinkDown is set for a replica whose replication link to Master is not up.
 	LinkDown bool
-	// SyncPending is set for a primary that has accepted a replica and is preparing its snapshot.
+	// SyncPending is set for a primary that has accepted a replica and is preparing or sending its snapshot.
 	SyncPending bool
 }
 

@@ -94,8 +94,9 @@ func (o Options) askRole(ctx context.Context, addr string) (cluster.Role, error)
 			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
 				role.Lineage[i] = strings.TrimLeft(infoValue(reply, field), "0") // all zeros: none
 			}
-			role.LinkDown = infoValue(reply, "master_link_status") == "down" && infoValue(reply, "master_sync_in_progress") != "1"
-			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave"))
+			// master_sync_in_progress proves nothing: it is also set while a SYNC is being refused.
+			role.LinkDown = infoValue(reply, "master_link_status") == "down"
+			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave")) || bytes.Contains(reply, []byte(",state=send_bulk"))
 			return nil
 		}}}
 	})
