@@ -39,6 +39,8 @@ type Conn struct {
 	readable, writable, work chan struct{} // wake Read, Write and the worker
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
+	express express
+
 	mu struct {
 		sync.Mutex
 		framer   framing.Framer
@@ -75,6 +77,7 @@ func newConn(d *Dialer, s session, peer Peer) *Conn {
 		dialer: d, addr: s.addr, peer: peer, created: time.Now(), inputEnd: make(chan struct{}), done: make(chan struct{}),
 		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1), work: make(chan struct{}, 1),
 	}
+	c.express.conn = c
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.mu.framer.Limit, c.mu.admitted = d.maxRequest(), s.inherited
 	c.mu.identity.session, c.mu.waiting.since = s, c.created
@@ -93,19 +96,33 @@ func signal(c chan struct{}) {
 func (c *Conn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	defer signal(c.work)
+	express, err := c.accept(b)
+	switch {
+	case err != nil:
+		return 0, err
+	case express:
+		c.express.submit()
+	default:
+		signal(c.work)
+	}
+	return len(b), nil
+}
+
+// accept queues the requests in b, and reports whether they take the express path.
+func (c *Conn) accept(b []byte) (express bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.awaitRoomLocked(); err != nil {
-		return 0, err
+		return false, err
 	}
 	if err := c.mu.framer.Feed(b, &c.mu.in); err != nil {
 		c.mu.invalid = err
 		c.endInputLocked(err)
-		return 0, err
+		return false, err
 	}
+	idle := c.mu.batch == nil
 	c.startBatchLocked()
-	return len(b), nil
+	return idle && c.express.claimLocked(), nil
 }
 
 // startBatchLocked gives an idle worker the next requests. Later writes do not join them, so they

@@ -104,7 +104,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		n += len(next.Frame)
 		x.spec.Frames++
 		x.spec.Class = min(x.spec.Class, next.Class)
-		observed, writes = observed || usesScript(&next) || next.Name == "CONFIG|SET", writes || next.Writes
+		observed, writes = observed || hasSideEffect(&next), writes || next.Writes
 		if n == len(data) || x.spec.Frames == limit {
 			break
 		}

@@ -27,7 +27,7 @@ func TestAnOutageWithdrawsTheCommandsOfAClientThatLeft(t *testing.T) {
 					d := &Dialer{FindCluster: true, ErrorReplies: true}
 					bubble(t, first("cut", scripted.DropAfter()), d, func(t *testing.T, s *scripted.Server, c *client) {
 						if warm {
-							c.do([]string{"GET a"}, "$1 a")
+							c.do([]string{"INCR a"}, "$1 a")
 						}
 						if s.RefuseConns(true); warm {
 							require.Contains(t, c.ask("INCR cut"), "-UNCERTAIN")

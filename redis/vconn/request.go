@@ -54,6 +54,9 @@ func stateless(r *redis.Request) bool {
 	return r.Shares && !ambiguous(r)
 }
 
+// hasSideEffect reports whether the reply to a stateless request must pass through observe.
+func hasSideEffect(r *redis.Request) bool { return usesScript(r) || r.Name == "CONFIG|SET" }
+
 // ambiguous reports whether the server may take r for a stateful command that the command table
 // does not see in it. Servers compare some words only up to a NUL byte.
 func ambiguous(r *redis.Request) bool {

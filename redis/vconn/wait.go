@@ -30,8 +30,12 @@ type writeTarget struct {
 	addr       string
 }
 
+func (log writeLog) has(master *redis.Client) bool {
+	return slices.ContainsFunc(log, func(t writeTarget) bool { return t.master == master })
+}
+
 func (log *writeLog) note(client, master *redis.Client) {
-	if len(*log) == maxWriteTargets || slices.ContainsFunc(*log, func(t writeTarget) bool { return t.master == master }) {
+	if len(*log) == maxWriteTargets || log.has(master) {
 		return
 	}
 	s := master.Engine().Stats()

@@ -90,9 +90,16 @@ func (w *worker) serve() error {
 
 // next waits for requests, and meanwhile relays what the server pushes.
 func (w *worker) next() ([]byte, error) {
-	for w.ctx.Err() == nil {
+	for {
+		if err := w.awaitExpress(); err != nil {
+			return nil, err
+		}
+		if w.ctx.Err() != nil {
+			return nil, context.Cause(w.ctx)
+		}
 		w.mu.Lock()
 		w.startBatchLocked()
+		w.openExpressLocked()
 		batch, ended, invalid, behind := w.mu.batch, w.mu.inErr != nil, w.mu.invalid, w.behindLocked()
 		var oversize error
 		if !w.loggedIn {
@@ -119,7 +126,6 @@ func (w *worker) next() ([]byte, error) {
 			return nil, err
 		}
 	}
-	return nil, context.Cause(w.ctx)
 }
 
 // idle waits for one event. Messages for a client that is behind stay at the server, which limits

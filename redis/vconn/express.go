@@ -1,0 +1,132 @@
+package vconn
+
+import (
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// express is the path of the common case: the worker is idle in state sharing, and a Write brings
+// one group of commands whose replies change no state. Write submits it and the engine's reader
+// delivers the replies, which saves two goroutine switches. A failure goes to the worker. The
+// connection's lock guards all fields; those of a running group are constant.
+type express struct {
+	conn *Conn
+
+	// Set by the worker.
+	open    bool
+	backend *backend
+	writes  bool // its writeLog has the backend
+
+	running bool
+	request []byte
+	spec    fdengine.Spec
+	err     error
+}
+
+// openExpressLocked lets Write use the express path until the worker wakes.
+func (w *worker) openExpressLocked() {
+	e := &w.express
+	e.open = w.mu.batch == nil && w.state() == sharing && !w.cluster && w.replies == repliesOn && w.groupSize >= firstGroup &&
+		w.backend != nil && w.backend.session == w.session
+	if e.open {
+		e.backend, e.writes = w.backend, w.writes.has(w.backend.client)
+	}
+}
+
+// claimLocked takes the current batch if it qualifies.
+func (e *express) claimLocked() bool {
+	c := e.conn
+	if !e.open || c.mu.batch == nil || len(c.mu.batch) > maxShared || c.behindLocked() || e.backend.upstream.limitsOutput.Load() {
+		return false
+	}
+	spec := fdengine.Spec{Class: fdengine.Replay}
+	for r := range requests(c.mu.batch) {
+		if spec.Frames == firstGroup || r.Opaque || r.Writes && !e.writes || !stateless(&r) || hasSideEffect(&r) {
+			return false
+		}
+		spec.Class, c.mu.identity.command = min(spec.Class, r.Class), r.Name
+		spec.Frames++
+	}
+	e.running, e.request, e.spec = true, c.mu.batch, spec
+	c.mu.waiting.masters = append(c.mu.waiting.masters[:0], e.backend.client)
+	return true
+}
+
+func (e *express) submit() {
+	if e.backend.client.Engine().TrySubmit(e, e) != nil { // the worker waits for room, or reports the error
+		e.handBack(nil)
+	}
+}
+
+// handBack leaves the batch to the worker: to run it, or to report err.
+func (e *express) handBack(err error) {
+	e.conn.mu.Lock()
+	defer e.conn.mu.Unlock()
+	e.running, e.request, e.err = false, nil, err
+	signal(e.conn.work)
+}
+
+// Spec implements fdengine.Speccer.
+func (e *express) Spec() fdengine.Spec { return e.spec }
+
+// AppendRequest implements fdengine.Command.
+func (e *express) AppendRequest(dst []byte) ([]byte, error) { return append(dst, e.request...), nil }
+
+// Verdict implements fdengine.Verdicter.
+func (e *express) Verdict(replies []byte, _ bool) fdengine.Verdict {
+	return redis.JudgeAll(replies, e.spec.Frames, false)
+}
+
+// DecodeReply implements fdengine.Command. The next group may start as soon as it returns.
+func (e *express) DecodeReply(r fdengine.Reply) error {
+	c, replies := e.conn, r.Frame
+	if len(replies) > mostKept {
+		replies = append([]byte(nil), replies...)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.deliverLocked(replies)
+	c.mu.in.Recycle(c.mu.batch)
+	c.mu.batch, e.running, e.request = nil, false, nil
+	if !e.open || c.mu.in.Len() > 0 {
+		signal(c.work)
+	}
+	e.open = e.open && len(replies)*firstGroup <= e.spec.Frames*large // else the worker makes smaller groups
+	return nil
+}
+
+// Complete implements fdengine.Completion.
+func (e *express) Complete(_ fdengine.Command, err error) {
+	if err != nil {
+		e.handBack(err)
+	}
+}
+
+// awaitExpress closes the express path, waits for its group and reports a failure of it.
+func (w *worker) awaitExpress() error {
+	for e := &w.express; ; {
+		w.mu.Lock()
+		running, frames, err := e.running, e.spec.Frames, e.err
+		e.open, e.err = false, nil
+		w.mu.Unlock()
+		switch {
+		case err != nil:
+			w.muted = false
+			err = w.fail(err, frames)
+			w.commit(true)
+			return err
+		case !running:
+			return nil
+		case w.ctx.Err() == nil:
+			<-w.work
+			continue
+		}
+		e.backend.client.Engine().Withdraw(e)
+		select {
+		case <-w.work:
+		case <-time.After(outagePoll): // it was between two places in the engine
+		}
+	}
+}
