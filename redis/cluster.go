@@ -235,10 +235,11 @@ func (r *router) changed(old, next cluster.Topology) {
 // replaceShards gives each shard of next a client and publishes the result, which is nil if the
 // router is closed. It also returns the remaining redirect targets.
 func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]redirectTarget) {
+	fallback := r.likelyUp(next, old.Covered() == 0)
 	r.targets.Lock()
 	defer r.targets.Unlock()
 	was := r.shards.Load()
-	s := &shards{Topology: next, byAddr: map[string]*Client{}, fallback: r.likelyUp(next)}
+	s := &shards{Topology: next, byAddr: map[string]*Client{}, fallback: fallback}
 	from, _ := cluster.Continue(old, next)
 	for i, before := range from {
 		c := r.targets.byAddr[s.master(i)].client

@@ -3,6 +3,8 @@ package redis
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -21,25 +23,34 @@ func (r *router) recordSeeds(o Options) func(context.Context, string) (cluster.T
 	}
 }
 
-// likelyUp returns the shard of t whose master is most likely reachable: a seed that answered as a
-// member, then a node that was not asked, then a seed that failed, then one without an address.
-func (r *router) likelyUp(t cluster.Topology) (shard int) {
-	highest := 0
-	for i, s := range t.Shards() {
-		master, rank := s.Nodes[0], 1
+// likelyUp returns the first shard of t whose master is not known to be down or foreign, or else the
+// first with an address. With probe it spends up to a second on asking masters that have not answered.
+func (r *router) likelyUp(t cluster.Topology, probe bool) int {
+	ctx, cancel := context.WithTimeout(context.Background(), min(time.Second, r.options.outage()/4))
+	defer cancel()
+	shards := t.Shards()
+	for i, s := range shards {
+		master := s.Nodes[0]
 		if master.Addr == "" {
 			continue
 		}
-		if seed := r.seedViews[master.Addr]; seed == nil {
-			rank = 2
-		} else if view := seed.Load(); view != nil && view.HasNode(master.ID) {
-			rank = 3
+		var view cluster.Topology
+		if seed := r.seedViews[master.Addr]; seed != nil && seed.Load() != nil {
+			view = *seed.Load()
 		}
-		if rank > highest {
-			shard, highest = i, rank
+		if view.Covered() == 0 {
+			if !probe || len(shards) == 1 || ctx.Err() != nil {
+				return i
+			}
+			o := r.options
+			o.Engine.Rerouter = nil // no member is known yet for the handshake to check
+			view, _ = o.askSlots(ctx, master.Addr)
+		}
+		if view.HasNode(master.ID) || master.ID == "" && view.Covered() > 0 {
+			return i
 		}
 	}
-	return shard
+	return max(slices.IndexFunc(shards, func(s cluster.Shard) bool { return s.Nodes[0].Addr != "" }), 0)
 }
 
 // checkMember fails a handshake with a server outside the cluster, which may have been given a dead

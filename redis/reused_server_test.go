@@ -22,6 +22,7 @@ func TestANewClientUsesTheHealthyShards(t *testing.T) {
 	}
 	cases := map[string]Options{
 		"closed port":        {},
+		"not a seed":         {Addr: second.Addr()},
 		"foreign cluster":    foreign(testserver.RedisOptions{Cluster: true}),
 		"foreign standalone": foreign(testserver.RedisOptions{}),
 		"no address": {Map: func(addr string) string {
@@ -34,7 +35,9 @@ func TestANewClientUsesTheHealthyShards(t *testing.T) {
 	dead.Kill9()
 	for name, o := range cases {
 		t.Run(name, func(t *testing.T) {
-			o.Addrs = []string{dead.Addr(), second.Addr(), third.Addr()}
+			if o.Addr == "" {
+				o.Addrs = []string{dead.Addr(), second.Addr(), third.Addr()}
+			}
 			o.Engine.MaxOutage = 30 * time.Second
 			c, err := Open(bg, o)
 			require.NoError(t, err)
