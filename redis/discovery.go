@@ -23,6 +23,9 @@ func (c *Client) startDiscovery() {
 	if c.pool.router != nil {
 		return
 	}
+	if c.options.find == nil {
+		c.moved(c.options.Addr, false) // else the first dial counts as a move, which skips the next backoff
+	}
 	r.running.Go(func() { r.run(ctx) })
 	if c.finder != nil {
 		r.running.Go(func() { watch(ctx.Done(), c.Masters, c.finder.Refresh) })
