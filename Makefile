@@ -198,10 +198,3 @@ matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valk
 
 frameworks: servers ## Run job frameworks under faults, direct and through fdproxy (ARGS=)
 	@.ci/frameworks $(ARGS)
-
-.PHONY: peers-jobs backlog
-peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
-	@bench/queues/run $(ARGS)
-
-backlog: ## Store, replicate and drain 4 GB of large jobs (ARGS=)
-	@cd jobs && $(GO) run ./internal/backlog $(ARGS)
