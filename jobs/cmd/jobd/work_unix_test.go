@@ -87,7 +87,7 @@ func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 					return n == want
 				}
 			}
-			worker := cluster.role("work", "--lease", "1s", "--", "sh", "-c", "("+tc.trap+` echo; exec sleep 100) >"$0" & wait`, path)
+			worker := cluster.role("work", "--lease", "1s", "--", "sh", "-c", "read payload; ("+tc.trap+` echo; exec sleep 100) >"$0" & wait`, path)
 			await(t, "the child runs", reads(1))
 
 			if tc.outage {

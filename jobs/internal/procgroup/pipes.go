@@ -24,7 +24,7 @@ type pipes struct {
 	output            tail
 }
 
-func openPipes(input []byte, maxOutput int) (p *pipes, err error) {
+func openPipes(maxOutput int) (p *pipes, err error) {
 	p = &pipes{eof: make(chan struct{}), output: tail{limit: maxOutput}}
 	if p.childIn, p.in, err = os.Pipe(); err != nil {
 		return nil, err
@@ -33,15 +33,17 @@ func openPipes(input []byte, maxOutput int) (p *pipes, err error) {
 		return nil, errors.Join(err, p.childIn.Close(), p.in.Close())
 	}
 	go func() {
-		defer p.in.Close()
-		_, _ = p.in.Write(input) // a command need not read its input
-	}()
-	go func() {
 		defer close(p.eof)
 		defer p.out.Close()
 		_, _ = io.Copy(&p.output, p.out)
 	}()
 	return p, nil
+}
+
+// feed writes the command's input and closes the pipe.
+func (p *pipes) feed(input []byte) {
+	defer p.in.Close()
+	_, _ = p.in.Write(input) // a command need not read its input
 }
 
 // finish returns the output of a command that has exited.

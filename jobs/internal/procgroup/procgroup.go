@@ -26,25 +26,27 @@ type Command struct {
 // command that exits by itself keep running and do not affect the result.
 //
 // If ctx ends first, Run stops the whole group and returns an error that wraps the cause, whatever
-// the exit status. If this process dies first, a watchdog stops the group; that needs /bin/sh.
+// the exit status. If this process dies first, a watchdog stops the group; that needs /bin/sh. It is
+// armed just after the command starts, and before the command gets its input.
 func (c Command) Run(ctx context.Context) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	p, err := openPipes(c.Stdin, c.MaxOutput)
+	p, err := openPipes(c.MaxOutput)
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(c.Args[0], c.Args[1:]...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Env, p.childIn, p.childOut, p.childOut
-	err = c.supervise(ctx, cmd)
+	err = c.supervise(ctx, cmd, p)
 	return p.finish(), err
 }
 
-func (c Command) supervise(ctx context.Context, cmd *exec.Cmd) error {
+func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the command
 	defer runtime.UnlockOSThread()
 	release, err := start(cmd, c.Grace)
+	go p.feed(c.Stdin) // only now does the watchdog know the group
 	if err != nil {
 		return err
 	}
