@@ -74,16 +74,19 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 
 // onBorrowed runs x on a new link, and follows redirects and failovers that refuse it unexecuted.
 // The caller must settle the link.
-func (w *worker) onBorrowed(x *exchange) (*link, error) {
+func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	o := &w.dialer.Options.Engine
 	master, lost := w.masterOf(x.key), false
+	defer func() {
+		if lost && failure != nil {
+			failure = errLinkLost // the first attempt may have run
+		}
+	}()
 	var refusedAt time.Time
 	for attempt := 0; ; attempt++ {
 		x.reply, x.got = x.reply[:0], 0
 		l, err := w.borrow(master)
-		if err != nil && lost {
-			return nil, errLinkLost
-		} else if err != nil {
+		if err != nil {
 			return nil, err
 		}
 		sent := time.Now()

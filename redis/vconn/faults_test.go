@@ -171,3 +171,17 @@ func TestCloseEndsReadAndWrite(t *testing.T) {
 		require.NoError(t, context.Cause(t.Context()))
 	})
 }
+
+// A client library that gets NotSent resends its whole pipeline, including the part that ran.
+func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
+	d := new(Dialer)
+	d.Options.Engine.MaxOutage = time.Second
+	bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
+		c.do([]string{"GET x"}, "$1 x")
+		s.RefuseConns(true)
+		c.do([]string{"INCR a", "BLPOP q 0"}, "$1 a")
+		_, err := c.read()
+		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
+		require.False(t, resent(err), err)
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/framing"
@@ -71,6 +72,9 @@ func (w *worker) serve() error {
 		for err == nil && at < len(batch) {
 			var n int
 			n, err = w.step(batch[at:])
+			if errors.Is(err, fdengine.ErrNotSent) && unsafeToRetry(batch[:at]) {
+				err = &uncertainError{err.Error()} // an earlier part of the pipeline has run
+			}
 			at += n
 			if behind := w.commit(err == nil && at == len(batch)); err == nil && behind {
 				w.pace()
