@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -97,6 +98,13 @@ func fromMillis(n int64) time.Time {
 		return time.Time{}
 	}
 	return time.UnixMilli(n)
+}
+
+// nonzeroMillis is for durations whose zero means "none": it never rounds to zero.
+func nonzeroMillis(d time.Duration) int64 { return cmp.Or(d.Milliseconds(), int64(cmp.Compare(d, 0))) }
+
+func appendOption(dst []byte, word, value string) []byte {
+	return resp.AppendBulkString(resp.AppendBulkString(dst, word), value)
 }
 
 func appendInt(dst []byte, n int64) []byte { return resp.AppendBulkInt(dst, n) }

@@ -17,6 +17,7 @@ type Job struct {
 	Due      time.Time     // not leased before; zero = at once
 	Tries    int           // how often it may run; 0 = DefaultTries
 	Backoff  time.Duration // pause after the first failure, doubled after each further one; 0 = DefaultBackoff
+	Timeout  time.Duration // a run that takes longer fails; 0 = none. Needs cluster version 3
 }
 
 // Validate returns all faults at once.
@@ -34,6 +35,7 @@ func (j *Job) Validate() error {
 	bad(Millis(j.Due) < 0, "due is before 1970")
 	bad(j.Tries < 0 || j.Tries > MaxTries, "tries is %d: want 1 to %d", j.Tries, MaxTries)
 	bad(j.Backoff < 0 || j.Backoff > MaxBackoff, "backoff is %v: want at most %v", j.Backoff, MaxBackoff)
+	bad(j.Timeout < 0 || j.Timeout > MaxTimeout, "timeout is %v: want 0 to %v", j.Timeout, MaxTimeout)
 	return errors.Join(errs...)
 }
 
@@ -65,7 +67,11 @@ type Record struct {
 
 // AppendRecord writes a job of a reply.
 func AppendRecord(dst []byte, j *Record) []byte {
-	dst = resp.AppendArrayHeader(dst, 14)
+	n := 14
+	if j.Timeout != 0 {
+		n++
+	}
+	dst = resp.AppendArrayHeader(dst, n)
 	dst = resp.AppendBulkString(dst, j.ID)
 	dst = resp.AppendBulkString(dst, j.Queue)
 	dst = resp.AppendBulk(dst, j.Payload)
@@ -79,7 +85,11 @@ func AppendRecord(dst []byte, j *Record) []byte {
 	dst = appendInt(dst, Millis(j.Until))
 	dst = appendInt(dst, int64(j.Runs))
 	dst = resp.AppendBulkString(dst, j.Worker)
-	return resp.AppendBulk(dst, j.Output)
+	dst = resp.AppendBulk(dst, j.Output)
+	if j.Timeout != 0 {
+		dst = appendInt(dst, nonzeroMillis(j.Timeout))
+	}
+	return dst
 }
 
 // ReadRecord reads a job of a reply and copies what it keeps.
@@ -91,5 +101,6 @@ func ReadRecord(r *resp.Reader) (j Record, err error) {
 	j.State, j.Index, j.Token, j.Until = State(f.text()), f.uint(), f.uint(), f.time()
 	j.Runs, j.Worker = int(f.int()), f.text()
 	j.Output = append(j.Output, f.bytes()...)
+	j.Timeout = f.duration()
 	return j, f.close()
 }

@@ -45,6 +45,12 @@ const (
 	Invalid   Word = "INVALID" // Text says what is wrong with the request
 )
 
+// Final for this request, which has changed nothing. A later one may succeed.
+const (
+	Full        Word = "FULL"        // a limit is reached; Text names it
+	Unsupported Word = "UNSUPPORTED" // the cluster's version is below the request's [MinVersion]
+)
+
 func (w Word) Error() string { return string(w) }
 
 // NotHere reports whether the command did not run and belongs on a connection to the primary.

@@ -97,7 +97,7 @@ func (q Submit) Append(dst []byte) []byte {
 		n    int64
 	}{
 		{"PRIORITY", int64(q.Priority)}, {"DUE", Millis(q.Due)}, {"TRIES", int64(q.Tries)},
-		{"BACKOFF", q.Backoff.Milliseconds()}, {"SINCE", Millis(q.Since)},
+		{"BACKOFF", q.Backoff.Milliseconds()}, {"SINCE", Millis(q.Since)}, {"TIMEOUT", nonzeroMillis(q.Timeout)},
 	}
 	n := 4
 	for _, o := range options {
@@ -127,36 +127,9 @@ func (q List) Append(dst []byte) []byte {
 	return appendInt(resp.AppendBulkString(dst, "FULL"), full)
 }
 
-func (q Lease) Append(dst []byte) []byte { return LeaseOnce{Lease: q}.Append(dst) }
-
-func (q LeaseOnce) Append(dst []byte) []byte {
-	options := make([]string, 0, 4)
-	if q.ID != "" {
-		options = append(options, "ID", q.ID)
-	}
-	if q.Confirm {
-		options = append(options, "CONFIRM", "1")
-	}
-	dst = resp.AppendBulkString(resp.AppendBulkString(begin(dst, 6+len(options), "LEASE"), q.Queue), q.Worker)
-	dst = appendInt(appendInt(appendInt(dst, int64(q.Count)), q.For.Milliseconds()), q.Wait.Milliseconds())
-	for _, o := range options {
-		dst = resp.AppendBulkString(dst, o)
-	}
-	return dst
-}
-
 func (q Renew) Append(dst []byte) []byte {
 	dst = resp.AppendBulkUint(resp.AppendBulkString(begin(dst, 4, "RENEW"), q.ID), q.Token)
 	return appendInt(dst, q.For.Milliseconds())
-}
-
-func (q Finish) Append(dst []byte) []byte {
-	word := "DONE"
-	if q.Failed {
-		word = "FAIL"
-	}
-	dst = resp.AppendBulkUint(resp.AppendBulkString(begin(dst, 4, word), q.ID), q.Token)
-	return resp.AppendBulk(dst, q.Output)
 }
 
 func (q Join) Append(dst []byte) []byte {
@@ -198,6 +171,9 @@ func parse(frame []byte, check func(Request) error) (Request, error) {
 		return nil, Refuse(Invalid, "%s has an argument that is not known: %.20q", word, f.text())
 	}
 	if err := check(q); err != nil {
+		if r, ok := err.(*Refusal); ok {
+			return nil, Refuse(Invalid, "%s: %s", word, r.Text)
+		}
 		return nil, Refuse(Invalid, "%s: %v", word, err)
 	}
 	return q, nil
@@ -206,6 +182,7 @@ func parse(frame []byte, check func(Request) error) (Request, error) {
 // least are the arguments that a command must have.
 var least = map[string]int{
 	"HELLO": 1, "SUBMIT": 3, "GET": 1, "CANCEL": 1, "RETRY": 1, "LEASE": 5, "RENEW": 3, "DONE": 3, "FAIL": 3, "JOIN": 2,
+	"ABORT": 3, "PAUSE": 1, "RESUME": 1, "RETAIN": 2, "RETRYALL": 1, "CANCELALL": 1,
 }
 
 func read(word string, f *fields) (q Request, known bool) {
@@ -228,6 +205,7 @@ func read(word string, f *fields) (q Request, known bool) {
 				"TRIES":    func() { j.Tries = int(f.int()) },
 				"BACKOFF":  func() { j.Backoff = f.duration() },
 				"SINCE":    func() { j.Since = f.time() },
+				"TIMEOUT":  func() { j.Timeout = f.duration() },
 			})
 		}
 		return j, true
@@ -246,17 +224,20 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "CANCEL":
 		return Cancel{f.text()}, true
 	case "RETRY":
-		return Retry{f.text()}, true
-	case "LEASE":
-		l := LeaseOnce{Lease: Lease{f.text(), f.text(), int(f.int()), f.duration(), f.duration()}}
-		if f.left == 0 {
-			return l.Lease, true
+		if f.left > 1 {
+			return RetryOnce{f.text(), f.requestID()}, true
 		}
-		f.options(map[string]func(){
-			"ID":      func() { l.ID = f.text() },
-			"CONFIRM": func() { l.Confirm = f.int() != 0 },
-		})
-		return l, true
+		return Retry{f.text()}, true
+	case "RETRYALL", "CANCELALL":
+		return readBulk(f, word == "CANCELALL"), true
+	case "PAUSE", "RESUME":
+		return Pause{f.text(), word == "RESUME", f.requestID()}, true
+	case "RETAIN":
+		return Retain{Retention{f.duration(), f.duration()}, f.requestID()}, true
+	case "LEASE":
+		return readLease(f), true
+	case "ABORT":
+		return Abort{f.text(), f.uint(), f.bytes()}, true
 	case "RENEW":
 		return Renew{f.text(), f.uint(), f.duration()}, true
 	case "DONE", "FAIL":
@@ -287,45 +268,4 @@ func (f *fields) options(known map[string]func()) {
 		}
 		take()
 	}
-}
-
-// check says what is wrong with the values of a request.
-func check(q Request) error {
-	within := func(what string, n, low, high int64) error {
-		if n < low || n > high {
-			return Refuse(Invalid, "%s is %d: want %d to %d", what, n, low, high)
-		}
-		return nil
-	}
-	first := func(errs ...error) error {
-		for _, err := range errs {
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	switch q := q.(type) {
-	case Submit:
-		return q.Validate()
-	case List:
-		return within("COUNT", int64(q.Count), 0, MaxCount)
-	case Lease:
-		return first(
-			within("bytes of the queue", int64(len(q.Queue)), 1, MaxID),
-			within("bytes of the worker", int64(len(q.Worker)), 0, MaxID),
-			within("count", int64(q.Count), 1, MaxCount),
-			within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds()),
-			within("wait-ms", q.Wait.Milliseconds(), 0, MaxWait.Milliseconds()))
-	case LeaseOnce:
-		return first(check(q.Lease), within("bytes of the ID", int64(len(q.ID)), 0, MaxID))
-	case Renew:
-		return within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds())
-	case Finish:
-		return within("bytes of the output", int64(len(q.Output)), 0, MaxOutput)
-	case Join:
-		return first(within("bytes of the name", int64(len(q.Name)), 1, MaxID),
-			within("bytes of the info", int64(len(q.Info)), 0, MaxInfo))
-	}
-	return nil
 }

@@ -14,6 +14,11 @@ type Stats struct {
 	Queues  []Queue  // by name
 	Members []Joined // by name
 	Last    uint64   // no job has a higher Index yet
+
+	// Servers that predate cluster version 3 leave these zero.
+	Version   int      // of the cluster
+	Paused    []string // sorted names of the paused queues, which are in Queues even when empty
+	Retention Retention
 }
 
 // Queue is a queue now and since the cluster began. Rates are differences of the totals.
@@ -39,7 +44,7 @@ type Joined struct {
 
 // AppendStats writes the reply to a GetStats.
 func AppendStats(dst []byte, s *Stats) []byte {
-	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 6), s.Node)
+	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 10), s.Node)
 	dst = appendTexts(resp.AppendBulkUint(dst, s.Term), s.Nodes)
 	dst = resp.AppendArrayHeader(dst, len(s.Queues))
 	for _, q := range s.Queues {
@@ -55,7 +60,8 @@ func AppendStats(dst []byte, s *Stats) []byte {
 		dst = appendTexts(appendTexts(resp.AppendBulkString(dst, m.Info), m.Work), m.Ends)
 		dst = appendInt(appendInt(resp.AppendBulkString(dst, m.Addr), Millis(m.Since)), Millis(m.Seen))
 	}
-	return resp.AppendBulkUint(dst, s.Last)
+	dst = appendTexts(appendInt(resp.AppendBulkUint(dst, s.Last), int64(s.Version)), s.Paused)
+	return appendInt(appendInt(dst, s.Retention.Done.Milliseconds()), s.Retention.Failed.Milliseconds())
 }
 
 // ReadStats reads the reply to a GetStats.
@@ -77,6 +83,7 @@ func ReadStats(frame []byte) (s Stats, err error) {
 		s.Members = append(s.Members, m)
 		return f.close()
 	})
-	s.Last = f.uint()
+	s.Last, s.Version, s.Paused = f.uint(), int(f.int()), f.texts()
+	s.Retention = Retention{Done: f.duration(), Failed: f.duration()}
 	return s, asRefusal(f.close())
 }

@@ -76,14 +76,17 @@ const (
 	MaxCount   = 1000     // jobs of one LIST or LEASE
 	ListOutput = 1 << 10  // LIST has the last bytes of outputs, and no payloads
 	MaxTries   = 1000
+	MaxQueues  = 100 // of one LEASE
 
-	MaxWait       = time.Minute    // of a LEASE for work
-	MaxLease      = 24 * time.Hour // of a job for a worker
-	MaxBackoff    = time.Hour      // the pause doubles with each run, up to this
+	MaxWait       = time.Minute         // of a LEASE for work
+	MaxLease      = 24 * time.Hour      // of a job for a worker
+	MaxBackoff    = time.Hour           // the pause doubles with each run, up to this
+	MaxTimeout    = 30 * 24 * time.Hour // of a run
 	MemberTimeout = 15 * time.Second
 
-	Keep       = 15 * time.Minute   // of jobs that ended, and so of their ids
-	KeepFailed = 7 * 24 * time.Hour // of jobs that failed: somebody may want to retry them
+	Keep       = 15 * time.Minute   // default and minimum retention of ended jobs, and so of their ids
+	KeepFailed = 7 * 24 * time.Hour // default retention of failed jobs
+	MaxKeep    = 366 * 24 * time.Hour
 )
 
 // What a job has that does not say it.

@@ -1,0 +1,67 @@
+package wire
+
+import "cmp"
+
+// MinVersion returns the lowest cluster version that supports the request.
+func MinVersion(q Request) int {
+	switch q := q.(type) {
+	case LeaseOnce:
+		return 2
+	case LeaseNext, Abort, RetryOnce, Pause, Retain, Bulk:
+		return 3
+	case Submit:
+		if q.Timeout != 0 {
+			return 3
+		}
+	}
+	return 1
+}
+
+// check validates the values of a request.
+func check(q Request) error {
+	switch q := q.(type) {
+	case Submit:
+		return q.Validate()
+	case List:
+		return within("COUNT", int64(q.Count), 0, MaxCount)
+	case Lease:
+		return cmp.Or(
+			checkQueue(q.Queue),
+			within("bytes of the worker", int64(len(q.Worker)), 0, MaxID),
+			within("count", int64(q.Count), 1, MaxCount),
+			within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds()),
+			within("wait-ms", q.Wait.Milliseconds(), 0, MaxWait.Milliseconds()))
+	case LeaseOnce:
+		return cmp.Or(check(q.Lease), checkRequestID(q.ID))
+	case Renew:
+		return within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds())
+	case Finish:
+		return within("bytes of the output", int64(len(q.Output)), 0, MaxOutput)
+	case Abort:
+		return check(Finish{Output: q.Output})
+	case LeaseNext:
+		return q.check()
+	case RetryOnce:
+		return checkRequestID(q.RequestID)
+	case Pause:
+		return cmp.Or(checkQueue(q.Queue), checkRequestID(q.RequestID))
+	case Retain:
+		return q.check()
+	case Bulk:
+		return q.check()
+	case Join:
+		return cmp.Or(within("bytes of the name", int64(len(q.Name)), 1, MaxID),
+			within("bytes of the info", int64(len(q.Info)), 0, MaxInfo))
+	}
+	return nil
+}
+
+func checkQueue(name string) error   { return within("bytes of the queue", int64(len(name)), 1, MaxID) }
+func checkRequestID(id string) error { return within("bytes of the ID", int64(len(id)), 0, MaxID) }
+
+func within(what string, n, low, high int64) error {
+	if n < low || n > high {
+		return Refuse(Invalid, "%s is %d: want %d to %d", what, n, low, high)
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package wire
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Abort is a FAIL after which the job is not retried, whatever tries it has left. It needs cluster
+// version 3.
+type Abort struct {
+	ID     string
+	Token  uint64
+	Output []byte
+}
+
+func (q Abort) Append(dst []byte) []byte {
+	return resp.AppendBulk(resp.AppendBulkUint(resp.AppendBulkString(begin(dst, 4, "ABORT"), q.ID), q.Token), q.Output)
+}
+
+// LeaseNext is a LEASE with the options of cluster version 3. Without any of them it is encoded,
+// and read back, as its LeaseOnce.
+type LeaseNext struct {
+	LeaseOnce
+	// Queues are served in addition to Queue. Each job comes from the least recently served queue
+	// that has one ready.
+	Queues []string
+	// Timeout limits each run, unless the job's own is shorter; 0 = none.
+	Timeout time.Duration
+	// Finish is committed together with the lease, and Wait must then be 0. If it is refused, that is
+	// the reply and nothing is leased.
+	Finish *Finish
+}
+
+func (q Lease) Append(dst []byte) []byte     { return LeaseOnce{Lease: q}.Append(dst) }
+func (q LeaseOnce) Append(dst []byte) []byte { return LeaseNext{LeaseOnce: q}.Append(dst) }
+
+func (q LeaseNext) Append(dst []byte) []byte {
+	n := 6 + 2*len(q.Queues)
+	for _, present := range [...]bool{q.ID != "", q.Confirm, q.Timeout != 0} {
+		if present {
+			n += 2
+		}
+	}
+	if q.Finish != nil {
+		n += 4
+	}
+	dst = resp.AppendBulkString(resp.AppendBulkString(begin(dst, n, "LEASE"), q.Queue), q.Worker)
+	dst = appendInt(appendInt(appendInt(dst, int64(q.Count)), q.For.Milliseconds()), q.Wait.Milliseconds())
+	if q.ID != "" {
+		dst = appendOption(dst, "ID", q.ID)
+	}
+	if q.Confirm {
+		dst = appendOption(dst, "CONFIRM", "1")
+	}
+	for _, name := range q.Queues {
+		dst = appendOption(dst, "QUEUE", name)
+	}
+	if q.Timeout != 0 {
+		dst = appendInt(resp.AppendBulkString(dst, "TIMEOUT"), nonzeroMillis(q.Timeout))
+	}
+	if q.Finish != nil {
+		dst = q.Finish.appendFields(dst)
+	}
+	return dst
+}
+
+func (q Finish) Append(dst []byte) []byte { return q.appendFields(resp.AppendArrayHeader(dst, 4)) }
+
+func (q Finish) appendFields(dst []byte) []byte {
+	word := "DONE"
+	if q.Failed {
+		word = "FAIL"
+	}
+	return resp.AppendBulk(resp.AppendBulkUint(appendOption(dst, word, q.ID), q.Token), q.Output)
+}
+
+// readLease returns the oldest of the three types that can hold the request.
+func readLease(f *fields) Request {
+	var q LeaseNext
+	q.Lease = Lease{f.text(), f.text(), int(f.int()), f.duration(), f.duration()}
+	finish := func(failed bool) {
+		if f.left < 3 || q.Finish != nil {
+			f.err = Refuse(Invalid, "want one DONE or FAIL, with id, token and output")
+		}
+		q.Finish = &Finish{f.text(), f.uint(), failed, f.bytes()}
+	}
+	f.options(map[string]func(){
+		"ID":      func() { q.ID = f.text() },
+		"CONFIRM": func() { q.Confirm = f.int() != 0 },
+		"QUEUE":   func() { q.Queues = append(q.Queues, f.text()) },
+		"TIMEOUT": func() { q.Timeout = f.duration() },
+		"DONE":    func() { finish(false) },
+		"FAIL":    func() { finish(true) },
+	})
+	switch {
+	case q.Queues != nil || q.Timeout != 0 || q.Finish != nil:
+		return q
+	case q.ID != "" || q.Confirm:
+		return q.LeaseOnce
+	}
+	return q.Lease
+}
+
+func (q LeaseNext) check() error {
+	err := cmp.Or(check(q.LeaseOnce),
+		within("the number of queues", int64(1+len(q.Queues)), 1, MaxQueues),
+		within("TIMEOUT", q.Timeout.Milliseconds(), 0, MaxTimeout.Milliseconds()))
+	for _, name := range q.Queues {
+		err = cmp.Or(err, checkQueue(name))
+	}
+	if err != nil || q.Finish == nil {
+		return err
+	}
+	if q.Wait != 0 {
+		return Refuse(Invalid, "wait-ms must be 0 with DONE or FAIL")
+	}
+	return check(*q.Finish)
+}
