@@ -52,14 +52,19 @@ func (d deferred) finish() {
 	}
 }
 
-// await blocks until a write to that job may start.
+// await blocks until a write to that job may start. The empty id stands for any job.
 func (o *order) await(id string) {
-	for o.finished.Load() < max(o.all, *o.slot(id)) {
+	last := o.deferred
+	if id != "" {
+		last = max(o.all, *o.slot(id))
+	}
+	for o.finished.Load() < last {
 		<-o.wake
 	}
 }
 
-// writes returns the id of the job that a request changes. LEASE does not count.
+// writes returns the id of the job that a request changes, or "" if it may change many. A LEASE
+// counts only with a completion, since it then never waits.
 func writes(q wire.Request) (id string, ok bool) {
 	switch q := q.(type) {
 	case wire.Submit:
@@ -70,6 +75,14 @@ func writes(q wire.Request) (id string, ok bool) {
 		return q.ID, true
 	case wire.Cancel:
 		return q.ID, true
+	case wire.Abort:
+		return q.ID, true
+	case wire.RetryOnce:
+		return q.ID, true
+	case wire.LeaseNext:
+		return "", q.Finish != nil
+	case wire.Pause, wire.Retain, wire.Bulk:
+		return "", true
 	case wire.Retry:
 		return q.ID, true
 	}

@@ -20,11 +20,14 @@ func (c *conn) take(frame []byte) {
 	} else if greets || !c.known {
 		err = wire.Refuse(wire.NoAuth, "HELLO %s AUTH with the secret comes first", wire.Protocol)
 	}
+	if err == nil {
+		err = c.admit(q)
+	}
 	if id, ok := writes(q); ok && err == nil {
 		c.order.await(id)
 		c.run = append(c.run, frame...)
 		c.count++
-		if len(c.run) >= maxEntry {
+		if len(c.run) >= maxEntry || scans(q) {
 			c.flush()
 		}
 		return
@@ -35,6 +38,34 @@ func (c *conn) take(frame []byte) {
 		return
 	}
 	c.replies <- c.answer(q)
+}
+
+// admit refuses a request that must not enter the log.
+func (c *conn) admit(q wire.Request) error {
+	n, need := c.s.node, wire.MinVersion(q)
+	if need < 3 { // a LEASE drops its version 2 options instead
+		return nil
+	}
+	term := c.served(false) // first: the version is meaningful only within a term
+	version := n.Version()
+	switch {
+	case version >= need:
+		return nil
+	case n.Term() != term:
+		c.refuse()
+		return n.Refusal()
+	}
+	return wire.Refuse(wire.Unsupported,
+		"this request needs cluster version %d, and the cluster has %d: every jobd node must be upgraded and reachable", need, version)
+}
+
+// scans reports whether a request visits many jobs. An entry holds at most one of those.
+func scans(q wire.Request) bool {
+	switch q.(type) {
+	case wire.Bulk, wire.Retain:
+		return true
+	}
+	return false
 }
 
 // secret compares in constant time.
@@ -92,8 +123,10 @@ func (c *conn) answer(q wire.Request) reply {
 		}
 		return said(wire.AppendOK(nil))
 	case wire.Lease:
-		return c.order.add(q, lease{c, term, wire.LeaseOnce{Lease: q}})
+		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}})
 	case wire.LeaseOnce:
+		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: q}})
+	case wire.LeaseNext:
 		return c.order.add(q, lease{c, term, q})
 	}
 	reading := c.s.node.Read(term)

@@ -13,7 +13,10 @@ import (
 // so that a job does not wake a thousand workers.
 func (s *Server) wakeLocked(name string) {
 	if all := s.mu.waiting[name]; len(all) > 0 {
-		close(all[0])
+		select {
+		case all[0] <- struct{}{}:
+		default: // another of its queues has woken it
+		}
 		s.leaveLocked(name, all[0])
 	}
 }
@@ -29,8 +32,10 @@ func (s *Server) leaveLocked(name string, me chan struct{}) {
 type lease struct {
 	c    *conn
 	term uint64
-	q    wire.LeaseOnce
+	q    wire.LeaseNext
 }
+
+func (l lease) queues() []string { return append([]string{l.q.Queue}, l.q.Queues...) }
 
 func (l lease) append(dst []byte) []byte {
 	s := l.c.s
@@ -39,10 +44,12 @@ func (l lease) append(dst []byte) []byte {
 	timeout := time.NewTimer(l.q.Wait)
 	defer timeout.Stop()
 	for last := l.q.Wait == 0; ; {
-		woken := make(chan struct{})
+		woken := make(chan struct{}, 1)
 		s.mu.Lock()
 		changed := s.mu.changed
-		s.mu.waiting[l.q.Queue] = append(s.mu.waiting[l.q.Queue], woken)
+		for _, name := range l.queues() {
+			s.mu.waiting[name] = append(s.mu.waiting[name], woken)
+		}
 		s.mu.Unlock()
 
 		got, err := l.try()
@@ -109,12 +116,12 @@ func (l lease) try() (got []byte, err error) {
 		return nil, n.Refusal()
 	}
 	ready := false
-	n.View(func(s *queue.State) { ready = s.Ready(l.q.Queue) || s.Granted(l.q.ID) })
+	n.View(func(s *queue.State) { ready = slices.ContainsFunc(l.queues(), s.Ready) || s.Granted(l.q.ID) })
 	if !ready {
 		return nil, nil
 	}
 	if n.Version() < 2 { // some member cannot read the options
-		l.q = wire.LeaseOnce{Lease: l.q.Lease}
+		l.q.LeaseOnce = wire.LeaseOnce{Lease: l.q.Lease}
 	}
 	got, err = n.Apply(l.term, l.q.Append(nil)).Wait()
 	if bytes.HasPrefix(got, []byte("*0\r\n")) {
@@ -123,15 +130,18 @@ func (l lease) try() (got []byte, err error) {
 	return got, err
 }
 
-// leave wakes the next one when there is more work.
+// leave wakes the next waiter of each queue that has more work. It holds the state meanwhile, so
+// that no wakeup goes to a waiter that is leaving.
 func (l lease) leave(me chan struct{}) {
 	s := l.c.s
-	more := false
-	s.node.View(func(q *queue.State) { more = q.Ready(l.q.Queue) })
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.leaveLocked(l.q.Queue, me)
-	if more {
-		s.wakeLocked(l.q.Queue)
-	}
+	s.node.View(func(state *queue.State) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, name := range l.queues() {
+			s.leaveLocked(name, me)
+			if state.Ready(name) {
+				s.wakeLocked(name)
+			}
+		}
+	})
 }
