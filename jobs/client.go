@@ -1,9 +1,9 @@
 // Package jobs talks to a job controller: one node, or several of which one is the primary. It is a binding on the
 // engine of package fdengine: one connection that all callers share, which follows the primary. When that dies, what
 // was under way is sent again to the next one, and callers see nothing but a pause. Package wire says what requests
-// and refusals mean; a refusal is an error that matches its word:
+// and refusals mean; a refusal is an error that matches one of the Err values:
 //
-//	errors.Is(err, wire.Conflict)
+//	errors.Is(err, jobs.ErrConflict)
 //
 // A command that ends because there was no primary for too long matches cluster.ErrClusterNotReady.
 //
@@ -11,9 +11,9 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"iter"
 	"time"
 
@@ -84,16 +84,16 @@ func (c *Client) ok(ctx context.Context, q wire.Request) error {
 }
 
 // Submit makes a job, once, however often it has to be sent. An empty ID is made up, which is good for this call
-// alone: who may submit a job again later gives it one. Besides what fdengine.FateOf tells, errors are wire.Conflict
-// and wire.Expired.
-func (c *Client) Submit(ctx context.Context, j wire.Job) (*Submission, error) {
+// alone: who may submit a job again later gives it one. Besides what fdengine.FateOf tells, errors are [ErrConflict],
+// [ErrExpired] and [ErrFull].
+func (c *Client) Submit(ctx context.Context, j Job) (*Submission, error) {
 	s := c.submission(j)
 	return s, c.engine.Do(ctx, s)
 }
 
 // SubmitAll submits jobs as they come, 4,096 at a time, and yields each with its outcome, in their order.
 // The deadline of ctx bounds them; to end it otherwise does not take back what is under way.
-func (c *Client) SubmitAll(ctx context.Context, jobs iter.Seq[wire.Job]) iter.Seq2[*Submission, error] {
+func (c *Client) SubmitAll(ctx context.Context, jobs iter.Seq[Job]) iter.Seq2[*Submission, error] {
 	return fdengine.SubmitAll(ctx, c.engine, func(yield func(*Submission) bool) {
 		for j := range jobs {
 			if !yield(c.submission(j)) {
@@ -103,7 +103,7 @@ func (c *Client) SubmitAll(ctx context.Context, jobs iter.Seq[wire.Job]) iter.Se
 	})
 }
 
-func (c *Client) submission(j wire.Job) *Submission {
+func (c *Client) submission(j Job) *Submission {
 	if j.ID == "" {
 		j.ID = rand.Text()
 	}
@@ -111,22 +111,34 @@ func (c *Client) submission(j wire.Job) *Submission {
 }
 
 // Get returns a job, or nil when there is none of that id (any more).
-func (c *Client) Get(ctx context.Context, id string) (*wire.Record, error) {
+func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 	return do(ctx, c, wire.Get{ID: id}, wire.ReadJob)
 }
 
-// List returns a page of jobs, oldest first.
-func (c *Client) List(ctx context.Context, q wire.List) (wire.Page, error) {
-	return do(ctx, c, q, wire.ReadPage)
+// List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. However
+// many other jobs lie between the matches, only the last page is short, unless q.Full is set.
+func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
+	q.Count = cmp.Or(q.Count, 100)
+	for {
+		part, err := do(ctx, c, q, wire.ReadPage)
+		if err != nil {
+			return Page{}, err
+		}
+		page.Jobs, page.Next = append(page.Jobs, part.Jobs...), part.Next
+		q.After, q.Count = part.Next, q.Count-len(part.Jobs)
+		if part.Next == 0 || q.Count <= 0 || q.Full && len(page.Jobs) > 0 {
+			return page, nil
+		}
+	}
 }
 
 // All yields the jobs of all pages. An error is the last thing it yields.
-func (c *Client) All(ctx context.Context, q wire.List) iter.Seq2[wire.Record, error] {
-	return func(yield func(wire.Record, error) bool) {
+func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
 		for {
 			p, err := c.List(ctx, q)
 			if err != nil {
-				yield(wire.Record{}, err)
+				yield(Record{}, err)
 				return
 			}
 			for _, j := range p.Jobs {
@@ -141,52 +153,9 @@ func (c *Client) All(ctx context.Context, q wire.List) iter.Seq2[wire.Record, er
 	}
 }
 
-// Cancel ends a job that has not ended: it will not run again. Errors: wire.NoJob, wire.Ended.
-func (c *Client) Cancel(ctx context.Context, id string) error { return c.ok(ctx, wire.Cancel{ID: id}) }
-
-// Retry lets a failed job run again, with all its tries. Errors: wire.NoJob, wire.Ended.
-func (c *Client) Retry(ctx context.Context, id string) error { return c.ok(ctx, wire.Retry{ID: id}) }
-
 // Stats returns queues, members and nodes as they are now.
-func (c *Client) Stats(ctx context.Context) (wire.Stats, error) {
+func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return do(ctx, c, wire.GetStats{}, wire.ReadStats)
-}
-
-// Lease returns jobs to work on, as wire describes it. It is retried under a request id, so a lost reply spends no
-// try. It holds back everything else on the connection while it waits: a Worker has a Client for that alone. If ctx
-// ends first, jobs may have been leased; each then loses a try when its lease expires.
-func (c *Client) Lease(ctx context.Context, q wire.Lease) ([]wire.Record, error) {
-	return c.lease(ctx, q, false)
-}
-
-func (c *Client) lease(ctx context.Context, q wire.Lease, confirm bool) ([]wire.Record, error) {
-	first := &command[[]wire.Record]{
-		request: wire.LeaseOnce{Lease: q, ID: rand.Text(), Confirm: confirm}, read: wire.ReadJobs, failFast: c.o.FailFast,
-	}
-	if err := c.engine.Do(ctx, first); !errors.Is(err, wire.Invalid) {
-		return first.reply, err
-	}
-	// A version 1 leader does not know the options. Its predecessor may have run the first request.
-	leased, err := do(ctx, c, q, wire.ReadJobs)
-	if e, ok := errors.AsType[*fdengine.CallError](err); ok && first.maybeRan {
-		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause}
-	}
-	return leased, err
-}
-
-// Renew makes the lease of j end after d from now. Error: wire.Stale.
-func (c *Client) Renew(ctx context.Context, j *wire.Record, d time.Duration) error {
-	return c.ok(ctx, wire.Renew{ID: j.ID, Token: j.Token, For: d})
-}
-
-// Done ends a job with its result. Error: wire.Stale.
-func (c *Client) Done(ctx context.Context, j *wire.Record, result []byte) error {
-	return c.ok(ctx, wire.Finish{ID: j.ID, Token: j.Token, Output: result})
-}
-
-// Fail ends a run of a job: it runs again after a pause, as long as it has tries. Error: wire.Stale.
-func (c *Client) Fail(ctx context.Context, j *wire.Record, output []byte) error {
-	return c.ok(ctx, wire.Finish{ID: j.ID, Token: j.Token, Failed: true, Output: output})
 }
 
 // Engine is what the client runs on, for who submits many Submissions with a fdengine.Completion.

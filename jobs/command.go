@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -12,6 +13,7 @@ type command[T any] struct {
 	request  wire.Request
 	read     func(frame []byte) (T, error)
 	failFast bool
+	noRetry  bool // the request is not idempotent
 	reply    T
 	maybeRan bool // a send before the answered one may have run
 }
@@ -20,6 +22,9 @@ func readOK(frame []byte) (struct{}, error) { return struct{}{}, wire.ReadOK(fra
 
 // Spec implements fdengine.Speccer.
 func (c *command[T]) Spec() fdengine.Spec {
+	if c.noRetry {
+		return fdengine.Spec{Class: fdengine.NoRetry, FailFast: c.failFast}
+	}
 	return fdengine.Spec{Class: fdengine.Replay, FailFast: c.failFast}
 }
 
@@ -30,7 +35,18 @@ func (c *command[T]) AppendRequest(dst []byte) ([]byte, error) { return c.reques
 func (c *command[T]) DecodeReply(r fdengine.Reply) (err error) {
 	c.maybeRan = r.Maybe
 	c.reply, err = c.read(r.Frame)
-	return err
+	return asUnsupported(c.request, err)
+}
+
+// asUnsupported translates the INVALID with which an older server refuses a valid, newer request.
+func asUnsupported(q wire.Request, err error) error {
+	if !errors.Is(err, wire.Invalid) || wire.MinVersion(q) == 1 {
+		return err
+	}
+	if _, invalid := wire.ReadRequest(q.Append(nil)); invalid != nil {
+		return invalid
+	}
+	return wire.Refuse(wire.Unsupported, "this request needs cluster version %d: upgrade every jobd node", wire.MinVersion(q))
 }
 
 // Submission is the command that makes a job, for who has many of them: see Client.Engine.
@@ -76,5 +92,5 @@ func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
 		s.Index, s.Known, s.Existed = refusal.Index, true, !r.Maybe
 		return nil
 	}
-	return err
+	return asUnsupported(wire.Submit{Job: s.Job}, err)
 }

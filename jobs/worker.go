@@ -3,42 +3,58 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
-	"github.com/fdengine/fullduplex/panics"
 )
 
-// Worker runs Handle for each job of a queue. A job runs at least once: when the worker dies, or is cut off for
-// longer than Lease, another one gets the job. Options, Queue and Handle are required.
+// Worker runs Handle for each job of its queues. A job runs at least once: when the worker dies, or is cut off for
+// longer than Lease, another one gets the job. Options, Handle, and Queue or Queues are required.
 type Worker struct {
 	Options Options // Member, MaxOutage and FailFast are the worker's
 	Queue   string
-	// Handle works on one job. Its output is kept with the job, up to the last wire.MaxOutput bytes; without one the
-	// error is. An error, or a panic, lets the job run again after a pause, until it has no tries left. ctx
-	// ends when the job is no longer this worker's: it was canceled, or another one has it.
-	Handle func(ctx context.Context, j *wire.Record) (output []byte, err error)
+	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
+	// job. After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
+	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost or the run times out.
+	Handle func(ctx context.Context, j *Record) (output []byte, err error)
 
 	Name     string        // by which it is listed; default host name and process id
 	Info     string        // for people
 	Parallel int           // jobs at a time; default 1
 	Lease    time.Duration // after which another worker gets the job of one that has died; default 30 s
+
+	// Queues are served in turn, together with Queue. Priorities apply within a queue.
+	Queues []string
+	// Timeout fails a run that takes longer, as does the job's own Timeout; 0 = none.
+	Timeout time.Duration
+	// Grace is how long Handle has to return after a timeout; default 500 ms. The worker then reports the failure
+	// and abandons the call, which no longer counts toward Parallel or delays the return of Run.
+	Grace time.Duration
 }
 
 const (
 	idle     = time.Second     // how long a LEASE waits for work
 	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight
+
+	// For clusters below version 3.
+	probeInterval = 10 * time.Second       // between attempts to use the newer requests
+	pollWait      = 100 * time.Millisecond // replaces idle when several queues are polled
 )
 
 func (w Worker) withDefaults() Worker {
-	host, _ := os.Hostname()
-	host = host[:min(len(host), 40)]
-	w.Name = cmp.Or(w.Name, fmt.Sprintf("%s:%d", cmp.Or(host, "worker"), os.Getpid()))
+	w.Name = cmp.Or(w.Name, processName())
+	if w.Queue != "" || len(w.Queues) == 0 {
+		w.Queues = append([]string{w.Queue}, w.Queues...)
+	}
+	w.Queues = slices.Compact(slices.Sorted(slices.Values(w.Queues)))
+	w.Grace = cmp.Or(w.Grace, 500*time.Millisecond)
 	w.Parallel = cmp.Or(w.Parallel, 1)
 	w.Lease = cmp.Or(w.Lease, 30*time.Second)
 	w.Options.Member, w.Options.MaxOutage, w.Options.FailFast = nil, -1, false
@@ -53,7 +69,12 @@ func (w Worker) validate() error {
 			errs = append(errs, fmt.Errorf("jobs: worker: "+format, args...))
 		}
 	}
-	bad(w.Queue == "" || len(w.Queue) > wire.MaxID, "Queue has %d bytes: want 1 to %d", len(w.Queue), wire.MaxID)
+	for _, name := range w.Queues {
+		bad(name == "" || len(name) > wire.MaxID, "Queue has %d bytes: want 1 to %d", len(name), wire.MaxID)
+	}
+	bad(len(w.Queues) > wire.MaxQueues, "Queues has %d names: want at most %d", len(w.Queues), wire.MaxQueues)
+	bad(w.Timeout < 0 || w.Timeout > wire.MaxTimeout, "Timeout is %v: want 0 to %v", w.Timeout, wire.MaxTimeout)
+	bad(w.Grace < 0, "Grace is %v: want at least 0", w.Grace)
 	bad(w.Handle == nil, "Handle is required")
 	bad(w.Parallel < 1 || w.Parallel > wire.MaxCount, "Parallel is %d: want 1 to %d", w.Parallel, wire.MaxCount)
 	bad(w.Lease < 100*time.Millisecond || w.Lease > wire.MaxLease, "Lease is %v: want 100ms to %v", w.Lease, wire.MaxLease)
@@ -84,6 +105,9 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 	defer leases.Close()
 
+	r := &runner{Worker: w, leases: leases, results: results}
+	chaining, stopChaining := context.WithCancel(ctx)
+	defer stopChaining()
 	leasing, abandon := outlive(ctx, stopWait)
 	defer abandon()
 	free := make(chan struct{}, w.Parallel)
@@ -98,8 +122,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		if ctx.Err() != nil {
 			return nil
 		}
-		count := 1 + len(free)
-		got, err := leases.lease(leasing, wire.Lease{Queue: w.Queue, Worker: w.Name, Count: count, For: w.Lease, Wait: idle}, true)
+		got, err := r.await(leasing, 1+len(free))
 		if ctx.Err() != nil && err != nil {
 			return nil
 		}
@@ -110,7 +133,9 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		for i := range got {
 			<-free
 			wg.Go(func() {
-				w.work(results, &got[i])
+				for j := &got[i]; j != nil; {
+					j = r.work(chaining, j)
+				}
 				free <- struct{}{}
 			})
 		}
@@ -127,45 +152,47 @@ func outlive(ctx context.Context, d time.Duration) (context.Context, context.Can
 	}
 }
 
-// work runs one job.
-func (w *Worker) work(c *Client, j *wire.Record) {
-	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
-	if j.Runs >= j.Tries && errors.Is(c.Renew(context.Background(), j, w.Lease), wire.Stale) {
-		return
-	}
-	ctx, cancel := context.WithCancelCause(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() { w.renew(ctx, cancel, c, j) })
-	var output []byte
-	failed := panics.Isolate("Handle", func() (err error) { output, err = w.Handle(ctx, j); return err })
-	cancel(nil)
-	wg.Wait()
-	if failed != nil && len(output) == 0 {
-		output = []byte(failed.Error())
-	}
-	output = output[max(0, len(output)-wire.MaxOutput):]
-	finish := c.Done
-	if failed != nil {
-		finish = c.Fail
-	}
-	if err := finish(context.Background(), j, output); err != nil {
-		w.Options.Logger.Log(slog.LevelWarn, "the outcome of a job was refused", "job", j.ID, "queue", j.Queue, "reason", err)
-	}
+// runner is a running Worker. Idle slots share one waiting LEASE on leases. A busy slot gets its next
+// job with each completion on results, where no request waits.
+type runner struct {
+	Worker
+	leases, results *Client
+	refused         atomic.Pointer[time.Time] // when the cluster last refused a version 3 request
+	turn            int                       // the queue polled last; owned by Run
 }
 
-// renew keeps the lease until ctx ends, and ends it when the job is another worker's.
-func (w *Worker) renew(ctx context.Context, cancel context.CancelCauseFunc, c *Client, j *wire.Record) {
-	tick := time.NewTicker(w.Lease / 3)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		if err := c.Renew(ctx, j, w.Lease); errors.Is(err, wire.Stale) {
-			cancel(err)
-			return
+// leaseNext sends a version 3 LEASE, unless the cluster has recently refused one.
+func (r *runner) leaseNext(ctx context.Context, c *Client, count int, wait time.Duration, finish *wire.Finish) ([]Record, error) {
+	if at := r.refused.Load(); at != nil && time.Since(*at) < probeInterval {
+		return nil, ErrUnsupported
+	}
+	once := wire.LeaseOnce{Lease: r.request(0, count, wait), ID: rand.Text(), Confirm: true}
+	got, err := do(ctx, c, wire.LeaseNext{LeaseOnce: once, Queues: r.Queues[1:], Finish: finish}, wire.ReadJobs)
+	if errors.Is(err, ErrUnsupported) {
+		now := time.Now()
+		r.refused.Store(&now)
+	}
+	return got, err
+}
+
+func (r *runner) request(queue, count int, wait time.Duration) Lease {
+	return Lease{Queue: r.Queues[queue], Worker: r.Name, Count: count, For: r.Lease, Wait: wait}
+}
+
+// await leases up to count jobs, and waits a while if there are none.
+func (r *runner) await(ctx context.Context, count int) ([]Record, error) {
+	confirm := LeaseOptions{Confirm: true}
+	if len(r.Queues) == 1 {
+		return r.leases.LeaseWith(ctx, r.request(0, count, idle), confirm)
+	}
+	if got, err := r.leaseNext(ctx, r.leases, count, idle, nil); !errors.Is(err, ErrUnsupported) {
+		return got, err
+	}
+	for range r.Queues {
+		r.turn = (r.turn + 1) % len(r.Queues)
+		if got, err := r.leases.LeaseWith(ctx, r.request(r.turn, count, 0), confirm); err != nil || len(got) > 0 {
+			return got, err
 		}
 	}
+	return r.leases.LeaseWith(ctx, r.request(r.turn, count, pollWait), confirm)
 }

@@ -1,0 +1,70 @@
+package jobs
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Lease returns jobs to work on. It is retried under a request id, so a lost reply spends no try. It
+// holds back everything else on the connection while it waits: a Worker has a Client for that alone.
+// If ctx ends first, jobs may have been leased; each then loses a try when its lease expires.
+func (c *Client) Lease(ctx context.Context, q Lease) ([]Record, error) {
+	return c.LeaseWith(ctx, q, LeaseOptions{})
+}
+
+// LeaseOptions extend a [Lease]. Queues and Timeout need cluster version 3.
+type LeaseOptions struct {
+	Queues  []string      // served in turn with Lease.Queue
+	Timeout time.Duration // of each run, unless the job's own is shorter; 0 = none
+	// RequestID lets the caller repeat the call and get the same jobs; empty = a random one.
+	RequestID string
+	// Confirm promises a Renew before a job's last try (Runs == Tries) begins. If the lease expires
+	// without one, the try is not spent.
+	Confirm bool
+}
+
+// LeaseWith is [Client.Lease] with options.
+func (c *Client) LeaseWith(ctx context.Context, q Lease, o LeaseOptions) ([]Record, error) {
+	if o.RequestID == "" {
+		o.RequestID = rand.Text()
+	}
+	once := wire.LeaseOnce{Lease: q, ID: o.RequestID, Confirm: o.Confirm}
+	if len(o.Queues) > 0 || o.Timeout != 0 {
+		return do(ctx, c, wire.LeaseNext{LeaseOnce: once, Queues: o.Queues, Timeout: o.Timeout}, wire.ReadJobs)
+	}
+	first := &command[[]Record]{request: once, read: wire.ReadJobs, failFast: c.o.FailFast}
+	if err := c.engine.Do(ctx, first); !errors.Is(err, ErrUnsupported) {
+		return first.reply, err
+	}
+	// A version 1 leader does not know the options. Its predecessor may have run the first request.
+	leased, err := do(ctx, c, q, wire.ReadJobs)
+	if e, ok := errors.AsType[*fdengine.CallError](err); ok && first.maybeRan {
+		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause}
+	}
+	return leased, err
+}
+
+// Renew makes the lease of j expire d from now, or at its run timeout. Error: [ErrStale].
+func (c *Client) Renew(ctx context.Context, j *Record, d time.Duration) error {
+	return c.ok(ctx, wire.Renew{ID: j.ID, Token: j.Token, For: d})
+}
+
+// Done completes a job with its result. Error: [ErrStale].
+func (c *Client) Done(ctx context.Context, j *Record, result []byte) error {
+	return c.ok(ctx, wire.Finish{ID: j.ID, Token: j.Token, Output: result})
+}
+
+// Fail ends a run. The job is retried after a backoff if it has tries left. Error: [ErrStale].
+func (c *Client) Fail(ctx context.Context, j *Record, output []byte) error {
+	return c.ok(ctx, wire.Finish{ID: j.ID, Token: j.Token, Failed: true, Output: output})
+}
+
+// Abort fails a job whatever tries it has left. Errors: [ErrStale], [ErrUnsupported].
+func (c *Client) Abort(ctx context.Context, j *Record, output []byte) error {
+	return c.ok(ctx, wire.Abort{ID: j.ID, Token: j.Token, Output: output})
+}

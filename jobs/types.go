@@ -1,0 +1,78 @@
+package jobs
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// These aliases let a program use the client without importing package wire.
+type (
+	// Job is a unit of work as it is submitted.
+	Job = wire.Job
+	// Record is a job with its state, lease and output.
+	Record = wire.Record
+	// State is the stage that a job has reached.
+	State = wire.State
+	// Query selects jobs for [Client.List] and [Client.All].
+	Query = wire.List
+	// Page is one page of a listing.
+	Page = wire.Page
+	// Filter selects jobs for [Client.RetryAll] and [Client.CancelAll].
+	Filter = wire.Filter
+	// Lease is the argument of [Client.Lease].
+	Lease = wire.Lease
+	// Retention is how long ended jobs are kept.
+	Retention = wire.Retention
+	// Stats describes the cluster, its queues and its members.
+	Stats = wire.Stats
+	// QueueStats are the counts of one queue.
+	QueueStats = wire.Queue
+	// Member is a client that is listed in [Stats].
+	Member = wire.Member
+	// Event is a notification for a [Member].
+	Event = wire.Event
+	// Refusal is an error reply of the server.
+	Refusal = wire.Refusal
+)
+
+// The states of a job.
+const (
+	Waiting  = wire.Waiting
+	Running  = wire.Running
+	Done     = wire.Done
+	Failed   = wire.Failed
+	Canceled = wire.Canceled
+)
+
+// The server's refusals, for [errors.Is].
+var (
+	ErrConflict    error = wire.Conflict    // the id belongs to a job with another queue or payload
+	ErrExpired     error = wire.Expired     // the submit is too old to be deduplicated
+	ErrFull        error = wire.Full        // a limit on jobs, bytes or free disk is reached
+	ErrNotFound    error = wire.NoJob       // no job has this id
+	ErrEnded       error = wire.Ended       // Cancel of a job that is done, or Retry of one that has not failed
+	ErrStale       error = wire.Stale       // the lease is lost
+	ErrAuth        error = wire.NoAuth      // the secret is wrong
+	ErrInvalid     error = wire.Invalid     // the server rejected an argument
+	ErrUnsupported error = wire.Unsupported // some node must be upgraded first
+)
+
+var (
+	// ErrDoNotRetry, returned or wrapped by a [Worker]'s handler, fails the job whatever tries it has left.
+	ErrDoNotRetry = errors.New("do not retry")
+	// ErrTimeout is the [context.Cause] of a handler's context when the run timeout has passed.
+	ErrTimeout = errors.New("run timed out")
+)
+
+// NewMember returns an [Options.Member] that lists this process as "role@host:pid", with the role,
+// such as "scheduler", as its Info.
+func NewMember(role string) *Member { return &Member{Name: role + "@" + processName(), Info: role} }
+
+func processName() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.40s:%d", cmp.Or(host, "worker"), os.Getpid())
+}
