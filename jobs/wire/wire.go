@@ -7,24 +7,8 @@
 // its connection, and of no later one. Each is whole in one round trip. Words of
 // requests may be in any letter case.
 //
-//	HELLO FD1 [AUTH secret]  [node, term]; refused by all but the primary that is ready
-//	PING                     PONG
-//	SUBMIT id queue payload [PRIORITY n] [DUE ms] [TRIES n] [BACKOFF ms] [SINCE ms]
-//	                         :index of the new job | EXISTS | CONFLICT | EXPIRED
-//	GET id                   job | null
-//	LIST [QUEUE name] [STATE name] [AFTER index] [COUNT n] [FULL 1]
-//	                         [next, [job...]], oldest first
-//	CANCEL id                OK: it will not run again | NOJOB | ENDED
-//	RETRY id                 OK: a failed job waits again, with all its tries | NOJOB | ENDED
-//	LEASE queue worker count lease-ms wait-ms [ID request-id] [CONFIRM 1]
-//	                         [job...] with their tokens; empty when none came within wait-ms
-//	RENEW id token lease-ms  OK | STALE
-//	DONE id token result     OK | STALE
-//	FAIL id token output     OK: again after a pause, or failed for good | STALE
-//	JOIN name info [WORK queue]... [ENDS queue]...
-//	                         OK
-//	HB                       OK | NOTJOINED
-//	STATS                    what Stats has
+// docs/JOBD-PROTOCOL.md lists the commands and their replies. [MinVersion] gives the cluster version
+// that a request needs.
 //
 // Times are milliseconds since 1970, durations milliseconds. A record is an array; later versions
 // append fields to it, so a reader skips what it does not know and takes what is missing for zero.
@@ -34,7 +18,7 @@
 // The id is the submitter's: made once for each job, kept over every attempt. A SUBMIT whose reply
 // was lost is sent again as it was: EXISTS then says that the job is there, once, in that queue and
 // with that payload. CONFLICT says that the id belongs to another job. An id is remembered as long
-// as its job, and for Keep after it has ended. SINCE says when the submitter first sent this: if
+// as its job, and for the [Retention] after it has ended. SINCE says when the submitter first sent this: if
 // the id is unknown and jobs from that time have been forgotten, the answer is EXPIRED instead of
 // a possible second job.
 //

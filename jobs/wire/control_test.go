@@ -1,0 +1,42 @@
+package wire
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var leaseOnce = LeaseOnce{Lease{"q", "w", 1, time.Minute, 0}, "x", true}
+
+func TestVersion3RequestsRoundTrip(t *testing.T) {
+	for _, q := range []Request{
+		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte("x"), Timeout: MaxTimeout}},
+		LeaseNext{leaseOnce, []string{"r", "s"}, time.Second, &Finish{"a", 9, true, []byte("no")}},
+		Abort{"a", 9, []byte("no")}, RetryOnce{"a", "x"}, Pause{"q", false, ""}, Pause{"q", true, "x"},
+		Retain{Retention{time.Hour, 0}, "x"}, Bulk{}, Bulk{Filter{"q", Running}, true, 3, 9, "x"},
+	} {
+		got, err := ReadRequest(q.Append(nil))
+		require.NoError(t, err)
+		require.Equal(t, q, got)
+		require.Equal(t, 3, MinVersion(got))
+	}
+}
+
+func TestVersion3RequestsAreValidated(t *testing.T) {
+	waiting := leaseOnce
+	waiting.Wait = time.Second
+	for want, q := range map[string]Request{
+		"deduplication window": Retain{Retention: Retention{Done: time.Nanosecond}},
+		"only failed jobs":     Bulk{Filter: Filter{State: Waiting}},
+		"want waiting":         Bulk{Filter: Filter{State: Done}, Cancel: true},
+		"bytes of the queue":   Pause{},
+		"wait-ms must be 0":    LeaseNext{LeaseOnce: waiting, Finish: &Finish{}},
+		"number of queues":     LeaseNext{LeaseOnce: leaseOnce, Queues: make([]string, MaxQueues)},
+		"timeout is":           Submit{Job: Job{ID: "a", Queue: "q", Timeout: -1}},
+	} {
+		_, err := ReadRequest(q.Append(nil))
+		require.ErrorIs(t, err, Invalid)
+		require.ErrorContains(t, err, want)
+	}
+}
