@@ -1,0 +1,32 @@
+package textfile
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRead(t *testing.T) {
+	for _, c := range []struct{ in, want, err string }{
+		{},
+		{in: "\xff\x01\r\n", want: "\xff\x01\r\n"},
+		{in: "\xef\xbb", want: "\xef\xbb"},
+		{in: "\ufeffa\ufeff", want: "a\ufeff"},
+		{in: "\xff\xfe"},
+		{in: "\xff\xfe" + strings.Repeat("\xe9\x00\x3d\xd8\x00\xde", 5000), want: strings.Repeat("é😀", 5000)},
+		{in: "\xfe\xff\x00a\xff\xfd", want: "a\ufffd"},
+		{in: "\xff\xfea\x00b", err: "UTF-16"},
+		{in: "\xff\xfe\x3d\xd8", err: "UTF-16"},
+		{in: "\xff\xfe\x00\x00a\x00\x00\x00", err: "UTF-32"},
+	} {
+		name := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(name, []byte(c.in), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got, err := Read(name)
+		if string(got) != c.want || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
+			t.Errorf("%.20q: got %.20q, %v; want %.20q, %q", c.in, got, err, c.want, c.err)
+		}
+	}
+}
