@@ -70,6 +70,7 @@ error. When the clock is set back, no run is submitted again.`,
 // schedule submits jobs until ctx ends. It waits for a primary as long as there is none.
 func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 	o.MaxOutage = -1
+	o.Member = jobs.NewMember("scheduler")
 	client, err := jobs.New(o)
 	if err != nil {
 		return err
