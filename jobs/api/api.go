@@ -1,18 +1,14 @@
-// Package api is the job controller over HTTP: submit, get, list, cancel and retry jobs, described by GET
-// /openapi.json, and a page for people at /, with one about the connection to the primary behind it. It knows
-// HTTP and JSON; what it does is package jobs's.
+// Package api serves a jobd cluster over HTTP: routes for submitters, workers and operators, described
+// by GET /openapi.json, and a web page at /. It translates JSON to calls of package jobs.
 //
-// It knows no users: who can reach it can do everything.
+// It does no authentication: any client that reaches the handler has full access.
 package api
 
 import (
 	"cmp"
 	"context"
 	_ "embed"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"time"
@@ -30,10 +26,17 @@ var description []byte
 //go:embed page.html
 var page []byte
 
+//go:embed page.js
+var script []byte
+
+// service has handlers as methods.
+type service struct{ *jobs.Client }
+
 // handler answers with what f returns, as JSON; nil = nothing to say.
 type handler func(r *http.Request) (status int, answer any, err error)
 
 // New returns the handler of all requests. With Options.FailFast, c lets it say at once that there is no primary.
+// Lease requests use further connections, which close when idle or after c has closed.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, h := range routes(c) {
@@ -41,6 +44,7 @@ func New(c *jobs.Client) http.Handler {
 	}
 	mux.Handle("GET /openapi.json", file("application/json", description))
 	mux.Handle("GET /{$}", file("text/html; charset=utf-8", page))
+	mux.Handle("GET /page.js", file("text/javascript; charset=utf-8", script))
 	mux.Handle("GET /connection", statuspage.Handler(func() map[string]any {
 		return map[string]any{"jobd": struct{ Engine fdengine.Stats }{c.Engine().Stats()}}
 	}))
@@ -53,7 +57,7 @@ func routes(c *jobs.Client) map[string]handler {
 		if j == nil {
 			return 0, nil, cmp.Or(err, error(wire.NoJob))
 		}
-		return http.StatusOK, fromRecord(j), nil
+		return http.StatusOK, fromDetail(j), nil
 	}
 	cancel := func(r *http.Request) (int, any, error) {
 		return http.StatusNoContent, nil, c.Cancel(r.Context(), jobID(r))
@@ -61,6 +65,7 @@ func routes(c *jobs.Client) map[string]handler {
 	retry := func(r *http.Request) (int, any, error) {
 		return http.StatusNoContent, nil, c.Retry(r.Context(), jobID(r))
 	}
+	s := service{c}
 	return map[string]handler{
 		"POST /jobs": func(r *http.Request) (int, any, error) { return submit(c, r) },
 		"GET /jobs":  func(r *http.Request) (int, any, error) { return list(c, r) },
@@ -71,6 +76,23 @@ func routes(c *jobs.Client) map[string]handler {
 		"DELETE /job":           cancel,
 		"POST /jobs/{id}/retry": retry,
 		"POST /job/retry":       retry,
+
+		"POST /leases":          newLeaser(c).serve,
+		"POST /jobs/{id}/renew": s.renew,
+		"POST /job/renew":       s.renew,
+		"POST /jobs/{id}/done":  s.done,
+		"POST /job/done":        s.done,
+		"POST /jobs/{id}/fail":  s.fail,
+		"POST /job/fail":        s.fail,
+
+		"POST /jobs/retry":            inBulk(c.RetryAll),
+		"POST /jobs/cancel":           inBulk(c.CancelAll),
+		"POST /queues/{queue}/pause":  onQueue(c.Pause),
+		"POST /queue/pause":           onQueue(c.Pause),
+		"POST /queues/{queue}/resume": onQueue(c.Resume),
+		"POST /queue/resume":          onQueue(c.Resume),
+		"GET /retention":              s.retention,
+		"PUT /retention":              s.setRetention,
 
 		"GET /healthz": func(*http.Request) (int, any, error) { return http.StatusOK, health{"ok"}, nil },
 		"GET /readyz":  func(r *http.Request) (int, any, error) { return http.StatusOK, health{"ok"}, ready(r.Context(), c) },
@@ -102,20 +124,23 @@ func file(kind string, content []byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", kind)
 		w.Header().Set("Content-Security-Policy",
-			"default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'self'")
+			"default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; script-src 'self'; frame-ancestors 'self'")
 		_, _ = w.Write(content)
 	})
 }
 
 // ServeHTTP implements http.Handler.
 func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, wire.MaxPayload+64<<10)
+	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 	status, answer, err := h(r)
 	if err != nil {
 		status, answer = statusOf(err), map[string]string{"error": err.Error()}
 	}
-	if status == http.StatusServiceUnavailable {
+	switch status {
+	case http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
+	case http.StatusTooManyRequests:
+		w.Header().Set("Retry-After", "5")
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	if answer == nil {
@@ -133,8 +158,12 @@ func statusOf(err error) int {
 		return http.StatusRequestEntityTooLarge
 	case errors.Is(err, wire.NoJob):
 		return http.StatusNotFound
-	case errors.Is(err, wire.Conflict), errors.Is(err, wire.Ended):
+	case errors.Is(err, wire.Conflict), errors.Is(err, wire.Ended), errors.Is(err, wire.Stale):
 		return http.StatusConflict
+	case errors.Is(err, wire.Full):
+		return http.StatusTooManyRequests
+	case errors.Is(err, wire.Unsupported):
+		return http.StatusNotImplemented
 	case errors.Is(err, wire.Expired):
 		return http.StatusGone
 	case errors.Is(err, fdengine.ErrNotSent) && !errors.Is(err, fdengine.ErrUnavailable), errors.Is(err, wire.Invalid):
@@ -143,27 +172,19 @@ func statusOf(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-// bad is a request that cannot be read.
-func bad(err error) error {
-	return errors.Join(err, wire.Invalid)
-}
-
 func submit(c *jobs.Client, r *http.Request) (int, any, error) {
-	var j job
-	d := json.NewDecoder(r.Body)
-	d.DisallowUnknownFields()
-	if err := d.Decode(&j); err != nil {
-		return 0, nil, bad(err)
+	j, err := decode[submission](r)
+	payload, both := either("payload", j.Payload, j.Binary)
+	err = cmp.Or(err, both, j.Backoff.check("backoff_ms", wire.MaxBackoff), j.Timeout.check("timeout_ms", wire.MaxTimeout))
+	if err != nil {
+		return 0, nil, err
 	}
-	if _, err := d.Token(); err != io.EOF {
-		return 0, nil, bad(errors.New("something follows the job"))
-	}
-	if most := wire.MaxBackoff.Milliseconds(); j.Backoff < 0 || j.Backoff > most { // before it can overflow
-		return 0, nil, bad(fmt.Errorf("backoff_ms is %d: want 0 to %d", j.Backoff, most))
+	if most := wire.MaxPayload + envelope; len(payload) > most { // only base64 may fill maxBody
+		return 0, nil, &http.MaxBytesError{Limit: int64(most)}
 	}
 	s, err := c.Submit(r.Context(), wire.Job{
-		ID: j.ID, Queue: cmp.Or(j.Queue, "default"), Payload: j.Payload, Priority: j.Priority, Due: j.Due, Tries: j.Tries,
-		Backoff: time.Duration(j.Backoff) * time.Millisecond,
+		ID: j.ID, Queue: cmp.Or(j.Queue, "default"), Payload: payload, Priority: j.Priority, Due: j.Due, Tries: j.Tries,
+		Backoff: j.Backoff.duration(), Timeout: j.Timeout.duration(),
 	})
 	if err != nil {
 		return 0, nil, err

@@ -131,6 +131,8 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	full.State, full.Index, full.Runs, full.Worker, full.Output = wire.Failed, 1, 1, "w", []byte("o")
 	for name, value := range map[string]any{
 		"Record": fromRecord(&full), "Made": made{}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment}, "Worker": worker{},
+		"LeaseRequest": leaseRequest{}, "Leases": leasedJobs{}, "Renewal": renewal{}, "Result": result{}, "Failure": failure{},
+		"Changed": changed{}, "Retention": retention{}, "Job": submission{job: fromRecord(&full).job},
 	} {
 		b, err := json.Marshal(value)
 		require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,8 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// reader is a page that uses the page in a frame as somebody would, and sends what it shows.
-const reader = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
+// driver begins a test page that operates the real one in a frame.
+const driver = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
 const frame = document.querySelector("iframe")
 const see = what => new Promise(found => {
   const look = () => { const at = what(frame.contentDocument); at ? found(at) : setTimeout(look, 20) }
@@ -29,7 +30,9 @@ const see = what => new Promise(found => {
 })
 const button = name => doc => [...doc.querySelectorAll("tr")].filter(r => r.cells[0].textContent === name[0])
   .flatMap(r => [...r.querySelectorAll("button")]).find(b => b.textContent === name[1])
-frame.onload = async () => {
+`
+
+const reader = `frame.onload = async () => {
   await see(button(["a", "Retry"]))
   const first = frame.contentDocument.body.innerText
   ;(await see(button(["a", "Retry"]))).click()
@@ -43,10 +46,7 @@ frame.onload = async () => {
 </script>`
 
 func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
-	chromium, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("chromium is not installed")
-	}
+	t.Parallel()
 	c := start(t)
 	for _, id := range []string{"a", "b/c", "..", "\xff\u202e"} {
 		_, err := c.Submit(t.Context(), wire.Job{ID: id, Queue: "mail", Tries: 1})
@@ -58,10 +58,98 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 		require.NoError(t, c.Fail(t.Context(), &leased[i], []byte("<b>no</b> such address")))
 	}
 
+	text := browse(t, c, reader)
+	for _, want := range []string{"mail", "<b>no</b> such address", "the primary is " + addrOf(t, c), "b/c"} {
+		require.Contains(t, text, want)
+	}
+	for id, want := range map[string]wire.State{"a": wire.Waiting, "b/c": wire.Canceled, "..": wire.Canceled, "\xff\u202e": wire.Canceled} {
+		j, err := c.Get(t.Context(), id)
+		require.NoError(t, err)
+		require.Equal(t, want, j.State)
+	}
+}
+
+const operator = `frame.onload = async () => {
+  const doc = frame.contentDocument, $ = id => doc.getElementById(id)
+  const click = async (...name) => (await see(button(name))).click()
+  const choose = (id, value) => { $(id).value = value; $(id).dispatchEvent(new Event("change")) }
+  const shows = (id, text) => see(() => $(id).textContent.includes(text))
+  const long = "W".repeat(128), queue = "<i>&q=.."
+  frame.contentWindow.confirm = () => true
+  await see(button([long, "Retry"]))
+  $("id").value = long
+  $("lookup").requestSubmit()
+  await shows("detail", "9007199254740993")
+  let report = doc.body.innerText + " markup=" + doc.querySelectorAll("i").length
+  for (frame.width of [400, 900]) {
+    await see(() => frame.contentWindow.innerWidth == frame.width)
+    report += " overflow=" + (doc.documentElement.scrollWidth > doc.documentElement.clientWidth)
+  }
+  await click(queue, "Pause")
+  await click(queue, "Resume")
+  await click(queue, "Pause")
+  await see(button([queue, "Resume"]))
+  $("retry-all").click()
+  await shows("notice", "Retried 1 ")
+  choose("filter-state", "waiting")
+  choose("filter-queue", "bulk")
+  await see(button(["n0", "Cancel"]))
+  $("next").click()
+  await click("n100", "Cancel")
+  await see(doc => !button(["n100", "Cancel"])(doc))
+  $("previous").click()
+  await see(button(["n0", "Cancel"]))
+  $("cancel-all").click()
+  await shows("notice", "Canceled 119 ")
+  $("keep-done").value = 36
+  $("retention").requestSubmit()
+  await shows("notice", "Retention saved")
+  await fetch("/seen", { method: "POST", body: report })
+}
+</script>`
+
+func TestThePagePaginatesFiltersAndControlsQueues(t *testing.T) {
+	f := newFixture(t)
+	for i := range 120 {
+		f.submit(jobs.Job{ID: fmt.Sprint("n", i), Queue: "bulk"})
+	}
+	long, queue := strings.Repeat("W", wire.MaxID), "<i>&q=.."
+	f.submit(jobs.Job{ID: long, Queue: queue, Tries: 1, Payload: []byte(`{"<i>":9007199254740993}`)}, jobs.Job{Queue: long})
+	released, err := jobs.New(jobs.Options{Addrs: []string{addrOf(t, f.c)}, Member: &jobs.Member{Name: long, Info: "./send --password hunter2"}})
+	require.NoError(t, err)
+	defer released.Close()
+	leased, err := released.Lease(t.Context(), jobs.Lease{Queue: queue, Count: 1, For: time.Hour})
+	require.NoError(t, err)
+	require.NoError(t, released.Fail(t.Context(), &leased[0], []byte("<i>"+long)))
+	require.NotContains(t, fmt.Sprint(f.want(200, "GET", "/stats", "")), "hunter2")
+
+	text := browse(t, f.c, operator)
+	require.Contains(t, text, "markup=0 overflow=false overflow=false")
+	require.Contains(t, text, "./send")
+	f.await(long, jobs.Waiting)
+	f.await("n119", jobs.Canceled)
+	s, err := f.c.Stats(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []string{queue}, s.Paused)
+	require.Equal(t, jobs.Retention{Done: 36 * time.Hour, Failed: wire.KeepFailed}, s.Retention)
+}
+
+func addrOf(t *testing.T, c *jobs.Client) string {
+	s, err := c.Stats(t.Context())
+	require.NoError(t, err)
+	return s.Node
+}
+
+// browse runs script in Chromium and returns what it posts to /seen.
+func browse(t *testing.T, c *jobs.Client, script string) string {
+	chromium, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Skip("chromium is not installed")
+	}
 	seen := make(chan string, 1)
 	mux := http.NewServeMux()
 	mux.Handle("/", New(c))
-	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, reader) })
+	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, driver, script) })
 	mux.HandleFunc("POST /seen", func(_ http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		seen <- string(b)
@@ -76,7 +164,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	require.Equal(t, addrOf(t, c), stats["jobd"].Engine.Addr)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	args := []string{chromium, "--headless", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
+	args := []string{chromium, "--headless", "--disable-background-networking", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
 	if os.Geteuid() == 0 { // else it does not start
 		args = append(args, "--no-sandbox")
 	}
@@ -91,21 +179,9 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	}()
 	select {
 	case text := <-seen:
-		for _, want := range []string{"mail", "<b>no</b> such address", "the primary is " + addrOf(t, c), "b/c"} {
-			require.Contains(t, text, want)
-		}
+		return text
 	case <-ctx.Done():
 		t.Fatal("the page does not show what it should, or its buttons do not work")
+		return ""
 	}
-	for id, want := range map[string]wire.State{"a": wire.Waiting, "b/c": wire.Canceled, "..": wire.Canceled, "\xff\u202e": wire.Canceled} {
-		j, err := c.Get(t.Context(), id)
-		require.NoError(t, err)
-		require.Equal(t, want, j.State)
-	}
-}
-
-func addrOf(t *testing.T, c *jobs.Client) string {
-	s, err := c.Stats(t.Context())
-	require.NoError(t, err)
-	return s.Node
 }

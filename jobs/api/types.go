@@ -1,11 +1,15 @@
 package api
 
 import (
+	"encoding/base64"
 	"encoding/json"
+	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -17,7 +21,13 @@ type job struct {
 	Priority int             `json:"priority,omitempty"`
 	Due      time.Time       `json:"due,omitzero"`
 	Tries    int             `json:"tries,omitempty"`
-	Backoff  int64           `json:"backoff_ms,omitempty"`
+	Backoff  millis          `json:"backoff_ms,omitempty"`
+	Timeout  millis          `json:"timeout_ms"`
+}
+
+type submission struct {
+	job
+	Binary []byte `json:"payload_base64"`
 }
 
 // record is a job as the controller has it.
@@ -30,6 +40,20 @@ type record struct {
 	Worker string     `json:"worker,omitempty"`
 	Output string     `json:"output,omitempty"`
 }
+
+// detail adds the exact bytes, which JSON values and strings cannot always carry.
+type detail struct {
+	record
+	PayloadBase64 string `json:"payload_base64"`
+	OutputBase64  string `json:"output_base64"`
+}
+
+func fromDetail(j *wire.Record) detail {
+	return detail{fromRecord(j), base64.StdEncoding.EncodeToString(j.Payload), base64.StdEncoding.EncodeToString(j.Output)}
+}
+
+// WriteJob writes j as one line of JSON, in the format of GET /jobs/{id}.
+func WriteJob(w io.Writer, j *wire.Record) error { return text.WriteJSON(w, fromDetail(j)) }
 
 type made struct {
 	ID    string `json:"id"`
@@ -47,11 +71,14 @@ func fromRecord(j *wire.Record) record {
 		payload, _ = json.Marshal(string(j.Payload)) // a string can always be
 	}
 	return record{
-		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, j.Backoff.Milliseconds()},
-		URLID: strings.ReplaceAll(url.QueryEscape(j.ID), "+", "%20"),
+		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, toMillis(j.Backoff), toMillis(j.Timeout)},
+		URLID: escape(j.ID),
 		State: j.State, Index: j.Index, Runs: j.Runs, Worker: j.Worker, Output: string(j.Output),
 	}
 }
+
+// escape percent-encodes a name for a path or a query.
+func escape(name string) string { return strings.ReplaceAll(url.QueryEscape(name), "+", "%20") }
 
 // clampDate returns the nearest time from 1970 on that RFC 3339, with its four-digit year, can
 // express. The zero time is kept.
@@ -73,15 +100,18 @@ type health struct {
 }
 
 type stats struct {
-	Primary string   `json:"primary"`
-	Term    uint64   `json:"term"`
-	Nodes   []string `json:"nodes"`
-	Queues  []queue  `json:"queues"`
-	Workers []worker `json:"workers"`
+	Primary   string    `json:"primary"`
+	Term      uint64    `json:"term"`
+	Nodes     []string  `json:"nodes"`
+	Queues    []queue   `json:"queues"`
+	Workers   []worker  `json:"workers"`
+	Retention retention `json:"retention"`
 }
 
 type queue struct {
 	Name      string    `json:"name"`
+	URLName   string    `json:"url_name"`
+	Paused    bool      `json:"paused"`
 	Waiting   int       `json:"waiting"`
 	Delayed   int       `json:"delayed"`
 	Running   int       `json:"running"`
@@ -94,6 +124,7 @@ type queue struct {
 
 type worker struct {
 	Name  string    `json:"name"`
+	Role  string    `json:"role"`
 	Info  string    `json:"info"`
 	Addr  string    `json:"addr"`
 	Since time.Time `json:"since"`
@@ -101,12 +132,27 @@ type worker struct {
 
 func fromStats(s *wire.Stats) stats {
 	all := stats{Primary: s.Node, Term: s.Term, Nodes: s.Nodes, Queues: make([]queue, len(s.Queues)), Workers: make([]worker, len(s.Members))}
+	all.Retention = fromRetention(s.Retention)
 	for i, q := range s.Queues {
-		q.Oldest = clampDate(q.Oldest)
-		all.Queues[i] = queue(q)
+		_, paused := slices.BinarySearch(s.Paused, q.Name)
+		all.Queues[i] = queue{
+			Name: q.Name, URLName: escape(q.Name), Paused: paused, Waiting: q.Waiting, Delayed: q.Delayed, Running: q.Running,
+			Failed: q.Failed, Submitted: q.Submitted, Done: q.Done, Failures: q.Failures, Oldest: clampDate(q.Oldest),
+		}
 	}
 	for i, m := range s.Members {
-		all.Workers[i] = worker{m.Name, m.Info, m.Addr, clampDate(m.Since)}
+		all.Workers[i] = fromMember(m)
 	}
 	return all
+}
+
+// fromMember keeps only the first word of Info. Older versions of jobd work put their whole command
+// line there, which may hold secrets, and they cannot be told from other members.
+func fromMember(m wire.Joined) worker {
+	w := worker{Name: m.Name, Role: "worker", Addr: m.Addr, Since: clampDate(m.Since)}
+	w.Info, _, _ = strings.Cut(m.Info, " ")
+	if (m.Info == "api" || m.Info == "scheduler") && strings.HasPrefix(m.Name, m.Info+"@") {
+		w.Role = m.Info
+	}
+	return w
 }

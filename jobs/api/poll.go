@@ -1,0 +1,150 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const (
+	maxPolls    = 1000             // concurrent lease requests
+	pollStep    = time.Second      // the wait of one LEASE; a longer one would delay failure detection
+	idleTimeout = 30 * time.Second // of a connection between lease requests
+)
+
+var errSuperseded = errors.New("superseded by a request with the same id")
+
+type drainKey struct{}
+
+// WithDrain returns a context for [net/http.Server.BaseContext]. Once drain is closed, long polls
+// return within about a second, so that they do not delay a graceful shutdown.
+func WithDrain(ctx context.Context, drain <-chan struct{}) context.Context {
+	return context.WithValue(ctx, drainKey{}, drain)
+}
+
+// leaser runs each lease request on a dedicated connection: a waiting LEASE blocks its connection,
+// and only closing that withdraws it.
+type leaser struct {
+	shared *jobs.Client
+	idle   chan *jobs.Client // unbuffered; see park
+	mu     struct {
+		sync.Mutex
+		polls map[string]*context.CancelCauseFunc // by request id
+	}
+}
+
+func newLeaser(c *jobs.Client) *leaser {
+	l := &leaser{shared: c, idle: make(chan *jobs.Client)}
+	l.mu.polls = map[string]*context.CancelCauseFunc{}
+	return l
+}
+
+// begin admits a request and cancels an earlier one with its id, which the client has abandoned.
+func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end func(), _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if earlier := l.mu.polls[id]; earlier != nil {
+		(*earlier)(errSuperseded)
+	} else if len(l.mu.polls) >= maxPolls {
+		return nil, nil, wire.Refuse(wire.Full, "this API server is at its limit of %d concurrent lease requests", maxPolls)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	l.mu.polls[id] = &cancel
+	return ctx, func() {
+		cancel(nil)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.mu.polls[id] == &cancel {
+			delete(l.mu.polls, id)
+		}
+	}, nil
+}
+
+func (l *leaser) lease(ctx context.Context, q jobs.Lease, o jobs.LeaseOptions) ([]jobs.Record, error) {
+	ctx, end, err := l.begin(ctx, o.RequestID)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	var c *jobs.Client
+	select {
+	case c = <-l.idle:
+	default:
+		if c, err = l.shared.Dedicated(); err != nil {
+			return nil, err
+		}
+	}
+	leased, err := poll(ctx, c, q, o)
+	if err == nil {
+		go l.park(c)
+		return leased, nil
+	}
+	_ = c.Close()
+	if errors.Is(context.Cause(ctx), errSuperseded) {
+		return nil, nil
+	}
+	return nil, err
+}
+
+// park offers c to the next request, and closes it if none comes.
+func (l *leaser) park(c *jobs.Client) {
+	select {
+	case l.idle <- c:
+		return
+	case <-time.After(idleTimeout):
+	case <-l.shared.Engine().Done():
+	}
+	_ = c.Close()
+}
+
+// poll waits up to q.Wait for jobs.
+func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions) ([]jobs.Record, error) {
+	drain, _ := ctx.Value(drainKey{}).(<-chan struct{})
+	o.Confirm = true
+	for end := time.Now().Add(q.Wait); ; {
+		q.Wait = max(0, min(time.Until(end), pollStep))
+		next := time.After(q.Wait) // paces two API servers whose requests supersede each other
+		leased, err := c.LeaseWith(ctx, q, o)
+		if err != nil {
+			return nil, err
+		}
+		if len(leased) > 0 || q.Wait < pollStep {
+			return confirm(ctx, c, leased, q.For)
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		select {
+		case <-drain:
+			return nil, nil
+		default:
+		}
+	}
+}
+
+// confirm spends the last try of jobs only now, so that a client that left while the lease was
+// being committed does not fail them. It omits jobs whose lease is already lost.
+func confirm(ctx context.Context, c *jobs.Client, leased []jobs.Record, d time.Duration) (held []jobs.Record, _ error) {
+	errs := make([]error, len(leased))
+	var wg sync.WaitGroup
+	for i := range leased {
+		if j := &leased[i]; j.Runs >= j.Tries {
+			wg.Go(func() { errs[i] = c.Renew(ctx, j, d) })
+		}
+	}
+	wg.Wait()
+	for i, err := range errs {
+		if err == nil {
+			held = append(held, leased[i])
+		} else if !errors.Is(err, jobs.ErrStale) {
+			return nil, err
+		}
+	}
+	return held, nil
+}

@@ -1,0 +1,134 @@
+package api
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const defaultLease millis = 30_000
+
+type leaseRequest struct {
+	Queue     string   `json:"queue"`
+	Queues    []string `json:"queues"`
+	Worker    string   `json:"worker"`
+	Count     int      `json:"count"`
+	Lease     millis   `json:"lease_ms"`
+	Wait      millis   `json:"wait_ms"`
+	Timeout   millis   `json:"timeout_ms"`
+	RequestID string   `json:"request_id"`
+}
+
+type leasedJob struct {
+	detail
+	Token uint64 `json:"token,string"` // a JavaScript number holds only 53 bits
+}
+
+type leasedJobs struct {
+	Jobs []leasedJob `json:"jobs"`
+}
+
+func fromLeased(j *jobs.Record) leasedJob { return leasedJob{fromDetail(j), j.Token} }
+
+func (l *leaser) serve(r *http.Request) (int, any, error) {
+	q, err := decode[leaseRequest](r)
+	_, stray := strictQuery(r)
+	err = cmp.Or(err, stray, q.Lease.check("lease_ms", wire.MaxLease), q.Wait.check("wait_ms", wire.MaxWait),
+		q.Timeout.check("timeout_ms", wire.MaxTimeout))
+	if err != nil {
+		return 0, nil, err
+	}
+	if q.Queue != "" || q.Queues == nil {
+		q.Queues = append(q.Queues, cmp.Or(q.Queue, "default"))
+	}
+	queues := slices.Compact(slices.Sorted(slices.Values(q.Queues)))
+	if len(queues) == 0 || len(queues) > wire.MaxQueues {
+		return 0, nil, bad(fmt.Errorf("queues has %d names: want 1 to %d", len(queues), wire.MaxQueues))
+	}
+	// The cluster has one namespace of request ids. Scoping keeps apart workers that count from 1.
+	id := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", q.Worker, queues, cmp.Or(q.RequestID, rand.Text())))
+	leased, err := l.lease(r.Context(), jobs.Lease{
+		Queue: queues[0], Worker: cmp.Or(q.Worker, "http"), Count: cmp.Or(q.Count, 1),
+		For: cmp.Or(q.Lease, defaultLease).duration(), Wait: q.Wait.duration(),
+	}, jobs.LeaseOptions{Queues: queues[1:], Timeout: q.Timeout.duration(), RequestID: fmt.Sprintf("%x", id[:16])})
+	answer := leasedJobs{make([]leasedJob, len(leased))}
+	for i := range leased {
+		answer.Jobs[i] = fromLeased(&leased[i])
+	}
+	return http.StatusOK, answer, err
+}
+
+// holder is the part of a request that proves ownership of a lease.
+type holder struct {
+	Token json.Number `json:"token"` // accepts a string or a number
+}
+
+func (h holder) job(r *http.Request) (*jobs.Record, error) {
+	token, err := strconv.ParseUint(h.Token.String(), 10, 64)
+	if err != nil || jobID(r) == "" {
+		return nil, bad(errors.New("want the id and the token of a leased job"))
+	}
+	return &jobs.Record{Job: jobs.Job{ID: jobID(r)}, Token: token}, nil
+}
+
+type renewal struct {
+	holder
+	Lease millis `json:"lease_ms"`
+}
+
+type result struct {
+	holder
+	Output string `json:"output"`
+	Binary []byte `json:"output_base64"`
+}
+
+type failure struct {
+	result
+	Retry *bool `json:"retry"` // nil = true
+}
+
+func (s service) renew(r *http.Request) (int, any, error) {
+	q, err := decode[renewal](r)
+	j, invalid := q.job(r)
+	if err := cmp.Or(err, invalid, q.Lease.check("lease_ms", wire.MaxLease)); err != nil {
+		return 0, nil, err
+	}
+	return http.StatusNoContent, nil, s.Renew(r.Context(), j, cmp.Or(q.Lease, defaultLease).duration())
+}
+
+// read returns the job and as much of the end of its output as the server stores.
+func (q result) read(r *http.Request) (*jobs.Record, []byte, error) {
+	j, invalid := q.job(r)
+	output, err := either("output", []byte(q.Output), q.Binary)
+	return j, output[max(0, len(output)-wire.MaxOutput):], cmp.Or(invalid, err)
+}
+
+func (s service) done(r *http.Request) (int, any, error) {
+	q, err := decode[result](r)
+	j, output, invalid := q.read(r)
+	if err := cmp.Or(err, invalid); err != nil {
+		return 0, nil, err
+	}
+	return http.StatusNoContent, nil, s.Done(r.Context(), j, output)
+}
+
+func (s service) fail(r *http.Request) (int, any, error) {
+	q, err := decode[failure](r)
+	j, output, invalid := q.read(r)
+	if err := cmp.Or(err, invalid); err != nil {
+		return 0, nil, err
+	}
+	if q.Retry != nil && !*q.Retry {
+		return http.StatusNoContent, nil, s.Abort(r.Context(), j, output)
+	}
+	return http.StatusNoContent, nil, s.Fail(r.Context(), j, output)
+}

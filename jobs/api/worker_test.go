@@ -1,0 +1,218 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/procgroup"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// fixture is the API of one node, with a Go client as the witness.
+type fixture struct {
+	t *testing.T
+	c *jobs.Client
+	h http.Handler
+}
+
+func newFixture(t *testing.T) fixture {
+	t.Parallel()
+	c := start(t)
+	return fixture{t, c, New(c)}
+}
+
+func (f fixture) want(status int, method, path, body string) map[string]any {
+	f.t.Helper()
+	got, answer := do(f.t, f.h, method, path, body)
+	require.Equal(f.t, status, got, "%s %s %.100s: %.300v", method, path, body, answer)
+	return answer
+}
+
+func (f fixture) submit(all ...jobs.Job) {
+	for _, j := range all {
+		_, err := f.c.Submit(f.t.Context(), j)
+		require.NoError(f.t, err)
+	}
+}
+
+func (f fixture) lease(body string) (all []map[string]any) {
+	f.t.Helper()
+	for _, j := range f.want(200, "POST", "/leases", body)["jobs"].([]any) {
+		all = append(all, j.(map[string]any))
+	}
+	return all
+}
+
+func (f fixture) await(id string, state jobs.State) (j *jobs.Record) {
+	f.t.Helper()
+	require.Eventually(f.t, func() bool {
+		j, _ = f.c.Get(f.t.Context(), id)
+		return j != nil && j.State == state
+	}, time.Minute, 10*time.Millisecond, "%q is %s", id, state)
+	return j
+}
+
+// poll starts a long poll and delivers its response body.
+func (f fixture) poll(ctx context.Context, bodies chan<- string, fields string) {
+	go func() {
+		w := httptest.NewRecorder()
+		f.h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "POST", "/leases", strings.NewReader(`{"wait_ms":60000,`+fields+`}`)))
+		bodies <- w.Body.String()
+	}()
+}
+
+func TestABinaryJobIsLeasedRenewedAndCompleted(t *testing.T) {
+	f := newFixture(t)
+	payload := bytes.Repeat([]byte{0xff, 0}, wire.MaxPayload/2)
+	encoded := base64.StdEncoding.EncodeToString(payload)
+	f.want(201, "POST", "/jobs", "\ufeff"+`{"id":"a","payload_base64":"`+encoded+`"}`)
+	j := f.lease(`{"worker":"w"}`)[0]
+	require.True(t, encoded == j["payload_base64"])
+	running := f.await("a", jobs.Running)
+	require.True(t, bytes.Equal(payload, running.Payload))
+	require.Equal(t, fmt.Sprint(running.Token), j["token"])
+
+	token := fmt.Sprintf(`{"token":%q`, j["token"])
+	f.want(204, "POST", "/jobs/a/renew", token+`,"lease_ms":7200000}`)
+	require.Greater(t, time.Until(f.await("a", jobs.Running).Until), time.Hour)
+	for _, verb := range []string{"renew", "done", "fail"} {
+		f.want(409, "POST", "/jobs/a/"+verb, `{"token":"9007199254740993"}`)
+	}
+	for range 2 {
+		f.want(204, "POST", "/job/done?id=a", token+`,"output_base64":"/wA="}`)
+	}
+	require.Equal(t, []byte{0xff, 0}, f.await("a", jobs.Done).Output)
+	require.Equal(t, "/wA=", f.want(200, "GET", "/jobs/a", "")["output_base64"])
+}
+
+func TestTokensKeepAll64Bits(t *testing.T) {
+	b, err := json.Marshal(fromLeased(&jobs.Record{Token: math.MaxUint64}))
+	require.NoError(t, err)
+	require.Contains(t, string(b), `"token":"18446744073709551615"`)
+	var h holder
+	require.NoError(t, json.Unmarshal(b, &h))
+	j, err := h.job(httptest.NewRequestWithContext(t.Context(), "POST", "/job/done?id=a", nil))
+	require.NoError(t, err)
+	require.Equal(t, uint64(math.MaxUint64), j.Token)
+}
+
+func TestAFailedRunIsRetriedUnlessTheWorkerForbidsIt(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "default", Backoff: time.Millisecond})
+	for _, rest := range []string{``, `,"retry":false,"output":"` + strings.Repeat("x", wire.MaxOutput) + `end"`} {
+		f.want(204, "POST", "/jobs/a/fail", fmt.Sprintf(`{"token":%q%s}`, f.lease(`{"wait_ms":60000}`)[0]["token"], rest))
+	}
+	j := f.await("a", jobs.Failed)
+	require.Equal(t, 2, j.Runs)
+	require.True(t, bytes.HasSuffix(j.Output, []byte("xend")))
+}
+
+func TestARequestIDMakesALeaseIdempotentForItsWorker(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 1}, jobs.Job{ID: "b", Queue: "default"})
+	first := f.lease(`{"worker":"w","request_id":"1"}`)
+	f.h = New(f.c) // another API process
+	require.Equal(t, first, f.lease(`{"worker":"w","request_id":"1"}`))
+	require.Equal(t, "b", f.lease(`{"worker":"other","request_id":"1"}`)[0]["id"])
+}
+
+func TestARepeatedLongPollReplacesTheFirstAndServesSeveralQueues(t *testing.T) {
+	f := newFixture(t)
+	bodies := make(chan string, 2)
+	for range 2 {
+		f.poll(t.Context(), bodies, `"queues":["p","q"],"request_id":"1"`)
+	}
+	require.JSONEq(t, `{"jobs":[]}`, <-bodies)
+	f.want(201, "POST", "/jobs", `{"id":"a","queue":"q"}`)
+	require.Contains(t, <-bodies, `"id":"a"`)
+}
+
+func TestNothingIsLeasedToAClientThatHasLeft(t *testing.T) {
+	f := newFixture(t)
+	s := httptest.NewServer(f.h)
+	defer s.Close()
+	impatient := http.Client{Timeout: 300 * time.Millisecond}
+	_, err := impatient.Post(s.URL+"/leases", "", strings.NewReader(`{"worker":"gone","wait_ms":60000,"lease_ms":3600000}`))
+	require.Error(t, err)
+	began := time.Now()
+	s.Close() // waits for the handler
+	require.Less(t, time.Since(began), 45*time.Second)
+	require.Empty(t, f.lease(`{"wait_ms":1200}`))
+	f.submit(jobs.Job{ID: "a", Queue: "default"})
+	require.Equal(t, 1.0, f.lease(`{}`)[0]["runs"])
+}
+
+func TestDrainingEndsLongPolls(t *testing.T) {
+	f := newFixture(t)
+	drain, bodies := make(chan struct{}), make(chan string, 1)
+	f.poll(WithDrain(t.Context(), drain), bodies, `"queue":"q"`)
+	close(drain)
+	select {
+	case body := <-bodies:
+		require.JSONEq(t, `{"jobs":[]}`, body)
+	case <-time.After(45 * time.Second):
+		t.Fatal("the poll continues")
+	}
+}
+
+func TestLeaseRequestsBeyondTheLimitAreRefused(t *testing.T) {
+	l := newLeaser(nil)
+	var end func()
+	for i := range maxPolls {
+		var err error
+		_, end, err = l.begin(t.Context(), fmt.Sprint(i))
+		require.NoError(t, err)
+	}
+	_, _, err := l.begin(t.Context(), "more")
+	require.Equal(t, http.StatusTooManyRequests, statusOf(err))
+	end()
+	_, _, err = l.begin(t.Context(), "more")
+	require.NoError(t, err)
+}
+
+func TestThePythonExampleWorks(t *testing.T) {
+	python, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip("python3 is not installed")
+	}
+	f := newFixture(t)
+	lose := make(chan struct{}, 1)
+	lose <- struct{}{}
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-lose: // the first lease runs, but its response is lost
+			f.h.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		default:
+			f.h.ServeHTTP(w, r)
+		}
+	}))
+	defer s.Close()
+	f.submit(jobs.Job{ID: "../\xff", Queue: "p", Tries: 1, Payload: []byte("grün")}, jobs.Job{ID: "binary", Queue: "q", Payload: []byte{0xff}})
+	ctx, cancel := context.WithCancel(t.Context())
+	output := make(chan []byte)
+	go func() {
+		b, _ := procgroup.Command{Args: []string{python, "example/worker.py", s.URL, "p", "q"}, Env: append(os.Environ(), "no_proxy=*"), MaxOutput: 4096}.Run(ctx)
+		output <- b
+	}()
+	defer func() {
+		cancel()
+		t.Logf("%s", <-output)
+	}()
+	require.Equal(t, "GRÜN", string(f.await("../\xff", jobs.Done).Output))
+	require.Equal(t, 1, f.await("binary", jobs.Failed).Runs)
+}
