@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,26 +34,29 @@ func workCommand(s std) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "work [flags] -- COMMAND [ARG]...",
 		Short: "Run a command for each job",
-		Long: `Run a command for each job of a queue.
+		Long: `Run a command for each job of one or more queues. Queues are served round-robin; priorities apply within a queue.
 
 The payload is the command's standard input. JOBD_ID, JOBD_QUEUE and JOBD_RUN (1 for the first run) identify the job.
 JOBD_TOKEN is a fencing token that increases with each run; use it to reject stale writes. Exit code 0 completes the job,
-even if background processes remain. Any other code retries it after a backoff, until it has no tries left. The last
-64 KiB of output are stored with the job.
+even if background processes remain. A --no-retry-exit-code fails it at once. Any other code, or a timeout, retries it
+after a backoff, until it has no tries left. The last 64 KiB of output are stored with the job.
 
-If a worker dies, its jobs run again when their --lease expires, so commands should be idempotent. When a job is canceled,
-its lease is lost or the worker is killed, the command's process group gets SIGTERM, then SIGKILL after 10 s.
+If a worker dies, its jobs run again when their --lease expires, so commands should be idempotent. When a job times out or
+is canceled, its lease is lost or the worker is killed, the command's process group gets SIGTERM, then SIGKILL after 10 s.
 
 On SIGINT or SIGTERM the worker stops asking for jobs. It finishes the lease request in flight (up to about 1 s, or 5 s
 during an outage), runs any jobs that it returns, and exits once a leader has all results. A second signal, or SIGHUP, aborts:
 the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed.`,
 		Example: `  jobd work --queue mail -- ./send-mail
+  jobd work --queue mail --queue sms --timeout 5m --no-retry-exit-code 65 -- ./notify
   jobd work --parallel 4 -- sh -c 'jq -r .url | xargs curl -fsS'`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	where := to(c)
 	fs := c.Flags()
-	fs.StringVar(&w.Queue, "queue", "default", "`NAME` of the queue")
+	fs.StringArrayVar(&w.Queues, "queue", []string{"default"}, "`NAME` of a queue; repeat the flag to serve several")
+	fs.DurationVar(&w.Timeout, "timeout", 0, "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
+	noRetry := fs.IntSlice("no-retry-exit-code", nil, "exit `CODES` that fail a job without further retries, separated by commas")
 	fs.StringVar(&w.Name, "name", "", "`NAME` by which this worker is listed (default host name and process id)")
 	fs.IntVar(&w.Parallel, "parallel", 1, "run up to `N` commands at a time")
 	fs.DurationVar(&w.Lease, "lease", 30*time.Second, "how long after the death of this worker another one gets its jobs")
@@ -62,15 +67,25 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 		if _, err := exec.LookPath(args[0]); err != nil {
 			return err
 		}
-		w.Info = strings.Join(args, " ")
-		w.Info = w.Info[:min(len(w.Info), wire.MaxInfo)]
-		return runWorker(c.Context(), w, args, s)
+		for _, code := range *noRetry {
+			if code < 1 || code > 255 {
+				return fmt.Errorf("--no-retry-exit-code is %d: want 1 to 255", code)
+			}
+		}
+		for _, name := range w.Queues {
+			if strings.Contains(name, ",") {
+				fmt.Fprintf(s.err, "jobd: serving one queue named %q; repeat --queue to serve several\n", name)
+			}
+		}
+		w.Info = filepath.Base(args[0]) // the arguments may hold secrets
+		w.Grace = 2 * stopGrace         // a timed-out run keeps its slot until its process group is gone
+		return runWorker(c.Context(), w, args, *noRetry, s)
 	}
 	return c
 }
 
 // runWorker runs args for each job. It drains on the first signal and aborts on the second.
-func runWorker(ctx context.Context, w jobs.Worker, args []string, s std) error {
+func runWorker(ctx context.Context, w jobs.Worker, args []string, noRetry []int, s std) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup
@@ -86,7 +101,7 @@ func runWorker(ctx context.Context, w jobs.Worker, args []string, s std) error {
 		ctx, stop := context.WithCancelCause(running)
 		defer stop(nil)
 		defer context.AfterFunc(lease, func() { stop(context.Cause(lease)) })()
-		return runJob(ctx, command, j, s)
+		return runJob(ctx, command, j, noRetry, s)
 	}
 	leasing, drain := context.WithCancel(ctx)
 	defer drain()
@@ -122,13 +137,16 @@ func reraise(sig os.Signal) {
 }
 
 // runJob runs the command for one job, prints the outcome and returns the end of its output.
-func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, s std) ([]byte, error) {
+func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, noRetry []int, s std) ([]byte, error) {
 	id := strings.ReplaceAll(j.ID, "\x00", `\x00`) // an environment variable cannot hold NUL
 	command.Env = append(os.Environ(), "JOBD_ID="+id, "JOBD_QUEUE="+j.Queue,
 		fmt.Sprint("JOBD_RUN=", j.Runs), fmt.Sprint("JOBD_TOKEN=", j.Token))
 	command.Stdin = j.Payload
 	began := time.Now()
 	output, err := command.Run(ctx)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && slices.Contains(noRetry, exit.ExitCode()) {
+		err = fmt.Errorf("%w: %w", err, jobs.ErrDoNotRetry)
+	}
 	how := "done"
 	if err != nil {
 		how = fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)

@@ -106,3 +106,41 @@ func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 		})
 	}
 }
+
+func TestAWorkerServesSeveralQueuesHonorsExitCodesAndHidesItsArguments(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, time.Second)
+	c := cluster.connect()
+	cluster.role("work", "--queue", "p", "--queue", "q,r", "--no-retry-exit-code", "64,65", "--", "sh", "-c", "exit $(cat)", "hunter2")
+	require.Eventually(t, func() bool {
+		s, _ := c.Stats(t.Context())
+		return len(s.Members) == 1 && s.Members[0].Info == "sh"
+	}, time.Minute, 10*time.Millisecond)
+	job := wire.Job{ID: "final", Queue: "p", Payload: []byte("65"), Tries: 2, Backoff: time.Millisecond}
+	j := runToEnd(t, c, job)
+	require.Equal(t, wire.Failed, j.State)
+	require.Equal(t, 1, j.Runs)
+	job.ID, job.Queue, job.Payload = "retried", "q,r", []byte("1")
+	require.Equal(t, 2, runToEnd(t, c, job).Runs)
+}
+
+func TestATimeoutEndsTheProcessGroup(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, time.Second)
+	c := cluster.connect()
+	for flag, own := range map[string]time.Duration{"500ms": 0, "1h": 500 * time.Millisecond} {
+		fifo := filepath.Join(t.TempDir(), "fifo")
+		require.NoError(t, unix.Mkfifo(fifo, 0o600))
+		fd, err := unix.Open(fifo, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+		require.NoError(t, err)
+		defer unix.Close(fd)
+		cluster.role("work", "--queue", flag, "--timeout", flag, "--", "sh", "-c", `sleep 100 >"$0" & wait`, fifo)
+		j := runToEnd(t, c, wire.Job{ID: flag, Queue: flag, Tries: 1, Timeout: own})
+		require.Equal(t, wire.Failed, j.State)
+		require.Contains(t, string(j.Output), "timed out")
+		await(t, "the child no longer holds the pipe open", func() bool {
+			n, err := unix.Read(fd, make([]byte, 1))
+			return n == 0 && err == nil
+		})
+	}
+}
