@@ -34,9 +34,11 @@ func apiCommand(s std) *cobra.Command {
 	var f apiFlags
 	c := &cobra.Command{
 		Use:   "api [flags]",
-		Short: "Serve HTTP, and a page with queues, workers and failed jobs",
-		Long: `Serve HTTP: submit, get, list, cancel and retry jobs, described by GET /openapi.json, and a page for people at /.
-While there is no primary the answer is 503 with Retry-After, at once.
+		Short: "Serve the HTTP API and the web page",
+		Long: `Serve the HTTP API and the web page.
+
+The API submits and manages jobs, and lets workers in any language lease them. GET /openapi.json describes it. The page
+at / shows queues, workers and jobs. Without a leader, requests fail with 503; at a limit, submits fail with 429.
 
 Without --token-file, any local client has full access, and the Host header must be localhost, a loopback address or an
 --allow-host name. With it, requests need "Authorization: Bearer TOKEN"; in a browser, enter the token as the password
@@ -45,7 +47,9 @@ with any user name. Listening beyond loopback requires both a token and TLS.
 GET /healthz (the process is up) and GET /readyz (the primary answers) need no token. On SIGINT or SIGTERM, requests in
 progress get 5 s to finish.`,
 		Example: `  jobd api
-  curl -d '{"id":"mail-1", "queue":"mail", "payload":{"to":"ann"}}' http://127.0.0.1:8080/jobs`,
+  curl -d '{"id":"mail-1", "queue":"mail", "payload":{"to":"ann"}}' http://127.0.0.1:8080/jobs
+  curl -d '{"queues":["mail"], "wait_ms":20000}' http://127.0.0.1:8080/leases
+  curl -d '{"token":"TOKEN OF THE LEASE"}' http://127.0.0.1:8080/jobs/mail-1/done`,
 		Args: cobra.NoArgs,
 	}
 	where := to(c)
@@ -71,6 +75,7 @@ progress get 5 s to finish.`,
 
 func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	o.FailFast, o.MaxOutage = true, 5*time.Second // the latter for a server that is there and busy
+	o.Member = jobs.NewMember("api")
 	client, err := jobs.New(o)
 	if err != nil {
 		return err
@@ -80,6 +85,7 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	if err != nil {
 		return err
 	}
+	srv.BaseContext = func(net.Listener) context.Context { return api.WithDrain(context.Background(), ctx.Done()) }
 	l, err := net.Listen("tcp", srv.Addr)
 	if err != nil {
 		return err

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+)
+
+// controlCommands returns the commands that manage jobs and queues. Each needs a subcommand, so
+// that its name alone, as in "jobd queue", remains a valid data directory.
+func controlCommands(args []string, s std) []*cobra.Command {
+	return slices.DeleteFunc([]*cobra.Command{
+		commandGroup("job", "Submit, get, list, retry and cancel jobs",
+			jobSubmitCommand(s), jobGetCommand(s), jobListCommand(s), jobRetryCommand(s), jobCancelCommand(s)),
+		commandGroup("queue", "List, pause and resume queues", queueListCommand(s), queuePauseCommand(s), queueResumeCommand(s)),
+		commandGroup("retention", "Get and set how long finished jobs are kept", retentionGetCommand(s), retentionSetCommand(s)),
+	}, func(c *cobra.Command) bool { return slices.Equal(args, []string{c.Name()}) })
+}
+
+func commandGroup(name, short string, commands ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use: name + " COMMAND", Short: fmt.Sprintf("%s (jobd %s -h)", short, name), Long: short + ".", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(commands...)
+	return c
+}
+
+// clientAction is the body of a command that talks to the cluster.
+type clientAction func(ctx context.Context, client *jobs.Client, args []string) error
+
+// withClient adds --to to c and makes it run action.
+func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
+	where := to(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		o, err := connection(*where, s)
+		if err != nil {
+			return err
+		}
+		o.MaxOutage, o.Logger = leaderWait, nil
+		client, err := jobs.New(o)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return action(c.Context(), client, args)
+	}
+	return c
+}
+
+var errNoSuchJob = errors.New("no such job; its retention may have passed (see jobd retention get)")
+
+// forEachArg applies change to every argument, even after an error, and prints the successes.
+func forEachArg(s std, past string, change func(*jobs.Client, context.Context, string) error) clientAction {
+	return func(ctx context.Context, client *jobs.Client, args []string) error {
+		var errs []error
+		for _, arg := range args {
+			err := change(client, ctx, arg)
+			if errors.Is(err, jobs.ErrNotFound) {
+				err = errNoSuchJob
+			}
+			if err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", text.Terminal(arg), err))
+			} else {
+				fmt.Fprintln(s.out, past, text.Terminal(arg))
+			}
+		}
+		return errors.Join(errs...)
+	}
+}
+
+func queueListCommand(s std) *cobra.Command {
+	return withClient(s, &cobra.Command{
+		Use: "list", Short: "Show each queue's state and job counts", Example: "  jobd queue list", Args: cobra.NoArgs,
+	}, func(ctx context.Context, client *jobs.Client, _ []string) error {
+		stats, err := client.Stats(ctx)
+		if err != nil {
+			return err
+		}
+		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "QUEUE\tSTATE\tWAITING\tDELAYED\tRUNNING\tFAILED\tDONE")
+		for _, q := range stats.Queues {
+			state := "active"
+			if _, paused := slices.BinarySearch(stats.Paused, q.Name); paused {
+				state = "paused"
+			}
+			fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\n", text.Terminal(q.Name), state, q.Waiting, q.Delayed, q.Running, q.Failed, q.Done)
+		}
+		return table.Flush()
+	})
+}
+
+func queuePauseCommand(s std) *cobra.Command {
+	return withClient(s, &cobra.Command{
+		Use:   "pause QUEUE...",
+		Short: "Stop leasing jobs to workers",
+		Long: `Stop leasing the jobs of these queues to workers. Submits are still accepted, and running jobs finish.
+A pause survives restarts and failovers. The queue need not exist yet.`,
+		Example: "  jobd queue pause mail",
+		Args:    cobra.MinimumNArgs(1),
+	}, forEachArg(s, "paused", (*jobs.Client).Pause))
+}
+
+func queueResumeCommand(s std) *cobra.Command {
+	return withClient(s, &cobra.Command{
+		Use: "resume QUEUE...", Short: "Resume paused queues", Example: "  jobd queue resume mail", Args: cobra.MinimumNArgs(1),
+	}, forEachArg(s, "resumed", (*jobs.Client).Resume))
+}

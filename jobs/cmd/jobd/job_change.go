@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func jobSubmitCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "submit [PAYLOAD]",
+		Short:   "Submit one job",
+		Long:    "Submit one job and print its id. With --id the command is idempotent. To submit a file of jobs, use jobsub.",
+		Example: `  jobd job submit --queue mail --id mail-1 --timeout 5m '{"to":"ann"}'`,
+		Args:    cobra.MaximumNArgs(1),
+	}
+	var j jobs.Job
+	fs := c.Flags()
+	fs.StringVar(&j.ID, "id", "", "`ID` of the job (default random)")
+	fs.StringVar(&j.Queue, "queue", "default", "`NAME` of the queue")
+	fs.IntVar(&j.Priority, "priority", 0, "-1000 to 1000; higher priorities run first")
+	fs.IntVar(&j.Tries, "tries", wire.DefaultTries, "maximum number of runs")
+	fs.DurationVar(&j.Backoff, "backoff", wire.DefaultBackoff, "delay before the first retry; doubles with each further one")
+	fs.DurationVar(&j.Timeout, "timeout", 0, "fail a run that takes longer (default no limit)")
+	delay := fs.Duration("delay", 0, "wait this long before the first run")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
+		if len(args) > 0 {
+			j.Payload = []byte(args[0])
+		}
+		if *delay != 0 {
+			j.Due = time.Now().Add(*delay)
+		}
+		submitted, err := client.Submit(ctx, j)
+		if err != nil {
+			return fmt.Errorf("%s: %w", text.Terminal(submitted.ID), err)
+		}
+		if submitted.Existed {
+			fmt.Fprintln(s.err, "jobd: the job already exists and is unchanged")
+		}
+		_, err = fmt.Fprintln(s.out, text.Terminal(submitted.ID))
+		return err
+	})
+}
+
+func jobRetryCommand(s std) *cobra.Command {
+	return withSelection(s, &cobra.Command{
+		Use:     "retry {ID... | --queue NAME | --all}",
+		Short:   "Retry failed jobs",
+		Long:    "Retry failed jobs: by id, in one queue, or in all queues. Each job gets all its tries again.",
+		Example: "  jobd job retry mail-1 mail-2\n  jobd job retry --queue mail",
+	}, new(jobs.Filter), "retried", (*jobs.Client).Retry, (*jobs.Client).RetryAll)
+}
+
+func jobCancelCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "cancel {ID... | --queue NAME | --all}",
+		Short: "Cancel jobs",
+		Long: `Cancel jobs: by id, in one queue, or in all queues. A canceled job cannot be retried.
+A running job stops when its worker next renews the lease.`,
+		Example: "  jobd job cancel mail-1\n  jobd job cancel --queue mail --state failed",
+	}
+	var f jobs.Filter
+	c.Flags().StringVar((*string)(&f.State), "state", "", "with --queue or --all: waiting, running or failed (default waiting and running)")
+	return withSelection(s, c, &f, "canceled", (*jobs.Client).Cancel, (*jobs.Client).CancelAll)
+}
+
+// withSelection makes c change the jobs that its arguments name, or else those that match f.
+func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
+	one func(*jobs.Client, context.Context, string) error, many func(*jobs.Client, context.Context, jobs.Filter) (int, error),
+) *cobra.Command {
+	c.Flags().StringVar(&f.Queue, "queue", "", "select the jobs of the queue `NAME`")
+	all := c.Flags().Bool("all", false, "select the jobs of all queues, unless --queue names one")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, ids []string) error {
+		switch bulk := *all || f.Queue != ""; {
+		case c.Flags().Changed("queue") && f.Queue == "": // an unset shell variable must not select all queues
+			return errors.New("--queue is empty")
+		case bulk == (len(ids) > 0):
+			return errors.New("want either job ids, or --queue or --all")
+		case !bulk && f.State != "":
+			return errors.New("--state needs --queue or --all instead of job ids")
+		case !bulk:
+			return forEachArg(s, past, one)(ctx, client, ids)
+		}
+		n, err := many(client, ctx, *f)
+		if n == 1 {
+			fmt.Fprintln(s.out, past, "1 job")
+		} else if n > 0 || err == nil {
+			fmt.Fprintln(s.out, past, n, "jobs")
+		}
+		return err
+	})
+}

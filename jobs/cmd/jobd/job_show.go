@@ -1,0 +1,117 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/api"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func jobGetCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "get ID",
+		Short:   "Show a job's state, payload and output",
+		Example: "  jobd job get mail-1\n  jobd job get mail-1 --json | jq -r .output",
+		Args:    cobra.ExactArgs(1),
+	}
+	asJSON := c.Flags().Bool("json", false, "print the JSON object of the HTTP API")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
+		j, err := client.Get(ctx, args[0])
+		switch {
+		case err != nil:
+			return err
+		case j == nil:
+			return fmt.Errorf("%s: %w", text.Terminal(args[0]), errNoSuchJob)
+		case *asJSON:
+			return api.WriteJob(s.out, j)
+		}
+		return printJob(s.out, j)
+	})
+}
+
+func printJob(w io.Writer, j *jobs.Record) error {
+	var b bytes.Buffer
+	field := func(name, value string) {
+		for line := range strings.Lines(value) {
+			fmt.Fprintf(&b, "%-10s%s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
+			name = ""
+		}
+	}
+	field("id:", text.Terminal(j.ID))
+	field("queue:", text.Terminal(j.Queue))
+	field("state:", string(j.State))
+	field("runs:", fmt.Sprint(j.Runs, " of ", j.Tries))
+	field("priority:", fmt.Sprint(j.Priority))
+	if !j.Due.IsZero() {
+		field("due:", j.Due.Format(time.RFC3339))
+	}
+	if j.Timeout != 0 {
+		field("timeout:", j.Timeout.String())
+	}
+	field("worker:", text.Terminal(j.Worker))
+	field("payload:", string(j.Payload))
+	field("output:", string(j.Output))
+	_, err := b.WriteTo(w)
+	return err
+}
+
+func jobListCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "list",
+		Short:   "List jobs, oldest first",
+		Example: "  jobd job list --state failed\n  jobd job list --queue mail --limit 20 --json",
+		Args:    cobra.NoArgs,
+	}
+	q := jobs.Query{Count: wire.MaxCount}
+	fs := c.Flags()
+	fs.StringVar(&q.Queue, "queue", "", "only jobs of the queue `NAME`")
+	fs.StringVar((*string)(&q.State), "state", "", "only jobs that are waiting, running, done, failed or canceled")
+	limit := fs.Uint("limit", 0, "stop after `N` jobs (default all)")
+	fs.BoolVar(&q.Full, "json", false, "print one JSON object per line, with payload and output")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, _ []string) error {
+		if *limit > 0 {
+			q.Count = int(min(*limit, wire.MaxCount))
+		}
+		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
+		if !q.Full {
+			fmt.Fprintln(table, "ID\tQUEUE\tSTATE\tRUNS\tLAST OUTPUT")
+		}
+		var n uint
+		for j, err := range client.All(ctx, q) {
+			if err != nil {
+				return err
+			}
+			if n++; q.Full {
+				err = api.WriteJob(s.out, &j)
+			} else {
+				printJobRow(table, &j)
+				if n%wire.MaxCount == 0 { // bounds the table's buffer
+					err = table.Flush()
+				}
+			}
+			if err != nil {
+				return err
+			}
+			if n == *limit {
+				break
+			}
+		}
+		return table.Flush()
+	})
+}
+
+func printJobRow(w io.Writer, j *jobs.Record) {
+	output := strings.TrimSpace(string(j.Output))
+	fmt.Fprintf(w, "%s\t%s\t%s\t%d/%d\t%s\n", text.Terminal(j.ID), text.Terminal(j.Queue), j.State, j.Runs, j.Tries,
+		text.Terminal(output[strings.LastIndexByte(output, '\n')+1:]))
+}

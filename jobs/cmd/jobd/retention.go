@@ -1,0 +1,87 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func retentionGetCommand(s std) *cobra.Command {
+	return withClient(s, &cobra.Command{
+		Use: "get", Short: "Show how long finished jobs are kept", Example: "  jobd retention get", Args: cobra.NoArgs,
+	}, func(ctx context.Context, client *jobs.Client, _ []string) error {
+		return printRetention(ctx, client, s)
+	})
+}
+
+func retentionSetCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "set",
+		Short: "Change how long finished jobs are kept",
+		Long: `Change how long finished jobs are kept, from 15m to 366d. Until then a job can be looked up, and its id is deduplicated.
+
+The setting is stored in the cluster and applies to existing jobs too, so shortening it deletes older ones.`,
+		Example: "  jobd retention set --done 36h --failed 30d",
+		Args:    cobra.NoArgs,
+	}
+	var r jobs.Retention
+	c.Flags().Var((*retentionValue)(&r.Done), "done", "retention of done and canceled jobs; initially 15m")
+	c.Flags().Var((*retentionValue)(&r.Failed), "failed", "retention of failed jobs; initially 7d")
+	c.MarkFlagsOneRequired("done", "failed")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, _ []string) error {
+		if err := client.SetRetention(ctx, r); err != nil {
+			return err
+		}
+		return printRetention(ctx, client, s)
+	})
+}
+
+func printRetention(ctx context.Context, client *jobs.Client, s std) error {
+	stats, err := client.Stats(ctx)
+	if err != nil {
+		return err
+	}
+	r := stats.Retention // zero from an older server
+	_, err = fmt.Fprintf(s.out, "done:    %v\nfailed:  %v\n",
+		retentionValue(cmp.Or(r.Done, wire.Keep)), retentionValue(cmp.Or(r.Failed, wire.KeepFailed)))
+	return err
+}
+
+// retentionValue is a duration flag that also accepts whole days, such as 7d.
+type retentionValue time.Duration
+
+func (retentionValue) Type() string { return "duration" }
+
+func (v retentionValue) String() string {
+	switch d := time.Duration(v); {
+	case d == 0:
+		return ""
+	case d%(24*time.Hour) == 0:
+		return fmt.Sprintf("%dd", d/(24*time.Hour))
+	default:
+		return d.String()
+	}
+}
+
+func (v *retentionValue) Set(s string) error {
+	if number, ok := strings.CutSuffix(s, "d"); ok {
+		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
+			s = fmt.Sprintf("%dh", 24*days)
+		}
+	}
+	d, err := time.ParseDuration(s)
+	if err != nil || d < wire.Keep || d > wire.MaxKeep {
+		return errors.New("want 15m to 366d, such as 36h or 7d")
+	}
+	*v = retentionValue(d)
+	return nil
+}
