@@ -126,7 +126,7 @@ func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
 	}
 	var config *tls.Config
 	if f.cert != "" || f.key != "" {
-		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+		pair, err := loadKeyPair(f.cert, f.key)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("--tls-cert and --tls-key: %w", err))
 		}

@@ -5,21 +5,21 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 
 	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 const minAPIToken = 16 // bytes
 
 // readAPIToken ignores a byte order mark and surrounding white space.
 func readAPIToken(file string) (string, error) {
-	b, err := os.ReadFile(file)
+	b, err := textfile.Read(file)
 	if err != nil {
 		return "", err
 	}
-	token := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff"))
+	token := strings.TrimSpace(string(b))
 	if len(token) < minAPIToken {
 		return "", fmt.Errorf("%s has %d characters: want at least %d", file, len(token), minAPIToken)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -70,7 +71,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 		o.Addr = o.Peers[f.id-1]
 	}
 	if f.secret != "" {
-		b, err := os.ReadFile(f.secret)
+		b, err := textfile.Read(f.secret)
 		if o.Secret = strings.TrimSpace(string(b)); err == nil && len(o.Secret) < 16 {
 			err = fmt.Errorf("%s has %d characters: want at least 16", f.secret, len(o.Secret))
 		}
@@ -95,13 +96,13 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 }
 
 func (f *flags) tls() (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+	pair, err := loadKeyPair(f.cert, f.key)
 	if err != nil {
 		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
 	c := &tls.Config{Certificates: []tls.Certificate{pair}}
 	if f.ca != "" {
-		b, err := os.ReadFile(f.ca)
+		b, err := textfile.Read(f.ca)
 		if c.RootCAs = x509.NewCertPool(); err == nil && !c.RootCAs.AppendCertsFromPEM(b) {
 			err = errors.New("it has no certificate")
 		}
@@ -110,4 +111,14 @@ func (f *flags) tls() (*tls.Config, error) {
 		}
 	}
 	return c, nil
+}
+
+// loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, certErr := textfile.Read(certFile)
+	key, keyErr := textfile.Read(keyFile)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
