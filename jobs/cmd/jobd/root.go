@@ -33,6 +33,7 @@ func run(args []string, s std) int {
 	root.AddCommand(workCommand(s), scheduleCommand(s), apiCommand(s))
 	if !namesDirectory(args) {
 		root.AddCommand(memberCommand(s), backupCommand(s), recoverCommand(s))
+		root.AddCommand(controlCommands(args, s)...)
 	}
 	root.SetArgs(args)
 	root.SetOut(s.out)
