@@ -22,6 +22,7 @@ func (s *State) resume(now int64) {
 		}
 	}
 	heap.Init(&s.timers)
+	s.shiftDeadlines(now)
 	if gap < -clockSkew {
 		s.rewound = max(s.rewound, s.now+clockSkew)
 	}

@@ -24,10 +24,11 @@ type job struct {
 	spoken          uint64 // the token whose DONE or FAIL was the last one taken
 	hash            uint64 // of queue and payload
 	due             int64
-	at              int64 // when its timer ends; in its queue, since when it is there
-	seen            int64 // the later of its SINCE and its end; 0 in version 1
-	backoff         int32 // in milliseconds
-	place           int32 // in that line
+	at              int64  // when its timer ends; in its queue, since when it is there
+	seen            int64  // the later of its SINCE and its end; 0 in version 1
+	backoff         int32  // in milliseconds
+	timeout         uint32 // of a run, in milliseconds
+	place           int32  // in that line
 	priority        int16
 	runs, tries     int16
 	state           state
@@ -54,7 +55,7 @@ func newJob(r *wire.Record) *job {
 	return &job{
 		id: r.ID, worker: r.Worker, payload: r.Payload, output: r.Output, index: r.Index, token: r.Token,
 		due: wire.Millis(r.Due), backoff: int32(r.Backoff.Milliseconds()), priority: int16(r.Priority),
-		runs: int16(r.Runs), tries: int16(r.Tries),
+		runs: int16(r.Runs), tries: int16(r.Tries), timeout: uint32(r.Timeout.Milliseconds()),
 	}
 }
 
@@ -63,7 +64,7 @@ func (j *job) record() wire.Record {
 	r := wire.Record{
 		Job: wire.Job{
 			ID: j.id, Queue: j.queue.Name, Payload: j.payload, Priority: int(j.priority), Due: moment(j.due), Tries: int(j.tries),
-			Backoff: time.Duration(j.backoff) * time.Millisecond,
+			Backoff: duration(int64(j.backoff)), Timeout: duration(int64(j.timeout)),
 		},
 		State: names[j.state], Index: j.index, Token: j.token, Runs: int(j.runs), Worker: j.worker, Output: j.output,
 	}
@@ -93,6 +94,7 @@ type queue struct {
 	wire.Queue // Waiting counts the delayed ones, too
 	ready      line
 	jobs       int
+	served     uint64 // the token of its latest lease; 0 before version 3
 }
 
 func (q *queue) count(s state, by int) {

@@ -18,14 +18,23 @@ type grant struct {
 // Granted reports whether a LEASE with this id would be answered with its earlier result.
 func (s *State) Granted(id string) bool { return s.grants[id] != nil }
 
-func (s *State) lease(q wire.LeaseOnce) (leased []wire.Record) {
+func (s *State) lease(q wire.LeaseNext) (leased []wire.Record) {
 	if g := s.grants[q.ID]; g != nil {
 		return s.replay(g, q.For)
 	}
-	from := s.queues[q.Queue]
-	for size := 0; from != nil && len(leased) < q.Count && len(from.ready.jobs) > 0 && size < maxLeased; {
+	if q.Finish != nil && s.entryLeased >= maxLeased { // many of these can share an entry
+		return nil
+	}
+	for size := 0; len(leased) < q.Count && size < maxLeased; {
+		from := s.nextQueue(&q)
+		if from == nil {
+			break
+		}
 		j := from.ready.jobs[0]
 		s.last++
+		if s.version >= 3 {
+			from.served = s.last
+		}
 		j.token, j.worker = s.last, q.Worker
 		if !j.unconfirmed {
 			j.runs++
@@ -33,11 +42,31 @@ func (s *State) lease(q wire.LeaseOnce) (leased []wire.Record) {
 		j.unconfirmed = q.Confirm && j.runs >= j.tries
 		s.detach(j)
 		s.attach(j, q.ID)
+		s.startRun(j, q.Timeout.Milliseconds())
 		s.hold(j, q.For)
 		leased = append(leased, j.record())
 		size += len(j.payload)
+		s.entryLeased += len(j.payload)
 	}
 	return leased
+}
+
+// nextQueue returns the least recently served of the request's queues that have a job ready, or nil.
+func (s *State) nextQueue(q *wire.LeaseNext) *queue {
+	next := s.readyQueue(q.Queue)
+	for _, name := range q.Queues {
+		if other := s.readyQueue(name); other != nil && (next == nil || other.served < next.served) {
+			next = other
+		}
+	}
+	return next
+}
+
+func (s *State) readyQueue(name string) *queue {
+	if q := s.queues[name]; q != nil && len(q.ready.jobs) > 0 && !s.paused[name] {
+		return q
+	}
+	return nil
 }
 
 // replay answers a LEASE whose reply was lost. Its jobs have not run, so their leases start anew,
@@ -50,6 +79,7 @@ func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
 		return 1
 	})
 	for _, j := range g.jobs {
+		s.restartRun(j)
 		s.hold(j, d)
 		leased = append(leased, j.record())
 	}
@@ -67,7 +97,9 @@ func (s *State) attach(j *job, id string) {
 	j.grant.jobs = append(j.grant.jobs, j)
 }
 
+// detach drops the deadline and the grant of the job's latest lease.
 func (s *State) detach(j *job) {
+	delete(s.deadlines, j.id)
 	g := j.grant
 	if g == nil {
 		return
@@ -79,15 +111,22 @@ func (s *State) detach(j *job) {
 	}
 }
 
-// hold starts or extends the job's lease.
+// hold starts or extends the job's lease, up to its deadline.
 func (s *State) hold(j *job, d time.Duration) {
-	s.timer(j, running, s.now+d.Milliseconds())
+	until := s.now + d.Milliseconds()
+	if limit, ok := s.deadlines[j.id]; ok {
+		until = min(until, limit.at)
+	}
+	s.timer(j, running, until)
 }
 
 // leased returns the job if the token is its latest, which proves that the worker received it. The
 // lease may have expired: until another worker gets the job, this one may renew or finish it.
 func (s *State) leased(id string, token uint64) (*job, error) {
 	if j := s.jobs[id]; j != nil && token != 0 && j.token == token {
+		if j.unconfirmed {
+			s.restartRun(j)
+		}
 		j.unconfirmed = false
 		return j, nil
 	}
@@ -96,6 +135,9 @@ func (s *State) leased(id string, token uint64) (*job, error) {
 
 func (s *State) renew(q wire.Renew) error {
 	j, err := s.leased(q.ID, q.Token)
+	if err == nil && s.timedOut(j) {
+		return wire.Refuse(wire.Stale, "the run has timed out")
+	}
 	if err == nil {
 		s.hold(j, q.For)
 	}
@@ -106,6 +148,10 @@ func (s *State) renew(q wire.Renew) error {
 func (s *State) expire(j *job) {
 	if j.unconfirmed { // it has not run: the next lease reuses the try
 		s.ready(j)
+		return
+	}
+	if s.timedOut(j) {
+		s.timeOut(j)
 		return
 	}
 	j.queue.Failures++

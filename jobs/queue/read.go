@@ -60,12 +60,9 @@ func (s *State) List(q wire.List) (p wire.Page) {
 func (s *State) Last() uint64 { return s.last }
 
 // Ready reports whether a lease of that queue would get a job.
-func (s *State) Ready(name string) bool {
-	q := s.queues[name]
-	return q != nil && len(q.ready.jobs) > 0
-}
+func (s *State) Ready(name string) bool { return s.readyQueue(name) != nil }
 
-// Queues returns all queues by name.
+// Queues returns the queues that have jobs or are paused, by name.
 func (s *State) Queues() []wire.Queue {
 	all := make([]wire.Queue, 0, len(s.queues))
 	for _, q := range s.queues {
@@ -75,6 +72,11 @@ func (s *State) Queues() []wire.Queue {
 			w.Oldest = moment(q.ready.jobs[0].at)
 		}
 		all = append(all, w)
+	}
+	for name := range s.paused {
+		if s.queues[name] == nil {
+			all = append(all, wire.Queue{Name: name})
+		}
 	}
 	slices.SortFunc(all, func(a, b wire.Queue) int { return strings.Compare(a.Name, b.Name) })
 	return all

@@ -10,6 +10,9 @@ import (
 func (s *State) submit(q wire.Submit) (uint64, error) {
 	sum := hash(&q.Job)
 	if j := s.jobs[q.ID]; j != nil && j.hash == sum {
+		if s.version >= 3 { // however long the retention, mayBeForgotten must cover a retry of this submit
+			j.seen = max(j.seen, min(wire.Millis(q.Since), s.now)-keepEnded)
+		}
 		return 0, &wire.Refusal{Word: wire.Exists, Index: j.index}
 	} else if j != nil {
 		return 0, wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
@@ -40,7 +43,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	return j.index, nil
 }
 
-func (s *State) finish(q wire.Finish) error {
+func (s *State) finish(q wire.Finish, final bool) error {
 	if j := s.jobs[q.ID]; j != nil && q.Token != 0 && j.spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
@@ -56,10 +59,16 @@ func (s *State) finish(q wire.Finish) error {
 		s.end(j, done)
 		return nil
 	}
+	s.failRun(j, final)
+	return nil
+}
+
+// failRun schedules the next try, unless the failure is final or none is left.
+func (s *State) failRun(j *job, final bool) {
 	j.queue.Failures++
-	if j.runs >= j.tries {
+	if final || j.runs >= j.tries {
 		s.end(j, failed)
-		return nil
+		return
 	}
 	pause := int64(j.backoff)
 	for n := int16(1); n < j.runs && pause < maxBackoff; n++ {
@@ -67,7 +76,6 @@ func (s *State) finish(q wire.Finish) error {
 	}
 	j.due = s.now + min(pause, maxBackoff)
 	s.timer(j, waiting, j.due)
-	return nil
 }
 
 func (s *State) cancel(id string) error {

@@ -43,6 +43,10 @@ func Read(from io.Reader) (*State, error) {
 	for name, q := range s.queues {
 		q.Submitted, q.Done, q.Failures = totals[name].Submitted, totals[name].Done, totals[name].Failures
 	}
+	if s.version >= 3 {
+		err := s.readControls(r.chunks())
+		r.err = cmp.Or(r.err, err)
+	}
 	if err := r.finish(format); err != nil {
 		return nil, fmt.Errorf("not a jobd snapshot or backup, or damaged: %w", err)
 	}

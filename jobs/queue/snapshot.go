@@ -16,6 +16,7 @@ import (
 //	head     format now last queues jobs | version horizon rewound
 //	queue    name submitted done failures
 //	job      record hash spoken at ready | seen unconfirmed grant
+//	controls chunk more; since version 3, see appendControls
 //	trailer  XXH64 of all bytes before it
 const newestFormat = 2
 
@@ -23,13 +24,14 @@ const newestFormat = 2
 // can be written while that goes on.
 type Snapshot struct {
 	counters
-	queues []wire.Queue
-	jobs   []job
+	queues   []wire.Queue
+	jobs     []job
+	controls []byte
 }
 
 // Snapshot copies what can change.
 func (s *State) Snapshot() *Snapshot {
-	c := &Snapshot{counters: s.counters, queues: s.Queues(), jobs: make([]job, 0, len(s.jobs))}
+	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: make([]job, 0, len(s.jobs))}
 	for _, j := range s.order {
 		if j.state != forgotten {
 			c.jobs = append(c.jobs, *j)
@@ -64,6 +66,9 @@ func (c *Snapshot) write(to io.Writer, format int) error {
 		if _, err := w.Write(b); err != nil {
 			return err
 		}
+	}
+	if err := writeChunks(w, c.controls); err != nil {
+		return err
 	}
 	if err := w.Flush(); err != nil || format < 2 {
 		return err

@@ -19,6 +19,7 @@ import (
 // State is all jobs. Times in it are milliseconds since 1970.
 type State struct {
 	counters
+	controls
 	grants map[string]*grant
 	jobs   map[string]*job
 	order  []*job // by index; some are forgotten
@@ -26,6 +27,8 @@ type State struct {
 	queues map[string]*queue
 	timers line // jobs to which something happens at a time
 	events []wire.Event
+
+	entryLeased int // payload bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
@@ -40,7 +43,7 @@ type counters struct {
 // New returns the empty State.
 func New() *State {
 	return &State{
-		counters: counters{version: 1}, timers: line{less: earlier},
+		counters: counters{version: 1}, controls: newControls(), timers: line{less: earlier},
 		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
@@ -60,6 +63,7 @@ func (s *State) Apply(dst, entry []byte) ([]byte, error) {
 		s.resume(h.Now.UnixMilli())
 	}
 	s.now = h.Now.UnixMilli()
+	s.entryLeased = 0
 	s.pass()
 	for r.More() {
 		frame, err := r.Raw()
@@ -87,17 +91,34 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 			return wire.AppendIndex(dst, index), nil
 		}
 	case wire.Lease:
-		return wire.AppendJobs(dst, s.lease(wire.LeaseOnce{Lease: q})), nil
+		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}})), nil
 	case wire.LeaseOnce:
-		return wire.AppendJobs(dst, s.lease(q)), nil
+		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
+	case wire.LeaseNext:
+		if q.Finish != nil && !s.Granted(q.ID) {
+			err = s.finish(*q.Finish, false)
+		}
+		if err == nil {
+			return wire.AppendJobs(dst, s.lease(q)), nil
+		}
 	case wire.Renew:
 		err = s.renew(q)
 	case wire.Finish:
-		err = s.finish(q)
+		err = s.finish(q, false)
+	case wire.Abort:
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, true)
 	case wire.Cancel:
 		err = s.cancel(q.ID)
 	case wire.Retry:
 		err = s.retry(q.ID)
+	case wire.RetryOnce:
+		return s.onceOK(dst, q.RequestID, func() error { return s.retry(q.ID) }), nil
+	case wire.Pause:
+		return s.onceOK(dst, q.RequestID, func() error { return s.pause(q) }), nil
+	case wire.Retain:
+		return s.onceOK(dst, q.RequestID, func() error { s.retain(q.Retention); return nil }), nil
+	case wire.Bulk:
+		return s.once(dst, q.RequestID, func() ([]byte, error) { return wire.AppendProgress(nil, s.bulk(q)), nil }), nil
 	default:
 		return dst, fmt.Errorf("%T is no request of an entry", q)
 	}
@@ -135,7 +156,7 @@ func (s *State) pass() {
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
 	j.become(waiting)
-	if len(j.queue.ready.jobs) == 0 {
+	if len(j.queue.ready.jobs) == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
 	j.at = s.now
@@ -159,16 +180,8 @@ func (s *State) end(j *job, to state) {
 	if s.version >= 2 {
 		j.seen = max(j.seen, s.now)
 	}
-	s.timer(j, to, s.now+retention(to))
+	s.timer(j, to, s.now+s.retention(to))
 	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: j.output})
-}
-
-// retention is how long a job is kept after it ended in that state.
-func retention(of state) int64 {
-	if of == failed {
-		return keepFailed
-	}
-	return keepEnded
 }
 
 func (s *State) forget(j *job) {

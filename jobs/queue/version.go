@@ -15,7 +15,8 @@ import (
 //
 //	1  the base commands
 //	2  LEASE with ID and CONFIRM, Header.Resume, and EXPIRED by what was really forgotten
-const Version = 2
+//	3  run timeouts, ABORT, LEASE with several queues or a completion, and the operator's controls
+const Version = 3
 
 // ErrNewerVersion matches the error for an entry or snapshot from a later release.
 var ErrNewerVersion = errors.New("a later version of jobd wrote it")
@@ -34,6 +35,13 @@ const (
 	// Since version 2.
 	leaseGrace = 10 * 1000     // for a worker to reconnect and renew after an outage
 	clockSkew  = 5 * 60 * 1000 // tolerated between a submitter and the leader
+
+	// Since version 3.
+	timeoutGrace = 1000 // for a worker to report a timeout itself, with the run's output
+	bulkChanges  = 1000 // jobs per step
+	bulkVisits   = 100_000
+	maxPaused    = 10_000
+	maxReceipts  = 1 << 15
 )
 
 // Header begins a log entry. Requests, as package wire writes them, follow; there may be none.
@@ -95,7 +103,7 @@ func (s *State) upgrade(to int) {
 		s.horizon = s.now - keepEnded
 		for _, j := range s.timers.jobs {
 			if j.hasEnded() {
-				j.seen = j.at - retention(j.state)
+				j.seen = j.at - s.retention(j.state)
 			}
 		}
 	}

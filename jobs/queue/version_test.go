@@ -32,7 +32,7 @@ func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	require.NotNil(t, r.Get("a"), "limits are checked on arrival, not at replay")
 	require.Equal(t, 1, saved(t, r.State).Version())
 	require.ErrorIs(t, r.do(old), wire.Expired, "version 1 may have forgotten it")
-	require.Equal(t, 2, saved(t, r.State).Version())
+	require.Equal(t, Version, saved(t, r.State).Version())
 
 	_, err := r.Apply(nil, Header{Now: r.at, Version: Version + 1}.Append(nil))
 	require.ErrorIs(t, err, ErrNewerVersion)

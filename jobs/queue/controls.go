@@ -1,0 +1,101 @@
+package queue
+
+import (
+	"cmp"
+	"container/heap"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// controls is the state that version 3 adds.
+type controls struct {
+	keepEnded, keepFailed int64
+	paused                map[string]bool
+	deadlines             map[string]deadline // by job id, of the runs that have a timeout
+	receipts              map[string]string   // replies, by request id
+	receiptOrder          []string            // oldest first
+}
+
+func newControls() controls {
+	return controls{
+		keepEnded: keepEnded, keepFailed: keepFailed,
+		paused: map[string]bool{}, deadlines: map[string]deadline{}, receipts: map[string]string{},
+	}
+}
+
+// once appends the reply of run, or the stored reply if a request with this id has succeeded.
+func (s *State) once(dst []byte, id string, run func() (reply []byte, err error)) []byte {
+	if reply, ok := s.receipts[id]; ok {
+		return append(dst, reply...)
+	}
+	reply, err := run()
+	if err != nil {
+		return wire.AppendError(dst, err)
+	}
+	if id != "" {
+		s.remember(id, string(reply))
+	}
+	return append(dst, reply...)
+}
+
+// onceOK is once for a request whose reply is OK.
+func (s *State) onceOK(dst []byte, id string, run func() error) []byte {
+	return s.once(dst, id, func() ([]byte, error) { return wire.AppendOK(nil), run() })
+}
+
+func (s *State) remember(id, reply string) {
+	s.receipts[id], s.receiptOrder = reply, append(s.receiptOrder, id)
+	if len(s.receiptOrder) > maxReceipts {
+		delete(s.receipts, s.receiptOrder[0])
+		s.receiptOrder = s.receiptOrder[1:]
+	}
+}
+
+func (s *State) pause(q wire.Pause) error {
+	switch {
+	case s.paused[q.Queue] != q.Resume: // already as requested
+	case q.Resume:
+		delete(s.paused, q.Queue)
+		if s.Ready(q.Queue) {
+			s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: q.Queue})
+		}
+	case len(s.paused) >= maxPaused:
+		return wire.Refuse(wire.Full, "%d queues are paused, which is the limit", maxPaused)
+	default:
+		s.paused[q.Queue] = true
+	}
+	return nil
+}
+
+// Paused returns the sorted names of the paused queues.
+func (s *State) Paused() []string { return slices.Sorted(maps.Keys(s.paused)) }
+
+// Retention returns how long ended jobs are kept.
+func (s *State) Retention() wire.Retention {
+	return wire.Retention{Done: duration(s.keepEnded), Failed: duration(s.keepFailed)}
+}
+
+func duration(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// retention is how long a job is kept after it ended in that state.
+func (c *controls) retention(of state) int64 {
+	if of == failed {
+		return c.keepFailed
+	}
+	return c.keepEnded
+}
+
+// retain also moves the expiry of the jobs that have already ended.
+func (s *State) retain(r wire.Retention) {
+	old := s.controls
+	s.keepEnded, s.keepFailed = cmp.Or(r.Done.Milliseconds(), s.keepEnded), cmp.Or(r.Failed.Milliseconds(), s.keepFailed)
+	for _, j := range s.timers.jobs {
+		if j.hasEnded() {
+			j.at += s.retention(j.state) - old.retention(j.state)
+		}
+	}
+	heap.Init(&s.timers)
+}

@@ -1,0 +1,78 @@
+package queue
+
+import (
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// appendControls encodes the state that version 3 adds, as a sequence of bulk strings. Each list
+// begins with its length.
+//
+//	keepEnded keepFailed [paused queue] [queue served] [job timeout deadline] [request reply]
+func (s *State) appendControls(b []byte) []byte {
+	if s.version < 3 {
+		return b
+	}
+	b = appendInts(b, s.keepEnded, s.keepFailed, int64(len(s.paused)))
+	for _, name := range s.Paused() {
+		b = resp.AppendBulkString(b, name)
+	}
+	b = appendInts(b, int64(len(s.queues)))
+	for _, name := range slices.Sorted(maps.Keys(s.queues)) {
+		b = appendInts(resp.AppendBulkString(b, name), int64(s.queues[name].served))
+	}
+	b = appendInts(b, int64(len(s.deadlines)))
+	for _, id := range slices.Sorted(maps.Keys(s.deadlines)) {
+		b = appendInts(resp.AppendBulkString(b, id), s.deadlines[id].timeout, s.deadlines[id].at)
+	}
+	b = appendInts(b, int64(len(s.receiptOrder)))
+	for _, id := range s.receiptOrder {
+		b = resp.AppendBulkString(resp.AppendBulkString(b, id), s.receipts[id])
+	}
+	return b
+}
+
+// writeChunks splits b into records of bounded size.
+func writeChunks(w io.Writer, b []byte) (err error) {
+	for len(b) > 0 && err == nil {
+		n := min(len(b), 1<<20)
+		_, err = w.Write(appendInts(resp.AppendBulk(resp.AppendArrayHeader(nil, 2), b[:n]), bit(n < len(b))))
+		b = b[n:]
+	}
+	return err
+}
+
+// chunks reads what writeChunks wrote.
+func (r *records) chunks() (b []byte) {
+	for more := true; more; more = r.int() == 1 {
+		r.next()
+		b = append(b, r.text()...)
+	}
+	return b
+}
+
+// readControls restores what appendControls wrote, after the jobs have been restored.
+func (s *State) readControls(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	r := records{fields: resp.NewReader(b)}
+	each := func(read func(key string)) {
+		for n := r.int(); n > 0 && r.err == nil; n-- {
+			read(r.text())
+		}
+	}
+	s.keepEnded, s.keepFailed = r.int(), r.int()
+	each(func(name string) { s.paused[name] = true })
+	each(func(name string) {
+		if q, served := s.queues[name], r.int(); q != nil {
+			q.served = uint64(served)
+		}
+	})
+	each(func(id string) { s.deadlines[id] = deadline{r.int(), r.int()} })
+	each(func(id string) { s.remember(id, r.text()) })
+	return r.err
+}

@@ -1,0 +1,41 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// deadline limits a run, however often its lease is renewed. Few jobs have one at a time, so it is
+// not a field of job.
+type deadline struct{ timeout, at int64 }
+
+// startRun sets the deadline from the job's timeout or the lease's, whichever is shorter.
+func (s *State) startRun(j *job, timeout int64) {
+	own := int64(j.timeout)
+	if timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout)); timeout > 0 {
+		s.deadlines[j.id] = deadline{timeout, s.now + timeout + timeoutGrace}
+	}
+}
+
+// restartRun is for a leased job that turns out not to have begun yet.
+func (s *State) restartRun(j *job) { s.startRun(j, s.deadlines[j.id].timeout) }
+
+func (s *State) timedOut(j *job) bool {
+	d, ok := s.deadlines[j.id]
+	return ok && d.at <= s.now
+}
+
+// timeOut fails the run and invalidates its token.
+func (s *State) timeOut(j *job) {
+	j.output = fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout))
+	s.detach(j)
+	j.token = 0
+	s.failRun(j, false)
+}
+
+// shiftDeadlines moves the deadlines across a gap in time, as resume does with leases.
+func (s *State) shiftDeadlines(now int64) {
+	for id, d := range s.deadlines {
+		s.deadlines[id] = deadline{d.timeout, now + max(d.at-s.now, leaseGrace)}
+	}
+}
