@@ -152,6 +152,7 @@ func (r read) append(dst []byte) []byte {
 		case wire.GetStats:
 			dst = wire.AppendStats(dst, &wire.Stats{
 				Node: r.s.o.Addr, Term: r.term, Nodes: r.s.node.Nodes(), Queues: s.Queues(), Members: r.s.members(), Last: s.Last(),
+				Version: s.Version(), Paused: s.Paused(), Retention: s.Retention(),
 			})
 		}
 	})
