@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
+
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 // Local are the nodes that jobd starts here when it is told nothing else, one or three of them.
@@ -50,7 +51,7 @@ func ParseURL(text string) (o Options, err error) {
 
 // ReadSecret reads the secret that nodes and clients share, of at least 16 characters.
 func ReadSecret(file string) (string, error) {
-	b, err := os.ReadFile(file)
+	b, err := textfile.Read(file)
 	if err != nil {
 		return "", err
 	}
@@ -63,7 +64,7 @@ func ReadSecret(file string) (string, error) {
 
 // ReadCA reads the certificates that signed those of the nodes, PEM.
 func ReadCA(file string) (*x509.CertPool, error) {
-	b, err := os.ReadFile(file)
+	b, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,8 @@
 package jobs_test
 
 import (
+	"encoding/pem"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -33,4 +35,19 @@ func TestAURLNamesAllNodesAndTheFilesThatAreNeeded(t *testing.T) {
 		_, err := jobs.ParseURL(text)
 		require.ErrorContains(t, err, want, text)
 	}
+}
+
+func TestSecretAndCertificateFilesMayHaveABOM(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(file, []byte("\ufeff0123456789abcdef\r\n"), 0o600))
+	secret, err := jobs.ReadSecret(file)
+	require.NoError(t, err)
+	require.Equal(t, "0123456789abcdef", secret)
+
+	s := httptest.NewTLSServer(nil)
+	defer s.Close()
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
+	require.NoError(t, os.WriteFile(file, append([]byte("\ufeff"), cert...), 0o600))
+	_, err = jobs.ReadCA(file)
+	require.NoError(t, err)
 }
