@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -149,7 +150,7 @@ func (r *run) play(ctx context.Context, faults round) error {
 	return context.Cause(ctx)
 }
 
-// awaitHealthy waits until every member is a ready voter at version 2 and a new job is accepted.
+// awaitHealthy waits until every member is a ready voter at the newest version and a new job is accepted.
 func (r *run) awaitHealthy(ctx context.Context) error {
 	members := r.roster.members()
 	for _, n := range members {
@@ -160,7 +161,7 @@ func (r *run) awaitHealthy(ctx context.Context) error {
 	if _, err := r.cluster.AwaitVoters(ctx, members); err != nil {
 		return err
 	}
-	if err := jobdtest.AwaitVersion(ctx, members, 2); err != nil {
+	if err := jobdtest.AwaitVersion(ctx, members, queue.Version); err != nil {
 		return err
 	}
 	return r.load.submitBatch(ctx, backlogQueue, 1, smallPayload)

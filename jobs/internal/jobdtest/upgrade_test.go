@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -51,7 +52,7 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	restart(f.Nodes[2], f.Binary)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[1:], 1))
 	restart(f.Nodes[0], f.Binary)
-	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, 2))
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, queue.Version))
 
 	// A rollback is now refused, and the attempt does the directory no harm.
 	n := f.Nodes[1]
