@@ -80,6 +80,11 @@ type Options struct {
 	// nothing is cached. It needs a server that knows HELLO 3 and CLIENT TRACKING, as Redis does since 6.0.
 	CacheBytes int
 
+	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a read
+	// may miss the writes of the last few seconds, including this client's own: see [WithPrimary].
+	// The user needs the right to INFO. docs/FAILOVER.md lists the reads that stay on the primary.
+	ReplicaReads bool
+
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
 	// must be left empty. Of the rest, timeouts, MaxReply, MaxOutage, backoff and Logger hold for
 	// all other connections as well, and PingEvery for subscriptions.
