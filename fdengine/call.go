@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/valyala/bytebufferpool"
+
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -39,7 +41,8 @@ type call struct {
 	home     *Engine // where it is accounted for; the one that it moved to
 	cmd      Command
 	spec     Spec   // with the engine's defaults
-	request  []byte // encoded; the call's own memory, used again with it
+	request  []byte // encoded; in the call's own memory, unless borrowed is set
+	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
 	section  *section // of the stream, since the queue took c
 	start    int64    // for an Observer, like name
@@ -68,14 +71,9 @@ type call struct {
 // asking is what a redirect put before a request.
 type asking struct{ bytes, frames int32 }
 
-// keepRequest is the largest buffer that a call keeps though its last request was much smaller.
-const keepRequest = 16 << 10
-
 // reset makes a settled call ready for its next use.
 func (c *call) reset() {
-	if cap(c.request) > keepRequest && len(c.request) < cap(c.request)/4 {
-		c.request = nil
-	}
+	c.returnBuffer()
 	c.cmd, c.stream, c.section, c.done, c.err, c.name = nil, nil, nil, nil, nil, ""
 	c.settleBy, c.refusedAt, c.charged, c.refusals, c.moves = 0, 0, 0, 0, 0
 	c.counted, c.maybe, c.asking = false, false, asking{}
@@ -137,7 +135,7 @@ func (c *call) settleWithin(at time.Duration) {
 	}
 }
 
-func (c *call) encode() (err error) {
+func (c *call) encode() error {
 	c.spec = Spec{}
 	if s, ok := c.cmd.(Speccer); ok {
 		c.spec = s.Spec()
@@ -146,12 +144,7 @@ func (c *call) encode() (err error) {
 	if c.home.opt.Observer != nil {
 		c.name = NameOf(c.cmd)
 	}
-	own := c.request[:0]
-	c.request, err = c.cmd.AppendRequest(own)
-	if cap(own) == 0 || cap(c.request) == 0 || &c.request[:1][0] != &own[:1][0] {
-		c.request = append(own, c.request...) // it has outgrown its buffer, or is memory of the command
-	}
-	return err
+	return c.appendRequest()
 }
 
 // complete checks s and fills in the defaults.

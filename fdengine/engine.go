@@ -27,6 +27,7 @@ type Engine struct {
 	backoff pool.Backoff
 	base    time.Time // the clock's zero
 	teller  *teller
+	hint    sizeHint
 
 	readerID atomic.Uint64 // the goroutine of the latest reader
 	suspect  atomic.Bool   // the reader is in OnPush or has stalled: waiters check whether they are it

@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/valyala/bytebufferpool"
+
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/panics"
 )
 
 const (
 	readBuffer = 64 << 10
-	readKeep   = 2 << 20 // a buffer that grew beyond this for a large reply is let go after it
+	readKeep   = 2 << 20 // a buffer that grew beyond this for a large reply returns to the pool after it
 )
 
 // reader answers the calls of one connection, oldest first, on a goroutine of its own. All of it
@@ -22,6 +24,8 @@ type reader struct {
 	over  chan struct{}
 
 	progress atomic.Uint64 // frames looked at; the sweeper reads it
+
+	borrowed *bytebufferpool.ByteBuffer // holds buf
 
 	buf  []byte
 	r, w int // unread bytes
@@ -46,7 +50,7 @@ type reader struct {
 
 func newReader(s *session, proto Protocol) *reader {
 	r := &reader{s: s, proto: proto, over: make(chan struct{}), out: outcomes{e: s.e}}
-	r.buf = make([]byte, max(readBuffer, 2*len(s.conn.Unread)))
+	r.resize(max(readBuffer, 2*len(s.conn.Unread)))
 	r.w = copy(r.buf, s.conn.Unread) // what the handshake read too much
 	s.conn.Unread = nil
 	r.old = r.w
@@ -77,6 +81,8 @@ func (r *reader) run() {
 		}
 	}()
 	err = panics.Catch("conn.Read", r.read)
+	recycle(r.borrowed)
+	r.borrowed, r.buf = nil, nil
 }
 
 func (r *reader) read() error {
@@ -108,15 +114,13 @@ func (r *reader) makeRoom() {
 	case r.r == r.w:
 		r.r, r.w = 0, 0
 		if len(r.buf) > readKeep {
-			r.buf = make([]byte, readBuffer)
+			r.resize(readBuffer)
 		}
 	case r.w == len(r.buf) && r.r > len(r.buf)/2:
 		r.w = copy(r.buf, r.buf[r.r:r.w])
 		r.r = 0
 	case r.w == len(r.buf):
-		bigger := make([]byte, 2*len(r.buf))
-		r.w = copy(bigger, r.buf[r.r:r.w])
-		r.buf, r.r = bigger, 0
+		r.resize(2 * len(r.buf))
 	}
 }
 

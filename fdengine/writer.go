@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -100,18 +101,32 @@ func (s *session) takeLocked() []*call {
 			break
 		}
 	}
-	calls := e.mu.queue[:n:n]
-	e.mu.returned = max(e.mu.returned-n, 0)
-	if e.mu.queue = e.mu.queue[n:]; len(e.mu.queue) == 0 {
-		e.mu.queue = nil
-		if n := len(e.mu.spare); n > 0 {
-			e.mu.queue, e.mu.spare = e.mu.spare[n-1], e.mu.spare[:n-1]
-		}
-	}
-	live := e.liveLocked(calls, sent)
+	live := e.liveLocked(e.dequeueLocked(n), sent)
 	e.letInLocked()
 	s.widenLocked(len(live))
 	return live
+}
+
+// dequeueLocked removes the first n calls from the queue. Both slices keep their capacity, so that
+// steady traffic allocates none.
+func (e *Engine) dequeueLocked(n int) (calls []*call) {
+	if last := len(e.mu.spare) - 1; last >= 0 {
+		calls, e.mu.spare = e.mu.spare[last], e.mu.spare[:last]
+	}
+	e.mu.returned = max(e.mu.returned-n, 0)
+	queue := e.mu.queue
+	if n == len(queue) {
+		e.mu.queue = calls
+		return queue
+	}
+	calls = append(calls, queue[:n]...)
+	if len(queue) <= 32*n { // bounds the copying per call
+		e.mu.queue = slices.Delete(queue, 0, n)
+	} else {
+		clear(queue[:n])
+		e.mu.queue = queue[n:]
+	}
+	return calls
 }
 
 // widenLocked says how many calls a server on trial gets when the n at hand are answered.
@@ -152,11 +167,19 @@ func (w *writer) write(calls []*call) {
 		size += len(c.request)
 		w.ends = append(w.ends, size)
 	}
+	if size > mostWrite && calls[0].spec.Frames > 1 { // copied whole: see add
+		own, large := w.buf, borrow(size)
+		w.buf = large.B
+		defer func() {
+			w.buf = own
+			recycle(large)
+		}()
+	}
 	for _, c := range calls {
 		w.add(c)
 	}
 	w.s.launch(calls, size)
-	w.flush()
+	w.send(w.buf)
 }
 
 // add copies the request of one call. One that is larger than a write is alone in its batch, and goes from its own
@@ -168,13 +191,6 @@ func (w *writer) add(c *call) {
 		request = request[mostWrite:]
 	}
 	w.buf = append(w.buf, request...)
-}
-
-func (w *writer) flush() {
-	w.send(w.buf)
-	if cap(w.buf) > 2*mostWrite {
-		w.buf = nil
-	}
 }
 
 // send writes b. While the kernel takes some of it within WriteTimeout it goes on.

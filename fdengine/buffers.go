@@ -1,0 +1,119 @@
+package fdengine
+
+import (
+	"math/bits"
+	"sync/atomic"
+
+	"github.com/valyala/bytebufferpool"
+)
+
+const (
+	smallRequest = 16 << 10 // up to this size a request lives in its call's own memory
+	maxPooledLog = 26
+	maxPooled    = 1 << maxPooledLog // larger buffers are left to the garbage collector
+	hintLifetime = 1024              // smaller requests in a row, after which a sizeHint expires
+)
+
+// buffers has a pool for each power of two, shared by all engines. With a single pool, small requests
+// would hold large buffers, and the limits in bytes would not bound memory.
+var buffers [maxPooledLog + 1]bytebufferpool.Pool
+
+func sizeClass(size int) int { return bits.Len(uint(size - 1)) }
+
+// borrow returns an empty buffer with a capacity of at least size, and less than twice that.
+func borrow(size int) *bytebufferpool.ByteBuffer {
+	if size > maxPooled {
+		return &bytebufferpool.ByteBuffer{B: make([]byte, 0, size)}
+	}
+	class := sizeClass(size)
+	b := buffers[class].Get()
+	if cap(b.B) != 1<<class {
+		b.B = make([]byte, 0, 1<<class)
+	}
+	return b
+}
+
+// recycle takes back a borrowed buffer that nothing refers to any more. b may be nil.
+func recycle(b *bytebufferpool.ByteBuffer) {
+	if b != nil && cap(b.B) <= maxPooled {
+		b.B = b.B[:cap(b.B)] // the pool calibrates itself by length
+		buffers[sizeClass(len(b.B))].Put(b)
+	}
+}
+
+// sizeHint is the size class of an engine's largest recent request, or 0 if all were small. The size
+// of a request is unknown before it is encoded, so encoders get a buffer of that class. Concurrent
+// updates may be lost, which costs an allocation.
+type sizeHint struct{ class, lifetime atomic.Int32 }
+
+// borrow returns a buffer to encode into, or nil if none is needed or free.
+func (h *sizeHint) borrow() *bytebufferpool.ByteBuffer {
+	if class := h.class.Load(); class > 0 {
+		if b := buffers[class].Get(); cap(b.B) == 1<<class {
+			return b
+		}
+	}
+	return nil
+}
+
+func (h *sizeHint) record(size int) {
+	switch class := int(h.class.Load()); {
+	case size > smallRequest && size <= maxPooled && sizeClass(size) >= class:
+		h.lifetime.Store(hintLifetime)
+		h.class.Store(int32(sizeClass(size)))
+	case class > 0 && h.lifetime.Add(-1) <= 0:
+		h.class.Store(0)
+	}
+}
+
+// appendRequest encodes the command into c.request. A result outside the buffer that the encoder was
+// given is copied, because it may be the command's own memory.
+func (c *call) appendRequest() error {
+	dst, scratch := c.request[:0], c.home.hint.borrow()
+	if scratch != nil {
+		dst = scratch.B
+	}
+	request, err := c.cmd.AppendRequest(dst)
+	size := len(request)
+	inPlace := size > 0 && cap(dst) > 0 && &request[0] == &dst[:1][0]
+	switch {
+	case err != nil:
+	case inPlace && scratch == nil:
+		c.request = dst[:size]
+	case size <= smallRequest:
+		c.request = append(c.request[:0], request...)
+	case inPlace && size > cap(dst)/2:
+		c.useBuffer(scratch, size)
+		scratch = nil
+	default:
+		c.useBuffer(borrow(size), size)
+		copy(c.request, request)
+	}
+	recycle(scratch)
+	c.home.hint.record(size)
+	return err
+}
+
+// useBuffer swaps the memory of c and b, until returnBuffer.
+func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
+	c.borrowed, c.request, b.B = b, b.B[:size], c.request
+}
+
+// returnBuffer must only be called on a settled call: the writer may still read the request of one
+// that was cancelled.
+func (c *call) returnBuffer() {
+	if b := c.borrowed; b != nil {
+		c.borrowed, c.request, b.B = nil, b.B, c.request
+		recycle(b)
+	}
+	c.request = c.request[:0]
+}
+
+// resize moves the unread bytes to a buffer of at least size bytes.
+func (r *reader) resize(size int) {
+	b := borrow(size)
+	buf := b.B[:cap(b.B)]
+	r.r, r.w = 0, copy(buf, r.buf[r.r:r.w])
+	recycle(r.borrowed)
+	r.borrowed, r.buf = b, buf
+}

@@ -1,0 +1,110 @@
+package fdengine_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/echo"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+func echoEngine(t *testing.T, o fdengine.Options) *fdengine.Engine {
+	p, err := pool.New(pool.Options{Addr: echo.Start(t).Addr()})
+	require.NoError(t, err)
+	o.Protocol, o.Leaser, o.ReadTimeout, o.WriteTimeout = echo.NewProtocol, p, time.Minute, time.Minute
+	e, err := fdengine.New(o)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		_ = e.Close()
+		<-e.Done()
+		_ = p.Close()
+		<-p.Done()
+	})
+	return e
+}
+
+func TestRepeatedLargeValuesAllocateNothing(t *testing.T) {
+	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("sync.Pool drops items at random under the race detector")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	e := echoEngine(t, fdengine.Options{})
+	var cmds []*echo.Cmd
+	for _, size := range []int{3 << 20, 10, 100 << 10, 10} {
+		cmds = append(cmds, &echo.Cmd{Value: make([]byte, size)})
+	}
+	require.Zero(t, testing.AllocsPerRun(50, func() {
+		for _, cmd := range cmds {
+			if err := e.Do(bg, cmd); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}))
+}
+
+// capacity records the size of the buffer that it is given.
+type capacity struct {
+	echo.Cmd
+	got int
+}
+
+func (c *capacity) AppendRequest(dst []byte) ([]byte, error) {
+	c.got = cap(dst)
+	return c.Cmd.AppendRequest(dst)
+}
+
+func TestSmallRequestsHoldNoLargeBuffer(t *testing.T) {
+	var held []int
+	e := echoEngine(t, fdengine.Options{OnReply: func(request []byte) {
+		if len(request) < 100 {
+			held = append(held, cap(request))
+		}
+	}})
+	large, small := &echo.Cmd{Value: make([]byte, 1<<20)}, &capacity{}
+	require.NoError(t, e.DoBatch(bg, slices.Repeat([]fdengine.Command{large}, 8), nil))
+	require.NoError(t, e.DoBatch(bg, slices.Repeat([]fdengine.Command{small}, 2000), nil))
+	require.Less(t, slices.Max(held), 32<<10)
+	require.Less(t, small.got, 32<<10, "encoding still borrows a large buffer")
+}
+
+// Each value repeats one byte, so a buffer that is reused too early shows as a mixed request, also
+// if its caller has left.
+func TestCancelledCallsNeverShareABuffer(t *testing.T) {
+	o := fdengine.Options{QueueBytes: 1 << 20, WindowBytes: 1 << 20, OnReply: func(request []byte) {
+		value := request[echo.Header:]
+		assert.Equal(t, len(value), bytes.Count(value, value[:1]))
+	}}
+	engines := []*fdengine.Engine{echoEngine(t, o), echoEngine(t, o)}
+	var callers sync.WaitGroup
+	for id := range 8 {
+		callers.Go(func() {
+			value := bytes.Repeat([]byte{byte(id)}, 600<<10)
+			for i := range 60 {
+				ctx, cancel := context.WithCancel(bg)
+				if i%3 > 0 {
+					time.AfterFunc(rand.N(2*time.Millisecond), cancel)
+				}
+				err := engines[i%2].Do(ctx, &echo.Cmd{Value: value[:len(value)>>rand.N(8)]})
+				if i%3 == 0 || !errors.Is(err, context.Canceled) {
+					assert.NoError(t, err)
+				}
+				cancel()
+			}
+		})
+	}
+	callers.Wait()
+	for _, e := range engines {
+		require.Zero(t, e.Stats().Cuts)
+	}
+}
