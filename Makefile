@@ -83,13 +83,18 @@ house: ## Check import rules, leak checks and the code in the docs
 fuzz: ## Run each fuzz target (FUZZTIME=)
 	.ci/fuzz $(FUZZTIME) $(MODULES)
 
-# This library and other clients side by side: cells, bars, a chart. A full run takes a quarter of an hour and writes
-# bench/peers/results and its place in README.md. QUICK=1 for short rounds, BARS=W,C for some bars: these only print.
-peers: ## Benchmark against other clients (QUICK=1, BARS=)
+# The engine's benchmarks, in benchstat's format. They need no server. ARGS passes flags such as -count=10.
+.PHONY: bench
+bench: ## Benchmark the engine (ARGS=)
+	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
+
+# Compares this library with other clients in about five minutes, and updates docs/PERFORMANCE.md and its chart.
+# QUICK=1 runs short rounds and BARS=W,C selects targets; both only print.
+peers: servers ## Benchmark against other clients (QUICK=1, BARS=)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS))
 
 # Clients of a Redis Cluster side by side, at work and while a master is killed, in about ten minutes, into their place in
-# README.md. QUICK=1 for short rounds, which only print.
+# docs/PERFORMANCE.md. QUICK=1 for short rounds, which only print.
 peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster -write ../.. $(if $(QUICK),-quick)
 
