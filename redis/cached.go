@@ -26,21 +26,21 @@ import (
 func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
 
 type cached struct {
-	*Client
-	ttl time.Duration
+	client *Client
+	ttl    time.Duration
 }
 
 // Do implements Doer.
 func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
-	c := d.Client
+	c := d.client
 	if c.tracer != nil {
-		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return cached{d.untraced, d.ttl}.Do(ctx, cmd) })
+		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return cached{d.client.untraced, d.ttl}.Do(ctx, cmd) })
 	}
 	read, ok := cmd.(*Cmd)
 	if ok && c.cache.current() && c.cache.answer(read) { // asked first: only what is cacheable is there
 		return nil
 	}
-	if !ok || d.options.CacheBytes == 0 || !read.cacheable() {
+	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
 		return c.Do(ctx, cmd)
 	}
 	if c.router != nil {
@@ -63,10 +63,10 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 		return err
 	}
 	c.cache.misses.Add(1)
-	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.router != nil}
+	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.client.router != nil}
 	err = c.engine.Do(ctx, t)
 	if t.again || t.cluster && errors.Is(err, fdengine.ErrClosed) { // the shard may have left
-		return d.Client.Do(ctx, cmd)
+		return d.client.Do(ctx, cmd)
 	}
 	return err
 }

@@ -22,6 +22,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -33,6 +34,8 @@ import (
 // share; or, from NewCluster, a cluster of them. Its methods may be called from any goroutine. It
 // dials when there is work, and again after a failure.
 type Client struct {
+	commands
+
 	options Options
 	router  *router          // of a cluster, whose masters have a Client each; else nil
 	engine  *fdengine.Engine // nil for a cluster, as pool is
@@ -178,12 +181,20 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.router != nil {
 		return c.router.doBatch(ctx, cmds, errs)
 	}
-	all := make([]fdengine.Command, len(cmds))
-	for i, cmd := range cmds {
-		all[i] = cmd
+	all := commandSlices.Get().(*[]fdengine.Command)
+	for _, cmd := range cmds {
+		*all = append(*all, cmd)
 	}
-	return c.engine.DoBatch(ctx, all, errs)
+	err := c.engine.DoBatch(ctx, *all, errs)
+	if len(cmds) <= maxPooledBatch {
+		clear(*all)
+		*all = (*all)[:0]
+		commandSlices.Put(all)
+	}
+	return err
 }
+
+var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}
 
 // Stream returns a handle for commands in order, of which none is sent after one that may not have run.
 // An error reply of the server is an answer like any other, but for those by which it refuses to serve now,

@@ -39,10 +39,11 @@ type Cmd struct {
 
 // answer is the reply of a command.
 type answer struct {
-	reply    []byte // the whole frame
-	err      error  // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
+	reply    []byte     // the whole frame
+	err      error      // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
+	call     *typedCall // that owns the command; nil: the user does
 	answered bool
-	small    [23]byte
+	small    [15]byte
 }
 
 // maxKept is the largest reply buffer that Reset keeps, in bytes.
@@ -284,7 +285,9 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command: it keeps a copy of the frame, and returns the
 // *ServerError that it may be, or Nil when it says that a conditional write has written nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	c.forget()
+	if c.forget(); c.call != nil {
+		return c.call.keep(r.Frame)
+	}
 	c.answered, c.reply = true, append(c.room(), r.Frame...)
 	if e := errorOf(c.reply); e != nil {
 		c.err = e

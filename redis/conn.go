@@ -27,6 +27,8 @@ var (
 // moves to another connection: after a failover its commands fail with ErrMasterChanged.
 // It belongs to one goroutine at a time.
 type Conn struct {
+	commands
+
 	router  *router // of a cluster, until there was a first command: nothing else is set then
 	cluster *router // set if a cluster client lent it, not one of its Masters
 	client  *Client
@@ -141,6 +143,7 @@ func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 		if err == nil {
 			lent.single, lent.cluster = c.single, c.router
 			*c = *lent
+			c.doer = c
 		}
 		return err
 	})
@@ -150,7 +153,7 @@ func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 // the connection.
 func (c *Client) connected(ctx context.Context, conn *pool.Conn) error {
 	l := &Conn{client: c, conn: conn, stream: c.options.stream(conn)}
-	l.stream.pushed = c.pushed
+	l.doer, l.stream.pushed = l, c.pushed
 	defer func() { l.closed = true }()
 	if r := c.pool.router; r != nil {
 		ctx = context.WithValue(ctx, hookOf{r}, true)

@@ -43,6 +43,7 @@ type dialOutage struct {
 }
 
 func newLeases(c *Client, p *pool.Pool) *leases {
+	c.shared = c
 	l := &leases{
 		client: c, pool: p, idle: make(chan struct{}),
 		blocking: make(chan struct{}, cmp.Or(c.options.Blocking, 1000)),
@@ -66,7 +67,9 @@ func (c *Client) Lend(ctx context.Context) (*Conn, error) {
 		return conn, err
 	}
 	if c.router != nil && c.leases.open.Err() == nil {
-		return &Conn{router: c.router}, nil
+		conn := &Conn{router: c.router}
+		conn.doer = conn
+		return conn, nil
 	}
 	since := time.Now()
 	return c.leases.take(ctx, c.leases.lent, "Lent", &since)
@@ -121,6 +124,7 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string, 
 		return nil, err
 	}
 	c = &Conn{client: l.client, conn: conn, places: places, unmonitor: unmonitor, stream: l.client.options.stream(conn)}
+	c.doer = c
 	c.stream.pushed = l.client.pushed
 	c.release = context.AfterFunc(l.alive, func() {
 		l.pool.Remove(conn, fdengine.ErrClosed)

@@ -44,7 +44,7 @@ func (c *Client) WithTracer(t Tracer) *Client {
 		return c
 	}
 	view := *c
-	view.tracer, view.untraced = t, c
+	view.tracer, view.untraced, view.shared = t, c, &view
 	return &view
 }
 

@@ -26,6 +26,7 @@ import (
 type Tx struct {
 	cmds    []*Cmd
 	vouched bool
+	fast    bool
 	budget  int
 	timeout time.Duration
 }
@@ -83,7 +84,7 @@ func (t *Tx) Spec() fdengine.Spec {
 	if !t.vouched || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
 		class = carry.NoRetry
 	}
-	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true}
+	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
 }
 
 // AppendRequest implements fdengine.Command. It refuses commands that must not share, too.

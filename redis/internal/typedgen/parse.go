@@ -1,0 +1,100 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+// method is one typed method, with its parts as Go source.
+type method struct {
+	name, params, doc string
+	command, encode   string
+	decoder, result   string
+	pipelined         bool
+}
+
+var (
+	row      = regexp.MustCompile(`^(\w+)\((.*)\) (\w+)((?: \+bytes| \+alone)*) = (\S+)(.*?)\t(.+)$`)
+	argument = regexp.MustCompile(`^(#?)(?:(\w+):)?([a-z][\w,]*)([?*]?)$`)
+
+	// encoders names the default method of typedCall for a parameter type.
+	encoders = map[string]string{
+		"string": "str", "[]string": "strs", "int64": "int", "uint64": "uint", "float64": "float",
+		"V": "value", "[]V": "values", "map[string]V": "pairs",
+	}
+	directForms = map[string]string{"text": "directText", "textBytes": "directBytes"}
+	valueType   = regexp.MustCompile(`\bV\b`)
+)
+
+// parse reads the rows of one group. The head of commands.txt describes their syntax.
+func parse(rows string, resultTypes map[string]string) (methods []method, err error) {
+	for line := range strings.Lines(strings.ReplaceAll(rows, "\n\t", "\t")) {
+		if line = strings.TrimSpace(line); line == "" {
+			continue
+		}
+		f := row.FindStringSubmatch(line)
+		if f == nil || command.Table[f[5]] == nil || resultTypes[f[3]] == "" {
+			return nil, fmt.Errorf("bad syntax, unknown command or unknown decoder: %s", line)
+		}
+		name, params, decoder, flags, arguments := f[1], f[2], f[3], f[4], f[6]
+		add := func(suffix, value, doc string) {
+			m := method{name: name + suffix, params: valueType.ReplaceAllString(params, value), doc: doc, command: f[5], decoder: decoder}
+			if resultTypes[decoder+suffix] != "" {
+				m.decoder += suffix
+			}
+			m.result, m.pipelined = resultTypes[m.decoder], !strings.Contains(flags, "+alone")
+			m.encode = "(" + cmp.Or(directForms[m.decoder], "keepFrame") + ")"
+			for arg := range strings.FieldsSeq(arguments) {
+				m.encode += encode(arg, paramTypes(params), suffix)
+			}
+			methods = append(methods, m)
+		}
+		add("", "string", f[7])
+		if strings.Contains(flags, "+bytes") {
+			add("Bytes", "[]byte", "is [Client."+name+"] for []byte values.")
+		}
+	}
+	return methods, nil
+}
+
+// paramTypes maps the names in a Go parameter list to their types.
+func paramTypes(params string) map[string]string {
+	types, last := map[string]string{}, ""
+	for _, param := range slices.Backward(strings.Split(params, ", ")) {
+		name, typ, _ := strings.Cut(param, " ")
+		last = cmp.Or(strings.Replace(typ, "...", "[]", 1), last)
+		types[name] = last
+	}
+	return types
+}
+
+// encode returns the chained calls that append one argument of a row.
+func encode(arg string, types map[string]string, suffix string) (calls string) {
+	f := argument.FindStringSubmatch(arg)
+	if f == nil {
+		return fmt.Sprintf(".str(%q)", arg)
+	}
+	counted, name, ifEmpty := f[1] != "", f[3], f[4]
+	typ := types[name]
+	if ifEmpty == "?" {
+		calls = ".skipEmpty(len(" + name + "))"
+	} else if ifEmpty == "" && strings.Contains(typ, "[") {
+		calls = ".nonEmpty(len(" + name + "))"
+	}
+	if counted {
+		calls += ".count(len(" + name + "))"
+	}
+	encoder := cmp.Or(f[2], encoders[typ])
+	if encoder == "" && typ != "" {
+		encoder = strings.ToLower(typ[:1]) + typ[1:]
+	}
+	if valueType.MatchString(typ) {
+		encoder += suffix
+	}
+	return calls + "." + encoder + "(" + name + ")"
+}

@@ -1,0 +1,139 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+)
+
+//go:generate go run ./internal/typedgen
+
+// ErrInvalidArgument matches the error of a typed method that rejected an argument, such as a time
+// to live of zero. Nothing was sent.
+var ErrInvalidArgument = errors.New("redis: invalid argument")
+
+// Forever is the time to live of a key that does not expire, and the timeout of a blocking command
+// that waits until its context ends. Typed methods reject zero and negative durations instead of
+// giving them that meaning.
+const Forever time.Duration = math.MaxInt64
+
+// Optional is an element of a reply that may be null, such as a missing key in MGet.
+type Optional[T any] struct {
+	Value T
+	Valid bool // false for a null
+}
+
+// Retry selects whether a command is resent when its connection fails after it may have run.
+type Retry uint8
+
+// The retry policies.
+const (
+	RetryIdempotent Retry = iota // only idempotent commands, such as GET and plain SET; no transactions
+	RetryAlways                  // the caller accepts that the command may run twice
+	RetryNever
+)
+
+// CallOptions are the settings of typed calls; see [Client.With].
+type CallOptions struct {
+	Retry    Retry
+	FailFast bool          // fail with fdengine.ErrUnavailable instead of waiting for a connection
+	Budget   int           // retries that may have run; 0 = the engine's default, negative = none
+	Timeout  time.Duration // for each call, cheaper than a context deadline; 0 = the default, negative = none
+}
+
+// Commands has the typed methods of a [Client] or [Conn] with other settings, or those of any
+// [Doer]. It is immutable, and safe for concurrent use if its target is.
+type Commands struct{ commands }
+
+// commands carries the typed methods. Exactly one of shared and doer is set.
+type commands struct {
+	shared   *Client
+	doer     Doer
+	settings CallOptions
+	cacheTTL time.Duration // above 0: reads use the cache of shared
+}
+
+// Typed returns the typed methods of d, such as a Client, a Conn or a Stream. Commands are pooled,
+// so a custom Doer must not keep one after its Do returns.
+func Typed(d Doer) *Commands {
+	switch d := d.(type) {
+	case *Client:
+		return &Commands{d.commands}
+	case cached:
+		return d.client.WithCache(d.ttl)
+	}
+	return &Commands{commands{doer: d}}
+}
+
+// With returns a view whose typed methods and pipelines use o. A zero field keeps the current setting.
+func (c *commands) With(o CallOptions) *Commands {
+	view := &Commands{*c}
+	view.settings.merge(o)
+	return view
+}
+
+func (s *CallOptions) merge(o CallOptions) {
+	s.Retry, s.FailFast = cmp.Or(o.Retry, s.Retry), o.FailFast || s.FailFast
+	s.Budget, s.Timeout = cmp.Or(o.Budget, s.Budget), cmp.Or(o.Timeout, s.Timeout)
+}
+
+func (s *CallOptions) apply(cmd *Cmd) {
+	switch s.Retry {
+	case RetryAlways:
+		cmd.WithClass(carry.Replay)
+	case RetryNever:
+		cmd.WithClass(carry.NoRetry)
+	}
+	cmd.WithBudget(s.Budget).WithTimeout(max(s.Timeout, 0)).fast = s.FailFast
+}
+
+// WithCache returns a view whose reads of one key use the client-side cache, with the guarantees of
+// [Client.Cached]. A reply is kept for at most ttl. Pipelines and dedicated connections bypass the cache.
+func (c *commands) WithCache(ttl time.Duration) *Commands {
+	view := &Commands{*c}
+	view.cacheTTL = ttl
+	return view
+}
+
+// send routes a typed call like any other command.
+func (c *commands) send(ctx context.Context, call *typedCall) error {
+	if err := call.seal(&c.settings); err != nil || call.noop {
+		return err
+	}
+	cmd := &call.cmd
+	switch {
+	case c.shared == nil:
+		call.direct = keepFrame // a custom Doer may read the reply
+		return c.doer.Do(ctx, cmd)
+	case cmd.entry.why == blocks:
+		return c.shared.Blocking(ctx, cmd)
+	case c.cacheTTL > 0:
+		direct := call.direct
+		call.direct = keepFrame // for the cache to store
+		err := cached{c.shared, c.cacheTTL}.Do(ctx, cmd)
+		call.direct = direct
+		return err
+	}
+	return c.shared.Do(ctx, cmd)
+}
+
+// invoke sends a call, decodes its reply on the caller's goroutine and recycles it. After a panic
+// the call is left to the garbage collector.
+func invoke[T any](ctx context.Context, c *commands, call *typedCall, decode func(*decoder) T) (v T, err error) {
+	if err = c.send(ctx, call); err == nil && !call.noop {
+		v, err = decodeCall(call, decode)
+	}
+	call.release()
+	return v, err
+}
+
+// invokeStatus is invoke for a command that only succeeds or fails.
+func invokeStatus(ctx context.Context, c *commands, call *typedCall) error {
+	err := c.send(ctx, call)
+	call.release()
+	return err
+}
