@@ -41,7 +41,7 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 		return nil
 	}
 	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
-		return c.Do(ctx, cmd)
+		return c.Do(c.onPrimary(ctx), cmd)
 	}
 	if c.router != nil {
 		if c, err = c.router.client(cmd); err != nil {
@@ -66,7 +66,7 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.client.router != nil}
 	err = c.engine.Do(ctx, t)
 	if t.again || t.cluster && errors.Is(err, fdengine.ErrClosed) { // the shard may have left
-		return d.client.Do(ctx, cmd)
+		return d.client.Do(d.client.onPrimary(ctx), cmd)
 	}
 	return err
 }

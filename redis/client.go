@@ -129,6 +129,9 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.router != nil {
 		return c.router.do(ctx, cmd)
 	}
+	if c.options.ReplicaReads {
+		return c.doRead(ctx, cmd)
+	}
 	return c.engine.Do(ctx, cmd)
 }
 
@@ -180,6 +183,9 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	}
 	if c.router != nil {
 		return c.router.doBatch(ctx, cmds, errs)
+	}
+	if c.options.ReplicaReads {
+		return c.doReads(ctx, cmds, errs)
 	}
 	all := commandSlices.Get().(*[]fdengine.Command)
 	for _, cmd := range cmds {
@@ -235,23 +241,6 @@ func (c *Client) any() *Client {
 		return c.router.any()
 	}
 	return c
-}
-
-// Stats is a snapshot of a client.
-type Stats struct {
-	Engine fdengine.Stats // of the shared connection
-	Pool   pool.Stats     // likewise
-	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
-	Cache  CacheStats     // of Cached
-}
-
-// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
-// its masters.
-func (c *Client) Stats() Stats {
-	if c.router != nil {
-		return c.router.stats()
-	}
-	return Stats{Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats()}
 }
 
 // Shutdown ends the subscriptions, takes no more commands, waits until those accepted have settled,

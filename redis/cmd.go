@@ -28,6 +28,8 @@ type Cmd struct {
 	chosen  bool // class was set by WithClass
 	looked  bool // entry holds what the table says
 	fast    bool // FailFast was called
+	split   bool // a cluster may split it by slot
+	part    bool // it is several keys of a split command
 	budget  int16
 	entry   *entry // valid after look
 	timeout time.Duration

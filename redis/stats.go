@@ -5,6 +5,9 @@ import (
 	"maps"
 	"reflect"
 	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // stats adds up the statistics of all masters. Shards that have left keep contributing their
@@ -79,4 +82,21 @@ func add(to, one reflect.Value) {
 			to.SetString(text + ", " + one.String())
 		}
 	}
+}
+
+// Stats is a snapshot of a client.
+type Stats struct {
+	Engine fdengine.Stats // of the shared connection
+	Pool   pool.Stats     // likewise
+	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
+	Cache  CacheStats     // of Cached
+}
+
+// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
+// its masters.
+func (c *Client) Stats() Stats {
+	if c.router != nil {
+		return c.router.stats()
+	}
+	return Stats{Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats()}
 }

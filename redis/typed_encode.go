@@ -59,6 +59,12 @@ func (c *typedCall) reference(size int, payload largeArg) *typedCall {
 	return c
 }
 
+// anySlots appends keys that a cluster may split by slot.
+func (c *typedCall) anySlots(keys []string) *typedCall {
+	c.cmd.split = true
+	return c.strs(keys)
+}
+
 // skipEmpty makes the call a no-op if its list has no elements.
 func (c *typedCall) skipEmpty(n int) *typedCall {
 	c.noop = n == 0

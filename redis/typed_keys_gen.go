@@ -12,30 +12,30 @@ var (
 
 // Del deletes keys and returns how many existed.
 func (c *commands) Del(ctx context.Context, keys ...string) (int64, error) {
-	return invoke(ctx, c, opDEL.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return invoke(ctx, c, opDEL.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Del queues [Client.Del].
 func (p *Pipeline) Del(keys ...string) *Result[int64] {
-	return enqueue(p, opDEL.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opDEL.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Unlink is like Del, but the server frees the memory in the background.
 func (c *commands) Unlink(ctx context.Context, keys ...string) (int64, error) {
-	return invoke(ctx, c, opUNLINK.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return invoke(ctx, c, opUNLINK.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Unlink queues [Client.Unlink].
 func (p *Pipeline) Unlink(keys ...string) *Result[int64] {
-	return enqueue(p, opUNLINK.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opUNLINK.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Exists returns how many of the keys exist. A repeated key counts each time.
 func (c *commands) Exists(ctx context.Context, keys ...string) (int64, error) {
-	return invoke(ctx, c, opEXISTS.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return invoke(ctx, c, opEXISTS.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Exists queues [Client.Exists].
 func (p *Pipeline) Exists(keys ...string) *Result[int64] {
-	return enqueue(p, opEXISTS.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opEXISTS.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }

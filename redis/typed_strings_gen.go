@@ -53,22 +53,22 @@ func (p *Pipeline) SetBytes(key string, value []byte) *Status {
 
 // MGet returns one element per key. It is not Valid if the key is missing or holds no string.
 func (c *commands) MGet(ctx context.Context, keys ...string) ([]Optional[string], error) {
-	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).optTexts)
+	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
 }
 
 // MGet queues [Client.MGet].
 func (p *Pipeline) MGet(keys ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).optTexts)
+	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
 }
 
 // MGetBytes is [Client.MGet] for []byte values.
 func (c *commands) MGetBytes(ctx context.Context, keys ...string) ([]Optional[[]byte], error) {
-	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).optTextsBytes)
+	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
 }
 
 // MGetBytes queues [Client.MGetBytes].
 func (p *Pipeline) MGetBytes(keys ...string) *Result[[]Optional[[]byte]] {
-	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).optTextsBytes)
+	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
 }
 
 // Incr adds one to a counter and returns the new value. A missing key counts as 0.
