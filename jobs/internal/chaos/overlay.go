@@ -26,7 +26,8 @@ var reverts = map[string][]patch{
 		{"node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
 	},
 	// The server ignores the ID and CONFIRM options of LEASE.
-	"lease": {{"server/take.go", "case wire.LeaseOnce:", "case wire.LeaseOnce:\nq = wire.LeaseOnce{Lease: q.Lease}"}},
+	"lease": {{"queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false
+		if g := s.grants[q.ID]; g != nil {`}},
 }
 
 // overlay returns the sources that differ from the product's: the clock, and the named revert if any.
