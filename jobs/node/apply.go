@@ -52,15 +52,20 @@ type Pending struct {
 
 // Apply hands requests, as wire writes them, to the log, if this node serves in that term. They
 // must be valid in [Node.Version]. It blocks while many are in flight, and does not retain requests.
+// While the disk is low it refuses entries with a SUBMIT; a [Batch] enforces all [Limits] per job.
 func (n *Node) Apply(term uint64, requests []byte) Pending {
+	if n.full.Load() && term != 0 && n.Term() == term && hasSubmit(requests) {
+		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "of node " + n.o.Addr}}
+	}
+	return n.propose(term, requests)
+}
+
+func (n *Node) propose(term uint64, requests []byte) Pending {
 	entry := appendTerm(make([]byte, 0, 32+len(requests)), term)
 	n.proposer.Lock()
 	defer n.proposer.Unlock()
 	if term == 0 || n.Term() != term {
 		return Pending{err: n.Refusal()}
-	}
-	if n.full.Load() {
-		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "of node " + n.o.Addr}}
 	}
 	entry = n.proposer.headerLocked(n.Version(), n.machine.applied.Load()).Append(entry)
 	future := n.raft.Load().Apply(append(entry, requests...), enqueueTimeout)

@@ -4,9 +4,9 @@ package node
 
 import "golang.org/x/sys/unix"
 
-// freeBytes is what the process may still write where dir is.
-func freeBytes(dir string) (int64, error) {
+// diskSpace returns the available and total bytes of the file system that holds dir.
+func diskSpace(dir string) (free, total int64, err error) {
 	var s unix.Statfs_t
-	err := unix.Statfs(dir, &s)
-	return int64(s.Bavail) * int64(s.Bsize), err
+	err = unix.Statfs(dir, &s)
+	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), err
 }

@@ -66,8 +66,6 @@ func (n *Node) Ready() error {
 	switch commit := n.transport.LeaderCommit(); {
 	case n.closing.Load() || !n.Healthy():
 		return errors.New("stopping")
-	case n.full.Load():
-		return errors.New("the disk is nearly full")
 	case n.Term() != 0:
 		return nil
 	case n.leader() == "" || n.leader() == n.o.Addr || n.store.Identity().Founders > 0:

@@ -46,6 +46,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	n.leading.Store(term)
 	wg.Go(func() { n.promote(ctx, term) })
 	wg.Go(func() { n.reportFollowers(ctx) })
+	wg.Go(func() { n.watchCapacity(ctx) })
 	for n.store.Identity().Founders > 0 {
 		if !n.nextTick(r) || !leads(r, term) {
 			return
@@ -78,7 +79,7 @@ func (n *Node) observeClock(outage bool) (now time.Time, resume bool) {
 
 // tick commits an empty entry when timers or the version have to advance.
 func (n *Node) tick(term uint64) {
-	refusing := n.full.Load() || n.Term() != term
+	refusing := n.Term() != term
 	now, due := n.observeClock(refusing)
 	n.View(func(s *queue.State) { due = due || s.Overdue(now) || s.Version() < n.Version() })
 	if !due || refusing {

@@ -41,7 +41,7 @@ type Options struct {
 	Backup   io.Reader     // for a new cluster; the node fails if it cannot be used; nil = none
 	Secret   string        // that nodes tell each other; empty = none
 	Failover time.Duration // silence of the primary after which the others elect another one; default 1 s
-	MinFree  int64         // bytes on the disk below which nothing is accepted any more; default 64 MiB
+	MinFree  int64         // used if Limits.MinFree is 0
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Log      *slog.Logger // default slog.Default()
 
@@ -53,15 +53,15 @@ type Options struct {
 	// FoundAfter is how long an empty node without Peers waits before it founds a cluster. If a
 	// cluster contacts it meanwhile as a member, it joins that one instead. Default: no wait.
 	FoundAfter time.Duration
+
+	Limits Limits // beyond which new jobs are refused
 }
 
 func (o Options) withDefaults() Options {
 	if o.Failover == 0 {
 		o.Failover = time.Second
 	}
-	if o.MinFree == 0 {
-		o.MinFree = 64 << 20
-	}
+	o.Limits.MinFree = cmp.Or(o.Limits.MinFree, o.MinFree)
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
@@ -92,14 +92,16 @@ type Node struct {
 	dials   atomic.Bool            // it has connected to a leader
 
 	// Leading. Lock order: changing, proposer.
-	leading   atomic.Uint64 // latest term in which it caught up as the leader
-	term      atomic.Uint64 // latest term in which it served
-	suspended atomic.Int32  // requests are refused while this is positive
-	version   atomic.Int64  // of new entries
-	changing  chan struct{} // a semaphore for changes of membership and version
-	proposer  proposer
-	reads     chan struct{} // a read is waiting for heartbeats
-	hangups   chan string   // a connection from this leader has closed
+	leading    atomic.Uint64 // latest term in which it caught up as the leader
+	term       atomic.Uint64 // latest term in which it served
+	suspended  atomic.Int32  // requests are refused while this is positive
+	version    atomic.Int64  // of new entries
+	changing   chan struct{} // a semaphore for changes of membership and version
+	proposer   proposer
+	admission  admission
+	capacities capacities
+	reads      chan struct{} // a read is waiting for heartbeats
+	hangups    chan string   // a connection from this leader has closed
 
 	ctx     context.Context // ends at Close or the first failure
 	cancel  context.CancelFunc
@@ -117,6 +119,7 @@ func Open(o Options) (_ *Node, err error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
 	}
+	o.Limits = o.Limits.resolve(o.Dir, o.Log)
 	n := &Node{
 		o: o, failed: make(chan error, 1), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), reads: make(chan struct{}, 1), hangups: make(chan string, 1),

@@ -103,6 +103,7 @@ func (n *Node) info() peer.Info {
 	id := n.store.Identity()
 	i := peer.Info{Cluster: id.Cluster, Node: id.Node, Leader: n.leader(), Applied: n.machine.applied.Load(), Details: peer.Details{
 		Version: queue.Version, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
+		Capacity: new(n.capacity()),
 	}}
 	if id.Cluster == "" {
 		i.Origin = n.origin

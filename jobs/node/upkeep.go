@@ -38,25 +38,6 @@ func (n *Node) seal() {
 	}
 }
 
-// watchDisk refuses work before the disk is full, while the log can still be compacted, and hands
-// leadership to a node that has room.
-func (n *Node) watchDisk() {
-	var tried time.Time
-	for pause(n.ctx, tickInterval) {
-		free, err := freeBytes(n.o.Dir)
-		full := err == nil && free < n.o.MinFree
-		if was := n.full.Swap(full); full && !was {
-			n.o.Log.Error("the disk is nearly full: nothing is accepted", "dir", n.o.Dir, "free", free, "wanted", n.o.MinFree)
-		} else if was && !full {
-			n.o.Log.Info("the disk has room again", "dir", n.o.Dir)
-		}
-		if full && time.Since(tried) > retryInterval && n.Term() != 0 {
-			n.stepDown()
-			tried = time.Now()
-		}
-	}
-}
-
 // stepDown transfers leadership if there are other voters.
 func (n *Node) stepDown() {
 	if len(n.voters()) < 2 {

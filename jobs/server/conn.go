@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -34,6 +35,7 @@ type conn struct {
 	known bool   // it has said the secret
 	run   []byte // requests for the log, one after another, that came together
 	count int    // of them
+	batch *node.Batch
 
 	mu struct {
 		sync.Mutex
@@ -54,7 +56,7 @@ func (r said) append(dst []byte) []byte { return append(dst, r...) }
 
 func newConn(s *Server, c net.Conn) *conn {
 	return &conn{
-		Conn: c, s: s, known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
+		Conn: c, s: s, batch: s.node.NewBatch(), known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
 		replies: make(chan reply, maxWaiting), pushes: make(chan []byte, maxWaiting), gone: make(chan struct{}),
 	}
 }

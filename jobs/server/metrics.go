@@ -23,6 +23,7 @@ func (s *Server) metrics(to io.Writer) {
 	followerMetrics(to, s.node.Followers())
 	gauge("jobd_connections", "Connections of clients.", conns)
 	gauge("jobd_members", "Workers and others that joined.", members)
+	limitMetrics(to, s.node.LimitStatus())
 	var queues []queueMetrics
 	var version int
 	s.node.View(func(st *queue.State) {

@@ -42,6 +42,7 @@ type Options struct {
 	// AllowHosts are further names that HTTP requests may have as their Host when there is no
 	// Secret. Loopback addresses, localhost and the node's own names are always allowed.
 	AllowHosts []string
+	Limits     node.Limits // beyond which new jobs are refused with FULL
 }
 
 // Server is a running node with its clients.
@@ -91,7 +92,7 @@ func Start(o Options) (*Server, error) {
 	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
-		Dial: s.dial, Log: o.Log, Events: s.happened, Changed: s.changed, FoundAfter: foundAfter,
+		Dial: s.dial, Log: o.Log, Events: s.happened, Changed: s.changed, FoundAfter: foundAfter, Limits: o.Limits,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())

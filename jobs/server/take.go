@@ -25,6 +25,9 @@ func (c *conn) take(frame []byte) {
 	}
 	if id, ok := writes(q); ok && err == nil {
 		c.order.await(id)
+		if submit, ok := q.(wire.Submit); ok && !c.reserve(submit) {
+			return
+		}
 		c.run = append(c.run, frame...)
 		c.count++
 		if len(c.run) >= maxEntry || scans(q) {
@@ -76,7 +79,7 @@ func (s *Server) secret(said string) bool {
 // flush hands what was collected to the node.
 func (c *conn) flush() {
 	if c.count > 0 {
-		pending := c.s.node.Apply(c.served(false), c.run)
+		pending := c.batch.Apply(c.served(false), c.run)
 		c.note(pending.Refused())
 		c.replies <- written{pending, c.count}
 		c.run, c.count = c.run[:0], 0

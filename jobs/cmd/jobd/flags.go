@@ -30,6 +30,7 @@ type flags struct {
 	secret, cert, key, ca string
 	restore               string
 	failover              time.Duration
+	limits                limitFlags
 }
 
 func (f *flags) add(c *cobra.Command) {
@@ -46,6 +47,7 @@ func (f *flags) add(c *cobra.Command) {
 	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "further `NAMES` to accept in the HTTP Host header when there is no secret")
 	fs.StringVar(&f.restore, "restore", "", "`FILE` with a backup that a new cluster starts with; the directories of all nodes must be empty")
 	fs.DurationVar(&f.failover, "failover", time.Second, "silence of the primary after which the others elect another one; they do so at once when its process has ended")
+	f.limits.add(c)
 }
 
 // options reads the files that flags name. All faults are told at once. done closes what it opened.
@@ -53,6 +55,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	o = server.Options{Dir: f.dir, Addr: f.addr, Listen: f.listen, Failover: f.failover, AllowHosts: f.allowHosts, Log: slog.New(slog.NewTextHandler(s.err, nil))}
+	o.Limits = f.limits.Limits
 	done = func() {}
 	if f.failover < 50*time.Millisecond || f.failover > time.Minute {
 		bad("--failover is %v: want 50ms to 1m", f.failover)

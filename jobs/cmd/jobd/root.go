@@ -79,6 +79,10 @@ REPAIRS
   copies their log, and votes only once it has caught up. A new machine joins the same way, with --peers naming it and
   the members; jobd member remove takes the old one out. If a majority is lost for good, see jobd recover -h.
 
+LIMITS
+  At --max-jobs, --max-records, --max-bytes or --min-free of any member, new jobs are refused with FULL, while workers
+  carry on and make room. The value "none" removes a limit. A node logs its limits when it starts.
+
 MONITORING AND BACKUPS
   jobd member list shows each node's state and lag. Each node serves /healthz, /readyz and /metrics over HTTP.
   jobd backup FILE saves all jobs, as does curl -f http://127.0.0.1:9991/backup -o FILE on the leader.

@@ -22,6 +22,7 @@ func serve(ctx context.Context, f *flags, s std) error {
 	if err != nil {
 		return err
 	}
+	limitMemory()
 	node, err := server.Start(o)
 	if err != nil {
 		return err

@@ -45,6 +45,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 			"--secret-file", f.secret, "--tls-cert", f.cert, "--tls-key", f.key, "--tls-ca", f.ca,
 			"--allow-host", strings.Join(f.allowHosts, ","), filepath.Join(f.dir, strconv.Itoa(i+1)),
 		}
+		args = append(f.limits.args(), args...)
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				cmd := exec.CommandContext(ctx, self, args...)

@@ -93,6 +93,17 @@ type Details struct {
 	Origin   string `json:"origin,omitempty"`   // digest of the backup that it restored or will restore
 	Founders int    `json:"founders,omitempty"` // intended size of its cluster, while that is forming
 	Unfit    bool   `json:"unfit,omitempty"`    // to lead: it is stopping, or its disk is full
+
+	Capacity *Capacity `json:"capacity,omitempty"` // nil before version 3
+}
+
+// Capacity is a node's limits, negative if it has none, and its free disk space in bytes.
+type Capacity struct {
+	MaxJobs    int64 `json:"max_jobs"`
+	MaxRecords int64 `json:"max_records"`
+	MaxBytes   int64 `json:"max_bytes"`
+	MinFree    int64 `json:"min_free"`
+	Free       int64 `json:"free"`
 }
 
 // Reply encodes the answer to WHO.

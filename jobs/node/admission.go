@@ -1,0 +1,162 @@
+package node
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+const (
+	maxUnapplied    = 32 << 20         // payload bytes in flight, over all connections
+	refusalInterval = 10 * time.Second // between log messages about refusals
+)
+
+// admission enforces the limits before submits enter the log. Far from a limit it only counts: each
+// admitted job is assumed to be missing from the latest occupancy. When that estimate exceeds a
+// limit, it waits for the entries in flight and decides on exact numbers.
+//
+// Its volumes are running totals: surveyed <= applied <= proposed <= admitted.
+type admission struct {
+	proposed struct { // locked after mu, and while an entry is proposed
+		sync.Mutex
+		volume
+	}
+	refused [limitCount]atomic.Int64
+
+	// mu is held during that wait, as backpressure on all submits. No other request takes it.
+	mu struct {
+		sync.Mutex
+		admitted  volume
+		applied   volume // certainly part of the occupancy's counts
+		surveyed  volume // applied before the members reported their free space
+		occupancy occupancy
+		term      uint64    // of the occupancy
+		read      time.Time // likewise
+		warned    time.Time // zero unless the latest log message reports refusals
+		refusedAt time.Time
+	}
+}
+
+func (a *admission) proposedSoFar() volume {
+	a.proposed.Lock()
+	defer a.proposed.Unlock()
+	return a.proposed.volume
+}
+
+// Batch admits the submits of one connection's next entry. After a job is admitted, [Batch.Apply]
+// must follow promptly. A Batch is reusable and belongs to one goroutine.
+type Batch struct {
+	n        *Node
+	admitted volume
+	inFlight bool // an earlier entry, which may free space, is not known to be applied
+}
+
+// NewBatch returns an empty Batch.
+func (n *Node) NewBatch() *Batch { return &Batch{n: n} }
+
+// TryAdmit reserves room for a job that is well within the limits. If it returns false, apply the
+// requests collected so far and call [Batch.Admit].
+func (b *Batch) TryAdmit(term uint64, q wire.Submit) bool {
+	a := &b.n.admission.mu
+	a.Lock()
+	defer a.Unlock()
+	if a.term != term || a.admitted.bytes-a.applied.bytes > maxUnapplied {
+		return false
+	}
+	if time.Since(a.read) > tickInterval {
+		b.refreshLocked()
+	}
+	return b.reserveLocked(q) == nil
+}
+
+// Admit reserves room for a job, or returns its reply as a *wire.Refusal: FULL only if the job is
+// new. The reply comes from this node's state, so confirm it with [Node.Read] before sending it.
+func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
+	n, a := b.n, &b.n.admission.mu
+	a.Lock()
+	defer a.Unlock()
+	var over *breach
+	// Entries that are proposed meanwhile may count twice. They run out, as nothing else is admitted.
+	for over == nil || a.applied != n.admission.proposedSoFar() || over.limit == diskLimit && a.surveyed != a.applied {
+		if term == 0 || n.Term() != term || b.awaitAppliedLocked(term) != nil {
+			return n.Refusal()
+		}
+		if a.term != term || over != nil && over.limit == diskLimit {
+			n.surveyCapacity(n.ctx, capacityTimeout)
+			a.term, a.surveyed = term, a.applied
+		}
+		b.refreshLocked()
+		if over = b.reserveLocked(q); over == nil {
+			return nil
+		}
+	}
+	if n.View(func(s *queue.State) { err = s.CheckSubmit(q) }); err != nil {
+		return err
+	}
+	n.admission.refused[over.limit].Add(1)
+	if a.refusedAt = time.Now(); time.Since(a.warned) > refusalInterval {
+		a.warned = a.refusedAt
+		n.o.Log.Warn("refusing new jobs", "reason", over.String())
+	}
+	return wire.Refuse(wire.Full, "%v", over)
+}
+
+// Apply is [Node.Apply] for requests whose submits were all admitted.
+func (b *Batch) Apply(term uint64, requests []byte) Pending {
+	p := &b.n.admission.proposed
+	p.Lock()
+	defer p.Unlock()
+	p.volume, b.admitted, b.inFlight = p.plus(b.admitted), volume{}, true
+	return b.n.propose(term, requests)
+}
+
+// awaitAppliedLocked waits for all proposed submits, and for this connection's other entries.
+func (b *Batch) awaitAppliedLocked(term uint64) error {
+	a := &b.n.admission
+	proposed := a.proposedSoFar()
+	if proposed == a.mu.applied && !b.inFlight {
+		return nil
+	}
+	_, err := b.n.propose(term, nil).Wait()
+	if err == nil {
+		a.mu.applied, b.inFlight = proposed, false
+	}
+	return err
+}
+
+func (b *Batch) refreshLocked() {
+	a := &b.n.admission.mu
+	a.occupancy, a.read = b.n.occupancy(), time.Now()
+}
+
+func (b *Batch) reserveLocked(q wire.Submit) *breach {
+	a, job := &b.n.admission.mu, volume{1, int64(len(q.Payload))}
+	total := a.admitted.plus(job)
+	if over := a.occupancy.check(total.minus(a.applied), total.minus(a.surveyed)); over != nil {
+		return over
+	}
+	a.admitted, b.admitted = total, b.admitted.plus(job)
+	if !a.warned.IsZero() && time.Since(a.refusedAt) > refusalInterval {
+		a.warned = time.Time{}
+		b.n.o.Log.Info("accepting new jobs again")
+	}
+	return nil
+}
+
+func hasSubmit(requests []byte) bool {
+	for r := resp.NewReader(requests); r.More(); {
+		frame, err := r.Raw()
+		if err != nil {
+			break
+		}
+		q, _ := wire.ParseRequest(frame)
+		if _, ok := q.(wire.Submit); ok {
+			return true
+		}
+	}
+	return false
+}

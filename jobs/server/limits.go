@@ -1,0 +1,58 @@
+package server
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/fdengine/fullduplex/jobs/node"
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// reserve reports whether a submit may enter the log. If not, it has queued the reply, which costs
+// no disk space.
+func (c *conn) reserve(q wire.Submit) bool {
+	if c.batch.TryAdmit(c.served(false), q) {
+		return true
+	}
+	c.flush()
+	err := c.batch.Admit(c.served(false), q)
+	if err == nil {
+		return true
+	}
+	c.note(err)
+	reading := c.s.node.Read(c.served(false))
+	c.note(reading.Refused())
+	c.replies <- rejected{reading, err}
+	return false
+}
+
+// rejected is a refusal that holds only if this node is still the leader: a successor may have the job.
+type rejected struct {
+	node.Reading
+	reason error
+}
+
+func (r rejected) append(dst []byte) []byte {
+	if err := r.Do(func(*queue.State) {}); err != nil {
+		return wire.AppendError(dst, err)
+	}
+	return wire.AppendError(dst, r.reason)
+}
+
+func limitMetrics(to io.Writer, limits []node.LimitStatus) {
+	family := func(name, kind, help string, value func(node.LimitStatus) int64) {
+		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind)
+		for _, l := range limits {
+			if v := value(l); v >= 0 {
+				fmt.Fprintf(to, "%s{limit=%q} %d\n", name, l.Name, v)
+			}
+		}
+	}
+	family("jobd_limit", "gauge", "This node's limit, in jobs or bytes; absent if there is none.",
+		func(l node.LimitStatus) int64 { return l.Limit })
+	family("jobd_limit_current", "gauge", "The quantity that is compared with the limit.",
+		func(l node.LimitStatus) int64 { return l.Current })
+	family("jobd_submits_refused_total", "counter", "New jobs that this node refused at a member's limit.",
+		func(l node.LimitStatus) int64 { return l.Refused })
+}
