@@ -1,0 +1,23 @@
+module github.com/fdengine/fullduplex/bench/queues
+
+go 1.26.0
+
+require (
+	github.com/fdengine/fullduplex/jobs v0.0.0
+	github.com/nats-io/nats.go v1.56.0
+	github.com/stretchr/testify v1.12.1
+	go.uber.org/goleak v1.3.0
+)
+
+require (
+	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/fdengine/fullduplex v0.0.0-20261225072552-b47cae6a58f6 // indirect
+	github.com/klauspost/compress v1.20.0 // indirect
+	github.com/nats-io/nkeys v0.4.16 // indirect
+	github.com/nats-io/nuid v1.0.1 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
+	golang.org/x/crypto v0.57.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
+)
+
+replace github.com/fdengine/fullduplex/jobs => ../../jobs
