@@ -1,94 +1,114 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/robfig/cron/v3"
 
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
+const maxCrontab = 64 << 20
+
 // entry is one line of a crontab.
 type entry struct {
-	text string
-	cron.Schedule
+	cronTime
 	queue   string
 	payload []byte // shared by all its jobs
+
+	hash       uint64   // of the line in canonical form: the entry's identity
+	legacyHash uint64   // of the line as written; see claimLegacyID
+	ignored    []string // variables assigned since the previous entry
 }
 
-// readCrontab returns all entries, or all faults.
+var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // never written
+
+// readCrontab returns all entries, or all errors.
 func readCrontab(r io.Reader) (all []entry, err error) {
+	content, err := io.ReadAll(io.LimitReader(textfile.NewReader(r), maxCrontab+1))
+	switch {
+	case err != nil:
+		return nil, err
+	case len(content) > maxCrontab:
+		return nil, fmt.Errorf("larger than %d MiB", maxCrontab>>20)
+	case len(content) > 1 && (content[0] == 0 || content[1] == 0):
+		return nil, errors.New("binary, or UTF-16 without a byte order mark: save the file as UTF-8")
+	}
 	var errs []error
+	var ignored []string
 	zone := time.Local
-	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, 2*wire.MaxPayload)
-	for n := 1; lines.Scan(); n++ {
-		text := strings.TrimSpace(lines.Text())
-		if text == "" || text[0] == '#' {
-			continue
-		}
-		if name, ok := strings.CutPrefix(text, "CRON_TZ="); ok {
-			zone, err = time.LoadLocation(name)
-		} else {
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(content)), "\n") {
+		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+		var err error
+		switch m := assignment.FindStringSubmatch(line); {
+		case line == "" || line[0] == '#':
+		case m == nil:
 			var e entry
-			if e, err = readEntry(text, zone); err == nil {
+			if e, err = readEntry(line, zone); err == nil {
+				e.ignored, ignored = ignored, nil
 				all = append(all, e)
 			}
+		case m[1] == "CRON_TZ":
+			zone, err = time.LoadLocation(m[2] + m[3] + m[4])
+		case strings.HasSuffix(strings.ToUpper(m[1]), "TZ"):
+			err = fmt.Errorf("%s does not set the time zone: use CRON_TZ", m[1])
+		default:
+			ignored = append(ignored, m[1])
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("line %d: %w", n, err))
+			errs = append(errs, fmt.Errorf("line %d: %w", i+1, err))
 		}
 	}
-	if errs = append(errs, lines.Err()); len(all) == 0 {
+	if len(all) == 0 {
 		errs = append(errs, errors.New("it has no entry"))
 	}
 	return all, errors.Join(errs...)
 }
 
-func readEntry(text string, zone *time.Location) (e entry, err error) {
+func readEntry(line string, zone *time.Location) (e entry, err error) {
 	n := 5 // minute, hour, day of month, month, day of week
-	if text[0] == '@' {
+	if line[0] == '@' {
 		n = 1
 	}
-	rest := text
-	var words [6]string // the last one is the queue
-	for i := range n + 1 {
+	rest := line
+	words := make([]string, n+1) // the last one is the queue
+	for i := range words {
 		end := strings.IndexAny(rest+" ", " \t")
 		words[i], rest = rest[:end], strings.TrimLeft(rest[end:], " \t")
 	}
-	e = entry{text: text, queue: words[n], payload: []byte(rest)}
-	if e.Schedule, err = cron.ParseStandard("CRON_TZ=" + zone.String() + " " + strings.Join(words[:n], " ")); err != nil {
+	canonicalTime(words[:n])
+	canonical := strings.TrimSpace(strings.Join(words, " ") + " " + rest)
+	e = entry{queue: words[n], payload: []byte(rest), hash: xxhash.Sum64String(canonical), legacyHash: xxhash.Sum64String(line)}
+	if e.cronTime, err = parseCronTime(words[:n], zone); err != nil {
 		return e, err
-	}
-	if e.Next(time.Now()).IsZero() {
-		return e, errors.New("there is no such day")
 	}
 	j := e.job(time.Now())
 	return e, j.Validate()
 }
 
-// job is what the entry makes for the time at. Its id is the same wherever and however often it is made.
-func (e *entry) job(at time.Time) wire.Job {
-	return wire.Job{
-		ID:    fmt.Sprintf("cron-%s-%016x", at.UTC().Format("20060102T1504Z"), xxhash.Sum64String(e.text)),
-		Queue: e.queue, Payload: e.payload, Due: at,
-	}
+func cronID(at time.Time, hash uint64) string {
+	return fmt.Sprintf("cron-%s-%016x", at.UTC().Format("20060102T1504Z"), hash)
 }
 
-// due returns the jobs of all entries after from and until to, by time.
+// job returns the run due at the given time. Every scheduler derives the same id for it.
+func (e *entry) job(at time.Time) wire.Job {
+	return wire.Job{ID: cronID(at, e.hash), Queue: e.queue, Payload: e.payload, Due: at}
+}
+
+// due returns the runs of all entries after from, up to and including to, in time order.
 func due(all []entry, from, to time.Time) (jobs []wire.Job) {
-	for i := range all {
-		for at := all[i].Next(from); !at.IsZero() && !at.After(to); at = all[i].Next(at) {
-			jobs = append(jobs, all[i].job(at))
+	for at := from.Truncate(time.Minute).Add(time.Minute); !at.After(to); at = at.Add(time.Minute) {
+		for i := range all {
+			if all[i].runsAt(at) {
+				jobs = append(jobs, all[i].job(at))
+			}
 		}
 	}
-	slices.SortStableFunc(jobs, func(a, b wire.Job) int { return a.Due.Compare(b.Due) })
 	return jobs
 }

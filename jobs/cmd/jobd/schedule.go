@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -28,17 +29,16 @@ func scheduleCommand(s std) *cobra.Command {
 		Short: "Submit jobs by a crontab",
 		Long: `Submit jobs by a crontab.
 
-Each line of FILE has five fields for the time (minute, hour, day of month, month, day of week), or one such as
-@daily, then the name of a queue, and the payload up to the end of the line. Lines that begin with # are comments. A line
-CRON_TZ=Europe/Berlin says by which clock the times behind it are; without one it is that of this machine.
+Each line of FILE has five time fields (minute, hour, day of month, month, day of week; Sunday is 0 or 7) or a descriptor
+such as @daily, then a queue name, then the payload. Lines that start with # are comments. CRON_TZ=Europe/Berlin sets the
+time zone of the lines after it; the default is the machine's. As in cron, a fixed time runs once on daylight-saving days.
 
   CRON_TZ=UTC
   */5 * * * *  reports  {"kind":"traffic"}
   0 3 * * 1-5  cleanup  old files
 
-A job is submitted up to a minute before its time and waits at the server, under an id made of the line and the time. So
-it is there once, whatever is killed and started again within a minute, and with two schedulers on two machines (both
-with a CRON_TZ) one may be away for long. FILE is read once: start the scheduler again to change it.
+Each run is submitted up to a minute early, with an id derived from the entry and the due time. The server deduplicates
+by id, so restarts and redundant schedulers in the same time zone are safe. FILE is read once, at startup.
 
 After a pause, an outage or a clock jump, a running scheduler makes up the runs of the last 24 hours. It skips older
 runs, and runs whose id the server may have forgotten, since those could be duplicates. Both are reported on standard
@@ -46,6 +46,7 @@ error. When the clock is set back, no run is submitted again.`,
 		Args: cobra.ExactArgs(1),
 	}
 	where := to(c)
+	legacyIDs := c.Flags().Bool("legacy-ids", true, "reserve the ids that older schedulers would use, as canceled jobs in the queue "+markerQueue+"; set to false once all are upgraded")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		o, err := connection(*where, s)
 		if err != nil {
@@ -59,6 +60,14 @@ error. When the clock is set back, no run is submitted again.`,
 		all, err := readCrontab(f)
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
+		}
+		for i, e := range all {
+			for _, name := range e.ignored {
+				fmt.Fprintf(s.err, "jobd: %s: ignoring %s: only CRON_TZ has an effect\n", args[0], name)
+			}
+			if !*legacyIDs {
+				all[i].legacyHash = e.hash
+			}
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
@@ -98,6 +107,14 @@ type scheduler struct {
 	client  *jobs.Client
 	entries []entry
 	covered coverage
+	refused []cronRun // by a cluster at one of its limits; retried for maxCatchUp
+}
+
+// cronRun is one run of an entry.
+type cronRun struct {
+	wire.Job
+	legacyID string
+	retry    bool
 }
 
 // submitDue submits the runs up to reach after now that it has not submitted before.
@@ -107,27 +124,72 @@ func (s *scheduler) submitDue(ctx context.Context, now time.Time) error {
 		fmt.Fprintf(s.err, "jobd: skipped any runs from %s to %s: they were due more than %v hours ago\n",
 			tooOld.from.Format(time.RFC3339), tooOld.to.Format(time.RFC3339), maxCatchUp.Hours())
 	}
-	var runs []*jobs.Submission
+	runs := s.refused
+	s.refused = nil
 	for _, p := range periods {
-		for _, j := range due(s.entries, p.from, p.to) {
-			// Since is the earliest time at which any scheduler could have sent this id.
-			runs = append(runs, &jobs.Submission{Job: j, Since: j.Due.Add(-reach)})
+		for i, e := range s.entries {
+			for _, j := range due(s.entries[i:i+1], p.from, p.to) {
+				runs = append(runs, cronRun{Job: j, legacyID: cronID(j.Due, e.legacyHash)})
+			}
 		}
 	}
-	for j, err := range fdengine.SubmitAll(ctx, s.client.Engine(), slices.Values(runs)) {
-		switch {
+	slices.SortStableFunc(runs, func(a, b cronRun) int { return a.Due.Compare(b.Due) })
+	for batch := range slices.Chunk(runs, runsInFlight) {
+		if err := s.submitBatch(ctx, batch, now); err != nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runsInFlight bounds a batch, and with it the number of concurrent claims.
+const runsInFlight = 256
+
+// submitBatch submits runs in order and reports the outcomes.
+func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Time) error {
+	errs := make([]error, len(runs))
+	var claims sync.WaitGroup
+	for i, r := range runs {
+		claims.Go(func() { errs[i] = s.claimLegacyID(ctx, r) })
+	}
+	claims.Wait()
+	var claimed []*jobs.Submission
+	index := map[*jobs.Submission]int{}
+	for i, r := range runs {
+		if errs[i] == nil {
+			j := cronSubmission(r.Job)
+			claimed, index[j] = append(claimed, j), i
+		}
+	}
+	for j, err := range fdengine.SubmitAll(ctx, s.client.Engine(), slices.Values(claimed)) {
+		if errs[index[j]] = err; err == nil && !j.Known {
+			fmt.Fprintf(s.out, "%s is due at %v in %s\n", j.ID, j.Due.Format(time.TimeOnly), text.Terminal(j.Queue))
+		}
+	}
+	for i, r := range runs {
+		switch err := errs[i]; {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, fdengine.ErrUnavailable):
 			return err
+		case err == nil, errors.Is(err, wire.Conflict): // the run exists under its legacy id
+		case errors.Is(err, wire.Full) && now.Sub(r.Due) < maxCatchUp:
+			if !r.retry {
+				fmt.Fprintf(s.err, "jobd: %s: will retry: %s\n", r.ID, text.Terminal(err.Error()))
+			}
+			r.retry = true
+			s.refused = append(s.refused, r)
 		case errors.Is(err, wire.Expired):
 			fmt.Fprintf(s.err, "jobd: %s: skipped the run due at %s in %s: the server can no longer tell whether it already ran (EXPIRED)\n",
-				j.ID, j.Due.Format(time.RFC3339), text.Terminal(j.Queue))
-		case err != nil:
-			fmt.Fprintf(s.err, "jobd: %s: %s\n", j.ID, text.Terminal(err.Error()))
-		case !j.Known:
-			fmt.Fprintf(s.out, "%s is due at %v in %s\n", j.ID, j.Due.Format(time.TimeOnly), text.Terminal(j.Queue))
+				r.ID, r.Due.Format(time.RFC3339), text.Terminal(r.Queue))
+		default:
+			fmt.Fprintf(s.err, "jobd: %s: %s\n", r.ID, text.Terminal(err.Error()))
 		}
 	}
 	return nil
+}
+
+// cronSubmission sets Since to the earliest time at which any scheduler could have sent the id.
+func cronSubmission(j wire.Job) *jobs.Submission {
+	return &jobs.Submission{Job: j, Since: j.Due.Add(-reach)}
 }
