@@ -15,24 +15,24 @@ import (
 //	running  timers: the lease ends
 //	ended    timers: it is forgotten
 type job struct {
-	id, worker      string
-	payload, output []byte
-	queue           *queue
-	in              *line
-	grant           *grant // nil unless its latest LEASE had an id
-	index, token    uint64
-	spoken          uint64 // the token whose DONE or FAIL was the last one taken
-	hash            uint64 // of queue and payload
-	due             int64
-	at              int64  // when its timer ends; in its queue, since when it is there
-	seen            int64  // the later of its SINCE and its end; 0 in version 1
-	backoff         int32  // in milliseconds
-	timeout         uint32 // of a run, in milliseconds
-	place           int32  // in that line
-	priority        int16
-	runs, tries     int16
-	state           state
-	unconfirmed     bool // its last try is counted in runs, but no worker has begun it
+	id, worker string
+	values
+	queue        *queue
+	in           *line
+	grant        *grant // nil unless its latest LEASE had an id
+	index, token uint64
+	spoken       uint64 // the token whose DONE or FAIL was the last one taken
+	hash         uint64 // of queue and payload
+	due          int64
+	at           int64  // when its timer ends; in its queue, since when it is there
+	seen         int64  // the later of its SINCE and its end; 0 in version 1
+	backoff      int32  // in milliseconds
+	timeout      uint32 // of a run, in milliseconds
+	place        int32  // in that line
+	priority     int16
+	runs, tries  int16
+	state        state
+	unconfirmed  bool // its last try is counted in runs, but no worker has begun it
 }
 
 func (j *job) hasEnded() bool { return j.state >= done }
@@ -50,23 +50,23 @@ const (
 
 var names = [...]wire.State{"", wire.Waiting, wire.Running, wire.Done, wire.Failed, wire.Canceled}
 
-// newJob keeps the payload and output of r.
+// newJob ignores the payload and output of r.
 func newJob(r *wire.Record) *job {
 	return &job{
-		id: r.ID, worker: r.Worker, payload: r.Payload, output: r.Output, index: r.Index, token: r.Token,
+		id: r.ID, worker: r.Worker, index: r.Index, token: r.Token,
 		due: wire.Millis(r.Due), backoff: int32(r.Backoff.Milliseconds()), priority: int16(r.Priority),
 		runs: int16(r.Runs), tries: int16(r.Tries), timeout: uint32(r.Timeout.Milliseconds()),
 	}
 }
 
-// record shares payload and output with the job, which never changes their bytes.
-func (j *job) record() wire.Record {
+// record omits the payload and output.
+func (j *job) record(queue string) wire.Record {
 	r := wire.Record{
 		Job: wire.Job{
-			ID: j.id, Queue: j.queue.Name, Payload: j.payload, Priority: int(j.priority), Due: moment(j.due), Tries: int(j.tries),
+			ID: j.id, Queue: queue, Priority: int(j.priority), Due: moment(j.due), Tries: int(j.tries),
 			Backoff: duration(int64(j.backoff)), Timeout: duration(int64(j.timeout)),
 		},
-		State: names[j.state], Index: j.index, Token: j.token, Runs: int(j.runs), Worker: j.worker, Output: j.output,
+		State: names[j.state], Index: j.index, Token: j.token, Runs: int(j.runs), Worker: j.worker,
 	}
 	if j.state == running {
 		r.Until = moment(j.at)

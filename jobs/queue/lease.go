@@ -44,9 +44,9 @@ func (s *State) lease(q wire.LeaseNext) (leased []wire.Record) {
 		s.attach(j, q.ID)
 		s.startRun(j, q.Timeout.Milliseconds())
 		s.hold(j, q.For)
-		leased = append(leased, j.record())
-		size += len(j.payload)
-		s.entryLeased += len(j.payload)
+		leased = append(leased, s.leasedRecord(j))
+		size += j.size(payload)
+		s.entryLeased += j.size(payload)
 	}
 	return leased
 }
@@ -81,9 +81,17 @@ func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
 	for _, j := range g.jobs {
 		s.restartRun(j)
 		s.hold(j, d)
-		leased = append(leased, j.record())
+		leased = append(leased, s.leasedRecord(j))
 	}
 	return leased
+}
+
+func (s *State) leasedRecord(j *job) wire.Record {
+	r := j.record(j.queue.Name)
+	if !s.entry.quiet {
+		r.Payload, r.Output = s.value(j, payload), s.value(j, output)
+	}
+	return r
 }
 
 func (s *State) attach(j *job, id string) {
@@ -159,7 +167,7 @@ func (s *State) expire(j *job) {
 		s.ready(j)
 		return
 	}
-	j.output = fmt.Appendf(nil, "the lease of worker %q ended", j.worker)
+	s.setValue(j, output, fmt.Appendf(nil, "the lease of worker %q ended", j.worker))
 	token := j.token
 	s.end(j, failed)
 	if j.grant != nil { // no other worker will run it, so this one may still renew or finish it

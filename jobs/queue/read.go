@@ -12,10 +12,22 @@ import (
 // Get returns the job, or nil. Its payload and output are the State's: read only.
 func (s *State) Get(id string) *wire.Record {
 	if j := s.jobs[id]; j != nil {
-		r := j.record()
+		r := s.read(j, true)
 		return &r
 	}
 	return nil
+}
+
+// read returns a job's record. Unless it is full, it has no payload and only the end of the output.
+func (s *State) read(j *job, full bool) wire.Record {
+	r, skip := j.record(j.queue.Name), 0
+	if full {
+		r.Payload, _ = j.load(s.storage, nil, payload, 0) // see Storage for the errors
+	} else {
+		skip = max(0, j.size(output)-wire.ListOutput)
+	}
+	r.Output, _ = j.load(s.storage, nil, output, skip)
+	return r
 }
 
 // Len returns the number of jobs, including ended ones that are still retained.
@@ -45,11 +57,7 @@ func (s *State) List(q wire.List) (p wire.Page) {
 		if j.state == forgotten || q.Queue != "" && j.queue.Name != q.Queue || q.State != "" && names[j.state] != q.State {
 			continue
 		}
-		r := j.record()
-		if !q.Full {
-			r.Payload = nil
-			r.Output = r.Output[max(0, len(r.Output)-wire.ListOutput):]
-		}
+		r := s.read(j, q.Full)
 		size += len(r.Payload) + len(r.Output)
 		p.Jobs = append(p.Jobs, r)
 	}

@@ -1,29 +1,23 @@
 package queue
 
 import (
-	"bytes"
-
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // submit returns the index of the new job.
 func (s *State) submit(q wire.Submit) (uint64, error) {
-	sum := hash(&q.Job)
-	if j := s.jobs[q.ID]; j != nil && j.hash == sum {
-		if s.version >= 3 { // however long the retention, mayBeForgotten must cover a retry of this submit
-			j.seen = max(j.seen, min(wire.Millis(q.Since), s.now)-keepEnded)
+	sum, since := hash(&q.Job), wire.Millis(q.Since)
+	if err := s.checkSubmit(&q, sum); err != nil {
+		// However long the retention, mayBeForgotten must cover a retry of this submit.
+		if j := s.jobs[q.ID]; j != nil && j.hash == sum && s.version >= 3 {
+			j.seen = max(j.seen, min(since, s.now)-keepEnded)
 		}
-		return 0, &wire.Refusal{Word: wire.Exists, Index: j.index}
-	} else if j != nil {
-		return 0, wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
-	}
-	since := wire.Millis(q.Since)
-	if since != 0 && s.mayBeForgotten(since) {
-		return 0, wire.Refuse(wire.Expired, "first sent so long ago that the job may have run and been forgotten; if it is new, check the clocks")
+		return 0, err
 	}
 	s.last++
 	j := newJob(&wire.Record{Job: q.Job, Index: s.last})
-	j.payload, j.hash = bytes.Clone(q.Payload), sum
+	j.hash = sum
+	s.setValue(j, payload, q.Payload)
 	if s.version >= 2 {
 		j.seen = min(since, s.now+clockSkew)
 	}
@@ -53,7 +47,7 @@ func (s *State) finish(q wire.Finish, final bool) error {
 	}
 	s.detach(j)
 	j.spoken, j.token = q.Token, 0
-	j.output = bytes.Clone(q.Output)
+	s.setValue(j, output, q.Output)
 	if !q.Failed {
 		j.queue.Done++
 		s.end(j, done)

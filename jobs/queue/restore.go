@@ -18,8 +18,14 @@ import (
 // Read reads a snapshot or backup of any released format, one record at a time. It fails unless
 // the input is complete and its checksums match.
 func Read(from io.Reader) (*State, error) {
+	return ReadStored(from, nil, func([]byte) (Ref, error) { return Ref{}, nil })
+}
+
+// ReadStored is [Read] for a State on that storage. It passes each payload and output to put, which
+// returns its location, or zero to keep it in memory.
+func ReadStored(from io.Reader, storage Storage, put func([]byte) (Ref, error)) (*State, error) {
 	r := newRecords(from)
-	s := New()
+	s := NewStored(storage)
 	r.next()
 	format := r.int()
 	if r.err == nil && format > newestFormat {
@@ -30,24 +36,22 @@ func Read(from io.Reader) (*State, error) {
 	if format != 1 {
 		s.version, s.horizon, s.rewound = int(r.int()), r.int(), r.int()
 	}
-	totals := map[string]wire.Queue{}
+	var totals []wire.Queue
 	for ; queues > 0 && r.err == nil; queues-- {
 		r.next()
 		q := wire.Queue{Name: r.text()}
 		q.Submitted, q.Done, q.Failures = uint64(r.int()), uint64(r.int()), uint64(r.int())
-		totals[q.Name] = q
+		totals = append(totals, q)
 	}
 	for ; jobs > 0 && r.err == nil; jobs-- {
-		r.err = s.readJob(r, format)
+		r.err = s.readJob(r, format, put)
 	}
-	for name, q := range s.queues {
-		q.Submitted, q.Done, q.Failures = totals[name].Submitted, totals[name].Done, totals[name].Failures
-	}
+	s.restoreTotals(totals)
 	if s.version >= 3 {
 		err := s.readControls(r.chunks())
 		r.err = cmp.Or(r.err, err)
 	}
-	if err := r.finish(format); err != nil {
+	if err := r.finish(format, s.version); err != nil {
 		return nil, fmt.Errorf("not a jobd snapshot or backup, or damaged: %w", err)
 	}
 	if s.version > Version {
@@ -60,7 +64,7 @@ func newer(got, most int64) error {
 	return fmt.Errorf("state of version %d: this program reads version 1 to %d: %w", got, most, ErrNewerVersion)
 }
 
-func (s *State) readJob(r *records, format int64) error {
+func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error)) error {
 	if r.next(); r.err != nil {
 		return r.err
 	}
@@ -74,13 +78,17 @@ func (s *State) readJob(r *records, format int64) error {
 	if is < 1 {
 		return fmt.Errorf("job %.128q has the unknown state %.20q", record.ID, record.State)
 	}
-	s.add(j, record.Queue)
-	j.become(state(is))
-	if r.int() == 1 {
-		j.move(&j.queue.ready)
-	} else {
-		j.move(&s.timers)
+	for which, b := range [...][]byte{payload: record.Payload, output: record.Output} {
+		if len(b) == 0 {
+			continue
+		}
+		at, err := put(b)
+		if err != nil {
+			return err
+		}
+		j.set(which, b, at)
 	}
+	s.restore(j, record.Queue, state(is), r.int() == 1)
 	if format != 1 {
 		j.seen, j.unconfirmed = r.int(), r.int() == 1
 		s.attach(j, r.text())
@@ -89,6 +97,28 @@ func (s *State) readJob(r *records, format int64) error {
 		return fmt.Errorf("the payload of job %.128q does not match its hash", record.ID)
 	}
 	return r.err
+}
+
+// restore adds a job of a snapshot.
+func (s *State) restore(j *job, queue string, is state, ready bool) {
+	s.add(j, queue)
+	j.become(is)
+	for which := range s.bytes {
+		s.bytes[which] += int64(j.size(which))
+	}
+	if ready {
+		j.move(&j.queue.ready)
+	} else {
+		j.move(&s.timers)
+	}
+}
+
+func (s *State) restoreTotals(totals []wire.Queue) {
+	for _, t := range totals {
+		if q := s.queues[t.Name]; q != nil {
+			q.Submitted, q.Done, q.Failures = t.Submitted, t.Done, t.Failures
+		}
+	}
 }
 
 // records reads the arrays of a snapshot. It keeps the first error.
@@ -130,9 +160,9 @@ func (r *records) next() {
 }
 
 // finish checks the trailer and that nothing follows.
-func (r *records) finish(format int64) error {
+func (r *records) finish(format int64, version int) error {
 	if format != 1 {
-		want := trailer(r.sum.Sum64())
+		want := trailer(r.sum.Sum64(), version)
 		if r.next(); r.err == nil && !bytes.Equal(r.frames.Bytes(), want) {
 			return errors.New("checksum mismatch")
 		}

@@ -2,7 +2,12 @@ package queue
 
 import (
 	"bufio"
+	"errors"
+	"fmt"
 	"io"
+	"runtime"
+	"slices"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -17,7 +22,7 @@ import (
 //	queue    name submitted done failures
 //	job      record hash spoken at ready | seen unconfirmed grant
 //	controls chunk more; since version 3, see appendControls
-//	trailer  XXH64 of all bytes before it
+//	trailer  XXH64 of all bytes before it; since version 3 padded to 20 digits
 const newestFormat = 2
 
 // Snapshot is a State as it was. It shares payloads with the State, which never changes them, and
@@ -25,19 +30,40 @@ const newestFormat = 2
 type Snapshot struct {
 	counters
 	queues   []wire.Queue
-	jobs     []job
 	controls []byte
+	jobs     int
+	blocks   [][]byte // of rows
+	memory   [][]byte // the payloads and outputs that are not in storage
+	storage  Storage
+	unpin    func() // may be nil
 }
 
 // Snapshot copies what can change.
 func (s *State) Snapshot() *Snapshot {
-	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: make([]job, 0, len(s.jobs))}
+	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: len(s.jobs), storage: s.storage}
+	var block []byte
 	for _, j := range s.order {
+		if len(block) > blockSize-1024 {
+			c.blocks, block = append(c.blocks, block), make([]byte, 0, blockSize)
+		}
 		if j.state != forgotten {
-			c.jobs = append(c.jobs, *j)
+			block = c.appendRow(block, j)
 		}
 	}
+	c.blocks = append(c.blocks, block)
+	if s.storage != nil {
+		c.unpin = sync.OnceFunc(s.storage.Pin())
+		runtime.AddCleanup(c, func(unpin func()) { unpin() }, c.unpin)
+	}
 	return c
+}
+
+// Release lets the [Storage] reclaim space again, without waiting for the garbage collector. The
+// snapshot must not be used afterward.
+func (c *Snapshot) Release() {
+	if c.unpin != nil {
+		c.unpin()
+	}
 }
 
 // Write writes the snapshot in the format that every replica of its version reads.
@@ -46,10 +72,51 @@ func (c *Snapshot) Write(to io.Writer) error { return c.write(to, min(c.version,
 // WriteBackup writes the snapshot in the newest format, which has a checksum.
 func (c *Snapshot) WriteBackup(to io.Writer) error { return c.write(to, newestFormat) }
 
+// Size returns the exact number of bytes that Write writes.
+func (c *Snapshot) Size() (int64, error) { return c.size(min(c.version, newestFormat)) }
+
+// BackupSize returns the exact number of bytes that WriteBackup writes.
+func (c *Snapshot) BackupSize() (int64, error) { return c.size(newestFormat) }
+
+func (c *Snapshot) size(format int) (int64, error) {
+	var n byteCounter
+	if c.version < 3 { // the length of the trailer depends on the content
+		err := c.write(&n, format)
+		return int64(n), err
+	}
+	err := c.writeRecords(&n, format, blanks{})
+	return int64(n) + int64(len(trailer(0, c.version))), err
+}
+
+type byteCounter int64
+
+func (c *byteCounter) Write(b []byte) (int, error) {
+	*c += byteCounter(len(b))
+	return len(b), nil
+}
+
+// blanks loads arbitrary bytes of the right length.
+type blanks struct{ Storage }
+
+func (blanks) Load(dst []byte, ref Ref) ([]byte, error) {
+	return slices.Grow(dst, int(ref.Size))[:len(dst)+int(ref.Size)], nil
+}
+
 func (c *Snapshot) write(to io.Writer, format int) error {
 	sum := xxhash.New()
-	w := bufio.NewWriterSize(io.MultiWriter(to, sum), 1<<20)
-	head := []int64{int64(format), c.now, int64(c.last), int64(len(c.queues)), int64(len(c.jobs))}
+	w := bufio.NewWriterSize(io.MultiWriter(sum, to), 1<<20)
+	if err := c.writeRecords(w, format, c.storage); err != nil {
+		return err
+	}
+	if err := w.Flush(); err != nil || format < 2 {
+		return err
+	}
+	_, err := to.Write(trailer(sum.Sum64(), c.version))
+	return err
+}
+
+func (c *Snapshot) writeRecords(w io.Writer, format int, from Storage) error {
+	head := []int64{int64(format), c.now, int64(c.last), int64(len(c.queues)), int64(c.jobs)}
 	if format >= 2 {
 		head = append(head, int64(c.version), c.horizon, c.rewound)
 	}
@@ -61,40 +128,45 @@ func (c *Snapshot) write(to io.Writer, format int) error {
 	if _, err := w.Write(b); err != nil {
 		return err
 	}
-	for i := range c.jobs {
-		b = appendJob(b[:0], &c.jobs[i], format)
+	var buffers, loaded [2][]byte
+	for j := range c.rows() {
+		var errs [2]error
+		for which := range loaded {
+			buffers[which] = slices.Grow(buffers[which], j.size(which))
+			loaded[which], errs[which] = j.load(from, buffers[which], which, 0)
+		}
+		if err := errors.Join(errs[:]...); err != nil {
+			return err
+		}
+		b = appendJob(b[:0], j, loaded, format)
 		if _, err := w.Write(b); err != nil {
 			return err
 		}
 	}
-	if err := writeChunks(w, c.controls); err != nil {
-		return err
-	}
-	if err := w.Flush(); err != nil || format < 2 {
-		return err
-	}
-	_, err := to.Write(trailer(sum.Sum64()))
-	return err
+	return writeChunks(w, c.controls)
 }
 
-func trailer(sum uint64) []byte { return resp.AppendBulkUint(resp.AppendArrayHeader(nil, 1), sum) }
+func trailer(sum uint64, version int) []byte {
+	b := resp.AppendArrayHeader(nil, 1)
+	if version < 3 {
+		return resp.AppendBulkUint(b, sum)
+	}
+	return resp.AppendBulkString(b, fmt.Sprintf("%020d", sum))
+}
 
-func appendJob(b []byte, j *job, format int) []byte {
+func appendJob(b []byte, j *row, loaded [2][]byte, format int) []byte {
 	fields := 8
 	if format < 2 {
 		fields = 5
 	}
-	r := j.record()
+	r := j.record(string(j.queue))
+	r.ID, r.Worker, r.Payload, r.Output = string(j.id), string(j.worker), loaded[payload], loaded[output]
 	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), &r)
-	b = appendInts(b, int64(j.hash), int64(j.spoken), j.at, bit(j.in == &j.queue.ready))
+	b = appendInts(b, int64(j.hash), int64(j.spoken), j.at, bit(j.ready))
 	if format < 2 {
 		return b
 	}
-	b = appendInts(b, j.seen, bit(j.unconfirmed))
-	if j.grant == nil {
-		return resp.AppendBulkString(b, "")
-	}
-	return resp.AppendBulkString(b, j.grant.id)
+	return resp.AppendBulk(appendInts(b, j.seen, bit(j.unconfirmed)), j.grant)
 }
 
 func appendInts(b []byte, all ...int64) []byte {

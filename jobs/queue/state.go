@@ -1,5 +1,5 @@
 // Package queue is the state of the job controller: jobs by id, queues by priority, leases, and
-// what is forgotten when. It is a plain data structure. It reads no clock and does no I/O; what it
+// what is forgotten when. It reads no clock, and does no I/O but to load from a [Storage]; what it
 // does depends on the entries applied and on nothing else, so that every node that applies the same
 // entries has the same state and gives the same replies. That an id makes one job is decided here
 // and nowhere else.
@@ -28,6 +28,10 @@ type State struct {
 	timers line // jobs to which something happens at a time
 	events []wire.Event
 
+	storage Storage  // nil = payloads and outputs are in memory
+	bytes   [2]int64 // of all payloads, and of all outputs
+
+	entry       applying
 	entryLeased int // payload bytes leased by the current entry
 }
 
@@ -40,9 +44,13 @@ type counters struct {
 	rewound int64  // the horizon may reach this time early, because the clock was set back
 }
 
-// New returns the empty State.
-func New() *State {
+// New returns an empty State that keeps payloads and outputs in memory.
+func New() *State { return NewStored(nil) }
+
+// NewStored returns an empty State for [State.ApplyStored].
+func NewStored(storage Storage) *State {
 	return &State{
+		storage:  storage,
 		counters: counters{version: 1}, controls: newControls(), timers: line{less: earlier},
 		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
@@ -52,6 +60,10 @@ func New() *State {
 // entry cannot be read, as one that a later version wrote: this node must not go on, it would
 // differ from the others. The State keeps nothing of entry.
 func (s *State) Apply(dst, entry []byte) ([]byte, error) {
+	return s.ApplyStored(dst, entry, Ref{}, false)
+}
+
+func (s *State) apply(dst, entry []byte) ([]byte, error) {
 	h, r, err := readHeader(entry)
 	if err != nil {
 		return dst, err
@@ -175,18 +187,20 @@ func (s *State) timer(j *job, to state, at int64) {
 func (s *State) end(j *job, to state) {
 	j.token = 0
 	if to != failed {
-		j.payload = nil
+		s.setValue(j, payload, nil)
 	}
 	if s.version >= 2 {
 		j.seen = max(j.seen, s.now)
 	}
 	s.timer(j, to, s.now+s.retention(to))
-	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: j.output})
+	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(j, output)})
 }
 
 func (s *State) forget(j *job) {
 	s.horizon = max(s.horizon, j.seen)
 	s.detach(j)
+	s.setValue(j, payload, nil)
+	s.setValue(j, output, nil)
 	j.become(forgotten)
 	heap.Remove(j.in, int(j.place))
 	delete(s.jobs, j.id)

@@ -27,7 +27,7 @@ func (s *State) timedOut(j *job) bool {
 
 // timeOut fails the run and invalidates its token.
 func (s *State) timeOut(j *job) {
-	j.output = fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout))
+	s.setValue(j, output, fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout)))
 	s.detach(j)
 	j.token = 0
 	s.failRun(j, false)

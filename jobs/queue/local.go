@@ -1,0 +1,102 @@
+package queue
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// WriteLocal writes the snapshot with references in place of stored payloads and outputs, so the
+// result is of use only beside the same [Storage]. The layout belongs to the state's version; each
+// list begins with its length:
+//
+//	version now last horizon rewound jobs [name submitted done failures] controls [value] [rows] XXH64
+func (c *Snapshot) WriteLocal(to io.Writer) error {
+	sum := xxhash.New()
+	w := bufio.NewWriterSize(io.MultiWriter(sum, to), blockSize) // keeps the first error
+	b := appendVarints(nil, int64(c.version), c.now, int64(c.last), c.horizon, c.rewound, int64(c.jobs), int64(len(c.queues)))
+	for _, q := range c.queues {
+		b = appendVarints(appendText(b, q.Name), int64(q.Submitted), int64(q.Done), int64(q.Failures))
+	}
+	_, _ = w.Write(appendText(b, string(c.controls)))
+	for _, list := range [][][]byte{c.memory, c.blocks} {
+		_, _ = w.Write(appendVarints(b[:0], int64(len(list))))
+		for _, item := range list {
+			_, _ = w.Write(appendVarints(b[:0], int64(len(item))))
+			_, _ = w.Write(item)
+		}
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err := to.Write(sum.Sum(nil))
+	return err
+}
+
+// ParseLocal verifies what [Snapshot.WriteLocal] wrote. The result retains b, and does not pin the
+// storage.
+func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
+	end := len(b) - 8
+	if end < 0 || xxhash.Sum64(b[:end]) != binary.BigEndian.Uint64(b[end:]) {
+		return nil, errors.New("checksum mismatch")
+	}
+	d, c := decoder{rest: b[:end]}, &Snapshot{storage: storage}
+	if c.version = int(d.int()); c.version > Version {
+		return nil, newer(int64(c.version), Version)
+	}
+	c.now, c.last, c.horizon, c.rewound, c.jobs = d.int(), uint64(d.int()), d.int(), d.int(), int(d.int())
+	for n := d.int(); n > 0 && d.err == nil; n-- {
+		c.queues = append(c.queues, wire.Queue{
+			Name: string(d.bytes()), Submitted: uint64(d.int()), Done: uint64(d.int()), Failures: uint64(d.int()),
+		})
+	}
+	c.controls = d.bytes()
+	for n := d.int(); n > 0 && d.err == nil; n-- {
+		c.memory = append(c.memory, bytes.Clone(d.bytes())) // a State must not retain all of b
+	}
+	for n := d.int(); n > 0 && d.err == nil; n-- {
+		c.blocks = append(c.blocks, d.bytes())
+	}
+	return c, d.err
+}
+
+// State builds the State that the snapshot was taken of, on the same [Storage].
+func (c *Snapshot) State() (*State, error) {
+	s := NewStored(c.storage)
+	s.counters, s.jobs, s.order = c.counters, make(map[string]*job, c.jobs), make([]*job, 0, c.jobs)
+	var queue, worker string // consecutive jobs tend to share them
+	for r := range c.rows() {
+		if queue != string(r.queue) {
+			queue = string(r.queue)
+		}
+		if worker != string(r.worker) {
+			worker = string(r.worker)
+		}
+		j := r.job
+		j.id, j.worker, j.state = string(r.id), worker, forgotten
+		s.restore(&j, queue, r.state, r.ready)
+		s.attach(&j, string(r.grant))
+	}
+	s.restoreTotals(c.queues)
+	return s, s.readControls(c.controls)
+}
+
+// Refs yields the location of every stored payload and output.
+func (c *Snapshot) Refs() iter.Seq[Ref] {
+	return func(yield func(Ref) bool) {
+		for r := range c.rows() {
+			for _, ref := range r.refs {
+				if ref.Segment != 0 && !yield(ref) {
+					return
+				}
+			}
+		}
+	}
+}

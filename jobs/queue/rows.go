@@ -1,0 +1,108 @@
+package queue
+
+import (
+	"encoding/binary"
+	"io"
+	"iter"
+)
+
+// A Snapshot holds its jobs as rows of varints and length-prefixed strings, in blocks of about
+// blockSize bytes. That takes a third of the memory of a copy, and is also the local format.
+const blockSize = 256 << 10
+
+// row is a job apart from its State. The byte slices stand for the job's fields of the same names.
+type row struct {
+	job
+	id, queue, worker, grant []byte
+	ready                    bool
+}
+
+func appendVarints(b []byte, all ...int64) []byte {
+	for _, n := range all {
+		b = binary.AppendVarint(b, n)
+	}
+	return b
+}
+
+func appendText(b []byte, s string) []byte { return append(appendVarints(b, int64(len(s))), s...) }
+
+func (c *Snapshot) appendRow(b []byte, j *job) []byte {
+	grant := ""
+	if j.grant != nil {
+		grant = j.grant.id
+	}
+	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), j.worker), grant)
+	b = appendVarints(b, int64(c.last-j.index), int64(j.token), int64(j.spoken), int64(j.hash), j.due, j.at-c.now, j.seen-c.now,
+		int64(j.backoff), int64(j.timeout), int64(j.priority), int64(j.runs), int64(j.tries),
+		int64(j.state)<<2|bit(j.unconfirmed)<<1|bit(j.in == &j.queue.ready))
+	for which, ref := range j.refs {
+		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
+			continue
+		}
+		if ref.Segment == 0 {
+			ref.Offset, c.memory = uint32(len(c.memory)), append(c.memory, j.memory[which])
+		}
+		b = appendVarints(b, int64(ref.Segment), int64(ref.Offset))
+	}
+	return b
+}
+
+func (c *Snapshot) readRow(d *decoder, r *row) {
+	*r = row{id: d.bytes(), queue: d.bytes(), worker: d.bytes(), grant: d.bytes()}
+	r.index, r.token, r.spoken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
+	r.due, r.at, r.seen = d.int(), c.now+d.int(), c.now+d.int()
+	r.backoff, r.timeout = int32(d.int()), uint32(d.int())
+	r.priority, r.runs, r.tries = int16(d.int()), int16(d.int()), int16(d.int())
+	flags := d.int()
+	r.state, r.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
+	for which := range r.refs {
+		size := uint32(d.int())
+		if size == 0 {
+			continue
+		}
+		if ref := (Ref{uint64(d.int()), uint32(d.int()), size}); ref.Segment == 0 {
+			r.set(which, c.memory[ref.Offset], Ref{})
+		} else {
+			r.refs[which] = ref
+		}
+	}
+}
+
+// rows yields the jobs by index, reusing one row.
+func (c *Snapshot) rows() iter.Seq[*row] {
+	return func(yield func(*row) bool) {
+		var r row
+		for _, block := range c.blocks {
+			for d := (decoder{rest: block}); len(d.rest) > 0; {
+				if c.readRow(&d, &r); !yield(&r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// decoder reads what appendVarints and appendText wrote. After an error it returns zeros.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) int() int64 {
+	v, n := binary.Varint(d.rest)
+	if n <= 0 {
+		*d = decoder{err: io.ErrUnexpectedEOF}
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return v
+}
+
+func (d *decoder) bytes() (b []byte) {
+	if n := d.int(); n < 0 || n > int64(len(d.rest)) {
+		*d = decoder{err: io.ErrUnexpectedEOF}
+	} else {
+		b, d.rest = d.rest[:n], d.rest[n:]
+	}
+	return b
+}
