@@ -20,6 +20,8 @@ import (
 //
 //   - the keys of one command, of one Tx and of one Watch must be in one slot, which a {hash tag} in
 //     them achieves, and so must all commands of one Stream and the sharded channels of a Subscription;
+//   - the methods MGet, Del, Unlink and Exists take keys of any slots outside a transaction, and are then
+//     not atomic: see [ErrIncomplete];
 //   - what concerns all keys (DBSIZE, KEYS, FLUSHALL, SCRIPT LOAD and the like) runs on every master
 //     and gives one reply, when it is sent with Do or DoBatch; a SCAN with Do goes through all masters;
 //   - a slot that moves to another shard ends the Streams that use it with the refusal that says so, and while
@@ -30,7 +32,7 @@ import (
 //   - Watch of a missing or already migrated key waits for the end of its slot's migration, up to MaxOutage;
 //   - a command that waits in Blocking when its slot begins to move goes on elsewhere when all of it has moved.
 //
-// All masters are written to and read from; replicas are not. The user needs the right to CLUSTER SLOTS,
+// Replicas are read from only with Options.ReplicaReads. The user needs the right to CLUSTER SLOTS,
 // and to MULTI and EXEC for scripts to follow a slot that has moved: else the redirect is their answer.
 // A DB other than 0 needs Valkey 9 with cluster-databases; on other servers commands fail at once.
 func NewCluster(o Options) (*Client, error) {
@@ -51,8 +53,9 @@ func NewCluster(o Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{options: o.sealed(), done: make(chan struct{})}
+	c.shared = c
 	c.options.peer = o.newPeer()
-	c.options.cursors = new(cursorLog)
+	c.options.cursors, c.options.fires = new(cursorLog), new(fireState)
 	c.leases = newLeases(c, nil)
 	c.router = newRouter(c.options)
 	go func() {

@@ -9,17 +9,18 @@ import (
 
 // entry describes a command or subcommand. Entries are shared and immutable.
 type entry struct {
-	word   string // in capitals, NAME or NAME|SUB
-	class  carry.Class
-	why    conflict
-	hold   holdForm // where a blocking command has its timeout
-	known  bool     // it is in the built-in table
-	script bool     // its reply may come from a user's script
-	subs   bool     // it is a container: look up NAME|SUB
-	writes bool     // it may modify data
-	cached bool     // Client.Cached may keep its reply
-	key    keyRule
-	specs  []command.KeySpec
+	word    string // in capitals, NAME or NAME|SUB
+	class   carry.Class
+	why     conflict
+	hold    holdForm // where a blocking command has its timeout
+	known   bool     // it is in the built-in table
+	script  bool     // its reply may come from a user's script
+	subs    bool     // it is a container: look up NAME|SUB
+	writes  bool     // it may modify data
+	cached  bool     // Client.Cached may keep its reply
+	replica bool     // see replicaServes
+	key     keyRule
+	specs   []command.KeySpec
 
 	// In a cluster:
 	routing
@@ -62,6 +63,7 @@ func buildTable() map[string]*entry {
 	t := make(map[string]*entry, len(command.Table))
 	for name, info := range command.Table {
 		t[name] = newEntry(info)
+		t[name].replica = replicaServes(info)
 	}
 	for why, names := range stateful {
 		for name := range strings.FieldsSeq(names) {

@@ -12,7 +12,10 @@ func (c *Client) initDiscovery() {
 		c.options.find = c.finder.Find
 	}
 	c.options.roles = &roleChecker{client: c, suspect: make(chan *pool.Conn, 1)}
-	c.options.cursors = new(cursorLog)
+	c.options.cursors, c.options.fires = new(cursorLog), new(fireState)
+	if c.options.ReplicaReads {
+		c.options.replicas = newReplicaSet(c)
+	}
 }
 
 // startDiscovery starts the background role checks. New calls it when c is complete.
@@ -20,6 +23,9 @@ func (c *Client) startDiscovery() {
 	r := c.options.roles
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
+	if s := c.options.replicas; s != nil {
+		r.running.Go(s.run)
+	}
 	if c.pool.router != nil {
 		return
 	}

@@ -12,8 +12,17 @@ import (
 
 // do is Client.Do in a cluster.
 func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
-	if c, ok := cmd.(*Cmd); ok && c.described().scope >= allShards {
-		return r.fanOut(ctx, c)
+	if c, ok := cmd.(*Cmd); ok {
+		switch {
+		case c.described().scope >= allShards:
+			return r.fanOut(ctx, c)
+		case c.split && c.needsSplit():
+			errs := make([]error, 1)
+			r.splitPipeline(ctx, []*Cmd{c}, errs, r.options.forReplicas(ctx, c))
+			return errs[0]
+		case r.options.ReplicaReads && r.options.forReplicas(ctx, c):
+			return r.on(c, func(master *Client) error { return master.options.replicas.read(ctx, c) })
+		}
 	}
 	sent, _ := routed(cmd, nil)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
@@ -41,21 +50,21 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		}
 		return err
 	}
-	from := 0
+	from, replicas := 0, r.options.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
 		if cmd.described().scope >= allShards {
-			r.pipeline(ctx, cmds[from:i], errs[from:i])
+			r.splitPipeline(ctx, cmds[from:i], errs[from:i], replicas)
 			errs[i], from = r.fanOut(ctx, cmd), i+1
 		}
 	}
-	r.pipeline(ctx, cmds[from:], errs[from:])
+	r.splitPipeline(ctx, cmds[from:], errs[from:], replicas)
 	return cmp.Or(errs[:len(cmds)]...)
 }
 
-// pipeline sends each master its commands in order, and waits for all.
-func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error) {
+// pipeline sends each master, or else its replicas, its commands in order, and waits for all.
+func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replicas bool) {
 	type part struct {
-		cmds    []fdengine.Command
+		cmds    []*Cmd
 		indexes []int // in errs
 	}
 	parts := map[*Client]*part{}
@@ -69,18 +78,32 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error) {
 			p = new(part)
 			parts[master] = p
 		}
-		sent, _ := routed(cmd, nil)
-		p.cmds, p.indexes = append(p.cmds, sent), append(p.indexes, i)
+		p.cmds, p.indexes = append(p.cmds, cmd), append(p.indexes, i)
 	}
 	var all sync.WaitGroup
 	for master, p := range parts {
 		all.Go(func() {
 			outcomes := make([]error, len(p.cmds))
-			_ = master.engine.DoBatch(ctx, p.cmds, outcomes)
+			if replicas {
+				master.options.replicas.readBatch(ctx, p.cmds, outcomes)
+			} else {
+				_ = master.sendBatch(ctx, p.cmds, outcomes)
+			}
 			for i, err := range outcomes {
 				errs[p.indexes[i]] = err
 			}
 		})
 	}
 	all.Wait()
+}
+
+// sendBatch runs cmds on the shared connection to one primary.
+func (c *Client) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	all := make([]fdengine.Command, len(cmds))
+	for i, cmd := range cmds {
+		if all[i] = cmd; c.pool.router != nil {
+			all[i], _ = routed(cmd, nil)
+		}
+	}
+	return c.engine.DoBatch(ctx, all, errs)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
 )
 
-// ErrIncomplete means that a command for all shards or nodes of a cluster cannot be shown to have
+// ErrIncomplete means that a command for several slots or nodes of a cluster cannot be shown to have
 // reached them all. The fate is NotSent if it ran nowhere, and MaybeExecuted otherwise.
 var ErrIncomplete = errors.New("redis: cluster-wide command incomplete")
 

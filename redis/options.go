@@ -96,6 +96,10 @@ type Options struct {
 	roles   *roleChecker                                                    // of the client; nil for connections that only ask about the topology
 	tlsName string                                                          // host of a URL with several servers; see tlsFor
 	cursors *cursorLog                                                      // of the client
+
+	fires    *fireState  // of the client
+	replicas *replicaSet // of the client of one primary, with ReplicaReads
+	checks   []step      // further steps of each handshake
 }
 
 // Validate returns all faults at once, each with value and bound; never a password. Faults of
@@ -150,6 +154,7 @@ func (o Options) Validate() error {
 // replaced.
 func (o Options) pool(questions ...step) pool.Options {
 	h := handshake{protocol: o.Protocol, db: o.DB, name: o.ClientName, peer: cmp.Or(o.peer, new(peer)), tracks: o.tracks, questions: questions}
+	h.questions = append(h.questions, o.checks...)
 	if o.find != nil {
 		h.questions = append(h.questions, primaryOnly())
 		h.router, _ = o.Engine.Rerouter.(*router)
@@ -185,7 +190,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 		p.watcher.roles, p.follows = o.roles, o.Engine.Rerouter == nil
 		return p
 	}
-	eo.Leaser = l
+	eo.Leaser, eo.Gate = l, unwrapping(eo.Gate)
 	eo.Ping = func() fdengine.Command { return Ping() }
 	eo.OnPush = o.OnPush
 	return eo

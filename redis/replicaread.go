@@ -1,9 +1,15 @@
 package redis
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 type primaryKey struct{}
@@ -22,16 +28,152 @@ func (c *Client) onPrimary(ctx context.Context) context.Context {
 	return ctx
 }
 
-// doRead is Do with Options.ReplicaReads.
+// replicaServes reports whether a built-in command only reads replicated data. Cursors, loaded
+// scripts, access times and the delivery state of consumer groups differ between servers.
+func replicaServes(info *command.Info) bool {
+	name, _, _ := strings.Cut(info.Name, "|")
+	switch name {
+	case "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "TOUCH", "OBJECT", "MEMORY", "XPENDING", "XINFO":
+		return false
+	}
+	return info.Flags&(command.ReadOnly|command.Write) == command.ReadOnly && len(info.Keys) > 0 && !strings.HasSuffix(name, "SCAN")
+}
+
+// forReplicas reports whether replicas may serve all of cmds.
+func (o *Options) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
+	return o.ReplicaReads && ctx.Value(primaryKey{}) == nil && !slices.ContainsFunc(cmds, func(c *Cmd) bool {
+		// A fallback is a retry.
+		return c == nil || c.check() != nil || !c.entry.replica || c.Class() != fdengine.Replay || o.inCluster() && c.combinesKeys()
+	})
+}
+
+func (o *Options) inCluster() bool {
+	_, ok := o.Engine.Rerouter.(*router)
+	return ok
+}
+
+// doRead is Do with Options.ReplicaReads, outside a cluster.
 func (c *Client) doRead(ctx context.Context, cmd fdengine.Command) error {
+	if read, ok := cmd.(*Cmd); ok && c.options.forReplicas(ctx, read) {
+		return c.options.replicas.read(ctx, read)
+	}
 	return c.engine.Do(ctx, cmd)
 }
 
-// doReads is DoBatch with Options.ReplicaReads.
+// doReads is DoBatch with Options.ReplicaReads, outside a cluster.
 func (c *Client) doReads(ctx context.Context, cmds []*Cmd, errs []error) error {
-	all := make([]fdengine.Command, len(cmds))
-	for i, cmd := range cmds {
-		all[i] = cmd
+	if errs == nil {
+		errs = make([]error, len(cmds))
 	}
-	return c.engine.DoBatch(ctx, all, errs)
+	if len(errs) == len(cmds) && c.options.forReplicas(ctx, cmds...) {
+		c.options.replicas.readBatch(ctx, cmds, errs)
+		return cmp.Or(errs...)
+	}
+	return c.sendBatch(ctx, cmds, errs)
+}
+
+// read tries cmd on a replica, and then if necessary on the primary.
+func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
+	r := s.acquire(1)
+	if r == nil {
+		return s.primary.engine.Do(ctx, cmd)
+	}
+	timeout, began := cmd.timeout, time.Now()
+	defer func() { cmd.timeout = timeout }()
+	cmd.timeout = replicaShare(ctx, timeout)
+	err := r.client.engine.Do(ctx, s.attempt(cmd))
+	if s.settle(ctx, r, cmd, err) {
+		return err
+	}
+	cmd.timeout = remaining(timeout, time.Since(began))
+	return afterFallback(ctx, err, s.primary.engine.Do(ctx, cmd))
+}
+
+// replicaChunk is how many commands of a batch go to one replica, so that a halted one delays a
+// long batch only once.
+const replicaChunk = 4096
+
+// readBatch is read for a batch.
+func (s *replicaSet) readBatch(ctx context.Context, cmds []*Cmd, errs []error) {
+	for len(cmds) > 0 {
+		n := min(len(cmds), replicaChunk)
+		if r := s.acquire(n); r != nil {
+			s.readChunk(ctx, r, cmds[:n], errs[:n])
+		} else {
+			_ = s.primary.sendBatch(ctx, cmds[:n], errs[:n])
+		}
+		cmds, errs = cmds[n:], errs[n:]
+	}
+}
+
+func (s *replicaSet) readChunk(ctx context.Context, r *replica, cmds []*Cmd, errs []error) {
+	timeouts, reads, began := make([]time.Duration, len(cmds)), make([]fdengine.Command, len(cmds)), time.Now()
+	for i, cmd := range cmds {
+		timeouts[i], reads[i] = cmd.timeout, s.attempt(cmd)
+	}
+	defer func() {
+		for i, cmd := range cmds {
+			cmd.timeout = timeouts[i]
+		}
+	}()
+	for i, cmd := range cmds { // a loop of its own: a command may be in the batch twice
+		cmd.timeout = replicaShare(ctx, timeouts[i])
+	}
+	_ = r.client.engine.DoBatch(ctx, reads, errs)
+	var again []*Cmd
+	var indexes []int
+	for i, cmd := range cmds {
+		if !s.settle(ctx, r, cmd, errs[i]) {
+			cmd.timeout = remaining(timeouts[i], time.Since(began))
+			again, indexes = append(again, cmd), append(indexes, i)
+		}
+	}
+	outcomes := make([]error, len(again))
+	_ = s.primary.sendBatch(ctx, again, outcomes)
+	for i, at := range indexes {
+		errs[at] = afterFallback(ctx, errs[at], outcomes[i])
+	}
+}
+
+// replicaShare is how long a read waits for a replica. It leaves half of its time to the primary.
+func replicaShare(ctx context.Context, timeout time.Duration) time.Duration {
+	share := replicaTimeout
+	if timeout > 0 {
+		share = min(share, timeout/2)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		share = min(share, time.Until(deadline)/2)
+	}
+	return max(share, 1)
+}
+
+// settle accounts for a read on r and reports whether its outcome is final.
+func (s *replicaSet) settle(ctx context.Context, r *replica, cmd *Cmd, err error) (final bool) {
+	s.primary.leases.finish(err)
+	refused, _ := errors.AsType[*ServerError](err)
+	switch {
+	case err == Nil: // see shardRead
+	case err == nil, refused != nil && refused.Code == "WRONGTYPE":
+		s.reads.Add(1)
+		return true
+	case refused != nil:
+		if judge(refused, "").Then == fdengine.RetryHere && refused.Code != "TRYAGAIN" {
+			r.usable.Store(false)
+		}
+	case ctx.Err() != nil, errors.Is(err, fdengine.ErrTooLarge):
+		return true
+	case errors.Is(err, fdengine.ErrTimeout): // after a lost connection acquire skips it anyway
+		r.usable.Store(false)
+	}
+	cmd.forget()
+	s.fallbacks.Add(1)
+	return false
+}
+
+// afterFallback returns the primary's error, but not as NotSent if the replica may have run the read.
+func afterFallback(ctx context.Context, replica, primary error) error {
+	if fdengine.FateOf(primary) == fdengine.NotSent && (replica == Nil || fdengine.FateOf(replica) == fdengine.MaybeExecuted) {
+		return withFate(ctx, fdengine.MaybeExecuted, primary)
+	}
+	return primary
 }

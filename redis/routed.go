@@ -1,6 +1,10 @@
 package redis
 
-import "github.com/fdengine/fullduplex/fdengine"
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
 
 // wrappedScript is a script on its way through a cluster: between MULTI and EXEC. Another master may have its key: there the server says so before anything runs, and it
 // cannot be a word of the script, which must not run again for that.
@@ -24,6 +28,9 @@ func routed(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, f
 		return g, g
 	}
 	c, ok := cmd.(*Cmd)
+	if ok && c.part { // never submitted, so done is nil
+		return divisiblePart{c}, nil
+	}
 	if !ok || !c.Spec().Opaque {
 		return cmd, done
 	}
@@ -116,4 +123,22 @@ func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 		v.Ran, v.Conn = fdengine.RanMaybe, fdengine.Keep
 	}
 	return v
+}
+
+// unwrapping shows a Gate the *Cmd inside a replica read or a part of a split command.
+func unwrapping(gate func(context.Context, fdengine.Command) error) func(context.Context, fdengine.Command) error {
+	if gate == nil {
+		return nil
+	}
+	return func(ctx context.Context, cmd fdengine.Command) error {
+		switch v := cmd.(type) {
+		case replicaRead:
+			cmd = v.Cmd
+		case shardRead:
+			cmd = v.Cmd
+		case divisiblePart:
+			cmd = v.Cmd
+		}
+		return gate(ctx, cmd)
+	}
 }

@@ -13,6 +13,7 @@ import (
 // stats adds up the statistics of all masters. Shards that have left keep contributing their
 // counters, so that no sum falls.
 func (r *router) stats() (sum Stats) {
+	sum.Fire = r.options.fires.stats()
 	r.mu.Lock()
 	sum.addCounters(r.mu.retired)
 	open := maps.Clone(r.mu.open)
@@ -90,6 +91,9 @@ type Stats struct {
 	Pool   pool.Stats     // likewise
 	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
 	Cache  CacheStats     // of Cached
+
+	Fire     FireStats
+	Replicas ReplicaStats
 }
 
 // Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
@@ -98,5 +102,8 @@ func (c *Client) Stats() Stats {
 	if c.router != nil {
 		return c.router.stats()
 	}
-	return Stats{Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats()}
+	return Stats{
+		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats(),
+		Fire: c.options.fires.stats(), Replicas: c.options.replicas.stats(),
+	}
 }

@@ -99,6 +99,8 @@ var parameters = map[string]func(o *Options, text string) error{
 	"write_timeout":        func(o *Options, text string) error { return span(&o.Engine.WriteTimeout, text) },
 	"min_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMin, text) },
 	"max_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMax, text) },
+	"read_only":            replicaSwitch,
+	"route_randomly":       replicaSwitch,
 	"skip_verify":          tlsSwitch(func(o *Options) { o.TLS.InsecureSkipVerify = true }),
 	"tls_verify_node_host": tlsSwitch(func(o *Options) { o.TLS.ServerName, o.tlsName = "", "" }),
 }
@@ -108,10 +110,10 @@ var unsupported = map[string]string{
 	"all callers share one connection": `pool_fifo pool_timeout min_idle_conns max_idle_conns max_active_conns
 		max_concurrent_dials pipeline_pool_size pipeline_min_idle_conns conn_max_idle_time idle_timeout
 		conn_max_lifetime_jitter conn_max_lifetime_reap_interval`,
-	"buffers are sized automatically":               "read_buffer_size write_buffer_size pipeline_read_buffer_size pipeline_write_buffer_size",
-	"Engine.MaxOutage bounds redials and redirects": "dialer_retries dialer_retry_timeout max_redirects failing_timeout_seconds",
-	"all commands go to primaries":                  "read_only replica_only route_by_latency route_by_latency_tolerance route_randomly use_disconnected_replicas",
-	"context deadlines always apply":                "context_timeout_enabled",
+	"buffers are sized automatically":                        "read_buffer_size write_buffer_size pipeline_read_buffer_size pipeline_write_buffer_size",
+	"Engine.MaxOutage bounds redials and redirects":          "dialer_retries dialer_retry_timeout max_redirects failing_timeout_seconds",
+	"read_only=true reads from random synchronized replicas": "replica_only route_by_latency route_by_latency_tolerance use_disconnected_replicas",
+	"context deadlines always apply":                         "context_timeout_enabled",
 	"the handshake has no such setting": `auth_empty_password sentinel_auth_empty_password disable_identity disableIdentity
 		identity_suffix identitySuffix unstable_resp3`,
 }
@@ -130,6 +132,16 @@ func tlsSwitch(enable func(*Options)) func(*Options, string) error {
 		}
 		return nil
 	}
+}
+
+// replicaSwitch is a boolean parameter that turns replica reads on. False does not undo another one.
+func replicaSwitch(o *Options, text string) error {
+	on, err := strconv.ParseBool(text)
+	if err != nil {
+		return errors.New("is neither true nor false")
+	}
+	o.ReplicaReads = o.ReplicaReads || on
+	return nil
 }
 
 func number(to *int, text string) (err error) {

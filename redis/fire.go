@@ -1,0 +1,121 @@
+package redis
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// reconnectWait is the default timeout of the one fired command that waits during an outage.
+const reconnectWait = time.Second
+
+// Fire sends a copy of cmd and discards the reply, for heartbeats, counters and notifications. It
+// never blocks. cmd and its arguments stay the caller's and may be reused as soon as Fire returns.
+//
+// The command is dropped if the queue is full or the server is known to be unreachable. In an outage
+// Fire triggers a reconnect, and one command at a time for each primary waits up to a second (or its
+// own timeout) for it, so that an infrequent sender loses nothing after the server is back.
+// Ordering, redirects and retries are those of [Client.TrySubmit]; Shutdown drains what is queued.
+//
+// An error means that the command was dropped at once, and may be ignored: Stats.Fire counts every
+// outcome. Blocking commands, and commands for all nodes of a cluster, are always dropped.
+func (c *Client) Fire(cmd *Cmd) error {
+	f := firedCmds.Get().(*firedCmd)
+	f.counts = c.options.fires
+	f.counts.calls.Add(1)
+	err := errNoName
+	if cmd != nil {
+		f.load(cmd)
+		err = f.cmd.check()
+	}
+	if err == nil {
+		f.limitWait(c)
+		err = c.TrySubmit(&f.cmd, f)
+	} else {
+		err = notSent(nil, err)
+	}
+	if err != nil {
+		f.Complete(nil, err)
+	}
+	return err
+}
+
+// FireStats counts the commands of [Client.Fire]. When none is pending, Calls is the sum of the others.
+type FireStats struct {
+	Calls     uint64
+	Succeeded uint64
+	Failed    uint64 // answered with an error
+	Dropped   uint64 // certainly not executed
+	Maybe     uint64 // lost after they were sent
+}
+
+// fireState is what a client keeps for Fire.
+type fireState struct {
+	calls, succeeded, failed, dropped, maybe atomic.Uint64
+
+	waiting atomic.Bool // a command is waiting for this client to reconnect
+}
+
+func (s *fireState) stats() FireStats {
+	return FireStats{
+		Succeeded: s.succeeded.Load(), Failed: s.failed.Load(), Dropped: s.dropped.Load(), Maybe: s.maybe.Load(),
+		Calls: s.calls.Load(), // last, so that it is never below the sum
+	}
+}
+
+// firedCmd is the client's copy of a fired command, and its completion.
+type firedCmd struct {
+	cmd     Cmd
+	counts  *fireState
+	waiting *atomic.Bool // the fireState.waiting that it holds, or nil
+}
+
+var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
+
+// load copies cmd and only reads it, so goroutines may fire the same one. Large arguments are
+// shared: they are encoded before TrySubmit returns.
+func (f *firedCmd) load(cmd *Cmd) {
+	enc := append(f.cmd.args.enc[:0], cmd.args.enc...)
+	f.cmd.args, f.cmd.looked = cmd.args, false
+	if f.cmd.args.enc = enc; cmd.args.more != nil {
+		f.cmd.args.more = new(*cmd.args.more)
+	}
+	f.cmd.inheritSettings(cmd)
+}
+
+// limitWait makes the command fail fast, unless it is the one that waits for a reconnect.
+func (f *firedCmd) limitWait(c *Client) {
+	if c.router != nil {
+		key, _ := f.cmd.Key()
+		c = c.MasterOf(key)
+	}
+	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
+	if waiting := &c.options.fires.waiting; down && !f.cmd.fast && waiting.CompareAndSwap(false, true) {
+		f.waiting, f.cmd.timeout = waiting, cmp.Or(max(f.cmd.timeout, 0), reconnectWait)
+	} else {
+		f.cmd.fast = true
+	}
+}
+
+// Complete implements fdengine.Completion.
+func (f *firedCmd) Complete(_ fdengine.Command, err error) {
+	if f.waiting != nil {
+		f.waiting.Store(false)
+	}
+	switch fate := fdengine.FateOf(err); {
+	case err == nil || err == Nil:
+		f.counts.succeeded.Add(1)
+	case fate == fdengine.Answered:
+		f.counts.failed.Add(1)
+	case fate == fdengine.NotSent:
+		f.counts.dropped.Add(1)
+	default:
+		f.counts.maybe.Add(1)
+	}
+	f.cmd.Reset("") // releases large buffers
+	f.counts, f.waiting = nil, nil
+	firedCmds.Put(f)
+}

@@ -1,0 +1,251 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/panics"
+)
+
+const (
+	maxReplicas       = 16 // in use for one primary
+	replicaCheckEvery = time.Second
+	replicaTimeout    = time.Second     // of a read or a check
+	replicaGrace      = 5 * time.Second // for which replicas serve while the primary answers no check
+)
+
+var errNotInSync = fmt.Errorf("%w: this server is not a synchronized replica of the primary", cluster.ErrClusterNotReady)
+
+// ReplicaStats describes the reads of Options.ReplicaReads. Each part of a split command is one read.
+type ReplicaStats struct {
+	Usable    int    // replicas that serve reads now
+	Reads     uint64 // served by a replica
+	Fallbacks uint64 // allowed on a replica, but sent to the primary
+}
+
+// replicaSet tracks which replicas of one primary may serve reads.
+type replicaSet struct {
+	primary          *Client
+	members          atomic.Pointer[[]*replica]       // written by run alone
+	required         atomic.Pointer[replicationPoint] // likewise; set before there are members
+	reads, fallbacks atomic.Uint64
+
+	// Owned by run.
+	last    replicationPoint // of the primary at the last check that it answered
+	lastAt  time.Time
+	lacking int  // checks in a row at which the primary had more replicas than were usable
+	warned  bool // that the primary refuses INFO
+	closing sync.WaitGroup
+}
+
+type replica struct {
+	client *Client
+	usable atomic.Bool // it passed the last check and has failed no read since
+}
+
+func (r *replica) serves() bool { return r.usable.Load() && r.client.pool.conn.Load() != nil }
+
+// replicationPoint is a position in a primary's history.
+type replicationPoint struct {
+	id     string
+	offset int64
+}
+
+func replicationPointOf(info []byte) replicationPoint {
+	offset, _ := strconv.ParseInt(infoValue(info, "master_repl_offset"), 10, 64)
+	return replicationPoint{infoValue(info, "master_replid"), offset}
+}
+
+func newReplicaSet(primary *Client) *replicaSet {
+	s := &replicaSet{primary: primary}
+	s.members.Store(new([]*replica))
+	return s
+}
+
+// acquire picks a random usable replica for n reads, or returns nil. Shutdown waits until settle
+// was called for each of them.
+func (s *replicaSet) acquire(n int) (picked *replica) {
+	usable := 0
+	for _, r := range *s.members.Load() {
+		if r.serves() {
+			if usable++; rand.IntN(usable) == 0 {
+				picked = r
+			}
+		}
+	}
+	if l := s.primary.leases; picked == nil || !l.enter(func() { l.mu.running += n }) {
+		s.fallbacks.Add(uint64(n))
+		return nil
+	}
+	return picked
+}
+
+func (s *replicaSet) stats() (stats ReplicaStats) {
+	if s == nil {
+		return stats
+	}
+	for _, r := range *s.members.Load() {
+		if r.serves() {
+			stats.Usable++
+		}
+	}
+	stats.Reads, stats.Fallbacks = s.reads.Load(), s.fallbacks.Load()
+	return stats
+}
+
+// run checks the replicas from the client's first connection on, and closes them with the client.
+func (s *replicaSet) run() {
+	l := s.primary.leases
+	select {
+	case <-s.primary.engine.Ready():
+	case <-l.open.Done():
+	}
+	for pause := time.Duration(0); sleepFor(l.open, pause); pause = replicaCheckEvery {
+		if err := panics.Isolate("Map", func() error { s.check(l.open); return nil }); err != nil {
+			s.primary.options.Engine.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
+			s.setMembers(nil)
+		}
+	}
+	<-l.alive.Done()
+	s.setMembers(nil)
+	s.closing.Wait()
+}
+
+// check asks the primary, and then each replica, for its state of replication.
+func (s *replicaSet) check(ctx context.Context) {
+	info, err := s.primary.replicationInfo(ctx)
+	online := onlineReplicas(info)
+	switch {
+	case ctx.Err() != nil:
+		return
+	case infoValue(info, "role") == "master":
+		// A replica has one interval to catch up, or none would qualify under steady writes.
+		now := replicationPointOf(info)
+		if now.id != s.last.id {
+			s.last = now
+		}
+		s.required.Store(new(s.last))
+		s.last, s.lastAt = now, time.Now()
+		s.setMembers(s.candidates(online))
+	case err == nil: // demoted
+		s.setMembers(nil)
+		s.primary.RefreshTopology()
+	case time.Since(s.lastAt) > replicaGrace:
+		s.setMembers(nil)
+		if code := safeCode(err); code != "" && !s.warned {
+			s.warned = true
+			s.primary.options.Engine.Logger.Log(slog.LevelWarn, "no replica reads: the primary refuses INFO", "code", code)
+		}
+	}
+	var all sync.WaitGroup
+	for _, r := range *s.members.Load() {
+		all.Go(func() {
+			info, _ := r.client.replicationInfo(ctx)
+			r.usable.Store(s.follows(info) && replicationPointOf(info).offset >= s.required.Load().offset &&
+				infoValue(info, "replica_announced") != "0")
+		})
+	}
+	all.Wait()
+	// The slot map may not have a new replica yet. Reload it at doubling intervals.
+	if s.lacking++; len(online) <= s.stats().Usable {
+		s.lacking = 0
+	} else if s.primary.pool.router != nil && s.lacking&(s.lacking-1) == 0 {
+		s.primary.RefreshTopology()
+	}
+}
+
+// follows reports whether info is that of a connected replica with the primary's history.
+func (s *replicaSet) follows(info []byte) bool {
+	return infoValue(info, "master_link_status") == "up" && infoValue(info, "master_replid") == s.required.Load().id
+}
+
+// replicationInfo returns the reply to INFO replication on the shared connection.
+func (c *Client) replicationInfo(ctx context.Context) ([]byte, error) {
+	info := Build("INFO").Arg("replication").WithTimeout(replicaTimeout).FailFast()
+	if err := c.engine.Do(ctx, info); err != nil {
+		return nil, err
+	}
+	return info.reply, nil
+}
+
+// onlineReplicas returns the announced addresses in a primary's INFO, which Sentinels use too.
+func onlineReplicas(info []byte) (addrs []string) {
+	for i := range maxReplicas {
+		fields := map[string]string{}
+		for field := range strings.SplitSeq(infoValue(info, "slave"+strconv.Itoa(i)), ",") {
+			name, value, _ := strings.Cut(field, "=")
+			fields[name] = value
+		}
+		if fields["state"] == "online" && fields["port"] != "0" {
+			addrs = append(addrs, fields["ip"]+":"+fields["port"])
+		}
+	}
+	return addrs
+}
+
+// candidates returns the addresses at which to look for replicas.
+func (s *replicaSet) candidates(online []string) (addrs []string) {
+	c, own := s.primary, s.primary.serverOf(nil)
+	switch o := &c.options; {
+	case c.pool.router != nil:
+		shards := c.pool.router.shards.Load()
+		if i := slices.Index(shards.clients, c); i >= 0 && i < len(shards.Shards()) {
+			addrs = slices.Clone(shards.Shards()[i].Addrs())
+		}
+	case len(o.Addrs) > 0 && o.MasterName == "":
+		addrs, _ = cluster.ParseAddrs(o.Addrs, 6379)
+	case o.Network != "unix":
+		for _, addr := range online {
+			addrs = append(addrs, cluster.Announced(addr, own, o.Map))
+		}
+	}
+	slices.Sort(addrs)
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || addr == own })
+	return addrs[:min(len(addrs), maxReplicas)]
+}
+
+// setMembers keeps a client for each of addrs and closes the others, whose reads fall back.
+func (s *replicaSet) setMembers(addrs []string) {
+	var next []*replica
+	for _, r := range *s.members.Load() {
+		if i := slices.Index(addrs, r.client.options.Addr); i >= 0 {
+			next, addrs = append(next, r), slices.Delete(addrs, i, i+1)
+			continue
+		}
+		_ = r.client.Close()
+		s.closing.Go(func() { <-r.client.Done() })
+	}
+	for _, addr := range addrs {
+		if c, err := New(s.optionsFor(addr)); err == nil { // otherwise the address is malformed
+			next = append(next, &replica{client: c})
+		}
+	}
+	s.members.Store(&next)
+}
+
+// optionsFor returns the options of a replica's client. Each connection is verified, since the
+// address may have passed to another server.
+func (s *replicaSet) optionsFor(addr string) Options {
+	o := s.primary.options
+	o.checks = []step{{name: "INFO", args: []any{"replication"}, read: func(info []byte) error {
+		if !s.follows(info) {
+			return errNotInSync
+		}
+		return nil
+	}}}
+	if o.inCluster() {
+		o.checks = append(o.checks, step{name: "READONLY"})
+	}
+	o.Addr, o.Addrs, o.MasterName, o.ReplicaReads, o.CacheBytes = addr, nil, "", false, 0
+	o.find, o.peer, o.roles, o.replicas, o.Engine.Rerouter = nil, nil, nil, nil, nil
+	return o
+}

@@ -1,0 +1,186 @@
+package redis
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// splitCmd is a typed MGET, DEL, UNLINK or EXISTS whose keys are in several slots.
+type splitCmd struct {
+	cmd   *Cmd
+	keys  [][]byte
+	parts []*splitPart
+	maybe bool // a part that was divided again may have run before
+}
+
+// splitPart is the command for some keys of one slot. Duplicates share a slot and keep their order,
+// so they count as on one server.
+type splitPart struct {
+	cmd       Cmd
+	positions []int // of its keys in splitCmd.keys
+	err       error
+}
+
+// needsSplit reports whether the command may be split and has keys in several slots.
+func (c *Cmd) needsSplit() bool {
+	if !c.split || c.args.count() < 3 || c.check() != nil {
+		return false
+	}
+	first := cluster.Slot(c.args.bytes(1))
+	for key := range c.Keys() {
+		if cluster.Slot(key) != first {
+			return true
+		}
+	}
+	return false
+}
+
+// inheritSettings gives c the retry class, budget, timeout and FailFast of another command.
+func (c *Cmd) inheritSettings(from *Cmd) {
+	c.class, c.chosen, c.budget, c.timeout, c.fast = from.class, from.chosen, from.budget, from.timeout, from.fast
+}
+
+func splitBySlot(cmd *Cmd) *splitCmd {
+	s := &splitCmd{cmd: cmd, keys: make([][]byte, 0, cmd.args.count()-1)}
+	bySlot := map[uint16]*splitPart{}
+	for key := range cmd.Keys() {
+		slot := cluster.Slot(key)
+		if bySlot[slot] == nil {
+			bySlot[slot] = s.newPart()
+		}
+		bySlot[slot].add(key, len(s.keys))
+		s.keys = append(s.keys, key)
+	}
+	return s
+}
+
+func (s *splitCmd) newPart() *splitPart {
+	p := new(splitPart)
+	p.cmd.Arg(s.cmd.entry.word).inheritSettings(s.cmd)
+	s.parts = append(s.parts, p)
+	return p
+}
+
+func (p *splitPart) add(key []byte, position int) {
+	p.positions = append(p.positions, position)
+	p.cmd.ArgBytes(key).part = len(p.positions) > 1
+}
+
+// divisiblePart is a part with several keys on its way through a cluster. While their slot migrates
+// they may be on two nodes, so it takes TRYAGAIN as its reply instead of waiting for the migration.
+type divisiblePart struct{ *Cmd }
+
+// Verdict implements fdengine.Verdicter.
+func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
+	e := errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))) // the reply to ASKING
+	if e != nil && e.Code == "TRYAGAIN" {
+		return fdengine.Verdict{}
+	}
+	return judge(e, "")
+}
+
+// divideRefused replaces each part that got TRYAGAIN with one for each key, and adds those to b.
+func (s *splitCmd) divideRefused(b *splitBatch, elapsed time.Duration) {
+	for _, p := range s.parts {
+		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
+			continue
+		}
+		s.maybe = s.maybe || fdengine.FateOf(p.err) == fdengine.MaybeExecuted
+		for _, at := range p.positions {
+			one := s.newPart()
+			one.add(s.keys[at], at)
+			one.cmd.timeout = remaining(one.cmd.timeout, elapsed)
+			b.add(&one.cmd, &one.err)
+		}
+		p.positions, p.err = nil, nil
+	}
+}
+
+// remaining is what is left of a command's timeout, if it has one.
+func remaining(timeout, elapsed time.Duration) time.Duration {
+	if timeout <= 0 {
+		return timeout
+	}
+	return max(timeout-elapsed, 1)
+}
+
+// finish gives the command the reply of a single server, or its error.
+func (s *splitCmd) finish(ctx context.Context) error {
+	err := s.failure(ctx)
+	if err == nil {
+		var frame []byte
+		if frame, err = s.merge(); err == nil {
+			return s.cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
+		}
+		err = withFate(ctx, fdengine.Answered, err)
+	}
+	s.cmd.fail(err)
+	return err
+}
+
+// failure is nil if all parts succeeded. It is one part's own error only if no part can have run.
+func (s *splitCmd) failure(ctx context.Context) error {
+	var first error
+	confirmed, maybe := 0, s.maybe
+	for _, p := range s.parts {
+		if p.err == nil {
+			confirmed += len(p.positions)
+			continue
+		}
+		first = cmp.Or(first, p.err)
+		_, rejected := p.err.(*ServerError)
+		maybe = maybe || !rejected && fdengine.FateOf(p.err) != fdengine.NotSent
+	}
+	if first == nil || confirmed == 0 && !maybe {
+		return first
+	}
+	err := withFate(ctx, fdengine.MaybeExecuted, first)
+	err.Cause = fmt.Errorf("%w: confirmed for %d of %d keys: %w", ErrIncomplete, confirmed, len(s.keys), cmp.Or(err.Cause, err.Class))
+	return err
+}
+
+var errValueCount = errors.New("redis: the reply to MGET does not have one value for each key")
+
+// merge adds up the counts of the parts, or puts their values in the order of the keys.
+func (s *splitCmd) merge() ([]byte, error) {
+	var sum int64
+	var frames [][]byte // the header and the values
+	if s.cmd.entry.word == "MGET" {
+		frames = make([][]byte, 1+len(s.keys))
+		frames[0] = resp.AppendArrayHeader(nil, len(s.keys))
+	}
+	for _, p := range s.parts {
+		if len(p.positions) == 0 {
+			continue
+		}
+		r := resp.NewReader(p.cmd.reply)
+		if frames == nil {
+			n, err := r.Int()
+			if sum += n; err != nil {
+				return nil, err
+			}
+			continue
+		}
+		n, err := r.Array()
+		if err != nil || n != len(p.positions) {
+			return nil, cmp.Or(err, errValueCount)
+		}
+		for _, at := range p.positions {
+			if frames[1+at], err = r.Raw(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if frames == nil {
+		return fmt.Appendf(nil, ":%d\r\n", sum), nil
+	}
+	return bytes.Join(frames, nil), nil
+}
