@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -85,20 +86,25 @@ func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
 // twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
 // each time.
 func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
+	return c.evalScript(ctx, s, CallOptions{}, keys, args)
+}
+
+func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, args []any) (*Cmd, error) {
 	if c.tracer != nil {
 		var cmd *Cmd
 		err := c.traced(ctx, keyedOperation(s.command("EVALSHA"), keys), func(ctx context.Context) (err error) {
-			cmd, err = c.untraced.EvalScript(ctx, s, keys, args...)
+			cmd, err = c.untraced.evalScript(ctx, s, o, keys, args)
 			return err
 		})
 		return cmd, err
 	}
+	began := time.Now()
 	if !c.options.peer.load().bare {
 		known, cmd := Build("SCRIPT").Arg("EXISTS").Arg(s.digest), s.EvalSha(keys, args...)
 		var err error
-		if s.whole || s.class == carry.Replay {
+		if o.apply(cmd); s.whole || cmd.class == carry.Replay {
 			err = c.Do(ctx, s.vouched(cmd))
-		} else if err = c.Do(ctx, NewTx(known, cmd)); cmd.replied() {
+		} else if err = c.Do(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
 			err = cmd.err
 		}
 		var e *ServerError
@@ -117,6 +123,9 @@ func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args 
 		}
 	}
 	cmd := s.Eval(keys, args...)
+	if o.apply(cmd); o.Timeout > 0 {
+		cmd.timeout = max(o.Timeout-time.Since(began), 1)
+	}
 	return cmd, c.Do(ctx, s.vouched(cmd))
 }
 

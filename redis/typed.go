@@ -21,11 +21,14 @@ var ErrInvalidArgument = errors.New("redis: invalid argument")
 // giving them that meaning.
 const Forever time.Duration = math.MaxInt64
 
-// Optional is an element of a reply that may be null, such as a missing key in MGet.
+// Optional is a value that may be absent, such as that of a missing key in MGet.
 type Optional[T any] struct {
 	Value T
 	Valid bool // false for a null
 }
+
+// Some returns a valid Optional.
+func Some[T any](v T) Optional[T] { return Optional[T]{v, true} }
 
 // Retry selects whether a command is resent when its connection fails after it may have run.
 type Retry uint8

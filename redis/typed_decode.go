@@ -117,3 +117,84 @@ func decodeOptionals[T any](d *decoder, element func(*decoder) T) []Optional[T] 
 func (d *decoder) optTexts() []Optional[string] { return decodeOptionals(d, (*decoder).text) }
 
 func (d *decoder) optTextsBytes() []Optional[[]byte] { return decodeOptionals(d, (*decoder).textBytes) }
+
+func (d *decoder) optInts() []Optional[int64] { return decodeOptionals(d, (*decoder).int) }
+
+func (d *decoder) optFloats() []Optional[float64] { return decodeOptionals(d, (*decoder).float) }
+
+func (d *decoder) texts() []string { return decodeList(d, (*decoder).text) }
+
+func (d *decoder) textsBytes() [][]byte { return decodeList(d, (*decoder).textBytes) }
+
+func (d *decoder) ints() []int64 { return decodeList(d, (*decoder).int) }
+
+func (d *decoder) bools() []bool { return decodeList(d, (*decoder).bool) }
+
+func (d *decoder) float() float64 {
+	f, err := d.r.Float()
+	d.fail(err)
+	return f
+}
+
+// bool is false for the null of a conditional write that wrote nothing.
+func (d *decoder) bool() bool {
+	if d.r.Null() {
+		return false
+	}
+	b, err := d.r.Bool()
+	d.fail(err)
+	return b
+}
+
+func (d *decoder) textOrEmpty() string {
+	if d.r.Null() {
+		return ""
+	}
+	return d.text()
+}
+
+// tuple enters an array of at least n elements and returns how many more it has.
+func (d *decoder) tuple(n int) (extra int) {
+	if extra = d.array() - n; extra < 0 {
+		d.fail(&resp.TypeMismatch{Got: resp.TypeArray, Want: "a longer array"})
+	}
+	return extra
+}
+
+func (d *decoder) skip(n int) {
+	for range n {
+		d.fail(d.r.Skip())
+	}
+}
+
+// fields calls read with each name of a map. It skips the values that read leaves, and nulls.
+func (d *decoder) fields(read func(name []byte) (consumed bool)) {
+	for n := d.array() / 2; n > 0 && d.err == nil; n-- {
+		if name := d.view(); !d.r.Null() && !read(name) {
+			d.skip(1)
+		}
+	}
+}
+
+// decodePairs reads a map, a flat array or an array of pairs; which one depends on the protocol.
+// pair reads two values, of which the first is a scalar.
+func decodePairs[T any](d *decoder, pair func(*decoder) T) []T {
+	n := d.array()
+	if n == 0 || d.r.Type() != resp.TypeArray {
+		return decodeN(d, n/2, pair)
+	}
+	return decodeN(d, n, func(d *decoder) T {
+		defer d.skip(d.tuple(2))
+		return pair(d)
+	})
+}
+
+func decodeMap[T any](d *decoder, value func(*decoder) T) map[string]T {
+	n := d.array() / 2
+	all := make(map[string]T, n)
+	for range n {
+		name := d.text()
+		all[name] = value(d)
+	}
+	return all
+}

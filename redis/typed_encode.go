@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -75,6 +76,115 @@ func (c *typedCall) skipEmpty(n int) *typedCall {
 func (c *typedCall) nonEmpty(n int) *typedCall {
 	if n == 0 {
 		return c.reject("the list of keys or elements is empty")
+	}
+	return c
+}
+
+func (c *typedCall) values(all []string) *typedCall {
+	for _, s := range all {
+		c.value(s)
+	}
+	return c
+}
+
+func (c *typedCall) valuesBytes(all [][]byte) *typedCall {
+	for _, b := range all {
+		c.valueBytes(b)
+	}
+	return c
+}
+
+// alternating appends names and their values.
+func (c *typedCall) alternating(all []string) *typedCall {
+	if len(all)%2 != 0 {
+		return c.reject("the last key or field has no value")
+	}
+	for i := 0; i < len(all); i += 2 {
+		c.str(all[i]).value(all[i+1])
+	}
+	return c
+}
+
+func (c *typedCall) countedPairs(all []string) *typedCall {
+	return c.count(len(all) / 2).alternating(all)
+}
+
+func (c *typedCall) pairs(all map[string]string) *typedCall {
+	for name, s := range all {
+		c.str(name).value(s)
+	}
+	return c
+}
+
+func (c *typedCall) pairsBytes(all map[string][]byte) *typedCall {
+	for name, b := range all {
+		c.str(name).valueBytes(b)
+	}
+	return c
+}
+
+func (c *typedCall) count(n int) *typedCall { return c.int(int64(n)) }
+
+func (c *typedCall) int(n int64) *typedCall {
+	c.cmd.args.enc = resp.AppendBulkInt(c.next(0), n)
+	return c
+}
+
+func (c *typedCall) ints(all []int64) *typedCall {
+	for _, n := range all {
+		c.int(n)
+	}
+	return c
+}
+
+func (c *typedCall) uint(n uint64) *typedCall {
+	c.cmd.args.enc = resp.AppendBulkUint(c.next(0), n)
+	return c
+}
+
+func (c *typedCall) float(f float64) *typedCall {
+	c.cmd.args.enc = resp.AppendBulkFloat(c.next(0), f)
+	return c
+}
+
+func (c *typedCall) flag(word string, on bool) *typedCall {
+	if on {
+		c.str(word)
+	}
+	return c
+}
+
+// word appends a keyword unless it is empty.
+func (c *typedCall) word(word string) *typedCall { return c.flag(word, word != "") }
+
+// strOption appends an option unless its value is empty.
+func (c *typedCall) strOption(word, s string) *typedCall {
+	if s != "" {
+		c.str(word).str(s)
+	}
+	return c
+}
+
+// intOption appends an option unless its value is zero.
+func (c *typedCall) intOption(word string, n int64) *typedCall {
+	if n != 0 {
+		c.str(word).int(n)
+	}
+	return c
+}
+
+// validOption appends an option for which zero is a value.
+func (c *typedCall) validOption(word string, n Optional[int64]) *typedCall {
+	if n.Valid {
+		c.str(word).int(n.Value)
+	}
+	return c
+}
+
+// limit appends a LIMIT option, in which a count of zero means all.
+func (c *typedCall) limit(offset, count int64) *typedCall {
+	if offset != 0 || count != 0 {
+		c.str("LIMIT").int(offset).int(cmp.Or(count, -1))
 	}
 	return c
 }

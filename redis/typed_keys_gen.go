@@ -2,15 +2,43 @@
 
 package redis
 
-import "context"
-
-var (
-	opDEL    = newOpcode("DEL")
-	opUNLINK = newOpcode("UNLINK")
-	opEXISTS = newOpcode("EXISTS")
+import (
+	"context"
+	"time"
 )
 
-// Del deletes keys and returns how many existed.
+var (
+	opDEL            = newOpcode("DEL")
+	opUNLINK         = newOpcode("UNLINK")
+	opEXISTS         = newOpcode("EXISTS")
+	opTOUCH          = newOpcode("TOUCH")
+	opTYPE           = newOpcode("TYPE")
+	opKEYS           = newOpcode("KEYS")
+	opSCAN           = newOpcode("SCAN")
+	opRANDOMKEY      = newOpcode("RANDOMKEY")
+	opDBSIZE         = newOpcode("DBSIZE")
+	opRENAME         = newOpcode("RENAME")
+	opRENAMENX       = newOpcode("RENAMENX")
+	opCOPY           = newOpcode("COPY")
+	opMOVE           = newOpcode("MOVE")
+	opMIGRATE        = newOpcode("MIGRATE")
+	opDUMP           = newOpcode("DUMP")
+	opRESTORE        = newOpcode("RESTORE")
+	opPEXPIRE        = newOpcode("PEXPIRE")
+	opPEXPIREAT      = newOpcode("PEXPIREAT")
+	opPERSIST        = newOpcode("PERSIST")
+	opTTL            = newOpcode("TTL")
+	opPTTL           = newOpcode("PTTL")
+	opPEXPIRETIME    = newOpcode("PEXPIRETIME")
+	opOBJECTENCODING = newOpcode("OBJECT|ENCODING")
+	opOBJECTFREQ     = newOpcode("OBJECT|FREQ")
+	opOBJECTIDLETIME = newOpcode("OBJECT|IDLETIME")
+	opOBJECTREFCOUNT = newOpcode("OBJECT|REFCOUNT")
+	opSORT           = newOpcode("SORT")
+	opSORTRO         = newOpcode("SORT_RO")
+)
+
+// Del deletes keys and returns how many existed. In a cluster the keys may be in different slots.
 func (c *commands) Del(ctx context.Context, keys ...string) (int64, error) {
 	return invoke(ctx, c, opDEL.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
@@ -30,7 +58,8 @@ func (p *Pipeline) Unlink(keys ...string) *Result[int64] {
 	return enqueue(p, opUNLINK.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
-// Exists returns how many of the keys exist. A repeated key counts each time.
+// Exists returns how many of the keys exist, counting repeats. In a cluster they may be in
+// different slots.
 func (c *commands) Exists(ctx context.Context, keys ...string) (int64, error) {
 	return invoke(ctx, c, opEXISTS.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
@@ -38,4 +67,367 @@ func (c *commands) Exists(ctx context.Context, keys ...string) (int64, error) {
 // Exists queues [Client.Exists].
 func (p *Pipeline) Exists(keys ...string) *Result[int64] {
 	return enqueue(p, opEXISTS.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
+}
+
+// Touch marks keys as recently used and returns how many exist.
+func (c *commands) Touch(ctx context.Context, keys ...string) (int64, error) {
+	return invoke(ctx, c, opTOUCH.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+}
+
+// Touch queues [Client.Touch].
+func (p *Pipeline) Touch(keys ...string) *Result[int64] {
+	return enqueue(p, opTOUCH.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+}
+
+// Type returns the data type of a key, such as "hash", or "none" if it is missing.
+func (c *commands) Type(ctx context.Context, key string) (string, error) {
+	return invoke(ctx, c, opTYPE.begin(directText).str(key), (*decoder).text)
+}
+
+// Type queues [Client.Type].
+func (p *Pipeline) Type(key string) *Result[string] {
+	return enqueue(p, opTYPE.beginDeferred(directText).str(key), (*decoder).text)
+}
+
+// Keys returns all keys that match a glob pattern. It stalls a large server; prefer ScanIter.
+func (c *commands) Keys(ctx context.Context, pattern string) ([]string, error) {
+	return invoke(ctx, c, opKEYS.begin(keepFrame).str(pattern), (*decoder).texts)
+}
+
+// Keys queues [Client.Keys].
+func (p *Pipeline) Keys(pattern string) *Result[[]string] {
+	return enqueue(p, opKEYS.beginDeferred(keepFrame).str(pattern), (*decoder).texts)
+}
+
+// Scan returns one page of keys, starting at cursor 0. See [ScanArgs] for match and count, and
+// ScanIter for a whole scan.
+func (c *commands) Scan(ctx context.Context, cursor uint64, match string, count int64) (Page[string], error) {
+	return invoke(ctx, c, opSCAN.begin(keepFrame).scan(cursor, match, count), (*decoder).scanPage)
+}
+
+// RandomKey picks any key. It returns Nil if the database is empty.
+func (c *commands) RandomKey(ctx context.Context) (string, error) {
+	return invoke(ctx, c, opRANDOMKEY.begin(directText), (*decoder).text)
+}
+
+// RandomKey queues [Client.RandomKey].
+func (p *Pipeline) RandomKey() *Result[string] {
+	return enqueue(p, opRANDOMKEY.beginDeferred(directText), (*decoder).text)
+}
+
+// DBSize counts the keys of the database, on all shards of a cluster.
+func (c *commands) DBSize(ctx context.Context) (int64, error) {
+	return invoke(ctx, c, opDBSIZE.begin(keepFrame), (*decoder).int)
+}
+
+// DBSize queues [Client.DBSize].
+func (p *Pipeline) DBSize() *Result[int64] {
+	return enqueue(p, opDBSIZE.beginDeferred(keepFrame), (*decoder).int)
+}
+
+// Rename moves a value to newKey, overwriting it. A missing key is an error.
+func (c *commands) Rename(ctx context.Context, key, newKey string) error {
+	return invokeStatus(ctx, c, opRENAME.begin(keepFrame).str(key).str(newKey))
+}
+
+// Rename queues [Client.Rename].
+func (p *Pipeline) Rename(key, newKey string) *Status {
+	return enqueue(p, opRENAME.beginDeferred(keepFrame).str(key).str(newKey), (*decoder).status)
+}
+
+// RenameNX is like Rename, but returns false if newKey exists.
+func (c *commands) RenameNX(ctx context.Context, key, newKey string) (bool, error) {
+	return invoke(ctx, c, opRENAMENX.begin(keepFrame).str(key).str(newKey), (*decoder).bool)
+}
+
+// RenameNX queues [Client.RenameNX].
+func (p *Pipeline) RenameNX(key, newKey string) *Result[bool] {
+	return enqueue(p, opRENAMENX.beginDeferred(keepFrame).str(key).str(newKey), (*decoder).bool)
+}
+
+// Copy duplicates a value and reports whether it did.
+func (c *commands) Copy(ctx context.Context, source, dest string, a CopyArgs) (bool, error) {
+	return invoke(ctx, c, opCOPY.begin(keepFrame).str(source).str(dest).copyArgs(a), (*decoder).bool)
+}
+
+// Copy queues [Client.Copy].
+func (p *Pipeline) Copy(source, dest string, a CopyArgs) *Result[bool] {
+	return enqueue(p, opCOPY.beginDeferred(keepFrame).str(source).str(dest).copyArgs(a), (*decoder).bool)
+}
+
+// Move transfers a key to another database. It returns false if the key is missing here or exists
+// there.
+func (c *commands) Move(ctx context.Context, key string, db int64) (bool, error) {
+	return invoke(ctx, c, opMOVE.begin(keepFrame).str(key).int(db), (*decoder).bool)
+}
+
+// Move queues [Client.Move].
+func (p *Pipeline) Move(key string, db int64) *Result[bool] {
+	return enqueue(p, opMOVE.beginDeferred(keepFrame).str(key).int(db), (*decoder).bool)
+}
+
+// Migrate transfers keys to another server. It returns false if none of them exists.
+func (c *commands) Migrate(ctx context.Context, a MigrateArgs) (bool, error) {
+	return invoke(ctx, c, opMIGRATE.begin(keepFrame).migrateArgs(a), (*decoder).migrated)
+}
+
+// Migrate queues [Client.Migrate].
+func (p *Pipeline) Migrate(a MigrateArgs) *Result[bool] {
+	return enqueue(p, opMIGRATE.beginDeferred(keepFrame).migrateArgs(a), (*decoder).migrated)
+}
+
+// Dump serializes a value for Restore. It returns Nil if the key is missing.
+func (c *commands) Dump(ctx context.Context, key string) (string, error) {
+	return invoke(ctx, c, opDUMP.begin(directText).str(key), (*decoder).text)
+}
+
+// Dump queues [Client.Dump].
+func (p *Pipeline) Dump(key string) *Result[string] {
+	return enqueue(p, opDUMP.beginDeferred(directText).str(key), (*decoder).text)
+}
+
+// DumpBytes is [Client.Dump] for []byte values.
+func (c *commands) DumpBytes(ctx context.Context, key string) ([]byte, error) {
+	return invoke(ctx, c, opDUMP.begin(directBytes).str(key), (*decoder).textBytes)
+}
+
+// DumpBytes queues [Client.DumpBytes].
+func (p *Pipeline) DumpBytes(key string) *Result[[]byte] {
+	return enqueue(p, opDUMP.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+}
+
+// Restore creates a key from the result of Dump. ttl is positive or [Forever]. An existing key is
+// an error.
+func (c *commands) Restore(ctx context.Context, key string, ttl time.Duration, dump string) error {
+	return invokeStatus(ctx, c, opRESTORE.begin(keepFrame).str(key).ttlOrZero(ttl).value(dump))
+}
+
+// Restore queues [Client.Restore].
+func (p *Pipeline) Restore(key string, ttl time.Duration, dump string) *Status {
+	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).value(dump), (*decoder).status)
+}
+
+// RestoreBytes is [Client.Restore] for []byte values.
+func (c *commands) RestoreBytes(ctx context.Context, key string, ttl time.Duration, dump []byte) error {
+	return invokeStatus(ctx, c, opRESTORE.begin(keepFrame).str(key).ttlOrZero(ttl).valueBytes(dump))
+}
+
+// RestoreBytes queues [Client.RestoreBytes].
+func (p *Pipeline) RestoreBytes(key string, ttl time.Duration, dump []byte) *Status {
+	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).valueBytes(dump), (*decoder).status)
+}
+
+// RestoreReplace is like Restore, but overwrites an existing key.
+func (c *commands) RestoreReplace(ctx context.Context, key string, ttl time.Duration, dump string) error {
+	return invokeStatus(ctx, c, opRESTORE.begin(keepFrame).str(key).ttlOrZero(ttl).value(dump).str("REPLACE"))
+}
+
+// RestoreReplace queues [Client.RestoreReplace].
+func (p *Pipeline) RestoreReplace(key string, ttl time.Duration, dump string) *Status {
+	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).value(dump).str("REPLACE"), (*decoder).status)
+}
+
+// Expire sets a positive time to live, rounded up to a millisecond. It returns false if the key is
+// missing.
+func (c *commands) Expire(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+}
+
+// Expire queues [Client.Expire].
+func (p *Pipeline) Expire(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+}
+
+// ExpireNX is like Expire, but only for a key without an expiry. It needs Redis 7.0.
+func (c *commands) ExpireNX(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("NX"), (*decoder).bool)
+}
+
+// ExpireNX queues [Client.ExpireNX].
+func (p *Pipeline) ExpireNX(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("NX"), (*decoder).bool)
+}
+
+// ExpireXX is like Expire, but only for a key with an expiry. It needs Redis 7.0.
+func (c *commands) ExpireXX(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
+}
+
+// ExpireXX queues [Client.ExpireXX].
+func (p *Pipeline) ExpireXX(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
+}
+
+// ExpireGT is like Expire, but only extends the key's life. It needs Redis 7.0.
+func (c *commands) ExpireGT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
+}
+
+// ExpireGT queues [Client.ExpireGT].
+func (p *Pipeline) ExpireGT(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
+}
+
+// ExpireLT is like Expire, but only shortens the key's life. It needs Redis 7.0.
+func (c *commands) ExpireLT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
+}
+
+// ExpireLT queues [Client.ExpireLT].
+func (p *Pipeline) ExpireLT(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
+}
+
+// PExpire is the same as Expire.
+func (c *commands) PExpire(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+}
+
+// PExpire queues [Client.PExpire].
+func (p *Pipeline) PExpire(key string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+}
+
+// ExpireAt is like Expire for a point in time. A past time deletes the key; the zero time is
+// rejected.
+func (c *commands) ExpireAt(ctx context.Context, key string, at time.Time) (bool, error) {
+	return invoke(ctx, c, opPEXPIREAT.begin(keepFrame).str(key).instant(at), (*decoder).bool)
+}
+
+// ExpireAt queues [Client.ExpireAt].
+func (p *Pipeline) ExpireAt(key string, at time.Time) *Result[bool] {
+	return enqueue(p, opPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at), (*decoder).bool)
+}
+
+// PExpireAt is the same as ExpireAt.
+func (c *commands) PExpireAt(ctx context.Context, key string, at time.Time) (bool, error) {
+	return invoke(ctx, c, opPEXPIREAT.begin(keepFrame).str(key).instant(at), (*decoder).bool)
+}
+
+// PExpireAt queues [Client.PExpireAt].
+func (p *Pipeline) PExpireAt(key string, at time.Time) *Result[bool] {
+	return enqueue(p, opPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at), (*decoder).bool)
+}
+
+// Persist removes the expiry of a key and reports whether it had one.
+func (c *commands) Persist(ctx context.Context, key string) (bool, error) {
+	return invoke(ctx, c, opPERSIST.begin(keepFrame).str(key), (*decoder).bool)
+}
+
+// Persist queues [Client.Persist].
+func (p *Pipeline) Persist(key string) *Result[bool] {
+	return enqueue(p, opPERSIST.beginDeferred(keepFrame).str(key), (*decoder).bool)
+}
+
+// TTL returns the remaining time to live in whole seconds, [Forever] without an expiry, or Nil if
+// the key is missing.
+func (c *commands) TTL(ctx context.Context, key string) (time.Duration, error) {
+	return invoke(ctx, c, opTTL.begin(keepFrame).str(key), (*decoder).seconds)
+}
+
+// TTL queues [Client.TTL].
+func (p *Pipeline) TTL(key string) *Result[time.Duration] {
+	return enqueue(p, opTTL.beginDeferred(keepFrame).str(key), (*decoder).seconds)
+}
+
+// PTTL is like TTL, to the millisecond.
+func (c *commands) PTTL(ctx context.Context, key string) (time.Duration, error) {
+	return invoke(ctx, c, opPTTL.begin(keepFrame).str(key), (*decoder).millis)
+}
+
+// PTTL queues [Client.PTTL].
+func (p *Pipeline) PTTL(key string) *Result[time.Duration] {
+	return enqueue(p, opPTTL.beginDeferred(keepFrame).str(key), (*decoder).millis)
+}
+
+// ExpireTime returns when a key expires, the zero time if it does not, or Nil if it is missing. It
+// needs Redis 7.0.
+func (c *commands) ExpireTime(ctx context.Context, key string) (time.Time, error) {
+	return invoke(ctx, c, opPEXPIRETIME.begin(keepFrame).str(key), (*decoder).instant)
+}
+
+// ExpireTime queues [Client.ExpireTime].
+func (p *Pipeline) ExpireTime(key string) *Result[time.Time] {
+	return enqueue(p, opPEXPIRETIME.beginDeferred(keepFrame).str(key), (*decoder).instant)
+}
+
+// PExpireTime is the same as ExpireTime.
+func (c *commands) PExpireTime(ctx context.Context, key string) (time.Time, error) {
+	return invoke(ctx, c, opPEXPIRETIME.begin(keepFrame).str(key), (*decoder).instant)
+}
+
+// PExpireTime queues [Client.PExpireTime].
+func (p *Pipeline) PExpireTime(key string) *Result[time.Time] {
+	return enqueue(p, opPEXPIRETIME.beginDeferred(keepFrame).str(key), (*decoder).instant)
+}
+
+// ObjectEncoding names the server's representation of a value, or returns Nil.
+func (c *commands) ObjectEncoding(ctx context.Context, key string) (string, error) {
+	return invoke(ctx, c, opOBJECTENCODING.begin(directText).str(key), (*decoder).text)
+}
+
+// ObjectEncoding queues [Client.ObjectEncoding].
+func (p *Pipeline) ObjectEncoding(key string) *Result[string] {
+	return enqueue(p, opOBJECTENCODING.beginDeferred(directText).str(key), (*decoder).text)
+}
+
+// ObjectFreq returns the access counter that an LFU eviction policy keeps for a key, or Nil.
+func (c *commands) ObjectFreq(ctx context.Context, key string) (int64, error) {
+	return invoke(ctx, c, opOBJECTFREQ.begin(keepFrame).str(key), (*decoder).int)
+}
+
+// ObjectFreq queues [Client.ObjectFreq].
+func (p *Pipeline) ObjectFreq(key string) *Result[int64] {
+	return enqueue(p, opOBJECTFREQ.beginDeferred(keepFrame).str(key), (*decoder).int)
+}
+
+// ObjectIdleTime returns how long a key has been unused, or Nil.
+func (c *commands) ObjectIdleTime(ctx context.Context, key string) (time.Duration, error) {
+	return invoke(ctx, c, opOBJECTIDLETIME.begin(keepFrame).str(key), (*decoder).seconds)
+}
+
+// ObjectIdleTime queues [Client.ObjectIdleTime].
+func (p *Pipeline) ObjectIdleTime(key string) *Result[time.Duration] {
+	return enqueue(p, opOBJECTIDLETIME.beginDeferred(keepFrame).str(key), (*decoder).seconds)
+}
+
+// ObjectRefCount returns how many references the server holds to a value, or Nil.
+func (c *commands) ObjectRefCount(ctx context.Context, key string) (int64, error) {
+	return invoke(ctx, c, opOBJECTREFCOUNT.begin(keepFrame).str(key), (*decoder).int)
+}
+
+// ObjectRefCount queues [Client.ObjectRefCount].
+func (p *Pipeline) ObjectRefCount(key string) *Result[int64] {
+	return enqueue(p, opOBJECTREFCOUNT.beginDeferred(keepFrame).str(key), (*decoder).int)
+}
+
+// Sort returns a list, set or sorted set in order. An element is not Valid if a Get pattern finds
+// no key.
+func (c *commands) Sort(ctx context.Context, key string, a SortArgs) ([]Optional[string], error) {
+	return invoke(ctx, c, opSORT.begin(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+}
+
+// Sort queues [Client.Sort].
+func (p *Pipeline) Sort(key string, a SortArgs) *Result[[]Optional[string]] {
+	return enqueue(p, opSORT.beginDeferred(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+}
+
+// SortRO is the read-only form of Sort, which is retried. It needs Redis 7.0.
+func (c *commands) SortRO(ctx context.Context, key string, a SortArgs) ([]Optional[string], error) {
+	return invoke(ctx, c, opSORTRO.begin(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+}
+
+// SortRO queues [Client.SortRO].
+func (p *Pipeline) SortRO(key string, a SortArgs) *Result[[]Optional[string]] {
+	return enqueue(p, opSORTRO.beginDeferred(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+}
+
+// SortStore writes the result of Sort to the list dest and returns its length.
+func (c *commands) SortStore(ctx context.Context, key, dest string, a SortArgs) (int64, error) {
+	return invoke(ctx, c, opSORT.begin(keepFrame).str(key).sortArgs(a).str("STORE").str(dest), (*decoder).int)
+}
+
+// SortStore queues [Client.SortStore].
+func (p *Pipeline) SortStore(key, dest string, a SortArgs) *Result[int64] {
+	return enqueue(p, opSORT.beginDeferred(keepFrame).str(key).sortArgs(a).str("STORE").str(dest), (*decoder).int)
 }

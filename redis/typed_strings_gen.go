@@ -2,13 +2,36 @@
 
 package redis
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 var (
-	opGET  = newOpcode("GET")
-	opSET  = newOpcode("SET")
-	opMGET = newOpcode("MGET")
-	opINCR = newOpcode("INCR")
+	opGET         = newOpcode("GET")
+	opGETDEL      = newOpcode("GETDEL")
+	opGETEX       = newOpcode("GETEX")
+	opGETSET      = newOpcode("GETSET")
+	opGETRANGE    = newOpcode("GETRANGE")
+	opSUBSTR      = newOpcode("SUBSTR")
+	opSET         = newOpcode("SET")
+	opSETRANGE    = newOpcode("SETRANGE")
+	opAPPEND      = newOpcode("APPEND")
+	opSTRLEN      = newOpcode("STRLEN")
+	opMGET        = newOpcode("MGET")
+	opMSET        = newOpcode("MSET")
+	opMSETNX      = newOpcode("MSETNX")
+	opMSETEX      = newOpcode("MSETEX")
+	opINCR        = newOpcode("INCR")
+	opINCRBY      = newOpcode("INCRBY")
+	opINCRBYFLOAT = newOpcode("INCRBYFLOAT")
+	opDECR        = newOpcode("DECR")
+	opDECRBY      = newOpcode("DECRBY")
+	opINCREX      = newOpcode("INCREX")
+	opDELEX       = newOpcode("DELEX")
+	opDELIFEQ     = newOpcode("DELIFEQ")
+	opDIGEST      = newOpcode("DIGEST")
+	opLCS         = newOpcode("LCS")
 )
 
 // Get returns the value of a key, or Nil if it is missing.
@@ -31,6 +54,86 @@ func (p *Pipeline) GetBytes(key string) *Result[[]byte] {
 	return enqueue(p, opGET.beginDeferred(directBytes).str(key), (*decoder).textBytes)
 }
 
+// GetDel is like Get and also deletes the key.
+func (c *commands) GetDel(ctx context.Context, key string) (string, error) {
+	return invoke(ctx, c, opGETDEL.begin(directText).str(key), (*decoder).text)
+}
+
+// GetDel queues [Client.GetDel].
+func (p *Pipeline) GetDel(key string) *Result[string] {
+	return enqueue(p, opGETDEL.beginDeferred(directText).str(key), (*decoder).text)
+}
+
+// GetDelBytes is [Client.GetDel] for []byte values.
+func (c *commands) GetDelBytes(ctx context.Context, key string) ([]byte, error) {
+	return invoke(ctx, c, opGETDEL.begin(directBytes).str(key), (*decoder).textBytes)
+}
+
+// GetDelBytes queues [Client.GetDelBytes].
+func (p *Pipeline) GetDelBytes(key string) *Result[[]byte] {
+	return enqueue(p, opGETDEL.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+}
+
+// GetEx is like Get and also sets a positive time to live. [Forever] removes the expiry.
+func (c *commands) GetEx(ctx context.Context, key string, ttl time.Duration) (string, error) {
+	return invoke(ctx, c, opGETEX.begin(directText).str(key).pxOrPersist(ttl), (*decoder).text)
+}
+
+// GetEx queues [Client.GetEx].
+func (p *Pipeline) GetEx(key string, ttl time.Duration) *Result[string] {
+	return enqueue(p, opGETEX.beginDeferred(directText).str(key).pxOrPersist(ttl), (*decoder).text)
+}
+
+// GetExBytes is [Client.GetEx] for []byte values.
+func (c *commands) GetExBytes(ctx context.Context, key string, ttl time.Duration) ([]byte, error) {
+	return invoke(ctx, c, opGETEX.begin(directBytes).str(key).pxOrPersist(ttl), (*decoder).textBytes)
+}
+
+// GetExBytes queues [Client.GetExBytes].
+func (p *Pipeline) GetExBytes(key string, ttl time.Duration) *Result[[]byte] {
+	return enqueue(p, opGETEX.beginDeferred(directBytes).str(key).pxOrPersist(ttl), (*decoder).textBytes)
+}
+
+// GetSet stores a value and returns the previous one, or Nil.
+func (c *commands) GetSet(ctx context.Context, key string, value string) (string, error) {
+	return invoke(ctx, c, opGETSET.begin(directText).str(key).value(value), (*decoder).text)
+}
+
+// GetSet queues [Client.GetSet].
+func (p *Pipeline) GetSet(key string, value string) *Result[string] {
+	return enqueue(p, opGETSET.beginDeferred(directText).str(key).value(value), (*decoder).text)
+}
+
+// GetRange returns the bytes from start through end. Negative offsets count from the end.
+func (c *commands) GetRange(ctx context.Context, key string, start, end int64) (string, error) {
+	return invoke(ctx, c, opGETRANGE.begin(directText).str(key).int(start).int(end), (*decoder).text)
+}
+
+// GetRange queues [Client.GetRange].
+func (p *Pipeline) GetRange(key string, start, end int64) *Result[string] {
+	return enqueue(p, opGETRANGE.beginDeferred(directText).str(key).int(start).int(end), (*decoder).text)
+}
+
+// GetRangeBytes is [Client.GetRange] for []byte values.
+func (c *commands) GetRangeBytes(ctx context.Context, key string, start, end int64) ([]byte, error) {
+	return invoke(ctx, c, opGETRANGE.begin(directBytes).str(key).int(start).int(end), (*decoder).textBytes)
+}
+
+// GetRangeBytes queues [Client.GetRangeBytes].
+func (p *Pipeline) GetRangeBytes(key string, start, end int64) *Result[[]byte] {
+	return enqueue(p, opGETRANGE.beginDeferred(directBytes).str(key).int(start).int(end), (*decoder).textBytes)
+}
+
+// Substr is an older name for GetRange.
+func (c *commands) Substr(ctx context.Context, key string, start, end int64) (string, error) {
+	return invoke(ctx, c, opSUBSTR.begin(directText).str(key).int(start).int(end), (*decoder).text)
+}
+
+// Substr queues [Client.Substr].
+func (p *Pipeline) Substr(key string, start, end int64) *Result[string] {
+	return enqueue(p, opSUBSTR.beginDeferred(directText).str(key).int(start).int(end), (*decoder).text)
+}
+
 // Set stores a value without an expiry. See also SetEx, SetNX and SetArgs.
 func (c *commands) Set(ctx context.Context, key string, value string) error {
 	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).value(value))
@@ -51,7 +154,158 @@ func (p *Pipeline) SetBytes(key string, value []byte) *Status {
 	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value), (*decoder).status)
 }
 
-// MGet returns one element per key. It is not Valid if the key is missing or holds no string.
+// SetEx stores a value for ttl, which is positive or [Forever] and is rounded up to a millisecond.
+func (c *commands) SetEx(ctx context.Context, key string, value string, ttl time.Duration) error {
+	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).value(value).px(ttl))
+}
+
+// SetEx queues [Client.SetEx].
+func (p *Pipeline) SetEx(key string, value string, ttl time.Duration) *Status {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).px(ttl), (*decoder).status)
+}
+
+// SetExBytes is [Client.SetEx] for []byte values.
+func (c *commands) SetExBytes(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).px(ttl))
+}
+
+// SetExBytes queues [Client.SetExBytes].
+func (p *Pipeline) SetExBytes(key string, value []byte, ttl time.Duration) *Status {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).px(ttl), (*decoder).status)
+}
+
+// PSetEx is the same as SetEx.
+func (c *commands) PSetEx(ctx context.Context, key string, value string, ttl time.Duration) error {
+	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).value(value).px(ttl))
+}
+
+// PSetEx queues [Client.PSetEx].
+func (p *Pipeline) PSetEx(key string, value string, ttl time.Duration) *Status {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).px(ttl), (*decoder).status)
+}
+
+// SetNX is like SetEx, but stores nothing and returns false if the key exists.
+func (c *commands) SetNX(ctx context.Context, key string, value string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).value(value).str("NX").px(ttl), (*decoder).bool)
+}
+
+// SetNX queues [Client.SetNX].
+func (p *Pipeline) SetNX(key string, value string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).str("NX").px(ttl), (*decoder).bool)
+}
+
+// SetNXBytes is [Client.SetNX] for []byte values.
+func (c *commands) SetNXBytes(ctx context.Context, key string, value []byte, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).str("NX").px(ttl), (*decoder).bool)
+}
+
+// SetNXBytes queues [Client.SetNXBytes].
+func (p *Pipeline) SetNXBytes(key string, value []byte, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).str("NX").px(ttl), (*decoder).bool)
+}
+
+// SetXX is like SetEx, but stores nothing and returns false if the key is missing.
+func (c *commands) SetXX(ctx context.Context, key string, value string, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).value(value).str("XX").px(ttl), (*decoder).bool)
+}
+
+// SetXX queues [Client.SetXX].
+func (p *Pipeline) SetXX(key string, value string, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).str("XX").px(ttl), (*decoder).bool)
+}
+
+// SetXXBytes is [Client.SetXX] for []byte values.
+func (c *commands) SetXXBytes(ctx context.Context, key string, value []byte, ttl time.Duration) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).str("XX").px(ttl), (*decoder).bool)
+}
+
+// SetXXBytes queues [Client.SetXXBytes].
+func (p *Pipeline) SetXXBytes(key string, value []byte, ttl time.Duration) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).str("XX").px(ttl), (*decoder).bool)
+}
+
+// SetArgs stores a value with a condition or expiry and reports whether it did.
+func (c *commands) SetArgs(ctx context.Context, key string, value string, a SetArgs) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).value(value).setArgs(a), (*decoder).bool)
+}
+
+// SetArgs queues [Client.SetArgs].
+func (p *Pipeline) SetArgs(key string, value string, a SetArgs) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).setArgs(a), (*decoder).bool)
+}
+
+// SetArgsBytes is [Client.SetArgs] for []byte values.
+func (c *commands) SetArgsBytes(ctx context.Context, key string, value []byte, a SetArgs) (bool, error) {
+	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).setArgs(a), (*decoder).bool)
+}
+
+// SetArgsBytes queues [Client.SetArgsBytes].
+func (p *Pipeline) SetArgsBytes(key string, value []byte, a SetArgs) *Result[bool] {
+	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).setArgs(a), (*decoder).bool)
+}
+
+// SetArgsGet is like SetArgs, but returns the previous value, or Nil.
+func (c *commands) SetArgsGet(ctx context.Context, key string, value string, a SetArgs) (string, error) {
+	return invoke(ctx, c, opSET.begin(directText).str(key).value(value).setArgs(a).str("GET"), (*decoder).text)
+}
+
+// SetArgsGet queues [Client.SetArgsGet].
+func (p *Pipeline) SetArgsGet(key string, value string, a SetArgs) *Result[string] {
+	return enqueue(p, opSET.beginDeferred(directText).str(key).value(value).setArgs(a).str("GET"), (*decoder).text)
+}
+
+// SetRange overwrites bytes from offset on and returns the new length.
+func (c *commands) SetRange(ctx context.Context, key string, offset int64, value string) (int64, error) {
+	return invoke(ctx, c, opSETRANGE.begin(keepFrame).str(key).int(offset).value(value), (*decoder).int)
+}
+
+// SetRange queues [Client.SetRange].
+func (p *Pipeline) SetRange(key string, offset int64, value string) *Result[int64] {
+	return enqueue(p, opSETRANGE.beginDeferred(keepFrame).str(key).int(offset).value(value), (*decoder).int)
+}
+
+// SetRangeBytes is [Client.SetRange] for []byte values.
+func (c *commands) SetRangeBytes(ctx context.Context, key string, offset int64, value []byte) (int64, error) {
+	return invoke(ctx, c, opSETRANGE.begin(keepFrame).str(key).int(offset).valueBytes(value), (*decoder).int)
+}
+
+// SetRangeBytes queues [Client.SetRangeBytes].
+func (p *Pipeline) SetRangeBytes(key string, offset int64, value []byte) *Result[int64] {
+	return enqueue(p, opSETRANGE.beginDeferred(keepFrame).str(key).int(offset).valueBytes(value), (*decoder).int)
+}
+
+// Append extends a value and returns the new length.
+func (c *commands) Append(ctx context.Context, key string, value string) (int64, error) {
+	return invoke(ctx, c, opAPPEND.begin(keepFrame).str(key).value(value), (*decoder).int)
+}
+
+// Append queues [Client.Append].
+func (p *Pipeline) Append(key string, value string) *Result[int64] {
+	return enqueue(p, opAPPEND.beginDeferred(keepFrame).str(key).value(value), (*decoder).int)
+}
+
+// AppendBytes is [Client.Append] for []byte values.
+func (c *commands) AppendBytes(ctx context.Context, key string, value []byte) (int64, error) {
+	return invoke(ctx, c, opAPPEND.begin(keepFrame).str(key).valueBytes(value), (*decoder).int)
+}
+
+// AppendBytes queues [Client.AppendBytes].
+func (p *Pipeline) AppendBytes(key string, value []byte) *Result[int64] {
+	return enqueue(p, opAPPEND.beginDeferred(keepFrame).str(key).valueBytes(value), (*decoder).int)
+}
+
+// StrLen returns the size of a value in bytes, or 0 if the key is missing.
+func (c *commands) StrLen(ctx context.Context, key string) (int64, error) {
+	return invoke(ctx, c, opSTRLEN.begin(keepFrame).str(key), (*decoder).int)
+}
+
+// StrLen queues [Client.StrLen].
+func (p *Pipeline) StrLen(key string) *Result[int64] {
+	return enqueue(p, opSTRLEN.beginDeferred(keepFrame).str(key), (*decoder).int)
+}
+
+// MGet returns one element per key, which is not Valid if the key is missing or holds no string. In
+// a cluster the keys may be in different slots.
 func (c *commands) MGet(ctx context.Context, keys ...string) ([]Optional[string], error) {
 	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
 }
@@ -71,6 +325,57 @@ func (p *Pipeline) MGetBytes(keys ...string) *Result[[]Optional[[]byte]] {
 	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
 }
 
+// MSet stores several values atomically. In a cluster the keys must share a slot.
+func (c *commands) MSet(ctx context.Context, keysAndValues ...string) error {
+	return invokeStatus(ctx, c, opMSET.begin(keepFrame).skipEmpty(len(keysAndValues)).alternating(keysAndValues))
+}
+
+// MSet queues [Client.MSet].
+func (p *Pipeline) MSet(keysAndValues ...string) *Status {
+	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).status)
+}
+
+// MSetMap is like MSet for a map.
+func (c *commands) MSetMap(ctx context.Context, values map[string]string) error {
+	return invokeStatus(ctx, c, opMSET.begin(keepFrame).skipEmpty(len(values)).pairs(values))
+}
+
+// MSetMap queues [Client.MSetMap].
+func (p *Pipeline) MSetMap(values map[string]string) *Status {
+	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(values)).pairs(values), (*decoder).status)
+}
+
+// MSetMapBytes is [Client.MSetMap] for []byte values.
+func (c *commands) MSetMapBytes(ctx context.Context, values map[string][]byte) error {
+	return invokeStatus(ctx, c, opMSET.begin(keepFrame).skipEmpty(len(values)).pairsBytes(values))
+}
+
+// MSetMapBytes queues [Client.MSetMapBytes].
+func (p *Pipeline) MSetMapBytes(values map[string][]byte) *Status {
+	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(values)).pairsBytes(values), (*decoder).status)
+}
+
+// MSetNX is like MSet, but stores nothing and returns false if any key exists.
+func (c *commands) MSetNX(ctx context.Context, keysAndValues ...string) (bool, error) {
+	return invoke(ctx, c, opMSETNX.begin(keepFrame).nonEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).bool)
+}
+
+// MSetNX queues [Client.MSetNX].
+func (p *Pipeline) MSetNX(keysAndValues ...string) *Result[bool] {
+	return enqueue(p, opMSETNX.beginDeferred(keepFrame).nonEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).bool)
+}
+
+// MSetEX is like MSet with an expiry and NX or XX, and reports whether it stored. It needs Redis
+// 8.4 or Valkey 9.1.
+func (c *commands) MSetEX(ctx context.Context, a SetArgs, keysAndValues ...string) (bool, error) {
+	return invoke(ctx, c, opMSETEX.begin(keepFrame).nonEmpty(len(keysAndValues)).countedPairs(keysAndValues).setArgs(a), (*decoder).bool)
+}
+
+// MSetEX queues [Client.MSetEX].
+func (p *Pipeline) MSetEX(a SetArgs, keysAndValues ...string) *Result[bool] {
+	return enqueue(p, opMSETEX.beginDeferred(keepFrame).nonEmpty(len(keysAndValues)).countedPairs(keysAndValues).setArgs(a), (*decoder).bool)
+}
+
 // Incr adds one to a counter and returns the new value. A missing key counts as 0.
 func (c *commands) Incr(ctx context.Context, key string) (int64, error) {
 	return invoke(ctx, c, opINCR.begin(keepFrame).str(key), (*decoder).int)
@@ -79,4 +384,125 @@ func (c *commands) Incr(ctx context.Context, key string) (int64, error) {
 // Incr queues [Client.Incr].
 func (p *Pipeline) Incr(key string) *Result[int64] {
 	return enqueue(p, opINCR.beginDeferred(keepFrame).str(key), (*decoder).int)
+}
+
+// IncrBy is like Incr, but adds n.
+func (c *commands) IncrBy(ctx context.Context, key string, n int64) (int64, error) {
+	return invoke(ctx, c, opINCRBY.begin(keepFrame).str(key).int(n), (*decoder).int)
+}
+
+// IncrBy queues [Client.IncrBy].
+func (p *Pipeline) IncrBy(key string, n int64) *Result[int64] {
+	return enqueue(p, opINCRBY.beginDeferred(keepFrame).str(key).int(n), (*decoder).int)
+}
+
+// IncrByFloat is like IncrBy for a floating-point counter.
+func (c *commands) IncrByFloat(ctx context.Context, key string, n float64) (float64, error) {
+	return invoke(ctx, c, opINCRBYFLOAT.begin(keepFrame).str(key).float(n), (*decoder).float)
+}
+
+// IncrByFloat queues [Client.IncrByFloat].
+func (p *Pipeline) IncrByFloat(key string, n float64) *Result[float64] {
+	return enqueue(p, opINCRBYFLOAT.beginDeferred(keepFrame).str(key).float(n), (*decoder).float)
+}
+
+// Decr is like Incr, but subtracts one.
+func (c *commands) Decr(ctx context.Context, key string) (int64, error) {
+	return invoke(ctx, c, opDECR.begin(keepFrame).str(key), (*decoder).int)
+}
+
+// Decr queues [Client.Decr].
+func (p *Pipeline) Decr(key string) *Result[int64] {
+	return enqueue(p, opDECR.beginDeferred(keepFrame).str(key), (*decoder).int)
+}
+
+// DecrBy is like Incr, but subtracts n.
+func (c *commands) DecrBy(ctx context.Context, key string, n int64) (int64, error) {
+	return invoke(ctx, c, opDECRBY.begin(keepFrame).str(key).int(n), (*decoder).int)
+}
+
+// DecrBy queues [Client.DecrBy].
+func (p *Pipeline) DecrBy(key string, n int64) *Result[int64] {
+	return enqueue(p, opDECRBY.beginDeferred(keepFrame).str(key).int(n), (*decoder).int)
+}
+
+// IncrEXInt is like IncrBy with bounds and an expiry. It needs Redis 8.8.
+func (c *commands) IncrEXInt(ctx context.Context, key string, n int64, a IncrEXArgs[int64]) (Increment[int64], error) {
+	return invoke(ctx, c, opINCREX.begin(keepFrame).str(key).str("BYINT").int(n).incrEXInt(a), (*decoder).incrementInt)
+}
+
+// IncrEXInt queues [Client.IncrEXInt].
+func (p *Pipeline) IncrEXInt(key string, n int64, a IncrEXArgs[int64]) *Result[Increment[int64]] {
+	return enqueue(p, opINCREX.beginDeferred(keepFrame).str(key).str("BYINT").int(n).incrEXInt(a), (*decoder).incrementInt)
+}
+
+// IncrEXFloat is like IncrEXInt for a floating-point counter.
+func (c *commands) IncrEXFloat(ctx context.Context, key string, n float64, a IncrEXArgs[float64]) (Increment[float64], error) {
+	return invoke(ctx, c, opINCREX.begin(keepFrame).str(key).str("BYFLOAT").float(n).incrEXFloat(a), (*decoder).incrementFloat)
+}
+
+// IncrEXFloat queues [Client.IncrEXFloat].
+func (p *Pipeline) IncrEXFloat(key string, n float64, a IncrEXArgs[float64]) *Result[Increment[float64]] {
+	return enqueue(p, opINCREX.beginDeferred(keepFrame).str(key).str("BYFLOAT").float(n).incrEXFloat(a), (*decoder).incrementFloat)
+}
+
+// DelExArgs deletes a key if its value meets a condition, and reports whether it did. It needs
+// Redis 8.4.
+func (c *commands) DelExArgs(ctx context.Context, key string, a DelExArgs) (bool, error) {
+	return invoke(ctx, c, opDELEX.begin(keepFrame).str(key).delExArgs(a), (*decoder).bool)
+}
+
+// DelExArgs queues [Client.DelExArgs].
+func (p *Pipeline) DelExArgs(key string, a DelExArgs) *Result[bool] {
+	return enqueue(p, opDELEX.beginDeferred(keepFrame).str(key).delExArgs(a), (*decoder).bool)
+}
+
+// DelIfEq deletes a key if it holds value, and reports whether it did. It needs Valkey 9.0.
+func (c *commands) DelIfEq(ctx context.Context, key, value string) (bool, error) {
+	return invoke(ctx, c, opDELIFEQ.begin(keepFrame).str(key).str(value), (*decoder).bool)
+}
+
+// DelIfEq queues [Client.DelIfEq].
+func (p *Pipeline) DelIfEq(key, value string) *Result[bool] {
+	return enqueue(p, opDELIFEQ.beginDeferred(keepFrame).str(key).str(value), (*decoder).bool)
+}
+
+// Digest returns the hash of a value for [IfDigestEq], or Nil. It needs Redis 8.4.
+func (c *commands) Digest(ctx context.Context, key string) (string, error) {
+	return invoke(ctx, c, opDIGEST.begin(directText).str(key), (*decoder).text)
+}
+
+// Digest queues [Client.Digest].
+func (p *Pipeline) Digest(key string) *Result[string] {
+	return enqueue(p, opDIGEST.beginDeferred(directText).str(key), (*decoder).text)
+}
+
+// LCS returns the longest common subsequence of two values. It needs Redis 7.0.
+func (c *commands) LCS(ctx context.Context, key1, key2 string) (string, error) {
+	return invoke(ctx, c, opLCS.begin(directText).str(key1).str(key2), (*decoder).text)
+}
+
+// LCS queues [Client.LCS].
+func (p *Pipeline) LCS(key1, key2 string) *Result[string] {
+	return enqueue(p, opLCS.beginDeferred(directText).str(key1).str(key2), (*decoder).text)
+}
+
+// LCSLen returns only the length of the result of LCS.
+func (c *commands) LCSLen(ctx context.Context, key1, key2 string) (int64, error) {
+	return invoke(ctx, c, opLCS.begin(keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
+}
+
+// LCSLen queues [Client.LCSLen].
+func (p *Pipeline) LCSLen(key1, key2 string) *Result[int64] {
+	return enqueue(p, opLCS.beginDeferred(keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
+}
+
+// LCSIdx locates the runs of the result of LCS that have at least minMatchLen bytes.
+func (c *commands) LCSIdx(ctx context.Context, key1, key2 string, minMatchLen int64) (LCSMatch, error) {
+	return invoke(ctx, c, opLCS.begin(keepFrame).str(key1).str(key2).str("IDX").str("MINMATCHLEN").int(minMatchLen), (*decoder).lcsMatch)
+}
+
+// LCSIdx queues [Client.LCSIdx].
+func (p *Pipeline) LCSIdx(key1, key2 string, minMatchLen int64) *Result[LCSMatch] {
+	return enqueue(p, opLCS.beginDeferred(keepFrame).str(key1).str(key2).str("IDX").str("MINMATCHLEN").int(minMatchLen), (*decoder).lcsMatch)
 }

@@ -1,0 +1,109 @@
+package redis
+
+import "cmp"
+
+// GeoUnit is a unit of distance. The zero value means Kilometers.
+type GeoUnit string
+
+// The units.
+const (
+	Meters     GeoUnit = "m"
+	Kilometers GeoUnit = "km"
+	Feet       GeoUnit = "ft"
+	Miles      GeoUnit = "mi"
+)
+
+func (c *typedCall) geoUnit(u GeoUnit) *typedCall { return c.str(string(cmp.Or(u, Kilometers))) }
+
+// GeoPos is a position in degrees.
+type GeoPos struct{ Longitude, Latitude float64 }
+
+func (d *decoder) position() GeoPos {
+	defer d.skip(d.tuple(2))
+	return GeoPos{d.float(), d.float()}
+}
+
+func (d *decoder) optPositions() []Optional[GeoPos] { return decodeOptionals(d, (*decoder).position) }
+
+// GeoLocation is a named position. Only search results have Dist and GeoHash.
+type GeoLocation struct {
+	Name                string
+	Longitude, Latitude float64
+	Dist                float64 // from the center, in the unit of the query
+	GeoHash             int64   // the member's score
+}
+
+func (c *typedCall) locations(all []GeoLocation) *typedCall {
+	for _, l := range all {
+		c.float(l.Longitude).float(l.Latitude).str(l.Name)
+	}
+	return c
+}
+
+func (d *decoder) locations() []GeoLocation {
+	return decodeList(d, func(d *decoder) GeoLocation {
+		defer d.skip(d.tuple(4))
+		name, dist, hash, at := d.text(), d.float(), d.int(), d.position()
+		return GeoLocation{name, at.Longitude, at.Latitude, dist, hash}
+	})
+}
+
+// GeoAddArgs are the options of GeoAddArgs, with the meaning they have in [ZAddArgs].
+type GeoAddArgs struct{ NX, XX, Ch bool }
+
+func (c *typedCall) geoAddArgs(a GeoAddArgs) *typedCall {
+	return c.flag("NX", a.NX).flag("XX", a.XX).flag("CH", a.Ch)
+}
+
+// GeoSearchQuery is a circle or box around a center, or a polygon.
+type GeoSearchQuery struct {
+	Member              string  // the center
+	Longitude, Latitude float64 // the center if Member is empty
+
+	Radius              float64
+	RadiusUnit          GeoUnit
+	BoxWidth, BoxHeight float64
+	BoxUnit             GeoUnit
+	Polygon             []GeoPos // needs Valkey 9.0
+
+	Sort     Order // by distance
+	Count    int64 // 0 = all
+	CountAny bool  // stop after Count matches instead of finding the nearest
+}
+
+func (c *typedCall) geoSearchQuery(q GeoSearchQuery) *typedCall {
+	box, polygon := q.BoxWidth != 0 || q.BoxHeight != 0, len(q.Polygon) > 0
+	switch {
+	case box && polygon, q.Radius != 0 && (box || polygon):
+		return c.reject("the query has more than one shape")
+	case polygon:
+		c.str("BYPOLYGON").count(len(q.Polygon))
+		for _, at := range q.Polygon {
+			c.float(at.Longitude).float(at.Latitude)
+		}
+	case box:
+		c.geoCenter(q).str("BYBOX").float(q.BoxWidth).float(q.BoxHeight).geoUnit(q.BoxUnit)
+	default:
+		c.geoCenter(q).str("BYRADIUS").float(q.Radius).geoUnit(q.RadiusUnit)
+	}
+	return c.word(string(q.Sort)).intOption("COUNT", q.Count).flag("ANY", q.CountAny)
+}
+
+func (c *typedCall) geoCenter(q GeoSearchQuery) *typedCall {
+	if q.Member != "" {
+		return c.str("FROMMEMBER").str(q.Member)
+	}
+	return c.str("FROMLONLAT").float(q.Longitude).float(q.Latitude)
+}
+
+// GeoRadiusQuery is the circle of GeoRadius.
+type GeoRadiusQuery struct {
+	Radius float64
+	Unit   GeoUnit
+	Sort   Order // by distance
+	Count  int64 // 0 = all
+}
+
+func (c *typedCall) geoRadiusQuery(q GeoRadiusQuery) *typedCall {
+	return c.float(q.Radius).geoUnit(q.Unit).intOption("COUNT", q.Count).word(string(q.Sort))
+}

@@ -1,0 +1,135 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// RunScript is [Client.EvalScript] with the result of Eval and the settings of [Client.With]. On a
+// Conn or custom Doer it sends the source.
+func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args ...any) (Reply, error) {
+	if c.shared == nil {
+		return invoke(ctx, c, s.bySource(keys, args), (*decoder).reply)
+	}
+	cmd, err := c.shared.evalScript(ctx, s, c.settings, keys, args)
+	if err != nil {
+		return Reply{}, err
+	}
+	if r := resp.NewReader(cmd.reply); r.Null() {
+		return Reply{}, Nil
+	}
+	return Reply{cmd.reply}, nil
+}
+
+// RunScript queues [Client.RunScript]. It sends the source, because a retry after NOSCRIPT would
+// run out of order.
+func (p *Pipeline) RunScript(s *Script, keys []string, args ...any) *Result[Reply] {
+	return enqueue(p, s.bySource(keys, args), (*decoder).reply)
+}
+
+func (s *Script) bySource(keys []string, args []any) *typedCall {
+	op := opEVAL
+	if s.read {
+		op = opEVALRO
+	}
+	c := op.begin(keepFrame).str(s.source).count(len(keys)).strs(keys).scalars(args)
+	c.cmd.WithClass(s.class)
+	return c
+}
+
+// scalars copies the arguments of a script. It calls none of their methods, so they do not escape.
+func (c *typedCall) scalars(args []any) *typedCall {
+	for i, arg := range args {
+		_, duration := arg.(time.Duration) // only the script knows the unit
+		switch v := reflect.ValueOf(arg); {
+		case v.Kind() == reflect.String:
+			c.str(v.String())
+		case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
+			c.cmd.args.enc = resp.AppendBulk(c.next(v.Len()), v.Bytes())
+		case v.CanInt() && !duration:
+			c.int(v.Int())
+		case v.CanUint():
+			c.uint(v.Uint())
+		case v.Kind() == reflect.Float32:
+			var digits [64]byte
+			c.cmd.args.enc = resp.AppendBulk(c.next(0), strconv.AppendFloat(digits[:0], v.Float(), 'f', -1, 32))
+		case v.CanFloat():
+			c.float(v.Float())
+		case v.Kind() == reflect.Bool:
+			c.flag("1", v.Bool()).flag("0", !v.Bool())
+		default:
+			c.reject("argument " + strconv.Itoa(i+1) + " is not a string, []byte, plain number or bool")
+		}
+	}
+	return c
+}
+
+// Reply is the result of a script, whose type only the caller knows. Its methods work like those of
+// [Cmd]. For the zero Reply they return ErrNoReply.
+type Reply struct{ frame []byte }
+
+func (d *decoder) reply() Reply {
+	if d.r.Null() {
+		d.fail(resp.ErrNull)
+		return Reply{}
+	}
+	frame, err := d.r.Raw()
+	d.fail(err)
+	return Reply{bytes.Clone(frame)}
+}
+
+// Reader reads a reply that the other methods do not fit.
+func (r Reply) Reader() resp.Reader { return resp.NewReader(r.frame) }
+
+// Int64 reads an integer, or text that is one.
+func (r Reply) Int64() (int64, error) {
+	d := decoder{r: r.Reader()}
+	return d.int(), r.failure(&d)
+}
+
+// Float64 reads a number, or text that is one.
+func (r Reply) Float64() (float64, error) {
+	d := decoder{r: r.Reader()}
+	return d.float(), r.failure(&d)
+}
+
+// Bool reads a boolean, 0, 1 or OK.
+func (r Reply) Bool() (bool, error) {
+	d := decoder{r: r.Reader()}
+	return d.bool(), r.failure(&d)
+}
+
+// Text reads any scalar.
+func (r Reply) Text() (string, error) {
+	d := decoder{r: r.Reader()}
+	return d.text(), r.failure(&d)
+}
+
+// Bytes returns a copy of any scalar.
+func (r Reply) Bytes() ([]byte, error) {
+	d := decoder{r: r.Reader()}
+	return d.textBytes(), r.failure(&d)
+}
+
+// Strings reads an array of scalars. A null element is empty.
+func (r Reply) Strings() ([]string, error) { return r.cmd().Strings() }
+
+// Int64s reads an array of integers. A null element is 0.
+func (r Reply) Int64s() ([]int64, error) { return SliceOf(r.cmd(), (*resp.Reader).Int) }
+
+// Any reads a value of any type; see [Cmd.Any].
+func (r Reply) Any() (any, error) { return r.cmd().Any() }
+
+func (r Reply) cmd() *Cmd { return &Cmd{answer: &answer{reply: r.frame, answered: r.frame != nil}} }
+
+func (r Reply) failure(d *decoder) error {
+	if r.frame == nil {
+		return ErrNoReply
+	}
+	return d.failure()
+}

@@ -1,0 +1,202 @@
+package redis
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// RefMode is how deleting an entry affects consumer groups. The zero value acts like KeepRef and
+// works on every server; the constants need Redis 8.2.
+type RefMode string
+
+// The modes.
+const (
+	KeepRef   RefMode = "KEEPREF" // the entry stays pending
+	DelRef    RefMode = "DELREF"  // it stops being pending in all groups
+	AckedOnly RefMode = "ACKED"   // it is deleted only if all groups have acknowledged it
+)
+
+func (c *typedCall) refMode(m RefMode) *typedCall { return c.word(string(m)) }
+
+// XTrimArgs selects the entries to keep, by either MaxLen or MinID.
+type XTrimArgs struct {
+	MaxLen int64 // 0 = not set; XTrimMaxLen can empty a stream
+	MinID  string
+	Approx bool  // keep a few more where that is cheaper
+	Limit  int64 // with Approx, the most entries to delete; 0 = the server's default
+	Mode   RefMode
+}
+
+func (c *typedCall) xTrimArgs(a XTrimArgs) *typedCall {
+	switch {
+	case (a.MaxLen != 0) == (a.MinID != ""):
+		return c.reject("trimming needs exactly one of MaxLen and MinID")
+	case a.MaxLen != 0:
+		c.str("MAXLEN").flag("~", a.Approx).int(a.MaxLen)
+	default:
+		c.str("MINID").flag("~", a.Approx).str(a.MinID)
+	}
+	return c.intOption("LIMIT", a.Limit).refMode(a.Mode)
+}
+
+// XAddArgs are the arguments of XAdd.
+type XAddArgs struct {
+	Stream     string
+	ID         string            // empty: the server picks one
+	Values     []string          // alternating fields and values
+	Fields     map[string]string // added after Values, sorted by name
+	NoMkStream bool              // do not create the stream
+
+	// Optional trimming, as in XTrimArgs.
+	MaxLen int64
+	MinID  string
+	Approx bool
+	Limit  int64
+	Mode   RefMode
+
+	// With a ProducerID, Redis 8.6 deduplicates by IdempotentID, or with IdempotentAuto by content.
+	ProducerID, IdempotentID string
+	IdempotentAuto           bool
+}
+
+func (c *typedCall) xAddArgs(a XAddArgs) *typedCall {
+	c.str(a.Stream).flag("NOMKSTREAM", a.NoMkStream)
+	switch {
+	case a.ProducerID == "" && a.IdempotentID == "" && !a.IdempotentAuto:
+	case a.ProducerID == "" || a.IdempotentAuto == (a.IdempotentID != ""):
+		return c.reject("deduplication needs ProducerID and one of IdempotentID and IdempotentAuto")
+	case a.IdempotentAuto:
+		c.str("IDMPAUTO").str(a.ProducerID)
+	default:
+		c.str("IDMP").str(a.ProducerID).str(a.IdempotentID)
+	}
+	if a.MaxLen != 0 || a.MinID != "" {
+		c.xTrimArgs(XTrimArgs{a.MaxLen, a.MinID, a.Approx, a.Limit, a.Mode})
+	}
+	c.str(cmp.Or(a.ID, "*")).alternating(a.Values)
+	names := make([]string, 0, 32)
+	for name := range a.Fields {
+		names = append(names, name)
+	}
+	slices.Sort(names) // servers store entries with the same field order compactly
+	for _, name := range names {
+		c.str(name).value(a.Fields[name])
+	}
+	return c
+}
+
+// XReadArgs are the arguments of XRead.
+type XReadArgs struct {
+	Streams []string // all keys, then for each the ID to read after; "$" is the current end
+	Count   int64    // entries per stream; 0 = all
+
+	// Block, if positive or Forever, waits for an entry on a dedicated connection. A pipeline on the
+	// shared connection, and any transaction, rejects that with ErrNotShared.
+	Block time.Duration
+}
+
+func (c *typedCall) xReadArgs(a XReadArgs) *typedCall {
+	if len(a.Streams) == 0 || len(a.Streams)%2 != 0 {
+		return c.reject("Streams must list the keys and then one ID for each")
+	}
+	return c.intOption("COUNT", a.Count).block(a.Block).str("STREAMS").strs(a.Streams)
+}
+
+// XReadGroupArgs are the arguments of XReadGroup; see also [XReadArgs].
+type XReadGroupArgs struct {
+	Group, Consumer string
+	Streams         []string // the ID ">" reads new entries, any other the consumer's pending ones
+	Count           int64
+	Block           time.Duration
+	NoAck           bool          // do not track the entries as pending
+	Claim           time.Duration // if positive, first claim entries idle this long; needs Redis 8.4
+}
+
+func (c *typedCall) xReadGroupArgs(a XReadGroupArgs) *typedCall {
+	c.str("GROUP").str(a.Group).str(a.Consumer).flag("NOACK", a.NoAck).idleOption("CLAIM", a.Claim)
+	return c.xReadArgs(XReadArgs{a.Streams, a.Count, a.Block})
+}
+
+// NackMode is how XNack changes an entry's delivery count.
+type NackMode string
+
+// The modes.
+const (
+	NackSilent NackMode = "SILENT" // the delivery does not count
+	NackFail   NackMode = "FAIL"   // it counts
+	NackFatal  NackMode = "FATAL"  // the count becomes the maximum
+)
+
+// XNackArgs are the arguments of XNack.
+type XNackArgs struct {
+	Stream, Group string
+	Mode          NackMode
+	IDs           []string
+	RetryCount    Optional[int64] // overrides the delivery count
+	Force         bool            // include entries that are not pending
+}
+
+func (c *typedCall) xNackArgs(a XNackArgs) *typedCall {
+	c.skipEmpty(len(a.IDs)).str(a.Stream).str(a.Group).str(string(a.Mode)).str("IDS").count(len(a.IDs)).strs(a.IDs)
+	return c.validOption("RETRYCOUNT", a.RetryCount).flag("FORCE", a.Force)
+}
+
+// XPendingExtArgs are the arguments of XPendingExt.
+type XPendingExtArgs struct {
+	Stream, Group string
+	Idle          time.Duration // the minimum
+	Start, End    string        // IDs; empty: unbounded
+	Count         int64         // must be positive
+	Consumer      string        // empty: all
+}
+
+func (c *typedCall) xPendingExtArgs(a XPendingExtArgs) *typedCall {
+	if a.Count <= 0 {
+		return c.reject("Count must be positive")
+	}
+	c.str(a.Stream).str(a.Group).idleOption("IDLE", a.Idle)
+	return c.str(cmp.Or(a.Start, "-")).str(cmp.Or(a.End, "+")).int(a.Count).word(a.Consumer)
+}
+
+// XClaimArgs are the arguments of XClaim.
+type XClaimArgs struct {
+	Stream, Group, Consumer string
+	MinIdle                 time.Duration   // skip entries that were delivered more recently
+	Messages                []string        // IDs
+	Idle                    time.Duration   // the entries' idle time afterwards
+	RetryCount              Optional[int64] // overrides the delivery count
+	Force                   bool            // include entries that are not pending
+}
+
+func (c *typedCall) xClaimArgs(a XClaimArgs) *typedCall {
+	c.skipEmpty(len(a.Messages)).str(a.Stream).str(a.Group).str(a.Consumer).idle(a.MinIdle).strs(a.Messages)
+	return c.idleOption("IDLE", a.Idle).validOption("RETRYCOUNT", a.RetryCount).flag("FORCE", a.Force)
+}
+
+// XAutoClaimArgs are the arguments of XAutoClaim.
+type XAutoClaimArgs struct {
+	Stream, Group, Consumer string
+	MinIdle                 time.Duration // skip entries that were delivered more recently
+	Start                   string        // XClaimed.Next of the previous page; empty: the beginning
+	Count                   int64         // 0 = the server's default
+}
+
+func (c *typedCall) xAutoClaimArgs(a XAutoClaimArgs) *typedCall {
+	c.str(a.Stream).str(a.Group).str(a.Consumer).idle(a.MinIdle)
+	return c.str(cmp.Or(a.Start, "0-0")).intOption("COUNT", a.Count)
+}
+
+// XCfgSetArgs are the arguments of XCfgSet. A zero field keeps its setting.
+type XCfgSetArgs struct {
+	Stream   string
+	Duration time.Duration // for which an idempotent ID is remembered, rounded up to a second
+	MaxSize  int64         // IDs remembered per producer
+}
+
+func (c *typedCall) xCfgSetArgs(a XCfgSetArgs) *typedCall {
+	if a.Duration < 0 {
+		return c.reject("Duration is negative")
+	}
+	return c.str(a.Stream).intOption("IDMP-DURATION", (millis(a.Duration)+999)/1000).intOption("IDMP-MAXSIZE", a.MaxSize)
+}
