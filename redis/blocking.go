@@ -35,6 +35,9 @@ func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 	}
 	ctx, cancel := within(ctx, cmd.Spec().Timeout)
 	defer cancel()
+	if cmd.fast {
+		ctx = context.WithValue(ctx, failFastKey{}, true)
+	}
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err == nil {
 		conn.Close()

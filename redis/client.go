@@ -4,6 +4,10 @@
 // that is package fdengine, and proto/resp for the frames. One Client talks to one server over one
 // connection that all callers share, and lends others for what must not share.
 //
+// Data commands are typed methods, such as [Client.Get] and [Client.ZAdd]. [Client.Pipeline] and
+// [Client.TxPipeline] batch them, [Client.With] sets retries and timeouts, and [Client.WithCache]
+// reads through the client-side cache. Use a Cmd for other commands and for asynchronous calls.
+//
 // A Cmd is one command with the place for its reply; a Tx is several of them between MULTI and
 // EXEC. Both go through Client.Do, Submit, TrySubmit or a Stream; Ask sends a Cmd and reads its
 // reply in one call. An error reply is a *ServerError, a null read as a value is Nil, and a command
@@ -57,6 +61,7 @@ func New(o Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{})}
+	c.shared = c
 	c.pool.router, _ = o.Engine.Rerouter.(*router)
 	c.options.peer = cmp.Or(o.peer, o.newPeer())
 	c.initDiscovery()

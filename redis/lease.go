@@ -43,7 +43,6 @@ type dialOutage struct {
 }
 
 func newLeases(c *Client, p *pool.Pool) *leases {
-	c.shared = c
 	l := &leases{
 		client: c, pool: p, idle: make(chan struct{}),
 		blocking: make(chan struct{}, cmp.Or(c.options.Blocking, 1000)),
@@ -143,6 +142,9 @@ func (l *leases) lease(ctx context.Context) (*pool.Conn, error) {
 	return conn, err
 }
 
+// failFastKey marks the context of a FailFast command, which gets one dial.
+type failFastKey struct{}
+
 // dial retries until end. The function that it returns stops monitoring the connection.
 func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
@@ -165,7 +167,7 @@ func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), e
 			began, last = o.since, cmp.Or(last, o.last)
 		}
 		l.outage.Store(&dialOutage{began, last})
-		if pool.IsPermanent(err) || !time.Now().Before(end) {
+		if pool.IsPermanent(err) || ctx.Value(failFastKey{}) != nil || !time.Now().Before(end) {
 			return nil, nil, notSent(fdengine.ErrUnavailable, cmp.Or(last, err))
 		}
 		l.pause(limited, failures, moves)
