@@ -83,13 +83,13 @@ func toDatabase(context.Context, string, string) error     { return nil }
 
 // name asks the cache first; where that has nothing, or cannot be reached now, the database answers.
 func name(ctx context.Context, c *redis.Client, id string) (string, error) {
-	get := redis.Get("name:" + id).FailFast().WithTimeout(50 * time.Millisecond)
-	name, err := redis.Ask(ctx, c, get, (*redis.Cmd).Text)
+	cache := c.With(redis.CallOptions{FailFast: true, Timeout: 50 * time.Millisecond})
+	name, err := cache.Get(ctx, "name:"+id)
 	if err == nil {
 		return name, nil
 	}
 	if name, err = fromDatabase(ctx, id); err == nil {
-		_ = c.Do(ctx, redis.SetEX("name:"+id, name, time.Minute).FailFast()) // else the next one asks again
+		_ = cache.SetEx(ctx, "name:"+id, name, time.Minute) // a failure only costs another miss
 	}
 	return name, err
 }
@@ -100,11 +100,12 @@ func rename(ctx context.Context, c *redis.Client, id, name string) error {
 	if err := toDatabase(ctx, id, name); err != nil {
 		return err
 	}
-	return c.Do(ctx, redis.Del("name:"+id).AllowReplay())
+	_, err := c.With(redis.CallOptions{Retry: redis.RetryAlways}).Del(ctx, "name:"+id)
+	return err
 }
 
 // A cache beside a database.
-func ExampleCmd_FailFast() {
+func ExampleCallOptions() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
 		log.Fatal(err)

@@ -66,14 +66,14 @@ func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 }
 
 // Hot keys are read from the memory of this process until they change.
-func ExampleClient_Cached() {
+func ExampleClient_WithCache() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379", CacheBytes: 64 << 20})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	hot := c.Cached(10 * time.Minute)
-	fmt.Println(redis.Ask(context.Background(), hot, redis.HGetAll("settings"), (*redis.Cmd).StringMap))
+	hot := c.WithCache(10 * time.Minute)
+	fmt.Println(hot.HGetAll(context.Background(), "settings"))
 	fmt.Printf("%+v\n", c.Stats().Cache)
 }
 
