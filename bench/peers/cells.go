@@ -1,53 +1,74 @@
 package main
 
 import (
+	"crypto/tls"
 	"math"
 	"slices"
 )
 
-// cell is one load. Each contender of it runs in a process of its own, beside a server of its own.
+// cell is one load.
 type cell struct {
-	name    string
-	server  string // null, silent, redis-server or beanstalkd
-	callers int
-	work    int  // that each caller computes between its calls, in us
-	size    int  // bytes of a value
-	get     bool // GET instead of SET
-	batch   int  // commands of one call; 0: one that is not in a batch
+	name     string
+	server   string // see runServer
+	callers  int
+	work     int  // microseconds that each caller computes between calls
+	size     int  // bytes of a value
+	batch    int  // commands in a pipeline; 0: single commands
+	deadline bool // each call has a context with a timeout
 }
 
-var cells = []cell{
-	{name: "64 x 20 us", server: "null", callers: 64, work: 20, size: 64},
-	{name: "256 x 20 us", server: "null", callers: 256, work: 20, size: 64},
-	{name: "16 x 20 us", server: "null", callers: 16, work: 20, size: 64},
-	{name: "64 x 50 us, redis", server: "redis-server", callers: 64, work: 50, size: 64},
-	{name: "256 x 50 us, redis", server: "redis-server", callers: 256, work: 50, size: 64},
-	{name: "1", server: "null", callers: 1, size: 64},
-	{name: "16", server: "null", callers: 16, size: 64},
-	{name: "64", server: "null", callers: 64, size: 64},
-	{name: "256", server: "null", callers: 256, size: 64},
-	{name: "1024", server: "null", callers: 1024, size: 64},
-	{name: "8192", server: "null", callers: 8192, size: 64},
-	{name: "16 x 100", server: "null", callers: 16, size: 64, batch: 100},
-	{name: "SET 64 KiB", server: "null", callers: 16, size: 64 << 10},
-	{name: "GET 64 KiB", server: "null", callers: 16, size: 64 << 10, get: true},
-	{name: "SET 1 MiB", server: "null", callers: 16, size: 1 << 20},
-	{name: "GET 1 MiB", server: "null", callers: 16, size: 1 << 20, get: true},
-	{name: "64 putting", server: "beanstalkd", callers: 64, size: 200},
-	{name: "1,000,000 unanswered", server: "silent"},
+// tls trusts any certificate, because the server is the benchmark's own, on loopback.
+func (c cell) tls() *tls.Config {
+	if c.server != "tls" {
+		return nil
+	}
+	return &tls.Config{InsecureSkipVerify: true}
 }
 
 var (
-	working      = []string{"64 x 20 us", "256 x 20 us", "16 x 20 us"}
-	workingRedis = []string{"64 x 50 us, redis", "256 x 50 us, redis"}
-	waiting      = []string{"16", "64", "256", "1024", "8192"}
+	calling = []cell{
+		{name: "8 callers", server: "redis", callers: 8, size: 256},
+		{name: "64 callers", server: "redis", callers: 64, size: 256},
+		{name: "512 callers", server: "redis", callers: 512, size: 256},
+		{name: "64 callers, deadlines", server: "redis", callers: 64, size: 256, deadline: true},
+		{name: "64 callers, 4 KiB", server: "redis", callers: 64, size: 4 << 10},
+		{name: "64 callers, TLS", server: "tls", callers: 64, size: 256},
+		{name: "64 callers, 0.5 ms", server: "0.5 ms", callers: 64, size: 256},
+		{name: "1024 callers, 0.5 ms", server: "0.5 ms", callers: 1024, size: 256},
+	}
+	pipelined = []cell{
+		{name: "16 pipelines of 100", server: "redis", callers: 16, size: 256, batch: 100},
+		{name: "16 pipelines of 100, 4 KiB", server: "redis", callers: 16, size: 4 << 10, batch: 100},
+	}
+	computing = []cell{
+		{name: "64 computing callers", server: "redis", callers: 64, size: 256, work: 20},
+		{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, size: 256, work: 20},
+		{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, size: 256, work: 20},
+	}
+	alone = []cell{
+		{name: "1 caller", server: "redis", callers: 1, size: 256},
+		{name: "1 caller, 0.5 ms", server: "0.5 ms", callers: 1, size: 256},
+	}
+	large      = []cell{{name: "16 callers, 1 MiB", server: "redis", callers: 16, size: 1 << 20}}
+	putting    = []cell{{name: "64 callers, beanstalkd", server: "beanstalkd", callers: 64, size: 200}}
+	unanswered = []cell{{name: "1,000,000 unanswered", server: "silent"}}
+
+	cells = slices.Concat(calling, pipelined, computing, alone, large, putting, unanswered)
 )
 
-// bar is a limit for one contender: a ratio to the best of others, or a value where there are none. By rate it is a lower
-// limit, else an upper one.
+func names(groups ...[]cell) (all []string) {
+	for _, c := range slices.Concat(groups...) {
+		all = append(all, c.name)
+	}
+	return all
+}
+
+// bar is a target for one contender: a ratio to the best of others, or a value if there are none. It is
+// a lower limit for throughput and an upper limit otherwise.
 type bar struct {
-	id         string
+	id, title  string
 	cells      []string
+	mean       bool // judged by the geometric mean of the cells, not by the worst
 	by         metric
 	who        string
 	others     []string
@@ -55,31 +76,26 @@ type bar struct {
 }
 
 var bars = []bar{
-	{"W", working, rate, "fullduplex", peers, 1.1, 1.4},
-	{"W", workingRedis, rate, "fullduplex", peers, 1.0, 1.2},
-	{"C", waiting, cpu, "fullduplex", peers, 0.90, 0.60},
-	{"R", waiting[:4], rate, "fullduplex", peers, 1.1, 1.5},
-	{"R", waiting[4:], rate, "fullduplex", peers, 0, 1.5},
-	{"S", slices.Concat(working, workingRedis, waiting), rate, "fullduplex", []string{"sketch"}, 0.9, 1},
-	{"S", waiting, cpu, "fullduplex", []string{"sketch"}, 1.2, 1},
-	{"1", []string{"1"}, rate, "fullduplex", peers, 0.70, 0.95},
-	{"B", []string{"16 x 100"}, cpu, "fullduplex", batchers, 0.60, 0.40},
-	{"B", []string{"16 x 100"}, cpu, "fullduplex Submit", batchers, 0.60, 0.40},
-	{"L", []string{"SET 64 KiB", "SET 1 MiB"}, cpu, "fullduplex", batchers, 1.4, 1.0},
-	{"L", []string{"GET 64 KiB", "GET 1 MiB"}, cpu, "fullduplex", batchers, 0.8, 0.5},
-	{"T", []string{"64", "1024"}, p99, "fullduplex", defaults, 0.7, 0.4},
-	{"X", waiting[:3], cpu, "fullduplex ctx", []string{"fullduplex"}, 1.35, 1.1},
-	{"X", waiting[:3], cpu, "fullduplex observer", []string{"fullduplex"}, 1.35, 1.1},
-	{"K", []string{"64 putting"}, cpu, "fullduplex put", []string{"go-beanstalk"}, 0.75, 0.5},
-	{"K", []string{"64 putting"}, rate, "fullduplex put", []string{"go-beanstalk"}, 1.0, 1.3},
-	{"M", []string{"1,000,000 unanswered"}, replay, "fullduplex replay", nil, 2, 0},
-	{"M", []string{"1,000,000 unanswered"}, memory, "fullduplex replay", nil, 256, 0},
+	{"C", "CPU, geometric mean of the ten cells up to 4 KiB", names(calling, pipelined), true, cpu, ours, peers, 0.95, 0.70},
+	{"C", "CPU, worst of those cells", names(calling, pipelined), false, cpu, ours, peers, 1.25, 0.95},
+	{"W", "throughput of computing callers, worst cell", names(computing), false, rate, ours, peers, 1.10, 1.25},
+	{"A", "allocations per command (count; the GET results are 0.5)", names(calling[:3]), false, allocs, ours, nil, 0.52, 0},
+	{"1", "throughput of one caller, worst cell", names(alone), false, rate, ours, peers, 0.56, 0.95},
+	{"B", "CPU of pipelines, worst cell", names(pipelined), false, cpu, ours, peers, 1.25, 0.95},
+	{"R", "throughput, geometric mean of the ten cells", names(calling, pipelined), true, rate, ours, peers, 0, 1.1},
+	{"T", "p99 latency of 64 and 512 callers, against default settings", names(calling[1:3]), false, p99, ours, defaults, 0, 0.7},
+	{"L", "CPU with 1 MiB values", names(large), false, cpu, ours, peers, 0, 1},
+	{"X", "CPU with an Observer, against none", names(calling[1:2]), false, cpu, "fullduplex observer", []string{ours}, 1.35, 1.1},
+	{"K", "CPU of beanstalkd puts, against go-beanstalk", names(putting), false, cpu, "fullduplex put", []string{"go-beanstalk"}, 0.75, 0.5},
+	{"K", "throughput of those puts", names(putting), false, rate, "fullduplex put", []string{"go-beanstalk"}, 1, 1.3},
+	{"M", "time to replay a million commands, against sending them", names(unanswered), false, replay, "fullduplex replay", nil, 2, 0},
+	{"M", "memory per command in flight, beyond its encoding (bytes)", names(unanswered), false, memory, "fullduplex replay", nil, 256, 0},
 }
 
 // rowsOf are the contenders that bars need in a cell, in the order of contenders.
 func rowsOf(c cell, bars []bar) (rows []contender) {
 	for _, who := range contenders {
-		if slices.ContainsFunc(bars, func(b bar) bool {
+		if !(who.single && c.batch > 0) && slices.ContainsFunc(bars, func(b bar) bool {
 			return slices.Contains(b.cells, c.name) && (b.who == who.name || slices.Contains(b.others, who.name))
 		}) {
 			rows = append(rows, who)
@@ -116,17 +132,32 @@ func (rs results) judge(b bar, cell string) (value float64, best string) {
 	if len(b.others) == 0 {
 		return rs.median(cell, b.who, b.by), ""
 	}
-	ours := rs[cell][b.who]
+	own := rs[cell][b.who]
 	for _, other := range b.others {
 		var ratios []float64
 		for round, theirs := range rs[cell][other] {
-			ratios = append(ratios, ours[round][b.by]/theirs[b.by])
+			ratios = append(ratios, own[round][b.by]/theirs[b.by])
 		}
 		if v := median(ratios); v > 0 && (best == "" || b.by.meets(value, v)) {
 			value, best = v, other
 		}
 	}
 	return value, best
+}
+
+// overall is the result of a bar over all its cells, or 0 if one was not measured.
+func (rs results) overall(b bar) float64 {
+	worst, product := 0.0, 1.0
+	for _, c := range b.cells {
+		v, _ := rs.judge(b, c)
+		if product *= v; worst == 0 || b.by.meets(worst, v) {
+			worst = v
+		}
+	}
+	if b.mean || product == 0 {
+		return math.Pow(product, 1/float64(len(b.cells)))
+	}
+	return worst
 }
 
 // meets says whether a value is at the limit or on its good side.

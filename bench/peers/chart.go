@@ -6,80 +6,46 @@ import (
 	"strings"
 )
 
-// panel is a part of the chart: a metric over the number of callers, both in logarithms.
-type panel struct {
-	title string
-	by    metric
-	cells []string
-	ticks []string // under the cells
-}
+// The chart's layout, in pixels.
+const (
+	chartWidth = 860
+	rowHeight  = 22
+	labelEnd   = 240
+	parity     = 480 // the position of ratio 1
+	doubling   = 150 // the length of a factor of 2
+	longest    = 190
+)
 
-var panels = []panel{
-	{"thousand calls a second, over callers that compute 20 us", rate, []string{"16 x 20 us", "64 x 20 us", "256 x 20 us"}, []string{"16", "64", "256"}},
-	{"CPU per command in ns, over callers that only call", cpu, waiting, waiting},
-}
-
-// lines are the contenders of the chart and how they look.
-var lines = []struct{ name, colour, dashes string }{
-	{"fullduplex", "#c00", "none"}, {"sketch", "#f90", "none"},
-	{"rueidis", "#16b", "none"}, {"rueidis 20us", "#16b", "5 3"}, {"valkey-go", "#0aa", "none"}, {"valkey-go 20us", "#0aa", "5 3"},
-	{"go-redis pool", "#383", "none"}, {"go-redis auto", "#383", "5 3"}, {"go-redis duplex", "#383", "2 3"},
-}
-
-// The size of a panel, and of its margins, in pixels.
-const width, height, left, top = 400.0, 300.0, 60.0, 40.0
-
-// chart is an SVG with the panels side by side and a legend.
+// chart is an SVG of the ratio to the best peer in each cell, on a logarithmic scale.
 func (r *run) chart() string {
 	var b strings.Builder
-	legend := float64(len(panels)) * (width + left)
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" font-family="sans-serif" font-size="12">`+"\n"+
-		`<rect width="100%%" height="100%%" fill="white"/>`+"\n", legend+170, height+2*top)
-	for i, p := range panels {
-		r.panel(&b, p, left+float64(i)*(width+left))
+	y := 0
+	text := func(x float64, attributes, s string) {
+		fmt.Fprintf(&b, `<text x="%.0f" y="%d" %s>%s</text>`+"\n", x, y, attributes, s)
 	}
-	for i, l := range lines {
-		y := top + 10 + 20*float64(i)
-		fmt.Fprintf(&b, `<path d="M%.0f %.0fh30" stroke="%s" stroke-width="2" stroke-dasharray="%s"/><text x="%.0f" y="%.0f">%s</text>`+"\n",
-			legend+20, y, l.colour, l.dashes, legend+56, y+4, l.name)
-	}
-	b.WriteString("</svg>\n")
-	return b.String()
-}
-
-func (r *run) panel(b *strings.Builder, p panel, x0 float64) {
-	low, high := math.Inf(1), 0.0
-	for _, l := range lines {
-		for _, c := range p.cells {
-			if v := r.results.median(c, l.name, p.by); v > 0 {
-				low, high = min(low, v), max(high, v)
+	for _, t := range tables {
+		y += rowHeight * 3 / 2
+		text(12, `font-weight="bold"`, t.title+": Fullduplex / best peer")
+		text(parity-8, `text-anchor="end"`, "← worse")
+		text(parity+8, "", "better →")
+		fmt.Fprintf(&b, `<path d="M%d %dv%d" stroke="#555"/>`+"\n", parity, y+6, rowHeight*len(t.cells))
+		for _, c := range t.cells {
+			y += rowHeight
+			text(labelEnd, `text-anchor="end"`, c)
+			ratio, best := r.results.judge(bar{by: t.by, who: ours, others: peers}, c)
+			if ratio == 0 {
+				continue
 			}
+			length := min(math.Abs(math.Log2(ratio))*doubling, longest)
+			from, label, colour := float64(parity), parity+length+6, "#2b7bba"
+			if !t.by.meets(ratio, 1) {
+				from, label, colour = parity-length, parity-length-32, "#d9631e"
+			}
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="15" fill="%s"/>`+"\n", from, y-12, length, colour)
+			text(label, "", number3(ratio))
+			text(chartWidth-12, `text-anchor="end" fill="#555"`, best)
 		}
 	}
-	low, high = low/1.2, high*1.2
-	x := func(i int) float64 { return x0 + 10 + (width-20)*float64(i)/float64(len(p.cells)-1) }
-	y := func(v float64) float64 { return top + height*math.Log(high/v)/math.Log(high/low) }
-	fmt.Fprintf(b, `<text x="%.0f" y="%.0f" font-size="14">%s</text><rect x="%.0f" y="%.0f" width="%.0f" height="%.0f" fill="none" stroke="#999"/>`+"\n",
-		x0, top-12, p.title, x0, top, width, height)
-	for i, t := range p.ticks {
-		fmt.Fprintf(b, `<text x="%.0f" y="%.0f" text-anchor="middle">%s</text>`+"\n", x(i), top+height+16, t)
-	}
-	for e := math.Floor(math.Log10(low)); e <= math.Log10(high); e++ {
-		for _, m := range []float64{1, 2, 5} {
-			if v := m * math.Pow(10, e); v > low && v < high {
-				fmt.Fprintf(b, `<path d="M%.0f %.1fh%.0f" stroke="#ddd"/><text x="%.0f" y="%.1f" text-anchor="end">%g</text>`+"\n",
-					x0, y(v), width, x0-6, y(v)+4, v)
-			}
-		}
-	}
-	for _, l := range lines {
-		path, next := "", "M"
-		for i, c := range p.cells {
-			if v := r.results.median(c, l.name, p.by); v > 0 {
-				path += fmt.Sprintf("%s%.1f %.1f", next, x(i), y(v))
-				next = "L"
-			}
-		}
-		fmt.Fprintf(b, `<path d="%s" fill="none" stroke="%s" stroke-width="2" stroke-dasharray="%s"/>`+"\n", path, l.colour, l.dashes)
-	}
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n"+
+		`<rect width="100%%" height="100%%" fill="white"/>`+"\n%s</svg>\n", chartWidth, y+rowHeight, &b)
 }

@@ -4,29 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
-
-// runCluster is the process of a cluster, as runServer that of a server. Its nodes are those of tests.
-func runCluster() error {
-	err := errors.New("the cluster did not start")
-	testing.Benchmark(func(b *testing.B) {
-		fmt.Println(strings.Join(testserver.StartCluster(b).Addrs(), ","))
-		_, err = io.Copy(io.Discard, os.Stdin)
-		b.SkipNow() // once is enough
-	})
-	return err
-}
 
 // told is what a client did for its callers in a cluster, and what it told them when a master was killed.
 type told struct {
@@ -70,7 +57,7 @@ func (t *told) kill(s store, addrs []string, work int) error {
 			me := &each[i]
 			for last := time.Now(); ; spin(work) {
 				end := over.Load()
-				err := s.incr(fmt.Sprint("count", i))
+				err := s.incr(context.Background(), fmt.Sprint("count", i))
 				if err == nil {
 					me.answered++
 					me.Gap, last = max(me.Gap, time.Since(last).Seconds()), time.Now()
@@ -148,20 +135,20 @@ func askNodes(addrs []string, args ...string) (reply any, addr string, err error
 	return nil, "", err
 }
 
-// cluster measures all stores, and writes the result to its place in README.md below root; "": it only prints.
+// cluster measures all stores, and writes the result to its place in the manual below root; "": it only prints.
 func (r *run) cluster(root string) error {
 	of := make([][]told, len(stores))
 	r.turns(len(stores), func(i int) {
-		of[i] = append(of[i], one[told](r, "cluster", "cluster", stores[i].name))
+		of[i] = append(of[i], one[told](r, "cluster", "", "cluster", stores[i].name))
 		fmt.Printf("%-16s %+v\n", stores[i].name, of[i][len(of[i])-1])
 	})
-	text := fmt.Sprintf("%s; %s; `make peers-cluster`, %d rounds. The machine was %s.\n\n%s",
+	text := fmt.Sprintf("%s; %s; `make peers-cluster`, %d rounds. %s\n\n%s",
 		machine(), r.begun.Format("2006-01-02"), r.rounds, r.quiet(), clusterTable(of))
 	for _, f := range r.failures {
 		text += fmt.Sprintf("\nFailed: %s\n", f)
 	}
 	fmt.Printf("\n%s", text)
-	if root == "" {
+	if root == "" || len(r.failures) > 0 {
 		return nil
 	}
 	return fill(root, "make peers-cluster", text)
@@ -170,7 +157,7 @@ func (r *run) cluster(root string) error {
 // clusterTable has the sums of the errors and the medians of all else.
 func clusterTable(of [][]told) string {
 	var b strings.Builder
-	b.WriteString("| | 64 callers, thousand a second | 256 callers | errors: not run | errors: in doubt | run too often | longest gap | servers' part |\n" +
+	b.WriteString("| | 64 callers, thousand commands/s | 256 callers | errors: not run | errors: in doubt | duplicate writes | longest gap | election |\n" +
 		"|---|---:|---:|---:|---:|---:|---:|---:|\n")
 	for i, rounds := range of {
 		var sum told

@@ -12,69 +12,76 @@ import (
 type contender struct {
 	name    string
 	open    func(addr string, c cell) (client, error)
-	measure func(addr string) (result, error) // instead of open, for what is no matter of calls
+	measure func(addr string) (result, error) // replaces open for a measurement that is not a loop of calls
+	single  bool                              // the setting does not apply to explicit pipelines
 }
 
-// Which contenders are compared with what. Each uses one connection, but for the pool.
-var (
-	tuned    = []string{"rueidis 20us", "valkey-go 20us"} // MaxFlushDelay, the setting that their documentation gives for load
-	defaults = []string{"rueidis", "valkey-go", "go-redis pool", "go-redis auto", "go-redis duplex"}
-	peers    = slices.Concat(tuned, defaults)
-	batchers = peers[:5]
+const (
+	ours  = "fullduplex"
+	delay = 20 * time.Microsecond // the MaxFlushDelay that rueidis recommends under load
 )
 
-const delay = 20 * time.Microsecond
+var (
+	defaults = []string{"rueidis", "go-redis pool"}
+	peers    = slices.Concat(defaults, []string{"rueidis 20us", "valkey-go 20us", "go-redis auto", "go-redis duplex"})
+)
 
 var contenders = []contender{
-	{name: "fullduplex", open: openFullduplex(context.Background(), nil)},
-	{name: "fullduplex ctx", open: func(addr string, c cell) (client, error) {
-		ctx, cancel := context.WithCancel(context.Background())
-		cl, err := openFullduplex(ctx, nil)(addr, c)
-		return client{cl.caller, func() error {
-			defer cancel()
-			return cl.close()
-		}}, err
-	}},
-	{name: "fullduplex observer", open: openFullduplex(context.Background(), new(counter))},
-	{name: "fullduplex Submit", open: openSubmit},
+	{name: ours, open: callers(openFullduplex(nil))},
+	{name: "fullduplex observer", open: callers(openFullduplex(new(counter)))},
 	{name: "fullduplex replay", measure: measureReplay},
-	{name: "sketch", open: openSketch},
-	{name: "rueidis", open: openRueidis(0)},
-	{name: "rueidis 20us", open: openRueidis(delay)},
-	{name: "valkey-go", open: openValkey(0)},
-	{name: "valkey-go 20us", open: openValkey(delay)},
-	{name: "go-redis pool", open: openGoRedis},
-	{name: "go-redis auto", open: openAutoPipeline(false)},
-	{name: "go-redis duplex", open: openAutoPipeline(true)},
+	{name: "rueidis", open: callers(openRueidis(0))},
+	{name: "rueidis 20us", open: callers(openRueidis(delay))},
+	{name: "valkey-go 20us", open: callers(openValkey(delay))},
+	{name: "go-redis pool", open: callers(openGoRedis)},
+	{name: "go-redis auto", open: callers(openAutoPipeline(false)), single: true},
+	{name: "go-redis duplex", open: callers(openAutoPipeline(true)), single: true},
 	{name: "fullduplex put", open: openPut},
 	{name: "go-beanstalk", open: openGoBeanstalk},
 }
 
-// key is that of the i-th command, in 16 bytes. A GET names the length of the value that it expects.
-func (c cell) key(i int) string {
-	if c.get {
-		i = c.size
+type setter func(ctx context.Context, key, value string) error
+
+// store is a Redis client as programs call it: each call builds its commands.
+type store struct {
+	set      setter
+	get      func(ctx context.Context, key string) (string, error)
+	incr     func(ctx context.Context, key string) error
+	pipeline func(n int) setter // of n SETs, for one goroutine
+	close    func() error
+}
+
+// callers makes each goroutine alternate SET and GET on its own key, or send pipelines of SETs.
+func callers(open func(string, cell) (store, error)) func(string, cell) (client, error) {
+	return func(addr string, c cell) (client, error) {
+		s, err := open(addr, c)
+		value := c.value()
+		return client{func(i int) func() error {
+			key, set, stored := fmt.Sprint("user:session:", i), s.set, false
+			if c.batch > 0 {
+				set = s.pipeline(c.batch)
+			}
+			return func() error {
+				ctx := context.Background()
+				if c.deadline {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, time.Minute)
+					defer cancel()
+				}
+				if stored = !stored; stored || c.batch > 0 {
+					return set(ctx, key, value)
+				}
+				got, err := s.get(ctx, key)
+				if err == nil && got != value {
+					return wrongReply(got)
+				}
+				return err
+			}
+		}, s.close}, err
 	}
-	return fmt.Sprintf("%016d", i)
 }
 
 // value is what a SET stores and a GET expects.
 func (c cell) value() string { return strings.Repeat("v", c.size) }
-
-// want is the reply.
-func (c cell) want() string {
-	if c.get {
-		return c.value()
-	}
-	return "OK"
-}
-
-// check compares a reply with the one that was due.
-func check(got string, err error, want string) error {
-	if err == nil && got != want {
-		return wrongReply(got)
-	}
-	return err
-}
 
 func wrongReply(got string) error { return fmt.Errorf("wrong reply: %.40q", got) }

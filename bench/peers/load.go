@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"runtime"
 	"slices"
@@ -16,6 +17,7 @@ const (
 	rate   metric = iota // thousand commands a second
 	cpu                  // of the client process, in ns per command
 	p99                  // of the latency of a call, in us
+	allocs               // per command
 	replay               // how long commands that a dead connection left took, over how long as many new ones take
 	memory               // of an unanswered command beyond its encoding, in bytes
 	metrics
@@ -50,59 +52,57 @@ func measure(who contender, c cell, addr string, spins float64, length time.Dura
 	if _, err := drive(calls, work, length/5); err != nil { // connections and pools are made now
 		return r, err
 	}
-	runtime.GC()
 	r, err = drive(calls, work, length)
 	if n := float64(c.batch); n > 0 {
-		r[rate], r[cpu] = r[rate]*n, r[cpu]/n
+		r[rate], r[cpu], r[allocs] = r[rate]*n, r[cpu]/n, r[allocs]/n
 	}
 	return r, err
 }
 
 // timed is how many calls are made for each whose latency is measured: two looks at the clock cost as much as a tenth of
 // a call.
-const timed = 16
+const timed = 17
 
 // drive calls from a goroutine each, with work between the calls.
 func drive(calls []func() error, work int, length time.Duration) (r result, err error) {
 	var (
-		wg    sync.WaitGroup
-		stop  atomic.Bool
-		mu    sync.Mutex // guards what follows, which each goroutine adds to at its end
-		total int
-		took  []time.Duration
+		wg            sync.WaitGroup
+		stop          atomic.Bool
+		sum, samples  atomic.Int64
+		before, after runtime.MemStats
 	)
-	begun, used := time.Now(), processCPU()
+	start, errs, took := make(chan struct{}), make([]error, len(calls)), make([]time.Duration, 1<<15)
 	for i, call := range calls {
 		wg.Go(func() {
-			var (
-				n     int
-				mine  []time.Duration
-				wrong error
-			)
-			for ; wrong == nil && !stop.Load(); n++ {
+			<-start
+			var wrong error
+			n := 0
+			for ; wrong == nil && (n == 0 || !stop.Load()); n++ {
 				if (n+i)%timed == 0 {
 					from := time.Now()
 					wrong = call()
-					mine = append(mine, time.Since(from))
+					if at := int(samples.Add(1)) - 1; at < len(took) {
+						took[at] = time.Since(from)
+					}
 				} else {
 					wrong = call()
 				}
 				spin(work)
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			total += n
-			took = append(took, mine...)
-			if wrong != nil {
-				err = wrong
-				stop.Store(true)
-			}
+			sum.Add(int64(n))
+			errs[i] = wrong
 		})
 	}
+	runtime.ReadMemStats(&before)
+	begun, used := time.Now(), processCPU()
+	close(start)
 	time.Sleep(length)
 	stop.Store(true)
 	wg.Wait()
-	elapsed, spent := time.Since(begun), processCPU()-used
+	elapsed, spent, total := time.Since(begun), processCPU()-used, sum.Load()
+	runtime.ReadMemStats(&after)
+	took, err = took[:min(len(took), int(samples.Load()))], cmp.Or(errs...)
+	r[allocs] = float64(after.Mallocs-before.Mallocs) / float64(total)
 	r[rate] = float64(total) / elapsed.Seconds() / 1000
 	r[cpu] = float64(spent) / float64(total)
 	if len(took) > 0 {

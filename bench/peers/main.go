@@ -1,6 +1,6 @@
 // Peers measures this library beside other clients: cells are loads, contenders are clients in one setting, bars are what
-// must be reached. Each measurement is a client process of its own beside a server process of its own, and the contenders
-// of a cell take turns, so that bars compare what was measured at the same time.
+// must be reached. Each measurement is a client process of its own. The contenders of a cell take turns, so that
+// bars compare what was measured at the same time.
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime/pprof"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,12 +34,24 @@ func main() {
 	}
 }
 
-// runClient is the process of a contender in a cell. It prints its result.
+// runClient is the process of a contender in a cell. It prints its result, and writes a CPU profile to
+// the file that PEERS_CPUPROFILE names.
 func runClient(cellName, name, addr, spins, length string) error {
 	perMicro, err := strconv.ParseFloat(spins, 64)
 	d, err2 := time.ParseDuration(length)
 	if err := errors.Join(err, err2); err != nil {
 		return err
+	}
+	if name := os.Getenv("PEERS_CPUPROFILE"); name != "" {
+		f, err := os.Create(name)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if err := pprof.StartCPUProfile(f); err != nil {
+			return err
+		}
+		defer pprof.StopCPUProfile()
 	}
 	var r any
 	i := slices.IndexFunc(cells, func(c cell) bool { return c.name == cellName })
@@ -73,10 +86,13 @@ type run struct {
 func runAll() error {
 	quick := flag.Bool("quick", false, "short and few rounds")
 	only := flag.String("bars", "", "these bars only, such as W,C")
-	root := flag.String("write", "", "after a full run, write the results to bench/peers/results and README.md below this directory")
+	root := flag.String("write", "", "after a full run, write the results to docs/ below this directory")
 	clustered := flag.Bool("cluster", false, "clients of a cluster instead")
 	flag.Parse()
-	r := run{bars: bars, rounds: 5, length: 800 * time.Millisecond, begun: time.Now(), spins: calibrate(), results: results{}}
+	r := run{bars: bars, rounds: 7, length: 300 * time.Millisecond, begun: time.Now(), spins: calibrate(), results: results{}}
+	if *clustered {
+		r.rounds, r.length = 5, 800*time.Millisecond
+	}
 	if *quick {
 		r.rounds, r.length = 3, 150*time.Millisecond
 	}
@@ -89,14 +105,19 @@ func runAll() error {
 	if *only != "" {
 		ids := strings.Split(*only, ",")
 		r.bars = slices.DeleteFunc(slices.Clone(bars), func(b bar) bool { return !slices.Contains(ids, b.id) })
+		for _, id := range ids {
+			if !slices.ContainsFunc(bars, func(b bar) bool { return b.id == id }) {
+				return fmt.Errorf("unknown bar %q: see %s", id, manual)
+			}
+		}
 	}
 	for _, c := range cells {
 		if rows := rowsOf(c, r.bars); len(rows) > 0 {
 			r.cell(c, rows)
 		}
 	}
-	fmt.Printf("\n%s\nThe machine was %s.\n", r.barsTable(), r.quiet())
-	if *root != "" {
+	fmt.Printf("\n%s\n%s\n", r.markdown(), r.quiet())
+	if *root != "" && len(r.failures) == 0 {
 		if err := r.write(*root); err != nil {
 			return err
 		}
@@ -115,16 +136,26 @@ func (r *run) failed() error {
 func (r *run) cell(c cell, rows []contender) {
 	of := map[string][]result{}
 	r.results[c.name] = of
+	var shared string
+	if c.server != "silent" && c.server != "beanstalkd" { // a measurement changes their state
+		addr, stop, err := startServer(c.server)
+		if err != nil {
+			r.failures = append(r.failures, err.Error())
+			return
+		}
+		defer stop()
+		shared = addr
+	}
 	r.turns(len(rows), func(i int) {
 		who := rows[i].name
-		of[who] = append(of[who], one[result](r, c.server, c.name, who))
+		of[who] = append(of[who], one[result](r, c.server, shared, c.name, who))
 	})
-	fmt.Printf("\n%-20s", c.name)
+	fmt.Printf("\n%-28s", c.name)
 	for _, unit := range units {
 		fmt.Printf("  %20s", unit)
 	}
 	for _, who := range rows {
-		fmt.Printf("\n%-20s", who.name)
+		fmt.Printf("\n%-28s", who.name)
 		for by := range metrics {
 			fmt.Printf("  %20s", number3(r.results.median(c.name, who.name, by)))
 		}
@@ -146,8 +177,8 @@ func (r *run) turns(n int, f func(i int)) {
 }
 
 // one measures a contender once. A failure is noted, and its result is the zero value.
-func one[R any](r *run, server, cell, who string) (got R) {
-	out, err := r.client(server, cell, who)
+func one[R any](r *run, server, addr, cell, who string) (got R) {
+	out, err := r.client(server, addr, cell, who)
 	if err == nil {
 		err = json.Unmarshal(out, &got)
 	}
@@ -157,13 +188,16 @@ func one[R any](r *run, server, cell, who string) (got R) {
 	return got
 }
 
-// client runs the process of a contender beside that of a server and returns what it printed.
-func (r *run) client(server, cell, who string) ([]byte, error) {
-	addr, stop, err := startServer(server)
-	if err != nil {
-		return nil, err
+// client runs the process of a contender and returns its output. Without an addr it starts a server.
+func (r *run) client(server, addr, cell, who string) ([]byte, error) {
+	if addr == "" {
+		own, stop, err := startServer(server)
+		if err != nil {
+			return nil, err
+		}
+		defer stop()
+		addr = own
 	}
-	defer stop()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, os.Args[0], "client", cell, who, addr, fmt.Sprint(r.spins), r.length.String()).Output()

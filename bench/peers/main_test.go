@@ -19,23 +19,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/rueidis.(*clusterClient)._refresh.func2"))
 }
 
-// nullCells are a cell of each kind that needs no installed server, short of callers and bytes.
-var nullCells = []cell{
-	{name: "SET", callers: 4, size: 64},
-	{name: "GET", callers: 4, size: 100_000, get: true},
-	{name: "batches", callers: 2, size: 64, batch: 100},
-	{name: "with work", callers: 4, size: 64, work: 5},
-}
-
-// eachContender runs f for those that can run in a cell of that kind without an installed server.
+// eachContender runs f for the Redis clients of a cell.
 func eachContender(t *testing.T, c cell, f func(t *testing.T, who contender)) {
-	for _, who := range contenders {
-		beanstalkd := who.name == "fullduplex put" || who.name == "go-beanstalk"
-		onlyBatches := who.name == "fullduplex Submit"
-		noBatches := who.name == "sketch"
-		if who.open != nil && !beanstalkd && (c.batch > 0 && !noBatches || c.batch == 0 && !onlyBatches) {
-			t.Run(c.name+"/"+who.name, func(t *testing.T) { f(t, who) })
-		}
+	for _, who := range rowsOf(c, bars) {
+		t.Run(c.name+"/"+who.name, func(t *testing.T) { f(t, who) })
 	}
 }
 
@@ -47,8 +34,9 @@ func listen(t *testing.T, reply string) string {
 }
 
 func TestEveryContenderRunsThroughACell(t *testing.T) {
-	addr := listen(t, "+OK\r\n")
-	for _, c := range nullCells {
+	for _, c := range slices.Concat(calling[3:6], pipelined[:1], computing[1:2], putting) {
+		addr := serve(t, c.server)
+		c.callers = 2
 		eachContender(t, c, func(t *testing.T, who contender) {
 			r, err := measure(who, c, addr, 1000, 10*time.Millisecond)
 			require.NoError(t, err)
@@ -58,25 +46,28 @@ func TestEveryContenderRunsThroughACell(t *testing.T) {
 }
 
 func TestAWrongReplyIsNoticedWhoeverGetsIt(t *testing.T) {
-	addr := listen(t, "+NO\r\n")
-	for _, c := range nullCells {
-		if !c.get {
-			eachContender(t, c, func(t *testing.T, who contender) {
-				_, err := measure(who, c, addr, 1000, 10*time.Millisecond)
-				require.ErrorContains(t, err, "wrong reply")
-			})
-		}
+	forgets, refuses := listen(t, "+OK\r\n"), listen(t, "-ERR wrong reply\r\n")
+	for c, addr := range map[cell]string{calling[0]: forgets, alone[0]: refuses, pipelined[0]: refuses} {
+		eachContender(t, c, func(t *testing.T, who contender) {
+			_, err := measure(who, c, addr, 1000, 10*time.Millisecond)
+			require.ErrorContains(t, err, "wrong reply")
+		})
 	}
 }
 
-func TestBarsNameCellsAndContendersThatExist(t *testing.T) {
+func TestBarsNameContendersThatExist(t *testing.T) {
 	for _, b := range bars {
-		for _, name := range b.cells {
-			i := slices.IndexFunc(cells, func(c cell) bool { return c.name == name })
-			require.GreaterOrEqual(t, i, 0, name)
-			require.Len(t, rowsOf(cells[i], []bar{b}), 1+len(b.others), "%s in %s", b.id, name)
-		}
+		require.Len(t, rowsOf(cell{name: b.cells[0]}, []bar{b}), 1+len(b.others), b.title)
 	}
+}
+
+func TestABarIsTheMeanOrTheWorstOfItsCells(t *testing.T) {
+	rs := results{"x": {ours: {{rate: 2, cpu: 2}}}, "y": {ours: {{rate: 8, cpu: 8}}}}
+	both := []string{"x", "y"}
+	require.InDelta(t, 4, rs.overall(bar{cells: both, who: ours, by: cpu, mean: true}), 1e-9)
+	require.InDelta(t, 8, rs.overall(bar{cells: both, who: ours, by: cpu}), 1e-9)
+	require.InDelta(t, 2, rs.overall(bar{cells: both, who: ours, by: rate}), 1e-9)
+	require.Zero(t, rs.overall(bar{cells: []string{"failed", "x"}, who: ours, by: cpu}))
 }
 
 func TestABarIsJudgedByTheBestOfTheOthers(t *testing.T) {
@@ -91,10 +82,9 @@ func TestABarIsJudgedByTheBestOfTheOthers(t *testing.T) {
 
 func TestAFullRunReplacesTheLastResults(t *testing.T) {
 	root := t.TempDir()
-	readme, old := filepath.Join(root, "README.md"), filepath.Join(root, "bench", "peers", "results", "old.md")
-	require.NoError(t, os.MkdirAll(filepath.Dir(old), 0o755))
-	require.NoError(t, os.WriteFile(old, nil, 0o644))
-	require.NoError(t, os.WriteFile(readme, []byte("before\n<!-- make peers: begin -->\nold\n<!-- make peers: end -->\nafter\n"), 0o644))
+	page := filepath.Join(root, manual)
+	require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(root, chartFile)), 0o755))
+	require.NoError(t, os.WriteFile(page, []byte("before\n<!-- make peers: begin -->\nold\n<!-- make peers: end -->\nafter\n"), 0o644))
 
 	r := run{bars: bars, rounds: 1, begun: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), disturbs: []float64{1}, results: results{}}
 	for i, c := range cells {
@@ -105,15 +95,13 @@ func TestAFullRunReplacesTheLastResults(t *testing.T) {
 	}
 	require.NoError(t, r.write(root))
 
-	require.NoFileExists(t, old)
-	text, err := os.ReadFile(readme)
+	text, err := os.ReadFile(page)
 	require.NoError(t, err)
-	require.Regexp(t, `(?s)^before\n.*\| fullduplex \| 100 \| 101 \| .*bench/peers/results/2026-12-01.svg.*after\n$`, string(text))
-	require.NotContains(t, string(text), "old")
-	full, err := os.ReadFile(filepath.Join(root, "bench", "peers", "results", "2026-12-01.md"))
-	require.NoError(t, err)
-	require.Contains(t, string(full), "| W | 64 x 20 us | fullduplex |")
-	chart, err := os.ReadFile(filepath.Join(root, "bench", "peers", "results", "2026-12-01.svg"))
+	require.Regexp(t, `(?s)^before\n.*\| 8 callers \| 1000 \| 900 \| .* 2.50 \|\n.*after\n$`, string(text))
+	require.NotContains(t, string(text), "\nold\n")
+	require.Contains(t, string(text), "| 0.95: **missed** | 0.70: **missed** |")
+	require.Contains(t, string(text), "| 0.56: met | 0.95: **missed** |")
+	chart, err := os.ReadFile(filepath.Join(root, chartFile))
 	require.NoError(t, err)
 	require.NoError(t, xml.Unmarshal(chart, new(struct{})))
 }

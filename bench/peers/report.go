@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,53 +13,63 @@ import (
 	"strings"
 )
 
-// table shows some cells by one or more metrics, a row for each contender.
+// The files that a full run updates.
+const (
+	manual    = "docs/PERFORMANCE.md"
+	chartFile = "docs/images/peers.svg"
+)
+
+// table shows one metric, with a row per cell and a column per contender.
 type table struct {
 	title string
 	cells []string
-	by    []metric
+	by    metric
 }
 
-var units = [metrics]string{"thousand a second", "CPU, ns per command", "p99, us", "replay / steady time", "bytes"}
+var units = [metrics]string{"thousand commands/s", "ns of CPU", "p99, us", "allocations", "replay / steady time", "bytes"}
 
-// tables are those of a result file. The first two are also in README.md.
+// tables are shown in the manual and in the chart.
 var tables = []table{
-	{"Callers that compute between their calls: thousand calls a second", slices.Concat(working, workingRedis), []metric{rate}},
-	{"Callers that only call: client CPU, ns per command", append([]string{"1"}, waiting...), []metric{cpu}},
-	{"Callers that only call: thousand calls a second", append([]string{"1"}, waiting...), []metric{rate}},
-	{"Callers that only call: 99th percentile of the latency, us", append([]string{"1"}, waiting...), []metric{p99}},
-	{"Batches of 100 from 16 goroutines; Submit: 4,096 under way", []string{"16 x 100"}, []metric{cpu, rate}},
-	{"Large values, 16 callers: client CPU, ns per command", []string{"SET 64 KiB", "GET 64 KiB", "SET 1 MiB", "GET 1 MiB"}, []metric{cpu}},
-	{"Jobs of 200 bytes put into one tube of beanstalkd by 64 callers", []string{"64 putting"}, []metric{cpu, rate}},
+	{"Client CPU per command", names(calling, pipelined, large), cpu},
+	{"Throughput", names(computing, alone, calling[1:3], pipelined), rate},
 }
 
-// markdown is the table without its title.
-func (r *run) markdown(t table) string {
+// markdown is the tables of the measured cells, and the verdicts.
+func (r *run) markdown() string {
 	var b strings.Builder
-	b.WriteString("|")
-	for _, c := range t.cells {
-		for _, by := range t.by {
-			if len(t.by) > 1 {
-				c = units[by]
-			}
-			b.WriteString(" | " + c)
-		}
-	}
-	b.WriteString(" |\n|---" + strings.Repeat("|---:", len(t.cells)*len(t.by)) + "|\n")
-	for _, who := range contenders {
-		row, measured := "| "+who.name, false
+	columns := append([]string{ours}, peers...)
+	for _, t := range tables {
+		fmt.Fprintf(&b, "### %s\n\n| %s | %s | ratio to best peer |\n|---%s|\n",
+			t.title, units[t.by], strings.Join(columns, " | "), strings.Repeat("|---:", len(columns)+1))
 		for _, c := range t.cells {
-			for _, by := range t.by {
-				v := r.results.median(c, who.name, by)
-				measured = measured || v > 0
-				row += " | " + number3(v)
+			if ratio, _ := r.results.judge(bar{by: t.by, who: ours, others: peers}, c); ratio > 0 {
+				b.WriteString("| " + c)
+				for _, who := range columns {
+					b.WriteString(" | " + number3(r.results.median(c, who, t.by)))
+				}
+				fmt.Fprintf(&b, " | %.2f |\n", ratio)
 			}
 		}
-		if measured {
-			b.WriteString(row + " |\n")
-		}
+		b.WriteString("\n")
+	}
+	b.WriteString("### Targets\n\n| bar | ratio to the best peer, unless stated | result | must | goal |\n|---|---|---:|---|---|\n")
+	for _, bar := range r.bars {
+		v := r.results.overall(bar)
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", bar.id, bar.title, number3(v), bar.by.verdict(v, bar.must), bar.by.verdict(v, bar.goal))
 	}
 	return b.String()
+}
+
+func (m metric) verdict(value, limit float64) string {
+	switch {
+	case limit == 0:
+		return "-"
+	case value == 0:
+		return number3(limit) + ": not measured"
+	case m.meets(value, limit):
+		return number3(limit) + ": met"
+	}
+	return number3(limit) + ": **missed**"
 }
 
 // number3 shows three digits or all that are before the point.
@@ -75,40 +85,10 @@ func number3(v float64) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// barsTable says what came out for each bar.
-func (r *run) barsTable() string {
-	var b strings.Builder
-	b.WriteString("| bar | cell | who | measure | best of the others | must | goal | came out | |\n|---|---|---|---|---|---:|---:|---:|---|\n")
-	for _, bar := range r.bars {
-		for _, c := range bar.cells {
-			value, best := r.results.judge(bar, c)
-			verdict := "**missed**"
-			switch {
-			case value == 0:
-				verdict = "not measured"
-			case bar.goal > 0 && bar.by.meets(value, bar.goal):
-				verdict = "goal"
-			case bar.must == 0:
-				verdict = "below the goal"
-			case bar.by.meets(value, bar.must):
-				verdict = "met"
-			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", bar.id, c, bar.who, units[bar.by], best,
-				number3(bar.must), number3(bar.goal), number3(value), verdict)
-		}
-	}
-	return b.String()
-}
-
-// quiet says what else the machine did.
+// quiet describes the machine's background load.
 func (r *run) quiet() string {
-	all := slices.Sorted(slices.Values(r.disturbs))
-	half, worst := all[len(all)/2], all[len(all)-1]
-	word := "quiet"
-	if half > 1.2 {
-		word = "busy"
-	}
-	return fmt.Sprintf("%s (a computation on all CPUs took %.2f times as long as undisturbed in half of the looks, %.2f times at worst)", word, half, worst)
+	return fmt.Sprintf("A fixed computation on all CPUs before each round took %.2f times its best single-CPU time (median; worst %.2f).",
+		median(slices.Clone(r.disturbs)), slices.Max(r.disturbs))
 }
 
 // machine is the processor, as far as the system tells.
@@ -121,56 +101,34 @@ func machine() string {
 	return fmt.Sprintf("%s, %d CPUs, %s/%s, %s", name, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 }
 
-// versions are those of the clients, and the commit of this library.
-func versions(root string) string {
-	commit, _ := exec.Command("git", "-C", root, "describe", "--always", "--dirty").Output()
-	all := []string{"fullduplex " + strings.TrimSpace(string(commit))}
+// versions are those of the server and the other clients.
+func versions() string {
+	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
+	banner, _ := exec.Command(binary, "--version").Output()
+	all := []string{filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))}
 	info, _ := debug.ReadBuildInfo()
 	for _, m := range info.Deps {
-		if regexp.MustCompile("rueidis|valkey-go|go-redis|go-beanstalk").MatchString(m.Path) {
-			all = append(all, m.Path+" "+m.Version)
+		if name := regexp.MustCompile("rueidis|valkey-go|go-redis|go-beanstalk").FindString(m.Path); name != "" {
+			all = append(all, name+" "+m.Version)
 		}
 	}
 	return strings.Join(all, ", ")
 }
 
-// write replaces the results below root by those of r, and what README.md says of them.
+// write updates the manual and the chart below root.
 func (r *run) write(root string) error {
-	date := r.begun.Format("2006-01-02")
-	dir := filepath.Join(root, "bench", "peers", "results")
-	about := fmt.Sprintf("%s; %s; `make peers`, %d rounds.", machine(), date, r.rounds)
-	var all strings.Builder
-	fmt.Fprintf(&all, "# Fullduplex beside other clients, %s\n\n%s\n\nThe machine was %s.\n\n%s.\n\n", date, about, r.quiet(), versions(root))
-	all.WriteString("SET of a 16 byte key and a 64 byte value where nothing else is said; medians of the rounds. The server only answers, " +
-		"or is a redis-server or beanstalkd where that is said. `20us` is MaxFlushDelay. `sketch` is the smallest engine of the same " +
-		"design, without most of the guarantees.\n\n")
-	for _, t := range tables {
-		fmt.Fprintf(&all, "## %s\n\n%s\n", t.title, r.markdown(t))
-	}
-	fmt.Fprintf(&all, "![chart](%s.svg)\n\n## Bars\n\nMedians of the ratios of each round. S: beside the sketch; X: beside the plain call.\n\n%s",
-		date, r.barsTable())
-	for _, f := range r.failures {
-		fmt.Fprintf(&all, "\nFailed: %s\n", f)
-	}
-
-	short := fmt.Sprintf("%s The machine was %s.\n", about, r.quiet())
-	for _, t := range tables[:2] {
-		short += fmt.Sprintf("\n%s:\n\n%s", t.title, r.markdown(t))
-	}
-	short += fmt.Sprintf("\n![calls a second and CPU per command](bench/peers/results/%s.svg)\n\n[All tables and bars](bench/peers/results/%[1]s.md)\n", date)
-	if err := fill(root, "make peers", short); err != nil {
+	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n%s\n\n%s",
+		machine(), r.begun.Format("2006-01-02"), r.rounds, r.length, versions(), r.quiet(), r.markdown())
+	if err := fill(root, "make peers", text); err != nil {
 		return err
 	}
-	return errors.Join(
-		os.RemoveAll(dir), os.MkdirAll(dir, 0o755),
-		os.WriteFile(filepath.Join(dir, date+".md"), []byte(all.String()), 0o644),
-		os.WriteFile(filepath.Join(dir, date+".svg"), []byte(r.chart()), 0o644))
+	return os.WriteFile(filepath.Join(root, chartFile), []byte(r.chart()), 0o644)
 }
 
-// fill replaces what is between the two lines that README.md below root has for the result of a command.
+// fill replaces the text between the manual's two markers for a command.
 func fill(root, command, text string) error {
-	readme := filepath.Join(root, "README.md")
-	document, err := os.ReadFile(readme)
+	page := filepath.Join(root, manual)
+	document, err := os.ReadFile(page)
 	if err != nil {
 		return err
 	}
@@ -178,7 +136,7 @@ func fill(root, command, text string) error {
 	before, rest, found := strings.Cut(string(document), begin)
 	_, after, ends := strings.Cut(rest, end)
 	if !found || !ends {
-		return fmt.Errorf("README.md has no place for the result of %s", command)
+		return fmt.Errorf("%s has no markers for %s", manual, command)
 	}
-	return os.WriteFile(readme, []byte(before+begin+"\n"+text+"\n"+end+after), 0o644)
+	return os.WriteFile(page, []byte(before+begin+"\n"+text+"\n"+end+after), 0o644)
 }

@@ -7,43 +7,41 @@ import (
 	"github.com/redis/rueidis"
 )
 
-func openRueidis(delay time.Duration) func(string, cell) (client, error) {
-	return func(addr string, c cell) (client, error) {
-		r, err := rueidis.NewClient(rueidis.ClientOption{
-			InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, PipelineMultiplex: -1, MaxFlushDelay: delay,
-		})
-		if err != nil {
-			return client{}, err
+// openRueidis uses the default connections without a flush delay, and a single one with it.
+func openRueidis(delay time.Duration) func(string, cell) (store, error) {
+	return func(addr string, c cell) (store, error) {
+		o := rueidis.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: c.tls()}
+		if delay > 0 {
+			o.MaxFlushDelay, o.PipelineMultiplex = delay, -1
 		}
-		command := func(i int) rueidis.Completed {
-			if c.get {
-				return r.B().Get().Key(c.key(i)).Build().Pin()
-			}
-			return r.B().Set().Key(c.key(i)).Value(c.value()).Build().Pin()
-		}
-		caller := func(i int) func() error {
-			want := c.want()
-			if c.batch == 0 {
-				cmd := command(i)
-				return func() error {
-					got, err := r.Do(context.Background(), cmd).ToString()
-					return check(got, err, want)
+		r, err := rueidis.NewClient(o)
+		return rueidisStore(r), err
+	}
+}
+
+func rueidisStore(r rueidis.Client) store {
+	return store{
+		set: func(ctx context.Context, key, value string) error {
+			return r.Do(ctx, r.B().Set().Key(key).Value(value).Build()).Error()
+		},
+		get: func(ctx context.Context, key string) (string, error) {
+			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
+		},
+		incr: func(ctx context.Context, key string) error { return r.Do(ctx, r.B().Incr().Key(key).Build()).Error() },
+		pipeline: func(n int) setter {
+			cmds := make([]rueidis.Completed, n)
+			return func(ctx context.Context, key, value string) error {
+				for i := range cmds {
+					cmds[i] = r.B().Set().Key(key).Value(value).Build()
 				}
-			}
-			cmds := make([]rueidis.Completed, c.batch)
-			for j := range cmds {
-				cmds[j] = command(i*c.batch + j)
-			}
-			return func() error {
-				for _, reply := range r.DoMulti(context.Background(), cmds...) {
-					got, err := reply.ToString()
-					if err := check(got, err, want); err != nil {
+				for _, reply := range r.DoMulti(ctx, cmds...) {
+					if err := reply.Error(); err != nil {
 						return err
 					}
 				}
 				return nil
 			}
-		}
-		return client{caller, func() error { r.Close(); return nil }}, nil
+		},
+		close: func() error { r.Close(); return nil },
 	}
 }

@@ -2,71 +2,56 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
+	"runtime"
+	"strings"
+	"testing"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/latency"
 	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
-// runServer is the process of a server: it prints the address and ends with its standard input.
+// runServer is the process of a server: it prints the address and exits when its standard input closes.
 func runServer(kind string) error {
-	var addr string
-	switch kind {
-	case "null", "silent":
-		s := &scripted.Null{Reply: "+OK\r\n"}
-		if kind == "silent" {
-			s.Swallow.Store(million)
-		}
-		l, err := s.Listen()
-		if err != nil {
-			return err
-		}
-		addr = l.Addr().String()
-	case "cluster":
-		return runCluster()
-	default:
-		l, err := net.Listen("tcp", "127.0.0.1:0") // for a free port
-		if err != nil {
-			return err
-		}
-		addr = l.Addr().String()
-		_ = l.Close()
-		_, port, _ := net.SplitHostPort(addr)
-		args := []string{"-l", "127.0.0.1", "-p", port}
-		if kind == "redis-server" {
-			args = []string{"--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no"}
-		}
-		cmd := exec.Command(kind, args...)
-		if err := cmd.Start(); err != nil {
-			return err
-		}
-		defer func() {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-		}()
-		if err := awaitListener(addr); err != nil {
-			return fmt.Errorf("%s: %w", kind, err)
-		}
-	}
-	fmt.Println(addr)
-	_, err := io.Copy(io.Discard, os.Stdin)
+	runtime.GOMAXPROCS(1) // the relay should take little CPU from the client
+	err := errors.New("the server did not start; is it installed?")
+	testing.Init()
+	testing.Benchmark(func(b *testing.B) { // for a testing.TB
+		fmt.Println(serve(b, kind))
+		_, err = io.Copy(io.Discard, os.Stdin)
+		b.SkipNow() // once is enough
+	})
 	return err
 }
 
-func awaitListener(addr string) error {
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(2 * time.Millisecond) {
-		c, err := net.Dial("tcp", addr)
-		if err == nil {
-			return c.Close()
+// roundTrips are the kinds of server that are a redis-server behind a relay.
+var roundTrips = map[string]time.Duration{"0.5 ms": 500 * time.Microsecond, "2 ms": 2 * time.Millisecond}
+
+// serve starts a kind of server and returns its address.
+func serve(tb testing.TB, kind string) string {
+	switch kind {
+	case "silent":
+		s := &scripted.Null{Reply: "+OK\r\n"}
+		s.Swallow.Store(million)
+		l, err := s.Listen()
+		if err != nil {
+			tb.Fatal(err)
 		}
-		if time.Now().After(end) {
-			return err
-		}
+		return l.Addr().String()
+	case "cluster":
+		return strings.Join(testserver.StartCluster(tb).Addrs(), ",")
+	case "beanstalkd":
+		return testserver.StartBeanstalkd(tb).Addr()
+	case "tls":
+		return testserver.StartRedis(tb, testserver.RedisOptions{TLS: true}).TLSAddr()
 	}
+	return latency.Relay(tb, testserver.StartRedis(tb, testserver.RedisOptions{}).Addr(), roundTrips[kind])
 }
 
 // startServer starts a server in a process of its own. stop ends it.

@@ -7,43 +7,40 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-func openValkey(delay time.Duration) func(string, cell) (client, error) {
-	return func(addr string, c cell) (client, error) {
-		r, err := valkey.NewClient(valkey.ClientOption{
-			InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, PipelineMultiplex: -1, MaxFlushDelay: delay,
-		})
-		if err != nil {
-			return client{}, err
+// openValkey uses the default connections without a flush delay, and a single one with it.
+func openValkey(delay time.Duration) func(string, cell) (store, error) {
+	return func(addr string, c cell) (store, error) {
+		o := valkey.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: c.tls()}
+		if delay > 0 {
+			o.MaxFlushDelay, o.PipelineMultiplex = delay, -1
 		}
-		command := func(i int) valkey.Completed {
-			if c.get {
-				return r.B().Get().Key(c.key(i)).Build().Pin()
-			}
-			return r.B().Set().Key(c.key(i)).Value(c.value()).Build().Pin()
-		}
-		caller := func(i int) func() error {
-			want := c.want()
-			if c.batch == 0 {
-				cmd := command(i)
-				return func() error {
-					got, err := r.Do(context.Background(), cmd).ToString()
-					return check(got, err, want)
+		r, err := valkey.NewClient(o)
+		return valkeyStore(r), err
+	}
+}
+
+func valkeyStore(r valkey.Client) store {
+	return store{
+		set: func(ctx context.Context, key, value string) error {
+			return r.Do(ctx, r.B().Set().Key(key).Value(value).Build()).Error()
+		},
+		get: func(ctx context.Context, key string) (string, error) {
+			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
+		},
+		pipeline: func(n int) setter {
+			cmds := make([]valkey.Completed, n)
+			return func(ctx context.Context, key, value string) error {
+				for i := range cmds {
+					cmds[i] = r.B().Set().Key(key).Value(value).Build()
 				}
-			}
-			cmds := make([]valkey.Completed, c.batch)
-			for j := range cmds {
-				cmds[j] = command(i*c.batch + j)
-			}
-			return func() error {
-				for _, reply := range r.DoMulti(context.Background(), cmds...) {
-					got, err := reply.ToString()
-					if err := check(got, err, want); err != nil {
+				for _, reply := range r.DoMulti(ctx, cmds...) {
+					if err := reply.Error(); err != nil {
 						return err
 					}
 				}
 				return nil
 			}
-		}
-		return client{caller, func() error { r.Close(); return nil }}, nil
+		},
+		close: func() error { r.Close(); return nil },
 	}
 }
