@@ -49,7 +49,7 @@ func (e *Engine) beginPart(ctx context.Context, calls []*call, cmds []Command) [
 		if err := e.prepare(ctx, c, cmds[len(calls)]); err != nil {
 			c.rejected(e.reject(err))
 		}
-		size += len(c.request)
+		size += c.size()
 		calls = append(calls, c)
 	}
 	e.change(func() {

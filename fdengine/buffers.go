@@ -73,7 +73,7 @@ func (c *call) appendRequest() error {
 	if scratch != nil {
 		dst = scratch.B
 	}
-	request, err := c.cmd.AppendRequest(dst)
+	request, err := c.appendTo(dst)
 	size := len(request)
 	inPlace := size > 0 && cap(dst) > 0 && &request[0] == &dst[:1][0]
 	switch {

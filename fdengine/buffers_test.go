@@ -19,8 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func echoEngine(t *testing.T, o fdengine.Options) *fdengine.Engine {
-	p, err := pool.New(pool.Options{Addr: echo.Start(t).Addr()})
+func echoEngine(t *testing.T, s *echo.Server, o fdengine.Options) *fdengine.Engine {
+	p, err := pool.New(pool.Options{Addr: s.Addr()})
 	require.NoError(t, err)
 	o.Protocol, o.Leaser, o.ReadTimeout, o.WriteTimeout = echo.NewProtocol, p, time.Minute, time.Minute
 	e, err := fdengine.New(o)
@@ -39,7 +39,7 @@ func TestRepeatedLargeValuesAllocateNothing(t *testing.T) {
 		t.Skip("sync.Pool drops items at random under the race detector")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	e := echoEngine(t, fdengine.Options{})
+	e := echoEngine(t, echo.Start(t), fdengine.Options{})
 	var cmds []*echo.Cmd
 	for _, size := range []int{3 << 20, 10, 100 << 10, 10} {
 		cmds = append(cmds, &echo.Cmd{Value: make([]byte, size)})
@@ -66,7 +66,7 @@ func (c *capacity) AppendRequest(dst []byte) ([]byte, error) {
 
 func TestSmallRequestsHoldNoLargeBuffer(t *testing.T) {
 	var held []int
-	e := echoEngine(t, fdengine.Options{OnReply: func(request []byte) {
+	e := echoEngine(t, echo.Start(t), fdengine.Options{OnReply: func(request []byte) {
 		if len(request) < 100 {
 			held = append(held, cap(request))
 		}
@@ -85,7 +85,7 @@ func TestCancelledCallsNeverShareABuffer(t *testing.T) {
 		value := request[echo.Header:]
 		assert.Equal(t, len(value), bytes.Count(value, value[:1]))
 	}}
-	engines := []*fdengine.Engine{echoEngine(t, o), echoEngine(t, o)}
+	engines := []*fdengine.Engine{echoEngine(t, echo.Start(t), o), echoEngine(t, echo.Start(t), o)}
 	var callers sync.WaitGroup
 	for id := range 8 {
 		callers.Go(func() {

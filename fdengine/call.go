@@ -37,36 +37,49 @@ type call struct {
 	state atomic.Uint32
 	sends atomic.Int32 // that left this process; atomic because a caller who leaves reads it
 
+	// The outcome goes to a waiting Do or DoBatch, or to a completion.
+	ready chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
+	done  Completion
+	err   error
+
 	// Set by the submitter.
+	cmd     Command
+	spec    traits
+	request []byte // encoded; in the call's own memory, unless borrowed is set
+	payload string // of a Splitter; it belongs before the last tail bytes of request
+	tail    int32
+	judges  bool // cmd is a Verdicter
+	away    bool // there was no connection when it was submitted
+	counted bool // it was accepted, and is no idle ping; guarded by the engine's lock
+
+	// The history of its sends.
+	maybe     bool   // a send may have run
+	charged   int32  // sends that count against the budget
+	refusals  uint8  // after which it paused; capped, to bound the backoff
+	moved     bool   // to another engine
+	asking    asking // what the last redirect put before the request
+	refusedAt int64  // for the first time; 0 = never
+
+	// Set by the submitter, and rarely needed by the writer or reader.
 	home     *Engine // where it is accounted for; the one that it moved to
-	cmd      Command
-	spec     Spec   // with the engine's defaults
-	request  []byte // encoded; in the call's own memory, unless borrowed is set
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
 	section  *section // of the stream, since the queue took c
 	start    int64    // for an Observer, like name
 	name     string
-	settleBy int64 // 0 = never
-
-	refusedAt int64 // for the first time; 0 = never
-
-	// Who is told: a waiting Do or DoBatch, or a completion.
-	ready chan struct{} // cap 1. A signal may be an old one: who waits believes the state
-	done  Completion
-	entry *entry // where its submitter waits for room; guarded by the engine's lock
-	err   error  // the outcome
-
-	// The history of its sends.
-	asking   asking // what the last redirect put before the request
-	charged  int32  // sends that count against the budget
-	refusals int32  // after which it paused
-	moves    int32  // to another engine
-	maybe    bool   // a send may have run
-	judges   bool   // cmd is a Verdicter
-	away     bool   // there was no connection when it was submitted
-	counted  bool   // it was accepted, and is no idle ping; guarded by the engine's lock
+	settleBy int64  // 0 = never
+	entry    *entry // where its submitter waits for room; guarded by the engine's lock
 }
+
+// traits is the compact form of a valid Spec, with the engine's defaults.
+type traits struct {
+	Class                    carry.Class
+	Opaque, Atomic, FailFast bool
+	Budget, Frames, Skip     int32
+}
+
+// size is the length of the request on the wire.
+func (c *call) size() int { return len(c.request) + len(c.payload) }
 
 // asking is what a redirect put before a request.
 type asking struct{ bytes, frames int32 }
@@ -75,9 +88,11 @@ type asking struct{ bytes, frames int32 }
 func (c *call) reset() {
 	c.returnBuffer()
 	c.cmd, c.stream, c.section, c.done, c.err, c.name = nil, nil, nil, nil, nil, ""
-	c.settleBy, c.refusedAt, c.charged, c.refusals, c.moves = 0, 0, 0, 0, 0
+	c.settleBy, c.refusedAt, c.charged, c.refusals, c.payload, c.tail = 0, 0, 0, 0, "", 0
 	c.counted, c.maybe, c.asking = false, false, asking{}
-	c.sends.Store(0)
+	if c.sends.Load() != 0 {
+		c.sends.Store(0)
+	}
 	c.state.Store(queued)
 }
 
@@ -104,20 +119,22 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 		}
 	}
 	c.home, c.cmd = e, cmd
-	err := panics.Catch("AppendRequest", c.encode)
+	var spec Spec
+	err := panics.Catch("AppendRequest", func() error { return c.encode(&spec) })
 	switch {
 	case err != nil:
 		return notSent(nil, err)
-	case len(c.request) == 0:
+	case c.size() == 0:
 		return notSent(nil, errEmpty)
-	case len(c.request) > e.opt.MaxRequest:
-		return notSent(ErrTooLarge, fmt.Errorf("request of %d bytes, limit %d", len(c.request), e.opt.MaxRequest))
+	case c.size() > e.opt.MaxRequest:
+		return notSent(ErrTooLarge, fmt.Errorf("request of %d bytes, limit %d", c.size(), e.opt.MaxRequest))
 	}
-	if err := c.spec.complete(&e.opt); err != nil {
+	if err := spec.complete(&e.opt); err != nil {
 		return notSent(nil, err)
 	}
-	if c.spec.Timeout > 0 {
-		c.settleWithin(time.Duration(e.now()) + min(c.spec.Timeout, farAway))
+	c.spec = traits{spec.Class, spec.Opaque, spec.Atomic, spec.FailFast, int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)}
+	if spec.Timeout > 0 {
+		c.settleWithin(time.Duration(e.now()) + min(spec.Timeout, farAway))
 	}
 	if e.opt.Observer != nil {
 		c.start = e.now()
@@ -135,16 +152,26 @@ func (c *call) settleWithin(at time.Duration) {
 	}
 }
 
-func (c *call) encode() error {
-	c.spec = Spec{}
+func (c *call) encode(spec *Spec) error {
 	if s, ok := c.cmd.(Speccer); ok {
-		c.spec = s.Spec()
+		*spec = s.Spec()
 	}
 	_, c.judges = c.cmd.(Verdicter)
 	if c.home.opt.Observer != nil {
 		c.name = NameOf(c.cmd)
 	}
 	return c.appendRequest()
+}
+
+// appendTo runs the command's encoder.
+func (c *call) appendTo(dst []byte) ([]byte, error) {
+	if s, ok := c.cmd.(Splitter); ok && c.home.opt.OnReply == nil { // OnReply needs the request in one piece
+		if request, at, payload := s.AppendSplit(c.cmd, dst); payload != "" {
+			c.payload, c.tail = payload, int32(len(request[at:]))
+			return request, nil
+		}
+	}
+	return c.cmd.AppendRequest(dst)
 }
 
 // complete checks s and fills in the defaults.
@@ -195,7 +222,7 @@ func (c *call) fate() carry.Fate {
 }
 
 // onLastSend says whether the next send is the last one that the budget allows.
-func (c *call) onLastSend() bool { return c.charged > 0 && int(c.charged) >= c.spec.Budget }
+func (c *call) onLastSend() bool { return c.charged > 0 && c.charged >= c.spec.Budget }
 
 // signal puts a word into a channel that has room for one, if there is such a channel.
 func signal(c chan struct{}) {

@@ -19,6 +19,15 @@ type Command interface {
 	DecodeReply(r Reply) error
 }
 
+// Splitter is the optional method by which a Command avoids one copy of a large string. The engine
+// may call it before AppendRequest, and skips that if it returns a payload.
+type Splitter interface {
+	// AppendSplit appends the request to dst without payload, which belongs at request[at:]. The
+	// engine may read payload even after a cancelled call has returned. An empty payload declines.
+	// Decline unless submitted is the receiver: a command that embeds it may encode differently.
+	AppendSplit(submitted Command, dst []byte) (request []byte, at int, payload string)
+}
+
 // Reply is what a command is answered with.
 type Reply struct {
 	Frame []byte // all frames after Spec.Skip, concatenated; valid during the call only

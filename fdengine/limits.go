@@ -7,7 +7,7 @@ type load struct{ calls, bytes int }
 
 func (l *load) add(c *call) {
 	l.calls++
-	l.bytes += len(c.request)
+	l.bytes += c.size()
 }
 
 func (l *load) sub(other load) {
@@ -19,7 +19,7 @@ func (l *load) sub(other load) {
 func (e *Engine) fitsLocked(c *call) bool {
 	held := &e.mu.held
 	return held.calls < e.opt.Window+e.opt.Queue &&
-		(held.calls == 0 || held.bytes+len(c.request) <= e.opt.WindowBytes+e.opt.QueueBytes)
+		(held.calls == 0 || held.bytes+c.size() <= e.opt.WindowBytes+e.opt.QueueBytes)
 }
 
 // tellableLocked says whether the completion of c may join those that were not told yet. They have

@@ -171,10 +171,10 @@ func (r *reader) answer() error {
 		}
 		r.frames++
 		r.have += n
-		if r.frames == c.spec.Skip {
+		if r.frames == int(c.spec.Skip) {
 			r.skip = r.have
 		}
-		if r.frames == c.spec.Frames {
+		if r.frames == int(c.spec.Frames) {
 			if err := r.reply(c); err != nil {
 				return err
 			}

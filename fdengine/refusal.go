@@ -18,7 +18,7 @@ func (r *reader) again(c *call, v *Verdict) bool {
 	if v.Ran == RanNo && !c.spec.Opaque {
 		sent = carry.None // as good as that
 	}
-	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: c.spec.Budget, Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
+	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
 	now := e.now()
 	if c.refusedAt == 0 {
 		c.refusedAt = now
@@ -43,7 +43,7 @@ func (r *reader) again(c *call, v *Verdict) bool {
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
 	pause := min(v.After, longestAfter)
 	if pause <= 0 {
-		pause = e.opt.BackoffMin/2 + e.backoff.Pause(min(int(c.refusals), 4)) // the server is there: not for long
+		pause = e.opt.BackoffMin/2 + e.backoff.Pause(int(c.refusals)) // the server is there: not for long
 		if e.opt.MaxOutage > 0 {
 			pause = min(pause, e.opt.MaxOutage-time.Duration(now-c.refusedAt))
 		}
@@ -73,7 +73,7 @@ func (e *Engine) waitLocked(c *call, pause time.Duration) {
 		e.sweepByLocked(min(e.mu.laterAt, e.now()+int64(pruneEvery)))
 	}
 	e.mu.later = append(e.mu.later, c)
-	c.refusals++
+	c.refusals = min(c.refusals+1, 4)
 }
 
 // comeBackLocked puts calls before all that were submitted later: before at of those that came back
@@ -89,10 +89,10 @@ func (e *Engine) comeBackLocked(at int, calls ...*call) {
 func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
 	from.change(func() { r.calls[r.next-1] = nil }) // Close must not find it here once it is there
-	if c.moves == 0 {
+	if !c.moved {
 		pause = 0
 	}
-	c.moves++
+	c.moved = true
 	c.ask(h)
 	clocks := int64(from.base.Sub(to.base))
 	c.start += clocks
@@ -137,7 +137,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 // earlier one wanted.
 func (c *call) ask(h Hint) {
 	c.request = append(slices.Clone(h.Prefix), c.request[c.asking.bytes:]...)
-	c.spec.Frames += h.Frames - int(c.asking.frames)
-	c.spec.Skip += h.Frames - int(c.asking.frames)
+	c.spec.Frames += int32(h.Frames) - c.asking.frames
+	c.spec.Skip += int32(h.Frames) - c.asking.frames
 	c.asking = asking{int32(len(h.Prefix)), int32(h.Frames)}
 }

@@ -30,7 +30,7 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 		for i, c := range tail {
 			part := w.sentOf(len(tail) - i)
 			lost = lost || part != carry.None
-			size := len(c.request) // once it has its outcome it is not ours
+			size := c.size() // once it has its outcome it is not ours
 			if !e.carryLocked(c, part, now) {
 				gone.calls++
 				gone.bytes += size
@@ -63,7 +63,7 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 // carryLocked says whether c may go again; else it has its outcome, or its caller has left.
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
-		Class: c.spec.Class, Budget: c.spec.Budget, Charged: int(c.charged), Maybe: c.maybe,
+		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,
 		Sent: part, Expired: c.settleBy != 0 && c.settleBy <= now,
 	})
 	alone := part != carry.None && c.onLastSend()

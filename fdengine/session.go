@@ -196,7 +196,7 @@ func (s *session) mayWriteLocked() bool {
 	case s.trial > 0, e.mu.queue[0].onLastSend():
 		return s.flying.calls == 0
 	}
-	return s.flying.calls == 0 || s.flying.calls < e.opt.Window && s.flying.bytes+len(e.mu.queue[0].request) <= e.opt.WindowBytes
+	return s.flying.calls == 0 || s.flying.calls < e.opt.Window && s.flying.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
 }
 
 const worthWriting = 32 << 10

@@ -104,7 +104,7 @@ func (e *Engine) left(c *call, err *CallError) {
 // release puts c back for the next command. One that has moved is left to the garbage collector:
 // the other engine may still point at it.
 func (e *Engine) release(c *call) {
-	if c.moves == 0 {
+	if !c.moved {
 		c.reset()
 		e.calls.Put(c)
 	}

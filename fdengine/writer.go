@@ -92,10 +92,10 @@ func (s *session) takeLocked() []*call {
 	}
 	for n < len(e.mu.queue) && n < most {
 		c := e.mu.queue[n]
-		if n > 0 && (size+len(c.request) > min(mostWrite, e.opt.WindowBytes-s.flying.bytes) || c.onLastSend()) {
+		if n > 0 && (size+c.size() > min(mostWrite, e.opt.WindowBytes-s.flying.bytes) || c.onLastSend()) {
 			break
 		}
-		size += len(c.request)
+		size += c.size()
 		if n++; c.onLastSend() {
 			s.trial = 1 // it goes alone
 			break
@@ -150,7 +150,7 @@ func (e *Engine) liveLocked(calls []*call, to uint32) []*call {
 		if c.state.CompareAndSwap(queued, to) {
 			live = append(live, c)
 		} else {
-			e.mu.held.sub(load{1, len(c.request)})
+			e.mu.held.sub(load{1, c.size()})
 		}
 	}
 	clear(calls[len(live):])
@@ -164,7 +164,7 @@ func (w *writer) write(calls []*call) {
 	w.buf, w.ends, w.accepted = w.buf[:0], w.ends[:0], 0
 	size := 0
 	for _, c := range calls {
-		size += len(c.request)
+		size += c.size()
 		w.ends = append(w.ends, size)
 	}
 	if size > mostWrite && calls[0].spec.Frames > 1 { // copied whole: see add
@@ -182,15 +182,33 @@ func (w *writer) write(calls []*call) {
 	w.send(w.buf)
 }
 
-// add copies the request of one call. One that is larger than a write is alone in its batch, and goes from its own
-// memory but for its end: unless it gets several frames, of which the first may come long before that.
+// add copies the request of one call. One that is larger than a write is alone in its batch, and all but
+// its end is sent here: unless it gets several frames, of which the first may come long before that.
 func (w *writer) add(c *call) {
-	request := c.request
-	for len(request) > mostWrite && c.spec.Frames == 1 {
+	request, early := c.request, c.spec.Frames == 1
+	if payload := c.payload; payload != "" {
+		at := len(request) - int(c.tail)
+		addPart(w, request[:at], early)
+		addPart(w, payload, early)
+		addPart(w, request[at:], early)
+		return
+	}
+	for early && len(request) > mostWrite {
 		w.send(request[:mostWrite])
 		request = request[mostWrite:]
 	}
 	w.buf = append(w.buf, request...)
+}
+
+// addPart appends part to the write buffer. With early, it sends the buffer whenever that would overflow.
+func addPart[T string | []byte](w *writer, part T, early bool) {
+	for early && len(w.buf)+len(part) > mostWrite {
+		n := mostWrite - len(w.buf)
+		w.buf = append(w.buf, part[:n]...)
+		w.send(w.buf)
+		w.buf, part = w.buf[:0], part[n:]
+	}
+	w.buf = append(w.buf, part...)
 }
 
 // send writes b. While the kernel takes some of it within WriteTimeout it goes on.

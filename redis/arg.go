@@ -64,10 +64,13 @@ func (a *args) addLarge(size int, l largeArg) {
 }
 
 // appendTo appends the request.
-func (a *args) appendTo(dst []byte) []byte {
+func (a *args) appendTo(dst []byte) []byte { return a.appendWith(dst, a.larges()) }
+
+// appendWith appends the request with only the given payloads.
+func (a *args) appendWith(dst []byte, large []largeArg) []byte {
 	dst = resp.AppendArrayHeader(dst, int(a.n))
 	from := 0
-	for _, l := range a.larges() {
+	for _, l := range large {
 		dst = append(append(append(dst, a.enc[from:l.at]...), l.s...), l.b...)
 		from = l.at
 	}

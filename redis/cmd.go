@@ -271,6 +271,18 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	return c.appendTo(dst), nil
 }
 
+// AppendSplit implements fdengine.Splitter for typed calls whose last large argument is a string.
+func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byte, at int, payload string) {
+	large := c.args.larges()
+	last := len(large) - 1
+	if self, _ := submitted.(*Cmd); last < 0 || large[last].s == "" || self != c || !c.typed() || c.check() != nil {
+		return dst, 0, ""
+	}
+	c.forget()
+	request = c.args.appendWith(dst, large[:last])
+	return request, len(request) - len(c.args.enc[large[last].at:]), large[last].s
+}
+
 func (c *Cmd) appendTo(dst []byte) []byte { return c.args.appendTo(dst) }
 
 // forget is called before there is a new reply.
