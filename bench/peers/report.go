@@ -117,7 +117,7 @@ func versions() string {
 
 // write updates the manual and the chart below root.
 func (r *run) write(root string) error {
-	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n%s\n\n%s",
+	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n%s\n\n![Ratio to the best peer in each load](images/peers.svg)\n\n%s",
 		machine(), r.begun.Format("2006-01-02"), r.rounds, r.length, versions(), r.quiet(), r.markdown())
 	if err := fill(root, "make peers", text); err != nil {
 		return err
