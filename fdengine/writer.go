@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -91,27 +92,41 @@ func (s *session) takeLocked() []*call {
 	}
 	for n < len(e.mu.queue) && n < most {
 		c := e.mu.queue[n]
-		if n > 0 && (size+len(c.request) > min(mostWrite, e.opt.WindowBytes-s.flying.bytes) || c.onLastSend()) {
+		if n > 0 && (size+c.size() > min(mostWrite, e.opt.WindowBytes-s.flying.bytes) || c.onLastSend()) {
 			break
 		}
-		size += len(c.request)
+		size += c.size()
 		if n++; c.onLastSend() {
 			s.trial = 1 // it goes alone
 			break
 		}
 	}
-	calls := e.mu.queue[:n:n]
-	e.mu.returned = max(e.mu.returned-n, 0)
-	if e.mu.queue = e.mu.queue[n:]; len(e.mu.queue) == 0 {
-		e.mu.queue = nil
-		if n := len(e.mu.spare); n > 0 {
-			e.mu.queue, e.mu.spare = e.mu.spare[n-1], e.mu.spare[:n-1]
-		}
-	}
-	live := e.liveLocked(calls, sent)
+	live := e.liveLocked(e.dequeueLocked(n), sent)
 	e.letInLocked()
 	s.widenLocked(len(live))
 	return live
+}
+
+// dequeueLocked removes the first n calls from the queue. Both slices keep their capacity, so that
+// steady traffic allocates none.
+func (e *Engine) dequeueLocked(n int) (calls []*call) {
+	if last := len(e.mu.spare) - 1; last >= 0 {
+		calls, e.mu.spare = e.mu.spare[last], e.mu.spare[:last]
+	}
+	e.mu.returned = max(e.mu.returned-n, 0)
+	queue := e.mu.queue
+	if n == len(queue) {
+		e.mu.queue = calls
+		return queue
+	}
+	calls = append(calls, queue[:n]...)
+	if len(queue) <= 32*n { // bounds the copying per call
+		e.mu.queue = slices.Delete(queue, 0, n)
+	} else {
+		clear(queue[:n])
+		e.mu.queue = queue[n:]
+	}
+	return calls
 }
 
 // widenLocked says how many calls a server on trial gets when the n at hand are answered.
@@ -135,7 +150,7 @@ func (e *Engine) liveLocked(calls []*call, to uint32) []*call {
 		if c.state.CompareAndSwap(queued, to) {
 			live = append(live, c)
 		} else {
-			e.mu.held.sub(load{1, len(c.request)})
+			e.mu.held.sub(load{1, c.size()})
 		}
 	}
 	clear(calls[len(live):])
@@ -149,32 +164,51 @@ func (w *writer) write(calls []*call) {
 	w.buf, w.ends, w.accepted = w.buf[:0], w.ends[:0], 0
 	size := 0
 	for _, c := range calls {
-		size += len(c.request)
+		size += c.size()
 		w.ends = append(w.ends, size)
+	}
+	if size > mostWrite && calls[0].spec.Frames > 1 { // copied whole: see add
+		own, large := w.buf, borrow(size)
+		w.buf = large.B
+		defer func() {
+			w.buf = own
+			recycle(large)
+		}()
 	}
 	for _, c := range calls {
 		w.add(c)
 	}
 	w.s.launch(calls, size)
-	w.flush()
+	w.send(w.buf)
 }
 
-// add copies the request of one call. One that is larger than a write is alone in its batch, and goes from its own
-// memory but for its end: unless it gets several frames, of which the first may come long before that.
+// add copies the request of one call. One that is larger than a write is alone in its batch, and all but
+// its end is sent here: unless it gets several frames, of which the first may come long before that.
 func (w *writer) add(c *call) {
-	request := c.request
-	for len(request) > mostWrite && c.spec.Frames == 1 {
+	request, early := c.request, c.spec.Frames == 1
+	if payload := c.payload; payload != "" {
+		at := len(request) - int(c.tail)
+		addPart(w, request[:at], early)
+		addPart(w, payload, early)
+		addPart(w, request[at:], early)
+		return
+	}
+	for early && len(request) > mostWrite {
 		w.send(request[:mostWrite])
 		request = request[mostWrite:]
 	}
 	w.buf = append(w.buf, request...)
 }
 
-func (w *writer) flush() {
-	w.send(w.buf)
-	if cap(w.buf) > 2*mostWrite {
-		w.buf = nil
+// addPart appends part to the write buffer. With early, it sends the buffer whenever that would overflow.
+func addPart[T string | []byte](w *writer, part T, early bool) {
+	for early && len(w.buf)+len(part) > mostWrite {
+		n := mostWrite - len(w.buf)
+		w.buf = append(w.buf, part[:n]...)
+		w.send(w.buf)
+		w.buf, part = w.buf[:0], part[n:]
 	}
+	w.buf = append(w.buf, part...)
 }
 
 // send writes b. While the kernel takes some of it within WriteTimeout it goes on.

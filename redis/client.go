@@ -4,6 +4,10 @@
 // that is package fdengine, and proto/resp for the frames. One Client talks to one server over one
 // connection that all callers share, and lends others for what must not share.
 //
+// Data commands are typed methods, such as [Client.Get] and [Client.ZAdd]. [Client.Pipeline] and
+// [Client.TxPipeline] batch them, [Client.With] sets retries and timeouts, and [Client.WithCache]
+// reads through the client-side cache. Use a Cmd for other commands and for asynchronous calls.
+//
 // A Cmd is one command with the place for its reply; a Tx is several of them between MULTI and
 // EXEC. Both go through Client.Do, Submit, TrySubmit or a Stream; Ask sends a Cmd and reads its
 // reply in one call. An error reply is a *ServerError, a null read as a value is Nil, and a command
@@ -22,6 +26,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -33,6 +38,8 @@ import (
 // share; or, from NewCluster, a cluster of them. Its methods may be called from any goroutine. It
 // dials when there is work, and again after a failure.
 type Client struct {
+	commands
+
 	options Options
 	router  *router          // of a cluster, whose masters have a Client each; else nil
 	engine  *fdengine.Engine // nil for a cluster, as pool is
@@ -54,6 +61,7 @@ func New(o Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{})}
+	c.shared = c
 	c.pool.router, _ = o.Engine.Rerouter.(*router)
 	c.options.peer = cmp.Or(o.peer, o.newPeer())
 	c.initDiscovery()
@@ -126,6 +134,9 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.router != nil {
 		return c.router.do(ctx, cmd)
 	}
+	if c.options.ReplicaReads {
+		return c.doRead(ctx, cmd)
+	}
 	return c.engine.Do(ctx, cmd)
 }
 
@@ -178,12 +189,23 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.router != nil {
 		return c.router.doBatch(ctx, cmds, errs)
 	}
-	all := make([]fdengine.Command, len(cmds))
-	for i, cmd := range cmds {
-		all[i] = cmd
+	if c.options.ReplicaReads {
+		return c.doReads(ctx, cmds, errs)
 	}
-	return c.engine.DoBatch(ctx, all, errs)
+	all := commandSlices.Get().(*[]fdengine.Command)
+	for _, cmd := range cmds {
+		*all = append(*all, cmd)
+	}
+	err := c.engine.DoBatch(ctx, *all, errs)
+	if len(cmds) <= maxPooledBatch {
+		clear(*all)
+		*all = (*all)[:0]
+		commandSlices.Put(all)
+	}
+	return err
 }
+
+var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}
 
 // Stream returns a handle for commands in order, of which none is sent after one that may not have run.
 // An error reply of the server is an answer like any other, but for those by which it refuses to serve now,
@@ -224,23 +246,6 @@ func (c *Client) any() *Client {
 		return c.router.any()
 	}
 	return c
-}
-
-// Stats is a snapshot of a client.
-type Stats struct {
-	Engine fdengine.Stats // of the shared connection
-	Pool   pool.Stats     // likewise
-	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
-	Cache  CacheStats     // of Cached
-}
-
-// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
-// its masters.
-func (c *Client) Stats() Stats {
-	if c.router != nil {
-		return c.router.stats()
-	}
-	return Stats{Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats()}
 }
 
 // Shutdown ends the subscriptions, takes no more commands, waits until those accepted have settled,

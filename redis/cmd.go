@@ -28,6 +28,8 @@ type Cmd struct {
 	chosen  bool // class was set by WithClass
 	looked  bool // entry holds what the table says
 	fast    bool // FailFast was called
+	split   bool // a cluster may split it by slot
+	part    bool // it is several keys of a split command
 	budget  int16
 	entry   *entry // valid after look
 	timeout time.Duration
@@ -39,10 +41,11 @@ type Cmd struct {
 
 // answer is the reply of a command.
 type answer struct {
-	reply    []byte // the whole frame
-	err      error  // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
+	reply    []byte     // the whole frame
+	err      error      // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
+	call     *typedCall // that owns the command; nil: the user does
 	answered bool
-	small    [23]byte
+	small    [15]byte
 }
 
 // maxKept is the largest reply buffer that Reset keeps, in bytes.
@@ -268,6 +271,18 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	return c.appendTo(dst), nil
 }
 
+// AppendSplit implements fdengine.Splitter for typed calls whose last large argument is a string.
+func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byte, at int, payload string) {
+	large := c.args.larges()
+	last := len(large) - 1
+	if self, _ := submitted.(*Cmd); last < 0 || large[last].s == "" || self != c || !c.typed() || c.check() != nil {
+		return dst, 0, ""
+	}
+	c.forget()
+	request = c.args.appendWith(dst, large[:last])
+	return request, len(request) - len(c.args.enc[large[last].at:]), large[last].s
+}
+
 func (c *Cmd) appendTo(dst []byte) []byte { return c.args.appendTo(dst) }
 
 // forget is called before there is a new reply.
@@ -284,7 +299,9 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command: it keeps a copy of the frame, and returns the
 // *ServerError that it may be, or Nil when it says that a conditional write has written nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	c.forget()
+	if c.forget(); c.call != nil {
+		return c.call.keep(r.Frame)
+	}
 	c.answered, c.reply = true, append(c.room(), r.Frame...)
 	if e := errorOf(c.reply); e != nil {
 		c.err = e

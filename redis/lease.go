@@ -66,7 +66,9 @@ func (c *Client) Lend(ctx context.Context) (*Conn, error) {
 		return conn, err
 	}
 	if c.router != nil && c.leases.open.Err() == nil {
-		return &Conn{router: c.router}, nil
+		conn := &Conn{router: c.router}
+		conn.doer = conn
+		return conn, nil
 	}
 	since := time.Now()
 	return c.leases.take(ctx, c.leases.lent, "Lent", &since)
@@ -121,6 +123,7 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string, 
 		return nil, err
 	}
 	c = &Conn{client: l.client, conn: conn, places: places, unmonitor: unmonitor, stream: l.client.options.stream(conn)}
+	c.doer = c
 	c.stream.pushed = l.client.pushed
 	c.release = context.AfterFunc(l.alive, func() {
 		l.pool.Remove(conn, fdengine.ErrClosed)
@@ -138,6 +141,9 @@ func (l *leases) lease(ctx context.Context) (*pool.Conn, error) {
 	}
 	return conn, err
 }
+
+// failFastKey marks the context of a FailFast command, which gets one dial.
+type failFastKey struct{}
 
 // dial retries until end. The function that it returns stops monitoring the connection.
 func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), error) {
@@ -161,7 +167,7 @@ func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), e
 			began, last = o.since, cmp.Or(last, o.last)
 		}
 		l.outage.Store(&dialOutage{began, last})
-		if pool.IsPermanent(err) || !time.Now().Before(end) {
+		if pool.IsPermanent(err) || ctx.Value(failFastKey{}) != nil || !time.Now().Before(end) {
 			return nil, nil, notSent(fdengine.ErrUnavailable, cmp.Or(last, err))
 		}
 		l.pause(limited, failures, moves)

@@ -80,6 +80,11 @@ type Options struct {
 	// nothing is cached. It needs a server that knows HELLO 3 and CLIENT TRACKING, as Redis does since 6.0.
 	CacheBytes int
 
+	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a read
+	// may miss the writes of the last few seconds, including this client's own: see [WithPrimary].
+	// The user needs the right to INFO. docs/FAILOVER.md lists the reads that stay on the primary.
+	ReplicaReads bool
+
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
 	// must be left empty. Of the rest, timeouts, MaxReply, MaxOutage, backoff and Logger hold for
 	// all other connections as well, and PingEvery for subscriptions.
@@ -91,6 +96,10 @@ type Options struct {
 	roles   *roleChecker                                                    // of the client; nil for connections that only ask about the topology
 	tlsName string                                                          // host of a URL with several servers; see tlsFor
 	cursors *cursorLog                                                      // of the client
+
+	fires    *fireState  // of the client
+	replicas *replicaSet // of the client of one primary, with ReplicaReads
+	checks   []step      // further steps of each handshake
 }
 
 // Validate returns all faults at once, each with value and bound; never a password. Faults of
@@ -145,6 +154,7 @@ func (o Options) Validate() error {
 // replaced.
 func (o Options) pool(questions ...step) pool.Options {
 	h := handshake{protocol: o.Protocol, db: o.DB, name: o.ClientName, peer: cmp.Or(o.peer, new(peer)), tracks: o.tracks, questions: questions}
+	h.questions = append(h.questions, o.checks...)
 	if o.find != nil {
 		h.questions = append(h.questions, primaryOnly())
 		h.router, _ = o.Engine.Rerouter.(*router)
@@ -180,7 +190,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 		p.watcher.roles, p.follows = o.roles, o.Engine.Rerouter == nil
 		return p
 	}
-	eo.Leaser = l
+	eo.Leaser, eo.Gate = l, unwrapping(eo.Gate)
 	eo.Ping = func() fdengine.Command { return Ping() }
 	eo.OnPush = o.OnPush
 	return eo

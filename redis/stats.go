@@ -5,11 +5,15 @@ import (
 	"maps"
 	"reflect"
 	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // stats adds up the statistics of all masters. Shards that have left keep contributing their
 // counters, so that no sum falls.
 func (r *router) stats() (sum Stats) {
+	sum.Fire = r.options.fires.stats()
 	r.mu.Lock()
 	sum.addCounters(r.mu.retired)
 	open := maps.Clone(r.mu.open)
@@ -78,5 +82,28 @@ func add(to, one reflect.Value) {
 		} else if !strings.Contains(text, one.String()) {
 			to.SetString(text + ", " + one.String())
 		}
+	}
+}
+
+// Stats is a snapshot of a client.
+type Stats struct {
+	Engine fdengine.Stats // of the shared connection
+	Pool   pool.Stats     // likewise
+	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
+	Cache  CacheStats     // of Cached
+
+	Fire     FireStats
+	Replicas ReplicaStats
+}
+
+// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
+// its masters.
+func (c *Client) Stats() Stats {
+	if c.router != nil {
+		return c.router.stats()
+	}
+	return Stats{
+		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats(),
+		Fire: c.options.fires.stats(), Replicas: c.options.replicas.stats(),
 	}
 }

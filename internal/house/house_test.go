@@ -28,6 +28,7 @@ const (
 // mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
 // below it. Whatever is not listed may import nothing of ours.
 var mayImport = map[string][]string{
+	"bench":           {"fdengine", "pool"},
 	"panics":          {},
 	"carry":           {},
 	"proto/":          {},

@@ -12,10 +12,22 @@ import (
 // Get returns the job, or nil. Its payload and output are the State's: read only.
 func (s *State) Get(id string) *wire.Record {
 	if j := s.jobs[id]; j != nil {
-		r := j.record()
+		r := s.read(j, true)
 		return &r
 	}
 	return nil
+}
+
+// read returns a job's record. Unless it is full, it has no payload and only the end of the output.
+func (s *State) read(j *job, full bool) wire.Record {
+	r, skip := j.record(j.queue.Name), 0
+	if full {
+		r.Payload, _ = j.load(s.storage, nil, payload, 0) // see Storage for the errors
+	} else {
+		skip = max(0, j.size(output)-wire.ListOutput)
+	}
+	r.Output, _ = j.load(s.storage, nil, output, skip)
+	return r
 }
 
 // Len returns the number of jobs, including ended ones that are still retained.
@@ -45,11 +57,7 @@ func (s *State) List(q wire.List) (p wire.Page) {
 		if j.state == forgotten || q.Queue != "" && j.queue.Name != q.Queue || q.State != "" && names[j.state] != q.State {
 			continue
 		}
-		r := j.record()
-		if !q.Full {
-			r.Payload = nil
-			r.Output = r.Output[max(0, len(r.Output)-wire.ListOutput):]
-		}
+		r := s.read(j, q.Full)
 		size += len(r.Payload) + len(r.Output)
 		p.Jobs = append(p.Jobs, r)
 	}
@@ -60,12 +68,9 @@ func (s *State) List(q wire.List) (p wire.Page) {
 func (s *State) Last() uint64 { return s.last }
 
 // Ready reports whether a lease of that queue would get a job.
-func (s *State) Ready(name string) bool {
-	q := s.queues[name]
-	return q != nil && len(q.ready.jobs) > 0
-}
+func (s *State) Ready(name string) bool { return s.readyQueue(name) != nil }
 
-// Queues returns all queues by name.
+// Queues returns the queues that have jobs or are paused, by name.
 func (s *State) Queues() []wire.Queue {
 	all := make([]wire.Queue, 0, len(s.queues))
 	for _, q := range s.queues {
@@ -75,6 +80,11 @@ func (s *State) Queues() []wire.Queue {
 			w.Oldest = moment(q.ready.jobs[0].at)
 		}
 		all = append(all, w)
+	}
+	for name := range s.paused {
+		if s.queues[name] == nil {
+			all = append(all, wire.Queue{Name: name})
+		}
 	}
 	slices.SortFunc(all, func(a, b wire.Queue) int { return strings.Compare(a.Name, b.Name) })
 	return all

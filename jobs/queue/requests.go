@@ -1,26 +1,23 @@
 package queue
 
 import (
-	"bytes"
-
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // submit returns the index of the new job.
 func (s *State) submit(q wire.Submit) (uint64, error) {
-	sum := hash(&q.Job)
-	if j := s.jobs[q.ID]; j != nil && j.hash == sum {
-		return 0, &wire.Refusal{Word: wire.Exists, Index: j.index}
-	} else if j != nil {
-		return 0, wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
-	}
-	since := wire.Millis(q.Since)
-	if since != 0 && s.mayBeForgotten(since) {
-		return 0, wire.Refuse(wire.Expired, "first sent so long ago that the job may have run and been forgotten; if it is new, check the clocks")
+	sum, since := hash(&q.Job), wire.Millis(q.Since)
+	if err := s.checkSubmit(&q, sum); err != nil {
+		// However long the retention, mayBeForgotten must cover a retry of this submit.
+		if j := s.jobs[q.ID]; j != nil && j.hash == sum && s.version >= 3 {
+			j.seen = max(j.seen, min(since, s.now)-keepEnded)
+		}
+		return 0, err
 	}
 	s.last++
 	j := newJob(&wire.Record{Job: q.Job, Index: s.last})
-	j.payload, j.hash = bytes.Clone(q.Payload), sum
+	j.hash = sum
+	s.setValue(j, payload, q.Payload)
 	if s.version >= 2 {
 		j.seen = min(since, s.now+clockSkew)
 	}
@@ -40,7 +37,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	return j.index, nil
 }
 
-func (s *State) finish(q wire.Finish) error {
+func (s *State) finish(q wire.Finish, final bool) error {
 	if j := s.jobs[q.ID]; j != nil && q.Token != 0 && j.spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
@@ -50,16 +47,22 @@ func (s *State) finish(q wire.Finish) error {
 	}
 	s.detach(j)
 	j.spoken, j.token = q.Token, 0
-	j.output = bytes.Clone(q.Output)
+	s.setValue(j, output, q.Output)
 	if !q.Failed {
 		j.queue.Done++
 		s.end(j, done)
 		return nil
 	}
+	s.failRun(j, final)
+	return nil
+}
+
+// failRun schedules the next try, unless the failure is final or none is left.
+func (s *State) failRun(j *job, final bool) {
 	j.queue.Failures++
-	if j.runs >= j.tries {
+	if final || j.runs >= j.tries {
 		s.end(j, failed)
-		return nil
+		return
 	}
 	pause := int64(j.backoff)
 	for n := int16(1); n < j.runs && pause < maxBackoff; n++ {
@@ -67,7 +70,6 @@ func (s *State) finish(q wire.Finish) error {
 	}
 	j.due = s.now + min(pause, maxBackoff)
 	s.timer(j, waiting, j.due)
-	return nil
 }
 
 func (s *State) cancel(id string) error {

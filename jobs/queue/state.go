@@ -1,5 +1,5 @@
 // Package queue is the state of the job controller: jobs by id, queues by priority, leases, and
-// what is forgotten when. It is a plain data structure. It reads no clock and does no I/O; what it
+// what is forgotten when. It reads no clock, and does no I/O but to load from a [Storage]; what it
 // does depends on the entries applied and on nothing else, so that every node that applies the same
 // entries has the same state and gives the same replies. That an id makes one job is decided here
 // and nowhere else.
@@ -19,6 +19,7 @@ import (
 // State is all jobs. Times in it are milliseconds since 1970.
 type State struct {
 	counters
+	controls
 	grants map[string]*grant
 	jobs   map[string]*job
 	order  []*job // by index; some are forgotten
@@ -26,6 +27,12 @@ type State struct {
 	queues map[string]*queue
 	timers line // jobs to which something happens at a time
 	events []wire.Event
+
+	storage Storage  // nil = payloads and outputs are in memory
+	bytes   [2]int64 // of all payloads, and of all outputs
+
+	entry       applying
+	entryLeased int // payload bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
@@ -37,10 +44,14 @@ type counters struct {
 	rewound int64  // the horizon may reach this time early, because the clock was set back
 }
 
-// New returns the empty State.
-func New() *State {
+// New returns an empty State that keeps payloads and outputs in memory.
+func New() *State { return NewStored(nil) }
+
+// NewStored returns an empty State for [State.ApplyStored].
+func NewStored(storage Storage) *State {
 	return &State{
-		counters: counters{version: 1}, timers: line{less: earlier},
+		storage:  storage,
+		counters: counters{version: 1}, controls: newControls(), timers: line{less: earlier},
 		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
@@ -49,6 +60,10 @@ func New() *State {
 // entry cannot be read, as one that a later version wrote: this node must not go on, it would
 // differ from the others. The State keeps nothing of entry.
 func (s *State) Apply(dst, entry []byte) ([]byte, error) {
+	return s.ApplyStored(dst, entry, Ref{}, false)
+}
+
+func (s *State) apply(dst, entry []byte) ([]byte, error) {
 	h, r, err := readHeader(entry)
 	if err != nil {
 		return dst, err
@@ -60,6 +75,7 @@ func (s *State) Apply(dst, entry []byte) ([]byte, error) {
 		s.resume(h.Now.UnixMilli())
 	}
 	s.now = h.Now.UnixMilli()
+	s.entryLeased = 0
 	s.pass()
 	for r.More() {
 		frame, err := r.Raw()
@@ -87,17 +103,34 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 			return wire.AppendIndex(dst, index), nil
 		}
 	case wire.Lease:
-		return wire.AppendJobs(dst, s.lease(wire.LeaseOnce{Lease: q})), nil
+		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}})), nil
 	case wire.LeaseOnce:
-		return wire.AppendJobs(dst, s.lease(q)), nil
+		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
+	case wire.LeaseNext:
+		if q.Finish != nil && !s.Granted(q.ID) {
+			err = s.finish(*q.Finish, false)
+		}
+		if err == nil {
+			return wire.AppendJobs(dst, s.lease(q)), nil
+		}
 	case wire.Renew:
 		err = s.renew(q)
 	case wire.Finish:
-		err = s.finish(q)
+		err = s.finish(q, false)
+	case wire.Abort:
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, true)
 	case wire.Cancel:
 		err = s.cancel(q.ID)
 	case wire.Retry:
 		err = s.retry(q.ID)
+	case wire.RetryOnce:
+		return s.onceOK(dst, q.RequestID, func() error { return s.retry(q.ID) }), nil
+	case wire.Pause:
+		return s.onceOK(dst, q.RequestID, func() error { return s.pause(q) }), nil
+	case wire.Retain:
+		return s.onceOK(dst, q.RequestID, func() error { s.retain(q.Retention); return nil }), nil
+	case wire.Bulk:
+		return s.once(dst, q.RequestID, func() ([]byte, error) { return wire.AppendProgress(nil, s.bulk(q)), nil }), nil
 	default:
 		return dst, fmt.Errorf("%T is no request of an entry", q)
 	}
@@ -135,7 +168,7 @@ func (s *State) pass() {
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
 	j.become(waiting)
-	if len(j.queue.ready.jobs) == 0 {
+	if len(j.queue.ready.jobs) == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
 	j.at = s.now
@@ -154,26 +187,20 @@ func (s *State) timer(j *job, to state, at int64) {
 func (s *State) end(j *job, to state) {
 	j.token = 0
 	if to != failed {
-		j.payload = nil
+		s.setValue(j, payload, nil)
 	}
 	if s.version >= 2 {
 		j.seen = max(j.seen, s.now)
 	}
-	s.timer(j, to, s.now+retention(to))
-	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: j.output})
-}
-
-// retention is how long a job is kept after it ended in that state.
-func retention(of state) int64 {
-	if of == failed {
-		return keepFailed
-	}
-	return keepEnded
+	s.timer(j, to, s.now+s.retention(to))
+	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(j, output)})
 }
 
 func (s *State) forget(j *job) {
 	s.horizon = max(s.horizon, j.seen)
 	s.detach(j)
+	s.setValue(j, payload, nil)
+	s.setValue(j, output, nil)
 	j.become(forgotten)
 	heap.Remove(j.in, int(j.place))
 	delete(s.jobs, j.id)

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -29,6 +30,7 @@ type flags struct {
 	secret, cert, key, ca string
 	restore               string
 	failover              time.Duration
+	limits                limitFlags
 }
 
 func (f *flags) add(c *cobra.Command) {
@@ -45,6 +47,7 @@ func (f *flags) add(c *cobra.Command) {
 	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "further `NAMES` to accept in the HTTP Host header when there is no secret")
 	fs.StringVar(&f.restore, "restore", "", "`FILE` with a backup that a new cluster starts with; the directories of all nodes must be empty")
 	fs.DurationVar(&f.failover, "failover", time.Second, "silence of the primary after which the others elect another one; they do so at once when its process has ended")
+	f.limits.add(c)
 }
 
 // options reads the files that flags name. All faults are told at once. done closes what it opened.
@@ -52,6 +55,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	o = server.Options{Dir: f.dir, Addr: f.addr, Listen: f.listen, Failover: f.failover, AllowHosts: f.allowHosts, Log: slog.New(slog.NewTextHandler(s.err, nil))}
+	o.Limits = f.limits.Limits
 	done = func() {}
 	if f.failover < 50*time.Millisecond || f.failover > time.Minute {
 		bad("--failover is %v: want 50ms to 1m", f.failover)
@@ -70,7 +74,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 		o.Addr = o.Peers[f.id-1]
 	}
 	if f.secret != "" {
-		b, err := os.ReadFile(f.secret)
+		b, err := textfile.Read(f.secret)
 		if o.Secret = strings.TrimSpace(string(b)); err == nil && len(o.Secret) < 16 {
 			err = fmt.Errorf("%s has %d characters: want at least 16", f.secret, len(o.Secret))
 		}
@@ -95,13 +99,13 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 }
 
 func (f *flags) tls() (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+	pair, err := loadKeyPair(f.cert, f.key)
 	if err != nil {
 		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
 	c := &tls.Config{Certificates: []tls.Certificate{pair}}
 	if f.ca != "" {
-		b, err := os.ReadFile(f.ca)
+		b, err := textfile.Read(f.ca)
 		if c.RootCAs = x509.NewCertPool(); err == nil && !c.RootCAs.AppendCertsFromPEM(b) {
 			err = errors.New("it has no certificate")
 		}
@@ -110,4 +114,14 @@ func (f *flags) tls() (*tls.Config, error) {
 		}
 	}
 	return c, nil
+}
+
+// loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, certErr := textfile.Read(certFile)
+	key, keyErr := textfile.Read(keyFile)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }

@@ -33,6 +33,7 @@ func run(args []string, s std) int {
 	root.AddCommand(workCommand(s), scheduleCommand(s), apiCommand(s))
 	if !namesDirectory(args) {
 		root.AddCommand(memberCommand(s), backupCommand(s), recoverCommand(s))
+		root.AddCommand(controlCommands(args, s)...)
 	}
 	root.SetArgs(args)
 	root.SetOut(s.out)
@@ -77,6 +78,10 @@ REPAIRS
   After a disk loss, start the node with its usual flags and an empty DIR. It waits for the others to have a leader,
   copies their log, and votes only once it has caught up. A new machine joins the same way, with --peers naming it and
   the members; jobd member remove takes the old one out. If a majority is lost for good, see jobd recover -h.
+
+LIMITS
+  At --max-jobs, --max-records, --max-bytes or --min-free of any member, new jobs are refused with FULL, while workers
+  carry on and make room. The value "none" removes a limit. A node logs its limits when it starts.
 
 MONITORING AND BACKUPS
   jobd member list shows each node's state and lag. Each node serves /healthz, /readyz and /metrics over HTTP.

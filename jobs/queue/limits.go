@@ -1,0 +1,33 @@
+package queue
+
+import "github.com/fdengine/fullduplex/jobs/wire"
+
+// Usage is what a State holds.
+type Usage struct {
+	Unfinished   int   // waiting, delayed and running jobs
+	PayloadBytes int64 // of unfinished and failed jobs
+}
+
+// Usage sums up the queues. It visits no job.
+func (s *State) Usage() Usage {
+	u := Usage{PayloadBytes: s.bytes[payload]}
+	for _, q := range s.queues {
+		u.Unfinished += q.Waiting + q.Running
+	}
+	return u
+}
+
+// CheckSubmit returns the refusal that q would get, or nil if it would create a job.
+func (s *State) CheckSubmit(q wire.Submit) error { return s.checkSubmit(&q, hash(&q.Job)) }
+
+func (s *State) checkSubmit(q *wire.Submit, sum uint64) error {
+	if j := s.jobs[q.ID]; j != nil && j.hash == sum {
+		return &wire.Refusal{Word: wire.Exists, Index: j.index}
+	} else if j != nil {
+		return wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
+	}
+	if since := wire.Millis(q.Since); since != 0 && s.mayBeForgotten(since) {
+		return wire.Refuse(wire.Expired, "first sent so long ago that the job may have run and been forgotten; if it is new, check the clocks")
+	}
+	return nil
+}
