@@ -81,6 +81,7 @@ func TestAFrontEndFailsFastInAnOutageAndRecovers(t *testing.T) {
 		dial.Store(nil)
 		time.Sleep(time.Second)
 		require.NoError(t, call(&scripted.Cmd{Token: "after"}))
+		synctest.Wait() // events are asynchronous: the reply can overtake the one that closes the breaker
 		for range 100 {
 			require.NoError(t, call(&scripted.Cmd{Token: "after"}))
 		}
