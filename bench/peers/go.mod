@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/beanstalkd/go-beanstalk v0.2.0
-	github.com/fdengine/fullduplex v0.0.0-20261225090533-097187075e7d
+	github.com/fdengine/fullduplex v0.0.0-20261225092728-8196ce61b846
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 	github.com/stretchr/testify v1.12.1
@@ -14,6 +14,7 @@ require (
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/sys v0.50.0 // indirect

@@ -3,11 +3,13 @@ module github.com/fdengine/fullduplex/contrib/dropin
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20261225090533-097187075e7d
+	github.com/fdengine/fullduplex v0.0.0-20261225092728-8196ce61b846
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
 )
+
+require github.com/valyala/bytebufferpool v1.0.0 // indirect
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect

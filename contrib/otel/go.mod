@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/otel
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20261225090533-097187075e7d
+	github.com/fdengine/fullduplex v0.0.0-20261225092728-8196ce61b846
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
@@ -16,6 +16,7 @@ require (
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/google/uuid v1.6.0 // indirect
+	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
 	go.opentelemetry.io/otel/log v1.48.0 // indirect
 	go.opentelemetry.io/otel/metric v1.48.0 // indirect

@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/prometheus
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20261225090533-097187075e7d
+	github.com/fdengine/fullduplex v0.0.0-20261225092728-8196ce61b846
 	github.com/prometheus/client_golang v1.25.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
@@ -16,6 +16,7 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
+	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
