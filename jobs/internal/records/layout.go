@@ -1,0 +1,176 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The delimiter and the header are detected from a sample of this size.
+const (
+	sampleRows  = 20
+	sampleBytes = 1 << 20
+)
+
+// Never written.
+var (
+	sepLine = regexp.MustCompile(`^"?(?i:sep)=([\t[:punct:]])["\t,;\r\n]`)
+	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
+)
+
+// sampleRow is a row that has a value.
+type sampleRow struct {
+	line     int64
+	values   []string // trimmed, without the blank ones at the end
+	split    bool     // well-formed, with at least one delimiter
+	afterGap bool     // an empty row precedes it
+}
+
+// detectLayout fills in Delimiter and HeaderLine, and returns a reader that starts over.
+func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
+	if o.Delimiter != 0 && o.HeaderLine != 0 {
+		return in, nil
+	}
+	var head bytes.Buffer
+	rest := io.TeeReader(io.LimitReader(in, sampleBytes), &head)
+	rewind := func() io.Reader { return io.MultiReader(bytes.NewReader(head.Bytes()), rest) }
+
+	first, candidates := max(o.HeaderLine, 1), []byte(",;\t|")
+	start, _ := bufio.NewReader(rewind()).Peek(7) // a read error recurs when the rows are read
+	if m := sepLine.FindSubmatch(start); m != nil {
+		first, candidates = max(first, 2), m[1]
+	}
+	if o.Delimiter != 0 {
+		candidates = []byte{o.Delimiter}
+	}
+	var best []sampleRow
+	var rival byte
+	top, anySplit := -1, false
+	for _, d := range candidates {
+		sample := readSample(rewind(), d, first)
+		n := score(sample)
+		if o.HeaderLine != 0 && n > 0 && !sample[0].split {
+			n = 0
+		}
+		anySplit = anySplit || count(sample, isSplit) > 1
+		switch {
+		case n > top, n == top && d == '\t' && (n > 0 || o.PreferTab):
+			top, best, o.Delimiter, rival = n, sample, d, 0
+		case n == top && n > 0 && o.Delimiter != '\t':
+			rival = d
+		}
+	}
+	if rival != 0 {
+		return nil, fmt.Errorf("the delimiter may be %q or %q: choose one with --delimiter", o.Delimiter, rival)
+	}
+	if o.HeaderLine == 0 && len(best) > 0 {
+		header, sure := findHeader(best)
+		if !sure || top == 0 && anySplit {
+			return nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: a table needs a row of column names; give its line with --header-line",
+				header.line, strings.Join(header.values, string(o.Delimiter)))
+		}
+		if first = header.line; first > best[0].line {
+			o.Notice(fmt.Sprintf("taking line %d as the header and skipping the lines above it; --header-line overrides this", first))
+		}
+	}
+	o.HeaderLine = first
+	return io.MultiReader(&head, in), nil
+}
+
+func readSample(in io.Reader, delimiter byte, first int64) (sample []sampleRow) {
+	r := rows{scanner: newScanner(in, sampleBytes), delimiter: delimiter}
+	if r.skipTo(first) != nil {
+		return nil
+	}
+	for previous := r.lines; len(sample) < sampleRows && r.next() == nil; previous = r.lines {
+		row := sampleRow{line: r.line, split: len(r.fields) > 1 && r.err == nil, afterGap: r.line > previous+1}
+		for _, f := range r.fields[:width(r.fields)] {
+			row.values = append(row.values, string(bytes.TrimSpace(f)))
+		}
+		sample = append(sample, row)
+	}
+	return sample
+}
+
+func count[T any](all []T, f func(T) bool) (n int) {
+	for _, v := range all {
+		if f(v) {
+			n++
+		}
+	}
+	return n
+}
+
+func isSplit(r sampleRow) bool { return r.split }
+
+// score counts the rows that a delimiter splits. It is 0 for a character that only occurs in
+// some values of a single column.
+func score(sample []sampleRow) int {
+	n, first := count(sample, isSplit), slices.IndexFunc(sample, isSplit)
+	if first > 0 && (n < 2 || 4*n < 3*(len(sample)-first)) {
+		return 0
+	}
+	return n
+}
+
+// findHeader skips title rows. sure is false if the result may be a title or data.
+func findHeader(sample []sampleRow) (header sampleRow, sure bool) {
+	if score(sample) == 0 { // one column: a title looks like any other row
+		gap := len(sample) > 1 && sample[1].afterGap || len(sample) > 2 && sample[2].afterGap
+		return sample[0], !gap && !slices.ContainsFunc(sample[0].values, isData)
+	}
+	for len(sample) > 1 && isTitle(sample[0], sample[1:]) {
+		sample = sample[1:]
+	}
+	header, below := sample[0], sample[1:]
+	wider := func(r sampleRow) bool { return len(r.values) > len(header.values) }
+	if 2*count(below, wider) > len(below) {
+		// Rows such as "Exported:,today" are a title only if an empty row sets them off.
+		i := slices.IndexFunc(below, wider)
+		if !below[i].afterGap {
+			return header, false
+		}
+		header, below = below[i], below[i+1:]
+	}
+	for i := range min(len(below), 3) {
+		if below[i].afterGap && namesData(below[i], below[i+1:]) && !slices.Equal(below[i].values, header.values) {
+			return header, false
+		}
+	}
+	return header, !slices.ContainsFunc(header.values, isData)
+}
+
+// isTitle recognizes a comment, or a single value above a wider table.
+func isTitle(row sampleRow, below []sampleRow) bool {
+	if len(row.values) > 0 && strings.HasPrefix(row.values[0], "# ") {
+		// "# id,name" and "# of items,price" are headers if data follows them.
+		if len(row.values) != len(below[0].values) || namesData(below[0], below[1:]) {
+			return true
+		}
+	}
+	filled := func(r sampleRow) int { return count(r.values, func(v string) bool { return v != "" }) }
+	return filled(row) <= 1 && slices.ContainsFunc(below, func(r sampleRow) bool { return filled(r) > min(len(row.values), 2) })
+}
+
+// namesData reports whether row has only text, above a column that has only data.
+func namesData(row sampleRow, below []sampleRow) bool {
+	if len(below) == 0 || slices.ContainsFunc(row.values, isData) {
+		return false
+	}
+	for i, name := range row.values {
+		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && isData(r.values[i]) }) == len(below) {
+			return true
+		}
+	}
+	return false
+}
+
+// isData recognizes values that are unlikely column names: numbers, dates, URLs and mail addresses.
+func isData(v string) bool {
+	at := strings.IndexByte(v, '@')
+	return numeric.MatchString(v) || strings.Contains(v, "://") || at > 0 && strings.Contains(v[at:], ".")
+}

@@ -1,0 +1,64 @@
+// Package records streams the rows of a CSV or TSV table, or the elements of a JSON array, as
+// compact JSON values. Unlike encoding/csv and encoding/json it bounds the memory of one record and
+// continues after one that is too long. A reader belongs to one goroutine.
+package records
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// ErrTooLong is the class of Record.Err for a record over the limit.
+var ErrTooLong = errors.New("line too long")
+
+// Record is one row or element. Its slices are valid until the next one is read.
+type Record struct {
+	Number    int64  // first line of a row, or position of an element, from 1
+	Sum       uint64 // checksum of the input up to and including this record
+	Data      []byte
+	ID, Queue []byte // see TableOptions
+	Err       error  // the record is unusable, but the next one can be read
+}
+
+// Reader is a source of records.
+type Reader interface {
+	// Next returns io.EOF after the last record. With any other error, only Number is set.
+	Next() (Record, error)
+	// Buffered reports whether Next is unlikely to wait for input.
+	Buffered() bool
+}
+
+// scanner collects up to max bytes of a record.
+type scanner struct {
+	in   *bufio.Reader
+	max  int
+	buf  []byte
+	size int    // of the record, including what buf had no room for
+	sum  uint64 // FNV-1a; state files store it, so what goes into it must not change
+}
+
+func newScanner(r io.Reader, limit int) scanner {
+	return scanner{in: bufio.NewReaderSize(r, 64<<10), max: limit, sum: 14695981039346656037}
+}
+
+// Buffered implements Reader.
+func (s *scanner) Buffered() bool { return s.in.Buffered() > 1024+s.size }
+
+func (s *scanner) mix(v uint64) { s.sum = (s.sum ^ v) * 1099511628211 }
+
+func (s *scanner) reset() { s.buf, s.size = s.buf[:0], 0 }
+
+func (s *scanner) add(c byte) {
+	if s.size++; s.size <= s.max {
+		s.buf = append(s.buf, c)
+	}
+}
+
+func (s *scanner) checkSize() error {
+	if s.size > s.max {
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLong, s.size, s.max)
+	}
+	return nil
+}

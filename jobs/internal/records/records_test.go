@@ -1,0 +1,70 @@
+package records
+
+import (
+	"bytes"
+	"encoding/csv"
+	"encoding/json"
+	"io"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func FuzzReadersAgreeWithTheStandardWriters(f *testing.F) {
+	for _, seed := range []string{"", " a ", "\"\n,\"\"", "\\\"]}\x01é", "T\n\na;b\n1;\"2\" \n", `[1,{"a":2}]`} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, value string) {
+		o := TableOptions{Limit: 20, Windows1252: true, Notice: func(string) {}}
+		for r, err := NewTable(strings.NewReader(value), o); err == nil; {
+			var rec Record
+			rec, err = r.Next()
+			require.True(t, err != nil || rec.Err != nil || json.Valid(rec.Data))
+		}
+		if !utf8.ValidString(value) || strings.Contains(value, "\r") {
+			return
+		}
+		var text bytes.Buffer
+		require.NoError(t, csv.NewWriter(&text).WriteAll([][]string{{"a", "b", "c"}, {value, "1", value}}))
+		o.Limit = 1 << 30
+		table, err := NewTable(iotest.OneByteReader(&text), o)
+		require.NoError(t, err)
+		want := map[string]string{"a": value, "b": "1", "c": value}
+		array, err := json.MarshalIndent([]map[string]string{want}, "", " ")
+		require.NoError(t, err)
+		for _, r := range []Reader{table, NewJSON(bytes.NewReader(array), o.Limit)} {
+			rec, err := r.Next()
+			require.NoError(t, err)
+			var got map[string]string
+			require.NoError(t, json.Unmarshal(rec.Data, &got))
+			require.Equal(t, want, got)
+			_, err = r.Next()
+			require.ErrorIs(t, err, io.EOF)
+		}
+	})
+}
+
+func TestAnOverlongRecordIsSkippedInBoundedMemory(t *testing.T) {
+	long := strings.Repeat(",", 1<<20)
+	table, err := NewTable(strings.NewReader("a\n\""+long+`"`+long+"\nx"), TableOptions{Delimiter: ',', HeaderLine: 1, Limit: 100})
+	require.NoError(t, err)
+	for _, r := range []Reader{table, NewJSON(strings.NewReader(`["`+long+`",{"a":"x"}]`), 100)} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		rec, err := r.Next()
+		runtime.ReadMemStats(&after)
+		require.NoError(t, err)
+		require.ErrorIs(t, rec.Err, ErrTooLong)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(256<<10))
+		rec, err = r.Next()
+		require.NoError(t, err)
+		require.Equal(t, `{"a":"x"}`, string(rec.Data))
+	}
+}

@@ -1,0 +1,144 @@
+package records
+
+import (
+	"bytes"
+	"errors"
+	"io"
+)
+
+var (
+	errUnclosed = errors.New("a quoted field is not closed: the file is truncated or has a stray quote")
+	errQuote    = errors.New(`text after a closing quote: write a quote inside a quoted field as ""`)
+)
+
+// rows splits delimited text as RFC 4180 does, with LF, CRLF or CR as the line end. A quote in the
+// middle of an unquoted field is an ordinary character.
+type rows struct {
+	scanner
+	delimiter byte
+	lines     int64 // line ends consumed
+	afterCR   bool
+
+	// The current row.
+	line   int64
+	fields [][]byte
+	err    error
+}
+
+// readByte returns every line end as LF.
+func (r *rows) readByte() (byte, error) {
+	c, err := r.in.ReadByte()
+	if r.afterCR && c == '\n' {
+		c, err = r.in.ReadByte()
+	}
+	if r.afterCR = c == '\r'; r.afterCR || c == '\n' {
+		r.lines++
+		return '\n', nil
+	}
+	return c, err
+}
+
+// skipTo discards the lines before the given one, whatever quotes they contain.
+func (r *rows) skipTo(line int64) (err error) {
+	for err == nil && r.lines+1 < line {
+		_, err = r.readByte()
+	}
+	return err
+}
+
+// next reads the next row that has a value.
+func (r *rows) next() error {
+	for {
+		r.reset()
+		r.line, r.fields, r.err = r.lines+1, r.fields[:0], nil
+		r.mix(uint64(r.line))
+		var err error
+		for more := true; more; {
+			more, err = r.scanField()
+		}
+		if err != nil && err != io.EOF {
+			return err
+		}
+		if r.size > r.max {
+			r.err = r.checkSize()
+		}
+		if r.err != nil || width(r.fields) > 0 {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// scanField appends one field to the row and reports whether another follows.
+func (r *rows) scanField() (more bool, err error) {
+	const (
+		leading = iota // only spaces so far
+		plain
+		quoted
+		quote  // just after a quote in a quoted field
+		closed // in spaces after the closing quote
+	)
+	start, firstLine, state, end := len(r.buf), r.lines, leading, 0
+	for {
+		c, err := r.readByte()
+		if err == io.EOF && state == quoted {
+			return false, errUnclosed
+		}
+		if err != nil || state != quoted && (c == '\n' || c == r.delimiter) {
+			field := r.buf[start:]
+			if r.size <= r.max {
+				if state >= quote {
+					field = unquote(r.buf[start:end])
+				}
+				r.fields = append(r.fields, field)
+			}
+			if more = err == nil && c == r.delimiter; more {
+				r.size++
+			}
+			r.mix(256)
+			return more, err
+		}
+		r.add(c)
+		r.mix(uint64(c))
+		switch {
+		case state == plain:
+		case state == quoted:
+			if c == '"' {
+				state, end = quote, len(r.buf)-1
+			}
+		case c == '"' && state != closed:
+			state = quoted
+		case c == ' ':
+			if state == quote {
+				state = closed
+			}
+		case r.lines > firstLine:
+			return false, errUnclosed // the field may have swallowed rows
+		default:
+			if state != leading && r.delimiter != '\t' { // many TSV writers never quote
+				r.err = errQuote
+			}
+			state = plain
+		}
+	}
+}
+
+// unquote takes a quoted field without its closing quote.
+func unquote(field []byte) []byte {
+	field = field[bytes.IndexByte(field, '"')+1:]
+	if bytes.IndexByte(field, '"') < 0 {
+		return field
+	}
+	return bytes.ReplaceAll(field, []byte(`""`), []byte(`"`))
+}
+
+// width is the number of fields without the blank ones at the end.
+func width(fields [][]byte) int {
+	n := len(fields)
+	for n > 0 && len(bytes.TrimSpace(fields[n-1])) == 0 {
+		n--
+	}
+	return n
+}

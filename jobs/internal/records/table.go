@@ -1,0 +1,196 @@
+package records
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"unicode/utf8"
+)
+
+var (
+	errRagged   = errors.New("wrong number of fields")
+	errEncoding = errors.New("not valid UTF-8: save the file as UTF-8, or use --encoding windows-1252")
+	errNoID     = errors.New("the id is empty")
+)
+
+// TableOptions describe a table.
+type TableOptions struct {
+	Delimiter   byte         // 0 = detect
+	PreferTab   bool         // a single column is not split at commas
+	HeaderLine  int64        // 0 = detect
+	IDColumn    string       // supplies Record.ID
+	QueueColumn string       // supplies Record.Queue
+	Windows1252 bool         // the text is Windows-1252 instead of UTF-8
+	Limit       int          // bytes of a row
+	Notice      func(string) // receives warnings about skipped rows
+}
+
+type table struct {
+	rows
+	o         TableOptions
+	header    [][]byte // trimmed; may be empty
+	keys      [][]byte // "name":
+	named     int      // columns up to the last one with a name
+	id, queue int      // column, or -1
+	padded    bool     // the header has a space after each delimiter
+	repeated  bool     // a repeated header was reported
+	out       []byte
+}
+
+// NewTable reads up to the header, or returns io.EOF for an empty input. Each later row becomes an
+// object of strings, keyed by column name.
+func NewTable(in io.Reader, o TableOptions) (Reader, error) {
+	given := o.HeaderLine != 0
+	in, err := o.detectLayout(in)
+	if err != nil {
+		return nil, err
+	}
+	t := &table{rows: rows{scanner: newScanner(in, o.Limit), delimiter: o.Delimiter}, o: o}
+	if err = t.skipTo(o.HeaderLine); err == nil {
+		err = t.readHeader()
+	}
+	switch {
+	case err == io.EOF && given:
+		return nil, fmt.Errorf("no header: the input ends before line %d", o.HeaderLine)
+	case err == io.EOF:
+		return nil, err
+	case err != nil:
+		return nil, fmt.Errorf("header in line %d: %w", o.HeaderLine, err)
+	}
+	return t, nil
+}
+
+func (t *table) readHeader() error {
+	if err := t.next(); err != nil {
+		return err
+	}
+	if err := t.decode(); err != nil {
+		return err
+	}
+	t.named = width(t.fields)
+	t.padded = t.named > 1
+	columns := map[string]int{"": -1}
+	for i, field := range t.fields {
+		t.padded = t.padded && (i == 0 || i >= t.named || bytes.HasPrefix(field, []byte(" ")))
+		name := bytes.Clone(columnName(field))
+		if t.header = append(t.header, name); len(name) == 0 {
+			name = fmt.Appendf(nil, "column_%d", i+1)
+		}
+		if _, twice := columns[string(name)]; twice {
+			return fmt.Errorf("the column name %.40q appears twice: rename one", name)
+		}
+		columns[string(name)] = i
+		t.keys = append(t.keys, append(appendString(nil, name), ':'))
+	}
+	for _, name := range []string{t.o.IDColumn, t.o.QueueColumn} {
+		if _, ok := columns[name]; !ok {
+			return fmt.Errorf("no column %q among %.200q", name, bytes.Join(t.header, []byte(", ")))
+		}
+	}
+	t.id, t.queue = columns[t.o.IDColumn], columns[t.o.QueueColumn]
+	return nil
+}
+
+// columnName also drops the BOM that concatenated files have before each header.
+func columnName(field []byte) []byte {
+	return bytes.TrimSpace(bytes.TrimPrefix(field, []byte("\ufeff")))
+}
+
+// Next implements Reader.
+func (t *table) Next() (Record, error) {
+	for {
+		if err := t.next(); err != nil {
+			return Record{Number: t.line}, err
+		}
+		r := Record{Number: t.line, Sum: t.sum, Err: t.decode()}
+		if r.Err != nil {
+			return r, nil
+		}
+		if t.named < 2 || !slices.EqualFunc(t.fields, t.header, func(f, name []byte) bool { return bytes.Equal(columnName(f), name) }) {
+			r.Err = t.convert(&r)
+			return r, nil
+		}
+		if !t.repeated {
+			t.repeated = true
+			t.o.Notice(fmt.Sprintf("line %d repeats the header: such rows are skipped", t.line))
+		}
+	}
+}
+
+func (t *table) convert(r *Record) error {
+	if len(t.fields) < t.named || width(t.fields) > len(t.keys) {
+		return fmt.Errorf("%w: %d, but the header has %d", errRagged, len(t.fields), len(t.keys))
+	}
+	t.out = append(t.out[:0], '{')
+	for i, value := range t.fields[:min(len(t.fields), len(t.keys))] {
+		if t.padded && i > 0 {
+			value = bytes.TrimPrefix(value, []byte(" "))
+		}
+		if i == t.id {
+			r.ID = bytes.TrimSpace(value)
+		}
+		if i == t.queue {
+			r.Queue = bytes.TrimSpace(value)
+		}
+		if len(value) == 0 && len(t.header[i]) == 0 {
+			continue
+		}
+		if len(t.out) > 1 {
+			t.out = append(t.out, ',')
+		}
+		t.out = appendString(append(t.out, t.keys[i]...), value)
+	}
+	if t.id >= 0 && len(r.ID) == 0 {
+		return fmt.Errorf("column %q: %w", t.o.IDColumn, errNoID)
+	}
+	t.out = append(t.out, '}')
+	r.Data = t.out
+	return nil
+}
+
+// windows1252 holds the characters 0x80 to 0x9f. The others equal their code points.
+var windows1252 = []rune("€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ") // never written
+
+// decode converts the current row to UTF-8, or returns why it is unusable.
+func (t *table) decode() error {
+	switch {
+	case t.err != nil || !t.o.Windows1252 && !slices.ContainsFunc(t.fields, func(f []byte) bool { return !utf8.Valid(f) }):
+		return t.err
+	case !t.o.Windows1252:
+		return errEncoding
+	}
+	for i, field := range t.fields {
+		t.fields[i] = nil
+		for _, b := range field {
+			c := rune(b)
+			if b >= 0x80 && b < 0xa0 {
+				c = windows1252[b-0x80]
+			}
+			t.fields[i] = utf8.AppendRune(t.fields[i], c)
+		}
+	}
+	return nil
+}
+
+// appendString appends valid UTF-8 as a JSON string. The spelling must not change: jobd refuses an
+// id that is submitted again with another payload.
+func appendString(dst, s []byte) []byte {
+	dst = append(dst, '"')
+	for _, c := range s {
+		switch {
+		case c == '"' || c == '\\':
+			dst = append(dst, '\\', c)
+		case c == '\n':
+			dst = append(dst, `\n`...)
+		case c == '\t':
+			dst = append(dst, `\t`...)
+		case c < ' ':
+			dst = fmt.Appendf(dst, `\u%04x`, c)
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return append(dst, '"')
+}
