@@ -8,7 +8,7 @@ import (
 // DetectFormat returns the format that FormatAuto selects for an input. Lines longer than maxLine
 // bytes are ignored, as in a run. An input without jobs is FormatNDJSON.
 func DetectFormat(in io.Reader, maxLine int) (Format, error) {
-	for l := newLines(in, maxLine); ; {
+	for l := newLines(newCRLines(in, maxLine), maxLine); ; {
 		line, _, err := l.next()
 		switch text := trim(line); {
 		case errors.Is(err, ErrLineTooLong):

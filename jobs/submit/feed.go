@@ -1,10 +1,10 @@
 package submit
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"io"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/jobs/state"
 )
@@ -45,6 +45,7 @@ type batch struct {
 	buf     []byte
 	upto    int64
 	hash    uint64
+	notices []string
 	foreign error // the input is something else, and nothing of it is to be submitted
 }
 
@@ -57,6 +58,7 @@ type feed struct {
 	items, bytes int  // of a batch
 	whole        bool // a batch goes out when it is full and not before: the input is a file
 	begun        bool // there was a line that is not blank
+	warnedCR     bool
 	out          chan *batch
 	free         chan *batch
 	stop         chan struct{}
@@ -66,19 +68,18 @@ func startFeed(in io.Reader, o Options, landed *state.Set) *feed {
 	f := &feed{past: o.Past, landed: landed, items: batchItems, bytes: batchBytes, out: make(chan *batch), free: make(chan *batch, 2), stop: make(chan struct{})}
 	f.free <- new(batch)
 	f.free <- new(batch)
-	l := newLines(in, o.MaxLine)
+	l := newSource(in, o, o.Journal != nil)
 	if o.Journal != nil {
 		f.items, f.bytes, f.whole = syncedItems, syncedBytes, true
 		if o.Rate > 0 { // no more than a tenth of a second ahead
 			f.items = max(1, min(f.items, int(o.Rate/10)))
 		}
-		l.sum = xxhash.New()
 	}
 	go f.run(l, newParser(o), o.FromLine)
 	return f
 }
 
-func (f *feed) run(l *lines, p *parser, from int64) {
+func (f *feed) run(l *source, p *parser, from int64) {
 	defer close(f.out)
 	for {
 		var b *batch
@@ -95,9 +96,8 @@ func (f *feed) run(l *lines, p *parser, from int64) {
 				break
 			}
 		}
-		if b.upto = l.n; l.sum != nil {
-			b.hash = l.sum.Sum64()
-		}
+		b.upto, b.hash = l.n, l.sum
+		b.notices, l.notices = l.notices, nil
 		select {
 		case f.out <- b:
 		case <-f.stop:
@@ -110,36 +110,40 @@ func (f *feed) run(l *lines, p *parser, from int64) {
 }
 
 // read adds the next line to b, if it is a job or corrupt. false: the input has ended.
-func (f *feed) read(b *batch, l *lines, p *parser, from int64) bool {
-	line, number, err := l.next()
-	tooLong := errors.Is(err, ErrLineTooLong)
+func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
+	r, err := l.next()
+	number := r.Number
 	switch {
 	case errors.Is(err, io.EOF):
-		b.items = append(b.items, item{job: Job{Line: number}, last: true})
+		b.items = append(b.items, item{job: Job{Line: l.n}, last: true})
 		return false
-	case err != nil && !tooLong:
+	case errors.Is(err, ErrNoJobs):
+		b.foreign = err
+		return false
+	case err != nil:
 		b.items = append(b.items, item{job: Job{Line: number}, err: err, last: true})
 		return false
 	case number < from && p.format != FormatAuto: // a skipped line still selects the format
 		return true
 	}
-	job, ok := Job{}, true
-	if !tooLong {
-		job, ok, err = p.parse(line, number)
-	}
+	job, ok, err := p.record(r)
 	if !ok || number < from {
 		return true
 	}
 	f.begun = f.begun || number <= f.past.Sent // an earlier run has accepted this input
 	if !f.begun {
 		f.begun = true
-		if b.foreign = foreign(line, !tooLong, p.format); b.foreign != nil {
+		if b.foreign = p.checkFirst(r); b.foreign != nil {
 			return false
 		}
 	}
 	if err != nil {
 		b.items = append(b.items, item{job: Job{Line: number}, err: err})
 		return true
+	}
+	if !job.JSON && !f.warnedCR && bytes.IndexByte(job.Payload, '\r') >= 0 {
+		f.warnedCR = true
+		l.notice(fmt.Sprintf("line %d contains a carriage return (CR), which stays in the payload; if it should end a line, convert the file to LF", number))
 	}
 	job.ID, job.Queue, job.Payload = b.keep(job.ID), b.keep(job.Queue), b.keep(job.Payload)
 	b.items = append(b.items, item{job: job, was: f.before(number)})

@@ -41,22 +41,22 @@ func foreign(line []byte, whole bool, f Format) error {
 	case f != FormatNDJSON:
 		return nil
 	case arrayStart.Match(text):
-		return fmt.Errorf("%w: it is a JSON array; want one object per line (jq -c '.[]' makes them)", ErrNoJobs)
+		return fmt.Errorf("%w: it is a JSON array; want one object per line (jq -c '.[]' makes them), or --format json", ErrNoJobs)
 	case !bytes.HasPrefix(text, []byte("{")):
 		return fmt.Errorf("%w: its first line is no JSON object but %.40q; want NDJSON, or --format lines, which makes "+
-			"each line the payload of a job", ErrNoJobs, text)
+			"each line the payload of a job, or --format csv for a table", ErrNoJobs, text)
 	case !whole:
 		return nil
 	}
 	var fields map[string]json.RawMessage
 	err := json.NewDecoder(bytes.NewReader(text)).Decode(&fields)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: its first JSON object goes on behind the line; want each whole on one line (jq -c . makes that)",
+		return fmt.Errorf("%w: its first JSON object goes on behind the line; want each whole on one line (jq -c . makes that), or --format json",
 			ErrNoJobs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if fields["payload"] == nil && arrayStart.Match(fields[name]) {
-			return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (jq -c '.[%q][]' makes them)",
+			return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (jq -c '.[%q][]' makes them), or --raw to submit whole objects",
 				ErrNoJobs, name, name)
 		}
 	}

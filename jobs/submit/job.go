@@ -1,5 +1,5 @@
 // Package submit reads jobs from a file, paces them, hands each to a Target and keeps the account of what
-// became of them. It knows lines, NDJSON and arithmetic; it does not know which server the jobs go to, how
+// became of them. It knows input formats and arithmetic; it does not know which server the jobs go to, how
 // they are encoded, or whether they may be sent again: that is the Target's. Memory is bounded by the window
 // and the longest line, whatever the size of the input (Ledger is the stated exception).
 package submit
@@ -13,12 +13,14 @@ import (
 // Job is one unit of work as read from the input. The byte slices belong to the reader and are valid during
 // Target.Submit only.
 type Job struct {
-	Line    int64  // line of the input, from 1
+	Line    int64  // line of the input, or position in a JSON array, from 1
 	ID      []byte // given, or made of Options.IDPrefix and the line
 	Queue   []byte // given, or Options.Queue
 	Payload []byte // the line, or the raw JSON text of the field payload; not validated as UTF-8
 	Own     bool   // ID was given
 	JSON    bool   // Payload is JSON text
+
+	Schedule *Schedule // nil if the job has none; see Options.Scheduling
 }
 
 // Ticket stands for one accepted job until it is settled. Tickets are recycled: a Target must not touch one

@@ -8,10 +8,12 @@ import (
 	"io"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
 // ErrLineTooLong is a line over Options.MaxLine. The line is skipped whole; the next one is read as usual.
-var ErrLineTooLong = errors.New("line too long")
+var ErrLineTooLong = records.ErrTooLong
 
 // lines splits a stream at LF or CRLF. A byte order mark at the very start is dropped, a last line without a
 // line end counts, and bytes are passed on as they are. It holds at most one line of max bytes.

@@ -17,8 +17,8 @@ var (
 	errNoObject     = errors.New("not an object")
 	errIncomplete   = errors.New("the JSON object is not complete: want a whole one on the line")
 	errMore         = errors.New("want nothing after the object")
-	errNoPayload    = errors.New(`no field "payload" (--format lines submits lines as they are)`)
-	errUnknownField = errors.New("unknown field, want id, queue and payload, spelled so")
+	errNoPayload    = errors.New(`no field "payload" (--raw submits whole JSON values, --format lines any lines)`)
+	errUnknownField = errors.New("unknown field, want id, queue and payload, or for jobd also priority, due, tries, backoff_ms and timeout_ms (--raw submits the whole object as the payload)")
 	errTwice        = errors.New("is there twice")
 	errID           = errors.New("want a string or a whole number, without fraction or exponent")
 	errQueue        = errors.New("want a string")
@@ -47,11 +47,12 @@ func looseObject(text []byte, job *Job) error {
 	if len(queue) > 0 {
 		job.Queue = queue
 	}
-	return nil
+	job.Schedule, err = o.schedule()
+	return err
 }
 
 // object is the fields of a job as they are spelled; nil: not there.
-type object struct{ id, queue, payload json.RawMessage }
+type object struct{ id, queue, payload, priority, due, tries, backoff, timeout json.RawMessage }
 
 func (o *object) field(name string) *json.RawMessage {
 	switch name {
@@ -61,6 +62,16 @@ func (o *object) field(name string) *json.RawMessage {
 		return &o.queue
 	case "payload":
 		return &o.payload
+	case "priority":
+		return &o.priority
+	case "due":
+		return &o.due
+	case "tries":
+		return &o.tries
+	case "backoff_ms":
+		return &o.backoff
+	case "timeout_ms":
+		return &o.timeout
 	}
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
 // Format says how a line becomes a job.
@@ -14,7 +16,18 @@ const (
 	FormatLines  Format = iota // the line is the payload
 	FormatNDJSON               // an object with payload (any JSON), id (string or whole number) and queue (string)
 	FormatAuto                 // NDJSON if the first non-blank line starts with {, otherwise lines
+	FormatCSV                  // a table with a header; each row becomes a JSON object of strings
+	FormatTSV                  // the same, preferring tab as the delimiter
+	FormatJSON                 // an array or sequence of the objects of FormatNDJSON, in any layout
 )
+
+// Unit names what Job.Line counts in this format, for messages.
+func (f Format) Unit() string {
+	if f == FormatJSON {
+		return "element"
+	}
+	return "line"
+}
 
 // ParseFormat reads the name of a format.
 func ParseFormat(s string) (Format, error) {
@@ -25,8 +38,14 @@ func ParseFormat(s string) (Format, error) {
 		return FormatLines, nil
 	case "auto":
 		return FormatAuto, nil
+	case "csv":
+		return FormatCSV, nil
+	case "tsv":
+		return FormatTSV, nil
+	case "json":
+		return FormatJSON, nil
 	}
-	return 0, fmt.Errorf("format %q: want auto, ndjson or lines", s)
+	return 0, fmt.Errorf("format %q: want auto, ndjson, lines, csv, tsv or json", s)
 }
 
 // parser makes jobs of lines. The slices of a job point into the line or into the parser: they are valid until
@@ -36,10 +55,27 @@ type parser struct {
 	prefix string // of generated ids
 	queue  []byte
 	id     []byte // scratch
+
+	raw, scheduling bool
 }
 
 func newParser(o Options) *parser {
-	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue)}
+	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue), raw: o.Raw, scheduling: o.Scheduling}
+}
+
+// record is parse for a record of any format.
+func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
+	if r.Err != nil {
+		return Job{}, true, r.Err
+	}
+	job, ok, err = p.parse(r.Data, r.Number)
+	if len(r.ID) > 0 {
+		job.ID, job.Own = r.ID, true
+	}
+	if len(r.Queue) > 0 {
+		job.Queue = r.Queue
+	}
+	return job, ok, err
 }
 
 // parse returns the job of one line. ok is false for a blank line, which is no job.
@@ -52,20 +88,39 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 		p.format = detect(text)
 	}
 	job = Job{Line: number, Queue: p.queue, Payload: line}
-	if p.format == FormatNDJSON {
-		if !plainObject(text, &job) {
-			if err := looseObject(text, &job); err != nil {
-				return Job{}, true, err
-			}
+	switch {
+	case p.format != FormatNDJSON && p.format != FormatJSON:
+	case p.raw:
+		if job.Payload = text; !json.Valid(text) {
+			err = errNotJSON
 		}
+	case !plainObject(text, &job):
+		err = looseObject(text, &job)
 	}
-	job.Own, job.JSON = len(job.ID) > 0, p.format == FormatNDJSON
+	if job.Schedule != nil && !p.scheduling {
+		err = errNeedsJobd
+	}
+	if err != nil {
+		return Job{}, true, err
+	}
+	job.Own, job.JSON = len(job.ID) > 0, p.format != FormatLines
 	if !job.Own {
 		p.id = append(p.id[:0], p.prefix...)
 		p.id = strconv.AppendInt(p.id, number, 10)
 		job.ID = p.id
 	}
 	return job, true, nil
+}
+
+// checkFirst refuses an input whose first record shows that it has another format.
+func (p *parser) checkFirst(r records.Record) error {
+	switch {
+	case p.raw && json.Valid(r.Data):
+		return nil
+	case p.format == FormatJSON && bytes.HasPrefix(r.Data, []byte("{")):
+		return foreign(r.Data, true, FormatNDJSON)
+	}
+	return foreign(r.Data, r.Err == nil, p.format)
 }
 
 // mark is the byte order mark of UTF-8. Files that were put together have one in the middle.

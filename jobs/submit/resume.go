@@ -7,8 +7,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/jobs/state"
 )
@@ -25,21 +23,24 @@ var errInDoubt = errors.New("an earlier run may have sent it, and ended before t
 
 // CheckInput reads as much of in as earlier runs have dealt with and compares it with what they saw. It returns
 // ErrOtherInput, wrapped, when it is something else. Lines behind those may have changed or come to be.
-func CheckInput(in io.Reader, past *state.Past) error {
-	l := newLines(in, 0) // the lines themselves do not matter, so none is kept
-	l.sum = xxhash.New()
+// It assumes a line format; see [Options.CheckInput] for the others.
+func CheckInput(in io.Reader, past *state.Past) error { return Options{}.CheckInput(in, past) }
+
+// CheckInput is like the function [CheckInput] for an input that is read with these options.
+func (o Options) CheckInput(in io.Reader, past *state.Past) error {
+	l := newSource(in, o.withDefaults(), true)
 	for l.n < past.Sent {
-		switch _, _, err := l.next(); {
-		case err == nil, errors.Is(err, ErrLineTooLong):
+		switch _, err := l.next(); {
+		case err == nil:
 		case errors.Is(err, io.EOF):
 			return fmt.Errorf("%w: it has %d lines, and %d were dealt with", ErrOtherInput, l.n, past.Sent)
 		default:
 			return fmt.Errorf("line %d: %w", l.n+1, err)
 		}
 	}
-	if past.Sent > 0 && l.sum.Sum64() != past.Hash {
+	if past.Sent > 0 && l.sum != past.Hash {
 		return fmt.Errorf("%w: its first %d lines have hash %016x, those that were dealt with have %016x",
-			ErrOtherInput, past.Sent, l.sum.Sum64(), past.Hash)
+			ErrOtherInput, past.Sent, l.sum, past.Hash)
 	}
 	return nil
 }
@@ -49,19 +50,17 @@ func CheckInput(in io.Reader, past *state.Past) error {
 func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
 	o = o.withDefaults()
 	return func(yield func(Job, error) bool) {
-		l, p := newLines(in, o.MaxLine), newParser(o)
+		l, p := newSource(in, o, false), newParser(o)
 		for l.n < o.Past.Sent {
-			line, number, err := l.next()
+			r, err := l.next()
 			switch {
-			case errors.Is(err, ErrLineTooLong):
-				continue
 			case errors.Is(err, io.EOF):
 				return // CheckInput reports an input that is too short
 			case err != nil:
 				yield(Job{}, err)
 				return
 			}
-			if job, ok, err := p.parse(line, number); ok && err == nil && !yield(job, nil) {
+			if job, ok, err := p.record(r); ok && err == nil && !yield(job, nil) {
 				return
 			}
 		}

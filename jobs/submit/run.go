@@ -106,6 +106,9 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 			if !ok {
 				return nil
 			}
+			for _, text := range b.notices {
+				r.o.Notice(text)
+			}
 			if b.foreign != nil {
 				return b.foreign
 			}
@@ -134,7 +137,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	switch {
 	case it.last:
 		if it.err != nil {
-			return fmt.Errorf("line %d: %w", it.job.Line, it.err)
+			return fmt.Errorf("%s %d: %w", r.o.Format.Unit(), it.job.Line, it.err)
 		}
 		r.desk.line.Store(it.job.Line)
 		return nil

@@ -82,6 +82,9 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	}
 	s.ticket, s.done = ticket, done
 	s.Submission = jobs.Submission{Job: wire.Job{ID: string(job.ID), Queue: string(job.Queue), Payload: job.Payload}}
+	if o := job.Schedule; o != nil {
+		s.Priority, s.Due, s.Tries, s.Backoff, s.Timeout = o.Priority, o.Due, o.Tries, o.Backoff, o.Timeout
+	}
 	if !ticket.Traits.Once {
 		s.ID = t.run + strconv.FormatInt(job.Line, 10)
 	}

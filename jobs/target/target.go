@@ -187,6 +187,16 @@ func NeedJSON(specs []string) bool {
 	return false
 }
 
+// CanSchedule reports whether all the targets support submit.Job.Schedule.
+func CanSchedule(specs []string) bool {
+	for _, text := range specs {
+		if s, _, _ := parseSpec(text); s.scheme != "jobd" && s.scheme != "embedded" {
+			return false
+		}
+	}
+	return true
+}
+
 // Redact returns spec with its passwords hidden, for showing.
 func Redact(spec string) string {
 	u, err := url.Parse(spec)

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
@@ -12,12 +10,15 @@ import (
 // New state files store the detected format. One that stores "auto" was written when that was the
 // default, so it also resumes without --format, and its jobs were spread by the legacy hash.
 func (w *work) resolveFormat(past *state.Past) error {
+	if past.Origin.Settings["format"] == "ndjson" && !w.formatGiven { // whatever the file is named
+		w.options.Format, w.settings["format"] = submit.FormatNDJSON, "ndjson"
+	}
 	legacy := past.Origin.Settings["format"] == "auto"
 	auto := w.options.Format == submit.FormatAuto
 	if !legacy && !auto {
 		return nil
 	}
-	f, err := os.Open(w.input)
+	f, err := w.reopen()
 	if err != nil {
 		return err
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -32,11 +30,17 @@ func (w *work) openState() (*state.Journal, error) {
 
 // checkInput compares the input with what earlier runs have seen of it.
 func (w *work) checkInput(past *state.Past) error {
-	f, err := os.Open(w.input)
+	f, err := w.reopen()
 	if err != nil {
 		return err
 	}
-	err = submit.CheckInput(f, past)
+	err = w.options.CheckInput(f, past)
+	if errors.Is(err, submit.ErrOtherInput) && !w.options.KeepCR {
+		// The state may come from a version that never split lines at CR.
+		if w.options.KeepCR = true; w.checkInput(past) == nil {
+			err = nil
+		}
+	}
 	if errors.Is(err, submit.ErrOtherInput) {
 		err = fmt.Errorf("%s belongs to another input than %s, or lines that were already read have changed "+
 			"(leave those as they were: corrected lines go into a file of their own): %w", w.resume, w.input, err)
@@ -67,8 +71,7 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	if err := w.detectHash(ctx, t); err != nil {
 		return fmt.Errorf("looking up the ids of earlier runs: %w", err)
 	}
-	input := func() (io.ReadCloser, error) { return os.Open(w.input) }
-	doubts, err := submit.FindDoubts(input, w.options, t)
+	doubts, err := submit.FindDoubts(w.reopen, w.options, t)
 	if err != nil || doubts.Count() == 0 {
 		return err
 	}
@@ -90,7 +93,7 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 
 // detectHash keeps each job on the target that earlier runs chose for it.
 func (w *work) detectHash(ctx context.Context, t target.Target) error {
-	f, err := os.Open(w.input)
+	f, err := w.reopen()
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	if err != nil {
 		return p, err
 	}
-	a, err := r.Run(ctx, in, t)
+	a, err := r.Run(ctx, submit.Decode(in), t)
 	p = planned{
 		Jobs: a.Answered, Once: a.Once, InDoubt: a.Maybe, Earlier: a.Earlier, Corrupt: a.Corrupt, Told: a.Told, Lines: a.Lines,
 		Payload: payload.Load(), Exit: exitDone,

@@ -23,6 +23,7 @@ type submitFlags struct {
 	queue    string
 	strict   bool
 	dryRun   bool
+	input    inputFlags
 }
 
 func submitCommand(s std, code *int) *cobra.Command {
@@ -46,7 +47,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	}
 	w.add(c, false)
 	fs := c.Flags()
-	fs.StringVar(&f.format, "format", "ndjson", "ndjson, lines (each line is a payload) or auto (ndjson if the first non-blank line starts with {)")
+	fs.StringVar(&f.format, "format", "ndjson", "ndjson, json, csv, tsv, lines, or auto (ndjson or lines); the extensions .json, .csv and .tsv select their format")
 	fs.IntVar(&f.maxLine, "max-line", 1<<20, "longest line in `BYTES`; a longer one is corrupt")
 	fs.Int64Var(&f.fromLine, "from-line", 1, "skip the lines before `N`, which an earlier run dealt with")
 	fs.StringVar(&f.queue, "queue", "default", "queue of jobs that name none")
@@ -58,7 +59,8 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs that a killed run may have submitted, that no id protects and that are not found in the target: list (as maybe, unsent) or resend (some may be there twice)")
 	fs.BoolVar(&w.failover, "failover", false, "the targets, all of beanstalkd, have the same workers: jobs go to the first, and to the next one where that one drains, has no memory or stays away for --max-outage")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "read and check everything, connect to nothing, and say what would be sent")
-	w.soften(c, "max-line", "from-line")
+	f.input.add(c)
+	w.soften(c, "max-line", "from-line", "header-line")
 	return c
 }
 
@@ -68,9 +70,18 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	w.target, w.options = to, w.submitOptions()
 	o := &w.options
+	if len(args) > 0 && args[0] != "-" {
+		w.input = args[0]
+	}
+	o.Scheduling, o.Notice = target.CanSchedule(w.to), func(text string) { w.say("%s", text) }
 	w.formatGiven = c.Flags().Changed("format")
+	if named := w.formatByName(); !w.formatGiven {
+		f.format = named
+	} else if f.format == "auto" && named != "ndjson" {
+		w.say("--format auto reads this file line by line; omit the option to read it as %s", named)
+	}
 	if o.Format, err = submit.ParseFormat(f.format); err != nil {
-		bad("--format is %q: want ndjson or lines, or auto", f.format)
+		bad("--format is %q: want ndjson or lines, or auto, csv, tsv or json", f.format)
 	}
 	if o.Format == submit.FormatLines && target.NeedJSON(w.to) {
 		bad("--format is lines: want ndjson, for a target with body=job")
@@ -98,9 +109,6 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if w.in, name, w.bytes, err = open(w.std.in, args); err != nil {
 		faults = append(faults, err)
 	}
-	if len(args) > 0 && args[0] != "-" {
-		w.input = args[0]
-	}
 	if w.resume != "" {
 		faults = append(faults, w.resumable(c)...)
 	}
@@ -110,7 +118,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if w.ids == "always" {
 		w.settings["name"] = name // the ids are made of it
 	}
-	err = errors.Join(faults...)
+	err = errors.Join(append(faults, f.input.apply(w)...)...)
 	if err == nil && len(args) == 0 && isDevice(w.in) {
 		w.say("reading jobs from standard input")
 	}

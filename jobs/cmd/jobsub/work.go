@@ -114,7 +114,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 
 	end.began = true
 	bar := newProgress(w, r, in)
-	end.account, end.err = r.Run(ctx, in, t)
+	end.account, end.err = r.Run(ctx, submit.Decode(in), t)
 	bar.stop()
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
 	end.parts, end.accounts, end.reasons = t.Parts(), r.Parts(), r.Reasons()
@@ -143,7 +143,7 @@ func (w *work) corrupt(line int64, err error) {
 	w.corrupted[reason]++
 	switch n := w.corrupted[reason]; {
 	case n <= mostTold:
-		w.say("line %d: %v", line, err)
+		w.say("%s %d: %v", w.options.Format.Unit(), line, err)
 	case n == mostTold+1:
 		w.say("further lines of this kind are only counted (%v)", reason)
 	}

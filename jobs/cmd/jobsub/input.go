@@ -1,0 +1,106 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// inputFlags are the options for tables and plain JSON records.
+type inputFlags struct {
+	table               submit.Table
+	delimiter, encoding string
+	raw                 bool
+}
+
+func (f *inputFlags) add(c *cobra.Command) {
+	fs := c.Flags()
+	fs.StringVar(&f.delimiter, "delimiter", "", "field separator of a table: one ASCII `CHARACTER`, or tab; detected by default")
+	fs.Int64Var(&f.table.HeaderLine, "header-line", 0, "line `N` of a table has the column names; detected by default")
+	fs.StringVar(&f.table.IDColumn, "id-column", "", "take job ids from the table column `NAME`")
+	fs.StringVar(&f.table.QueueColumn, "queue-column", "", "take queue names from the table column `NAME`")
+	fs.StringVar(&f.encoding, "encoding", "utf-8", "encoding of a table without a byte order mark: utf-8 or windows-1252")
+	fs.BoolVar(&f.raw, "raw", false, "each JSON value is a payload, not a job object")
+}
+
+// apply validates the flags and copies them to w, whose format is already chosen.
+func (f *inputFlags) apply(w *work) (faults []error) {
+	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
+	switch d := f.delimiter; {
+	case d == "tab" || d == `\t`:
+		f.table.Delimiter = '\t'
+	case len(d) == 1 && !strings.ContainsAny(d, "\"\r\n"):
+		f.table.Delimiter = d[0]
+	case d != "":
+		bad("--delimiter is %q: want tab, or one ASCII character other than a quote or line end", d)
+	}
+	switch strings.ToLower(f.encoding) {
+	case "utf-8", "utf8":
+	case "windows-1252", "cp1252", "latin1", "latin-1", "iso-8859-1":
+		f.table.Windows1252 = true
+	default:
+		bad("--encoding is %q: want utf-8 or windows-1252; convert others with iconv", f.encoding)
+	}
+	if f.table.HeaderLine < 0 {
+		bad("--header-line is %d: want at least 1", f.table.HeaderLine)
+	}
+	o := &w.options
+	if f.table != (submit.Table{}) && o.Format != submit.FormatCSV && o.Format != submit.FormatTSV {
+		bad("--delimiter, --header-line, --id-column, --queue-column and --encoding need --format csv or tsv")
+	}
+	o.Table, o.Raw = f.table, f.raw
+	// The checksum of the input covers the delimiter and the header line.
+	if f.raw {
+		w.settings["raw"] = "true"
+	}
+	for name, column := range map[string]string{"id-column": f.table.IDColumn, "queue-column": f.table.QueueColumn} {
+		if column != "" {
+			w.settings[name] = column
+		}
+	}
+	return faults
+}
+
+// reopen reads the input file from its start.
+func (w *work) reopen() (io.ReadCloser, error) {
+	f, err := os.Open(w.input)
+	if err != nil {
+		return nil, err
+	}
+	return submit.Decode(f), nil
+}
+
+// formatByName returns the format to use without --format. A file that starts like NDJSON is NDJSON
+// whatever its extension.
+func (w *work) formatByName() string {
+	ext := filepath.Ext(strings.TrimSuffix(strings.ToLower(w.input), ".gz"))
+	if ext != ".csv" && ext != ".tsv" && ext != ".json" || !isFile(w.input) {
+		return "ndjson"
+	}
+	in, err := w.reopen()
+	if err != nil {
+		return "ndjson" // the run reports it
+	}
+	defer in.Close()
+	head, _ := bufio.NewReaderSize(in, 64<<10).Peek(64 << 10)
+	head = bytes.TrimLeft(head, "\ufeff \t\r\n")
+	switch end := bytes.IndexAny(head, "\r\n"); {
+	case bytes.HasPrefix(head, []byte("{")):
+		if end < 0 || !errors.Is(json.NewDecoder(bytes.NewReader(head[:end])).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF) {
+			return "ndjson"
+		}
+	case ext == ".json" && !bytes.HasPrefix(head, []byte("[")):
+		return "ndjson"
+	}
+	return ext[1:]
+}

@@ -1,0 +1,106 @@
+package submit
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
+)
+
+// Decode decompresses gzip data and converts UTF-16 with a byte order mark to UTF-8. Other input
+// passes through. Nothing is read before the first Read, and Close closes in.
+func Decode(in io.ReadCloser) io.ReadCloser {
+	return struct {
+		io.Reader
+		io.Closer
+	}{textfile.NewReader(&gunzip{in: bufio.NewReader(in)}), in}
+}
+
+// gunzip decompresses its input if that is gzip data. Errors are sticky.
+type gunzip struct {
+	in     *bufio.Reader
+	out    io.Reader
+	packed bool
+	err    error
+}
+
+func (g *gunzip) Read(p []byte) (n int, err error) {
+	if g.out == nil {
+		g.out = g.in
+		head, err := g.in.Peek(2)
+		if g.packed = string(head) == "\x1f\x8b"; g.packed {
+			g.out, g.err = gzip.NewReader(g.in)
+		} else if err != io.EOF || len(head) == 0 {
+			g.err = err
+		}
+	}
+	if g.err == nil {
+		n, g.err = g.out.Read(p)
+	}
+	switch {
+	case !g.packed || g.err == nil || g.err == io.EOF:
+		return n, g.err
+	case errors.Is(g.err, io.ErrUnexpectedEOF):
+		return n, fmt.Errorf("the gzip data is truncated: %w", g.err)
+	}
+	return n, fmt.Errorf("the gzip data is damaged: %w", g.err)
+}
+
+// crLines converts CR line ends to LF if the first limit bytes contain a CR and no LF. In any other
+// input a lone CR is data.
+type crLines struct {
+	in               io.Reader
+	limit            int
+	head             []byte // read ahead
+	err              error  // follows head
+	started, convert bool
+	afterCR          bool
+}
+
+func newCRLines(in io.Reader, maxLine int) *crLines {
+	return &crLines{in: in, limit: max(maxLine+2, 64<<10)}
+}
+
+func (c *crLines) detect(scratch []byte) {
+	c.started = true
+	for c.err == nil && len(c.head) < c.limit {
+		var n int
+		n, c.err = c.in.Read(scratch[:min(len(scratch), c.limit-len(c.head))])
+		if c.head = append(c.head, scratch[:n]...); bytes.IndexByte(scratch[:n], '\n') >= 0 {
+			return
+		}
+	}
+	c.convert = bytes.IndexByte(bytes.TrimSuffix(c.head, []byte("\r")), '\r') >= 0
+}
+
+func (c *crLines) Read(p []byte) (n int, err error) {
+	if !c.started && len(p) > 0 {
+		c.detect(p)
+	}
+	switch {
+	case len(c.head) > 0:
+		n = copy(p, c.head)
+		c.head = c.head[n:]
+	case c.err != nil:
+		return 0, c.err
+	default:
+		n, err = c.in.Read(p)
+	}
+	if !c.convert {
+		return n, err
+	}
+	out := p[:0]
+	for _, b := range p[:n] {
+		if b == '\r' {
+			out = append(out, '\n')
+		} else if b != '\n' || !c.afterCR {
+			out = append(out, b)
+		}
+		c.afterCR = b == '\r'
+	}
+	return len(out), err
+}

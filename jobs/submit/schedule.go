@@ -1,0 +1,50 @@
+package submit
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Schedule holds the optional fields of a job that only jobd supports. They mean the same as in
+// [wire.Job], and have the names of jobd's HTTP API in the input.
+type Schedule struct {
+	Priority int
+	Due      time.Time
+	Tries    int
+	Backoff  time.Duration
+	Timeout  time.Duration
+}
+
+var (
+	errNeedsJobd = errors.New("only jobd targets support priority, due, tries, backoff_ms and timeout_ms")
+	errNumber    = errors.New("want a whole number")
+	errDue       = errors.New(`want an RFC 3339 time with a zone, from 1970 on, such as "2030-01-31T09:00:00Z"`)
+)
+
+// schedule returns nil if the object has no scheduling field.
+func (o *object) schedule() (_ *Schedule, err error) {
+	if len(o.priority)+len(o.due)+len(o.tries)+len(o.backoff)+len(o.timeout) == 0 {
+		return nil, nil
+	}
+	number := func(name string, least, most int64) (n int64) {
+		if raw := *o.field(name); raw != nil && (json.Unmarshal(raw, &n) != nil || n < least || n > most) {
+			err = cmp.Or(err, fmt.Errorf("%s %.40s: %w from %d to %d", name, raw, errNumber, least, most))
+		}
+		return n
+	}
+	s := &Schedule{
+		Priority: int(number("priority", -1000, 1000)),
+		Tries:    int(number("tries", 0, wire.MaxTries)),
+		Backoff:  time.Duration(number("backoff_ms", 0, wire.MaxBackoff.Milliseconds())) * time.Millisecond,
+		Timeout:  time.Duration(number("timeout_ms", 0, wire.MaxTimeout.Milliseconds())) * time.Millisecond,
+	}
+	if o.due != nil && (json.Unmarshal(o.due, &s.Due) != nil || wire.Millis(s.Due) < 0) {
+		return nil, fmt.Errorf("due %.40s: %w", o.due, errDue)
+	}
+	return s, err
+}

@@ -1,0 +1,104 @@
+package submit
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/jobs/internal/records"
+)
+
+// Table configures FormatCSV and FormatTSV.
+type Table struct {
+	Delimiter   byte   // default: detected among comma, semicolon, tab and |
+	HeaderLine  int64  // line of the column names, from 1; default: detected
+	IDColumn    string // supplies the ids of the jobs; default none
+	QueueColumn string // supplies their queues; default none
+	Windows1252 bool   // the text is Windows-1252 instead of UTF-8
+}
+
+// source splits an input of any format into numbered records: lines, rows or array elements.
+type source struct {
+	o       Options
+	in      io.Reader
+	lines   *lines         // for the line formats
+	records records.Reader // for the others; opened by the first next
+	n       int64          // number of the last record
+	sum     uint64         // checksum of the input up to there
+	notices []string
+}
+
+// newSource does not read. Lines are only checksummed on request.
+func newSource(in io.Reader, o Options, checksum bool) *source {
+	s := &source{o: o, in: in}
+	if o.Format <= FormatAuto {
+		if !o.KeepCR {
+			in = newCRLines(in, o.MaxLine)
+		}
+		if s.lines = newLines(in, o.MaxLine); checksum {
+			s.lines.sum = xxhash.New()
+		}
+	}
+	return s
+}
+
+// next returns a record, or the error that ends the input. An error leaves n and sum unchanged, so
+// a truncated file can be resumed with a complete copy.
+func (s *source) next() (r records.Record, err error) {
+	if s.lines != nil {
+		if r.Data, r.Number, err = s.lines.next(); errors.Is(err, ErrLineTooLong) {
+			r.Err, err = err, nil
+		}
+		if s.lines.sum != nil {
+			r.Sum = s.lines.sum.Sum64()
+		}
+	} else if err = s.open(); err == nil {
+		r, err = s.records.Next()
+	}
+	if err == nil {
+		s.n, s.sum = r.Number, r.Sum
+	}
+	return r, err
+}
+
+func (s *source) open() (err error) {
+	if s.records != nil {
+		return nil
+	}
+	in := bufio.NewReader(s.in)
+	head, err := in.Peek(6)
+	if err != nil && err != io.EOF {
+		return fmt.Errorf("%w: %w", ErrNoJobs, err)
+	}
+	if err := foreign(head, false, FormatLines); err != nil {
+		return err
+	}
+	(&lines{r: in}).dropBOM()
+	if s.o.Format == FormatJSON {
+		s.records = records.NewJSON(in, s.o.MaxLine)
+		return nil
+	}
+	t := s.o.Table
+	s.records, err = records.NewTable(in, records.TableOptions{
+		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine,
+		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, Windows1252: t.Windows1252,
+		Limit: s.o.MaxLine, Notice: s.notice,
+	})
+	if err != nil && err != io.EOF {
+		return fmt.Errorf("%w: %w", ErrNoJobs, err)
+	}
+	return err
+}
+
+func (s *source) notice(text string) { s.notices = append(s.notices, text) }
+
+// buffered reports whether next is unlikely to wait for input.
+func (s *source) buffered() bool {
+	if s.lines != nil {
+		return s.lines.buffered()
+	}
+	return s.records != nil && s.records.Buffered()
+}
