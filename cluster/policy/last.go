@@ -28,7 +28,7 @@ func LoadLast(file string) (name string, err error) {
 		return "", err
 	}
 	var l last
-	d := json.NewDecoder(bytes.NewReader(b))
+	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(b, []byte("\ufeff"))))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&l); err != nil || l.Last == "" || d.More() {
 		return "", fmt.Errorf("%s is %w: it holds %.60q, want {\"last\":\"NAME\"}", file, ErrCorrupt, b)

@@ -4,6 +4,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -38,13 +39,16 @@ type Model struct {
 
 // Load reads the file and returns all that cannot be understood in it, joined.
 func Load(file string) (*Config, error) {
-	f, err := os.Open(file)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // was only read
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, fmt.Errorf("%s is UTF-16 or binary; save it as UTF-8", file)
+	}
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	c := new(Config)
-	err = toml.NewDecoder(f).DisallowUnknownFields().Decode(c)
+	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(c)
 	var unknown *toml.StrictMissingError
 	var wrong *toml.DecodeError
 	switch {

@@ -77,7 +77,8 @@ func parse(path string, b []byte) (*Past, int64, error) {
 
 func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 	p = &Past{Fresh: true}
-	text := string(b)
+	text := strings.TrimPrefix(string(b), "\ufeff")
+	whole = int64(len(b) - len(text))
 	if n := min(len(text), len(magic)); text[:n] != magic[:n] {
 		return nil, 0, fmt.Errorf("%s is no state file of jobsub", path)
 	}
@@ -86,6 +87,8 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 		if !ok {
 			return p, whole, nil
 		}
+		size := len(line) + 1
+		line = strings.TrimSuffix(line, "\r")
 		if number == 1 {
 			p.Origin, err = decodeOrigin(line)
 			p.Fresh = false
@@ -101,7 +104,7 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 		if err != nil {
 			return nil, 0, fmt.Errorf("%s is damaged in line %d: %w", path, number, err)
 		}
-		whole += int64(len(line)) + 1
+		whole += int64(size)
 		text = rest
 	}
 }

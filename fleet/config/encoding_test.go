@@ -1,0 +1,15 @@
+package config_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestABOMIsSkippedAndUTF16IsRefusedByName(t *testing.T) {
+	c, err := load(t, "\ufeff[pools]\r\nx = []\r\n")
+	require.NoError(t, err)
+	require.Equal(t, []string{"x"}, c.Names())
+	_, err = load(t, "\xff\xfe#\x00")
+	require.ErrorContains(t, err, "UTF-16")
+}
