@@ -33,15 +33,15 @@ type flags struct {
 func (f *flags) add(c *cobra.Command, bench bool) {
 	fs := c.Flags()
 	if !bench {
-		fs.StringArrayVar(&f.to, "to", f.to, "`TARGET` to submit to, see jobsub help; given several times, each job goes to one of them, the same one each time")
-		fs.StringVar(&f.report, "report", "", "write the jobs that were not taken, and corrupt lines, to `FILE`, as NDJSON with line, id, fate and error")
-		fs.StringVar(&f.ids, "ids", f.ids, "which jobs a Redis server or a job controller remembers by id, so that each is there once: auto (those that bring an id), always (file name and line too), never")
+		fs.StringArrayVar(&f.to, "to", f.to, "`TARGET` to submit to (see jobsub help); repeat it to shard jobs over several")
+		fs.StringVar(&f.report, "report", "", "write unacknowledged jobs and corrupt records to `FILE`, as NDJSON with line, id, fate and error")
+		fs.StringVar(&f.ids, "ids", f.ids, "which ids Redis and jobd deduplicate by: auto (explicit ids), always (also FILE:LINE for other jobs) or never")
 	}
 	fs.Float64Var(&f.rate, "rate", 0, "jobs per second; 0 = as fast as the server answers")
 	fs.IntVar(&f.window, "window", 4096, "jobs in flight")
-	fs.IntVar(&f.retries, "retries", 0, "send a job that may have been taken up to `N` more times: none is lost, and without ids some may be there twice; 0 = never (default 16 for jobs whose id is remembered, else never)")
-	fs.BoolVar(&f.noRetry, "no-retry", false, "never send a job again that may have been taken: without ids that is the default")
-	fs.DurationVar(&f.outage, "max-outage", 30*time.Second, "how long a job waits while the server is away or refuses to serve; then the run ends")
+	fs.IntVar(&f.retries, "retries", 0, "resend a job whose reply was lost up to `N` times (default 16 where the target deduplicates it, otherwise 0)")
+	fs.BoolVar(&f.noRetry, "no-retry", false, "never resend a job whose reply was lost")
+	fs.DurationVar(&f.outage, "max-outage", 30*time.Second, "how long to wait for an unavailable server before giving up")
 	fs.DurationVar(&f.drain, "drain", 10*time.Second, "how long an interrupted run waits for answers; 0s = not at all")
 	fs.BoolVar(&f.json, "json", false, "write the account to standard output as JSON")
 	fs.BoolVar(&f.quiet, "quiet", false, "show no progress")

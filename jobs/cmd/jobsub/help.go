@@ -25,52 +25,46 @@ EXIT CODES
 const submitHelp = `Submit the jobs of a file, or of standard input.
 
 INPUT
-  NDJSON, one object per line with the fields payload (any JSON, sent as it is written), id (string or whole number) and
-  queue (string). With --format lines each line is the payload of one job. Lines end with LF or CRLF; blank lines are no
-  jobs. Anything else (a JSON array, objects over several lines, a table, packed data) is refused by its first line.
-  A later line that is no job, or an object with other fields, is reported with its number and skipped, and the exit code
-  is 1, unless --skip-corrupt is given. A job without id gets file name and line as one.
-  --format auto selects ndjson if the first non-blank line starts with {, and lines otherwise, even for a JSON array.
+  ndjson    One job per line: {"id":"a","queue":"mail","payload":ANY JSON}. Only payload is required. Jobs for jobd
+            may also have priority, due (RFC 3339), tries, backoff_ms and timeout_ms.
+  json      An array of such objects, in any layout. With --raw, each JSON value is a payload instead.
+  csv, tsv  A table with a header. Each row becomes a JSON object of strings. The delimiter and title rows are detected.
+  lines     Each non-blank line is a payload.
+  auto      ndjson if the first non-blank line starts with {, otherwise lines.
+
+  Without --format, the extension .json, .csv or .tsv selects the format; anything else is ndjson. Any input may be
+  gzip-compressed, have a byte order mark (UTF-8 or UTF-16) and use LF, CRLF or CR line ends. A corrupt record is
+  reported and skipped, and makes the exit code 1 unless --skip-corrupt is given. Check a file with --dry-run.
 
 ONCE OR TWICE
-  A job controller makes one job of an id, so all jobs are sent again until there is an answer, over the death of its
-  primary, too. It refuses an id that has another queue or payload there. --wait returns when the jobs have ended.
+  jobd deduplicates by id, so every job is retried safely, also across a failover. A job without an id gets a random
+  prefix plus its line number: submitting a file twice creates such jobs twice, unless you use --resume or --ids always.
 
-  Jobs that bring an id are added to a Redis stream or list exactly once, however often they are sent: a script on
-  the server notes the id in the set NAME:ids and adds the job only if it is new there. So they are sent again when a
-  connection dies, and can be sent again after a crash. The account shows them as once=, and as known= those whose
-  id was there already, from an earlier run, an earlier line or an earlier send; their payloads are not compared. The
-  set is yours to delete when nothing will be sent again. The promise is the server's: it holds while its data does,
-  so not over a failover that loses the last writes, nor over a crash without --appendonly: --verify tells what was lost.
+  Redis deduplicates jobs that have an id through the set NAME:ids, so these are retried too. Delete the set when you
+  no longer need it. Redis can lose acknowledged jobs in a crash or failover; --verify detects that.
 
-  Jobs without an id, and all jobs for beanstalkd, which remembers none, are never sent again once they may have been
-  taken: none is there twice, and those whose answer was lost are counted as maybe. With --retries N they are sent
-  again: none is lost, some may be there twice.
+  Redis jobs without an id and all beanstalkd jobs are sent at most once, and count as maybe if the reply is lost.
+  --retries N resends them, at the risk of duplicates.
 
 RESUME
-  With --resume STATEFILE the run writes down, line by line and synced to the disk, what may be sent and what was
-  taken. Run the same command again after an interruption, a crash, a kill -9 or a refusal: lines that were taken
-  are skipped, lines that certainly were not are sent. Lines that the killed run may have sent are sent again when
-  their id protects them. Else they are looked for where the target shows them (streams, body=job), and skipped when
-  they are there. What is not found is listed as maybe; --maybe resend sends it too. STATEFILE belongs to one
-  input, one set of targets and one set of --format, --queue and --ids: anything else is refused. The input may have
-  grown at its end.
+  --resume STATEFILE keeps a synced journal. After an interruption, a crash or a refusal (such as jobd's FULL), run the
+  same command again. Acknowledged jobs are skipped. Jobs with an unknown outcome are resent if the target deduplicates
+  them; otherwise they are looked up (streams, body=job) or reported as maybe. The input may grow at its end, but the
+  part already read, the targets and the input options must stay the same.
 
 ACCOUNT
   account: accepted=N answered=N not_sent=N maybe=N lost=N duplicated=N rate=N/s [once=N known=N] [earlier=N]
            [corrupt=N]
 
-  accepted = answered + not_sent + maybe. lost and duplicated are known only with --verify, which reads the targets
-  back; what workers have taken away meanwhile counts as lost. earlier= are jobs that earlier runs of --resume dealt
-  with; --verify looks for these too. With several targets each has an account of its own before the last line.
+  accepted = answered + not_sent + maybe. once counts jobs deduplicated by id, known those whose id already existed,
+  and earlier those submitted by previous runs. lost and duplicated need --verify. Jobs finished in jobd are not lost;
+  jobs that workers removed from Redis or beanstalkd cannot be distinguished from lost ones.
 
-  The account is the last line in any case, also when an option is wrong or no target answers. Each distinct reason why
-  jobs were not taken is told once on standard error, with its number of jobs.
-
-  Exit codes: 0 no line was found corrupt and every accepted job was taken by the server (and, with --verify, none is lost,
-  and none is there more often than --retries and --maybe resend account for); 1 anything else; 130 interrupted.`
+  Exit codes: 0 every job was acknowledged, no record was corrupt, and --verify and --wait found no problem;
+  130 interrupted; 1 anything else.`
 
 const submitExample = `  jobsub submit --to jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993 --wait jobs.ndjson
+  jobsub submit --to jobd://127.0.0.1:9991 --queue mail --resume mail.state customers.csv.gz
   jobsub submit --to 'redis://127.0.0.1:6379/0?stream=jobs' jobs.ndjson
   jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --resume jobs.state --report jobs.open jobs.ndjson
   jobsub submit --to 'redis://n1:7000?addr=n2:7000&stream=jobs' jobs.ndjson                   (a cluster)

@@ -19,7 +19,7 @@ func listCommand(s std) *cobra.Command {
 		Long: `List the jobs of a job controller, oldest first.
 
 Each line has, separated by tabs: waiting, running, done, failed or canceled; how often the job has run; queue; id; and the
-last line that its last run said, quoted. A job is listed for 15 minutes after its end, a failed one for a week.
+last line of its output, quoted. Finished jobs are listed until their retention period ends; see jobd retention.
 Control characters and invalid UTF-8 in a queue name or id are shown as escapes such as \t and \x1b.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
