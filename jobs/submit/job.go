@@ -20,7 +20,7 @@ type Job struct {
 	Own     bool   // ID was given
 	JSON    bool   // Payload is JSON text
 
-	Schedule *Schedule // nil if the job has none; see Options.Scheduling
+	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }
 
 // Ticket stands for one accepted job until it is settled. Tickets are recycled: a Target must not touch one
@@ -31,6 +31,7 @@ type Ticket struct {
 	Traits  Traits
 	Sends   int  // set by the Target before Done: how often the job left this process, as far as it knows
 	Known   bool // set by the Target before Done: it had a job of that id already, and so did not add this one
+	Resumed bool // an earlier run may have sent the job, and the user accepts no duplicate
 	Carrier any  // the Target's own, kept from one use of the ticket to the next (an encoded-command object)
 
 	key    uint64 // Ledger key, when one is kept
@@ -45,6 +46,9 @@ type Traits struct {
 	Once bool // sent again, the job is there once: the target remembers its id
 	Bare bool // of the job only the payload reaches the target, so that only it can be read back
 	Part int  // which of several targets it goes to, from 0
+
+	Resumable bool // the target generates the same id in a resumed run, so resending is safe; see Ticket.Resumed
+	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
 }
 
 // Target is where jobs go.

@@ -7,11 +7,14 @@ import (
 )
 
 // Ledger remembers every job, as a hash of id, queue and payload, so that a read-back of the server can be
-// compared with it. It takes about 40 bytes a job. Jobs that are equal in all three are counted together. One
-// goroutine at a time.
+// compared with it. It takes about 40 bytes a job, twice that for a tracked one. Jobs that are equal in all
+// three are counted together. One goroutine at a time.
 type Ledger struct {
 	jobs map[uint64]entry
 	odd  int64
+
+	tracked map[uint64]uint64 // key of a job, by its identity
+	expired int64
 }
 
 // entry counts jobs that were answered well, that the target had already, and that may be there; the sends of all
@@ -19,6 +22,7 @@ type Ledger struct {
 type entry struct {
 	sure, known, open, sends, again, seen int32
 	once                                  bool // the target remembers the id
+	tracked                               bool
 }
 
 // copies is how many there may be, sent as often as they were submitted.
@@ -30,7 +34,9 @@ func (e *entry) copies() int32 {
 }
 
 // NewLedger returns an empty one.
-func NewLedger() *Ledger { return &Ledger{jobs: make(map[uint64]entry)} }
+func NewLedger() *Ledger {
+	return &Ledger{jobs: make(map[uint64]entry), tracked: make(map[uint64]uint64)}
+}
 
 // keyOf is the key of a job as a read-back of its target will show it.
 func keyOf(job Job, t Traits) uint64 {
@@ -50,6 +56,9 @@ func key(id, queue, payload []byte) uint64 {
 }
 
 func (l *Ledger) settled(t *Ticket) {
+	if t.err == nil || t.fate == carry.MaybeExecuted { // a refused job may have another job's id
+		l.track(Job{Line: t.Line, ID: t.ID}, t.Traits, t.key)
+	}
 	e := l.jobs[t.key]
 	e.sent(t.Traits, t.before+t.Sends)
 	if t.doubt && !t.Traits.Once {
@@ -72,6 +81,7 @@ func (e *entry) sent(traits Traits, n int) {
 		n = min(n, 1) // whatever was sent, one copy is all that may be there
 	}
 	e.sends += int32(n)
+	e.tracked = traits.Tracked
 }
 
 // earlier adds a job that an earlier run has seen taken.
@@ -101,6 +111,37 @@ func (l *Ledger) Found(id, queue, payload []byte) {
 	l.jobs[k] = e
 }
 
+// identity recognizes a job without its payload.
+func identity(job Job, bare bool) uint64 {
+	if bare {
+		return uint64(job.Line)
+	}
+	return xxhash.Sum64(job.ID)
+}
+
+func (l *Ledger) track(job Job, t Traits, k uint64) {
+	if t.Tracked {
+		l.tracked[identity(job, t.Bare)] = k
+	}
+}
+
+// FoundEnded records a job whose payload the server has dropped because it has ended. The job is
+// matched by ID, or by Line if ID is empty (Traits.Bare).
+func (l *Ledger) FoundEnded(job Job) {
+	k, ok := l.tracked[identity(job, len(job.ID) == 0)]
+	if !ok {
+		l.odd++
+		return
+	}
+	e := l.jobs[k]
+	e.seen++
+	l.jobs[k] = e
+}
+
+// Expired records that the server may have deleted n ended jobs after their retention period. Up to
+// that many missing tracked jobs do not count as lost.
+func (l *Ledger) Expired(n int64) { l.expired += n }
+
 // Verdict is what a read-back proved.
 type Verdict struct {
 	Lost       int64 `json:"lost"`       // answered, not found
@@ -111,6 +152,8 @@ type Verdict struct {
 	Before     int64 `json:"before"`     // the target had their ids already, with another payload or from before the part that was read back
 	Unsent     int64 `json:"unsent"`     // reported as not sent, and yet found: a defect of the client
 	Strange    int64 `json:"strange"`    // found, but not ours, or not as it was submitted
+
+	Expired int64 `json:"expired,omitempty"` // not found, and presumed ended; see Ledger.Expired
 }
 
 // Verdict compares what was found with what was submitted.
@@ -130,7 +173,12 @@ func (l *Ledger) Verdict() Verdict {
 		}
 		switch {
 		case more < 0:
-			v.Lost -= int64(more)
+			missing := -int64(more)
+			if e.tracked {
+				n := min(missing, l.expired-v.Expired)
+				v.Expired, missing = v.Expired+n, missing-n
+			}
+			v.Lost += missing
 		case e.sure+e.known+e.open == 0:
 			v.Unsent += int64(e.seen)
 		case e.seen > all:

@@ -21,11 +21,8 @@ type Options struct {
 	Drain    time.Duration // how long an interrupted run waits for answers; default 10 s, negative = not at all
 	Strict   bool          // the first corrupt line ends the run
 
-	Table      Table             // for FormatCSV and FormatTSV
-	Raw        bool              // each JSON value is a payload instead of a job object
-	Scheduling bool              // the target supports Job.Schedule; otherwise a job that has one is corrupt
-	KeepCR     bool              // a lone CR never ends a line, even in an input without LF
-	Notice     func(text string) // receives warnings about the input, on the goroutine of Run
+	Input  Input             // details of the format
+	Notice func(text string) // receives warnings about the input, on the goroutine of Run
 
 	Past        *state.Past    // what earlier runs on the same input did; nil = there were none. See CheckInput
 	Journal     *state.Journal // is kept up to date; nil = none. Past must be its own then, and the input a file
@@ -86,7 +83,7 @@ func (o Options) Validate() error {
 	}
 	bound("MaxLine", int64(o.MaxLine), 1, 256<<20)
 	bound("FromLine", o.FromLine, 1, 1<<62)
-	bound("Table.HeaderLine", o.Table.HeaderLine, 1, 1<<62)
+	bound("Input.Table.HeaderLine", o.Input.Table.HeaderLine, 1, 1<<62)
 	bound("Window", int64(o.Window), 1, 1<<20)
 	if o.FromLine > 1 && (o.Past != nil || o.Journal != nil) {
 		errs = append(errs, fmt.Errorf("FromLine is %d: want none together with Past or Journal", o.FromLine))

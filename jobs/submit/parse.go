@@ -60,7 +60,7 @@ type parser struct {
 }
 
 func newParser(o Options) *parser {
-	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue), raw: o.Raw, scheduling: o.Scheduling}
+	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue), raw: o.Input.Raw, scheduling: o.Input.Scheduling}
 }
 
 // record is parse for a record of any format.

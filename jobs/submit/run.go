@@ -19,7 +19,7 @@ var (
 	ErrUnanswered = errors.New("without an answer when the run was ended")
 	// ErrCorrupt: a corrupt line ended the run (Options.Strict).
 	ErrCorrupt = errors.New("corrupt line")
-	// ErrHopeless: an outcome ended the run (Options.Hopeless).
+	// ErrHopeless: an outcome ended the run (Options.Hopeless), or jobd refused a job with FULL.
 	ErrHopeless = errors.New("gave up")
 )
 
@@ -179,7 +179,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	r.fill(t, it, traits)
 	before := r.desk.line.Load()
 	r.desk.accept(it.job.Line)
-	if t.doubt && !traits.Once && !r.o.ResendMaybe {
+	if t.Resumed && !traits.Once && !traits.Resumable {
 		r.desk.Done(t, errInDoubt)
 		return nil
 	}
@@ -201,7 +201,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
 	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.was == inDoubt
-	t.before = 0
+	t.before, t.Resumed = 0, t.doubt && !r.o.ResendMaybe
 	if t.doubt {
 		t.before = r.before(it)
 	}
@@ -218,7 +218,9 @@ func (r *Run) skip(it *item, traits Traits) {
 		r.o.Journal.Acked(it.job.Line, it.job.Line)
 	}
 	if r.o.Ledger != nil {
-		r.o.Ledger.earlier(keyOf(it.job, traits), traits, r.before(it), r.o.Past.Known.Has(it.job.Line))
+		k := keyOf(it.job, traits)
+		r.o.Ledger.track(it.job, traits, k)
+		r.o.Ledger.earlier(k, traits, r.before(it), r.o.Past.Known.Has(it.job.Line))
 	}
 }
 

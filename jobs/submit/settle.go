@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // ticket returns a free one, making no more than the window. Outcomes that have come in are booked first. When
@@ -55,6 +56,9 @@ func (r *Run) collect(need int) error {
 		err := r.notes.write(Note{Line: t.Line, ID: string(t.ID), Fate: t.fate.String(), Error: t.err.Error()})
 		if err == nil && t.fate != carry.Answered && r.o.Hopeless(t.err) {
 			err = fmt.Errorf("%w: %w", ErrHopeless, t.err)
+		}
+		if err == nil && errors.Is(t.err, wire.Full) {
+			err = fmt.Errorf("%w: the cluster is at a limit; let workers drain it or raise the limit: %w", ErrHopeless, t.err)
 		}
 		if first == nil {
 			first = err

@@ -11,6 +11,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
+// Input configures how records become jobs.
+type Input struct {
+	Table      Table // for FormatCSV and FormatTSV
+	Raw        bool  // each JSON value is a payload instead of a job object
+	Scheduling bool  // the target supports Job.Schedule; otherwise a job that has one is corrupt
+	KeepCR     bool  // a lone CR never ends a line, even in an input without LF
+}
+
 // Table configures FormatCSV and FormatTSV.
 type Table struct {
 	Delimiter   byte   // default: detected among comma, semicolon, tab and |
@@ -35,7 +43,7 @@ type source struct {
 func newSource(in io.Reader, o Options, checksum bool) *source {
 	s := &source{o: o, in: in}
 	if o.Format <= FormatAuto {
-		if !o.KeepCR {
+		if !o.Input.KeepCR {
 			in = newCRLines(in, o.MaxLine)
 		}
 		if s.lines = newLines(in, o.MaxLine); checksum {
@@ -81,7 +89,7 @@ func (s *source) open() (err error) {
 		s.records = records.NewJSON(in, s.o.MaxLine)
 		return nil
 	}
-	t := s.o.Table
+	t := s.o.Input.Table
 	s.records, err = records.NewTable(in, records.TableOptions{
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, Windows1252: t.Windows1252,

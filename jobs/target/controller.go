@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
@@ -22,14 +23,21 @@ type controller struct {
 	options jobs.Options
 	ids     IDs
 	retries retries
-	run     string // ids of jobs that bring none begin with it
-	mark    string // the last index when the first run began
+	run     string    // ids of jobs that bring none begin with it
+	mark    string    // "INDEX RUN BEGAN", with the last index before the first run; only INDEX in older states
+	began   time.Time // of the first run; zero if its id prefix is unknown
+	resumed bool      // run and began come from an earlier run
 	unended *unended
 }
 
 func (s *spec) controller(o Options) *controller {
 	s.nodes.MaxOutage = o.MaxOutage
 	t := &controller{name: s.name(), options: s.nodes, ids: o.IDs, retries: retries(o.Retries), mark: o.markOf(s.name()), run: rand.Text() + "-"}
+	if fields := strings.Fields(t.mark); len(fields) == 3 {
+		if began, err := time.Parse(time.RFC3339Nano, fields[2]); err == nil {
+			t.run, t.began, t.resumed = fields[1], began, true
+		}
+	}
 	if o.Wait {
 		t.unended = &unended{all: map[uint64]struct{}{}}
 	}
@@ -46,7 +54,8 @@ func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 		return nil, errors.Join(fmt.Errorf("%s: %w", t.name, err), t.client.Close())
 	}
 	if t.mark == "" {
-		t.mark = strconv.FormatUint(stats.Last, 10)
+		t.began = time.Now().UTC()
+		t.mark = fmt.Sprintf("%d %s %s", stats.Last, t.run, t.began.Format(time.RFC3339Nano))
 	}
 	return t, nil
 }
@@ -54,7 +63,7 @@ func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 // Traits implements submit.Target.
 func (t *controller) Traits(job submit.Job) submit.Traits {
 	once := t.ids.remembers(job)
-	return submit.Traits{Once: once, Bare: !once}
+	return submit.Traits{Once: once, Bare: !once, Resumable: t.resumed, Tracked: true}
 }
 
 // submission is one job. It lives as long as its ticket and is used again with it.
@@ -87,6 +96,9 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	}
 	if !ticket.Traits.Once {
 		s.ID = t.run + strconv.FormatInt(job.Line, 10)
+		if ticket.Resumed {
+			s.Since = t.began // EXPIRED instead of a duplicate if the id may have been forgotten
+		}
 	}
 	return t.client.Engine().Submit(ctx, s, s)
 }
@@ -109,27 +121,49 @@ func (t *controller) Shutdown(ctx context.Context) error {
 }
 
 // ReadBack implements Target. It uses a connection of its own. Jobs that are done have lost their payload.
-func (t *controller) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) (err error) {
-	after, err := strconv.ParseUint(t.mark, 10, 64)
+func (t *controller) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error {
+	_, err := t.list(ctx, func(j *wire.Record) {
+		if strings.HasPrefix(j.ID, t.run) {
+			found(nil, nil, j.Payload)
+		} else {
+			found([]byte(j.ID), []byte(j.Queue), j.Payload)
+		}
+	})
+	return err
+}
+
+// list visits the jobs created since the first run began, and returns an upper bound on how many
+// more have ended and expired. Jobs and leases draw their numbers from one counter.
+func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expired int64, err error) {
+	index, _, _ := strings.Cut(t.mark, " ")
+	after, err := strconv.ParseUint(index, 10, 64)
 	if err != nil {
-		return fmt.Errorf("%s: %w", t.name, ErrNoMark)
+		return 0, fmt.Errorf("%s: %w", t.name, ErrNoMark)
 	}
 	c, err := jobs.New(t.options)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	for j, err := range c.All(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true}) {
-		switch {
-		case err != nil:
-			return fmt.Errorf("%s: %w", t.name, err)
-		case strings.HasPrefix(j.ID, t.run):
-			found(nil, nil, j.Payload)
-		default:
-			found([]byte(j.ID), []byte(j.Queue), j.Payload)
-		}
+	stats, err := c.Stats(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", t.name, err)
 	}
-	return nil
+	expired = int64(max(stats.Last, after) - after)
+	for j, err := range c.All(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true}) {
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", t.name, err)
+		}
+		if j.Index > stats.Last {
+			break
+		}
+		expired--
+		visit(&j)
+	}
+	if time.Since(t.began) < wire.Keep {
+		return 0, nil
+	}
+	return max(expired, 0), nil
 }
 
 // Parts implements Target.

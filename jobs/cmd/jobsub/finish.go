@@ -187,6 +187,9 @@ func (w *work) tellVerdict(v *submit.Verdict) {
 		w.say("%d jobs that were answered are not there: workers have taken them, or the server lost them in a crash or a failover; "+
 			"if all jobs have ids, the same command without --resume adds those that it lost and no others", v.Lost)
 	}
+	if v.Expired > 0 {
+		w.say("%d jobs could not be checked and are presumed finished: jobd deletes finished jobs after their retention period", v.Expired)
+	}
 	if v.Landed > 0 {
 		w.say("%d of the jobs in doubt are on the server", v.Landed)
 	}

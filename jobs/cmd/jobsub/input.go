@@ -58,7 +58,7 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 	if f.table != (submit.Table{}) && o.Format != submit.FormatCSV && o.Format != submit.FormatTSV {
 		bad("--delimiter, --header-line, --id-column, --queue-column and --encoding need --format csv or tsv")
 	}
-	o.Table, o.Raw = f.table, f.raw
+	o.Input.Table, o.Input.Raw = f.table, f.raw
 	// The checksum of the input covers the delimiter and the header line.
 	if f.raw {
 		w.settings["raw"] = "true"

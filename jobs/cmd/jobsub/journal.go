@@ -35,9 +35,9 @@ func (w *work) checkInput(past *state.Past) error {
 		return err
 	}
 	err = w.options.CheckInput(f, past)
-	if errors.Is(err, submit.ErrOtherInput) && !w.options.KeepCR {
+	if errors.Is(err, submit.ErrOtherInput) && !w.options.Input.KeepCR {
 		// The state may come from a version that never split lines at CR.
-		if w.options.KeepCR = true; w.checkInput(past) == nil {
+		if w.options.Input.KeepCR = true; w.checkInput(past) == nil {
 			err = nil
 		}
 	}

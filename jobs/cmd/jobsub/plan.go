@@ -65,6 +65,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		if past, err = state.Load(w.resume); err != nil {
 			return p, err
 		}
+		w.target.Mark = past.Mark
 		if err := w.resolveFormat(past); err != nil {
 			return p, err
 		}

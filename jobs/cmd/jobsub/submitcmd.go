@@ -48,17 +48,17 @@ func submitCommand(s std, code *int) *cobra.Command {
 	w.add(c, false)
 	fs := c.Flags()
 	fs.StringVar(&f.format, "format", "ndjson", "ndjson, json, csv, tsv, lines, or auto (ndjson or lines); the extensions .json, .csv and .tsv select their format")
-	fs.IntVar(&f.maxLine, "max-line", 1<<20, "longest line in `BYTES`; a longer one is corrupt")
-	fs.Int64Var(&f.fromLine, "from-line", 1, "skip the lines before `N`, which an earlier run dealt with")
+	fs.IntVar(&f.maxLine, "max-line", 1<<20, "limit of a line, row or array element in `BYTES`; a longer one is corrupt")
+	fs.Int64Var(&f.fromLine, "from-line", 1, "start at line or array element `N`")
 	fs.StringVar(&f.queue, "queue", "default", "queue of jobs that name none")
 	fs.BoolVar(&f.strict, "strict", false, "end at the first corrupt line")
 	fs.BoolVar(&w.skipCorrupt, "skip-corrupt", false, "corrupt lines do not make the exit code 1")
-	fs.BoolVar(&w.verify, "verify", false, "read the targets back and compare (takes about 40 bytes of memory per job)")
-	fs.BoolVar(&w.wait, "wait", false, "return when the jobs have ended at their workers, with exit code 1 if one has failed; for a jobd://")
-	fs.StringVar(&w.resume, "resume", "", "keep in `STATEFILE` what has been dealt with, and go on where the run before was ended, however that was")
-	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs that a killed run may have submitted, that no id protects and that are not found in the target: list (as maybe, unsent) or resend (some may be there twice)")
-	fs.BoolVar(&w.failover, "failover", false, "the targets, all of beanstalkd, have the same workers: jobs go to the first, and to the next one where that one drains, has no memory or stays away for --max-outage")
-	fs.BoolVar(&f.dryRun, "dry-run", false, "read and check everything, connect to nothing, and say what would be sent")
+	fs.BoolVar(&w.verify, "verify", false, "read the jobs back and compare (about 40 bytes of memory per job, 80 for jobd)")
+	fs.BoolVar(&w.wait, "wait", false, "wait until the jobs have finished, and exit with 1 if any failed or was canceled; needs one jobd:// target")
+	fs.StringVar(&w.resume, "resume", "", "record progress in `STATEFILE`, and continue from it if it exists")
+	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs whose outcome stays unknown: list, or resend (may duplicate)")
+	fs.BoolVar(&w.failover, "failover", false, "use beanstalkd targets in order, moving on when one is draining, out of memory or down for --max-outage")
+	fs.BoolVar(&f.dryRun, "dry-run", false, "validate the input and count the jobs without connecting")
 	f.input.add(c)
 	w.soften(c, "max-line", "from-line", "header-line")
 	return c
@@ -73,7 +73,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if len(args) > 0 && args[0] != "-" {
 		w.input = args[0]
 	}
-	o.Scheduling, o.Notice = target.CanSchedule(w.to), func(text string) { w.say("%s", text) }
+	o.Input.Scheduling, o.Notice = target.CanSchedule(w.to), func(text string) { w.say("%s", text) }
 	w.formatGiven = c.Flags().Changed("format")
 	if named := w.formatByName(); !w.formatGiven {
 		f.format = named

@@ -151,8 +151,10 @@ func (w *work) corrupt(line int64, err error) {
 
 // verify reads back what the servers have and compares.
 func verify(ctx context.Context, to target.Target, l *submit.Ledger) (*submit.Verdict, error) {
-	if err := readBack(ctx, to, l.Found); err != nil {
-		return nil, err
+	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
+	defer cancel()
+	if err := target.Verify(ctx, to, l); err != nil {
+		return nil, fmt.Errorf("reading back: %w", err)
 	}
 	v := l.Verdict()
 	return &v, nil

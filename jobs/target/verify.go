@@ -1,0 +1,58 @@
+package target
+
+import (
+	"context"
+	"regexp"
+	"strconv"
+
+	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Verify reads t back into l. Unlike ReadBack it also accounts for the jobs that have ended in
+// jobd, which drops their payloads and later their records.
+func Verify(ctx context.Context, t Target, l *submit.Ledger) error {
+	switch t := t.(type) {
+	case *controller:
+		return t.verify(ctx, l)
+	case *spread:
+		for _, part := range t.ts {
+			if err := Verify(ctx, part, l); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return t.ReadBack(ctx, l.Found)
+}
+
+func (t *controller) verify(ctx context.Context, l *submit.Ledger) error {
+	expired, err := t.list(ctx, func(j *wire.Record) {
+		line, generated := t.lineOf(j.ID)
+		switch dropped := j.State.HasEnded() && len(j.Payload) == 0; {
+		case dropped && generated:
+			l.FoundEnded(submit.Job{Line: line})
+		case dropped:
+			l.FoundEnded(submit.Job{ID: []byte(j.ID)})
+		case generated:
+			l.Found(nil, nil, j.Payload)
+		default:
+			l.Found([]byte(j.ID), []byte(j.Queue), j.Payload)
+		}
+	})
+	l.Expired(expired)
+	return err
+}
+
+var generatedID = regexp.MustCompile(`^([A-Z2-7]{26,}-)([0-9]+)$`) // never written
+
+// lineOf returns the line for which this run, or one that it resumes, generated the id. If the
+// state has no prefix, any generated id may be that of an earlier run.
+func (t *controller) lineOf(id string) (line int64, ok bool) {
+	m := generatedID.FindStringSubmatch(id)
+	if m == nil || m[1] != t.run && !t.began.IsZero() {
+		return 0, false
+	}
+	line, err := strconv.ParseInt(m[2], 10, 64)
+	return line, err == nil
+}
