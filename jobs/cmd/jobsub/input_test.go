@@ -142,3 +142,10 @@ func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
 	require.Contains(t, out, "jobs=0 once=0 in_doubt=0 earlier=1")
 	require.Contains(t, errs, "carriage return")
 }
+
+func TestDoubtfulRowsAreReported(t *testing.T) {
+	code, out, errs := jobsub("Sales\nitem,price\n,EUR\ntea,2\nTotal,2\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
+	require.Zero(t, code, errs)
+	require.Contains(t, out, "jobs=3 ")
+	require.Regexp(t, `line 2 as the header.*\n.*line 3 .*units.*\n.*line 5 .*totals`, errs)
+}

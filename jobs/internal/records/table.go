@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"unicode/utf8"
 )
@@ -24,7 +25,7 @@ type TableOptions struct {
 	QueueColumn string       // supplies Record.Queue
 	Windows1252 bool         // the text is Windows-1252 instead of UTF-8
 	Limit       int          // bytes of a row
-	Notice      func(string) // receives warnings about skipped rows
+	Notice      func(string) // receives warnings about skipped and doubtful rows
 }
 
 type table struct {
@@ -36,6 +37,8 @@ type table struct {
 	id, queue int      // column, or -1
 	padded    bool     // the header has a space after each delimiter
 	repeated  bool     // a repeated header was reported
+	begun     bool     // a row was returned
+	totaled   bool     // a row of totals was reported
 	out       []byte
 }
 
@@ -109,7 +112,9 @@ func (t *table) Next() (Record, error) {
 			return r, nil
 		}
 		if t.named < 2 || !slices.EqualFunc(t.fields, t.header, func(f, name []byte) bool { return bytes.Equal(columnName(f), name) }) {
-			r.Err = t.convert(&r)
+			if r.Err = t.convert(&r); r.Err == nil {
+				t.warnIfNotData()
+			}
 			return r, nil
 		}
 		if !t.repeated {
@@ -117,6 +122,21 @@ func (t *table) Next() (Record, error) {
 			t.o.Notice(fmt.Sprintf("line %d repeats the header: such rows are skipped", t.line))
 		}
 	}
+}
+
+var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // never written
+
+// warnIfNotData reports rows that spreadsheets put around their data. They may be real jobs, so
+// they are not skipped.
+func (t *table) warnIfNotData() {
+	switch first := bytes.TrimSpace(t.fields[0]); {
+	case !t.begun && len(first) == 0:
+		t.o.Notice(fmt.Sprintf("line %d starts with an empty field and may hold units; it counts as a job", t.line))
+	case !t.totaled && totalLabel.Match(first):
+		t.totaled = true
+		t.o.Notice(fmt.Sprintf("line %d looks like a row of totals; it counts as a job", t.line))
+	}
+	t.begun = true
 }
 
 func (t *table) convert(r *Record) error {
