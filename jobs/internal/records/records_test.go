@@ -33,7 +33,7 @@ func FuzzReadersAgreeWithTheStandardWriters(f *testing.F) {
 		}
 		var text bytes.Buffer
 		require.NoError(t, csv.NewWriter(&text).WriteAll([][]string{{"a", "b", "c"}, {value, "1", value}}))
-		o.Limit = 1 << 30
+		o.Limit, o.Windows1252 = 1<<30, false
 		table, err := NewTable(iotest.OneByteReader(&text), o)
 		require.NoError(t, err)
 		want := map[string]string{"a": value, "b": "1", "c": value}
