@@ -81,8 +81,21 @@ func ExampleSetNX() {
 func fromDatabase(context.Context, string) (string, error) { return "Ann", nil }
 func toDatabase(context.Context, string, string) error     { return nil }
 
-// name asks the cache first; where that has nothing, or cannot be reached now, the database answers.
+// name is cachedName with hand-built commands.
 func name(ctx context.Context, c *redis.Client, id string) (string, error) {
+	get := redis.Get("name:" + id).FailFast().WithTimeout(50 * time.Millisecond)
+	name, err := redis.Ask(ctx, c, get, (*redis.Cmd).Text)
+	if err == nil {
+		return name, nil
+	}
+	if name, err = fromDatabase(ctx, id); err == nil {
+		_ = c.Do(ctx, redis.SetEX("name:"+id, name, time.Minute).FailFast()) // else the next one asks again
+	}
+	return name, err
+}
+
+// cachedName asks the cache first; where that has nothing, or cannot be reached now, the database answers.
+func cachedName(ctx context.Context, c *redis.Client, id string) (string, error) {
 	cache := c.With(redis.CallOptions{FailFast: true, Timeout: 50 * time.Millisecond})
 	name, err := cache.Get(ctx, "name:"+id)
 	if err == nil {
@@ -112,6 +125,7 @@ func ExampleCallOptions() {
 	}
 	defer c.Close()
 	ctx := context.Background()
+	fmt.Println(cachedName(ctx, c, "1"))
 	fmt.Println(name(ctx, c, "1"))
 	fmt.Println(rename(ctx, c, "1", "Bea"))
 }
