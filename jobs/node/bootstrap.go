@@ -14,13 +14,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// readBackup verifies the backup before anything is written.
+// readBackup verifies the backup and stores its payloads, before the node contacts any other.
 func (n *Node) readBackup() (err error) {
 	if !n.store.Empty() {
 		return errors.New("it has jobs already: drop --restore to start this node, or restore into another directory")
 	}
 	digest := sha256.New()
-	if n.backup, err = queue.Read(io.TeeReader(n.o.Backup, digest)); err != nil {
+	if n.backup, err = n.store.Stage(io.TeeReader(n.o.Backup, digest)); err != nil {
 		return fmt.Errorf("the backup given to --restore: %w", err)
 	}
 	n.origin = fmt.Sprintf("%x", digest.Sum(nil)[:16])
@@ -104,18 +104,19 @@ func (n *Node) found() (err error) {
 		id.Founders = len(n.o.Peers)
 	}
 	state := n.backup
-	seed := store.Seed{Addr: n.o.Addr, Index: 1, Term: 1, Write: queue.New().Snapshot().Write}
+	seed := store.Seed{Addr: n.o.Addr, Index: 1, Term: 1, State: queue.NewStored(n.store)}
 	if state != nil {
 		if seed, err = fencedSeed(state, seed, wallClock()); err != nil {
 			return err
 		}
 	}
+	jobs, asOf := seed.State.Len(), seed.State.Time() // before the state machine owns it
 	if err := n.create(id, &seed); err != nil {
 		return err
 	}
 	n.o.Log.Info("founded a cluster", "addr", n.o.Addr, "dir", n.o.Dir)
 	if state != nil {
-		n.o.Log.Info("restored the backup", "jobs", state.Len(), "as_of", state.Time())
+		n.o.Log.Info("restored the backup", "jobs", jobs, "as_of", asOf)
 	}
 	return nil
 }
@@ -126,7 +127,7 @@ func fencedSeed(state *queue.State, seed store.Seed, now time.Time) (store.Seed,
 	if err := state.Fence(now); err != nil {
 		return seed, err
 	}
-	seed.Term, seed.Write = max(seed.Term, uint64(now.UnixMilli())), state.Snapshot().Write
+	seed.Term, seed.State = max(seed.Term, uint64(now.UnixMilli())), state
 	return seed, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -23,6 +24,7 @@ type cluster struct {
 	t     *testing.T
 	peers []string
 	dirs  map[string]string
+	disks map[string]vfs.FS // default the real one
 	wg    sync.WaitGroup
 	mu    struct {
 		sync.Mutex
@@ -86,7 +88,7 @@ func (c *cluster) start(addrs ...string) {
 func (c *cluster) open(o Options) *Node {
 	o.Dir, o.Log = c.dirs[o.Addr], slog.New(slog.NewTextHandler(c, nil)).With("node", o.Addr)
 	o.Dial = func(_ context.Context, to string) (net.Conn, error) { return c.dial(link{o.Addr, to}) }
-	n, err := Open(o)
+	n, err := openOn(c.disks[o.Addr], o)
 	require.NoError(c.t, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -52,8 +52,9 @@ func advise(dir string, err error) error {
 // The store has already reported the cause, so the process exits with advice instead.
 type haltingStore struct{ *store.Store }
 
+// GetLog omits the data of commands: the transport and the state machine load it as they go.
 func (s haltingStore) GetLog(index uint64, l *raft.Log) error {
-	return s.halt(s.Store.GetLog(index, l))
+	return s.halt(s.Describe(index, l))
 }
 
 func (s haltingStore) SetUint64(key []byte, n uint64) error { return s.halt(s.Store.SetUint64(key, n)) }

@@ -58,7 +58,7 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 		time.Sleep(time.Duration(rnd.IntN(1<<rnd.IntN(13))) * time.Millisecond)
 		for _, addr := range c.peers {
 			if n, id := c.node(addr), fmt.Sprint(addr, step); n != nil {
-				if _, err := n.Apply(n.Term(), wire.Submit{Job: wire.Job{ID: id, Queue: "q"}}.Append(nil)).Wait(); err == nil {
+				if _, err := n.Apply(n.Term(), wire.Submit{Job: wire.Job{ID: id, Queue: "q", Payload: []byte(id)}}.Append(nil)).Wait(); err == nil {
 					acked = append(acked, id)
 				}
 				require.True(c.t, n.Healthy(), addr)
@@ -86,5 +86,6 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 	})
 	for _, id := range acked {
 		require.NotNil(c.t, c.job(id), id)
+		require.Equal(c.t, id, string(c.job(id).Payload))
 	}
 }

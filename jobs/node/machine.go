@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -18,14 +21,18 @@ type machine struct {
 	mu     sync.RWMutex
 	state  *queue.State
 	broken error // an entry could not be read: the state is behind for ever
-	logged int   // bytes of log applied
-	saved  int   // of these, how many a stored snapshot covers
+	logged int64 // bytes of log applied
+	saved  int64 // of these, how many a stored snapshot covers
+
+	savedFootprint int64 // of the state in that snapshot
+	lineage        store.Lineage
 
 	applied      atomic.Int64  // index of the latest entry; raft knows only what it has handed over
 	membersIndex atomic.Uint64 // of the latest applied membership change
 	hasApplied   atomic.Bool   // a leader has served
 
-	snapshots raft.SnapshotStore
+	store  *store.Store
+	served *atomic.Uint64 // latest term in which this node served; it answers only entries of that term
 
 	events func([]wire.Event)
 	failed chan<- error
@@ -42,16 +49,23 @@ func (m *machine) Apply(l *raft.Log) any {
 	if m.broken != nil {
 		return m.broken
 	}
+	if l.Data == nil {
+		if err := m.store.Fill(l); err != nil {
+			return m.failLocked(fmt.Errorf("entry %d of the log: %w", l.Index, err))
+		}
+		defer func() { l.Data = nil }() // Raft retains the whole batch
+	}
 	defer m.applied.Store(int64(l.Index))
 	m.hasApplied.Store(true)
-	m.logged += len(l.Data) + 512 // what an entry costs beside its content
+	m.logged += int64(len(l.Data)) + store.EntryOverhead
 	if len(l.Data) < 8 {
 		return m.breaks(l, fmt.Errorf("%d bytes", len(l.Data)))
 	}
 	if binary.BigEndian.Uint64(l.Data) != l.Term {
 		return &wire.Refusal{Word: wire.NotReady, Term: l.Term, Text: "another term has begun"}
 	}
-	replies, err := m.state.Apply(nil, l.Data[8:])
+	quiet := m.served == nil || m.served.Load() != l.Term
+	replies, err := m.state.ApplyStored(nil, l.Data[8:], store.DataRef(l, 8), quiet)
 	if err != nil {
 		return m.breaks(l, err)
 	}
@@ -78,14 +92,7 @@ func (m *machine) failLocked(err error) error {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return snapshot{m.state.Snapshot(), m, m.logged}, m.broken
-}
-
-// due reports whether it is time for a snapshot.
-func (m *machine) due() bool {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.logged-m.saved > max(16<<20, m.state.Size())
+	return snapshot{m.state.Snapshot(), m, m.lineage, m.logged, footprint(m.state)}, m.broken
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
@@ -94,57 +101,48 @@ func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.applied.Store(int64(index))
 }
 
-// Restore implements raft.FSM. Raft has stored the snapshot already, and would only log an error.
+// Restore implements raft.FSM. The store has built the state while it received the snapshot. Raft
+// would only log an error.
 func (m *machine) Restore(from io.ReadCloser) error {
 	defer from.Close()
-	state, err := queue.Read(from)
-	stored, _ := m.snapshots.List() // the store reports its own failures
+	if m.load() {
+		return nil
+	}
+	_, err := queue.Read(from)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err != nil {
-		return m.failLocked(fmt.Errorf("the snapshot cannot be read: %w", err))
-	}
-	m.state, m.saved = state, m.logged
-	for _, s := range stored {
-		m.applied.Store(int64(s.Index))
-	}
-	return nil
+	return m.failLocked(fmt.Errorf("the snapshot cannot be read: %w", cmp.Or(err, errors.New("it was not stored"))))
 }
 
-// load restores the stored snapshot. It returns nil if there is none.
-func (m *machine) load(from raft.SnapshotStore) (*raft.SnapshotMeta, error) {
-	m.snapshots = from
-	stored, err := from.List()
-	if len(stored) == 0 {
-		return nil, err
+// load continues from the store's snapshot, and reports whether it had a new one.
+func (m *machine) load() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	state, lineage := m.store.TakeState()
+	if state == nil {
+		return false
 	}
-	meta, state, err := from.Open(stored[0].ID)
-	if err != nil {
-		return nil, err
-	}
-	return meta, m.Restore(state)
+	m.state, m.lineage, m.saved, m.savedFootprint = state, lineage, m.logged, footprint(state)
+	m.applied.Store(int64(m.store.SnapshotIndex()))
+	return true
 }
 
+// snapshot is a raft.FSMSnapshot.
 type snapshot struct {
 	*queue.Snapshot
-	m      *machine
-	logged int
+	m                 *machine
+	lineage           store.Lineage
+	logged, footprint int64
 }
 
-// Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(to raft.SnapshotSink) error {
-	if err := s.Write(to); err != nil {
-		_ = to.Cancel()
-		return err
-	}
-	if err := to.Close(); err != nil {
+	if err := s.m.store.Save(to, s.Snapshot, s.lineage); err != nil {
 		return err
 	}
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	s.m.saved = max(s.m.saved, s.logged)
+	if s.m.lineage == s.lineage {
+		s.m.saved, s.m.savedFootprint = s.logged, s.footprint
+	}
 	return nil
 }
-
-// Release implements raft.FSMSnapshot.
-func (s snapshot) Release() {}

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/fdengine/fullduplex/jobs/internal/store"
@@ -114,7 +115,10 @@ type Node struct {
 
 // Open opens the node, and founds or joins a cluster in the background when the directory is empty.
 // A damaged directory is left unchanged, and the error says what to do.
-func Open(o Options) (_ *Node, err error) {
+func Open(o Options) (*Node, error) { return openOn(nil, o) }
+
+// openOn lets tests replace the file system.
+func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	o = o.withDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
@@ -124,16 +128,16 @@ func Open(o Options) (_ *Node, err error) {
 		o: o, failed: make(chan error, 1), stopped: make(chan struct{}),
 		changing: make(chan struct{}, 1), reads: make(chan struct{}, 1), hangups: make(chan string, 1),
 	}
-	if n.store, err = store.Open(store.Options{Dir: o.Dir, OnFailure: n.fail}); err != nil {
+	if n.store, err = store.Open(store.Options{Dir: o.Dir, OnFailure: n.fail, FS: fs}); err != nil {
 		return nil, advise(o.Dir, err)
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.shutDown)
 	n.waits.Store(new("starting"))
 	broken := make(chan error, 1)
-	n.machine = &machine{state: queue.New(), events: o.Events, failed: broken}
+	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, failed: broken}
 	n.transport = transport.New(transport.Options{
-		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Logger: logger(o.Log),
+		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Fill: n.store.Fill, Logger: logger(o.Log),
 		Dial: func(ctx context.Context, node, addr string) (net.Conn, error) {
 			return n.client().DialRaft(ctx, node, addr)
 		},
@@ -160,17 +164,14 @@ func (n *Node) id() raft.ServerID { return raft.ServerID(n.store.Identity().Node
 
 // start starts Raft and the goroutines that depend on it.
 func (n *Node) start() error {
-	if _, err := n.machine.load(n.store.Snapshots()); err != nil {
-		return err
-	}
+	n.machine.load()
 	c := raft.DefaultConfig()
 	c.LocalID = n.id()
 	c.Logger = logger(n.o.Log)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
-	c.SnapshotInterval, c.SnapshotThreshold = 24*time.Hour, math.MaxUint64 // see save
-	c.TrailingLogs = 10_000
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // see compact
 	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}
@@ -184,7 +185,7 @@ func (n *Node) start() error {
 	if voters := n.voters(); len(voters) == 1 && voters[0].ID == n.id() {
 		n.transport.Campaign() // nobody else can lead
 	}
-	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.promptReads, n.save, n.seal, n.watchDisk, n.comparePeers} {
+	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.promptReads, n.compact, n.watchDisk, n.comparePeers} {
 		n.wg.Go(loop)
 	}
 	return nil

@@ -65,11 +65,8 @@ func offline(o store.Options, use func(*store.Store, *queue.State, Summary) erro
 
 // replay applies the snapshot and the whole log.
 func replay(s *store.Store) (_ *queue.State, sum Summary, err error) {
-	m := &machine{events: func([]wire.Event) {}}
-	meta, err := m.load(s.Snapshots())
-	if err != nil {
-		return nil, sum, err
-	} else if meta == nil {
+	m, meta := &machine{store: s, events: func([]wire.Event) {}}, s.Snapshot()
+	if !m.load() {
 		return nil, sum, errors.New("this directory holds no jobd history")
 	}
 	members := meta.Configuration

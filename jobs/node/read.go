@@ -45,7 +45,7 @@ func (n *Node) promptReads() {
 
 // Do calls f with the state as it is then, which has all that was acknowledged before Read, by any
 // node. f must neither change nor keep anything of it. An error is a *wire.Refusal; f was not
-// called.
+// called, or its result must be discarded because a payload was unreadable.
 func (r Reading) Do(f func(*queue.State)) error {
 	if r.err != nil {
 		return r.err
@@ -53,7 +53,9 @@ func (r Reading) Do(f func(*queue.State)) error {
 	if !r.n.transport.AwaitQuorum(r.n.id(), r.term, r.began) {
 		return r.n.Refusal()
 	}
-	r.n.View(f)
+	if r.n.View(f); r.n.store.Err() != nil {
+		return r.n.Refusal()
+	}
 	return nil
 }
 

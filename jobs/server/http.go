@@ -69,18 +69,15 @@ func (s *Server) backup(w http.ResponseWriter) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	var size byteCounter
-	_ = state.WriteBackup(&size)
+	defer state.Release()
+	size, err := state.BackupSize()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Length", strconv.FormatInt(int64(size), 10))
+	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
 	_ = state.WriteBackup(w)
-}
-
-type byteCounter int64
-
-func (c *byteCounter) Write(b []byte) (int, error) {
-	*c += byteCounter(len(b))
-	return len(b), nil
 }
 
 // http answers one request, whose first byte has been read, and closes the connection.

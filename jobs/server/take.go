@@ -146,6 +146,7 @@ type read struct {
 }
 
 func (r read) append(dst []byte) []byte {
+	start := len(dst)
 	err := r.Do(func(s *queue.State) {
 		switch q := r.q.(type) {
 		case wire.Get:
@@ -160,7 +161,7 @@ func (r read) append(dst []byte) []byte {
 		}
 	})
 	if err != nil {
-		return wire.AppendError(dst, err)
+		return wire.AppendError(dst[:start], err)
 	}
 	return dst
 }

@@ -68,7 +68,7 @@ func replaceFile(name string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s is not a regular file: want jobd backup [--to URL | DIR] FILE", name)
 	}
 	dir := filepath.Dir(name)
-	if base := filepath.Base(name); (base == "node" || base == "log") && isNodeDir(dir) {
+	if base := filepath.Base(name); (base == "node" || base == "log" || base == "log.new") && isNodeDir(dir) {
 		return fmt.Errorf("%s belongs to a node: choose another name", name)
 	}
 	f, err := os.CreateTemp(dir, filepath.Base(name)+".*.partial")
@@ -96,7 +96,8 @@ func (a *admin) backup(ctx context.Context, to io.Writer) (node.Summary, error) 
 		return node.Summary{}, err
 	}
 	defer body.Close()
-	state, err := queue.Read(io.TeeReader(body, to))
+	discard := func([]byte) (queue.Ref, error) { return queue.Ref{Segment: 1}, nil }
+	state, err := queue.ReadStored(io.TeeReader(body, to), nil, discard)
 	if err != nil {
 		return node.Summary{}, fmt.Errorf("the download failed, and nothing was saved: %w", err)
 	}

@@ -97,7 +97,7 @@ func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 			f.requireIntact()
 			require.NoError(t, n.Process().Terminate(f.ctx))
 			require.NoError(t, fs.WalkDir(os.DirFS(n.Dir), ".", func(path string, _ fs.DirEntry, err error) error {
-				require.Regexp(t, `^(\.|node|log|snapshots(/[0-9-]+(/meta\.json|/state\.bin)?)?)$`, path, "leftover file")
+				require.Regexp(t, `^(\.|node|log|pebble(/[^/]+)?|snapshots(/\d+\.\w+\.state)?)$`, path, "leftover file")
 				return err
 			}))
 		})

@@ -48,10 +48,15 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	restart(f.Nodes[0], f.Binary)
 	restart(f.Nodes[1], f.Binary)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[:2], 1))
-	restart(f.Nodes[0], release)
+
+	// The release refuses a migrated directory, even at cluster version 1.
+	back := f.Nodes[0]
+	require.NoError(t, back.Process().Terminate(f.ctx))
+	back.Binary = release
+	require.NoError(t, back.Launch(f.ctx, f.Nodes))
+	require.NoError(t, back.Process().AwaitExit(f.ctx, 1))
+	restart(back, f.Binary)
 	restart(f.Nodes[2], f.Binary)
-	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[1:], 1))
-	restart(f.Nodes[0], f.Binary)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, queue.Version))
 
 	// A rollback is now refused, and the attempt does the directory no harm.
@@ -84,6 +89,43 @@ func TestAnEmptyNodeJoinsALeaderOfThePreviousRelease(t *testing.T) {
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[2:], 1))
 	f.requireIntact()
 	old[1].Process().Kill() // the quorum now depends on the new node
+	f.requireIntact()
+}
+
+func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
+	t.Parallel()
+	release := built(t, releasedJobd)
+	f := newFixture(t, 3)
+	old := f.Nodes[:2]
+	for _, n := range old {
+		n.Binary = release
+	}
+	// A restore puts the jobs in the snapshot, and in no log.
+	f.start(old[:1])
+	f.submit(20)
+	backup := filepath.Join(f.dir, "backup")
+	f.jobd("backup", "--to", f.URL(), backup)
+	f.wipe(old[0])
+	f.start(old[:1], "--restore", backup)
+	f.start(old)
+	f.start(f.Nodes)
+	f.requireIntact()
+
+	// The remaining released node is replaced by an empty one, which is also how a node rolls back.
+	old[0].StopRelease(f.ctx)
+	old[0].Binary = f.Binary
+	f.start(f.Nodes)
+	f.wipe(old[1])
+	f.requireIntact()
+	f.start(f.Nodes)
+	require.NoError(t, Await(f.ctx, "the snapshot", func() error {
+		return old[1].CheckMetric(`jobd_jobs_waiting{queue="kept"}`, len(f.acked))
+	}))
+	old[1].Process().Kill()
+	f.jobd("backup", old[1].Dir, backup)
+	f.wipe(f.Nodes...)
+	f.start(f.Nodes[2:], "--restore", backup)
+	f.acked = f.acked[:20]
 	f.requireIntact()
 }
 

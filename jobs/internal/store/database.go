@@ -1,146 +1,137 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"runtime/debug"
-	"sync/atomic"
 	"time"
 
-	"go.etcd.io/bbolt"
-	bbolterrors "go.etcd.io/bbolt/errors"
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/fdengine/fullduplex/panics"
 )
 
 const (
-	logFile     = "log"
-	lockTimeout = time.Second
+	databaseDir  = "pebble"
+	lockTimeout  = time.Second
+	memTableSize = 8 << 20
+	batchBytes   = 1 << 20 // after which a batch is committed
 )
 
-var (
-	entriesBucket = []byte("logs")
-	valuesBucket  = []byte("conf")
+var errClosed = errors.New("the directory is closed")
+
+type openMode int
+
+const (
+	readOnly openMode = iota
+	readWrite
+	create
 )
 
-// database is the open log file.
-type database struct {
-	*bbolt.DB
-	name    string
-	file    fs.FileInfo
-	size    atomic.Int64 // bbolt never shrinks the file
-	crashed atomic.Bool  // bbolt panicked, and may still hold its locks
+func (s *Store) databaseOptions(mode openMode) *pebble.Options {
+	o := &pebble.Options{
+		FS: failStopFS{s.o.FS, s}, ReadOnly: mode == readOnly, ErrorIfNotExists: mode != create, Logger: quietLogger{},
+		FormatMajorVersion: pebble.FormatValueSeparation,
+		MemTableSize:       memTableSize, MemTableStopWritesThreshold: 3,
+		CacheSize:             4 * memTableSize, // memtables count against it
+		L0StopWritesThreshold: 1000, MaxOpenFiles: 256, MaxManifestFileSize: 1 << 20,
+		EventListener: &pebble.EventListener{
+			DataCorruption:  func(i pebble.DataCorruptionInfo) { _ = s.fail(damaged(i.Path, i.Details)) },
+			BackgroundError: s.backgroundError,
+		},
+	}
+	o.Levels[0].BlockSize = 32 << 10
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	// Values are flushed to blob files, so that compactions rewrite only keys. Keys ascend, so blob
+	// files do not overlap, and the only reason to rewrite one is garbage.
+	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		return pebble.ValueSeparationPolicy{
+			Enabled: true, MinimumSize: 64, MaxBlobReferenceDepth: 1 << 20, TargetGarbageRatio: 0.25,
+		}
+	}
+	return o
 }
 
-func openDatabase(name string, readOnly bool) (*database, error) {
-	d := &database{name: name}
-	err := d.guard(func() (err error) {
-		d.DB, err = bbolt.Open(name, 0o600, &bbolt.Options{
-			ReadOnly: readOnly, Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, NoFreelistSync: true,
-		})
+// backgroundError gets failed reads: Pebble never sees a failed write.
+func (s *Store) backgroundError(err error) {
+	if !errors.Is(err, pebble.ErrCancelledCompaction) && !errors.Is(err, pebble.ErrClosed) {
+		_ = s.fail(damagedLog(err))
+	}
+}
+
+type quietLogger struct{}
+
+func (quietLogger) Infof(string, ...any)              {}
+func (quietLogger) Errorf(string, ...any)             {}
+func (quietLogger) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+
+func (s *Store) openDatabase(mode openMode) error {
+	err := s.closeDatabase()
+	if mode == create {
+		err = errors.Join(err, s.o.FS.MkdirAll(s.path(databaseDir), 0o700), s.o.FS.MkdirAll(s.path(snapshotDir), 0o700))
+	}
+	if err != nil {
+		return err
+	}
+	s.db.Lock()
+	defer s.db.Unlock()
+	err = catch(func() (err error) {
+		s.db.DB, err = pebble.Open(s.path(databaseDir), s.databaseOptions(mode))
 		return err
 	})
-	if errors.Is(err, bbolterrors.ErrTimeout) {
-		return nil, ErrLocked
-	} else if err != nil {
-		return nil, err
-	}
-	if d.file, err = os.Stat(name); err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
-	return d, nil
+	return cmp.Or(s.Err(), damagedLog(err))
 }
 
-// guard turns panics and faults in the memory-mapped file into errors.
-func (d *database) guard(f func() error) error {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	err := panics.Catch("bbolt", f)
-	if p, ok := errors.AsType[*panics.Error](err); ok {
-		d.crashed.Store(true)
-		return damagedLog(fmt.Errorf("%v", p.Value))
+func (s *Store) closeDatabase() (err error) {
+	s.db.Lock()
+	defer s.db.Unlock()
+	if s.db.DB != nil {
+		err, s.db.DB = s.db.Close(), nil
 	}
 	return err
 }
 
-func damagedLog(cause error) error {
-	if errors.Is(cause, ErrDamaged) {
-		return cause
+// catch turns the panics with which Pebble answers some kinds of damage into errors.
+func catch(f func() error) error {
+	err := panics.Catch("pebble", f)
+	if p, ok := errors.AsType[*panics.Error](err); ok {
+		return fmt.Errorf("a file is missing or malformed (%v)", p.Value)
 	}
-	return damaged("the log is damaged", cause)
+	return err
 }
 
-// transact runs f in a transaction. It first checks the file, because writes to a deleted or
-// truncated one would succeed and be lost.
-func (d *database) transact(write bool, f func(*bbolt.Tx) error) error {
-	size := d.size.Load()
-	file, err := os.Stat(d.name)
-	if err != nil {
-		return damagedLog(err)
+// use runs f on the open database. An error of f fails the Store.
+func (s *Store) use(f func(*pebble.DB) error) error {
+	s.db.RLock()
+	defer s.db.RUnlock()
+	if s.Err() != nil || s.db.DB == nil {
+		s.failure.CompareAndSwap(nil, &errClosed)
+		return s.Err()
 	}
-	if !os.SameFile(file, d.file) || file.Size() < size {
-		return damagedLog(errors.New("it was replaced or truncated while open"))
-	}
-	d.size.Store(file.Size())
-	return d.guard(func() error {
-		tx, err := d.Begin(write)
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		if err := f(tx); err != nil || !write {
-			return err
-		}
-		return tx.Commit()
-	})
-}
-
-func (d *database) Close() error {
-	if d.crashed.Load() {
-		return nil
-	}
-	return d.DB.Close()
-}
-
-func (s *Store) view(f func(*bbolt.Tx) error) error {
-	if err := s.Err(); err != nil {
-		return err
-	}
-	if err := s.db.transact(false, f); err != nil {
+	if err := f(s.db.DB); err != nil {
 		return s.fail(damagedLog(err))
 	}
-	return nil
+	return s.Err()
 }
 
-// update lets f change the entries and a copy of the manifest, and commits both with one sync.
-func (s *Store) update(f func(entries *bbolt.Bucket, m *manifest) error) error {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-	if err := s.Err(); err != nil {
-		return err
-	}
-	m := s.manifest.Load().clone()
-	err := s.db.transact(true, func(tx *bbolt.Tx) error {
-		entries, err := tx.CreateBucketIfNotExists(entriesBucket)
+// write commits one batch. Adding to a batch without an index cannot fail.
+func (s *Store) write(o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
+	return s.use(func(db *pebble.DB) error {
+		b := db.NewBatchWithSize(size+size/64+1024, pebble.WithMaxRetainedSizeBytes(3*batchBytes))
+		defer b.Close()
+		fill(b)
+		return b.Commit(o)
+	})
+}
+
+// scan gives f an iterator over the keys in [from, to).
+func (s *Store) scan(from, to []byte, f func(*pebble.Iterator) error) error {
+	return s.use(func(db *pebble.DB) error {
+		it, err := db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 		if err != nil {
 			return err
 		}
-		if err := f(entries, m); err != nil {
-			return err
-		}
-		return m.write(tx)
+		err = catch(func() error { return f(it) })
+		return cmp.Or(it.Close(), err)
 	})
-	if err != nil {
-		return s.failWrite(err)
-	}
-	s.manifest.Store(m)
-	return nil
-}
-
-func (s *Store) failWrite(err error) error {
-	if !errors.Is(err, ErrDamaged) {
-		err = fmt.Errorf("%w: %w", ErrWrite, err)
-	}
-	return s.fail(err)
 }

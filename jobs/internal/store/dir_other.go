@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// lockDir leaves locking to bbolt.
+// lockDir leaves locking to the database.
 func lockDir(dir string) (io.Closer, error) { return os.Open(dir) }
 
 // SyncDir does nothing: this system cannot sync a directory.

@@ -18,7 +18,7 @@ func lockDir(dir string) (io.Closer, error) {
 		return nil, err
 	}
 	for end := time.Now().Add(lockTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		// Where directories cannot be locked, as on NFS, bbolt's lock on the log still applies.
+		// Where directories cannot be locked, as on NFS, the database's own lock still applies.
 		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
 			return f, nil
 		}

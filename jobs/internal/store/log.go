@@ -1,98 +1,148 @@
 package store
 
 import (
+	"encoding/binary"
 	"fmt"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// An entry is stored under its index as MessagePack, followed by a checksum.
-var msgpack = func() *codec.MsgpackHandle {
-	h := new(codec.MsgpackHandle)
-	h.TimeNotBuiltin = true // as format 1 encodes times
-	return h
-}()
+// The segment of an entry is term:8 size:4 type:1 data.
+const entryHeaderSize = 13
 
-// decodeEntry accepts a value without a checksum only in format 1.
-func (s *Store) decodeEntry(index uint64, value []byte, l *raft.Log) error {
-	summed := hasSum(value)
-	if summed || !s.sealed.Load() {
-		*l = raft.Log{}
-		d := codec.NewDecoderBytes(value, msgpack)
-		if d.Decode(l) == nil && l.Index == index && (summed || d.NumBytesRead() == len(value)) {
-			return nil
+func appendEntryHeader(b []byte, l *raft.Log) []byte {
+	return append(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, l.Term), uint32(len(l.Data))), byte(l.Type))
+}
+
+// readEntry returns a stored entry, whether or not the log still includes it. Its data is appended to buf.
+func readEntry(it *pebble.Iterator, index uint64, buf []byte) (e entry, found bool, err error) {
+	found, err = visit(it, span{entryBase + index, 0, 1}, func(c chunk) {
+		e = entry{term: binary.BigEndian.Uint64(c.data), size: binary.BigEndian.Uint32(c.data[8:]), kind: raft.LogType(c.data[12])}
+		if cap(buf) < int(e.size) {
+			buf = make([]byte, 0, e.size)
 		}
+		e.data = append(buf, c.data[entryHeaderSize:]...)
+	})
+	if found && len(e.data) < int(e.size) {
+		rest := span{entryBase + index, 1, (entryHeaderSize+e.size-1)/chunkSize + 1}
+		found, err = visit(it, rest, func(c chunk) { e.data = append(e.data, c.data...) })
 	}
-	return fmt.Errorf("entry %d fails its checksum", index)
+	return e, found && len(e.data) == int(e.size), err
+}
+
+// DataRef returns the location of l.Data[skip:].
+func DataRef(l *raft.Log, skip int) queue.Ref {
+	return queue.Ref{Segment: entryBase + l.Index, Offset: uint32(entryHeaderSize + skip), Size: uint32(len(l.Data) - skip)}
 }
 
 // FirstIndex implements raft.LogStore.
-func (s *Store) FirstIndex() (uint64, error) { return s.index((*bbolt.Cursor).First) }
+func (s *Store) FirstIndex() (uint64, error) { return s.log.bounds().First, s.Err() }
 
 // LastIndex implements raft.LogStore.
-func (s *Store) LastIndex() (uint64, error) { return s.index((*bbolt.Cursor).Last) }
-
-func (s *Store) index(seek func(*bbolt.Cursor) (key, value []byte)) (index uint64, err error) {
-	err = s.view(func(tx *bbolt.Tx) error {
-		key, _ := seek(tx.Bucket(entriesBucket).Cursor())
-		index = decodeUint(key)
-		return nil
-	})
-	return index, err
-}
+func (s *Store) LastIndex() (uint64, error) { return max(s.log.bounds().End, 1) - 1, s.Err() }
 
 // GetLog implements raft.LogStore.
 func (s *Store) GetLog(index uint64, l *raft.Log) error {
-	found := false
-	err := s.view(func(tx *bbolt.Tx) error {
-		value := tx.Bucket(entriesBucket).Get(encodeUint(index))
-		if found = value != nil; !found {
-			return nil
-		}
-		return s.decodeEntry(index, value, l)
-	})
-	if err == nil && !found {
+	if err := s.Describe(index, l); err != nil {
+		return err
+	}
+	return s.Fill(l)
+}
+
+// Describe is GetLog without the data of a command, which [Store.Fill] adds. Raft reads entries in
+// batches that it bounds only in number.
+func (s *Store) Describe(index uint64, l *raft.Log) error {
+	e, ok := s.log.get(index)
+	if !ok {
 		return raft.ErrLogNotFound
 	}
-	return err
+	if *l = (raft.Log{Index: index, Term: e.term, Type: e.kind}); e.kind == raft.LogCommand {
+		return s.Err()
+	}
+	return s.Fill(l)
 }
+
+// Fill loads the data of an entry unless it has some. The data is read-only. The error is
+// raft.ErrLogNotFound if the entry has been overwritten or reclaimed.
+func (s *Store) Fill(l *raft.Log) error {
+	if l.Data != nil {
+		return nil
+	}
+	e, found := s.log.get(l.Index)
+	if listed := found; !listed || len(e.data) != int(e.size) {
+		err := s.scan(address{entryBase + l.Index, 0}.key(), address{entryBase + l.Index + 1, 0}.key(), func(it *pebble.Iterator) (err error) {
+			e, found, err = readEntry(it, l.Index, nil)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if _, still := s.log.get(l.Index); listed && still && !found {
+			return s.fail(damagedLog(missingEntry(l.Index)))
+		}
+	}
+	if !found || e.term != l.Term {
+		return raft.ErrLogNotFound
+	}
+	l.Data = e.data
+	return nil
+}
+
+func missingEntry(index uint64) error { return fmt.Errorf("entry %d is missing", index) }
 
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore.
+// StoreLogs implements raft.LogStore. It retains the data. Entries that the snapshot covers are
+// skipped: jobs may refer to the stored ones.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	return s.update(func(entries *bbolt.Bucket, m *manifest) error {
-		for _, l := range logs {
-			key, value := encodeUint(l.Index), make([]byte, 0, len(l.Data)+128)
-			if err := codec.NewEncoderBytes(&value, msgpack).Encode(l); err != nil {
-				return err
-			}
-			if entries.Get(key) == nil {
-				m.Entries++
-			}
-			if err := entries.Put(key, appendSum(value)); err != nil {
-				return err
-			}
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	for len(logs) > 0 && logs[0].Index <= s.SnapshotIndex() {
+		logs = logs[1:]
+	}
+	next := max(s.writer.head.Log.End, s.SnapshotIndex()+1)
+	for i, l := range logs {
+		if want := next + uint64(i); l.Index != want {
+			return fmt.Errorf("cannot append entry %d to the log in place of %d", l.Index, want)
 		}
-		return nil
-	})
-}
-
-// DeleteRange implements raft.LogStore.
-func (s *Store) DeleteRange(first, last uint64) error {
-	return s.update(func(entries *bbolt.Bucket, m *manifest) error { return deleteRange(entries, m, first, last) })
-}
-
-func deleteRange(entries *bbolt.Bucket, m *manifest, first, last uint64) error {
-	c := entries.Cursor()
-	for key, _ := c.Seek(encodeUint(first)); key != nil && decodeUint(key) <= last; key, _ = c.Seek(key) {
-		if err := c.Delete(); err != nil {
+	}
+	for rest := logs; len(rest) > 0; {
+		h, n, size := s.writer.head, 0, 0
+		if h.Log.First == 0 {
+			h.Log.First = next
+		}
+		for ; n < len(rest) && size < batchBytes; n++ {
+			size += len(rest[n].Data) + entryHeaderSize + addressSize
+			h.Log.End, h.TermSum = rest[n].Index+1, h.TermSum+rest[n].Term
+		}
+		err := s.commitLocked(h, &pebble.WriteOptions{Sync: n == len(rest)}, size, func(b *pebble.Batch) {
+			var header [entryHeaderSize]byte
+			for _, l := range rest[:n] {
+				putSegment(b, entryBase+l.Index, appendEntryHeader(header[:0], l), l.Data)
+			}
+		})
+		if err != nil {
 			return err
 		}
-		m.Entries--
+		rest = rest[n:]
 	}
-	return nil
+	for _, l := range logs {
+		s.log.append(l.Index, entry{l.Term, uint32(len(l.Data)), l.Type, l.Data})
+	}
+	return s.Err()
+}
+
+// DeleteRange implements raft.LogStore for a prefix or a suffix of the log.
+func (s *Store) DeleteRange(first, last uint64) error {
+	return s.update(func(_ *manifest, log *bounds) {
+		if first <= log.First {
+			log.First = max(log.First, last+1)
+		} else {
+			log.End = min(log.End, first)
+		}
+	})
 }

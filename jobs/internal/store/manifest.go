@@ -3,12 +3,10 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"maps"
 
 	"github.com/cespare/xxhash/v2"
-	"go.etcd.io/bbolt"
+	"github.com/hashicorp/raft"
 )
 
 // Identity is a node's place in its cluster.
@@ -20,48 +18,20 @@ type Identity struct {
 	Admitted bool   `json:"admitted,omitempty"` // the cluster has listed this node at some time
 }
 
-// manifest describes everything that the directory must contain.
+// manifest describes, together with the head, everything that the directory must contain.
 type manifest struct {
 	Identity
-	Entries       int               `json:"entries"`
-	Snapshot      string            `json:"snapshot"`
-	SnapshotIndex uint64            `json:"-"`
-	SnapshotSum   uint64            `json:"snapshot_sum"` // of its meta.json, which has the state's CRC
-	Values        map[string][]byte `json:"values"`       // Raft's term and vote
+	Snapshot    raft.SnapshotMeta `json:"snapshot"` // zero if there is none
+	SnapshotSum uint64            `json:"snapshot_sum"`
+	Imported    Lineage           `json:"imported"`
+	Values      map[string][]byte `json:"values"` // Raft's term and vote
 }
-
-const manifestKey = "manifest"
 
 func (m *manifest) clone() *manifest {
 	c := *m
 	c.Values = map[string][]byte{}
 	maps.Copy(c.Values, m.Values)
 	return &c
-}
-
-func (m *manifest) write(tx *bbolt.Tx) error {
-	bucket, err := tx.CreateBucketIfNotExists(valuesBucket)
-	if err != nil {
-		return err
-	}
-	for k, v := range m.Values { // where format 1 reads them
-		if err := bucket.Put([]byte(k), v); err != nil {
-			return err
-		}
-	}
-	b, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return bucket.Put([]byte(manifestKey), appendSum(b))
-}
-
-func (m *manifest) read(values *bbolt.Bucket) error {
-	b := values.Get([]byte(manifestKey))
-	if !hasSum(b) {
-		return errors.New("the manifest is missing or fails its checksum")
-	}
-	return json.Unmarshal(b[:len(b)-sumSize], m)
 }
 
 const sumSize = 8
@@ -78,18 +48,12 @@ func (s *Store) Identity() Identity { return s.manifest.Load().Identity }
 
 // UpdateIdentity changes the identity durably.
 func (s *Store) UpdateIdentity(change func(*Identity)) error {
-	return s.update(func(_ *bbolt.Bucket, m *manifest) error {
-		change(&m.Identity)
-		return nil
-	})
+	return s.update(func(m *manifest, _ *bounds) { change(&m.Identity) })
 }
 
 // Set implements raft.StableStore.
 func (s *Store) Set(key, value []byte) error {
-	return s.update(func(_ *bbolt.Bucket, m *manifest) error {
-		m.Values[string(key)] = bytes.Clone(value)
-		return nil
-	})
+	return s.update(func(m *manifest, _ *bounds) { m.Values[string(key)] = bytes.Clone(value) })
 }
 
 // Get implements raft.StableStore.

@@ -1,75 +1,74 @@
 package store
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
+	"io"
 	"os"
 	"strings"
 
-	"go.etcd.io/bbolt"
+	"github.com/hashicorp/raft"
 )
 
-// describeFormat1 builds the manifest of a format 1 directory. A stored one is ignored, because a
-// format 1 program may have run since.
-func (s *Store) describeFormat1(tx *bbolt.Tx, l label, m *manifest) error {
-	m.Cluster, m.Node = l.Cluster, l.Node
-	m.Entries = tx.Bucket(entriesBucket).Stats().KeyN
-	all, err := os.ReadDir(s.path(snapshotDir))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	var newest snapshotMeta
-	for _, e := range all { // by name, so that damage to the newest is not mistaken for its absence
-		var named snapshotMeta
-		named.ID = e.Name()
-		_, err := fmt.Sscanf(named.ID, "%d-%d-", &named.Term, &named.Index)
-		if err == nil && !strings.HasSuffix(named.ID, unfinishedSuffix) && named.newerThan(newest) {
-			newest = named
+// migrate copies a directory of format 1 or 2 into files that older programs ignore, and then
+// replaces the label. Until that rename the old files are untouched, and an interrupted migration
+// starts over. A read-only Store makes its copy in a temporary directory.
+func (s *Store) migrate(l label) error {
+	return readLegacy(s.o.Dir, func(old *legacy) (err error) {
+		if err := old.describe(l); err != nil {
+			return err
 		}
-	}
-	meta, err := s.readMeta(newest.ID)
-	if err == nil && (meta.ID != newest.ID || meta.Term != newest.Term || meta.Index != newest.Index) {
-		err = errors.New("meta.json describes another snapshot")
-	}
-	if err != nil {
-		return damaged("snapshot "+newest.ID, err)
-	}
-	m.Snapshot, m.SnapshotSum, m.Values = meta.ID, meta.sum, map[string][]byte{}
-	m.Admitted = m.Snapshot != "" // only members are sent one
-	return tx.Bucket(valuesBucket).ForEach(func(k, v []byte) error {
-		if string(k) != manifestKey {
-			m.Values[string(k)] = bytes.Clone(v)
+		if m := old.manifest; m.Entries == 0 && m.Snapshot == "" && decodeUint(m.Values[termKey]) <= 1 {
+			return nil // it never got any history, so it may as well join as a new node
 		}
-		return nil
+		if s.o.ReadOnly {
+			if s.scratch, err = os.MkdirTemp("", "jobd-"); err != nil {
+				return err
+			}
+			s.o.Dir = s.scratch
+		}
+		if err := s.discardMigration(); err != nil {
+			return err
+		}
+		if err := s.copyLegacy(old); err != nil {
+			return errors.Join(err, s.closeDatabase(), s.discardMigration())
+		}
+		return s.commitLabel(migratingFile)
 	})
 }
 
-// migrate adds the manifest and the missing checksums. It is idempotent, and the directory is
-// valid format 1 after each transaction.
-func (s *Store) migrate() error {
-	const batchBytes = 8 << 20
-	for next := encodeUint(0); next != nil; {
-		err := s.update(func(entries *bbolt.Bucket, _ *manifest) error {
-			for size := 0; size < batchBytes; {
-				key, value := entries.Cursor().Seek(next)
-				if key == nil {
-					next = nil
-					break
-				}
-				if next = encodeUint(decodeUint(key) + 1); hasSum(value) {
-					continue
-				}
-				size += len(value)
-				if err := entries.Put(key, appendSum(bytes.Clone(value))); err != nil {
-					return err
-				}
+func (s *Store) discardMigration() error {
+	return errors.Join(s.remove(databaseDir, newMarkFile, migratingFile),
+		s.removeSnapshots(func(name string) bool { return strings.HasSuffix(name, snapshotSuffix) }))
+}
+
+func (s *Store) copyLegacy(old *legacy) error {
+	err := s.openDatabase(create)
+	if err == nil && old.meta.ID != "" {
+		err = old.readState(func(from io.Reader) error {
+			state, lineage, err := s.importState(from)
+			if err != nil {
+				return err
 			}
-			return nil
+			meta := newMeta(old.meta.Index, old.meta.Term, old.meta.Configuration, old.meta.ConfigurationIndex)
+			return s.install(meta, state, func(m *manifest, _ *bounds) { m.Imported = lineage })
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	if err != nil {
+		return err
+	}
+	var batch []*raft.Log
+	size := 0
+	err = old.eachEntry(func(l *raft.Log) (err error) {
+		if batch, size = append(batch, l), size+len(l.Data); size >= memTableSize {
+			err, batch, size = s.StoreLogs(batch), nil, 0
+		}
+		return err
+	})
+	if err == nil {
+		err = s.StoreLogs(batch)
+	}
+	if err != nil {
+		return err
+	}
+	return s.update(func(m *manifest, _ *bounds) { m.Identity, m.Values = old.manifest.Identity, old.manifest.Values })
 }

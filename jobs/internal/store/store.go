@@ -1,16 +1,21 @@
-// Package store is a node's directory: its identity, Raft log and snapshots. It implements Raft's
-// storage interfaces on bbolt and Raft's snapshot files, and adds what they lack: every record has
-// a checksum, missing data is noticed, and the first failed write is the last.
+// Package store is a node's directory: its identity, Raft log, payloads and snapshot. It implements
+// Raft's storage interfaces on Pebble, and adds what that lacks: missing data is noticed, and the
+// first failed write is the last.
 //
 //	node        the format version and node id; its presence commits the directory's creation
-//	log         bbolt: the entries, and a manifest that is updated in the same transactions
+//	pebble/     the log entries, imported payloads, and a manifest that is updated atomically with them
+//	log         the number of the latest synced commit, which pebble/ must contain
 //	snapshots/  the snapshot that the manifest names
 //
-// Format 1 has neither checksums nor a manifest. Open adds them in a way that a format 1 program
-// ignores, so a node can be rolled back until [Store.Seal] declares format 2.
+// A payload is stored once, inside the entry that submitted it, and the snapshot refers to it there.
+// Truncating the log deletes nothing: [Store.Reclaim] deletes what neither the log nor the snapshot
+// needs. A snapshot that leaves the node is expanded with its payloads on the fly.
+//
+// Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them.
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +23,11 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
 // Error classes.
@@ -29,64 +39,91 @@ var (
 )
 
 func damaged(what string, cause error) error {
-	if errors.Is(cause, os.ErrPermission) {
-		return cause
+	for _, class := range []error{nil, os.ErrPermission, ErrDamaged, ErrWrite, ErrLocked, queue.ErrNewerVersion} {
+		if errors.Is(cause, class) {
+			return cause
+		}
 	}
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, what, cause)
 }
 
+func damagedLog(cause error) error { return damaged("the log is damaged", cause) }
+
 // Options of a Store.
 type Options struct {
 	Dir       string
-	ReadOnly  bool        // verify and read, but neither migrate nor clean up
+	ReadOnly  bool        // verify and read, but change nothing
 	OnFailure func(error) // called once, at the first damage or failed write after Open; may be nil
+	FS        vfs.FS      // for tests; default the operating system's
 }
 
-// Store is an open, locked directory. Create and Close must not run concurrently with other methods.
+// Store is an open, locked directory. Stage and Create must not run concurrently with other methods.
 type Store struct {
-	o        Options
-	lock     io.Closer
-	db       *database                // nil while Empty
-	manifest atomic.Pointer[manifest] // as last committed; immutable
-	sealed   atomic.Bool
-	failure  atomic.Pointer[error]
+	o         Options
+	lock      io.Closer
+	scratch   string // a temporary directory to remove at Close
+	creating  bool   // the files belong to an unfinished creation
+	opened    atomic.Bool
+	manifest  atomic.Pointer[manifest] // as last committed; immutable
+	failure   atomic.Pointer[error]
+	pins      atomic.Int32 // readers of an earlier state; they hold Reclaim back
+	lastChunk atomic.Pointer[chunk]
 
-	// Lock order: snapshotMu, writeMu.
-	snapshotMu sync.Mutex // serializes the completion of snapshots
-	writeMu    sync.Mutex // serializes write transactions
+	// The locks, in their order.
+	snapshot snapshotState
+	writer   writer
+	log      entryIndex
+	db       struct {
+		sync.RWMutex // held shared while the database is in use
+		*pebble.DB   // nil while closed
+	}
 }
 
 // Open locks and verifies a directory, which must exist. A damaged one is left unchanged.
-func Open(o Options) (*Store, error) {
-	lock, err := lockDir(o.Dir)
-	if err != nil {
-		return nil, err
+func Open(o Options) (_ *Store, err error) {
+	s := &Store{o: o, lock: io.NopCloser(nil)}
+	if o.FS == nil {
+		s.o.FS = vfs.Default
+		if s.lock, err = lockDir(o.Dir); err != nil {
+			return nil, err
+		}
 	}
-	s := &Store{o: Options{Dir: o.Dir, ReadOnly: o.ReadOnly}, lock: lock}
 	s.manifest.Store(&manifest{})
-	if err = s.verify(); err == nil && !o.ReadOnly && !s.Empty() {
-		err = s.makeWritable()
-	}
-	if err != nil {
+	err = s.open()
+	s.opened.Store(err == nil)
+	if err = cmp.Or(s.Err(), err); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.o = o
 	return s, nil
 }
 
-func (s *Store) makeWritable() (err error) {
-	if err := s.db.Close(); err != nil {
+func (s *Store) open() error {
+	l, err := s.readLabel()
+	switch {
+	case err != nil:
 		return err
-	}
-	if s.db, err = openDatabase(s.path(logFile), false); err != nil {
-		return err
-	}
-	if !s.sealed.Load() {
-		if err := s.migrate(); err != nil {
-			return err
+	case l.Node == "":
+		return s.verifyEmpty()
+	case l.Format < Format:
+		err = s.migrate(l)
+	default:
+		if err = s.verify(l); err == nil && !s.o.ReadOnly && !s.Empty() {
+			err = s.openDatabase(readWrite)
 		}
 	}
-	return errors.Join(os.RemoveAll(s.path(sealingFile)), os.RemoveAll(s.path(creatingFile)), s.removeOtherSnapshots())
+	if err != nil || s.o.ReadOnly || s.Empty() {
+		return err
+	}
+	return s.prepareWrites()
+}
+
+// prepareWrites completes or removes what a crash has interrupted.
+func (s *Store) prepareWrites() error {
+	// A killed process may have left the label renamed but not durable.
+	if err := s.syncDir(); err != nil {
+		return err
+	}
+	return errors.Join(s.openMark(), s.remove(migratingFile, creatingFile), s.removeOtherSnapshots(), s.discardImport())
 }
 
 func (s *Store) path(elem ...string) string { return filepath.Join(s.o.Dir, filepath.Join(elem...)) }
@@ -97,10 +134,17 @@ func (s *Store) Empty() bool { return s.Identity().Node == "" }
 // fail makes err the result of all later operations. After a failed sync the kernel may have
 // dropped the pages, so a second attempt could succeed without the data.
 func (s *Store) fail(err error) error {
-	if s.failure.CompareAndSwap(nil, &err) && s.o.OnFailure != nil {
+	if s.failure.CompareAndSwap(nil, &err) && s.opened.Load() && s.o.OnFailure != nil {
 		s.o.OnFailure(err)
 	}
 	return s.Err()
+}
+
+func (s *Store) failWrite(err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		err = fmt.Errorf("%w: %w", ErrWrite, err)
+	}
+	return s.fail(err)
 }
 
 // Err returns the first damage or failed write, or nil.
@@ -112,9 +156,12 @@ func (s *Store) Err() error {
 }
 
 // Close releases the directory.
-func (s *Store) Close() (err error) {
-	if s.db != nil {
-		err = s.db.Close()
+func (s *Store) Close() error {
+	err := errors.Join(s.closeMark(), s.closeDatabase())
+	s.failure.CompareAndSwap(nil, &errClosed)
+	if s.creating {
+		s.creating = false
+		err = errors.Join(err, s.abandonCreation())
 	}
-	return errors.Join(err, s.lock.Close())
+	return errors.Join(err, os.RemoveAll(s.scratch), s.lock.Close())
 }

@@ -12,168 +12,126 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func open(t *testing.T, dir string) *Store {
-	s, err := Open(Options{Dir: dir})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.Close() })
-	return s
-}
-
-func seed(index uint64, err error) *Seed {
-	return &Seed{Addr: "a:1", Index: index, Term: index, Write: func(w io.Writer) error {
-		_, _ = fmt.Fprint(w, "state ", index)
-		return err
-	}}
-}
-
-// filled has a snapshot and entries on branch, leaf and overflow pages.
-func filled(t *testing.T) *Store {
-	s := open(t, t.TempDir())
-	require.NoError(t, s.Create(Identity{Cluster: "c", Node: "n"}, seed(1, nil)))
-	for i := range 12 {
-		require.NoError(t, s.StoreLog(&raft.Log{Index: uint64(i + 2), Term: 2, Data: bytes.Repeat([]byte{byte(i)}, 20*i*i)}))
-	}
-	return s
-}
-
-// content is everything that Raft can read.
-func content(t *testing.T, s *Store) string {
-	all, err := s.Snapshots().List()
-	require.NoError(t, err)
-	meta, state, err := s.Snapshots().Open(all[0].ID)
-	require.NoError(t, err)
-	defer state.Close()
-	b, err := io.ReadAll(state)
-	require.NoError(t, err)
-	last, err := s.LastIndex()
-	require.NoError(t, err)
-	for i := meta.Index + 1; i <= last; i++ {
-		var l raft.Log
-		require.NoError(t, s.GetLog(i, &l))
-		b = append(fmt.Append(b, l.Index, l.Term, l.Type), l.Data...)
-	}
-	return fmt.Sprint(s.Identity(), s.Term(), *meta, string(b))
-}
-
-func files(t *testing.T, dir string) map[string][]byte {
-	all := map[string][]byte{}
-	require.NoError(t, filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
-			all[name], err = os.ReadFile(name)
-		}
-		return err
-	}))
-	return all
-}
-
 func TestDamageIsRefusedOrChangesNothing(t *testing.T) {
-	s := filled(t)
-	dir, want := s.o.Dir, content(t, s)
-	require.NoError(t, s.Close())
+	t.Parallel()
+	r := filled(t)
+	require.NoError(t, r.Close())
+	damageEachFile(t, r.o.Dir)
+}
+
+func damageEachFile(t *testing.T, dir string) {
 	rnd, all := rand.New(rand.NewPCG(1, 2)), files(t, dir)
+	restore := func() {
+		require.NoError(t, os.RemoveAll(dir))
+		for name, b := range all {
+			require.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, b, 0o600)))
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		whole := all[name]
-		require.NoError(t, os.Remove(name))
-		_, err := Open(Options{Dir: dir})
-		require.ErrorIs(t, err, ErrDamaged, "without %s", name)
-		for round := range min(len(whole), 1500) {
-			b, at := bytes.Clone(whole), rnd.IntN(len(whole))
-			switch round % 10 {
-			case 0:
-				b = b[:min(at, round*100)]
-			case 1:
+		for round := range 1 + min(len(all[name]), 4**effort) {
+			b, at := bytes.Clone(all[name]), rnd.IntN(max(1, len(all[name])))
+			switch {
+			case round < 2:
+				b = nil
+			case round%4 == 0:
+				b = b[:at]
+			case round%4 == 1:
 				clear(b[at:min(len(b), at+512)])
-			case 2, 3:
+			case round%4 == 2:
 				b[at] ^= 1 << rnd.IntN(8)
 			default: // page headers and element tables
 				b[at/4096*4096+at%4096%96] ^= 1 << rnd.IntN(8)
 			}
-			require.NoError(t, os.WriteFile(name, b, 0o600))
-			if s, err := Open(Options{Dir: dir}); err == nil {
-				require.Equal(t, want, content(t, s), "%s, round %d", name, round)
-				require.NoError(t, s.Close())
-			} else {
-				require.True(t, errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewerFormat), err)
-				require.Equal(t, b, files(t, dir)[name])
+			if require.NoError(t, os.RemoveAll(name)); round > 0 {
+				require.NoError(t, os.WriteFile(name, b, 0o600))
 			}
-			require.NoError(t, os.Remove(name))
+			before := files(t, dir)
+			if s, err := Open(Options{Dir: dir}); err == nil {
+				require.False(t, s.Empty(), "%s, round %d", name, round)
+				replay(t, s).requireHistory(13)
+				require.NoError(t, s.Close())
+				restore()
+			} else {
+				require.True(t, errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewerFormat), "%s: %v", name, err)
+				require.True(t, maps.EqualFunc(before, files(t, dir), bytes.Equal), "%s, round %d: %v", name, round, err)
+			}
 		}
-		require.NoError(t, os.WriteFile(name, whole, 0o600))
+		restore()
 	}
 }
 
 func TestRandomAppendsAndTruncationsAlwaysReopen(t *testing.T) {
-	s, rnd := filled(t), rand.New(rand.NewPCG(3, 4))
-	first, last := uint64(1), uint64(13) // first is in the snapshot
-	for range 100 {
-		switch at := first + 1 + rnd.Uint64N(last-first+1); {
-		case at > last || rnd.IntN(2) == 0:
-			var batch []*raft.Log
-			for range 1 + rnd.IntN(300) {
-				last++
-				batch = append(batch, &raft.Log{Index: last, Data: make([]byte, rnd.IntN(1<<rnd.IntN(14)))})
-			}
-			require.NoError(t, s.StoreLogs(batch))
-		case rnd.IntN(2) == 0:
-			require.NoError(t, s.DeleteRange(at, last))
-			last = at - 1
-		default:
-			to, err := s.Snapshots().Create(1, at, 2, raft.Configuration{}, 1, nil)
-			require.NoError(t, err)
-			require.NoError(t, to.Close())
-			require.NoError(t, s.DeleteRange(first, at))
-			first = at
+	t.Parallel()
+	disk, rnd := vfs.NewMem(), rand.New(rand.NewPCG(3, 4))
+	r := found(t, openOn(t, disk, "/"))
+	for range 8 * *effort {
+		index := r.index
+		var lost []*raft.Log
+		for i := range 1 + rnd.Uint64N(300) {
+			lost = append(lost, &raft.Log{Index: index + 1 + i, Term: 1, Data: make([]byte, rnd.IntN(1<<rnd.IntN(18)))})
 		}
-		require.NoError(t, s.Close())
-		s = open(t, s.o.Dir)
-		require.EqualValues(t, last-first, s.manifest.Load().Entries)
+		require.NoError(t, r.StoreLogs(lost))
+		if rnd.IntN(2) == 0 {
+			require.NoError(t, r.checkpoint())
+		}
+		require.NoError(t, r.DeleteRange(index+1, index+uint64(len(lost))))
+		index += rnd.Uint64N(4)
+		r.advance(index)
+		require.NoError(t, r.Close())
+		r = replay(t, openOn(t, disk, "/"))
+		require.Equal(t, index, r.index)
+		r.requireHistory(index)
 	}
 }
 
 func TestDamageWhileOpenFailsEveryLaterWrite(t *testing.T) {
 	for _, damage := range []func(string) error{os.Remove, func(name string) error { return os.Truncate(name, 0) }} {
-		s := filled(t)
-		var reported []error
-		s.o.OnFailure = func(err error) { reported = append(reported, err) }
-		require.NoError(t, damage(s.path(logFile)))
-		require.ErrorIs(t, s.StoreLog(&raft.Log{Index: 14}), ErrDamaged)
-		require.ErrorIs(t, s.SetUint64([]byte(termKey), 9), ErrDamaged)
-		require.Len(t, reported, 1)
+		for _, pattern := range []string{markFile, "pebble/*.log"} {
+			s := filled(t)
+			var reported []error
+			s.o.OnFailure = func(err error) { reported = append(reported, err) }
+			names, err := filepath.Glob(s.path(pattern))
+			require.NoError(t, err)
+			require.NoError(t, damage(slices.Max(names)))
+			require.ErrorIs(t, s.StoreLog(&raft.Log{Index: 14}), ErrDamaged)
+			require.ErrorIs(t, s.SetUint64([]byte(termKey), 9), ErrDamaged)
+			require.Len(t, reported, 1)
+		}
 	}
 }
 
 func TestAnInterruptedCreationIsEmpty(t *testing.T) {
 	s := open(t, t.TempDir())
-	require.Error(t, s.Create(Identity{Cluster: "c", Node: "n"}, seed(1, io.ErrShortWrite)))
-	require.NoError(t, s.Close())
-	s = open(t, s.o.Dir)
+	var backup bytes.Buffer
+	require.NoError(t, witness(t, 9).Snapshot().WriteBackup(&backup))
+	_, err := s.Stage(&backup)
+	require.NoError(t, err)
 	require.True(t, s.Empty())
-	require.NoError(t, s.Create(Identity{Cluster: "c", Node: "n"}, seed(1, nil)))
-	require.Len(t, files(t, s.o.Dir), 4)
+	require.NoError(t, s.Close())
+	require.Empty(t, files(t, s.o.Dir))
+	found(t, open(t, s.o.Dir)).requireHistory(1)
 }
 
 func TestASnapshotThatTheManifestDoesNotNameIsRemoved(t *testing.T) {
-	s := filled(t)
-	want := content(t, s)
-	to, err := s.newSink(20, 20, raft.Configuration{}, 20)
-	require.NoError(t, err)
-	require.NoError(t, to.SnapshotSink.Close())
-	require.NoError(t, s.Close())
-	require.Equal(t, want, content(t, open(t, s.o.Dir)))
-	require.Len(t, files(t, s.o.Dir), 4)
+	r := filled(t)
+	name := r.path(snapshotDir, "20.X.state")
+	require.NoError(t, errors.Join(os.WriteFile(name, nil, 0o600), r.Close()))
+	replay(t, open(t, r.o.Dir)).requireHistory(13)
+	require.NoFileExists(t, name)
 }
 
 func TestRaftStoresItsTermUnderTermKey(t *testing.T) {
 	s := open(t, t.TempDir())
-	require.NoError(t, s.Create(Identity{Cluster: "c", Node: "n"}, nil))
+	require.NoError(t, s.Create(identity, nil))
 	c := raft.DefaultConfig()
 	c.LocalID = "n"
 	require.NoError(t, raft.BootstrapCluster(c, s, s, s.Snapshots(), nil, raft.Configuration{Servers: []raft.Server{{ID: "n", Address: "a:1"}}}))
@@ -181,13 +139,52 @@ func TestRaftStoresItsTermUnderTermKey(t *testing.T) {
 }
 
 func TestASnapshotDiscardsTheEntriesThatItContradicts(t *testing.T) {
-	for term, want := range map[uint64]uint64{2: 2, 3: 11} {
-		s := filled(t)
-		to, err := s.Snapshots().Create(1, 10, term, raft.Configuration{}, 1, nil)
-		require.NoError(t, err)
-		require.NoError(t, to.Close())
-		first, err := s.FirstIndex()
+	for term, want := range map[uint64]uint64{2: 9, 3: 11} {
+		r := filled(t)
+		require.NoError(t, r.receive(10, term))
+		first, err := r.FirstIndex()
 		require.NoError(t, err)
 		require.Equal(t, want, first)
+	}
+}
+
+func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
+	r := filled(t)
+	old, lineage := r.state.Snapshot(), r.lineage
+	defer old.Release()
+	require.NoError(t, r.receive(10, 2))
+	require.ErrorIs(t, r.Save(r.sink(13, 2), old, lineage), errSuperseded)
+	require.NoError(t, r.checkpoint())
+	require.NoError(t, old.Write(io.Discard))
+}
+
+func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
+	t.Parallel()
+	const jobs, size = 200, 256 << 10
+	r := found(t, open(t, t.TempDir()))
+	var cancels []wire.Request
+	for id := range uint64(jobs) {
+		require.NoError(t, r.commit(command(r.index+1, submit(id, size), submit(jobs+id, 100))))
+		cancels = append(cancels, wire.Cancel{ID: fmt.Sprint(id)})
+	}
+	require.NoError(t, r.checkpoint())
+	require.Less(t, r.Snapshot().Size, int64(size))
+	require.NoError(t, r.commit(command(r.index+1, cancels...)))
+	require.NoError(t, r.checkpoint())
+	require.Eventually(t, func() bool {
+		var used int64
+		_ = filepath.Walk(r.o.Dir, func(name string, info fs.FileInfo, err error) error {
+			if err == nil && filepath.Ext(name) != ".log" { // those are recycled
+				used += info.Size()
+			}
+			return nil
+		})
+		return used < jobs*size/10
+	}, 30*time.Second, 10*time.Millisecond)
+	require.NoError(t, r.Close())
+	r = replay(t, open(t, r.o.Dir))
+	for id := range uint64(jobs) {
+		want := submit(jobs+id, 100)
+		require.Equal(t, want.Payload, r.state.Get(want.ID).Payload)
 	}
 }

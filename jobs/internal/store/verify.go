@@ -1,123 +1,120 @@
 package store
 
 import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"sync"
 
-	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
+	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2"
 )
 
-// verify reads the whole directory without changing it, and loads the manifest.
-func (s *Store) verify() error {
-	l, err := s.readLabel()
+var errOtherNode = fmt.Errorf(`%w: the file "node" and the log name different nodes`, ErrDamaged)
+
+// verify reads all that the node needs without changing the directory. It loads the manifest, the
+// index of the log and the state of the snapshot.
+func (s *Store) verify(l label) error {
+	mark, err := s.readMark()
 	if err != nil {
 		return err
 	}
-	if l.Node == "" {
-		return s.verifyEmpty()
-	}
-	s.sealed.Store(l.Format == Format)
-	if err := s.openLog(); err != nil {
+	if err := s.openDatabase(readOnly); err != nil {
 		return err
 	}
-	m := &manifest{}
-	err = s.view(func(tx *bbolt.Tx) error {
-		if tx.Bucket(entriesBucket) == nil || tx.Bucket(valuesBucket) == nil {
-			return errors.New("a bucket is missing")
-		}
-		if l.Format != Format {
-			return s.describeFormat1(tx, l, m)
-		}
-		return m.read(tx.Bucket(valuesBucket))
-	})
-	if err != nil {
+	h, m, err := s.readHead()
+	switch {
+	case err != nil:
 		return err
+	case h.Commit < mark:
+		return damagedLog(fmt.Errorf("it ends at commit %d of %d", h.Commit, mark))
+	case m.Node != l.Node:
+		return errOtherNode
+	case h.Log.End == 0 && m.Snapshot.ID == "" && decodeUint(m.Values[termKey]) <= 1:
+		return nil // it never got any history, so it may as well join as a new node
 	}
-	if m.Node != l.Node {
-		return fmt.Errorf(`%w: the files "node" and "log" name different nodes`, ErrDamaged)
-	}
-	if m.Entries == 0 && m.Snapshot == "" && decodeUint(m.Values[termKey]) <= 1 {
-		return s.closeLog() // it never got any history, so it may as well join as a new node
-	}
+	s.writer.head = h
 	s.manifest.Store(m)
-	if m.Snapshot != "" {
-		meta, state, err := s.Snapshots().Open(m.Snapshot)
-		if err != nil {
-			return err
-		}
-		m.SnapshotIndex, _ = meta.Index, state.Close()
+	if m.Snapshot.ID == "" {
+		return s.verifyChunks(h)
 	}
-	return s.view(func(tx *bbolt.Tx) error { return s.verifyEntries(tx, m.SnapshotIndex, m.Entries) })
+	c, err := s.readSnapshot(m)
+	if err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	var stateErr error
+	wg.Go(func() { s.snapshot.state, stateErr = c.State() })
+	s.snapshot.live = liveSpans(c)
+	err = s.verifyChunks(h)
+	wg.Wait()
+	return cmp.Or(err, stateErr)
+}
+
+func (s *Store) readHead() (h head, m *manifest, err error) {
+	err = s.scan(headKey, nil, func(it *pebble.Iterator) error {
+		if it.First() {
+			_, _ = binary.Decode(it.Value(), binary.BigEndian, &h)
+		}
+		if !it.SeekGE(manifestKey) || xxhash.Sum64(it.Value()) != h.ManifestSum {
+			return errors.New("the manifest is missing or fails its checksum")
+		}
+		return json.Unmarshal(it.Value(), &m)
+	})
+	return h, m, err
+}
+
+// verifyChunks reads every payload and entry. Pebble verifies the checksums.
+func (s *Store) verifyChunks(h head) error {
+	return s.scan(nil, headKey, func(it *pebble.Iterator) error {
+		for _, p := range s.snapshot.live {
+			if h.Log.First != 0 && p.segment >= entryBase+h.Log.First {
+				break
+			}
+			if complete, err := visit(it, p, func(chunk) {}); !complete {
+				return cmp.Or(err, missingPayload(p))
+			}
+		}
+		var buf []byte
+		for index := h.Log.First; index < h.Log.End; index++ {
+			e, found, err := readEntry(it, index, buf[:0])
+			if !found {
+				return cmp.Or(err, missingEntry(index))
+			}
+			buf, e.data = e.data, nil
+			s.log.append(index, e)
+		}
+		if s.log.termSum(h.Log) != h.TermSum {
+			return errors.New("it has entries that were overwritten")
+		}
+		return nil
+	})
 }
 
 // verifyEmpty checks that a directory without a label holds no history.
 func (s *Store) verifyEmpty() error {
-	if _, err := os.Stat(s.path(creatingFile)); err == nil {
+	if s.exists(creatingFile) {
 		return nil
 	}
 	missing := fmt.Errorf(`%w: the file "node" is missing, but there is a log or snapshot`, ErrDamaged)
-	if all, _ := os.ReadDir(s.path(snapshotDir)); len(all) > 0 {
-		return missing
+	for _, dir := range []string{snapshotDir, databaseDir} {
+		if all, _ := s.o.FS.List(s.path(dir)); len(all) > 0 {
+			return missing
+		}
 	}
-	if file, err := os.Stat(s.path(logFile)); errors.Is(err, os.ErrNotExist) || err == nil && file.Size() == 0 {
+	if !s.exists(markFile) {
 		return nil
-	} else if err != nil {
+	}
+	if file, err := s.o.FS.Stat(s.path(markFile)); err != nil || file.Size() == 0 {
 		return err
 	}
 	// Format 1 created an empty log while it waited for its peers.
-	if err := s.openLog(); err != nil {
-		return err
-	}
-	return errors.Join(s.view(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket(entriesBucket); b != nil && b.Stats().KeyN > 0 {
+	return readLegacy(s.o.Dir, func(old *legacy) error {
+		if old.countEntries() > 0 {
 			return missing
 		}
 		return nil
-	}), s.closeLog())
-}
-
-func (s *Store) openLog() error {
-	name := s.path(logFile)
-	file, err := os.Stat(name)
-	if err != nil {
-		return damaged("the log is missing", err)
-	}
-	if file.Size() == 0 {
-		return damagedLog(errors.New("the file is empty"))
-	}
-	if s.db, err = openDatabase(name, true); errors.Is(err, ErrLocked) {
-		return err
-	}
-	if err == nil {
-		err = verifyPages(name, s.db.Info().PageSize)
-	}
-	if err != nil {
-		return damagedLog(err)
-	}
-	return nil
-}
-
-func (s *Store) closeLog() error {
-	db := s.db
-	s.db = nil
-	return db.Close()
-}
-
-// verifyEntries checks every entry, their number, and that none is missing after the snapshot.
-func (s *Store) verifyEntries(tx *bbolt.Tx, snapshotIndex uint64, want int) error {
-	next, count := snapshotIndex+1, 0
-	err := tx.Bucket(entriesBucket).ForEach(func(key, value []byte) error {
-		index := decodeUint(key)
-		if index > next {
-			return fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", next, index-1)
-		}
-		next, count = max(next, index+1), count+1
-		return s.decodeEntry(index, value, new(raft.Log))
 	})
-	if err == nil && count != want {
-		err = fmt.Errorf("it has %d of %d entries", count, want)
-	}
-	return err
 }

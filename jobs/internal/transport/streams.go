@@ -32,16 +32,32 @@ func newStreams(o Options) *streams {
 type stream struct {
 	net.Conn
 	closed func()
+	long   bool // the deadline is more than maxStall away
 }
 
-func (c stream) Close() error {
+// maxStall ends a snapshot transfer that makes no progress. Raft's own deadline is hours per gigabyte.
+const maxStall = time.Minute
+
+func (c *stream) SetDeadline(t time.Time) error {
+	c.long = time.Until(t) > maxStall
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *stream) Write(b []byte) (int, error) {
+	if c.long {
+		_ = c.SetWriteDeadline(time.Now().Add(maxStall))
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *stream) Close() error {
 	defer c.closed()
 	return c.Conn.Close()
 }
 
 func (s *streams) own(conn net.Conn, closed func()) net.Conn {
 	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
-	return stream{conn, func() {
+	return &stream{Conn: conn, closed: func() {
 		if stop() {
 			closed()
 		}

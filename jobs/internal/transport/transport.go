@@ -20,8 +20,9 @@ type Options struct {
 	Addr          string
 	Raft          func() *raft.Raft // returns nil until Raft has started
 	Dial          func(ctx context.Context, node, addr string) (net.Conn, error)
-	Hangup        func(from string) // an incoming connection has closed; must not block
-	SnapshotIndex func() uint64     // of this node
+	Hangup        func(from string)     // an incoming connection has closed; must not block
+	SnapshotIndex func() uint64         // of this node
+	Fill          func(*raft.Log) error // loads the data of an entry that has none
 	Logger        hclog.Logger
 }
 
@@ -75,6 +76,9 @@ func (t *Transport) Campaign() {
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
+	if err := t.fill(q); err != nil {
+		return err
+	}
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, target(id, addr), q, a)
 	var match uint64
@@ -90,6 +94,26 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *
 		t.awaitContact(id, q.Term)
 	}
 	return err
+}
+
+// maxBatch is the data after which a request takes no more entries, so that it crosses a slow link
+// within the timeout.
+const maxBatch = 2 << 20
+
+// fill loads the entries that fit in the request, and drops the rest. Raft continues after the last
+// entry that remains.
+func (t *Transport) fill(q *raft.AppendEntriesRequest) error {
+	size := 0
+	for i, l := range q.Entries {
+		if err := t.o.Fill(l); err != nil {
+			return err
+		}
+		if size += len(l.Data); size >= maxBatch {
+			q.Entries = q.Entries[:i+1]
+			break
+		}
+	}
+	return nil
 }
 
 // lastIndex is 0 for a heartbeat.

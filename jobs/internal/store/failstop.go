@@ -1,0 +1,162 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/blob"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// failStopFS is the file system that Pebble sees. Depending on the file, Pebble answers a failed
+// write by exiting, panicking or retrying for ever. So the error goes to the Store instead, and from
+// then on all changes are discarded: the directory stays as after a crash, and Pebble can be closed.
+// Whoever writes to Pebble must check Store.Err afterward.
+type failStopFS struct {
+	vfs.FS
+	s *Store
+}
+
+// change runs f unless the Store has failed. It always returns nil.
+func (fs failStopFS) change(f func() error) error {
+	if fs.s.Err() == nil {
+		if err := f(); err != nil {
+			_ = fs.s.failWrite(err)
+		}
+	}
+	return nil
+}
+
+// awaitDescriptor outlasts a burst of connections that has used up the file descriptors.
+func awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		if f, err := open(); !outOfDescriptors(err) || time.Now().After(end) {
+			return f, err
+		}
+	}
+}
+
+func (fs failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	open := func() (vfs.File, error) { return fs.FS.Open(name, opts...) }
+	// Pebble panics, possibly in the background, when it finds a blob file missing or its footer
+	// damaged. It handles any other error.
+	if strings.HasSuffix(name, ".blob") {
+		if err := checkBlobFile(open); err != nil {
+			return nil, errors.New(fs.s.fail(damaged(name, err)).Error())
+		}
+	}
+	return awaitDescriptor(open)
+}
+
+func checkBlobFile(open func() (vfs.File, error)) error {
+	f, err := awaitDescriptor(open)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	readable, err := sstable.NewSimpleReadable(f)
+	if err == nil {
+		_, err = blob.NewFileReader(context.Background(), readable, blob.FileReaderOptions{})
+	}
+	return err
+}
+
+func (fs failStopFS) OpenDir(name string) (vfs.File, error) {
+	f, err := fs.FS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return &failStopFile{File: f, fs: fs}, nil
+}
+
+func (fs failStopFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return fs.create(name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
+}
+
+func (fs failStopFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	_ = fs.Rename(old, name)
+	return fs.create(name, func() (vfs.File, error) { return fs.FS.OpenReadWrite(name, c) })
+}
+
+func (fs failStopFS) create(name string, open func() (vfs.File, error)) (_ vfs.File, err error) {
+	f := &failStopFile{fs: fs}
+	if base := filepath.Base(name); strings.HasSuffix(base, ".log") || strings.HasPrefix(base, "MANIFEST") {
+		f.watched = name
+	}
+	_ = fs.change(func() (err error) {
+		f.File, err = awaitDescriptor(open)
+		return err
+	})
+	if f.File == nil {
+		f.File, err = vfs.NewMem().Create("discarded", vfs.WriteCategoryUnspecified)
+	}
+	return f, err
+}
+
+func (fs failStopFS) Rename(old, name string) error {
+	return fs.change(func() error { return fs.FS.Rename(old, name) })
+}
+
+func (fs failStopFS) Remove(name string) error {
+	if fs.s.Err() != nil {
+		return nil
+	}
+	return fs.FS.Remove(name)
+}
+
+func (fs failStopFS) Lock(name string) (io.Closer, error) {
+	lock, err := fs.FS.Lock(name)
+	if fs.s.o.ReadOnly && (errors.Is(err, syscall.EROFS) || errors.Is(err, os.ErrPermission)) {
+		return io.NopCloser(nil), nil
+	}
+	if _, path := errors.AsType[*os.PathError](err); err != nil && !path {
+		return nil, errors.Join(ErrLocked, err)
+	}
+	return lock, err
+}
+
+type failStopFile struct {
+	vfs.File
+	fs      failStopFS
+	watched string // the path of a file that stays open for long
+	written int64
+}
+
+func (f *failStopFile) Write(b []byte) (int, error) {
+	return len(b), f.fs.change(func() error {
+		if f.watched != "" {
+			if err := checkSize(f.fs.FS, f.watched, f.written); err != nil {
+				return err
+			}
+		}
+		n, err := f.File.Write(b)
+		f.written += int64(n)
+		return err
+	})
+}
+
+func (f *failStopFile) Sync() error     { return f.fs.change(f.File.Sync) }
+func (f *failStopFile) SyncData() error { return f.fs.change(f.File.SyncData) }
+
+func (f *failStopFile) SyncTo(length int64) (full bool, _ error) {
+	_ = f.fs.change(func() (err error) {
+		full, err = f.File.SyncTo(length)
+		return err
+	})
+	return full, nil
+}
+
+// Preallocate does nothing, so that a node starts on a nearly full disk.
+func (f *failStopFile) Preallocate(_, _ int64) error { return nil }
+
+func (f *failStopFile) Close() error {
+	err := f.File.Close()
+	return f.fs.change(func() error { return err })
+}

@@ -1,0 +1,107 @@
+package store
+
+import (
+	"flag"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+)
+
+var effort = flag.Int("store.effort", 2, "scales the number of seeds and faults")
+
+// outage is a disk after a power cut, and the last index that had been acknowledged.
+type outage struct {
+	disk  *vfs.MemFS
+	acked uint64
+}
+
+// powerCuts records what a power cut would leave before one in n changes to the disk: all that was
+// synced, and none, some or all of the rest.
+func powerCuts(disk *vfs.MemFS, seed, n int, acked *atomic.Uint64, to *[]outage) vfs.FS {
+	var mu sync.Mutex
+	rnd := rand.New(rand.NewPCG(uint64(seed), 1))
+	return errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && rnd.IntN(n) == 0 {
+			index := acked.Load()
+			*to = append(*to, outage{disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * rnd.IntN(3), RNG: rnd}), index})
+		}
+		return nil
+	}))
+}
+
+// work appends, takes and receives snapshots until the first error.
+func (r *replica) work(acked *atomic.Uint64) (err error) {
+	for step := 0; step < 12 && err == nil; step++ {
+		switch acked.Store(r.index); step {
+		case 3, 9:
+			err = r.checkpoint()
+		case 6:
+			err = r.receive(r.index+3, 2)
+		default:
+			err = r.commit(entryAt(r.index + 1))
+		}
+	}
+	acked.Store(r.index)
+	return err
+}
+
+func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
+	t.Parallel()
+	for seed := range *effort {
+		var acked atomic.Uint64
+		var outages []outage
+		disk := powerCuts(vfs.NewCrashableMem(), seed, 4, &acked, &outages)
+		r := found(t, openOn(t, disk, "/"))
+		require.NoError(t, r.work(&acked))
+		require.NoError(t, r.Close())
+		r = replay(t, openOn(t, disk, "/"))
+		require.NoError(t, r.work(&acked))
+		require.NoError(t, r.Close())
+
+		require.NotEmpty(t, outages)
+		for _, o := range outages {
+			if s := openOn(t, o.disk, "/"); s.Empty() {
+				r = found(t, s)
+				require.Zero(t, o.acked)
+			} else {
+				r = replay(t, s)
+			}
+			require.NoError(t, r.Reclaim())
+			r.requireHistory(o.acked)
+			require.NoError(t, r.Close())
+		}
+	}
+}
+
+func TestTheFirstFailedWriteIsTheLast(t *testing.T) {
+	t.Parallel()
+	for at := int64(1); ; at += int64(max(1, 6 / *effort)) {
+		var acked atomic.Uint64
+		var countdown atomic.Int64
+		disk := vfs.NewCrashableMem()
+		r := found(t, openOn(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpRemove && countdown.Add(-1) == 0 {
+				return syscall.EIO
+			}
+			return nil
+		})), "/"))
+		countdown.Store(at)
+		if r.work(&acked) == nil {
+			require.Greater(t, at, int64(20))
+			return
+		}
+		require.ErrorIs(t, r.StoreLog(entryAt(max(r.writer.head.Log.End, r.SnapshotIndex()+1))), ErrWrite, at)
+		require.NoError(t, r.Close())
+		r = replay(t, openOn(t, disk.CrashClone(vfs.CrashCloneCfg{}), "/"))
+		r.requireHistory(acked.Load())
+		require.NoError(t, r.Close())
+	}
+}

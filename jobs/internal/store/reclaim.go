@@ -1,0 +1,107 @@
+package store
+
+import (
+	"context"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// liveSpans returns the chunks that a snapshot refers to, sorted and disjoint.
+func liveSpans(c *queue.Snapshot) []span {
+	var all []span
+	for ref := range c.Refs() {
+		all = appendSpan(all, spanOf(ref))
+	}
+	slices.SortFunc(all, func(a, b span) int { return a.from().compare(b.from()) })
+	var merged []span
+	for _, p := range all {
+		merged = appendSpan(merged, p)
+	}
+	return merged
+}
+
+func appendSpan(all []span, p span) []span {
+	if n := len(all) - 1; n >= 0 && all[n].segment == p.segment && all[n].first <= p.first && p.first <= all[n].end {
+		all[n].end = max(all[n].end, p.end)
+		return all
+	}
+	return append(all, p)
+}
+
+// horizon is the input of a collection.
+type horizon struct {
+	snapshot string
+	index    uint64 // the log needs no earlier entry
+}
+
+// Reclaim deletes the chunks that neither the snapshot nor the log needs, and returns their disk
+// space. The current state needs no others, since it results from those two. Reclaim does nothing
+// while an earlier state is in use, or if nothing has changed.
+func (s *Store) Reclaim() error {
+	s.snapshot.Lock()
+	m, live, previous := s.manifest.Load(), s.snapshot.live, s.snapshot.reclaimed
+	h := horizon{m.Snapshot.ID, m.Snapshot.Index + 1}
+	if first := s.log.bounds().First; first != 0 {
+		h.index = min(h.index, first)
+	}
+	due := h != previous && s.snapshot.state == nil && s.pins.Load() == 0
+	if due {
+		s.snapshot.reclaimed = h
+	}
+	s.snapshot.Unlock()
+	if !due {
+		return nil
+	}
+	if err := s.sweep(1, uint64(m.Imported)+1, live); err != nil {
+		return err
+	}
+	if err := s.sweep(entryBase, entryBase+h.index, live); err != nil || previous != (horizon{}) {
+		return err
+	}
+	return s.compact(address{}, address{entryBase + h.index, 0}) // a crash may have interrupted a sweep
+}
+
+// sweep deletes the chunks of the segments [first, end) that are not live.
+func (s *Store) sweep(first, end uint64, live []span) error {
+	type run struct{ from, to address }
+	var dead []run
+	err := s.scan(address{first, 0}.key(), address{end, 0}.key(), func(it *pebble.Iterator) error {
+		for ok, inRun := it.First(), false; ok; ok = it.Next() {
+			at := addressOf(it)
+			for len(live) > 0 && live[0].to().compare(at) <= 0 {
+				live = live[1:]
+			}
+			switch {
+			case len(live) > 0 && live[0].from().compare(at) <= 0:
+				inRun = false
+			case inRun:
+				dead[len(dead)-1].to = at.next()
+			default:
+				dead, inRun = append(dead, run{at, at.next()}), true
+			}
+		}
+		return nil
+	})
+	if err != nil || len(dead) == 0 {
+		return err
+	}
+	for runs := range slices.Chunk(dead, 10_000) {
+		err := s.write(pebble.NoSync, 0, func(b *pebble.Batch) {
+			for _, r := range runs {
+				_ = b.DeleteRange(r.from.key(), r.to.key(), nil)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return s.compact(dead[0].from, dead[len(dead)-1].to)
+}
+
+// compact applies deletions now. An idle database would keep their space.
+func (s *Store) compact(from, to address) error {
+	return s.use(func(db *pebble.DB) error { return db.Compact(context.Background(), from.key(), to.key(), false) })
+}

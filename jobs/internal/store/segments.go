@@ -1,0 +1,134 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// A segment is a log entry, or payloads and outputs from an imported snapshot. It is stored in
+// chunks, so that one job can be read, or outlive its neighbors, without the rest.
+const (
+	chunkSize = 4 << 10
+	entryBase = 1 << 40 // plus its index is the segment of an entry; imports count from 1
+)
+
+// address is the key of a chunk.
+type address struct {
+	segment uint64
+	chunk   uint32
+}
+
+const addressSize = 12
+
+func (a address) appendKey(b []byte) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, a.segment), a.chunk)
+}
+
+func (a address) key() []byte { return a.appendKey(make([]byte, 0, addressSize)) }
+
+func (a address) next() address { return address{a.segment, a.chunk + 1} }
+
+func (a address) compare(b address) int {
+	return cmp.Or(cmp.Compare(a.segment, b.segment), cmp.Compare(a.chunk, b.chunk))
+}
+
+func addressOf(it *pebble.Iterator) address {
+	return address{binary.BigEndian.Uint64(it.Key()), binary.BigEndian.Uint32(it.Key()[8:])}
+}
+
+// span is the chunks [first, end) of a segment.
+type span struct {
+	segment    uint64
+	first, end uint32
+}
+
+func spanOf(r queue.Ref) span {
+	return span{r.Segment, r.Offset / chunkSize, (r.Offset+r.Size-1)/chunkSize + 1}
+}
+
+func (p span) from() address { return address{p.segment, p.first} }
+func (p span) to() address   { return address{p.segment, p.end} }
+
+// putSegment stores a short prefix followed by data.
+func putSegment(b *pebble.Batch, segment uint64, prefix, data []byte) {
+	for at := (address{segment, 0}); len(prefix)+len(data) > 0; at = at.next() {
+		op := b.SetDeferred(addressSize, min(chunkSize, len(prefix)+len(data)))
+		at.appendKey(op.Key[:0])
+		prefix, data = nil, data[copy(op.Value[copy(op.Value, prefix):], data):]
+		_ = op.Finish()
+	}
+}
+
+// visit passes the chunks of a span to f, and reports whether all of them exist.
+func visit(it *pebble.Iterator, p span, f func(chunk)) (complete bool, err error) {
+	at := p.from()
+	for ok := it.SeekGE(at.key()); ok && addressOf(it) == at; ok = it.Next() {
+		data, err := it.ValueAndErr()
+		if err != nil {
+			return false, err
+		}
+		f(chunk{at, data})
+		if at = at.next(); at == p.to() {
+			return true, nil
+		}
+	}
+	return false, it.Error()
+}
+
+type chunk struct {
+	address
+	data []byte
+}
+
+// part returns the bytes of the chunk that belong to r.
+func (c chunk) part(r queue.Ref) []byte {
+	from := int(r.Offset) - int(c.chunk)*chunkSize
+	return c.data[min(max(from, 0), len(c.data)):min(from+int(r.Size), len(c.data))]
+}
+
+// Load implements queue.Storage. Missing or damaged bytes fail the Store.
+func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
+	if e, _ := s.log.get(r.Segment - entryBase); e.data != nil {
+		return append(dst, e.data[r.Offset-entryHeaderSize:][:r.Size]...), nil
+	}
+	p, want := spanOf(r), len(dst)+int(r.Size)
+	dst = slices.Grow(dst, int(r.Size))
+	// Jobs are mostly read in the order in which they are stored.
+	if c := s.lastChunk.Load(); c != nil && c.address == p.from() {
+		if dst, p.first = append(dst, c.part(r)...), p.first+1; len(dst) == want {
+			return dst, nil
+		}
+	}
+	err := s.scan(p.from().key(), p.to().key(), func(it *pebble.Iterator) error {
+		_, err := visit(it, p, func(c chunk) {
+			if dst = append(dst, c.part(r)...); len(dst) == want {
+				s.lastChunk.Store(&chunk{c.address, bytes.Clone(c.data)})
+			}
+		})
+		if err == nil && len(dst) != want {
+			err = missingPayload(p)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return dst, nil
+}
+
+func missingPayload(p span) error {
+	return fmt.Errorf("a payload in segment %#x is missing", p.segment)
+}
+
+// Pin implements queue.Storage. Release must be called once.
+func (s *Store) Pin() (release func()) {
+	s.pins.Add(1)
+	return func() { s.pins.Add(-1) }
+}

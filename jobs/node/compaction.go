@@ -1,0 +1,97 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+const (
+	snapshotBytes  = 16 << 20  // of new entries or of garbage, at least, between snapshots under load
+	idleGarbage    = 256 << 10 // is worth a snapshot on an idle node, or a nearly full one
+	idleBytes      = 16 << 10  // of entries in an upkeepInterval, below which a node is idle
+	upkeepInterval = time.Second
+
+	// Entries before the snapshot spare a lagging follower a transfer.
+	minTrailing = 4 << 20
+	maxTrailing = 256 << 20
+	maxCatchUp  = 1 << 30 // beyond the size of the state, for a follower that is reachable
+)
+
+// footprint estimates the bytes that a state needs on disk.
+func footprint(s *queue.State) int64 { return s.StoredBytes() + int64(s.Size())/2 }
+
+// growth describes the changes since the stored snapshot, in bytes.
+type growth struct {
+	logged  int64 // that a restart would replay
+	garbage int64 // that a snapshot would free
+	cost    int64 // the equivalent of taking one
+}
+
+func (m *machine) growth() growth {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	logged := m.logged - m.saved
+	return growth{logged, logged + m.savedFootprint - footprint(m.state), int64(m.state.Size())}
+}
+
+// due reports whether it is time for a snapshot even under load.
+func (m *machine) due() bool {
+	g := m.growth()
+	return max(g.logged, g.garbage) > max(snapshotBytes, g.cost)
+}
+
+// compact takes snapshots, truncates the log and reclaims disk space.
+func (n *Node) compact() {
+	var retry time.Time
+	for checked, logged := time.Now(), int64(0); pause(n.ctx, tickInterval); {
+		g, periodic := n.machine.growth(), time.Since(checked) >= upkeepInterval
+		eager := n.full.Load() || periodic && g.logged-logged < idleBytes
+		if time.Now().After(retry) && (n.machine.due() || eager && g.garbage > max(idleGarbage, g.cost/4)) {
+			if !n.save() {
+				retry = time.Now().Add(retryInterval)
+			}
+		} else if !periodic {
+			continue
+		}
+		checked, logged = time.Now(), n.machine.growth().logged
+		// The store's failures stop the node.
+		n.store.SyncMark()
+		if first, _ := n.store.FirstIndex(); first != 0 {
+			if keep := n.oldestNeeded(); keep > first {
+				_ = n.store.DeleteRange(0, keep-1)
+			}
+		}
+		_ = n.store.Reclaim()
+	}
+}
+
+func (n *Node) save() (ok bool) {
+	err := await(n.ctx, n.raft.Load().Snapshot())
+	if err != nil && n.ctx.Err() == nil && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		n.o.Log.Warn("snapshot failed and will be retried", "err", err)
+		return false
+	}
+	return true
+}
+
+// oldestNeeded returns the index from which the log is kept. A follower that receives a snapshot
+// needs the entries after it, or it would be sent one snapshot after another.
+func (n *Node) oldestNeeded() uint64 {
+	var size int64
+	n.View(func(s *queue.State) { size = footprint(s) })
+	trailing, catchUp := min(minTrailing+size, maxTrailing), maxCatchUp+size
+	if n.full.Load() {
+		trailing, catchUp = 0, snapshotBytes
+	}
+	keep, last := n.store.TrailingFrom(trailing), n.raft.Load().LastIndex()
+	for _, f := range n.Followers() {
+		if match := last - min(last, f.Lag); f.Reachable && match < keep {
+			keep = min(keep, max(match, n.store.TrailingFrom(catchUp)))
+		}
+	}
+	return keep
+}
