@@ -54,16 +54,21 @@ func (r *run) damageDisk(ctx context.Context, f fault) error {
 // damageFile damages a random file of a data directory and reports whether the node certainly
 // needed the lost bytes.
 func (r *run) damageFile(f fault, dir string) (fatal bool, err error) {
-	name, essential := filepath.Join(dir, pick(f, []string{"node", "log", "log"})), true
+	name, essential := filepath.Join(dir, pick(f, []string{"node", "log"})), true
 	snapshots := snapshotFiles(dir)
 	if f.rand.IntN(3) == 0 && len(snapshots) > 0 {
 		name, essential = pick(f, snapshots), false // a later snapshot may supersede it
+	} else if database, _ := filepath.Glob(filepath.Join(dir, "pebble", "*[0-9]*")); f.rand.IntN(3) > 0 && len(database) > 0 {
+		name, essential = pick(f, database), false // it may be obsolete
 	}
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return false, err
 	}
 	how := pick(f, []string{"delete", "empty", "truncate", "flip bits in", "flip bits in"})
+	if len(data) == 0 {
+		how = "delete"
+	}
 	r.log.Printf("%s: %s %s", f.name, how, name)
 	switch how {
 	case "delete":
@@ -73,7 +78,7 @@ func (r *run) damageFile(f fault, dir string) (fatal bool, err error) {
 	case "truncate":
 		return false, os.Truncate(name, f.rand.Int64N(int64(len(data))))
 	}
-	for range 1 + len(data)>>22 { // much of a large log is free pages
+	for range 1 + len(data)>>22 { // much of a large file may be garbage
 		data[f.rand.IntN(len(data))] ^= 1 << f.rand.IntN(8)
 	}
 	return false, os.WriteFile(name, data, 0o600)
