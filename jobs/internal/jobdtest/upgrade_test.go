@@ -125,7 +125,6 @@ func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
 	f.jobd("backup", old[1].Dir, backup)
 	f.wipe(f.Nodes...)
 	f.start(f.Nodes[2:], "--restore", backup)
-	f.acked = f.acked[:20]
 	f.requireIntact()
 }
 
