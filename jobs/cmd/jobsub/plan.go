@@ -65,6 +65,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		if past, err = state.Load(w.resume); err != nil {
 			return p, err
 		}
+		w.target.Mark = past.Mark
 		if err := w.resolveFormat(past); err != nil {
 			return p, err
 		}
@@ -84,7 +85,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	if err != nil {
 		return p, err
 	}
-	a, err := r.Run(ctx, in, t)
+	a, err := r.Run(ctx, submit.Decode(in), t)
 	p = planned{
 		Jobs: a.Answered, Once: a.Once, InDoubt: a.Maybe, Earlier: a.Earlier, Corrupt: a.Corrupt, Told: a.Told, Lines: a.Lines,
 		Payload: payload.Load(), Exit: exitDone,

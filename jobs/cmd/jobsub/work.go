@@ -114,7 +114,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 
 	end.began = true
 	bar := newProgress(w, r, in)
-	end.account, end.err = r.Run(ctx, in, t)
+	end.account, end.err = r.Run(ctx, submit.Decode(in), t)
 	bar.stop()
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
 	end.parts, end.accounts, end.reasons = t.Parts(), r.Parts(), r.Reasons()
@@ -143,7 +143,7 @@ func (w *work) corrupt(line int64, err error) {
 	w.corrupted[reason]++
 	switch n := w.corrupted[reason]; {
 	case n <= mostTold:
-		w.say("line %d: %v", line, err)
+		w.say("%s %d: %v", w.options.Format.Unit(), line, err)
 	case n == mostTold+1:
 		w.say("further lines of this kind are only counted (%v)", reason)
 	}
@@ -151,8 +151,10 @@ func (w *work) corrupt(line int64, err error) {
 
 // verify reads back what the servers have and compares.
 func verify(ctx context.Context, to target.Target, l *submit.Ledger) (*submit.Verdict, error) {
-	if err := readBack(ctx, to, l.Found); err != nil {
-		return nil, err
+	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
+	defer cancel()
+	if err := target.Verify(ctx, to, l); err != nil {
+		return nil, fmt.Errorf("reading back: %w", err)
 	}
 	v := l.Verdict()
 	return &v, nil
