@@ -58,7 +58,7 @@ func (r *run) damageFile(f fault, dir string) (fatal bool, err error) {
 	snapshots := snapshotFiles(dir)
 	if f.rand.IntN(3) == 0 && len(snapshots) > 0 {
 		name, essential = pick(f, snapshots), false // a later snapshot may supersede it
-	} else if database, _ := filepath.Glob(filepath.Join(dir, "pebble", "*[0-9]*")); f.rand.IntN(3) > 0 && len(database) > 0 {
+	} else if database, _ := filepath.Glob(filepath.Join(dir, "pebble", "*[0-9][0-9][0-9]*")); f.rand.IntN(3) > 0 && len(database) > 0 {
 		name, essential = pick(f, database), false // it may be obsolete
 	}
 	data, err := os.ReadFile(name)

@@ -141,8 +141,9 @@ func (l *load) forceSnapshot(ctx context.Context, n *jobdtest.Node) error {
 	return fmt.Errorf("%s took no snapshot in 100 MiB of jobs", n)
 }
 
-// snapshotFiles returns the snapshot files in a data directory.
+// snapshotFiles returns the snapshot files in a data directory of any format.
 func snapshotFiles(dir string) []string {
 	files, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*.state"))
-	return files
+	released, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*[0-9]", "*"))
+	return append(files, released...)
 }
