@@ -1,6 +1,11 @@
 package transport
 
-import "github.com/hashicorp/raft"
+import (
+	"io"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // Consumer implements raft.Transport.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox }
@@ -41,12 +46,27 @@ func (t *Transport) receive() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if rpc.Reader != nil {
+				rpc.Reader = watchedReader{rpc.Reader, t.streams.closeAccepted}
+			}
 			t.adjust(rpc)
 			t.deliver(rpc)
 		case <-t.streams.ctx.Done():
 			return
 		}
 	}
+}
+
+// watchedReader is the data of a snapshot. Raft's main loop reads it without a deadline, and can
+// neither vote nor append meanwhile.
+type watchedReader struct {
+	io.Reader
+	onStall func()
+}
+
+func (r watchedReader) Read(b []byte) (int, error) {
+	defer time.AfterFunc(rpcTimeout, r.onStall).Stop()
+	return r.Reader.Read(b)
 }
 
 // adjust corrects deviations of the library from the Raft algorithm.

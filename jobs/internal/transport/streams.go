@@ -2,8 +2,11 @@ package transport
 
 import (
 	"context"
+	"maps"
 	"net"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,10 +24,15 @@ type streams struct {
 	accepted chan net.Conn
 	ctx      context.Context
 	cancel   context.CancelFunc
+	mu       struct {
+		sync.Mutex
+		incoming map[net.Conn]bool
+	}
 }
 
 func newStreams(o Options) *streams {
 	s := &streams{o: o, accepted: make(chan net.Conn)}
+	s.mu.incoming = map[net.Conn]bool{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -65,9 +73,29 @@ func (s *streams) own(conn net.Conn, closed func()) net.Conn {
 }
 
 func (s *streams) offer(conn net.Conn, from string) {
+	s.mu.Lock()
+	s.mu.incoming[conn] = true
+	s.mu.Unlock()
+	closed := func() {
+		s.mu.Lock()
+		delete(s.mu.incoming, conn)
+		s.mu.Unlock()
+		s.o.Hangup(from)
+	}
 	select {
-	case s.accepted <- s.own(conn, func() { s.o.Hangup(from) }):
+	case s.accepted <- s.own(conn, closed):
 	case <-s.ctx.Done():
+	}
+}
+
+// closeAccepted closes every incoming connection, since Raft does not reveal which one carries an
+// RPC. The other nodes reconnect.
+func (s *streams) closeAccepted() {
+	s.mu.Lock()
+	all := slices.Collect(maps.Keys(s.mu.incoming))
+	s.mu.Unlock()
+	for _, conn := range all {
+		_ = conn.Close()
 	}
 }
 

@@ -42,13 +42,16 @@ type Transport struct {
 	}
 }
 
-const poolSize = 3 // idle connections per node
+const (
+	poolSize   = 3 // idle connections per node
+	rpcTimeout = 10 * time.Second
+)
 
 // New starts a Transport.
 func New(o Options) *Transport {
 	t := &Transport{o: o, streams: newStreams(o), inbox: make(chan raft.RPC, 1)}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: t.streams, MaxPool: poolSize, Timeout: 10 * time.Second, Logger: o.Logger,
+		Stream: t.streams, MaxPool: poolSize, Timeout: rpcTimeout, Logger: o.Logger,
 		// Pipelining can deadlock: when a follower rejects a request, Raft stops reading replies
 		// while it may already be waiting for room to send the next.
 		MaxRPCsInFlight: 1,
