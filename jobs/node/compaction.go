@@ -29,19 +29,20 @@ type growth struct {
 	logged  int64 // that a restart would replay
 	garbage int64 // that a snapshot would free
 	cost    int64 // the equivalent of taking one
+	live    int64 // the footprint of the state
 }
 
 func (m *machine) growth() growth {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	logged := m.logged - m.saved
-	return growth{logged, logged + m.savedFootprint - footprint(m.state), int64(m.state.Size())}
+	return growth{logged, logged + m.savedFootprint - footprint(m.state), int64(m.state.Size()), footprint(m.state)}
 }
 
 // due reports whether it is time for a snapshot even under load.
 func (m *machine) due() bool {
 	g := m.growth()
-	return max(g.logged, g.garbage) > max(snapshotBytes, g.cost)
+	return g.logged > max(snapshotBytes, 2*g.cost) || g.garbage > max(snapshotBytes, g.cost, g.live/4)
 }
 
 // compact takes snapshots, truncates the log and reclaims disk space.
@@ -49,7 +50,8 @@ func (n *Node) compact() {
 	var retry time.Time
 	for checked, logged := time.Now(), int64(0); pause(n.ctx, tickInterval); {
 		g, periodic := n.machine.growth(), time.Since(checked) >= upkeepInterval
-		eager := n.full.Load() || periodic && g.logged-logged < idleBytes
+		spare, _ := n.headroom()
+		eager := g.garbage > spare/4 || periodic && g.logged-logged < idleBytes
 		if time.Now().After(retry) && (n.machine.due() || eager && g.garbage > max(idleGarbage, g.cost/4)) {
 			if !n.save() {
 				retry = time.Now().Add(retryInterval)
@@ -81,12 +83,11 @@ func (n *Node) save() (ok bool) {
 // oldestNeeded returns the index from which the log is kept. A follower that receives a snapshot
 // needs the entries after it, or it would be sent one snapshot after another.
 func (n *Node) oldestNeeded() uint64 {
-	var size int64
-	n.View(func(s *queue.State) { size = footprint(s) })
-	trailing, catchUp := min(minTrailing+size, maxTrailing), maxCatchUp+size
-	if n.full.Load() {
-		trailing, catchUp = 0, snapshotBytes
-	}
+	size := n.machine.growth().live
+	spare, free := n.headroom()
+	// A nearly full node keeps a little too: a follower may have no room for a transfer.
+	trailing := min(minTrailing+size, maxTrailing, max(spare/4, min(minTrailing, free/16)))
+	catchUp := min(maxCatchUp+size, free/2)
 	keep, last := n.store.TrailingFrom(trailing), n.raft.Load().LastIndex()
 	for _, f := range n.Followers() {
 		if match := last - min(last, f.Lag); f.Reachable && match < keep {

@@ -3,17 +3,21 @@ package node
 import (
 	"context"
 	"maps"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/bytesize"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/internal/store"
 )
 
 const (
 	capacityInterval = time.Second
 	capacityTimeout  = 500 * time.Millisecond
 	capacityTTL      = 5 * time.Second // after which a silent member no longer limits the cluster
+
+	minReserve = 8 << 20
 )
 
 func freeBytes(dir string) (int64, error) {
@@ -28,13 +32,39 @@ func (n *Node) capacity() peer.Capacity {
 	if err != nil {
 		l.MinFree = -1
 	}
-	return peer.Capacity{MaxJobs: l.MaxJobs, MaxRecords: l.MaxRecords, MaxBytes: l.MaxBytes, MinFree: l.MinFree, Free: free}
+	return peer.Capacity{MaxJobs: l.MaxJobs, MaxRecords: l.MaxRecords, MaxBytes: l.MaxBytes, MinFree: l.MinFree, Free: n.usable(free)}
+}
+
+// usable adds the node's reserve to the file system's free bytes, and deducts its next snapshot.
+func (n *Node) usable(free int64) int64 { return max(0, free+n.store.Reserved()-n.nextSnapshot.Load()) }
+
+// reserveSpace sets aside what it takes to drain the jobs on a full disk. A snapshot is written
+// beside the previous one, and records grow when their jobs run.
+func (n *Node) reserveSpace() {
+	g, snapshot := n.machine.growth(), n.store.Snapshot().Size*3/2
+	n.nextSnapshot.Store(max(snapshot, g.cost))
+	if minFree := n.o.Limits.MinFree; minFree > 0 {
+		n.store.Reserve(snapshot + min(minReserve+2*g.live, store.WorkingSpace, minFree/2))
+	} else {
+		n.store.Reserve(0)
+	}
+}
+
+// headroom returns the bytes that can be written until new jobs are refused, and until the disk is full.
+func (n *Node) headroom() (spare, free int64) {
+	free, err := freeBytes(n.o.Dir)
+	if err != nil {
+		return math.MaxInt64, math.MaxInt64
+	}
+	free = n.usable(free)
+	return max(0, free-max(0, n.o.Limits.MinFree)), free
 }
 
 // watchDisk reports low disk space, and hands leadership to a node that has room.
 func (n *Node) watchDisk() {
 	var tried time.Time
 	for pause(n.ctx, tickInterval) {
+		n.reserveSpace()
 		c := n.capacity()
 		full := c.Free < c.MinFree
 		if was := n.full.Swap(full); full && !was {

@@ -38,7 +38,7 @@ func advise(dir string, err error) error {
 		return nil
 	case errors.Is(err, queue.ErrNewerVersion), errors.Is(err, store.ErrNewerFormat):
 		advice = ". Keep this directory and upgrade jobd"
-	case errors.Is(err, syscall.ENOSPC):
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		advice = ". Keep this directory, free some disk space and start the node again"
 	case errors.Is(err, store.ErrWrite):
 		advice = ". The disk may have dropped data: repair or replace it. " + replaceAdvice

@@ -1,11 +1,15 @@
 package node
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs/internal/memlimit"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 func TestDefaultLimitsFollowTheMachine(t *testing.T) {
@@ -22,4 +26,16 @@ func TestDefaultLimitsFollowTheMachine(t *testing.T) {
 		explicit := Limits{1, -1, 3, -1}
 		require.Equal(t, explicit, explicit.withDefaults(c.disk, c.memory))
 	}
+}
+
+func TestFreeSpaceExcludesTheNextSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		n := c.open(Options{Addr: "a"})
+		for i := range 20 {
+			c.commit(wire.Submit{Job: wire.Job{ID: fmt.Sprintf("%0128d", i), Queue: strings.Repeat("q", 128)}})
+		}
+		require.True(t, n.save())
+		c.until(func() bool { return n.usable(1<<20) <= 1<<20+n.store.Reserved()-n.store.Snapshot().Size })
+	})
 }

@@ -77,12 +77,13 @@ func (o Options) withDefaults() Options {
 
 // Node is safe for concurrent use.
 type Node struct {
-	o         Options
-	store     *store.Store
-	transport *transport.Transport
-	machine   *machine
-	raft      atomic.Pointer[raft.Raft] // nil while the node has no cluster
-	full      atomic.Bool               // the disk
+	o            Options
+	store        *store.Store
+	transport    *transport.Transport
+	machine      *machine
+	raft         atomic.Pointer[raft.Raft] // nil while the node has no cluster
+	full         atomic.Bool               // the disk
+	nextSnapshot atomic.Int64              // disk space to keep for it
 
 	// Joining.
 	origin  string                 // digest of Options.Backup
@@ -165,6 +166,7 @@ func (n *Node) id() raft.ServerID { return raft.ServerID(n.store.Identity().Node
 // start starts Raft and the goroutines that depend on it.
 func (n *Node) start() error {
 	n.machine.load()
+	n.reserveSpace()
 	c := raft.DefaultConfig()
 	c.LocalID = n.id()
 	c.Logger = logger(n.o.Log)

@@ -32,7 +32,7 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 	o := &pebble.Options{
 		FS: failStopFS{s.o.FS, s}, ReadOnly: mode == readOnly, ErrorIfNotExists: mode != create, Logger: quietLogger{},
 		FormatMajorVersion: pebble.FormatValueSeparation,
-		MemTableSize:       memTableSize, MemTableStopWritesThreshold: 3,
+		MemTableSize:       uint64(s.memTable), MemTableStopWritesThreshold: 3,
 		CacheSize:             4 * memTableSize, // memtables count against it
 		L0StopWritesThreshold: 1000, MaxOpenFiles: 256, MaxManifestFileSize: 1 << 20,
 		EventListener: &pebble.EventListener{

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/blob"
@@ -34,29 +33,20 @@ func (fs failStopFS) change(f func() error) error {
 	return nil
 }
 
-// awaitDescriptor outlasts a burst of connections that has used up the file descriptors.
-func awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
-	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if f, err := open(); !outOfDescriptors(err) || time.Now().After(end) {
-			return f, err
-		}
-	}
-}
-
 func (fs failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	open := func() (vfs.File, error) { return fs.FS.Open(name, opts...) }
 	// Pebble panics, possibly in the background, when it finds a blob file missing or its footer
 	// damaged. It handles any other error.
 	if strings.HasSuffix(name, ".blob") {
-		if err := checkBlobFile(open); err != nil {
+		if err := checkBlobFile(fs.FS, name); err != nil {
 			return nil, errors.New(fs.s.fail(damaged(name, err)).Error())
 		}
+		opts = nil // they disable readahead, but payloads are mostly read in order
 	}
-	return awaitDescriptor(open)
+	return fs.FS.Open(name, opts...)
 }
 
-func checkBlobFile(open func() (vfs.File, error)) error {
-	f, err := awaitDescriptor(open)
+func checkBlobFile(fs vfs.FS, name string) error {
+	f, err := fs.Open(name)
 	if err != nil {
 		return err
 	}
@@ -89,9 +79,11 @@ func (fs failStopFS) create(name string, open func() (vfs.File, error)) (_ vfs.F
 	f := &failStopFile{fs: fs}
 	if base := filepath.Base(name); strings.HasSuffix(base, ".log") || strings.HasPrefix(base, "MANIFEST") {
 		f.watched = name
+	} else if ext := filepath.Ext(name); ext == ".sst" || ext == ".blob" {
+		f.output = name
 	}
 	_ = fs.change(func() (err error) {
-		f.File, err = awaitDescriptor(open)
+		f.File, err = open()
 		return err
 	})
 	if f.File == nil {
@@ -126,6 +118,7 @@ type failStopFile struct {
 	vfs.File
 	fs      failStopFS
 	watched string // the path of a file that stays open for long
+	output  string // the path of a flush's or compaction's result, which is in use only after Close
 	written int64
 }
 
@@ -158,5 +151,8 @@ func (f *failStopFile) Preallocate(_, _ int64) error { return nil }
 
 func (f *failStopFile) Close() error {
 	err := f.File.Close()
+	if f.output != "" && diskFull(f.fs.s.Err()) {
+		_ = f.fs.FS.Remove(f.output) // the next start needs the space before Pebble cleans up
+	}
 	return f.fs.change(func() error { return err })
 }

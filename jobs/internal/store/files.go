@@ -71,7 +71,7 @@ func (s *Store) remove(names ...string) (err error) {
 }
 
 // exhausted reports a temporary shortage, which says nothing about stored data.
-func exhausted(err error) bool { return errors.Is(err, syscall.ENOSPC) || outOfDescriptors(err) }
+func exhausted(err error) bool { return diskFull(err) || outOfDescriptors(err) }
 
 func outOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -31,29 +32,63 @@ func appendSpan(all []span, p span) []span {
 	return append(all, p)
 }
 
+// pins lists the readers of earlier states, each by the first entry that it cannot refer to.
+type pins struct {
+	sync.Mutex
+	ends []uint64
+}
+
+// Pin implements queue.Storage. Release must be called once.
+func (s *Store) Pin() (release func()) {
+	p, end := &s.pins, max(s.log.bounds().End, s.SnapshotIndex()+1)
+	p.Lock()
+	defer p.Unlock()
+	p.ends = append(p.ends, end)
+	return func() {
+		p.Lock()
+		defer p.Unlock()
+		i := slices.Index(p.ends, end)
+		p.ends = slices.Delete(p.ends, i, i+1)
+	}
+}
+
+// end returns the first entry that no reader refers to, or 0 if there is no reader.
+func (p *pins) end() uint64 {
+	p.Lock()
+	defer p.Unlock()
+	if len(p.ends) == 0 {
+		return 0
+	}
+	return slices.Max(p.ends)
+}
+
 // horizon is the input of a collection.
 type horizon struct {
 	snapshot string
 	index    uint64 // the log needs no earlier entry
+	pinned   uint64 // unless 0, the entries before it and all imports are in use
 }
 
 // Reclaim deletes the chunks that neither the snapshot nor the log needs, and returns their disk
-// space. The current state needs no others, since it results from those two. Reclaim does nothing
-// while an earlier state is in use, or if nothing has changed.
+// space. The current state needs no others, since it results from those two. Reclaim spares all that
+// is older than a pin, and does nothing if nothing has changed.
 func (s *Store) Reclaim() error {
 	s.snapshot.Lock()
 	m, live, previous := s.manifest.Load(), s.snapshot.live, s.snapshot.reclaimed
-	h := horizon{m.Snapshot.ID, m.Snapshot.Index + 1}
+	h := horizon{m.Snapshot.ID, m.Snapshot.Index + 1, s.pins.end()}
 	if first := s.log.bounds().First; first != 0 {
 		h.index = min(h.index, first)
 	}
-	due := h != previous && s.snapshot.state == nil && s.pins.Load() == 0
+	due := h != previous && s.snapshot.state == nil && h.pinned < h.index
 	if due {
 		s.snapshot.reclaimed = h
 	}
 	s.snapshot.Unlock()
 	if !due {
 		return nil
+	}
+	if h.pinned != 0 {
+		return s.sweep(entryBase+h.pinned, entryBase+h.index, live)
 	}
 	if err := s.sweep(1, uint64(m.Imported)+1, live); err != nil {
 		return err

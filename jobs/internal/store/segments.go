@@ -126,9 +126,3 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 func missingPayload(p span) error {
 	return fmt.Errorf("a payload in segment %#x is missing", p.segment)
 }
-
-// Pin implements queue.Storage. Release must be called once.
-func (s *Store) Pin() (release func()) {
-	s.pins.Add(1)
-	return func() { s.pins.Add(-1) }
-}

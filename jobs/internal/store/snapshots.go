@@ -93,7 +93,10 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 	if err := s.Err(); err != nil || compareMeta(meta, old) < 0 {
 		return cmp.Or(err, errSuperseded)
 	}
-	err := s.writeFile(name, func(w io.Writer) error { return c.WriteLocal(io.MultiWriter(sum, counter{&meta.Size}, w)) })
+	err := c.WriteLocal(io.MultiWriter(sum, counter{&meta.Size}))
+	if err = cmp.Or(err, s.checkSpace("a snapshot", meta.Size)); err == nil {
+		err = s.writeFile(name, c.WriteLocal)
+	}
 	if exhausted(err) { // the node can keep running: the log still has everything
 		return errors.Join(err, s.remove(name))
 	} else if err != nil {

@@ -66,7 +66,7 @@ type Store struct {
 	opened    atomic.Bool
 	manifest  atomic.Pointer[manifest] // as last committed; immutable
 	failure   atomic.Pointer[error]
-	pins      atomic.Int32 // readers of an earlier state; they hold Reclaim back
+	memTable  int64 // the size of a write buffer
 	lastChunk atomic.Pointer[chunk]
 
 	// The locks, in their order.
@@ -77,6 +77,8 @@ type Store struct {
 		sync.RWMutex // held shared while the database is in use
 		*pebble.DB   // nil while closed
 	}
+	pins    pins
+	reserve reserve
 }
 
 // Open locks and verifies a directory, which must exist. A damaged one is left unchanged.
@@ -88,6 +90,8 @@ func Open(o Options) (_ *Store, err error) {
 			return nil, err
 		}
 	}
+	s.reserve.fs, s.o.FS = s.o.FS, retryFS{s.o.FS, s}
+	s.memTable = memTableFor(s.o.FS, o.Dir)
 	s.manifest.Store(&manifest{})
 	err = s.open()
 	s.opened.Store(err == nil)
@@ -159,6 +163,9 @@ func (s *Store) Err() error {
 func (s *Store) Close() error {
 	err := errors.Join(s.closeMark(), s.closeDatabase())
 	s.failure.CompareAndSwap(nil, &errClosed)
+	// Some file systems report a full disk only at a sync. The next start needs the reserve then.
+	for diskFull(s.Err()) && s.release() {
+	}
 	if s.creating {
 		s.creating = false
 		err = errors.Join(err, s.abandonCreation())

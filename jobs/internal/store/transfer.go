@@ -3,10 +3,8 @@ package store
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
@@ -29,7 +27,7 @@ func (f snapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func (f snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	unpin := sync.OnceFunc(f.s.Pin())
+	unpin := sync.OnceFunc(f.s.Pin()) // covers the snapshot with this id, which exists already
 	meta, c, err := f.read(id)
 	if err == nil {
 		meta.Size, err = c.Size()
@@ -129,9 +127,6 @@ func (k *sink) finish(err error) error {
 	return nil
 }
 
-// importReserve is the free space at which an import gives up, so that the log can still be written.
-const importReserve = 4 * memTableSize
-
 // importState reads the portable format, and stores the payloads in new segments without a sync.
 func (s *Store) importState(from io.Reader) (*queue.State, Lineage, error) {
 	var data []byte
@@ -142,7 +137,7 @@ func (s *Store) importState(from io.Reader) (*queue.State, Lineage, error) {
 	}
 	state, err := queue.ReadStored(from, s, func(value []byte) (queue.Ref, error) {
 		if len(data) >= batchBytes {
-			writeErr = cmp.Or(flush(), s.checkImportSpace())
+			writeErr = cmp.Or(flush(), s.checkSpace("the payloads", 4*max(s.memTable, batchBytes)))
 			segment, data = segment+1, data[:0]
 		}
 		ref := queue.Ref{Segment: segment, Offset: uint32(len(data)), Size: uint32(len(value))}
@@ -153,13 +148,6 @@ func (s *Store) importState(from io.Reader) (*queue.State, Lineage, error) {
 		return nil, 0, cmp.Or(writeErr, err)
 	}
 	return state, Lineage(segment), flush()
-}
-
-func (s *Store) checkImportSpace() error {
-	if disk, err := s.o.FS.GetDiskUsage(s.o.Dir); err == nil && disk.AvailBytes < importReserve {
-		return fmt.Errorf("storing the payloads in %s: %w", s.o.Dir, syscall.ENOSPC)
-	}
-	return nil
 }
 
 // discardImport deletes the segments of an import that was not committed.

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// retryFS retries the calls that fail for lack of disk space or file descriptors. It never retries a
+// sync, since the kernel may have dropped the data.
+type retryFS struct {
+	vfs.FS
+	s *Store
+}
+
+// withSpace retries f while the disk is full and the reserve lasts.
+func (fs retryFS) withSpace(f func() error) error {
+	err := f()
+	for more := true; more && diskFull(err); err = f() {
+		more = fs.s.release() // if not, a concurrent write may just have released the last piece
+	}
+	return err
+}
+
+// awaitDescriptor outlasts a burst of connections that has used up the file descriptors.
+func awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		if f, err := open(); !outOfDescriptors(err) || time.Now().After(end) {
+			return f, err
+		}
+	}
+}
+
+func (fs retryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return awaitDescriptor(func() (vfs.File, error) { return fs.FS.Open(name, opts...) })
+}
+
+func (fs retryFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return fs.writable(func() (vfs.File, error) { return fs.FS.Create(name, c) })
+}
+
+func (fs retryFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return fs.writable(func() (vfs.File, error) { return fs.FS.OpenReadWrite(name, c, opts...) })
+}
+
+func (fs retryFS) Rename(old, name string) error {
+	return fs.withSpace(func() error { return fs.FS.Rename(old, name) })
+}
+
+func (fs retryFS) writable(open func() (vfs.File, error)) (vfs.File, error) {
+	f := &retryFile{fs: fs}
+	err := fs.withSpace(func() (err error) {
+		f.File, err = awaitDescriptor(open)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+type retryFile struct {
+	vfs.File
+	fs retryFS
+}
+
+func (f *retryFile) Write(b []byte) (written int, err error) {
+	err = f.fs.withSpace(func() error {
+		n, err := f.File.Write(b[written:])
+		written += n
+		return err
+	})
+	return written, err
+}
+
+func (f *retryFile) WriteAt(b []byte, at int64) (n int, err error) {
+	err = f.fs.withSpace(func() (err error) {
+		n, err = f.File.WriteAt(b, at)
+		return err
+	})
+	return n, err
+}
