@@ -47,7 +47,7 @@ func Build(dir string, overlay Overlay) (string, error) {
 	if err := os.WriteFile(specFile, spec, 0o600); err != nil {
 		return "", err
 	}
-	_, err = runTool(module, "go", "build", "-trimpath", "-buildvcs=false", "-overlay", specFile, "-o", binary, "./cmd/jobd")
+	_, err = runTool(module, "go", "build", "-buildvcs=false", "-overlay", specFile, "-o", binary, "./cmd/jobd")
 	return binary, err
 }
 
