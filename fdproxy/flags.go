@@ -90,6 +90,8 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 
 func (c *config) validate() error {
 	switch {
+	case c.server.ReplicaReads:
+		return errors.New("--to: read_only and route_randomly are not supported: a client of the proxy must see its own writes")
 	case c.maxClients < 1:
 		return fmt.Errorf("--max-clients is %d, it must be at least 1", c.maxClients)
 	case c.maxRequest < minRequestLimit:

@@ -143,6 +143,9 @@ func (b *backend) opened() *redis.Client {
 // open makes a client for the session.
 func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 	o, s := b.dialer.Options, b.session
+	if o.ReplicaReads {
+		return nil, errReplicaReads
+	}
 	o.Network, o.Protocol, o.DB = s.addr.network, s.protocol, s.db
 	if len(o.Addrs) == 0 {
 		o.Addr = s.addr.text

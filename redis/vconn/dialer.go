@@ -37,6 +37,7 @@ type Dialer struct {
 	// Options configure the real connections. Without Addr or Addrs, each virtual connection leads
 	// to the address it is dialed with. A client's AUTH, SELECT and HELLO override Options. By
 	// default Engine.ReadTimeout is 30 s, since clients have their own timeouts, and Lent is unlimited.
+	// ReplicaReads is not supported: with it, commands fail.
 	Options redis.Options
 	// FindCluster detects a Redis Cluster and presents it as one server: each command goes to the
 	// master that has its key, and redirects are followed. The keys of a command or transaction must
@@ -67,6 +68,8 @@ type Dialer struct {
 
 // ErrUnread ends a virtual connection whose client does not read its replies: see Dialer.MaxUnread.
 var ErrUnread = errors.New("vconn: the client does not read its replies")
+
+var errReplicaReads = errors.New("vconn: Options.ReplicaReads is not supported: a connection must see its own writes")
 
 // Peer describes the client of a proxy.
 type Peer struct {
