@@ -86,21 +86,21 @@ func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
 // twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
 // each time.
 func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
-	return c.evalScript(ctx, s, CallOptions{}, keys, args)
+	return c.evalScript(ctx, s, CallOptions{}, keys, func(cmd *Cmd) *Cmd { return cmd.Args(args...) })
 }
 
-func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, args []any) (*Cmd, error) {
+func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, addArgs func(*Cmd) *Cmd) (*Cmd, error) {
 	if c.tracer != nil {
 		var cmd *Cmd
 		err := c.traced(ctx, keyedOperation(s.command("EVALSHA"), keys), func(ctx context.Context) (err error) {
-			cmd, err = c.untraced.evalScript(ctx, s, o, keys, args)
+			cmd, err = c.untraced.evalScript(ctx, s, o, keys, addArgs)
 			return err
 		})
 		return cmd, err
 	}
 	began := time.Now()
 	if !c.options.peer.load().bare {
-		known, cmd := Build("SCRIPT").Arg("EXISTS").Arg(s.digest), s.EvalSha(keys, args...)
+		known, cmd := Build("SCRIPT").Arg("EXISTS").Arg(s.digest), addArgs(s.EvalSha(keys))
 		var err error
 		if o.apply(cmd); s.whole || cmd.class == carry.Replay {
 			err = c.Do(ctx, s.vouched(cmd))
@@ -122,7 +122,7 @@ func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys 
 			return cmd, err // its own word
 		}
 	}
-	cmd := s.Eval(keys, args...)
+	cmd := addArgs(s.Eval(keys))
 	if o.apply(cmd); o.Timeout > 0 {
 		cmd.timeout = max(o.Timeout-time.Since(began), 1)
 	}

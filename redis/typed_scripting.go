@@ -3,6 +3,7 @@ package redis
 import (
 	"bytes"
 	"context"
+	"encoding"
 	"reflect"
 	"strconv"
 	"time"
@@ -10,13 +11,24 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// RunScript is [Client.EvalScript] with the result of Eval and the settings of [Client.With]. On a
-// Conn or custom Doer it sends the source.
+// opScriptArgs starts a call without a name, which only encodes arguments.
+var opScriptArgs = &opcode{entry: table["EVALSHA"]}
+
+// RunScript is [Client.EvalScript] with the arguments and result of Eval and the settings of
+// [Client.With]. On a Conn or custom Doer it sends the source.
 func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args ...any) (Reply, error) {
 	if c.shared == nil {
 		return invoke(ctx, c, s.bySource(keys, args), (*decoder).reply)
 	}
-	cmd, err := c.shared.evalScript(ctx, s, c.settings, keys, args)
+	encoded := opScriptArgs.begin(keepFrame).scalars(args)
+	defer encoded.release()
+	if encoded.invalid != nil {
+		return Reply{}, encoded.invalid
+	}
+	cmd, err := c.shared.evalScript(ctx, s, c.settings, keys, func(cmd *Cmd) *Cmd {
+		cmd.args.n += encoded.cmd.args.n
+		return cmd.encoded(append(cmd.args.enc, encoded.cmd.args.enc...))
+	})
 	if err != nil {
 		return Reply{}, err
 	}
@@ -46,7 +58,10 @@ func (s *Script) bySource(keys []string, args []any) *typedCall {
 func (c *typedCall) scalars(args []any) *typedCall {
 	for i, arg := range args {
 		_, duration := arg.(time.Duration) // only the script knows the unit
+		_, marshaler := arg.(encoding.BinaryMarshaler)
 		switch v := reflect.ValueOf(arg); {
+		case marshaler: // its underlying value may differ from what Cmd.Args would send
+			c.reject("argument " + strconv.Itoa(i+1) + " has a MarshalBinary method: pass its bytes or text")
 		case v.Kind() == reflect.String:
 			c.str(v.String())
 		case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
