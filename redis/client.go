@@ -128,6 +128,9 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return err
 	}
+	if v, _ := cmd.(*Cmd); v != nil && v.entry.why == blocks && v.typed() { // also through a custom Doer
+		return c.Blocking(ctx, v)
+	}
 	if scan := cursorCommand(cmd); scan != nil {
 		return c.scan(ctx, scan)
 	}

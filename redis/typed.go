@@ -45,7 +45,7 @@ type CallOptions struct {
 	Retry    Retry
 	FailFast bool          // fail with fdengine.ErrUnavailable instead of waiting for a connection
 	Budget   int           // retries that may have run; 0 = the engine's default, negative = none
-	Timeout  time.Duration // for each call, cheaper than a context deadline; 0 = the default, negative = none
+	Timeout  time.Duration // for each call, cheaper than a context deadline; 0 = unchanged, negative = none
 }
 
 // Commands has the typed methods of a [Client] or [Conn] with other settings, or those of any
