@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 
@@ -49,9 +50,10 @@ func ParseURL(text string) (o Options, err error) {
 	return o, errors.Join(append(errs, o.Validate())...)
 }
 
-// ReadSecret reads the secret that nodes and clients share, of at least 16 characters.
+// ReadSecret reads the secret that nodes and clients share, of at least 16 characters. A byte order
+// mark stays in the result: nodes ignore it, except those of release 20726d2, which require it.
 func ReadSecret(file string) (string, error) {
-	b, err := textfile.Read(file)
+	b, err := os.ReadFile(file)
 	if err != nil {
 		return "", err
 	}

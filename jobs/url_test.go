@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/server"
 )
 
 func TestAURLNamesAllNodesAndTheFilesThatAreNeeded(t *testing.T) {
@@ -42,7 +43,9 @@ func TestSecretAndCertificateFilesMayHaveABOM(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("\ufeff0123456789abcdef\r\n"), 0o600))
 	secret, err := jobs.ReadSecret(file)
 	require.NoError(t, err)
-	require.Equal(t, "0123456789abcdef", secret)
+	addr := start(t, server.Options{Secret: "0123456789abcdef"}).Addr()
+	_, err = connect(t, jobs.Options{Addrs: []string{addr}, Secret: secret}).Stats(t.Context())
+	require.NoError(t, err)
 
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()

@@ -2,13 +2,13 @@ package node
 
 import (
 	"context"
-	"crypto/subtle"
 	"net"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -39,7 +39,7 @@ func (n *Node) Peer(conn net.Conn) {
 }
 
 func (n *Node) answer(q peer.Request) ([]byte, error) {
-	if subtle.ConstantTimeCompare([]byte(q.Secret), []byte(n.o.Secret)) == 0 {
+	if !textfile.SameSecret(q.Secret, n.o.Secret) {
 		return nil, wire.Refuse(wire.NoAuth, "wrong or missing secret")
 	}
 	started := n.raft.Load() != nil

@@ -1,11 +1,11 @@
 package server
 
 import (
-	"crypto/subtle"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -73,7 +73,7 @@ func scans(q wire.Request) bool {
 
 // secret compares in constant time.
 func (s *Server) secret(said string) bool {
-	return subtle.ConstantTimeCompare([]byte(said), []byte(s.o.Secret)) == 1
+	return textfile.SameSecret(said, s.o.Secret)
 }
 
 // flush hands what was collected to the node.

@@ -13,10 +13,12 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs/internal/store"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
@@ -115,8 +117,11 @@ func (a *admin) requestBackup(ctx context.Context) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.client.Secret != "" {
-		request.Header.Set("Authorization", "Bearer "+a.client.Secret)
+	if secret := a.client.Secret; secret != "" {
+		if !utf8.ValidString(secret) { // a header cannot carry UTF-16
+			secret = textfile.Secret(secret)
+		}
+		request.Header.Set("Authorization", "Bearer "+secret)
 	}
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		conn, err := a.client.Dial(ctx, addr) // with TLS for jobds://

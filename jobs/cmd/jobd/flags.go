@@ -8,12 +8,12 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
@@ -74,11 +74,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 		o.Addr = o.Peers[f.id-1]
 	}
 	if f.secret != "" {
-		b, err := textfile.Read(f.secret)
-		if o.Secret = strings.TrimSpace(string(b)); err == nil && len(o.Secret) < 16 {
-			err = fmt.Errorf("%s has %d characters: want at least 16", f.secret, len(o.Secret))
-		}
-		if err != nil {
+		if o.Secret, err = jobs.ReadSecret(f.secret); err != nil {
 			bad("--secret-file: %w", err)
 		}
 	}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/server"
+)
+
+const testSecret = "0123456789abcdef"
+
+// savedSecrets are files with the same secret in each encoding.
+func savedSecrets(t *testing.T) (contentByPath map[string]string) {
+	wide := strings.Join(strings.Split(testSecret+"\r\n", ""), "\x00")
+	contentByPath = map[string]string{}
+	for _, content := range []string{testSecret + "\n", "\ufeff" + testSecret + "\r\n", "\xff\xfe" + wide + "\x00", "\xfe\xff\x00" + wide} {
+		path := filepath.Join(t.TempDir(), "secret")
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+		contentByPath[path] = content
+	}
+	return contentByPath
+}
+
+func nodeOptions(t *testing.T, secretFile string) server.Options {
+	f := flags{dir: t.TempDir(), addr: "127.0.0.1:0", failover: time.Second, secret: secretFile}
+	o, _, err := f.options(std{io.Discard, io.Discard})
+	require.NoError(t, err)
+	return o
+}
+
+// Released nodes compare the trimmed bytes of their file, including a byte order mark.
+func TestNodesAndClientsSendTheSecretThatReleasedNodesExpect(t *testing.T) {
+	for path, content := range savedSecrets(t) {
+		o, err := jobs.ParseURL("jobd://127.0.0.1?secret-file=" + path)
+		require.NoError(t, err)
+		require.Equal(t, strings.TrimSpace(content), o.Secret)
+		require.Equal(t, strings.TrimSpace(content), nodeOptions(t, path).Secret)
+	}
+}
+
+func TestANodeAcceptsItsSecretInEveryEncoding(t *testing.T) {
+	t.Parallel()
+	files := savedSecrets(t)
+	own := filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.WriteFile(own, []byte("\ufeff"+testSecret), 0o600))
+	n, err := server.Start(nodeOptions(t, own))
+	require.NoError(t, err)
+	defer n.Close()
+	c, err := jobs.New(jobs.Options{Addrs: []string{n.Addr()}, Secret: testSecret})
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = c.Submit(t.Context(), jobs.Job{Queue: "q"})
+	require.NoError(t, err)
+	for path := range files {
+		// These use the client, peer and HTTP protocols.
+		for _, args := range [][]string{{"queue", "list"}, {"backup", path + ".backup"}} {
+			var out bytes.Buffer
+			code := run(append(args, "--to", "jobd://"+n.Addr()+"?secret-file="+path), std{&out, &out})
+			require.Equal(t, exitDone, code, "%s with %q: %s", args[0], files[path], &out)
+		}
+	}
+}
