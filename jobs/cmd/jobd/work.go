@@ -48,13 +48,15 @@ On SIGINT or SIGTERM the worker stops asking for jobs. It finishes the lease req
 during an outage), runs any jobs that it returns, and exits once a leader has all results. A second signal, or SIGHUP, aborts:
 the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed.`,
 		Example: `  jobd work --queue mail -- ./send-mail
-  jobd work --queue mail --queue sms --timeout 5m --no-retry-exit-code 65 -- ./notify
+  jobd work --queues mail,sms --timeout 5m --no-retry-exit-code 65 -- ./notify
   jobd work --parallel 4 -- sh -c 'jq -r .url | xargs curl -fsS'`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	where := to(c)
 	fs := c.Flags()
-	fs.StringArrayVar(&w.Queues, "queue", []string{"default"}, "`NAME` of a queue; repeat the flag to serve several")
+	queue := repeatedString{last: "default"}
+	fs.Var(&queue, "queue", "`NAME` of the queue")
+	fs.StringSliceVar(&w.Queues, "queues", nil, "`NAMES` of several queues, separated by commas")
 	fs.DurationVar(&w.Timeout, "timeout", 0, "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
 	noRetry := fs.IntSlice("no-retry-exit-code", nil, "exit `CODES` that fail a job without further retries, separated by commas")
 	fs.StringVar(&w.Name, "name", "", "`NAME` by which this worker is listed (default host name and process id)")
@@ -72,16 +74,31 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 				return fmt.Errorf("--no-retry-exit-code is %d: want 1 to 255", code)
 			}
 		}
-		for _, name := range w.Queues {
-			if strings.Contains(name, ",") {
-				fmt.Fprintf(s.err, "jobd: serving one queue named %q; repeat --queue to serve several\n", name)
-			}
+		if queue.count > 0 || !fs.Changed("queues") {
+			w.Queues = append(w.Queues, queue.last)
+		}
+		if queue.count > 1 || strings.Contains(queue.last, ",") {
+			fmt.Fprintf(s.err, "jobd: --queue selects the one queue %q; use --queues to serve several\n", queue.last)
 		}
 		w.Info = filepath.Base(args[0]) // the arguments may hold secrets
 		w.Grace = 2 * stopGrace         // a timed-out run keeps its slot until its process group is gone
 		return runWorker(c.Context(), w, args, *noRetry, s)
 	}
 	return c
+}
+
+// repeatedString is a string flag that counts its occurrences. The last one wins.
+type repeatedString struct {
+	last  string
+	count int
+}
+
+func (*repeatedString) Type() string     { return "string" }
+func (r *repeatedString) String() string { return r.last }
+
+func (r *repeatedString) Set(value string) error {
+	r.last, r.count = value, r.count+1
+	return nil
 }
 
 // runWorker runs args for each job. It drains on the first signal and aborts on the second.

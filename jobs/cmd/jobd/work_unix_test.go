@@ -111,7 +111,7 @@ func TestAWorkerServesSeveralQueuesHonorsExitCodesAndHidesItsArguments(t *testin
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
 	c := cluster.connect()
-	cluster.role("work", "--queue", "p", "--queue", "q,r", "--no-retry-exit-code", "64,65", "--", "sh", "-c", "exit $(cat)", "hunter2")
+	cluster.role("work", "--queues", "o,p", "--queue", "q,r", "--no-retry-exit-code", "64,65", "--", "sh", "-c", "exit $(cat)", "hunter2")
 	require.Eventually(t, func() bool {
 		s, _ := c.Stats(t.Context())
 		return len(s.Members) == 1 && s.Members[0].Info == "sh"
@@ -143,4 +143,25 @@ func TestATimeoutEndsTheProcessGroup(t *testing.T) {
 			return n == 0 && err == nil
 		})
 	}
+}
+
+// Wrapper scripts override a --queue by repeating it.
+func TestAWorkerLeavesOverriddenAndDefaultQueuesAlone(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, time.Second)
+	c := cluster.connect()
+	_, err := c.Submit(t.Context(), wire.Job{ID: "other", Queue: "default"})
+	require.NoError(t, err)
+	cluster.role("work", "--queue", "default", "--queue", "x", "--", "true")
+	untouchedAfter := func(queue string) {
+		for _, id := range []string{"1", "2"} { // round-robin would reach the other queue in between
+			runToEnd(t, c, wire.Job{ID: queue + id, Queue: queue})
+		}
+		j, err := c.Get(t.Context(), "other")
+		require.NoError(t, err)
+		require.Zero(t, j.Runs)
+	}
+	untouchedAfter("x")
+	cluster.role("work", "--queues", "y,z", "--", "true")
+	untouchedAfter("z")
 }
