@@ -24,7 +24,7 @@ type entry struct {
 
 	hash       uint64   // of the line in canonical form: the entry's identity
 	legacyHash uint64   // of the line as written; see claimLegacyID
-	ignored    []string // variables assigned since the previous entry
+	warnings   []string // about the lines since the previous entry
 }
 
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // never written
@@ -41,7 +41,7 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		return nil, errors.New("binary, or UTF-16 without a byte order mark: save the file as UTF-8")
 	}
 	var errs []error
-	var ignored []string
+	var warnings []string
 	zone := time.Local
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(content)), "\n") {
 		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
@@ -51,7 +51,10 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		case m == nil:
 			var e entry
 			if e, err = readEntry(line, zone); err == nil {
-				e.ignored, ignored = ignored, nil
+				if e.dayStep {
+					warnings = append(warnings, fmt.Sprintf("line %d: a day field starts with *, so both must match, as in cron; to match either, write a range such as 1-31/2", i+1))
+				}
+				e.warnings, warnings = warnings, nil
 				all = append(all, e)
 			}
 		case m[1] == "CRON_TZ":
@@ -59,7 +62,7 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		case strings.HasSuffix(strings.ToUpper(m[1]), "TZ"):
 			err = fmt.Errorf("%s does not set the time zone: use CRON_TZ", m[1])
 		default:
-			ignored = append(ignored, m[1])
+			warnings = append(warnings, fmt.Sprintf("ignoring %s: only CRON_TZ has an effect", m[1]))
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("line %d: %w", i+1, err))

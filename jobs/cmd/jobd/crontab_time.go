@@ -27,6 +27,8 @@ type cronTime struct {
 	// fixed means that neither minute nor hour starts with *. Only such entries are adjusted for
 	// daylight saving; the others follow the wall clock.
 	fixed bool
+	// dayStep means that both day fields are restricted, and one of them is a step such as */2.
+	dayStep bool
 }
 
 // Never written.
@@ -97,6 +99,7 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 		star := func(i int) bool { return strings.IndexAny(fields[i], "*?") == 0 }
 		c.fixed = !star(0) && !star(1)
 		if star(2) || star(4) { // the library does not count */2 as a star
+			c.dayStep = (c.spec.Dom|c.spec.Dow)&starBit == 0
 			c.spec.Dom |= starBit
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,8 +63,8 @@ error. When the clock is set back, no run is submitted again.`,
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
 		for i, e := range all {
-			for _, name := range e.ignored {
-				fmt.Fprintf(s.err, "jobd: %s: ignoring %s: only CRON_TZ has an effect\n", args[0], name)
+			for _, warning := range e.warnings {
+				fmt.Fprintf(s.err, "jobd: %s: %s\n", args[0], warning)
 			}
 			if !*legacyIDs {
 				all[i].legacyHash = e.hash
@@ -96,6 +97,9 @@ func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
+			for _, r := range sched.refused {
+				fmt.Fprintf(s.err, "jobd: %s: not submitted to %s: stopped while the cluster was full\n", r.ID, text.Terminal(r.Queue))
+			}
 			return nil
 		}
 	}
@@ -114,7 +118,7 @@ type scheduler struct {
 type cronRun struct {
 	wire.Job
 	legacyID string
-	retry    bool
+	refused  time.Time // of the latest attempt that was answered with FULL; zero = none
 }
 
 // submitDue submits the runs up to reach after now that it has not submitted before.
@@ -157,7 +161,7 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 	index := map[*jobs.Submission]int{}
 	for i, r := range runs {
 		if errs[i] == nil {
-			j := cronSubmission(r.Job)
+			j := r.submission(r.Job)
 			claimed, index[j] = append(claimed, j), i
 		}
 	}
@@ -172,12 +176,12 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 			return nil
 		case errors.Is(err, fdengine.ErrUnavailable):
 			return err
-		case err == nil, errors.Is(err, wire.Conflict): // the run exists under its legacy id
+		case err == nil, errors.Is(err, wire.Conflict): // another scheduler has submitted the run
 		case errors.Is(err, wire.Full) && now.Sub(r.Due) < maxCatchUp:
-			if !r.retry {
+			if r.refused.IsZero() {
 				fmt.Fprintf(s.err, "jobd: %s: will retry: %s\n", r.ID, text.Terminal(err.Error()))
 			}
-			r.retry = true
+			r.refused = now
 			s.refused = append(s.refused, r)
 		case errors.Is(err, wire.Expired):
 			fmt.Fprintf(s.err, "jobd: %s: skipped the run due at %s in %s: the server can no longer tell whether it already ran (EXPIRED)\n",
@@ -189,7 +193,8 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 	return nil
 }
 
-// cronSubmission sets Since to the earliest time at which any scheduler could have sent the id.
-func cronSubmission(j wire.Job) *jobs.Submission {
-	return &jobs.Submission{Job: j, Since: j.Due.Add(-reach)}
+// submission sets Since to the earliest time at which any scheduler could have created the run.
+// FULL proves that none had, so a refused run does not expire while it is being retried.
+func (r cronRun) submission(j wire.Job) *jobs.Submission {
+	return &jobs.Submission{Job: j, Since: cmp.Or(r.refused, r.Due.Add(-reach))}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/server"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
@@ -33,4 +35,46 @@ func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return s.submitDue(t.Context(), at.Add(5*time.Minute)) == nil && out.Len() > 0
 	}, time.Minute, 10*time.Millisecond)
+}
+
+// Retries kept the time of the first attempt, so a cluster that stayed full for longer than its
+// deduplication window answered EXPIRED, and the run was dropped.
+func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
+	due := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, line := range []string{"@daily q", "@daily  q"} { // the second also reserves a legacy id
+		var clock atomic.Pointer[time.Time]
+		c, err := jobs.New(jobs.Options{Addrs: []string{scriptedServer(t, func(q wire.Submit) string {
+			switch now := clock.Load(); {
+			case now.Sub(q.Since) > wire.Keep:
+				return "-EXPIRED\r\n"
+			case now.Sub(due) < time.Hour:
+				return "-FULL\r\n"
+			}
+			return ":1\r\n"
+		})}})
+		require.NoError(t, err)
+		defer c.Close()
+		s, out, errs := newTestScheduler(t, c, line)
+		for now := due; now.Sub(due) < 2*time.Hour; now = now.Add(5 * time.Minute) {
+			clock.Store(new(now))
+			require.NoError(t, s.submitDue(t.Context(), now))
+		}
+		require.Equal(t, 1, strings.Count(out.String(), "is due"), errs.String())
+	}
+}
+
+func TestAFullClusterDoesNotMakeASchedulerRepeatAnothersRun(t *testing.T) {
+	t.Parallel()
+	n, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Limits: node.Limits{MaxJobs: 1}, Log: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer n.Close()
+	c, err := jobs.New(jobs.Options{Addrs: []string{n.Addr()}})
+	require.NoError(t, err)
+	defer c.Close()
+	at := time.Now().Truncate(time.Hour).Add(time.Hour)
+	for _, line := range []string{"@hourly q", "@hourly  q"} {
+		s, _, errs := newTestScheduler(t, c, line)
+		require.NoError(t, s.submitDue(t.Context(), at))
+		require.Empty(t, errs.String())
+	}
 }

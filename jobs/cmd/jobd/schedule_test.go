@@ -78,6 +78,16 @@ func TestAPausedSchedulerSkipsRunsThatTheServerMayHaveForgotten(t *testing.T) {
 // forgetfulServer answers EXPIRED to submissions first sent by horizon. A real node takes wire.Keep
 // to forget an id.
 func forgetfulServer(t *testing.T, horizon time.Time) (addr string) {
+	return scriptedServer(t, func(q wire.Submit) string {
+		if q.Since.After(horizon) {
+			return ":1\r\n"
+		}
+		return "-EXPIRED\r\n"
+	})
+}
+
+// scriptedServer is a leader that stores no jobs and answers each SUBMIT with the result of submit.
+func scriptedServer(t *testing.T, submit func(wire.Submit) string) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var wg sync.WaitGroup
@@ -90,10 +100,11 @@ func forgetfulServer(t *testing.T, horizon time.Time) (addr string) {
 		case wire.Hello:
 			return "*2\r\n$1\r\nn\r\n$1\r\n1\r\n"
 		case wire.Submit:
-			if q.Since.After(horizon) {
-				return ":1\r\n"
-			}
-			return "-EXPIRED\r\n"
+			return submit(q)
+		case wire.Get:
+			return string(wire.AppendJob(nil, nil))
+		case wire.Cancel:
+			return "+OK\r\n"
 		}
 		return "+PONG\r\n"
 	}
