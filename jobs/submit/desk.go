@@ -1,12 +1,14 @@
 package submit
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // desk is where the target's goroutines and the goroutine of Run meet: outcomes are put on it in passing and
@@ -39,6 +41,9 @@ func newDesk(window int) *desk {
 func (d *desk) Done(t *Ticket, err error) {
 	t.err, t.fate = err, fdengine.FateOf(err)
 	left := err != nil
+	if t.Resumed && t.Traits.Resumable && !t.Traits.Once && errors.Is(err, wire.Full) {
+		t.doubt = false // an id that an earlier run had delivered would get EXISTS or EXPIRED
+	}
 	if t.doubt && err != nil {
 		t.fate = carry.MaybeExecuted // whatever became of this send, the earlier one may have landed
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -26,4 +27,22 @@ func TestJobdAtItsLimitEndsTheRunResumably(t *testing.T) {
 	stats, err := c.Stats(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, 50, stats.Last)
+}
+
+// Such jobs stayed in doubt, and could not be sent any more once jobd's deduplication window had passed.
+func TestFullProvesThatAJobInDoubtWasNotSubmitted(t *testing.T) {
+	t.Parallel()
+	to, _ := startJobdNode(t, server.Options{Limits: node.Limits{MaxJobs: 1}})
+	path := namedFile(t, "state", "")
+	args := []string{"submit", "--to", to, "--resume", path, namedFile(t, "f.csv", "n\n1\n2\n")}
+	code, _, errs := jobsub("", args...)
+	require.Equal(t, exitFailed, code, errs)
+
+	// Keep the origin and the announcement, as a kill before the first reply would.
+	journal, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path, []byte(strings.Join(strings.SplitAfter(string(journal), "\n")[:2], "")), 0o600))
+	code, out, errs := jobsub("", args...)
+	require.Equal(t, exitFailed, code, errs)
+	require.Contains(t, out, "answered=2 not_sent=0 maybe=0")
 }
