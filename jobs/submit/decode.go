@@ -17,7 +17,7 @@ func Decode(in io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader
 		io.Closer
-	}{textfile.NewReader(&gunzip{in: bufio.NewReader(in)}), in}
+	}{textfile.FromUTF16(&gunzip{in: bufio.NewReader(in)}), in}
 }
 
 // gunzip decompresses its input if that is gzip data. Errors are sticky.

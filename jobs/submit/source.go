@@ -84,7 +84,9 @@ func (s *source) open() (err error) {
 	if err := foreign(head, false, FormatLines); err != nil {
 		return err
 	}
-	(&lines{r: in}).dropBOM()
+	for range 2 { // some tools add a BOM to a file that has one
+		(&lines{r: in}).dropBOM()
+	}
 	if s.o.Format == FormatJSON {
 		s.records = records.NewJSON(in, s.o.MaxLine)
 		return nil

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -93,8 +94,12 @@ func (w *work) formatByName() string {
 	}
 	defer in.Close()
 	head, _ := bufio.NewReaderSize(in, 64<<10).Peek(64 << 10)
-	head = bytes.TrimLeft(head, "\ufeff \t\r\n")
-	switch end := bytes.IndexAny(head, "\r\n"); {
+	head = bytes.TrimLeftFunc(head, func(c rune) bool { return c == '\ufeff' || unicode.IsSpace(c) })
+	end := bytes.IndexByte(head, '\n')
+	if end < 0 {
+		end = bytes.IndexByte(head, '\r')
+	}
+	switch {
 	case bytes.HasPrefix(head, []byte("{")):
 		if end < 0 || !errors.Is(json.NewDecoder(bytes.NewReader(head[:end])).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF) {
 			return "ndjson"

@@ -39,6 +39,10 @@ func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
 	for _, c := range []struct{ args, in, want, problem string }{
 		{"f.csv", table, both, ""},
 		{"f.csv", "", "", ""},
+		{"f.csv", "\ufeff\ufeff\"a\",b\n01,x\n", x, ""},
+		{"f.csv", "\u00a0\f\n{\"payload\":1}\n", "1", ""},
+		{"f.json", "{\r\"payload\":[1, 2]}\n", "[1, 2]", ""},
+		{"f.txt --format lines", "\ufeff\ufeffx\n", "\ufeffx", ""}, // released states checksum the second mark
 		{"f.csv", "a,b", "", ""},
 		{"f.txt --format csv", "a, b\r01, \"x\"\r2, y", both, ""},
 		{"F.CSV", "\ufeffa;b;\r\n;;\r\n01;x;\r\n\r\n2;y;\r\n", both, ""},

@@ -35,7 +35,11 @@ func Read(name string) ([]byte, error) {
 // a BOM passes through unchanged, whether or not it is text.
 func NewReader(r io.Reader) io.Reader { return &reader{in: bufio.NewReader(r)} }
 
+// FromUTF16 is like NewReader, but leaves UTF-8 input unchanged, including its BOM.
+func FromUTF16(r io.Reader) io.Reader { return &reader{in: bufio.NewReader(r), keepBOM: true} }
+
 type reader struct {
+	keepBOM bool
 	in      *bufio.Reader
 	started bool
 	order   binary.ByteOrder // nil unless the input is UTF-16
@@ -47,7 +51,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	if !r.started {
 		r.started = true
 		switch {
-		case r.skip("\xef\xbb\xbf"):
+		case !r.keepBOM && r.skip("\xef\xbb\xbf"):
 		case r.skip("\xff\xfe\x00\x00"), r.skip("\x00\x00\xfe\xff"):
 			r.err = errUTF32
 		case r.skip("\xff\xfe"):
