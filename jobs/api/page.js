@@ -3,6 +3,7 @@ const $ = id => document.getElementById(id)
 const HOUR = 3600e3, CANCELABLE = ["waiting", "running", "failed"]
 let before // the previous stats, for the rates
 let cursors = [0] // the "after" of each page up to the current one
+let generatedID // of the job in the submit form
 let latest = 0 // numbers the refreshes, so that a slow one cannot overwrite a newer one
 
 async function ask(method, path, body) {
@@ -167,11 +168,26 @@ async function saveRetention() {
   return "Retention saved."
 }
 
+// submitJob keeps the generated id until the form is edited, so a retry or a double click makes one job.
+async function submitJob() {
+  generatedID ||= Array.from(crypto.getRandomValues(new Uint8Array(16)), b => b.toString(16).padStart(2, "0")).join("")
+  const payload = new TextEncoder().encode($("new-payload").value)
+  const { id } = await ask("POST", "jobs", {
+    id: $("new-id").value || generatedID, queue: $("new-queue").value,
+    tries: +$("new-tries").value, timeout_ms: Math.round($("new-timeout").value * 1000),
+    payload_base64: btoa(Array.from(payload, b => String.fromCharCode(b)).join("")),
+  })
+  await lookUp(encodeURIComponent(id))
+  return `Job ${visible(id)} is submitted. Edit the form to submit another.`
+}
+
 const submitted = action => event => {
   event.preventDefault()
   act(action)
 }
 $("lookup").onsubmit = submitted(() => lookUp(encodeURIComponent($("id").value)))
+$("new").onsubmit = submitted(submitJob)
+$("new").oninput = () => { generatedID = "" }
 $("retention").onsubmit = submitted(saveRetention)
 $("filter-state").onchange = $("filter-queue").onchange = () => turn([0])
 $("previous").onclick = () => turn(cursors.slice(0, -1))

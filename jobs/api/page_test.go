@@ -104,6 +104,18 @@ const operator = `frame.onload = async () => {
   $("keep-done").value = 36
   $("retention").requestSubmit()
   await shows("notice", "Retention saved")
+  for (const [name, value] of Object.entries({ queue: "typed", payload: "grüß 9007199254740993", tries: 1, timeout: 1.5 })) $("new-" + name).value = value
+  const send = frame.contentWindow.fetch
+  frame.contentWindow.fetch = async (url, request) => {
+    const response = await send(url, request)
+    if (request.method !== "POST") return response
+    frame.contentWindow.fetch = send
+    throw new Error("the response was lost")
+  }
+  $("new").requestSubmit()
+  await shows("notice", "the response was lost")
+  $("new").requestSubmit()
+  await shows("detail", "1.5 s")
   await fetch("/seen", { method: "POST", body: report })
 }
 </script>`
@@ -132,6 +144,12 @@ func TestThePagePaginatesFiltersAndControlsQueues(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{queue}, s.Paused)
 	require.Equal(t, jobs.Retention{Done: 36 * time.Hour, Failed: wire.KeepFailed}, s.Retention)
+	typed, err := f.c.List(t.Context(), jobs.Query{Queue: "typed", Full: true})
+	require.NoError(t, err)
+	require.Len(t, typed.Jobs, 1)
+	require.Equal(t, "grüß 9007199254740993", string(typed.Jobs[0].Payload))
+	require.Equal(t, 1, typed.Jobs[0].Tries)
+	require.Equal(t, 1500*time.Millisecond, typed.Jobs[0].Timeout)
 }
 
 func addrOf(t *testing.T, c *jobs.Client) string {
