@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 func TestJobsAndQueuesAreControlledFromTheCommandLine(t *testing.T) {
@@ -96,10 +97,10 @@ func TestSecretsAndCertificatesMayHaveAByteOrderMark(t *testing.T) {
 		secret, crt, key := apiTokenFile(t, encode(apiToken+"\r\n")), marked(cert.CertFile), marked(cert.KeyFile)
 		node, _, err := (&flags{failover: time.Second, secret: secret, cert: crt, key: key, ca: crt}).options(std{})
 		require.NoError(t, err)
-		require.Equal(t, apiToken, node.Secret)
+		require.Equal(t, apiToken, textfile.Secret(node.Secret))
 		client, err := connection("jobds://127.0.0.1?secret-file="+secret+"&tls-ca="+crt, std{})
 		require.NoError(t, err)
-		require.Equal(t, apiToken, client.Secret)
+		require.Equal(t, apiToken, textfile.Secret(client.Secret))
 		_, err = (&apiFlags{listen: "127.0.0.1:0", hasToken: true, tokenFile: secret, cert: crt, key: key}).server(nil)
 		require.NoError(t, err)
 	}
