@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"container/heap"
 	"fmt"
 	"time"
 )
@@ -10,7 +9,7 @@ import (
 // passed. Due times that submitters chose are absolute and stay.
 func (s *State) resume(now int64) {
 	gap := now - s.now
-	for _, j := range s.timers.jobs {
+	s.timers.update(func(j *job) {
 		switch {
 		case j.state == running:
 			j.at = max(j.at+gap, now+leaseGrace)
@@ -18,10 +17,9 @@ func (s *State) resume(now int64) {
 			j.at += gap
 		case j.runs > 0 && gap < 0: // a retry backoff may end early, but must not grow
 			j.at += gap
-			j.due = j.at
+			j.edit().due = j.at
 		}
-	}
-	heap.Init(&s.timers)
+	})
 	s.shiftDeadlines(now)
 	if gap < -clockSkew {
 		s.rewound = max(s.rewound, s.now+clockSkew)
@@ -51,10 +49,10 @@ const maxIdle = 10 * 1000
 
 // Overdue reports whether an entry without requests is needed to advance the timers.
 func (s *State) Overdue(now time.Time) bool {
-	return s.late(now.UnixMilli()) || len(s.timers.jobs) > 0 && now.UnixMilli()-s.now > maxIdle
+	return s.late(now.UnixMilli()) || s.timers.len() > 0 && now.UnixMilli()-s.now > maxIdle
 }
 
-func (s *State) late(now int64) bool { return len(s.timers.jobs) > 0 && s.timers.jobs[0].at <= now }
+func (s *State) late(now int64) bool { return s.timers.len() > 0 && s.timers.first().at <= now }
 
 // Fence raises future indexes and fencing tokens above any that were issued after this State was
 // saved. It uses the time in microseconds: no cluster issues a million a second, and the result

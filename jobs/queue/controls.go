@@ -2,7 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"container/heap"
 	"maps"
 	"slices"
 	"time"
@@ -92,10 +91,9 @@ func (c *controls) retention(of state) int64 {
 func (s *State) retain(r wire.Retention) {
 	old := s.controls
 	s.keepEnded, s.keepFailed = cmp.Or(r.Done.Milliseconds(), s.keepEnded), cmp.Or(r.Failed.Milliseconds(), s.keepFailed)
-	for _, j := range s.timers.jobs {
+	s.timers.update(func(j *job) {
 		if j.hasEnded() {
 			j.at += s.retention(j.state) - old.retention(j.state)
 		}
-	}
-	heap.Init(&s.timers)
+	})
 }

@@ -2,12 +2,13 @@ package queue
 
 import (
 	"time"
+	"unique"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// job is a wire.Record in half the room: there may be millions, and a node that starts makes them
-// all.
+// job is a compact wire.Record. There may be millions, so it and its details each fill a size class
+// of the allocator exactly: 96 and 80 bytes.
 //
 // It is in one line at any time: in that of its queue when a worker may have it, else in timers.
 //
@@ -15,24 +16,62 @@ import (
 //	running  timers: the lease ends
 //	ended    timers: it is forgotten
 type job struct {
-	id, worker string
-	values
-	queue        *queue
-	in           *line
-	grant        *grant // nil unless its latest LEASE had an id
-	index, token uint64
-	spoken       uint64 // the token whose DONE or FAIL was the last one taken
-	hash         uint64 // of queue and payload
-	due          int64
-	at           int64  // when its timer ends; in its queue, since when it is there
-	seen         int64  // the later of its SINCE and its end; 0 in version 1
-	backoff      int32  // in milliseconds
-	timeout      uint32 // of a run, in milliseconds
-	place        int32  // in that line
-	priority     int16
-	runs, tries  int16
-	state        state
-	unconfirmed  bool // its last try is counted in runs, but no worker has begun it
+	id          string
+	queue       *queue
+	details     *details // nil stands for zeros; use view and edit
+	payload     Ref
+	index       uint64
+	hash        uint64 // of queue and payload
+	at          int64  // when its timer ends; in its queue, since when it is there
+	seen        int64  // the later of its SINCE and its end; 0 in version 1
+	backoff     int32  // in milliseconds
+	place       int32  // in its line
+	priority    int16
+	runs, tries int16
+	state       state
+	in          lineKind
+}
+
+// details are the fields that most jobs do not need before their first run.
+type details struct {
+	worker      string
+	output      Ref
+	memory      *[2][]byte // the values whose Segment is 0
+	grant       *grant     // nil unless its latest LEASE had an id
+	token       uint64
+	spoken      uint64 // the token whose DONE or FAIL was the last one taken
+	due         int64
+	timeout     uint32 // of a run, in milliseconds
+	unconfirmed bool   // its last try is counted in runs, but no worker has begun it
+}
+
+func (j *job) view() details {
+	if j.details == nil {
+		return details{}
+	}
+	return *j.details
+}
+
+func (j *job) edit() *details {
+	if j.details == nil {
+		j.details = new(details)
+	}
+	return j.details
+}
+
+// setDetails replaces the details with a copy of d.
+func (j *job) setDetails(d details) {
+	if j.details = nil; d != (details{}) {
+		*j.edit() = d
+	}
+}
+
+// intern lets the jobs of a worker share its name.
+func intern(worker string) string {
+	if worker == "" {
+		return ""
+	}
+	return unique.Make(worker).Value()
 }
 
 func (j *job) hasEnded() bool { return j.state >= done }
@@ -52,21 +91,23 @@ var names = [...]wire.State{"", wire.Waiting, wire.Running, wire.Done, wire.Fail
 
 // newJob ignores the payload and output of r.
 func newJob(r *wire.Record) *job {
-	return &job{
-		id: r.ID, worker: r.Worker, index: r.Index, token: r.Token,
-		due: wire.Millis(r.Due), backoff: int32(r.Backoff.Milliseconds()), priority: int16(r.Priority),
-		runs: int16(r.Runs), tries: int16(r.Tries), timeout: uint32(r.Timeout.Milliseconds()),
+	j := &job{
+		id: r.ID, index: r.Index, backoff: int32(r.Backoff.Milliseconds()), priority: int16(r.Priority),
+		runs: int16(r.Runs), tries: int16(r.Tries),
 	}
+	j.setDetails(details{worker: intern(r.Worker), token: r.Token, due: wire.Millis(r.Due), timeout: uint32(r.Timeout.Milliseconds())})
+	return j
 }
 
 // record omits the payload and output.
 func (j *job) record(queue string) wire.Record {
+	d := j.view()
 	r := wire.Record{
 		Job: wire.Job{
-			ID: j.id, Queue: queue, Priority: int(j.priority), Due: moment(j.due), Tries: int(j.tries),
-			Backoff: duration(int64(j.backoff)), Timeout: duration(int64(j.timeout)),
+			ID: j.id, Queue: queue, Priority: int(j.priority), Due: moment(d.due), Tries: int(j.tries),
+			Backoff: duration(int64(j.backoff)), Timeout: duration(int64(d.timeout)),
 		},
-		State: names[j.state], Index: j.index, Token: j.token, Runs: int(j.runs), Worker: j.worker,
+		State: names[j.state], Index: j.index, Token: d.token, Runs: int(j.runs), Worker: d.worker,
 	}
 	if j.state == running {
 		r.Until = moment(j.at)

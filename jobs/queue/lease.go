@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
+	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // grant is the result of a LEASE with an id. A job leaves it when it is finished, canceled,
@@ -18,7 +19,7 @@ type grant struct {
 // Granted reports whether a LEASE with this id would be answered with its earlier result.
 func (s *State) Granted(id string) bool { return s.grants[id] != nil }
 
-func (s *State) lease(q wire.LeaseNext) (leased []wire.Record) {
+func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 	if g := s.grants[q.ID]; g != nil {
 		return s.replay(g, q.For)
 	}
@@ -30,21 +31,22 @@ func (s *State) lease(q wire.LeaseNext) (leased []wire.Record) {
 		if from == nil {
 			break
 		}
-		j := from.ready.jobs[0]
+		j := from.ready.first()
 		s.last++
 		if s.version >= 3 {
 			from.served = s.last
 		}
-		j.token, j.worker = s.last, q.Worker
-		if !j.unconfirmed {
+		d := j.edit()
+		d.token, d.worker = s.last, intern(q.Worker)
+		if !d.unconfirmed {
 			j.runs++
 		}
-		j.unconfirmed = q.Confirm && j.runs >= j.tries
+		d.unconfirmed = q.Confirm && j.runs >= j.tries
 		s.detach(j)
 		s.attach(j, q.ID)
 		s.startRun(j, q.Timeout.Milliseconds())
 		s.hold(j, q.For)
-		leased = append(leased, s.leasedRecord(j))
+		leased = append(leased, j)
 		size += j.size(payload)
 		s.entryLeased += j.size(payload)
 	}
@@ -63,7 +65,7 @@ func (s *State) nextQueue(q *wire.LeaseNext) *queue {
 }
 
 func (s *State) readyQueue(name string) *queue {
-	if q := s.queues[name]; q != nil && len(q.ready.jobs) > 0 && !s.paused[name] {
+	if q := s.queues[name]; q != nil && q.ready.len() > 0 && !s.paused[name] {
 		return q
 	}
 	return nil
@@ -71,7 +73,7 @@ func (s *State) readyQueue(name string) *queue {
 
 // replay answers a LEASE whose reply was lost. Its jobs have not run, so their leases start anew,
 // even those that have expired meanwhile.
-func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
+func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 	slices.SortFunc(g.jobs, func(a, b *job) int { // a snapshot does not keep the order
 		if before(a, b) {
 			return -1
@@ -81,39 +83,45 @@ func (s *State) replay(g *grant, d time.Duration) (leased []wire.Record) {
 	for _, j := range g.jobs {
 		s.restartRun(j)
 		s.hold(j, d)
-		leased = append(leased, s.leasedRecord(j))
 	}
-	return leased
+	return g.jobs
 }
 
-func (s *State) leasedRecord(j *job) wire.Record {
-	r := j.record(j.queue.Name)
-	if !s.entry.quiet {
-		r.Payload, r.Output = s.value(j, payload), s.value(j, output)
+// appendLeased appends what wire.AppendJobs would, loading one job's values at a time.
+func (s *State) appendLeased(dst []byte, jobs []*job) []byte {
+	if s.entry.quiet {
+		jobs = nil
 	}
-	return r
+	dst = resp.AppendArrayHeader(dst, len(jobs))
+	for _, j := range jobs {
+		r := j.record(j.queue.Name)
+		r.Payload, r.Output = s.borrowValue(j, payload), s.borrowValue(j, output)
+		dst = wire.AppendRecord(dst, &r)
+	}
+	return dst
 }
 
 func (s *State) attach(j *job, id string) {
 	if id == "" {
 		return
 	}
-	if j.grant = s.grants[id]; j.grant == nil {
-		j.grant = &grant{id: id}
-		s.grants[id] = j.grant
+	g := s.grants[id]
+	if g == nil {
+		g = &grant{id: id}
+		s.grants[id] = g
 	}
-	j.grant.jobs = append(j.grant.jobs, j)
+	j.edit().grant, g.jobs = g, append(g.jobs, j)
 }
 
 // detach drops the deadline and the grant of the job's latest lease.
 func (s *State) detach(j *job) {
 	delete(s.deadlines, j.id)
-	g := j.grant
+	g := j.view().grant
 	if g == nil {
 		return
 	}
 	i := slices.Index(g.jobs, j)
-	j.grant, g.jobs = nil, slices.Delete(g.jobs, i, i+1)
+	j.edit().grant, g.jobs = nil, slices.Delete(g.jobs, i, i+1)
 	if len(g.jobs) == 0 {
 		delete(s.grants, g.id)
 	}
@@ -131,11 +139,11 @@ func (s *State) hold(j *job, d time.Duration) {
 // leased returns the job if the token is its latest, which proves that the worker received it. The
 // lease may have expired: until another worker gets the job, this one may renew or finish it.
 func (s *State) leased(id string, token uint64) (*job, error) {
-	if j := s.jobs[id]; j != nil && token != 0 && j.token == token {
-		if j.unconfirmed {
+	if j := s.jobs[id]; j != nil && token != 0 && j.view().token == token {
+		if j.view().unconfirmed {
 			s.restartRun(j)
 		}
-		j.unconfirmed = false
+		j.edit().unconfirmed = false
 		return j, nil
 	}
 	return nil, wire.Refuse(wire.Stale, "the job is another worker's, has ended, or was canceled")
@@ -154,7 +162,7 @@ func (s *State) renew(q wire.Renew) error {
 
 // expire ends a lease that was not renewed.
 func (s *State) expire(j *job) {
-	if j.unconfirmed { // it has not run: the next lease reuses the try
+	if j.view().unconfirmed { // it has not run: the next lease reuses the try
 		s.ready(j)
 		return
 	}
@@ -167,10 +175,10 @@ func (s *State) expire(j *job) {
 		s.ready(j)
 		return
 	}
-	s.setValue(j, output, fmt.Appendf(nil, "the lease of worker %q ended", j.worker))
-	token := j.token
+	s.setValue(j, output, fmt.Appendf(nil, "the lease of worker %q ended", j.view().worker))
+	token := j.view().token
 	s.end(j, failed)
-	if j.grant != nil { // no other worker will run it, so this one may still renew or finish it
-		j.token = token
+	if j.view().grant != nil { // no other worker will run it, so this one may still renew or finish it
+		j.edit().token = token
 	}
 }

@@ -1,12 +1,22 @@
 package queue
 
-import "container/heap"
+import (
+	"container/heap"
+	"slices"
+)
 
-// line is jobs in an order, the first one at 0; a heap.Interface.
+// line is a priority queue of jobs. Most jobs arrive in order, and those are added and removed in
+// constant time. The others go to a heap, whose every level costs a cache miss in a large backlog.
+//
+// A job's place is its position in the heap, or the complement of its position in sorted.
 type line struct {
-	jobs []*job
-	less func(a, b *job) bool
+	sorted []*job // nil where a job was removed; neither sorted[head] nor the last one is nil
+	head   int
+	holes  int
+	heap   jobHeap
 }
+
+func newLine(less func(a, b *job) bool) line { return line{heap: jobHeap{less: less}} }
 
 // before is the order in which workers get jobs.
 func before(a, b *job) bool {
@@ -17,33 +27,113 @@ func earlier(a, b *job) bool {
 	return a.at < b.at || a.at == b.at && a.index < b.index
 }
 
-// move takes the job out of the line that it is in and puts it into another one, or the same.
-func (j *job) move(to *line) {
-	if j.in != nil {
-		heap.Remove(j.in, int(j.place))
+func (l *line) len() int { return len(l.sorted) - l.holes + l.heap.Len() }
+
+// first needs a line that is not empty.
+func (l *line) first() *job {
+	if len(l.sorted) == 0 || l.heap.Len() > 0 && l.heap.less(l.heap.jobs[0], l.sorted[l.head]) {
+		return l.heap.jobs[0]
 	}
-	heap.Push(to, j)
+	return l.sorted[l.head]
 }
 
-func (l *line) Len() int           { return len(l.jobs) }
-func (l *line) Less(a, b int) bool { return l.less(l.jobs[a], l.jobs[b]) }
-
-func (l *line) Swap(a, b int) {
-	l.jobs[a], l.jobs[b] = l.jobs[b], l.jobs[a]
-	l.jobs[a].place, l.jobs[b].place = int32(a), int32(b)
+func (l *line) add(j *job) {
+	if n := len(l.sorted); n > 0 && l.heap.less(j, l.sorted[n-1]) {
+		heap.Push(&l.heap, j)
+		return
+	}
+	j.place, l.sorted = ^int32(len(l.sorted)), append(l.sorted, j)
 }
 
-func (l *line) Push(x any) {
+func (l *line) remove(j *job) {
+	if j.place >= 0 {
+		heap.Remove(&l.heap, int(j.place))
+		return
+	}
+	l.sorted[^j.place] = nil
+	if l.holes++; l.holes > len(l.sorted)*3/4 {
+		l.compact()
+		return
+	}
+	for l.sorted[l.head] == nil {
+		l.head++
+	}
+	for l.sorted[len(l.sorted)-1] == nil {
+		l.sorted, l.holes = l.sorted[:len(l.sorted)-1], l.holes-1
+	}
+}
+
+func (l *line) compact() {
+	kept := make([]*job, 0, len(l.sorted)-l.holes)
+	for _, j := range l.sorted[l.head:] {
+		if j != nil {
+			j.place, kept = ^int32(len(kept)), append(kept, j)
+		}
+	}
+	l.sorted, l.head, l.holes = kept, 0, 0
+}
+
+// update calls change for each job, in any order, and sorts them again.
+func (l *line) update(change func(*job)) {
+	all := slices.Concat(l.sorted[l.head:], l.heap.jobs)
+	*l = newLine(l.heap.less)
+	for _, j := range all {
+		if j != nil {
+			change(j)
+			l.add(j)
+		}
+	}
+}
+
+// jobHeap is a heap.Interface.
+type jobHeap struct {
+	jobs []*job
+	less func(a, b *job) bool
+}
+
+func (h *jobHeap) Len() int           { return len(h.jobs) }
+func (h *jobHeap) Less(a, b int) bool { return h.less(h.jobs[a], h.jobs[b]) }
+
+func (h *jobHeap) Swap(a, b int) {
+	h.jobs[a], h.jobs[b] = h.jobs[b], h.jobs[a]
+	h.jobs[a].place, h.jobs[b].place = int32(a), int32(b)
+}
+
+func (h *jobHeap) Push(x any) {
 	j := x.(*job)
-	j.in, j.place = l, int32(len(l.jobs))
-	l.jobs = append(l.jobs, j)
+	j.place, h.jobs = int32(len(h.jobs)), append(h.jobs, j)
 }
 
-func (l *line) Pop() any {
-	last := len(l.jobs) - 1
-	j := l.jobs[last]
-	l.jobs[last] = nil
-	l.jobs = l.jobs[:last]
-	j.in = nil
+func (h *jobHeap) Pop() any {
+	last := len(h.jobs) - 1
+	j := h.jobs[last]
+	h.jobs[last] = nil
+	h.jobs = h.jobs[:last]
 	return j
+}
+
+// lineKind says which line has a job.
+type lineKind uint8
+
+const (
+	noLine    lineKind = iota
+	readyLine          // of its queue
+	timerLine
+)
+
+func (s *State) lineOf(j *job) *line {
+	if j.in == readyLine {
+		return &j.queue.ready
+	}
+	return &s.timers
+}
+
+// move takes the job out of its line and puts it into another one, or the same.
+func (s *State) move(j *job, to lineKind) {
+	if j.in != noLine {
+		s.lineOf(j).remove(j)
+	}
+	if j.in = to; to != noLine {
+		s.lineOf(j).add(j)
+	}
 }

@@ -77,10 +77,11 @@ func (c *Snapshot) State() (*State, error) {
 			queue = string(r.queue)
 		}
 		if worker != string(r.worker) {
-			worker = string(r.worker)
+			worker = intern(string(r.worker))
 		}
 		j := r.job
-		j.id, j.worker, j.state = string(r.id), worker, forgotten
+		j.id, j.state, r.decoded.worker = string(r.id), forgotten, worker
+		j.setDetails(r.decoded)
 		s.restore(&j, queue, r.state, r.ready)
 		s.attach(&j, string(r.grant))
 	}
@@ -92,8 +93,8 @@ func (c *Snapshot) State() (*State, error) {
 func (c *Snapshot) Refs() iter.Seq[Ref] {
 	return func(yield func(Ref) bool) {
 		for r := range c.rows() {
-			for _, ref := range r.refs {
-				if ref.Segment != 0 && !yield(ref) {
+			for which := range valueCount {
+				if ref := r.ref(which); ref.Segment != 0 && !yield(ref) {
 					return
 				}
 			}

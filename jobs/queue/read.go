@@ -75,9 +75,9 @@ func (s *State) Queues() []wire.Queue {
 	all := make([]wire.Queue, 0, len(s.queues))
 	for _, q := range s.queues {
 		w := q.Queue
-		w.Waiting, w.Delayed = len(q.ready.jobs), q.Waiting-len(q.ready.jobs)
+		w.Waiting, w.Delayed = q.ready.len(), q.Waiting-q.ready.len()
 		if w.Waiting > 0 {
-			w.Oldest = moment(q.ready.jobs[0].at)
+			w.Oldest = moment(q.ready.first().at)
 		}
 		all = append(all, w)
 	}

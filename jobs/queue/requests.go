@@ -29,8 +29,8 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	}
 	s.add(j, q.Queue)
 	j.queue.Submitted++
-	if j.due > s.now {
-		s.timer(j, waiting, j.due)
+	if due := j.view().due; due > s.now {
+		s.timer(j, waiting, due)
 	} else {
 		s.ready(j)
 	}
@@ -38,7 +38,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 }
 
 func (s *State) finish(q wire.Finish, final bool) error {
-	if j := s.jobs[q.ID]; j != nil && q.Token != 0 && j.spoken == q.Token && q.Failed == (j.state != done) {
+	if j := s.jobs[q.ID]; j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
@@ -46,7 +46,7 @@ func (s *State) finish(q wire.Finish, final bool) error {
 		return err
 	}
 	s.detach(j)
-	j.spoken, j.token = q.Token, 0
+	j.edit().spoken, j.edit().token = q.Token, 0
 	s.setValue(j, output, q.Output)
 	if !q.Failed {
 		j.queue.Done++
@@ -68,8 +68,8 @@ func (s *State) failRun(j *job, final bool) {
 	for n := int16(1); n < j.runs && pause < maxBackoff; n++ {
 		pause *= 2
 	}
-	j.due = s.now + min(pause, maxBackoff)
-	s.timer(j, waiting, j.due)
+	j.edit().due = s.now + min(pause, maxBackoff)
+	s.timer(j, waiting, j.view().due)
 }
 
 func (s *State) cancel(id string) error {
@@ -95,7 +95,7 @@ func (s *State) retry(id string) error {
 		return wire.Refuse(wire.Ended, "only a failed job can be retried, this one is %s", names[j.state])
 	}
 	s.detach(j)
-	j.runs, j.token = 0, 0
+	j.runs, j.edit().token = 0, 0
 	s.ready(j)
 	return nil
 }

@@ -73,7 +73,9 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 		return err
 	}
 	j := newJob(&record)
-	j.hash, j.spoken, j.at = uint64(r.int()), uint64(r.int()), r.int()
+	d := j.view()
+	j.hash, d.spoken, j.at = uint64(r.int()), uint64(r.int()), r.int()
+	j.setDetails(d)
 	is := slices.Index(names[:], record.State)
 	if is < 1 {
 		return fmt.Errorf("job %.128q has the unknown state %.20q", record.ID, record.State)
@@ -90,7 +92,9 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	}
 	s.restore(j, record.Queue, state(is), r.int() == 1)
 	if format != 1 {
-		j.seen, j.unconfirmed = r.int(), r.int() == 1
+		if j.seen = r.int(); r.int() == 1 {
+			j.edit().unconfirmed = true
+		}
 		s.attach(j, r.text())
 	} else if j.state != done && j.state != canceled && j.hash != hash(&record.Job) {
 		// Format 1 has no checksum, but the deduplication hash covers queue and payload.
@@ -107,9 +111,9 @@ func (s *State) restore(j *job, queue string, is state, ready bool) {
 		s.bytes[which] += int64(j.size(which))
 	}
 	if ready {
-		j.move(&j.queue.ready)
+		s.move(j, readyLine)
 	} else {
-		j.move(&s.timers)
+		s.move(j, timerLine)
 	}
 }
 

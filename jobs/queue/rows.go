@@ -15,6 +15,7 @@ type row struct {
 	job
 	id, queue, worker, grant []byte
 	ready                    bool
+	decoded                  details // job.details points here
 }
 
 func appendVarints(b []byte, all ...int64) []byte {
@@ -27,20 +28,21 @@ func appendVarints(b []byte, all ...int64) []byte {
 func appendText(b []byte, s string) []byte { return append(appendVarints(b, int64(len(s))), s...) }
 
 func (c *Snapshot) appendRow(b []byte, j *job) []byte {
-	grant := ""
-	if j.grant != nil {
-		grant = j.grant.id
+	d, grant := j.view(), ""
+	if d.grant != nil {
+		grant = d.grant.id
 	}
-	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), j.worker), grant)
-	b = appendVarints(b, int64(c.last-j.index), int64(j.token), int64(j.spoken), int64(j.hash), j.due, j.at-c.now, j.seen-c.now,
-		int64(j.backoff), int64(j.timeout), int64(j.priority), int64(j.runs), int64(j.tries),
-		int64(j.state)<<2|bit(j.unconfirmed)<<1|bit(j.in == &j.queue.ready))
-	for which, ref := range j.refs {
+	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), d.worker), grant)
+	b = appendVarints(b, int64(c.last-j.index), int64(d.token), int64(d.spoken), int64(j.hash), d.due, j.at-c.now, j.seen-c.now,
+		int64(j.backoff), int64(d.timeout), int64(j.priority), int64(j.runs), int64(j.tries),
+		int64(j.state)<<2|bit(d.unconfirmed)<<1|bit(j.in == readyLine))
+	for which := range valueCount {
+		ref := j.ref(which)
 		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
 			continue
 		}
 		if ref.Segment == 0 {
-			ref.Offset, c.memory = uint32(len(c.memory)), append(c.memory, j.memory[which])
+			ref.Offset, c.memory = uint32(len(c.memory)), append(c.memory, d.memory[which])
 		}
 		b = appendVarints(b, int64(ref.Segment), int64(ref.Offset))
 	}
@@ -49,13 +51,14 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 
 func (c *Snapshot) readRow(d *decoder, r *row) {
 	*r = row{id: d.bytes(), queue: d.bytes(), worker: d.bytes(), grant: d.bytes()}
-	r.index, r.token, r.spoken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
-	r.due, r.at, r.seen = d.int(), c.now+d.int(), c.now+d.int()
-	r.backoff, r.timeout = int32(d.int()), uint32(d.int())
+	r.details = &r.decoded
+	r.index, r.decoded.token, r.decoded.spoken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
+	r.decoded.due, r.at, r.seen = d.int(), c.now+d.int(), c.now+d.int()
+	r.backoff, r.decoded.timeout = int32(d.int()), uint32(d.int())
 	r.priority, r.runs, r.tries = int16(d.int()), int16(d.int()), int16(d.int())
 	flags := d.int()
-	r.state, r.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
-	for which := range r.refs {
+	r.state, r.decoded.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
+	for which := range valueCount {
 		size := uint32(d.int())
 		if size == 0 {
 			continue
@@ -63,7 +66,7 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 		if ref := (Ref{uint64(d.int()), uint32(d.int()), size}); ref.Segment == 0 {
 			r.set(which, c.memory[ref.Offset], Ref{})
 		} else {
-			r.refs[which] = ref
+			r.setRef(which, ref)
 		}
 	}
 }

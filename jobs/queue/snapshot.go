@@ -162,11 +162,11 @@ func appendJob(b []byte, j *row, loaded [2][]byte, format int) []byte {
 	r := j.record(string(j.queue))
 	r.ID, r.Worker, r.Payload, r.Output = string(j.id), string(j.worker), loaded[payload], loaded[output]
 	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), &r)
-	b = appendInts(b, int64(j.hash), int64(j.spoken), j.at, bit(j.ready))
+	b = appendInts(b, int64(j.hash), int64(j.view().spoken), j.at, bit(j.ready))
 	if format < 2 {
 		return b
 	}
-	return resp.AppendBulk(appendInts(b, j.seen, bit(j.unconfirmed)), j.grant)
+	return resp.AppendBulk(appendInts(b, j.seen, bit(j.view().unconfirmed)), j.grant)
 }
 
 func appendInts(b []byte, all ...int64) []byte {

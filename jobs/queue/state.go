@@ -8,7 +8,6 @@
 package queue
 
 import (
-	"container/heap"
 	"fmt"
 
 	"github.com/cespare/xxhash/v2"
@@ -32,7 +31,8 @@ type State struct {
 	bytes   [2]int64 // of all payloads, and of all outputs
 
 	entry       applying
-	entryLeased int // payload bytes leased by the current entry
+	loaded      [valueCount][]byte // buffers for replies
+	entryLeased int                // payload bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
@@ -51,7 +51,7 @@ func New() *State { return NewStored(nil) }
 func NewStored(storage Storage) *State {
 	return &State{
 		storage:  storage,
-		counters: counters{version: 1}, controls: newControls(), timers: line{less: earlier},
+		counters: counters{version: 1}, controls: newControls(), timers: newLine(earlier),
 		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
@@ -103,15 +103,15 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 			return wire.AppendIndex(dst, index), nil
 		}
 	case wire.Lease:
-		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}})), nil
+		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}})), nil
 	case wire.LeaseOnce:
-		return wire.AppendJobs(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
+		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
 	case wire.LeaseNext:
 		if q.Finish != nil && !s.Granted(q.ID) {
 			err = s.finish(*q.Finish, false)
 		}
 		if err == nil {
-			return wire.AppendJobs(dst, s.lease(q)), nil
+			return s.appendLeased(dst, s.lease(q)), nil
 		}
 	case wire.Renew:
 		err = s.renew(q)
@@ -154,7 +154,7 @@ func (s *State) pass() {
 		if !s.late(s.now) {
 			return
 		}
-		switch j := s.timers.jobs[0]; {
+		switch j := s.timers.first(); {
 		case j.state == waiting:
 			s.ready(j)
 		case j.state != running:
@@ -168,24 +168,26 @@ func (s *State) pass() {
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
 	j.become(waiting)
-	if len(j.queue.ready.jobs) == 0 && !s.paused[j.queue.Name] {
+	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
 	j.at = s.now
-	j.move(&j.queue.ready)
+	s.move(j, readyLine)
 }
 
 // timer gives the job a state that ends at a time.
 func (s *State) timer(j *job, to state, at int64) {
 	j.become(to)
 	j.at = at
-	j.move(&s.timers)
+	s.move(j, timerLine)
 }
 
 // end is the last run's, or that of a job that is canceled. Who cannot run any more needs no
 // payload.
 func (s *State) end(j *job, to state) {
-	j.token = 0
+	if j.view().token != 0 { // canceling a backlog must not need more memory
+		j.edit().token = 0
+	}
 	if to != failed {
 		s.setValue(j, payload, nil)
 	}
@@ -193,7 +195,7 @@ func (s *State) end(j *job, to state) {
 		j.seen = max(j.seen, s.now)
 	}
 	s.timer(j, to, s.now+s.retention(to))
-	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(j, output)})
+	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(nil, j, output)})
 }
 
 func (s *State) forget(j *job) {
@@ -202,7 +204,7 @@ func (s *State) forget(j *job) {
 	s.setValue(j, payload, nil)
 	s.setValue(j, output, nil)
 	j.become(forgotten)
-	heap.Remove(j.in, int(j.place))
+	s.move(j, noLine)
 	delete(s.jobs, j.id)
 	if j.queue.jobs--; j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)
@@ -224,7 +226,7 @@ func (s *State) forget(j *job) {
 func (s *State) add(j *job, name string) {
 	j.queue = s.queues[name]
 	if j.queue == nil {
-		j.queue = &queue{Queue: wire.Queue{Name: name}, ready: line{less: before}}
+		j.queue = &queue{Queue: wire.Queue{Name: name}, ready: newLine(before)}
 		s.queues[name] = j.queue
 	}
 	j.queue.jobs++

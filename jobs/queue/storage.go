@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"slices"
 	"unsafe"
 )
 
@@ -25,36 +26,50 @@ type Storage interface {
 const (
 	payload = iota
 	output
+	valueCount
 )
 
-// values are a job's payload and output. One whose Segment is 0 is in memory.
-type values struct {
-	refs   [2]Ref
-	memory *[2][]byte // nil if neither is
+// ref locates a value. One whose Segment is 0 is in memory.
+func (j *job) ref(which int) Ref {
+	if which == payload {
+		return j.payload
+	}
+	return j.view().output
 }
 
-func (v *values) size(which int) int { return int(v.refs[which].Size) }
+func (j *job) setRef(which int, at Ref) {
+	if which == payload {
+		j.payload = at
+	} else if at != j.ref(output) {
+		j.edit().output = at
+	}
+}
+
+func (j *job) size(which int) int { return int(j.ref(which).Size) }
 
 // set refers to b at that location, or retains b if the location is zero.
-func (v *values) set(which int, b []byte, at Ref) {
-	if v.refs[which] = (Ref{Size: uint32(len(b))}); at.Segment != 0 {
-		v.refs[which], b = at, nil
+func (j *job) set(which int, b []byte, at Ref) {
+	if at.Segment == 0 {
+		at = Ref{Size: uint32(len(b))}
+	} else {
+		b = nil
 	}
-	if v.memory == nil && len(b) > 0 {
-		v.memory = new([2][]byte)
+	j.setRef(which, at)
+	if j.view().memory == nil && len(b) > 0 {
+		j.edit().memory = new([2][]byte)
 	}
-	if v.memory != nil {
-		v.memory[which] = b
+	if memory := j.view().memory; memory != nil {
+		memory[which] = b
 	}
 }
 
 // load returns a value without its first skip bytes. It may use buf.
-func (v *values) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
-	switch ref := v.refs[which]; {
+func (j *job) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
+	switch ref := j.ref(which); {
 	case ref.Size == 0:
 		return nil, nil
 	case ref.Segment == 0:
-		return v.memory[which][skip:], nil
+		return j.view().memory[which][skip:], nil
 	default:
 		return from.Load(buf, Ref{ref.Segment, ref.Offset + uint32(skip), ref.Size - uint32(skip)})
 	}
@@ -81,8 +96,8 @@ func (e *applying) locate(b []byte) Ref {
 }
 
 // ApplyStored is [State.Apply] for an entry that the State's [Storage] holds at that location. Jobs
-// refer to their payloads and outputs within it. If quiet is set, the replies omit both, which
-// spares a replica the reads.
+// refer to their payloads and outputs within it. If quiet is set, the replies omit leased jobs,
+// which spares a replica the reads.
 func (s *State) ApplyStored(dst, entry []byte, at Ref, quiet bool) ([]byte, error) {
 	if s.storage == nil {
 		at = Ref{}
@@ -109,11 +124,17 @@ func (s *State) setValue(j *job, which int, b []byte) {
 	j.set(which, b, at)
 }
 
-// value returns a job's payload or output while an entry is applied.
-func (s *State) value(j *job, which int) []byte {
-	b, err := j.load(s.storage, nil, which, 0)
+// value returns a job's payload or output while an entry is applied. It may use buf.
+func (s *State) value(buf []byte, j *job, which int) []byte {
+	b, err := j.load(s.storage, buf, which, 0)
 	if err != nil {
 		s.entry.err = err
 	}
 	return b
+}
+
+// borrowValue is like value, but the next call may overwrite the result.
+func (s *State) borrowValue(j *job, which int) []byte {
+	s.loaded[which] = slices.Grow(s.loaded[which], j.size(which))
+	return s.value(s.loaded[which], j, which)
 }

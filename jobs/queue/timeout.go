@@ -11,7 +11,7 @@ type deadline struct{ timeout, at int64 }
 
 // startRun sets the deadline from the job's timeout or the lease's, whichever is shorter.
 func (s *State) startRun(j *job, timeout int64) {
-	own := int64(j.timeout)
+	own := int64(j.view().timeout)
 	if timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout)); timeout > 0 {
 		s.deadlines[j.id] = deadline{timeout, s.now + timeout + timeoutGrace}
 	}
@@ -29,7 +29,7 @@ func (s *State) timedOut(j *job) bool {
 func (s *State) timeOut(j *job) {
 	s.setValue(j, output, fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout)))
 	s.detach(j)
-	j.token = 0
+	j.edit().token = 0
 	s.failRun(j, false)
 }
 

@@ -101,11 +101,11 @@ func (s *State) upgrade(to int) {
 	if s.version < 2 && s.last > 0 {
 		// Version 1 recorded neither what it forgot nor when a job ended.
 		s.horizon = s.now - keepEnded
-		for _, j := range s.timers.jobs {
+		s.timers.update(func(j *job) {
 			if j.hasEnded() {
 				j.seen = j.at - s.retention(j.state)
 			}
-		}
+		})
 	}
 	s.version = to
 }
