@@ -95,18 +95,18 @@ func (q Bulk) Append(dst []byte) []byte {
 
 func readBulk(f *fields, cancel bool) Bulk {
 	q := Bulk{Filter: Filter{Queue: f.text()}, Cancel: cancel}
-	f.options(map[string]func(){
-		"STATE": func() { q.State = State(f.text()) },
-		"AFTER": func() { q.After = f.uint() },
-		"LAST":  func() { q.Last = f.uint() },
-		"ID":    func() { q.RequestID = f.text() },
+	f.options([]option{
+		{"STATE", func() { q.State = State(f.text()) }},
+		{"AFTER", func() { q.After = f.uint() }},
+		{"LAST", func() { q.Last = f.uint() }},
+		{"ID", func() { q.RequestID = f.text() }},
 	})
 	return q
 }
 
 // requestID reads the options of a command whose only option is ID.
 func (f *fields) requestID() (id string) {
-	f.options(map[string]func(){"ID": func() { id = f.text() }})
+	f.options([]option{{"ID", func() { id = f.text() }}})
 	return id
 }
 

@@ -86,13 +86,13 @@ func readLease(f *fields) Request {
 		}
 		q.Finish = &Finish{f.text(), f.uint(), failed, f.bytes()}
 	}
-	f.options(map[string]func(){
-		"ID":      func() { q.ID = f.text() },
-		"CONFIRM": func() { q.Confirm = f.int() != 0 },
-		"QUEUE":   func() { q.Queues = append(q.Queues, f.text()) },
-		"TIMEOUT": func() { q.Timeout = f.duration() },
-		"DONE":    func() { finish(false) },
-		"FAIL":    func() { finish(true) },
+	f.options([]option{
+		{"ID", func() { q.ID = f.text() }},
+		{"CONFIRM", func() { q.Confirm = f.int() != 0 }},
+		{"QUEUE", func() { q.Queues = append(q.Queues, f.text()) }},
+		{"TIMEOUT", func() { q.Timeout = f.duration() }},
+		{"DONE", func() { finish(false) }},
+		{"FAIL", func() { finish(true) }},
 	})
 	switch {
 	case q.Queues != nil || q.Timeout != 0 || q.Finish != nil:

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -192,20 +193,20 @@ func read(word string, f *fields) (q Request, known bool) {
 		if version := f.text(); version != Protocol && f.err == nil {
 			f.err = Refuse(Invalid, "protocol %.20q is not spoken here, %s is", version, Protocol)
 		}
-		f.options(map[string]func(){"AUTH": func() { h.Secret = f.text() }})
+		f.options([]option{{"AUTH", func() { h.Secret = f.text() }}})
 		return h, true
 	case "PING":
 		return Ping{}, true
 	case "SUBMIT":
 		j := Submit{Job: Job{ID: f.text(), Queue: f.text(), Payload: f.bytes()}}
 		if f.left > 0 {
-			f.options(map[string]func(){
-				"PRIORITY": func() { j.Priority = int(f.int()) },
-				"DUE":      func() { j.Due = f.time() },
-				"TRIES":    func() { j.Tries = int(f.int()) },
-				"BACKOFF":  func() { j.Backoff = f.duration() },
-				"SINCE":    func() { j.Since = f.time() },
-				"TIMEOUT":  func() { j.Timeout = f.duration() },
+			f.options([]option{
+				{"PRIORITY", func() { j.Priority = int(f.int()) }},
+				{"DUE", func() { j.Due = f.time() }},
+				{"TRIES", func() { j.Tries = int(f.int()) }},
+				{"BACKOFF", func() { j.Backoff = f.duration() }},
+				{"SINCE", func() { j.Since = f.time() }},
+				{"TIMEOUT", func() { j.Timeout = f.duration() }},
 			})
 		}
 		return j, true
@@ -213,12 +214,12 @@ func read(word string, f *fields) (q Request, known bool) {
 		return Get{f.text()}, true
 	case "LIST":
 		var l List
-		f.options(map[string]func(){
-			"QUEUE": func() { l.Queue = f.text() },
-			"STATE": func() { l.State = State(f.text()) },
-			"AFTER": func() { l.After = f.uint() },
-			"COUNT": func() { l.Count = int(f.int()) },
-			"FULL":  func() { l.Full = f.int() != 0 },
+		f.options([]option{
+			{"QUEUE", func() { l.Queue = f.text() }},
+			{"STATE", func() { l.State = State(f.text()) }},
+			{"AFTER", func() { l.After = f.uint() }},
+			{"COUNT", func() { l.Count = int(f.int()) }},
+			{"FULL", func() { l.Full = f.int() != 0 }},
 		})
 		return l, true
 	case "CANCEL":
@@ -244,9 +245,9 @@ func read(word string, f *fields) (q Request, known bool) {
 		return Finish{f.text(), f.uint(), word == "FAIL", f.bytes()}, true
 	case "JOIN":
 		m := Member{Name: f.text(), Info: f.text()}
-		f.options(map[string]func(){
-			"WORK": func() { m.Work = append(m.Work, f.text()) },
-			"ENDS": func() { m.Ends = append(m.Ends, f.text()) },
+		f.options([]option{
+			{"WORK", func() { m.Work = append(m.Work, f.text()) }},
+			{"ENDS", func() { m.Ends = append(m.Ends, f.text()) }},
 		})
 		return Join{m}, true
 	case "HB":
@@ -257,15 +258,26 @@ func read(word string, f *fields) (q Request, known bool) {
 	return nil, false
 }
 
+// option is a word and the function that reads its value. Unlike a map, a slice of them stays on
+// the stack.
+type option struct {
+	word string
+	read func()
+}
+
 // options reads pairs of a word and a value as long as they are known.
-func (f *fields) options(known map[string]func()) {
+func (f *fields) options(known []option) {
 	for f.more() {
-		word := f.text()
-		take := known[strings.ToUpper(word)]
-		if take == nil || f.left == 0 {
+		word := f.bytes()
+		i := slices.IndexFunc(known, func(o option) bool { return o.word == string(word) })
+		if i < 0 {
+			upper := strings.ToUpper(string(word))
+			i = slices.IndexFunc(known, func(o option) bool { return o.word == upper })
+		}
+		if i < 0 || f.left == 0 {
 			f.err = Refuse(Invalid, "%.20q is no option, or has no value", word)
 			return
 		}
-		take()
+		known[i].read()
 	}
 }
