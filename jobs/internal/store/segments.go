@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
@@ -87,10 +86,18 @@ type chunk struct {
 	data []byte
 }
 
+// readAhead is how many chunks Load reads when jobs are read in the order in which they are stored.
+const readAhead = 8
+
+// end is the address after a chunk, or after several that were joined.
+func (c chunk) end() address {
+	return address{c.segment, c.chunk + uint32(len(c.data)+chunkSize-1)/chunkSize}
+}
+
 // part returns the bytes of the chunk that belong to r.
 func (c chunk) part(r queue.Ref) []byte {
 	from := int(r.Offset) - int(c.chunk)*chunkSize
-	return c.data[min(max(from, 0), len(c.data)):min(from+int(r.Size), len(c.data))]
+	return c.data[min(max(from, 0), len(c.data)):min(max(from+int(r.Size), 0), len(c.data))]
 }
 
 // Load implements queue.Storage. Missing or damaged bytes fail the Store.
@@ -100,16 +107,19 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	}
 	p, want := spanOf(r), len(dst)+int(r.Size)
 	dst = slices.Grow(dst, int(r.Size))
-	// Jobs are mostly read in the order in which they are stored.
-	if c := s.lastChunk.Load(); c != nil && c.address == p.from() {
-		if dst, p.first = append(dst, c.part(r)...), p.first+1; len(dst) == want {
+	tail := chunk{address: address{p.segment, p.end - 1}} // from the last chunk of r on, for the next job
+	if c := s.lastChunk.Load(); c != nil && c.compare(p.from()) <= 0 && p.from().compare(c.end()) <= 0 {
+		if dst = append(dst, c.part(r)...); len(dst) == want {
 			return dst, nil
 		}
+		p.first = c.end().chunk
+		p.end = max(p.end, p.first+readAhead)
 	}
+	tail.data = make([]byte, 0, (p.end-tail.chunk)*chunkSize)
 	err := s.scan(p.from().key(), p.to().key(), func(it *pebble.Iterator) error {
 		_, err := visit(it, p, func(c chunk) {
-			if dst = append(dst, c.part(r)...); len(dst) == want {
-				s.lastChunk.Store(&chunk{c.address, bytes.Clone(c.data)})
+			if dst = append(dst, c.part(r)...); c.chunk >= tail.chunk {
+				tail.data = append(tail.data, c.data...)
 			}
 		})
 		if err == nil && len(dst) != want {
@@ -120,6 +130,7 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.lastChunk.Store(new(tail))
 	return dst, nil
 }
 
