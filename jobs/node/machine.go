@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -16,6 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
+const maxReplyBuffer = 1 << 20
+
 // machine applies the log to the state; a raft.FSM.
 type machine struct {
 	mu     sync.RWMutex
@@ -23,6 +26,8 @@ type machine struct {
 	broken error // an entry could not be read: the state is behind for ever
 	logged int64 // bytes of log applied
 	saved  int64 // of these, how many a stored snapshot covers
+
+	replies []byte // a buffer, so that the replies to an entry take one allocation
 
 	savedFootprint int64 // of the state in that snapshot
 	lineage        store.Lineage
@@ -65,12 +70,16 @@ func (m *machine) Apply(l *raft.Log) any {
 		return &wire.Refusal{Word: wire.NotReady, Term: l.Term, Text: "another term has begun"}
 	}
 	quiet := m.served == nil || m.served.Load() != l.Term
-	replies, err := m.state.ApplyStored(nil, l.Data[8:], store.DataRef(l, 8), quiet)
+	replies, err := m.state.ApplyStored(m.replies[:0], l.Data[8:], store.DataRef(l, 8), quiet)
 	if err != nil {
 		return m.breaks(l, err)
 	}
 	if events := m.state.Events(); events != nil {
 		m.events(events)
+	}
+	if cap(replies) <= maxReplyBuffer {
+		m.replies = replies
+		return bytes.Clone(replies)
 	}
 	return replies
 }

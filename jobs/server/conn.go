@@ -15,7 +15,7 @@ import (
 const (
 	linger     = time.Second // for a client that is still here when the term of its connection is over
 	maxFrame   = 16 << 20    // what is longer than wire allows, but not than this, is refused and not cut
-	maxEntry   = 64 << 10    // requests that make one entry of the log
+	maxEntry   = 128 << 10   // requests that make one entry of the log
 	maxWaiting = 256         // replies, and pushes, of one connection
 )
 
@@ -72,7 +72,7 @@ func (c *conn) read(first byte) {
 		c.expect()
 		n, err := c.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
-		start, need := 0, 0
+		start, need, filled := 0, 0, len(buf) == cap(buf)
 		for start < len(buf) {
 			var size int
 			var bad error
@@ -94,7 +94,8 @@ func (c *conn) read(first byte) {
 			return
 		}
 		rest := copy(buf, buf[start:])
-		if buf = buf[:rest]; need > cap(buf) {
+		// Each read becomes an entry, so a small buffer would split a burst over several syncs.
+		if buf = buf[:rest]; need > cap(buf) || filled && cap(buf) < maxEntry {
 			buf = append(make([]byte, 0, max(need, 2*cap(buf))), buf...)
 		}
 	}
