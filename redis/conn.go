@@ -60,7 +60,7 @@ type Conn struct {
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.tracer != nil {
-		return c.tracedDo(ctx, &c.tracer, cmd)
+		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.Do(ctx, cmd) })
 	}
 	if c.router != nil && !c.closed {
 		if err := c.bind(ctx, cmd); err != nil {
@@ -87,12 +87,7 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		case setsUp, changesState:
 			c.dirty = true
 		}
-		err := c.run(ctx, ownCmd{v}, v.entry.holds(&v.args))
-		c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(v)
-		if c.watches && v.entry.why != watches && !v.Spec().Opaque && c.client.elsewhere(err) {
-			return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
-		}
-		return err
+		return c.completed(v, c.run(ctx, ownCmd{v}, v.entry.holds(&v.args)))
 	case *Tx:
 		c.over = c.single
 		err := c.run(ctx, v, 0)
@@ -112,6 +107,15 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	}
 	c.dirty, c.wrote = true, true // nobody knows what it leaves behind
 	return c.run(ctx, cmd, 0)
+}
+
+// completed records the outcome of cmd and returns the error for its caller.
+func (c *Conn) completed(cmd *Cmd, err error) error {
+	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
+	if c.watches && cmd.entry.why != watches && !cmd.Spec().Opaque && c.client.elsewhere(err) {
+		return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
+	}
+	return err
 }
 
 // admit looks up unknown commands, and refuses those that this master alone cannot serve correctly.

@@ -69,7 +69,12 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	c.client.cache.written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort() // the server must not go on with it
+		_ = c.conn.Abort()                 // the server must not go on with it
+		if _, ok := cmd.(*connBatch); ok { // a partial write or an oversized reply proves nothing about each command
+			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
+			e.Fate = carry.MaybeExecuted
+			return e
+		}
 		return c.failed(ctx, fate, err, cut)
 	}
 	err = c.decode(cmd, reply)
@@ -160,7 +165,7 @@ func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func
 }
 
 // failed makes the error of a command that got no whole reply.
-func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) error {
+func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fdengine.CallError {
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	switch {
 	case cut != nil:

@@ -35,7 +35,7 @@ const maxPooledBatch = 1 << 16
 var pipelineBatches = sync.Pool{New: func() any { return new(pipelineBatch) }}
 
 // Pipeline returns an empty pipeline whose commands succeed or fail independently. In a cluster
-// each goes to the primary of its key. A Conn or custom Doer runs them one round trip at a time.
+// each goes to the primary of its key. A Stream or custom Doer runs them one round trip at a time.
 func (c *commands) Pipeline() *Pipeline { return &Pipeline{target: *c} }
 
 // TxPipeline returns an empty pipeline that runs between MULTI and EXEC, with the guarantees and
@@ -101,7 +101,8 @@ func (p *Pipeline) Discard() {
 
 // Exec sends the queued commands and waits for their replies. It returns the error of the
 // transaction, or else that of the first command that failed. Nil is not a failure: only the
-// command's own Result reports it. Use each Result's error to learn whether that command ran.
+// command's own Result reports it. Use each Result's error to learn whether that command ran;
+// that of Exec has the fate NotSent only if no command was sent.
 func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	b := p.batch
 	if b == nil {
@@ -120,10 +121,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	case p.target.shared != nil:
 		_ = p.target.shared.DoBatch(ctx, sent, b.errs)
 	default:
-		for i, cmd := range sent {
-			cmd.call.direct = keepFrame
-			b.errs[i] = p.target.doer.Do(ctx, cmd)
-		}
+		doEach(ctx, p.target.doer, sent, b.errs)
 	}
 	errs := b.errs
 	for _, cmd := range b.cmds {
@@ -136,6 +134,9 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		}
 		b.results.bytes += call.replySize()
 		call.release()
+	}
+	if first != nil && !p.atomic {
+		first = batchError(ctx, first, b.errs)
 	}
 	b.release()
 	return first

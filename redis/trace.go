@@ -131,21 +131,21 @@ func (t tracedCompletion) Complete(cmd fdengine.Command, err error) {
 	t.end(err)
 }
 
-// tracedDo traces one command of a lent connection. It clears the connection's tracer meanwhile, so
-// that the nested Do runs the command.
-func (c *Conn) tracedDo(ctx context.Context, tracer *Tracer, cmd fdengine.Command) error {
-	t, op := *tracer, describe(cmd)
+// traced traces one call of a lent connection. It clears the connection's tracer meanwhile, so
+// that call is not traced again.
+func (c *Conn) traced(ctx context.Context, op operation, call func(context.Context) error) error {
+	t := c.tracer
 	ctx, end := t.StartCall(ctx, CallInfo{Name: op.name, BatchSize: op.size})
 	result := CallResult{Err: errPanicked}
-	*tracer = nil
+	c.tracer = nil
 	defer func() {
-		if *tracer = t; c.conn != nil {
+		if c.tracer = t; c.conn != nil {
 			result.Addr = c.conn.Addr()
 		}
 		result.Code = safeCode(result.Err)
 		end(result)
 	}()
-	result.Err = c.Do(ctx, cmd)
+	result.Err = call(ctx)
 	return result.Err
 }
 
