@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -190,6 +191,9 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Dur
 		}
 		if frame != nil {
 			c.failures = 0
+			if s.ctx.Err() != nil && ctx.Err() != nil && strings.HasPrefix(cmd.name, "reserve") {
+				return fail(ctx.Err()) // ctx cut the connection, which released the job
+			}
 			reply := fdengine.Reply{Frame: frame, Sends: failed.Sends, Maybe: failed.Sends > 1}
 			return s, c.settle(s, cmd, reply)
 		}

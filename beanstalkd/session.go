@@ -104,7 +104,9 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 		n, err = s.conn.Write(req)
 		return err
 	})
-	stop()
+	if !stop() {
+		s.cut(ctx.Err()) // the callback may not have run yet
+	}
 	if err != nil {
 		s.cut(err)
 	}

@@ -329,3 +329,34 @@ func TestMaxOutageBoundsEveryReserve(t *testing.T) {
 		}
 	})
 }
+
+// slowWrite returns from the Write of a reserve one second after the bytes were sent.
+type slowWrite struct{ net.Conn }
+
+func (c slowWrite) Write(b []byte) (int, error) {
+	if strings.HasPrefix(string(b), "reserve") {
+		defer time.Sleep(time.Second)
+	}
+	return c.Conn.Write(b)
+}
+
+// A ctx that ended during the Write cut the connection, but Reserve still returned the job, which
+// the server had already made available to other consumers.
+func TestReserveReturnsNoJobFromAConnectionThatItCut(t *testing.T) {
+	bubble(t, oneJob, func(t *testing.T, s *fake) {
+		c := s.consumer(t, func(o *Options) {
+			o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				conn, err := s.net.Dial(ctx, network, addr)
+				return slowWrite{conn}, err
+			}
+		})
+		defer end(t, c)
+		ctx, cancel := context.WithTimeout(bg, time.Second/2)
+		defer cancel()
+		_, err := c.Reserve(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		j, err := c.Reserve(bg)
+		require.NoError(t, err)
+		require.NoError(t, j.Delete(bg))
+	})
+}
