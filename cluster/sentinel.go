@@ -53,7 +53,8 @@ type SentinelOptions struct {
 type Sentinel struct {
 	o      SentinelOptions
 	rounds rounds[[]string]
-	listen chan string   // no buffer: a Sentinel that answers, for who listens to none
+	listen chan string   // cap 1: the next Sentinel to listen to
+	busy   atomic.Bool   // set by offer, cleared when hear can take another address
 	done   chan struct{} // closed when both goroutines have ended
 
 	// The rest is owned by the goroutine that asks.
@@ -68,7 +69,7 @@ type Sentinel struct {
 
 // NewSentinel starts a Sentinel, which asks nothing before the first Find or Refresh.
 func NewSentinel(o SentinelOptions) *Sentinel {
-	s := &Sentinel{o: o, listen: make(chan string), done: make(chan struct{}), learned: map[string]bool{}}
+	s := &Sentinel{o: o, listen: make(chan string, 1), done: make(chan struct{}), learned: map[string]bool{}}
 	s.o.Sentinels = slices.Clone(o.Sentinels)
 	s.known.Store(new(string))
 	s.rounds.ask = s.ask
@@ -114,6 +115,7 @@ func (s *Sentinel) hear() {
 		select {
 		case addr := <-s.listen:
 			if panics.Catch("Listen", func() error { return s.o.Listen(s.rounds.ctx, addr) }) != nil {
+				s.busy.Store(false)
 				continue
 			}
 		case <-s.rounds.ctx.Done():
@@ -121,6 +123,7 @@ func (s *Sentinel) hear() {
 		}
 		select { // many clients hear the same, and must not ask in step
 		case <-time.After(rand.N(250 * time.Millisecond)):
+			s.busy.Store(false)
 			s.Refresh()
 		case <-s.rounds.ctx.Done():
 			return
@@ -132,9 +135,8 @@ func (s *Sentinel) hear() {
 func (s *Sentinel) offer(addrs []string, all []said[Master]) {
 	for _, i := range rand.Perm(len(all)) {
 		if all[i].err == nil && s.o.Listen != nil {
-			select {
-			case s.listen <- addrs[i]:
-			default:
+			if !s.busy.Swap(true) {
+				s.listen <- addrs[i]
 			}
 			return
 		}
