@@ -68,8 +68,10 @@ func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 	o.Cluster = onCluster()
 	s := testserver.StartRedis(t, o)
 	if o.Cluster {
-		clusters.Store(s.Addr(), nil)
-		clusters.Store(cmp.Or(s.TLSAddr(), s.Addr()), nil)
+		for _, addr := range []string{s.Addr(), cmp.Or(s.TLSAddr(), s.Addr())} {
+			clusters.Store(addr, nil)
+			t.Cleanup(func() { clusters.Delete(addr) }) // a standalone server may get the port next
+		}
 	}
 	return s
 }
