@@ -105,6 +105,9 @@ func submitAll(t *testing.T, s fdengine.Submitter, cmds []*Cmd) []error {
 func echoes(t *testing.T, c *Client, callers int, stop <-chan struct{}) (wait func() int) {
 	var wg sync.WaitGroup
 	counts := make([]int, callers)
+	var started sync.WaitGroup
+	started.Add(callers)
+	defer started.Wait()
 	for g := range callers {
 		wg.Go(func() {
 			for i := 0; ; i++ {
@@ -113,6 +116,9 @@ func echoes(t *testing.T, c *Client, callers int, stop <-chan struct{}) (wait fu
 					counts[g] = i
 					return
 				default:
+				}
+				if i == 0 {
+					started.Done()
 				}
 				token := fmt.Sprintf("e%d-%d", g, i)
 				cmd := Echo(token)
