@@ -115,10 +115,14 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *testing.T) {
 	c, s := caching(t, 1<<20)
 	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // it only deletes what somebody asks for
-	s.Text("SET", "k", "v", "PX", "200")
-	require.Equal(t, "v", text(t, c, redis.Get("k")))
-	require.Equal(t, 1, c.Stats().Cache.Keys)
-	require.Eventually(t, func() bool { return text(t, c, redis.Get("k")) == "nothing" }, 10*time.Second, time.Millisecond)
+	var key string
+	testserver.Escalate(t, func(ttl time.Duration) (cached bool) {
+		key = ttl.String()
+		s.Text("SET", key, "v", "PX", fmt.Sprint(ttl.Milliseconds()))
+		hits := c.Stats().Cache.Hits
+		return text(t, c, redis.Get(key)) == "v" && text(t, c, redis.Get(key)) == "v" && c.Stats().Cache.Hits == hits+1
+	})
+	require.Eventually(t, func() bool { return text(t, c, redis.Get(key)) == "nothing" }, time.Minute, time.Millisecond)
 }
 
 func TestTheCacheKeepsWithinItsBytesAndWhatIsUsed(t *testing.T) {
