@@ -183,6 +183,9 @@ func race(t *testing.T, c *redis.Client, write func(key, value string) error, tr
 		readers.Go(func() {
 			for i := k; !stop.Load(); i++ {
 				read(i % len(known))
+				if i%64 == 0 {
+					time.Sleep(50 * time.Microsecond) // hits never block, and would starve the writers
+				}
 			}
 		})
 		writers.Go(func() {
