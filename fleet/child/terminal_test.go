@@ -85,6 +85,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	s.await("got hello\r\n")
 	s.size(30, 90)
 	signals <- syscall.SIGWINCH
+	signals <- syscall.SIGWINCH // received only after the first was handled
 	s.press("\r")
 	s.await("30 90\r\n")
 	require.Equal(t, Result{Stderr: []byte("why\r\n")}, <-done)
