@@ -89,18 +89,15 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 
 func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, l.Close())
-	address := l.Addr().String()
+	address := testserver.FreeAddr(t)
 	_, stop := start(t, s.Addr(), "--listen", address)
 	var all sync.WaitGroup
 	clients := make([]counter, 4)
 	late := make(chan struct{})
 	for i := range clients {
 		clients[i].key = fmt.Sprint("n", i)
-		var conn net.Conn
-		require.Eventually(t, func() bool { conn, err = net.Dial("tcp", address); return err == nil }, 10*time.Second, time.Millisecond)
+		conn, err := net.Dial("tcp", address)
+		require.NoError(t, err)
 		begin := closed
 		if i < 2 {
 			begin = late

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -223,12 +224,9 @@ func TestTheCallersDeadlineIsTheCallersError(t *testing.T) {
 }
 
 func TestARefusedDialNamesAddressAndPhase(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	addr := l.Addr().String()
-	require.NoError(t, l.Close())
+	addr := testserver.FreeAddr(t)
 	p := newPool(t, pool.Options{Addr: addr})
-	_, err = p.Lease(context.Background())
+	_, err := p.Lease(context.Background())
 	var de *pool.DialError
 	require.ErrorAs(t, err, &de)
 	require.Equal(t, addr, de.Addr)

@@ -95,6 +95,13 @@ func Missing(tb testing.TB, what string) {
 	tb.Skip(what)
 }
 
+// FreeAddr returns a loopback address that nothing listens on, reserved until the test ends. The
+// kernel may reassign the port of a closed listener at once; it never assigns this one.
+func FreeAddr(tb testing.TB) string {
+	tb.Helper()
+	return net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(tb)))
+}
+
 // freePort reserves a TCP port until the test ends. The UDP port of that number is the lock: it
 // keeps other tests, in any process, from starting a server where a killed one is still dialed.
 func freePort(tb testing.TB) int {
