@@ -7,12 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -23,11 +20,6 @@ const startTimeout = 20 * time.Second
 
 // pollEvery is how often a server that is starting is asked.
 const pollEvery = 3 * time.Millisecond
-
-// Ports are chosen below those that the kernel gives to outgoing connections: one of these could else take the port of
-// a killed server, even by connecting to itself, and the server could not come back. A redis cluster node takes a second
-// port, 10,000 above the first, where no first one is chosen.
-const firstPort, ports = 10000, 10000
 
 // Spec says how a server is run.
 type Spec struct {
@@ -74,7 +66,7 @@ func Start(tb testing.TB, s Spec) *Process {
 	tb.Cleanup(p.end)
 	// The port is free when it is chosen, and another process may take it before the server binds it.
 	for range 5 {
-		p.place.Port = freePort(tb)
+		p.place.Port = freePorts(tb, 1)
 		if err = p.run(); err == nil {
 			return p
 		}
@@ -95,36 +87,8 @@ func Missing(tb testing.TB, what string) {
 	tb.Skip(what)
 }
 
-// FreeAddr returns a loopback address that nothing listens on, reserved until the test ends. The
-// kernel may reassign the port of a closed listener at once; it never assigns this one.
-func FreeAddr(tb testing.TB) string {
-	tb.Helper()
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(tb)))
-}
-
-// freePort reserves a TCP port until the test ends. The UDP port of that number is the lock: it
-// keeps other tests, in any process, from starting a server where a killed one is still dialed.
-func freePort(tb testing.TB) int {
-	tb.Helper()
-	for range 100 {
-		port := firstPort + rand.IntN(ports)
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		lock, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		tb.Cleanup(func() { _ = lock.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			return port
-		}
-	}
-	tb.Fatal("no free port")
-	return 0
-}
-
 // Addr is host and port.
-func (p *Process) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.place.Port)) }
+func (p *Process) Addr() string { return loopback(p.place.Port) }
 
 // Dir is the working directory.
 func (p *Process) Dir() string { return p.place.Dir }

@@ -146,7 +146,7 @@ func (r *Redis) tlsArgs(tb testing.TB, binary string) []string {
 	tb.Helper()
 	cert := NewCertificate(tb)
 	r.clientTLS = cert.Client
-	r.tlsPort = freePort(tb)
+	r.tlsPort = freePorts(tb, 1)
 	args := []string{
 		"--tls-port", strconv.Itoa(r.tlsPort), "--tls-cert-file", cert.CertFile, "--tls-key-file", cert.KeyFile,
 		"--tls-ca-cert-file", cert.CertFile, "--tls-auth-clients", "no",
