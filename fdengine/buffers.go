@@ -11,6 +11,7 @@ const (
 	smallRequest = 16 << 10 // up to this size a request lives in its call's own memory
 	maxPooledLog = 26
 	maxPooled    = 1 << maxPooledLog // larger buffers are left to the garbage collector
+	maxRefillLog = 20                // up to this size class, a sizeHint refills an empty pool
 	hintLifetime = 1024              // smaller requests in a row, after which a sizeHint expires
 )
 
@@ -49,6 +50,9 @@ type sizeHint struct{ class, lifetime atomic.Int32 }
 // borrow returns a buffer to encode into, or nil if none is needed or free.
 func (h *sizeHint) borrow() *bytebufferpool.ByteBuffer {
 	if class := h.class.Load(); class > 0 {
+		if class <= maxRefillLog { // a miss allocates too, and would recur until the hint expires
+			return borrow(1 << class)
+		}
 		if b := buffers[class].Get(); cap(b.B) == 1<<class {
 			return b
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -34,10 +35,31 @@ func echoEngine(t *testing.T, s *echo.Server, o fdengine.Options) *fdengine.Engi
 	return e
 }
 
-func TestRepeatedLargeValuesAllocateNothing(t *testing.T) {
+func needsStablePools(t *testing.T) {
 	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("sync.Pool drops items at random under the race detector")
 	}
+}
+
+// After a collection had emptied the pool, each small request allocated until the size hint expired.
+func TestSmallValuesAfterALargeOneAndACollectionAllocateNothing(t *testing.T) {
+	needsStablePools(t)
+	for _, size := range []int{100 << 10, 900 << 10} {
+		e, small := echoEngine(t, echo.Start(t), fdengine.Options{}), &echo.Cmd{Value: make([]byte, 10)}
+		require.NoError(t, e.Do(bg, &echo.Cmd{Value: make([]byte, size)}))
+		require.NoError(t, e.Do(bg, small))
+		runtime.GC()
+		runtime.GC()
+		require.Zero(t, testing.AllocsPerRun(200, func() {
+			if err := e.Do(bg, small); err != nil {
+				t.Fatal(err)
+			}
+		}), size)
+	}
+}
+
+func TestRepeatedLargeValuesAllocateNothing(t *testing.T) {
+	needsStablePools(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	e := echoEngine(t, echo.Start(t), fdengine.Options{})
 	var cmds []*echo.Cmd
