@@ -16,8 +16,8 @@ func (s *State) bulk(q wire.Bulk) wire.Progress {
 		q.State = wire.Failed
 	}
 	p, visited := wire.Progress{Last: cmp.Or(q.Last, s.last)}, 0
-	from := sort.Search(len(s.order), func(i int) bool { return s.order[i].index > q.After })
-	for _, j := range s.order[from:] {
+	from := sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > q.After })
+	for _, j := range s.jobs[from:] {
 		switch {
 		case j.index > p.Last:
 			return p

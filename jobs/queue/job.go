@@ -74,7 +74,8 @@ func intern(worker string) string {
 	return unique.Make(worker).Value()
 }
 
-func (j *job) hasEnded() bool { return j.state >= done }
+func (j *job) isForgotten() bool { return j.state == forgotten }
+func (j *job) hasEnded() bool    { return j.state >= done }
 
 type state uint8
 

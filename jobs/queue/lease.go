@@ -139,7 +139,7 @@ func (s *State) hold(j *job, d time.Duration) {
 // leased returns the job if the token is its latest, which proves that the worker received it. The
 // lease may have expired: until another worker gets the job, this one may renew or finish it.
 func (s *State) leased(id string, token uint64) (*job, error) {
-	if j := s.jobs[id]; j != nil && token != 0 && j.view().token == token {
+	if j := s.find(id); j != nil && token != 0 && j.view().token == token {
 		if j.view().unconfirmed {
 			s.restartRun(j)
 		}

@@ -21,7 +21,7 @@ func (s *State) Usage() Usage {
 func (s *State) CheckSubmit(q wire.Submit) error { return s.checkSubmit(&q, hash(&q.Job)) }
 
 func (s *State) checkSubmit(q *wire.Submit, sum uint64) error {
-	if j := s.jobs[q.ID]; j != nil && j.hash == sum {
+	if j := s.find(q.ID); j != nil && j.hash == sum {
 		return &wire.Refusal{Word: wire.Exists, Index: j.index}
 	} else if j != nil {
 		return wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)

@@ -47,7 +47,7 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 	if end < 0 || xxhash.Sum64(b[:end]) != binary.BigEndian.Uint64(b[end:]) {
 		return nil, errors.New("checksum mismatch")
 	}
-	d, c := decoder{rest: b[:end]}, &Snapshot{storage: storage}
+	d, c := decoder{data: b[:end]}, &Snapshot{storage: storage}
 	if c.version = int(d.int()); c.version > Version {
 		return nil, newer(int64(c.version), Version)
 	}
@@ -70,7 +70,7 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 // State builds the State that the snapshot was taken of, on the same [Storage].
 func (c *Snapshot) State() (*State, error) {
 	s := NewStored(c.storage)
-	s.counters, s.jobs, s.order = c.counters, make(map[string]*job, c.jobs), make([]*job, 0, c.jobs)
+	s.counters, s.table = c.counters, newTable(c.jobs)
 	var queue, worker string // consecutive jobs tend to share them
 	for r := range c.rows() {
 		if queue != string(r.queue) {

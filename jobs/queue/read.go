@@ -11,7 +11,7 @@ import (
 
 // Get returns the job, or nil. Its payload and output are the State's: read only.
 func (s *State) Get(id string) *wire.Record {
-	if j := s.jobs[id]; j != nil {
+	if j := s.find(id); j != nil {
 		r := s.read(j, true)
 		return &r
 	}
@@ -31,13 +31,13 @@ func (s *State) read(j *job, full bool) wire.Record {
 }
 
 // Len returns the number of jobs, including ended ones that are still retained.
-func (s *State) Len() int { return len(s.jobs) }
+func (s *State) Len() int { return s.len() }
 
 // Time returns the time of the latest entry, or the zero time.
 func (s *State) Time() time.Time { return moment(s.now) }
 
 // Size is about how many bytes a Snapshot writes, payloads and outputs aside.
-func (s *State) Size() int { return 200 * len(s.jobs) }
+func (s *State) Size() int { return 200 * s.len() }
 
 // maxLook is how many jobs one List looks at.
 const maxLook = 100_000
@@ -47,11 +47,11 @@ func (s *State) List(q wire.List) (p wire.Page) {
 	if q.Count == 0 {
 		q.Count = 100
 	}
-	from := sort.Search(len(s.order), func(i int) bool { return s.order[i].index > q.After })
+	from := sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > q.After })
 	size := 0
-	for i, j := range s.order[from:] {
+	for i, j := range s.jobs[from:] {
 		if len(p.Jobs) == q.Count || i == maxLook || size > maxLeased {
-			p.Next = s.order[from+i-1].index
+			p.Next = s.jobs[from+i-1].index
 			break
 		}
 		if j.state == forgotten || q.Queue != "" && j.queue.Name != q.Queue || q.State != "" && names[j.state] != q.State {

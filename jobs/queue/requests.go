@@ -9,7 +9,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	sum, since := hash(&q.Job), wire.Millis(q.Since)
 	if err := s.checkSubmit(&q, sum); err != nil {
 		// However long the retention, mayBeForgotten must cover a retry of this submit.
-		if j := s.jobs[q.ID]; j != nil && j.hash == sum && s.version >= 3 {
+		if j := s.find(q.ID); j != nil && j.hash == sum && s.version >= 3 {
 			j.seen = max(j.seen, min(since, s.now)-keepEnded)
 		}
 		return 0, err
@@ -38,7 +38,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 }
 
 func (s *State) finish(q wire.Finish, final bool) error {
-	if j := s.jobs[q.ID]; j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
+	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
@@ -73,7 +73,7 @@ func (s *State) failRun(j *job, final bool) {
 }
 
 func (s *State) cancel(id string) error {
-	j := s.jobs[id]
+	j := s.find(id)
 	switch {
 	case j == nil:
 		return wire.Refuse(wire.NoJob, "")
@@ -87,7 +87,7 @@ func (s *State) cancel(id string) error {
 }
 
 func (s *State) retry(id string) error {
-	j := s.jobs[id]
+	j := s.find(id)
 	switch {
 	case j == nil:
 		return wire.Refuse(wire.NoJob, "")

@@ -76,7 +76,7 @@ func (c *Snapshot) rows() iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		var r row
 		for _, block := range c.blocks {
-			for d := (decoder{rest: block}); len(d.rest) > 0; {
+			for d := (decoder{data: block}); d.at < len(d.data); {
 				if c.readRow(&d, &r); !yield(&r) {
 					return
 				}
@@ -87,25 +87,30 @@ func (c *Snapshot) rows() iter.Seq[*row] {
 
 // decoder reads what appendVarints and appendText wrote. After an error it returns zeros.
 type decoder struct {
-	rest []byte
+	data []byte
+	at   int
 	err  error
 }
 
 func (d *decoder) int() int64 {
-	v, n := binary.Varint(d.rest)
+	if d.at < len(d.data) && d.data[d.at] == 0 { // most fields of a waiting job
+		d.at++
+		return 0
+	}
+	v, n := binary.Varint(d.data[d.at:])
 	if n <= 0 {
 		*d = decoder{err: io.ErrUnexpectedEOF}
 		return 0
 	}
-	d.rest = d.rest[n:]
+	d.at += n
 	return v
 }
 
 func (d *decoder) bytes() (b []byte) {
-	if n := d.int(); n < 0 || n > int64(len(d.rest)) {
+	if n := d.int(); n < 0 || n > int64(len(d.data)-d.at) {
 		*d = decoder{err: io.ErrUnexpectedEOF}
 	} else {
-		b, d.rest = d.rest[:n], d.rest[n:]
+		b, d.at = d.data[d.at:][:n], d.at+int(n)
 	}
 	return b
 }

@@ -40,9 +40,9 @@ type Snapshot struct {
 
 // Snapshot copies what can change.
 func (s *State) Snapshot() *Snapshot {
-	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: len(s.jobs), storage: s.storage}
+	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: s.len(), storage: s.storage}
 	var block []byte
-	for _, j := range s.order {
+	for _, j := range s.jobs {
 		if len(block) > blockSize-1024 {
 			c.blocks, block = append(c.blocks, block), make([]byte, 0, blockSize)
 		}

@@ -19,10 +19,8 @@ import (
 type State struct {
 	counters
 	controls
+	table
 	grants map[string]*grant
-	jobs   map[string]*job
-	order  []*job // by index; some are forgotten
-	gone   int    // how many of them
 	queues map[string]*queue
 	timers line // jobs to which something happens at a time
 	events []wire.Event
@@ -52,7 +50,7 @@ func NewStored(storage Storage) *State {
 	return &State{
 		storage:  storage,
 		counters: counters{version: 1}, controls: newControls(), timers: newLine(earlier),
-		jobs: map[string]*job{}, queues: map[string]*queue{}, grants: map[string]*grant{},
+		table: newTable(0), queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
 
@@ -205,21 +203,10 @@ func (s *State) forget(j *job) {
 	s.setValue(j, output, nil)
 	j.become(forgotten)
 	s.move(j, noLine)
-	delete(s.jobs, j.id)
 	if j.queue.jobs--; j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)
 	}
-	*j = job{index: j.index}
-	if s.gone++; s.gone < 64 || s.gone < len(s.order)/2 {
-		return
-	}
-	kept := make([]*job, 0, len(s.order)-s.gone)
-	for _, j := range s.order {
-		if j.state != forgotten {
-			kept = append(kept, j)
-		}
-	}
-	s.order, s.gone = kept, 0
+	s.table.forget(j)
 }
 
 // add takes a job in, which is in no line yet.
@@ -230,8 +217,7 @@ func (s *State) add(j *job, name string) {
 		s.queues[name] = j.queue
 	}
 	j.queue.jobs++
-	s.jobs[j.id] = j
-	s.order = append(s.order, j)
+	s.table.add(j)
 }
 
 // hash is what tells two jobs with one id apart.
