@@ -77,9 +77,13 @@ func parseCount(text string) (int64, error) {
 	return n, nil
 }
 
-// limitMemory makes the garbage collector respect a container's or a service's memory limit.
+// limitMemory makes the garbage collector respect a container's or a service's memory limit, and
+// keep a large heap tight. Go's environment variables take precedence.
 func limitMemory() {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memlimit.Budget())
+	}
+	if os.Getenv("GOGC") == "" {
+		memlimit.PaceCollector()
 	}
 }

@@ -1,4 +1,4 @@
-// Package memlimit finds out how much memory the process may use.
+// Package memlimit finds out how much memory the process may use, and paces its garbage collector.
 package memlimit
 
 import (

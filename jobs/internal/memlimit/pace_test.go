@@ -1,0 +1,26 @@
+package memlimit
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestGOGCFollowsTheLiveHeap(t *testing.T) {
+	await := func(percent uint64) {
+		require.Eventually(t, func() bool {
+			runtime.GC()
+			gogc := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+			metrics.Read(gogc)
+			return gogc[0].Value.Uint64() == percent
+		}, time.Minute, time.Millisecond)
+	}
+	PaceCollector()
+	large := make([]byte, 170<<20)
+	await(40)
+	runtime.KeepAlive(large)
+	await(100)
+}
