@@ -40,6 +40,10 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 			BackgroundError: s.backgroundError,
 		},
 	}
+	// Only the head makes a flushed table overlap an older one, so one level below L0 is enough. The
+	// size of a table includes the values that it refers to, and each table costs a sync.
+	o.L0CompactionThreshold, o.LBaseMaxBytes = 16, 1<<50
+	o.TargetFileSizes[0], o.TargetFileSizes[1] = 4*memTableSize, 64<<20
 	o.Levels[0].BlockSize = 32 << 10
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	// Values are flushed to blob files, so that compactions rewrite only keys. Keys ascend, so blob
