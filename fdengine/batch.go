@@ -3,6 +3,7 @@ package fdengine
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // A batch is sent in parts, each when the one before was answered, so that it neither starves others
@@ -19,14 +20,18 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))
 	}
-	part := e.parts.Get().(*[]*call)
-	defer e.parts.Put(part)
+	p := e.parts.Get().(*part)
 	var first error
-	for n := 0; n < len(cmds); n += len(*part) {
-		*part = e.beginPart(ctx, (*part)[:0], cmds[n:])
+	for n := 0; n < len(cmds); {
+		calls := e.beginPart(ctx, p, cmds[n:])
 		var err error
-		for i := len(*part) - 1; i >= 0; i-- { // the last one first: that is one wake for all
-			one := e.await(ctx, (*part)[i])
+		for i := len(calls) - 1; i >= 0; i-- { // the last one first: that is one wake for all
+			reusable, one := e.await(ctx, calls[i])
+			if reusable {
+				calls[i].reset()
+			} else {
+				calls[i] = e.awaited()
+			}
 			if one != nil {
 				err = one
 			}
@@ -37,21 +42,38 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 		if first == nil {
 			first = err
 		}
-		clear(*part)
+		n += len(calls)
+		p.trim(e, len(calls))
 	}
+	e.parts.Put(p)
 	return first
 }
 
+// part keeps the calls of a batch for the next one, which saves two pool operations per command.
+type part struct{ calls []*call }
+
+// trim moves all but n calls to the pool, so that small batches do not pin the memory of a large one.
+func (p *part) trim(e *Engine, n int) {
+	for _, c := range p.calls[n:] {
+		e.calls.Put(c)
+	}
+	p.calls = slices.Delete(p.calls, n, len(p.calls))
+}
+
 // beginPart submits as many of cmds as make a part. What cannot be sent has its outcome.
-func (e *Engine) beginPart(ctx context.Context, calls []*call, cmds []Command) []*call {
-	for size := 0; len(calls) < min(len(cmds), partCommands) && size < partBytes; {
-		c := e.awaited()
-		if err := e.prepare(ctx, c, cmds[len(calls)]); err != nil {
+func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call {
+	n := 0
+	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {
+		if n == len(p.calls) {
+			p.calls = append(p.calls, e.awaited())
+		}
+		c := p.calls[n]
+		if err := e.prepare(ctx, c, cmds[n]); err != nil {
 			c.rejected(e.reject(err))
 		}
 		size += c.size()
-		calls = append(calls, c)
 	}
+	calls := p.calls[:n]
 	e.change(func() {
 		for _, c := range calls {
 			if c.state.Load() != queued {
@@ -69,5 +91,4 @@ func (e *Engine) beginPart(ctx context.Context, calls []*call, cmds []Command) [
 func (c *call) rejected(err error) {
 	c.err = err
 	c.state.Store(settled)
-	signal(c.ready)
 }

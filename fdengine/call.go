@@ -32,44 +32,57 @@ const (
 
 // call is one command from submit to outcome. What the submitter sets is constant until the outcome;
 // the history of the sends belongs to whoever holds the call: writer, reader or lock. A million of them
-// may be under way, so the fields are in an order that wastes no memory.
+// may be under way and each moves between CPUs, so it is three cache lines: a plain command that
+// succeeds writes only the first two.
 type call struct {
-	state atomic.Uint32
-	sends atomic.Int32 // that left this process; atomic because a caller who leaves reads it
+	state  atomic.Uint32
+	sends  atomic.Int32 // that left this process; atomic because a caller who leaves reads it
+	parked atomic.Bool  // its caller waits at ready; see wake.go
 
-	// The outcome goes to a waiting Do or DoBatch, or to a completion.
-	ready chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
-	done  Completion
-	err   error
+	// The history of its sends.
+	charged int32 // sends that count against the budget
+	maybe   bool  // a send may have run
 
 	// Set by the submitter.
-	cmd     Command
-	spec    traits
-	request []byte // encoded; in the call's own memory, unless borrowed is set
-	payload string // of a Splitter; it belongs before the last tail bytes of request
-	tail    int32
 	judges  bool // cmd is a Verdicter
 	away    bool // there was no connection when it was submitted
 	counted bool // it was accepted, and is no idle ping; guarded by the engine's lock
+	tail    int32
+	home    *Engine // where it is accounted for; the one that it moved to
+	cmd     Command
+	done    Completion    // nil for Do and DoBatch, which wait at ready
+	ready   chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
+	spec    traits
+	request []byte // encoded; in the call's own memory, unless borrowed is set
+	payload string // of a Splitter; it belongs before the last tail bytes of request
 
-	// The history of its sends.
-	maybe     bool   // a send may have run
-	charged   int32  // sends that count against the budget
-	refusals  uint8  // after which it paused; capped, to bound the backoff
-	moved     bool   // to another engine
-	asking    asking // what the last redirect put before the request
-	refusedAt int64  // for the first time; 0 = never
-
-	// Set by the submitter, and rarely needed by the writer or reader.
-	home     *Engine // where it is accounted for; the one that it moved to
+	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
 	section  *section // of the stream, since the queue took c
-	start    int64    // for an Observer, like name
-	name     string
-	settleBy int64  // 0 = never
-	entry    *entry // where its submitter waits for room; guarded by the engine's lock
+	settleBy int64    // 0 = never
+	entry    *entry   // where its submitter waits for room; guarded by the engine's lock
+	*details          // nil until the call is observed or refused
 }
+
+// details is the part of a call that only an Observer or a refusal needs.
+type details struct {
+	start int64
+	name  string
+
+	refusedAt int64  // for the first time; 0 = never
+	asking    asking // what the last redirect put before the request
+	refusals  uint8  // after which it paused; capped, to bound the backoff
+	moved     bool   // to another engine
+}
+
+func (c *call) needDetails() {
+	if c.details == nil {
+		c.details = new(details)
+	}
+}
+
+func (c *call) hasMoved() bool { return c.details != nil && c.moved }
 
 // traits is the compact form of a valid Spec, with the engine's defaults.
 type traits struct {
@@ -87,9 +100,14 @@ type asking struct{ bytes, frames int32 }
 // reset makes a settled call ready for its next use.
 func (c *call) reset() {
 	c.returnBuffer()
-	c.cmd, c.stream, c.section, c.done, c.err, c.name = nil, nil, nil, nil, nil, ""
-	c.settleBy, c.refusedAt, c.charged, c.refusals, c.payload, c.tail = 0, 0, 0, 0, "", 0
-	c.counted, c.maybe, c.asking = false, false, asking{}
+	c.cmd, c.done, c.payload, c.tail = nil, nil, "", 0
+	c.charged, c.counted, c.maybe = 0, false, false
+	if c.err != nil || c.stream != nil || c.settleBy != 0 {
+		c.err, c.stream, c.section, c.settleBy = nil, nil, nil, 0
+	}
+	if c.details != nil {
+		*c.details = details{}
+	}
 	if c.sends.Load() != 0 {
 		c.sends.Store(0)
 	}
@@ -132,7 +150,9 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	if err := spec.complete(&e.opt); err != nil {
 		return notSent(nil, err)
 	}
-	c.spec = traits{spec.Class, spec.Opaque, spec.Atomic, spec.FailFast, int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)}
+	t := &c.spec
+	t.Class, t.Opaque, t.Atomic, t.FailFast = spec.Class, spec.Opaque, spec.Atomic, spec.FailFast
+	t.Budget, t.Frames, t.Skip = int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)
 	if spec.Timeout > 0 {
 		c.settleWithin(time.Duration(e.now()) + min(spec.Timeout, farAway))
 	}
@@ -158,6 +178,7 @@ func (c *call) encode(spec *Spec) error {
 	}
 	_, c.judges = c.cmd.(Verdicter)
 	if c.home.opt.Observer != nil {
+		c.needDetails()
 		c.name = NameOf(c.cmd)
 	}
 	return c.appendRequest()

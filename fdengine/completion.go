@@ -12,6 +12,7 @@ import (
 type outcomes struct {
 	e       *Engine
 	fates   [3]uint64 // by carry.Fate
+	woken   int64     // callers, not yet added to Engine.woken
 	told    []notice
 	samples []Sample // for the Observer
 }
@@ -26,13 +27,18 @@ type notice struct {
 // when nothing of the engine points at c any more; the caller must not touch it after that.
 func (o *outcomes) end(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
-	ready, done := c.ready, c.done
-	c.err = err
+	ready, done, moved := c.ready, c.done, c.hasMoved()
+	if err != nil {
+		c.err = err
+	}
 	c.state.Store(final) // its caller may run, and use c again, from here on
-	if done != nil {
+	switch {
+	case done != nil:
 		o.told = append(o.told, notice{call: c})
-	} else {
+	case moved: // its caller waits in another engine
 		signal(ready)
+	default:
+		o.wake(c, ready)
 	}
 }
 
@@ -57,6 +63,8 @@ func (o *outcomes) merge(other *outcomes) {
 	for f, n := range other.fates {
 		o.fates[f] += n
 	}
+	o.e.woken.Add(o.woken + other.woken)
+	o.woken, other.woken = 0, 0
 	o.told = append(o.told, other.told...)
 	o.samples = append(o.samples, other.samples...)
 	clear(other.told)

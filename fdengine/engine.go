@@ -45,6 +45,9 @@ type Engine struct {
 	done      chan struct{}
 	alive     atomic.Int64 // goroutines
 
+	woken atomic.Int64 // callers that were woken and have not run yet
+	full  atomic.Bool  // the writer was woken for a full batch, so it need not yield
+
 	// mu guards everything the engine owes. What it guards is only touched in functions that unlock
 	// in a defer, and never during I/O, a channel operation that may block, or user code.
 	mu struct {
@@ -99,7 +102,7 @@ func New(o Options) (*Engine, error) {
 	e.timer.Stop()
 	e.backoff = pool.Backoff{Min: e.opt.BackoffMin, Max: e.opt.BackoffMax}
 	e.calls.New = func() any { return new(call) }
-	e.parts.New = func() any { return new([]*call) }
+	e.parts.New = func() any { return new(part) }
 	e.entries.New = func() any { return &entry{result: make(chan error, 1), alert: make(chan struct{}, 1)} }
 	e.mu.outage.known = believed
 	e.mu.out.e, e.mu.tell = e, sync.NewCond(&e.mu)
@@ -192,7 +195,9 @@ func (e *Engine) park() {
 	e.mu.Unlock()
 	defer e.mu.Lock()
 	<-e.wake
-	yield()
+	if !e.full.Load() {
+		yield()
+	}
 }
 
 // dueLocked says whether the engine goroutine, parked, has something to do.
@@ -210,6 +215,7 @@ func (e *Engine) unparkLocked() bool {
 		return false
 	}
 	e.mu.parked = false
+	e.full.Store(e.batchFullLocked())
 	return true
 }
 

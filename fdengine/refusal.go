@@ -20,7 +20,7 @@ func (r *reader) again(c *call, v *Verdict) bool {
 	}
 	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
 	now := e.now()
-	if c.refusedAt == 0 {
+	if c.needDetails(); c.refusedAt == 0 {
 		c.refusedAt = now
 	}
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)

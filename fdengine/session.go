@@ -186,20 +186,17 @@ func (s *session) dueLocked() bool {
 	}
 }
 
-// mayWriteLocked: while the reader hands out replies their callers are about to add to the queue,
-// so the writer waits for the end of that, unless what is there is worth a write of its own.
+// mayWriteLocked reports whether the next batch should be written now.
 func (s *session) mayWriteLocked() bool {
 	e := s.e
 	switch {
-	case len(e.mu.queue) == 0 || s.handsOut > 0 && e.mu.held.bytes-s.flying.bytes < worthWriting:
+	case len(e.mu.queue) == 0 || s.gatheringLocked():
 		return false
 	case s.trial > 0, e.mu.queue[0].onLastSend():
 		return s.flying.calls == 0
 	}
 	return s.flying.calls == 0 || s.flying.calls < e.opt.Window && s.flying.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
 }
-
-const worthWriting = 32 << 10
 
 // retireLocked stops writing on this connection; what is in flight is still read.
 func (s *session) retireLocked(why reason, cause error) {

@@ -15,7 +15,9 @@ func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, c
 
 func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
 	c := e.awaited()
-	c.stream = s
+	if s != nil {
+		c.stream = s
+	}
 	err := e.prepare(ctx, c, cmd)
 	if err == nil {
 		_, err = e.submit(c, true)
@@ -24,7 +26,11 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
 		e.release(c)
 		return e.reject(err)
 	}
-	return e.await(ctx, c)
+	reusable, err := e.await(ctx, c)
+	if reusable {
+		e.release(c)
+	}
+	return err
 }
 
 // dials says whether ctx is that of the code that makes a connection for this engine.
@@ -44,42 +50,34 @@ func (e *Engine) awaited() *call {
 	return c
 }
 
-// await waits for the outcome of c, or leaves it when ctx ends.
-func (e *Engine) await(ctx context.Context, c *call) error {
+// await waits for the outcome of c, or leaves it when ctx ends. reusable: no engine refers to c.
+func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) {
 	gone := ctx.Done()
 	if c.away && gone != nil && e.dials(ctx) { // it would wait for its own caller
 		if err, ok := c.leave(ErrReentrant); ok {
 			c.home.left(c, err)
-			return err
+			return false, err
 		}
 	}
 	for {
 		switch c.state.Load() { // first, since most of a batch has its outcome when its last one has
 		case settled:
-			err := c.err
-			e.release(c)
-			return err
+			return !c.hasMoved(), c.err
 		case withdrawn, ghost: // ended by the sweeper or by Close
-			return c.err
+			return false, c.err
 		}
 		if e.blocksReader() {
 			if err, ok := c.leave(ErrReentrant); ok {
 				c.home.left(c, err)
-				return err
+				return false, err
 			}
 		}
-		if gone == nil {
-			<-c.ready
-			continue
-		}
-		select {
-		case <-c.ready:
-		case <-gone:
+		if !e.sleep(c, gone) {
 			if err, ok := c.leave(ctx.Err()); ok {
 				c.home.left(c, err)
-				return err
+				return false, err
 			}
-			<-c.ready
+			e.sleep(c, nil)
 		}
 	}
 }
@@ -104,7 +102,7 @@ func (e *Engine) left(c *call, err *CallError) {
 // release puts c back for the next command. One that has moved is left to the garbage collector:
 // the other engine may still point at it.
 func (e *Engine) release(c *call) {
-	if !c.moved {
+	if !c.hasMoved() {
 		c.reset()
 		e.calls.Put(c)
 	}
