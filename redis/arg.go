@@ -57,10 +57,11 @@ type largeArg struct {
 const largeFrom = 16 << 10
 
 func (a *args) addLarge(size int, l largeArg) {
-	a.enc = append(strconv.AppendInt(append(a.enc, '$'), int64(size), 10), '\r', '\n')
-	l.at = len(a.enc)
-	a.others().large = append(a.others().large, l)
-	a.enc = append(a.enc, '\r', '\n')
+	a.enc = append(strconv.AppendInt(append(a.enc, '$'), int64(size), 10), "\r\n\r\n"...)
+	more := a.others()
+	more.large = append(more.large, largeArg{})
+	last := &more.large[len(more.large)-1] // copying l whole would stall on its recent stores
+	last.at, last.s, last.b = len(a.enc)-2, l.s, l.b
 }
 
 // appendTo appends the request.

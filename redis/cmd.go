@@ -45,7 +45,8 @@ type answer struct {
 	err      error      // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
 	call     *typedCall // that owns the command; nil: the user does
 	answered bool
-	small    [15]byte
+	copied   bool // the reply of a typed call is in its decoder instead
+	small    [14]byte
 }
 
 // maxKept is the largest reply buffer that Reset keeps, in bytes.
@@ -287,7 +288,10 @@ func (c *Cmd) appendTo(dst []byte) []byte { return c.args.appendTo(dst) }
 
 // forget is called before there is a new reply.
 func (c *Cmd) forget() {
-	if c.cached = nil; c.answer == nil {
+	if c.cached != nil { // the reader should not write this cache line
+		c.cached = nil
+	}
+	if c.answer == nil {
 		c.answer = new(answer)
 	}
 	c.answered, c.err = false, nil

@@ -33,7 +33,8 @@ type pendingResult interface {
 }
 
 func (r *Result[T]) settle(call *typedCall, err error) error {
-	if err == nil && !call.noop {
+	_, status := pendingResult(r).(*Status)
+	if err == nil && !call.noop && !(status && call.answer.answered) {
 		r.value, err = decodeCall(call, r.decode)
 	}
 	r.err, r.decode = err, nil

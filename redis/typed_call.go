@@ -28,18 +28,24 @@ func newOpcode(name string) *opcode {
 
 // typedCall is a pooled Cmd with the memory that it needs. Users never hold one, and the engine is
 // done with a command when Do returns, so it can be recycled even after a cancellation.
+//
+// A call moves between CPUs, so the fields are ordered by how many commands write them, and release
+// leaves alone those that are still zero.
 type typedCall struct {
-	cmd     Cmd
-	answer  answer
-	decoder decoder
+	cmd    Cmd
+	answer answer
 
 	direct   directForm
 	noop     bool  // an empty list makes the result the zero value; nothing is sent
 	deferred bool  // it is queued in a pipeline, so the caller's bytes must be copied
+	spilled  bool  // request or reply holds a shared buffer
+	decoded  bool  // the decoder holds more than readyText
 	invalid  error // the first rejected argument
 	result   pendingResult
+	decoder  decoder
 
 	more           moreArgs
+	firstLarge     [1]largeArg
 	request, reply spill
 }
 
@@ -62,6 +68,7 @@ var (
 	typedCalls = sync.Pool{New: func() any {
 		c := new(typedCall)
 		c.cmd.answer, c.answer.call, c.cmd.args.enc = &c.answer, c, c.cmd.inline[:0]
+		c.more.large = c.firstLarge[:0]
 		return c
 	}}
 	requestBuffers, replyBuffers bytebufferpool.Pool
@@ -74,15 +81,18 @@ type spill struct {
 }
 
 // reserve returns b, or a copy of it in a shared buffer if n more bytes make it large.
-func (s *spill) reserve(from *bytebufferpool.Pool, b []byte, n int) []byte {
-	if len(b)+n < spillFrom || s.shared != nil {
+func (c *typedCall) reserve(s *spill, from *bytebufferpool.Pool, b []byte, n int) []byte {
+	if len(b)+n < spillFrom {
 		return b
 	}
-	return s.borrow(from, b)
+	return c.borrow(s, from, b)
 }
 
-func (s *spill) borrow(from *bytebufferpool.Pool, b []byte) []byte {
-	s.shared, s.small = from.Get(), b
+func (c *typedCall) borrow(s *spill, from *bytebufferpool.Pool, b []byte) []byte {
+	if s.shared != nil {
+		return b
+	}
+	c.spilled, s.shared, s.small = true, from.Get(), b
 	return append(s.shared.B, b...)
 }
 
@@ -101,7 +111,9 @@ func (s *spill) restore(to *bytebufferpool.Pool, b []byte) []byte {
 //go:noinline
 func (op *opcode) begin(direct directForm) *typedCall {
 	c := typedCalls.Get().(*typedCall)
-	c.cmd.args = args{enc: append(c.cmd.args.enc, op.head...), n: op.words, worded: true}
+	a := &c.cmd.args
+	a.enc = append(a.enc, op.head...)
+	a.n, a.worded = op.words, true
 	c.cmd.entry, c.cmd.looked = op.entry, true
 	c.direct, c.noop, c.deferred = direct, false, false
 	return c
@@ -119,7 +131,9 @@ func (op *opcode) beginDeferred(direct directForm) *typedCall {
 // seal completes the command, or returns why it cannot be sent.
 func (c *typedCall) seal(o *CallOptions) error {
 	c.cmd.entry = c.cmd.entry.with(&c.cmd.args)
-	o.apply(&c.cmd)
+	if *o != (CallOptions{}) {
+		o.apply(&c.cmd)
+	}
 	return c.invalid
 }
 
@@ -128,18 +142,18 @@ func (c *typedCall) keep(frame []byte) error {
 	a, d := &c.answer, &c.decoder
 	a.answered = true
 	// A fan-out, which has no key, needs the frame.
-	if c.direct != keepFrame && c.cmd.entry.key != noKey && len(frame) > 1 && frame[0] == '$' && frame[1] != '-' {
+	if len(frame) > 1 && frame[0] == '$' && frame[1] != '-' && c.direct != keepFrame && c.cmd.entry.key != noKey {
 		payload := frame[bytes.IndexByte(frame, '\n')+1 : len(frame)-2]
 		if c.direct == directText {
 			d.readyText = string(payload)
 		} else {
-			d.readyBytes = bytes.Clone(payload)
+			d.readyBytes, c.decoded = bytes.Clone(payload), true
 		}
-		d.ready = true
+		a.copied = true
 		return nil
 	}
-	d.ready = false
-	a.reply = append(c.reply.reserve(&replyBuffers, a.room(), len(frame)), frame...)
+	a.copied = false
+	a.reply = append(c.reserve(&c.reply, &replyBuffers, a.room(), len(frame)), frame...)
 	if e := errorOf(frame); e != nil {
 		a.err = e
 	}
@@ -148,19 +162,32 @@ func (c *typedCall) keep(frame []byte) error {
 
 // replySize approximates the memory of the decoded reply.
 func (c *typedCall) replySize() int {
-	return len(c.answer.reply) + len(c.decoder.readyText) + len(c.decoder.readyBytes)
+	if !c.answer.copied {
+		return len(c.answer.reply)
+	}
+	return len(c.decoder.readyText) + len(c.decoder.readyBytes)
 }
 
 // release recycles the call without any reference to the caller's data or a large buffer.
 func (c *typedCall) release() {
 	if c.cmd.args.more != nil {
 		clear(c.more.large)
-		c.more = moreArgs{large: c.more.large[:0]}
+		c.more.large, c.more.bad, c.more.waited = c.more.large[:0], nil, 0
+		c.firstLarge[0] = largeArg{} // large may have outgrown it
 	}
-	c.cmd = Cmd{args: args{enc: c.request.restore(&requestBuffers, c.cmd.args.enc)}, answer: &c.answer}
-	c.answer.reply = c.reply.restore(&replyBuffers, c.answer.reply)
-	c.answer.answered, c.answer.err = false, nil
-	c.decoder, c.invalid, c.result = decoder{}, nil, nil
+	a, enc := &c.answer, c.cmd.args.enc
+	if c.spilled {
+		enc, a.reply = c.request.restore(&requestBuffers, enc), c.reply.restore(&replyBuffers, a.reply)
+	}
+	if c.decoded {
+		c.decoder = decoder{}
+	}
+	c.cmd = Cmd{}
+	c.cmd.args.enc, c.cmd.answer = enc[:0], a
+	a.reply = a.reply[:0]
+	a.answered, a.copied, a.err = false, false, nil
+	c.decoder.ready, c.decoder.readyText = false, ""
+	c.spilled, c.decoded, c.invalid, c.result = false, false, nil, nil
 	typedCalls.Put(c)
 }
 

@@ -11,12 +11,12 @@ import (
 // decoder reads the reply of a typed call in either protocol. The first error sticks, and results
 // never alias the frame. The table in internal/typedgen refers to its methods by name.
 type decoder struct {
-	r   resp.Reader
-	err error
-
 	ready      bool // the whole reply is in the field that the call's directForm names
 	readyText  string
 	readyBytes []byte
+
+	r   resp.Reader
+	err error
 }
 
 // decodeCall returns the result of an answered call, or the zero value and an error.
@@ -26,14 +26,18 @@ func decodeCall[T any](c *typedCall, decode func(*decoder) T) (zero T, err error
 	case hit != nil && hit.text != "" && c.direct == directText:
 		d.ready, d.readyText = true, hit.text
 	case hit != nil:
-		c.answer.reply = append(c.reply.reserve(&replyBuffers, c.answer.room(), len(hit.frame)), hit.frame...)
+		c.answer.reply = append(c.reserve(&c.reply, &replyBuffers, c.answer.room(), len(hit.frame)), hit.frame...)
 		d.r = resp.NewReader(c.answer.reply)
 	case !c.answer.answered:
 		return zero, ErrNoReply
+	case c.answer.copied:
+		d.ready = true
 	default:
 		d.r = resp.NewReader(c.answer.reply)
 	}
-	if v := decode(d); d.err == nil {
+	v := decode(d)
+	c.decoded = c.decoded || !d.ready || d.err != nil
+	if d.err == nil {
 		return v, nil
 	}
 	return zero, d.failure()

@@ -22,7 +22,7 @@ func (c *typedCall) reject(reason string) *typedCall {
 // next counts an argument of about size bytes and returns the buffer to append it to.
 func (c *typedCall) next(size int) []byte {
 	c.cmd.args.n++
-	return c.request.reserve(&requestBuffers, c.cmd.args.enc, size)
+	return c.reserve(&c.request, &requestBuffers, c.cmd.args.enc, size)
 }
 
 // str copies s, which therefore does not escape to the heap.
