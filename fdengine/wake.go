@@ -13,8 +13,12 @@ package fdengine
 const (
 	minBatch    = 24
 	batchShares = 3
+)
 
-	worthWriting = 128 << 10 // bytes from which the writer waits for no caller
+// Queued bytes from which the writer does not wait.
+const (
+	worthWriting = 32 << 10  // for the reader, which runs user code
+	maxGathered  = 128 << 10 // for woken callers
 )
 
 // sleep waits for a signal to c, unless c has its outcome. It returns false if gone is closed first.
@@ -55,6 +59,7 @@ func (e *Engine) batchFullLocked() bool {
 // gatheringLocked reports whether the writer should wait for callers that are about to submit.
 func (s *session) gatheringLocked() bool {
 	e := s.e
-	return e.mu.held.bytes-s.flying.bytes < worthWriting &&
-		(s.handsOut > 0 || e.woken.Load() > 0 && !e.batchFullLocked())
+	queued := e.mu.held.bytes - s.flying.bytes
+	return s.handsOut > 0 && queued < worthWriting ||
+		queued < maxGathered && e.woken.Load() > 0 && !e.batchFullLocked()
 }
