@@ -11,7 +11,7 @@ package fdengine
 // A batch is full when it has minBatch calls and a share of all active ones. With three shares the
 // callers, the network and the server can work at the same time.
 const (
-	minBatch    = 24
+	minBatch    = 32
 	batchShares = 3
 )
 
