@@ -92,8 +92,8 @@ func TestASmallDiskFillsAndDrainsRepeatedly(t *testing.T) {
 	f, _ := onSmallDisk(t, "24m")
 	f.start(f.Nodes)
 	for _, round := range []string{"a", "b", "c"} {
-		f.submitBulky(round, 70)
-		f.runBulky(70 + f.submitUntilFull("more-"+round))
+		f.submitBulky(round, 60)
+		f.runBulky(60 + f.submitUntilFull("more-"+round))
 	}
 }
 
