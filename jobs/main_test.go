@@ -3,7 +3,6 @@ package jobs_test
 import (
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -34,14 +34,8 @@ func start(t *testing.T, o server.Options) *server.Server {
 }
 
 // freeAddrs are three addresses that nobody listens on.
-func freeAddrs(t *testing.T) (addrs []string) {
-	for range 3 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs
+func freeAddrs(t *testing.T) []string {
+	return testserver.FreeAddrs(t, 3)
 }
 
 // startThree starts a cluster and returns its addresses when each node has the log: before that the loss of one may be

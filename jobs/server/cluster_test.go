@@ -3,7 +3,6 @@ package server
 import (
 	"crypto/tls"
 	"fmt"
-	"net"
 	"os"
 	"testing"
 	"time"
@@ -15,14 +14,8 @@ import (
 )
 
 // freeAddrs are addresses that nobody listens on.
-func freeAddrs(t *testing.T, n int) (addrs []string) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs
+func freeAddrs(t *testing.T, n int) []string {
+	return testserver.FreeAddrs(t, n)
 }
 
 func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {

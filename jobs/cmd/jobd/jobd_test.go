@@ -3,8 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"fmt"
-	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -13,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
 func TestWrongOptionsAreToldTogetherAndNothingStarts(t *testing.T) {
@@ -48,8 +48,7 @@ func TestThreeNodesToTryAFailoverEndWithTheirParent(t *testing.T) {
 	}
 	name, err := binary()
 	require.NoError(t, err)
-	port := 10000 + rand.IntN(9990)
-	cmd := exec.Command(name, "--nodes", "3", "--addr", fmt.Sprint("127.0.0.1:", port), t.TempDir())
+	cmd := exec.Command(name, "--nodes", "3", "--addr", testserver.FreeAddrs(t, 3)[0], t.TempDir())
 	endWithParent(cmd)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

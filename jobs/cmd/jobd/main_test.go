@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -62,16 +60,7 @@ func startNodes(t testing.TB, n int, failover time.Duration) *nodes {
 
 // startNodesOf does so with another binary.
 func startNodesOf(t testing.TB, name string, n int, failover time.Duration) *nodes {
-	c := &nodes{t: t}
-	for len(c.addrs) < n {
-		// Below the ports that the kernel gives to outgoing connections: else one of these could
-		// take that of a dead node.
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(10000+rand.IntN(10000)))
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			c.addrs = append(c.addrs, addr)
-		}
-	}
+	c := &nodes{t: t, addrs: testserver.FreeAddrs(t, n)}
 	for i, addr := range c.addrs {
 		c.all = append(c.all, testserver.Start(t, testserver.Spec{
 			Binary: name,

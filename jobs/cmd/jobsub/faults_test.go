@@ -100,10 +100,7 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 
 // Opening a target had a timeout of its own, and its end hid why there was no connection.
 func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	nobody := l.Addr().String()
-	require.NoError(t, l.Close())
+	nobody := testserver.FreeAddr(t)
 	for _, to := range []string{"redis://" + nobody, "redis://" + nobody + "?list=l", "beanstalk://" + nobody + "/t"} {
 		start := time.Now()
 		code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", testserver.ShortTimeout.String())
