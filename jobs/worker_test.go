@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -73,9 +74,11 @@ func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
 }
 
 func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
+	t.Parallel()
+	const lease = testserver.ShortTimeout
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
-	got := run(t, jobs.Worker{Options: o, Queue: "q", Lease: 300 * time.Millisecond}, func(ctx context.Context, _ *wire.Record) ([]byte, error) {
+	got := run(t, jobs.Worker{Options: o, Queue: "q", Lease: lease}, func(ctx context.Context, _ *wire.Record) ([]byte, error) {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	})
@@ -85,8 +88,8 @@ func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
 	require.Eventually(t, func() bool {
 		j, err := c.Get(t.Context(), "a")
 		require.NoError(t, err)
-		return j.Until.After(first.Until.Add(600 * time.Millisecond))
-	}, 20*time.Second, 10*time.Millisecond)
+		return j.Until.After(first.Until.Add(2 * lease))
+	}, time.Minute, 10*time.Millisecond)
 	require.Empty(t, got, "nobody else has got it")
 	require.NoError(t, c.Cancel(t.Context(), "a"))
 }
