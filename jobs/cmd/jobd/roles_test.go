@@ -123,9 +123,9 @@ func TestAnEntryThatIsDueWhileSchedulerAndPrimaryAreKilledMakesOneJob(t *testing
 	}
 	file := crontab("first", entry)
 	scheduler := cluster.role("schedule", file)
-	due := time.Now().Truncate(time.Minute)
+	due := time.Now().Round(time.Minute) // within reach of a scheduler that starts in the next 30 s
 	if *onTheMinute {
-		due = due.Add(time.Minute)
+		due = time.Now().Truncate(time.Minute).Add(time.Minute)
 		time.Sleep(time.Until(due))
 	}
 	scheduler.Kill9()
