@@ -80,7 +80,10 @@ func silent(t *testing.T, c *memnet.Conn) {
 func TestARequestIsExecutedCountedLoggedAndAnswered(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		a, b := r.dial(t), r.dial(t)
+		r.FreezeExec(true) // so that both arrive before one is answered
 		send(t, a, "PING", "ECHO one x y", "echo two")
+		synctest.Wait()
+		r.FreezeExec(false)
 		expect(t, a, "+PONG\r\n$3\r\none\r\n$3\r\ntwo\r\n")
 		time.Sleep(time.Second)
 		send(t, b, "ECHO one")
