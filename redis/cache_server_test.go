@@ -120,7 +120,8 @@ func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *test
 		key = ttl.String()
 		s.Text("SET", key, "v", "PX", fmt.Sprint(ttl.Milliseconds()))
 		hits := c.Stats().Cache.Hits
-		return text(t, c, redis.Get(key)) == "v" && text(t, c, redis.Get(key)) == "v" && c.Stats().Cache.Hits == hits+1
+		miss, hit := text(t, c, redis.Get(key)), text(t, c, redis.Get(key))
+		return miss == "v" && hit == "v" && c.Stats().Cache.Hits == hits+1
 	})
 	require.Eventually(t, func() bool { return text(t, c, redis.Get(key)) == "nothing" }, time.Minute, time.Millisecond)
 }
