@@ -56,7 +56,7 @@ func (c *Cmd) use() string {
 	return c.tubes.use(c.tube)
 }
 
-var errNoVerb = errors.New("beanstalkd: the zero Cmd is no command")
+var errNoVerb = errors.New("beanstalkd: cannot send a zero Cmd")
 
 // AppendRequest implements fdengine.Command. The reply of an earlier use is forgotten.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
@@ -164,7 +164,7 @@ func (s Stats) Int(name string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(v, 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("beanstalkd: statistics: %s is %q, no number", name, v)
+		return 0, fmt.Errorf("beanstalkd: statistics: %s is %q, not a number", name, v)
 	}
 	return n, nil
 }

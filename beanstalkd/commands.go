@@ -99,7 +99,7 @@ func KickJob(id uint64) *Cmd { return newCmd("kick-job", id) }
 // PauseTube lets no job of a tube be reserved for d, in whole seconds, rounded up. NoRetry, because a
 // second run prolongs it.
 func PauseTube(tube string, d time.Duration) *Cmd {
-	n, err := seconds("the time of a pause", d)
+	n, err := seconds("the pause duration", d)
 	c := ofTube("pause-tube", tube, n)
 	c.bad = errors.Join(c.bad, err)
 	return c

@@ -92,7 +92,7 @@ func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
 // ReserveWithTimeout waits for a job for at most d, in whole seconds, rounded up; ErrTimedOut when there
 // was none, and ErrDeadlineSoon as in Reserve. With 0 it does not wait.
 func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
-	n, err := seconds("the time of a reserve", d)
+	n, err := seconds("the reserve timeout", d)
 	n = min(n, math.MaxInt32) // the most that a server can read
 	cmd := newCmd("reserve-with-timeout", n)
 	cmd.bad = err

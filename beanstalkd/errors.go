@@ -63,7 +63,7 @@ type WrongTubeError struct {
 }
 
 func (e *WrongTubeError) Error() string {
-	return fmt.Sprintf("beanstalkd: tube %s was refused (%s), the command was carried out in another (job %d)",
+	return fmt.Sprintf("beanstalkd: tube %s was refused (%s), so the command ran in the previous tube (job %d)",
 		e.Tube, e.Err.Code, e.ID)
 }
 
@@ -95,7 +95,7 @@ type TornError struct {
 }
 
 func (e *TornError) Error() string {
-	return fmt.Sprintf("beanstalkd: handed out %d times, never whole, at last job %d: %v", e.Times, e.ID, e.Cause)
+	return fmt.Sprintf("beanstalkd: incomplete job body in %d reservations, most recently job %d: %v", e.Times, e.ID, e.Cause)
 }
 
 func (e *TornError) Unwrap() error { return e.Cause }

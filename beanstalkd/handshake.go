@@ -14,7 +14,7 @@ import (
 
 // errSurplus says that a server said more than it was asked: which reply belongs to which command is
 // not known then.
-var errSurplus = errors.New("beanstalkd: the server says something that nobody asked for")
+var errSurplus = errors.New("beanstalkd: unsolicited reply from server")
 
 // handshake returns the Handshake of a pool, which sets a session up: which tube is used, which are
 // watched, and list-tube-used as proof that the server serves and that the first was done. All of it
@@ -63,7 +63,7 @@ func exchangeAll(conn io.ReadWriter, cmds []*Cmd) (rest []byte, err error) {
 			err = c.DecodeReply(fdengine.Reply{Frame: rest[:n]})
 		}
 		if err != nil {
-			err = fmt.Errorf("beanstalkd: handshake: %s: %w", c.name, err)
+			err = fmt.Errorf("%s: %w", c.name, err)
 			if errors.Is(err, refused(beanstalk.BadFormat)) || errors.Is(err, refused(beanstalk.UnknownCommand)) {
 				err = pool.Permanent(err)
 			}

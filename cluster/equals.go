@@ -31,7 +31,7 @@ type Equals[C Doer] struct {
 // server's answers: beanstalkd.Recognise or redis.Recognise.
 func NewEquals[C Doer](answer func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
-		return nil, errors.New("cluster: Equals need at least one server")
+		return nil, errors.New("cluster: Equals needs at least one server")
 	}
 	return &Equals[C]{clients: clients, answer: answer}, nil
 }

@@ -151,11 +151,11 @@ func noPrimary(addrs []string, all []said[Role]) error {
 		case s.err != nil:
 			each = append(each, s.err)
 		case s.answer.Primary:
-			each = append(each, fmt.Errorf("%s is the primary of term %d, which is over", addrs[i], s.answer.Term))
+			each = append(each, fmt.Errorf("%s is a stale primary from term %d", addrs[i], s.answer.Term))
 		case s.answer.Master == "":
-			each = append(each, fmt.Errorf("%s is no primary", addrs[i]))
+			each = append(each, fmt.Errorf("%s is not a primary", addrs[i]))
 		default:
-			each = append(each, fmt.Errorf("%s follows %s", addrs[i], s.answer.Master))
+			each = append(each, fmt.Errorf("%s is a replica of %s", addrs[i], s.answer.Master))
 		}
 	}
 	return errors.Join(each...)

@@ -21,7 +21,7 @@ type Shards[C any] struct {
 // address that may change is a bad one.
 func NewShards[C any](servers map[string]C) (*Shards[C], error) {
 	if len(servers) == 0 {
-		return nil, errors.New("cluster: Shards need at least one server")
+		return nil, errors.New("cluster: Shards needs at least one server")
 	}
 	s := new(Shards[C])
 	for _, name := range slices.Sorted(maps.Keys(servers)) {

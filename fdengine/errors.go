@@ -14,13 +14,13 @@ var (
 	ErrNotSent       = errors.New("not sent: the server cannot have run it")    // every error of that fate
 	ErrMaybeExecuted = errors.New("maybe executed: the server may have run it") // every error of that fate
 	ErrBudget        = errors.New("retry budget spent")
-	ErrPoisoned      = errors.New("connection died each time, the last time with this command alone on it") // also ErrBudget
-	ErrUnavailable   = errors.New("no usable connection")                                                   // the cause says why
+	ErrPoisoned      = errors.New("poison command: the connection failed on every attempt, even when it was sent alone") // also ErrBudget
+	ErrUnavailable   = errors.New("no usable connection")                                                                // the cause says why
 	ErrStreamBroken  = errors.New("stream broken by an earlier failure")
 	ErrTooLarge      = errors.New("too large") // a request (NotSent) or a reply (Answered) over its limit
 	ErrBroken        = errors.New("engine stopped after an internal fault")
-	ErrReentrant     = errors.New("called from a callback or connect hook that it would wait for")
-	ErrTimeout       = errors.New("settle-by time passed") // Spec.Timeout, or the deadline of Submit's ctx
+	ErrReentrant     = errors.New("called from a callback or connect hook: would deadlock")
+	ErrTimeout       = errors.New("command timed out") // Spec.Timeout, or the deadline of Submit's ctx
 )
 
 // Fate and Class are those of package carry, so that few need to import it.

@@ -230,7 +230,7 @@ func TestAProtocolThatTakesWhatIsNotThereIsAFramingError(t *testing.T) {
 			failsAs(t, err, carry.MaybeExecuted, fdengine.ErrMaybeExecuted)
 			var f *fdengine.FramingError
 			require.ErrorAs(t, err, &f)
-			require.ErrorContains(t, err, "the protocol took ")
+			require.ErrorContains(t, err, "Protocol.Next returned a frame of ")
 			require.NoError(t, r.Do(bg, scripted.Echo("after")))
 		})
 	}

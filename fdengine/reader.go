@@ -61,13 +61,15 @@ func newReader(s *session, proto Protocol) *reader {
 // are due: the connection was cut.
 type FramingError struct{ Err error }
 
-func (e *FramingError) Error() string { return "fdengine: reply stream lost: " + e.Err.Error() }
+func (e *FramingError) Error() string {
+	return "fdengine: protocol error in reply stream: " + e.Err.Error()
+}
 func (e *FramingError) Unwrap() error { return e.Err }
 
 var (
-	errSurplus = &FramingError{errors.New("a reply that nobody asked for")}
-	errJudged  = errors.New("fdengine: after this reply the connection is of no use")
-	errRefused = errors.New("fdengine: the server does not serve this here")
+	errSurplus = &FramingError{errors.New("unsolicited reply from server")}
+	errJudged  = errors.New("fdengine: connection closed after a fatal reply")
+	errRefused = errors.New("fdengine: reconnecting because the server refused a command")
 )
 
 // run reads until the connection dies, or the read is interrupted because it is given back.
@@ -102,7 +104,7 @@ func (r *reader) read() error {
 		r.makeRoom()
 		n, err = r.s.conn.Read(r.buf[r.w:])
 		if n < 0 || n > len(r.buf)-r.w {
-			return fmt.Errorf("fdengine: the connection read %d bytes into %d", n, len(r.buf)-r.w)
+			return fmt.Errorf("fdengine: Read returned %d bytes for a buffer of %d", n, len(r.buf)-r.w)
 		}
 	}
 }
@@ -150,7 +152,7 @@ func (r *reader) answer() error {
 		case err != nil:
 			return &FramingError{err}
 		case n < 0 || n > len(rest):
-			return &FramingError{fmt.Errorf("the protocol took %d of %d bytes", n, len(rest))}
+			return &FramingError{fmt.Errorf("Protocol.Next returned a frame of %d bytes from a buffer of %d", n, len(rest))}
 		case r.have+max(n, need) > most:
 			return r.tooLarge(kind, r.have+max(n, need))
 		case n == 0:

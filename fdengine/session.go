@@ -52,7 +52,7 @@ type reason uint8
 const (
 	reasonNone    reason = iota // at the end of a session: Shutdown, and all is answered: Put
 	reasonIdle                  // nothing to do for IdleRelease: Put
-	reasonRecycle               // MaxHold, or the pool wants the connection back: Put
+	reasonRecycle               // MaxHold, or connection reclaimed by the pool: Put
 	reasonRetire                // a refusal, or a decoder that panicked: Remove
 	reasonCut                   // dead, or no longer aligned: Remove
 )
@@ -65,7 +65,7 @@ var (
 	errNoConn     = errors.New("fdengine: the leaser returned neither a connection nor an error")
 	errNoProtocol = errors.New("fdengine: Options.Protocol returned nil")
 	errRetired    = errors.New("fdengine: connection retired")
-	errHandoff    = errors.New("fdengine: the pool wants the connection back")
+	errHandoff    = errors.New("fdengine: connection reclaimed by the pool")
 	errNoRest     = errors.New("fdengine: the reader could not be stopped without closing the connection")
 )
 

@@ -22,7 +22,7 @@ const (
 
 var (
 	errNoReply = fmt.Errorf("fdengine: no reply within ReadTimeout: %w", os.ErrDeadlineExceeded)
-	errStuck   = fmt.Errorf("fdengine: the connection took nothing within WriteTimeout: %w", os.ErrDeadlineExceeded)
+	errStuck   = fmt.Errorf("fdengine: no bytes written within WriteTimeout: %w", os.ErrDeadlineExceeded)
 	errNoPing  = errors.New("fdengine: Options.Ping is not set")
 )
 

@@ -227,7 +227,7 @@ func (w *writer) send(b []byte) {
 		w.inWrite = false
 		switch {
 		case n < 0 || n > len(piece) || err == nil && n < len(piece):
-			w.err = fmt.Errorf("fdengine: the connection took %d of %d bytes: %w", n, len(piece), io.ErrShortWrite)
+			w.err = fmt.Errorf("fdengine: wrote %d of %d bytes: %w", n, len(piece), io.ErrShortWrite)
 			return
 		case err != nil && !w.exact:
 			w.err = err

@@ -52,10 +52,10 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	flags.SetOutput(io.Discard) // the caller prints errors
 	to := flags.String("to", "redis://127.0.0.1:6379", "`URL` of a server, a cluster node or a Sentinel: redis[s]://[[user]:password@]host[:port][/db][?master_name=...]")
 	flags.StringVar(&c.listen, "listen", "127.0.0.1:6380", "`address` for clients: host:port, or the path of a Unix socket")
-	flags.StringVar(&c.onFailure, "on-failure", "reply", "`mode` for a command that an outage fails: reply (-UNCERTAIN or -UNAVAILABLE), or close the client's connection")
+	flags.StringVar(&c.onFailure, "on-failure", "reply", "`mode` for commands that fail in an outage: reply (-UNCERTAIN or -UNAVAILABLE), or close the client's connection")
 	flags.StringVar(&c.passwordFile, "password-file", "", "`file` with the server's password, in place of one in --to")
-	flags.BoolVar(&c.requireAuth, "require-auth", false, "make local clients log in too, in place of using the proxy's password")
-	flags.BoolVar(&c.trustRemote, "trust-remote", false, "let remote clients use the proxy's password too")
+	flags.BoolVar(&c.requireAuth, "require-auth", false, "require local clients to authenticate; by default they use the proxy's password")
+	flags.BoolVar(&c.trustRemote, "trust-remote", false, "let remote clients use the proxy's password without authenticating")
 	flags.StringVar(&c.cert, "tls-cert", "", "PEM `file` with a certificate; clients must then use TLS")
 	flags.StringVar(&c.key, "tls-key", "", "PEM `file` with the certificate's key")
 	flags.IntVar(&c.maxClients, "max-clients", 10000, "maximum `number` of clients; more are refused")

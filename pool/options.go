@@ -97,16 +97,16 @@ func (o Options) Validate() error {
 		fault("TLS without ServerName, and Addr %q names no host", o.Addr)
 	}
 	if o.Credentials != nil && o.Handshake == nil {
-		fault("Credentials without a Handshake would reach nothing")
+		fault("Credentials without a Handshake would never be sent")
 	}
 	if o.Size < 0 {
 		fault("Size %d is below 0", o.Size)
 	}
 	if o.KeepAlive > 0 && o.KeepAlive < time.Second {
-		fault("KeepAlive %v is below 1s, the unit of the kernel", o.KeepAlive)
+		fault("KeepAlive %v is below 1s, the kernel's resolution", o.KeepAlive)
 	}
 	if o.UserTimeout > 0 && o.UserTimeout < time.Millisecond {
-		fault("UserTimeout %v is below 1ms, the unit of the kernel", o.UserTimeout)
+		fault("UserTimeout %v is below 1ms, the kernel's resolution", o.UserTimeout)
 	}
 	return errors.Join(faults...)
 }

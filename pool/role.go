@@ -11,7 +11,7 @@ import (
 // address at a time. It learns of that from each dial, and from Moved.
 
 // errMoved ends a dial when its role is served elsewhere by now.
-var errMoved = errors.New("given up, since this is served elsewhere now")
+var errMoved = errors.New("canceled by a failover to another server")
 
 // Moved says that the role of the pool is served at addr now, for who has learned it otherwise than
 // by a dial. If that is new, idle connections to other addresses are closed, those on lease are

@@ -97,7 +97,7 @@ func TestAMoveEndsADialUnderWayAndOneThatIsFoundMeanwhileIsKept(t *testing.T) {
 		synctest.Wait()
 		r.addr.Store("new.test:1")
 		p.Moved("new.test:1", false)
-		require.ErrorContains(t, (<-got).err, "elsewhere")
+		require.ErrorContains(t, (<-got).err, "canceled by a failover")
 		require.Zero(t, time.Since(began), "not after the dial timeout")
 		require.Equal(t, "new.test:1", lease(t, p).Addr())
 	})

@@ -47,7 +47,7 @@ func NewCluster(o Options) (*Client, error) {
 		return nil, errors.New("redis: Addrs is empty, it must name nodes of the cluster")
 	}
 	if o.Engine.Rerouter != nil {
-		err = errors.Join(err, errors.New("redis: Engine.Rerouter is set, NewCluster does that"))
+		err = errors.Join(err, errors.New("redis: Engine.Rerouter is set; leave it nil, NewCluster provides it"))
 	}
 	if err != nil {
 		return nil, err

@@ -24,15 +24,15 @@ const (
 
 // conflicts say what such a command does to the other callers, and what to use in its place.
 var conflicts = [...]struct{ why, instead string }{
-	blocks:       {"would keep the replies of all other callers waiting", "use Client.Blocking, or a connection from Client.Lend"},
-	subscribes:   {"makes the server send messages that answer no command", "use Client.Subscribe and its relatives"},
-	transacts:    {"would take in the commands of other callers", "use a Tx"},
-	watches:      {"would watch for all other callers", "use Client.Watch"},
+	blocks:       {"would block all other callers", "use Client.Blocking, or a connection from Client.Lend"},
+	subscribes:   {"makes the server push unsolicited messages", "use Client.Subscribe, PSubscribe or SSubscribe"},
+	transacts:    {"would put other callers' commands in the transaction", "use a Tx or Client.TxPipeline"},
+	watches:      {"would affect other callers' transactions", "use Client.Watch"},
 	setsUp:       {"would change the session of all other callers", "set it in Options, or use a connection from Client.Lend"},
 	changesState: {"would change how the server treats all other callers", "use a connection from Client.Lend"},
-	ends:         {"would end the connection of all other callers", "use Client.Shutdown or Close"},
+	ends:         {"would close the connection of all other callers", "use Client.Shutdown or Close"},
 	noReply:      {"does not answer with exactly one reply", "this client does not offer it"},
-	breaks:       {"would undo how the session was set up", "set it up in Options"},
+	breaks:       {"would reset the connection's settings", "set it up in Options"},
 }
 
 // holdForm says which argument is the time that the server may hold the reply; zero is for ever.

@@ -18,8 +18,8 @@ var (
 	// ErrSessionLost says that the connection of a Conn is gone, and what was set on it.
 	ErrSessionLost = errors.New("redis: the connection was lost")
 
-	errTxDone   = errors.New("redis: the transaction under Watch is over")
-	errNoReturn = errors.New("redis: a command did not return")
+	errTxDone   = errors.New("redis: the transaction under Watch has finished; call Watch again")
+	errNoReturn = errors.New("redis: a callback panicked or called runtime.Goexit")
 )
 
 // Conn is a connection that its holder alone uses: for commands that block or change its state,

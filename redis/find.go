@@ -200,7 +200,7 @@ func readSlots(r resp.Reader) (rows []cluster.Shard, err error) {
 			row.Nodes = append(row.Nodes, node)
 		}
 		if first < 0 || last < first || last >= cluster.Slots {
-			err = cmp.Or(err, fmt.Errorf("redis: CLUSTER SLOTS names the slots %d to %d", first, last))
+			err = cmp.Or(err, fmt.Errorf("redis: CLUSTER SLOTS returned the invalid range %d to %d", first, last))
 		}
 		rows = append(rows, row)
 	}

@@ -52,7 +52,7 @@ func FuzzParseURL(f *testing.F) {
 }
 
 // known are the words of the errors themselves, which a fuzzer finds out to use as a password.
-var known = "redis: URL must have // behind its scheme; unknown parameter; known are " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
+var known = "redis: URL must have // after its scheme and no #fragment; write a # in a password as %23; unknown parameter; known are " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
 
 // FuzzReply holds what reads replies to: no panic on anything that a Scanner lets through, an error reply is one for
 // everybody, and a frame that was decoded is not needed any more.

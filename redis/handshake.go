@@ -55,7 +55,7 @@ var errFallback = errors.New("redis: HELLO not supported")
 var errAuthFirst = errors.New("redis: AUTH must precede HELLO")
 
 // errNoTracking: with version 2 the server would agree to track and then say nothing.
-var errNoTracking = errors.New("redis: the server does not know HELLO 3, which CacheBytes in Options needs")
+var errNoTracking = errors.New("redis: client-side caching (CacheBytes in Options) needs RESP3, but the server does not support HELLO 3")
 
 // run implements pool.Options.Handshake. Errors that dialing again cannot heal are pool.Permanent.
 // None carries the password, although servers quote what they do not understand.
@@ -210,7 +210,7 @@ func ping() step {
 	return step{name: "PING", spare: true, read: func(reply []byte) error {
 		r := resp.NewReader(reply)
 		if s, err := r.Text(); err != nil || s != "PONG" {
-			return errors.New("redis: PING was answered with something else than PONG")
+			return errors.New("redis: the reply to PING was not PONG")
 		}
 		return nil
 	}}
@@ -245,9 +245,9 @@ func (s *step) check(frame []byte, refused *ServerError) error {
 		s.refused = true // a server that knows HELLO uses those words, and then AUTH had no effect
 		return errFallback
 	case s.name == "SELECT" && hasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
-		return pool.Permanent(fmt.Errorf("redis: DB is %d, on this server a cluster has 0 only: %w", s.args[0], refused))
+		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.args[0], refused))
 	case s.name == "SELECT" && hasPrefixFold(refused.Message, "DB index is out of range"):
-		return pool.Permanent(fmt.Errorf("redis: handshake: SELECT: DB is %d, the server has no such database: %w", s.args[0], refused))
+		return pool.Permanent(fmt.Errorf("SELECT: DB is %d, the server has no such database: %w", s.args[0], refused))
 	case state, s.name == "PING" && refused.Code == "ERR" && !unknown(refused.Message):
 	case s.name == "HELLO" && !s.spare && refused.Code != "NOPERM":
 		s.refused = true
@@ -273,7 +273,7 @@ func fatal(what string, refused *ServerError) error {
 	if refused == nil {
 		return nil
 	}
-	doing := "redis: handshake: " + what
+	doing := what
 	if advice := advices[refused.Code]; advice != "" {
 		doing = advice
 	}
@@ -284,10 +284,10 @@ func fatal(what string, refused *ServerError) error {
 	return err
 }
 
-// advices are for who starts with a server that asks who he is.
+// advices explain authentication errors, by reply code.
 var advices = map[string]string{
-	"NOAUTH":    "the server wants a password, set Password in Options",
-	"WRONGPASS": "the server refuses the Username and Password of Options, or those from Credentials",
+	"NOAUTH":    "the server wants a password, set Password in Options or in the URL",
+	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
 }
 
 // permanent says whether dialing again with the same words gets the same answer.

@@ -226,7 +226,7 @@ func (l *leases) drain(ctx context.Context, r *fdengine.Report) (err error) {
 	r.NotSent += l.mu.ended[carry.NotSent]
 	r.MaybeExecuted += l.mu.ended[carry.MaybeExecuted] + l.mu.running
 	if l.mu.running > 0 {
-		err = fmt.Errorf("redis: %d commands on connections of their own: %w", l.mu.running, ctx.Err())
+		err = fmt.Errorf("redis: %d commands still running on dedicated connections: %w", l.mu.running, ctx.Err())
 	}
 	l.kill()
 	return err

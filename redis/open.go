@@ -40,7 +40,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		}
 		return nil, notSent(fdengine.ErrUnavailable, last)
 	case answer.mode == "sentinel":
-		return nil, fmt.Errorf("redis: %s is a Sentinel: set MasterName, in a URL master_name, to the name of what it watches", answer.addr)
+		return nil, fmt.Errorf("redis: %s is a Sentinel: set MasterName (master_name in a URL) to the name of the master it monitors", answer.addr)
 	case answer.mode != "cluster":
 		return New(o)
 	}

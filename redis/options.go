@@ -123,7 +123,7 @@ func (o Options) Validate() error {
 		fault("Blocking is %d and Lent %d, they must be at least 0", o.Blocking, o.Lent)
 	}
 	if o.CacheBytes < 0 || o.CacheBytes > 0 && o.Protocol == 2 {
-		fault("CacheBytes is %d, it must be at least 0, and 0 with Protocol 2, which tells nothing of keys that change", o.CacheBytes)
+		fault("CacheBytes is %d, it must be at least 0, and 0 with Protocol 2: client-side caching needs RESP3", o.CacheBytes)
 	}
 	if o.Addr != "" && len(o.Addrs) > 0 {
 		fault("Addr and Addrs are both set, only one of them can be used")
@@ -144,7 +144,7 @@ func (o Options) Validate() error {
 	e := o.Engine
 	for i, set := range []bool{e.Protocol != nil, e.Leaser != nil, e.Ping != nil, e.OnPush != nil} {
 		if set {
-			fault("Engine.%s is set, New does that by the other options", []string{"Protocol", "Leaser", "Ping", "OnPush"}[i])
+			fault("Engine.%s is set; leave it nil, New provides it", []string{"Protocol", "Leaser", "Ping", "OnPush"}[i])
 		}
 	}
 	return errors.Join(errors.Join(faults...), o.pool().Validate(), o.engine((*pool.Pool)(nil)).Validate())

@@ -52,7 +52,7 @@ func (w *respConn) exchange(steps []step) error {
 			return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
 		}
 		if err != nil {
-			return fmt.Errorf("redis: handshake: %s was not answered: %w", s.name, err)
+			return fmt.Errorf("%s was not answered: %w", s.name, err)
 		}
 		if fallback != nil {
 			continue
@@ -164,7 +164,7 @@ func deadline(t time.Time, d time.Duration) time.Time {
 }
 
 // errSurplus says that it is not known any more which reply belongs to which command.
-var errSurplus = errors.New("redis: the server says something that nobody asked for")
+var errSurplus = errors.New("redis: unsolicited reply from server")
 
 // pushes returns what came behind the last reply: only pushes, of which the last may be cut off.
 func (w *respConn) pushes() ([]byte, error) {

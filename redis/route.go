@@ -28,10 +28,10 @@ func (r *router) on(cmd fdengine.Command, f func(c *Client) error) error {
 }
 
 var (
-	errManySlots = errors.New("redis: the keys of a transaction are in different slots of the cluster; a {hash tag} in them puts them into one")
-	errEachHasIt = errors.New("redis: in a cluster this concerns one master at a time; use each of Client.Masters")
-	errInTurn    = errors.New("redis: in a cluster this goes from one master to the next; use Client.Do, or Keys")
-	errForAll    = errors.New("redis: in a cluster this concerns all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
+	errManySlots = errors.New("redis: the keys of a transaction are in different slots of the cluster; give them the same {hash tag}")
+	errEachHasIt = errors.New("redis: in a cluster this command applies to one master at a time; send it to each of Client.Masters")
+	errInTurn    = errors.New("redis: in a cluster this command iterates over the masters; use Client.Do, or Keys")
+	errForAll    = errors.New("redis: in a cluster this command runs on all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
 )
 
 // keyed is a command that has a key, perhaps.
@@ -140,7 +140,7 @@ func (r *router) stream() *fdengine.Stream {
 	})
 }
 
-var errStreamSlots = errors.New("redis: the keys of one Stream are in different slots of the cluster; a {hash tag} in them puts them into one")
+var errStreamSlots = errors.New("redis: the keys of one Stream are in different slots of the cluster; give them the same {hash tag}")
 
 // learned waits until there is a topology: for what a redirect would spoil.
 func (r *router) learned(ctx context.Context) error {

@@ -28,7 +28,7 @@ const (
 	checkBits  = layoutBits + stateBits
 )
 
-var errNoCursor = errors.New("redis: that is no cursor of this cluster")
+var errNoCursor = errors.New("redis: no cursor of this cluster has that value; restart the SCAN from 0")
 
 // scan sends a SCAN to one master after another.
 func (r *router) scan(ctx context.Context, c *Cmd) error {

@@ -27,7 +27,7 @@ func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
 	r, err := c.Shutdown(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	require.LessOrEqual(t, strings.Count(err.Error(), "context canceled"), 2, "once for the shared one, once for the others: %v", err)
-	require.ErrorContains(t, err, "5 commands on connections of their own: context canceled")
+	require.ErrorContains(t, err, "5 commands still running on dedicated connections: context canceled")
 	require.Equal(t, blocked, r.MaybeExecuted)
 	for range blocked {
 		require.ErrorIs(t, <-out, fdengine.ErrMaybeExecuted)

@@ -287,7 +287,7 @@ func (s *subscriber) deliver(m Message) {
 }
 
 var (
-	errMixed        = errors.New("redis: a subscription was answered by something else")
+	errMixed        = errors.New("redis: unexpected reply on a pub/sub connection")
 	errChannelMoved = errors.New("redis: the slot of a sharded channel has moved to another master")
 )
 

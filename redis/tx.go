@@ -120,7 +120,7 @@ func (e *TxError) Error() string {
 		s = "redis: transaction aborted"
 	}
 	if e.Index >= 0 {
-		s += fmt.Sprintf(" (number %d)", e.Index)
+		s += fmt.Sprintf(" (index %d)", e.Index)
 	}
 	return s + ": " + e.Err.Error()
 }

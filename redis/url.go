@@ -70,7 +70,7 @@ func ParseURL(s string) (Options, error) {
 		return Options{}, errors.New("redis: URL scheme must be redis, rediss, valkey, valkeys or unix, as in redis://host:port")
 	}
 	if u.Fragment != "" || !strings.HasPrefix(s[len(u.Scheme)+1:], "//") {
-		return Options{}, errors.New("redis: URL must have // behind its scheme, and no part behind a #")
+		return Options{}, errors.New("redis: URL must have // after its scheme and no #fragment; write a # in a password as %23")
 	}
 	if err := o.query(u, db); err != nil {
 		return Options{}, err
@@ -126,7 +126,7 @@ func tlsSwitch(enable func(*Options)) func(*Options, string) error {
 		case err != nil:
 			return errors.New("is neither true nor false")
 		case on && o.TLS == nil:
-			return errors.New("without TLS")
+			return errors.New("has no effect without TLS; use rediss://")
 		case on:
 			enable(o)
 		}

@@ -55,7 +55,7 @@ func eachLine(body []byte, f func(line string) bool) error {
 			continue
 		}
 		if text != "" && !f(text) {
-			return fault(line, "line of a body is not understood")
+			return fault(line, "malformed line in body")
 		}
 	}
 	if first {

@@ -19,7 +19,7 @@ type Reply struct {
 func Parse(buf []byte) (r Reply, n int, err error) {
 	end := bytes.IndexByte(buf, '\n')
 	if end < 0 {
-		return Reply{}, 0, fault(buf, "line is not whole")
+		return Reply{}, 0, fault(buf, "incomplete line")
 	}
 	r, bodySize, reason := parseLine(buf[:end+1])
 	if reason != "" {
@@ -29,7 +29,7 @@ func Parse(buf []byte) (r Reply, n int, err error) {
 		return r, n, nil
 	}
 	if len(buf)-n-2 < bodySize {
-		return Reply{}, 0, fault(buf[:n], "body is not whole")
+		return Reply{}, 0, fault(buf[:n], "incomplete body")
 	}
 	r.Body = buf[n : n+bodySize : n+bodySize]
 	n += bodySize + 2
@@ -50,7 +50,7 @@ func Begins(buf []byte) (r Reply, ok bool) {
 	return r, reason == ""
 }
 
-const reasonBody = "body does not end with a line end where its length says"
+const reasonBody = "no CRLF after the declared body length"
 
 // parseLine takes a line with its end apart. bodySize is -1 when no body follows.
 func parseLine(line []byte) (r Reply, bodySize int, reason string) {
@@ -61,7 +61,7 @@ func parseLine(line []byte) (r Reply, bodySize int, reason string) {
 	word, rest, more := bytes.Cut(line[:end], []byte{' '})
 	r.Word = WordOf(word)
 	if r.Word == Unknown {
-		return r, 0, "unknown word"
+		return r, 0, "unknown reply code"
 	}
 	ok := true
 	bodySize = -1
@@ -86,7 +86,7 @@ func parseLine(line []byte) (r Reply, bodySize int, reason string) {
 		}
 	}
 	if !ok {
-		return r, 0, "does not go with its word"
+		return r, 0, "invalid arguments for the reply code"
 	}
 	return r, bodySize, ""
 }

@@ -62,5 +62,5 @@ func (r *Reader) short() error {
 	if r.pos < len(r.buf) {
 		t = Type(r.buf[r.pos])
 	}
-	return &ProtocolError{Offset: r.pos, Type: t, Reason: "value is not whole"}
+	return &ProtocolError{Offset: r.pos, Type: t, Reason: "incomplete value"}
 }

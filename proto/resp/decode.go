@@ -39,7 +39,7 @@ func Decode(frame []byte) (any, error) {
 		return nil, err
 	}
 	if r.More() {
-		return nil, &ProtocolError{Offset: r.pos, Reason: "bytes behind the reply"}
+		return nil, &ProtocolError{Offset: r.pos, Reason: "trailing bytes after the reply"}
 	}
 	if e, ok := v.(Error); ok {
 		return nil, e

@@ -111,7 +111,7 @@ func (s *Scanner) kindSoFar() (kind Kind) {
 func (s *Scanner) payload(b []byte) error {
 	end := len(b) - 2
 	if b[end] != '\r' || b[end+1] != '\n' {
-		return s.fault(s.bulk, "payload does not end with a line end where its length says")
+		return s.fault(s.bulk, "no CRLF after the declared payload length")
 	}
 	if s.bulk == TypeVerbatim && b[3] != ':' {
 		return s.fault(s.bulk, "payload has no format prefix")
@@ -194,7 +194,7 @@ func (s *Scanner) header(buf []byte) (bool, error) {
 // open enters an aggregate that announced n.
 func (s *Scanner) open(t Type, n int) (reason string) {
 	if t == TypePush && (len(s.stack) > 0 || n < 1) {
-		return "a push is never empty and never inside another value"
+		return "empty or nested push"
 	}
 	if n <= 0 {
 		if t != TypeAttribute {

@@ -113,7 +113,7 @@ func (w *worker) stateful(r *redis.Request) error {
 		w.answer("-ERR a shared connection has no maintenance notifications\r\n")
 		return nil
 	case "SYNC", "PSYNC", "REPLCONF":
-		w.answer("-ERR a virtual connection cannot be that of a replica\r\n")
+		w.answer("-ERR replication commands are not supported on a virtual connection\r\n")
 		return nil
 	case "EXEC", "DISCARD":
 		if is(r, r.Name) {
