@@ -57,7 +57,7 @@ func exchangeAll(conn io.ReadWriter, cmds []*Cmd) (rest []byte, err error) {
 		var n int
 		rest, n, err = receive(conn, scan, rest)
 		if i == 0 && errors.As(err, new(*beanstalk.ProtocolError)) {
-			return nil, fmt.Errorf("beanstalkd: %w: %w", pool.ErrForeign, err)
+			return nil, fmt.Errorf("%w: %w", pool.ErrForeign, err)
 		}
 		if err == nil {
 			err = c.DecodeReply(fdengine.Reply{Frame: rest[:n]})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -140,7 +141,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 		go func() {
 			o := outcome{i: i}
 			o.err = panics.Isolate("Ask", func() (err error) { o.answer, err = ask(ctx, addr); return err })
-			if o.err != nil {
+			if o.err != nil && !strings.Contains(fmt.Sprint(o.err), " "+addr+": ") { // a dial error names it already
 				o.err = fmt.Errorf("%s: %w", addr, o.err)
 			}
 			outcomes <- o

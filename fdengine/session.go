@@ -81,7 +81,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	defer cancel()
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if err != nil && ctx.Err() == context.DeadlineExceeded {
-		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", most, err)
+		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", most.Round(time.Millisecond), err)
 	}
 	if err == nil && conn == nil {
 		err = errNoConn

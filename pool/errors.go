@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/fdengine/fullduplex/panics"
@@ -49,20 +50,40 @@ type DialError struct {
 
 func (e *DialError) Error() string {
 	switch e.Phase {
-	case PhaseConnect:
 	case PhaseFind:
 		return e.Err.Error()
-	default:
-		return fmt.Sprintf("dial %s: %s: %v", e.Addr, e.Phase, e.Err)
+	case PhaseConnect:
+		return fmt.Sprintf("cannot reach %s: %v", e.Addr, withoutAddr(e.Err))
 	}
-	why := e.Err
-	if op, ok := why.(*net.OpError); ok { // says again that it dialed, and where
-		why = op.Err
+	why := strings.TrimPrefix(fmt.Sprint(e.Err), string(e.Phase)+": ")
+	if e.Phase == PhaseTLS || e.Phase == PhaseHandshake { // the other hooks may talk to other hosts
+		var op *net.OpError
+		if ask(func() bool { return errors.As(e.Err, &op) && op.Addr != nil }) {
+			why = strings.Replace(why, fmt.Sprint(op), fmt.Sprint(withoutAddr(op)), 1)
+		}
+		if e.suggestsTLSMismatch() {
+			why += " (possibly a TLS mismatch)"
+		}
 	}
-	if sys, ok := why.(*os.SyscallError); ok {
-		why = sys.Err
+	return fmt.Sprintf("dial %s: %s: %s", e.Addr, e.Phase, why)
+}
+
+// suggestsTLSMismatch reports whether a handshake failed as it does when only one side uses TLS.
+func (e *DialError) suggestsTLSMismatch() bool {
+	return peerClosed(e.Err) || e.Phase == PhaseTLS && ask(func() bool {
+		return errors.Is(e.Err, ErrDialTimeout) || is[tls.RecordHeaderError](e.Err)
+	})
+}
+
+// withoutAddr strips the operation and the addresses from a network error.
+func withoutAddr(err error) error {
+	if op, ok := err.(*net.OpError); ok {
+		err = op.Err
 	}
-	return fmt.Sprintf("cannot reach %s: %v", e.Addr, why)
+	if sys, ok := err.(*os.SyscallError); ok {
+		err = sys.Err
+	}
+	return err
 }
 
 func (e *DialError) Unwrap() error { return e.Err }

@@ -123,6 +123,10 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 			return err
 		}}}
 	})
+	if e, ok := errors.AsType[*ServerError](err); ok && advices[e.Code] != "" {
+		const advice = "Sentinel authentication failed, check SentinelUsername and SentinelPassword in Options or the URL"
+		err = &redactedError{err, strings.Replace(err.Error(), advices[e.Code], advice, 1)}
+	}
 	if err != nil {
 		err = fmt.Errorf("MasterName %q: %w", o.MasterName, err)
 	}

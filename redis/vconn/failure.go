@@ -72,7 +72,8 @@ func (w *worker) fail(err error, n int) error {
 	case !w.dialer.ErrorReplies || w.ctx.Err() != nil:
 		return connectionError(err)
 	case fate == fdengine.NotSent:
-		text = "UNAVAILABLE not sent: " + err.Error()
+		why := strings.Replace(err.Error(), " (not sent)", "", 1) // state the fate once
+		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
 	default:
 		text = "UNCERTAIN the server may have run this: " + err.Error()
 	}
