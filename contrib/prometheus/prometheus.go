@@ -35,7 +35,7 @@ func (c *Collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	for client, stats := range c.stats() {
-		collect(to, "fullduplex", "numbers of a client", reflect.ValueOf(stats), client)
+		collect(to, "fullduplex", "Application-defined statistics.", reflect.ValueOf(stats), client)
 	}
 }
 
@@ -47,7 +47,7 @@ func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, la
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() {
-				collect(to, name+"_"+snake(f.Name), f.Name+" of "+v.Type().String(), v.Field(i), labels...)
+				collect(to, name+"_"+snake(f.Name), fieldHelp(v.Type(), f.Name), v.Field(i), labels...)
 			}
 		}
 		return
@@ -100,7 +100,7 @@ type Durations struct{ *prometheus.HistogramVec }
 // NewDurations returns a Durations with buckets, in seconds; prometheus.DefBuckets when there are none.
 func NewDurations(buckets ...float64) Durations {
 	return Durations{prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "fullduplex_command_duration_seconds", Help: "Time from submit to outcome.", Buckets: buckets,
+		Name: "fullduplex_command_duration_seconds", Help: "Command latency from submission to completion, including queueing and retries.", Buckets: buckets,
 	}, []string{"command", "fate"})}
 }
 

@@ -1,0 +1,75 @@
+package fdprometheus
+
+import "reflect"
+
+// fieldHelp returns the help text of the metric for a field of t. The fields of an application's
+// own structs are described by name.
+func fieldHelp(t reflect.Type, field string) string {
+	if help, ok := helpTexts[t.String()][field]; ok {
+		return help
+	}
+	return field + " of " + t.String()
+}
+
+var helpTexts = map[string]map[string]string{
+	"fdengine.Stats": {
+		"QueueCommands":    "Commands waiting to be written, including retries.",
+		"QueueBytes":       "Encoded size of the queued commands.",
+		"InFlightCommands": "Commands written and awaiting a reply.",
+		"InFlightBytes":    "Encoded size of the commands in flight.",
+		"OldestAge":        "Time spent waiting for the next reply; 0 if none is due.",
+		"InFlightNanos":    "Total time that commands were in flight; divide by replies for the mean round trip.",
+		"Accepted":         "Commands accepted into the queue.",
+		"Settled":          "Commands completed, with any outcome.",
+		"Answered":         "Commands completed with a reply, including error replies.",
+		"NotSent":          "Commands that failed and were not executed.",
+		"Maybe":            "Commands that failed and may have been executed.",
+		"Moved":            "Commands redirected to another server.",
+		"Rejected":         "Commands rejected before they were queued.",
+		"Writes":           "Writes to the connection.",
+		"Reads":            "Reads from the connection.",
+		"Sent":             "Commands written, including retries.",
+		"Replies":          "Replies read.",
+		"Replays":          "Retries after a connection failure.",
+		"Refusals":         "Retries after an error reply such as LOADING or READONLY.",
+		"Sessions":         "Connections acquired from the pool.",
+		"LeaseErrors":      "Failed attempts to acquire a connection.",
+		"Cuts":             "Connections closed without draining.",
+		"Retired":          "Connections drained and then closed.",
+		"Panics":           "Panics recovered in callbacks.",
+		"State":            "1 for the current state, given by the key label.",
+		"SessionAge":       "Age of the current connection.",
+		"Outage":           "Duration of the current outage; 0 if there is none.",
+		"LastErrorAge":     "Time since the last connection error.",
+	},
+	"pool.Stats": {
+		"Open":         "Connections open or being dialed.",
+		"Idle":         "Idle connections.",
+		"Leased":       "Connections in use or being dialed.",
+		"Waiting":      "Callers waiting for a free connection.",
+		"Fences":       "Failed connections that the next handshake must fence on the server.",
+		"Dials":        "Connection attempts.",
+		"DialFailures": "Failed connection attempts, by phase.",
+		"Reuses":       "Reuses of an idle connection.",
+		"Removed":      "Connections closed, by reason.",
+		"Ignored":      "Attempts to return a connection that was not leased.",
+	},
+	"redis.CacheStats": {
+		"Keys":   "Keys in the client-side cache.",
+		"Bytes":  "Size of the client-side cache.",
+		"Hits":   "Reads served by the client-side cache.",
+		"Misses": "Cached reads that went to the server.",
+	},
+	"redis.FireStats": {
+		"Calls":     "Fire-and-forget commands.",
+		"Succeeded": "Fire-and-forget commands that succeeded.",
+		"Failed":    "Fire-and-forget commands that got an error reply.",
+		"Dropped":   "Fire-and-forget commands that were not executed.",
+		"Maybe":     "Fire-and-forget commands that may have been executed.",
+	},
+	"redis.ReplicaStats": {
+		"Usable":    "Replicas available for reads.",
+		"Reads":     "Reads served by a replica.",
+		"Fallbacks": "Replica reads that fell back to the primary.",
+	},
+}
