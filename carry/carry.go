@@ -1,7 +1,9 @@
-// Package carry decides what becomes of a command that was not answered when its connection died:
-// whether it may be sent again, and what can be said of it when it may not. It is pure: it knows no
-// connection, no clock and no protocol. The engine asks it for each such command, oldest first, and
-// does what it says.
+// Package carry is the engine's retry policy. For a command that was unanswered when its connection
+// failed, [Decide] determines whether it is retried, and otherwise its [Fate]. It does no I/O and
+// reads no clock.
+//
+// It is an implementation package: use the aliases of Fate and [Class] in
+// [github.com/fdengine/fullduplex/fdengine].
 package carry
 
 // Sent is how much of a request left this process on the connection that died. The zero value is

@@ -1,14 +1,13 @@
-// Package cluster says which server serves a role: the primary among several addresses, the master
-// that Sentinels name, the master of each shard of a Redis Cluster, or one of several independent
-// servers. A finder is asked by each dial of the pool of that role (pool.Options.Find), so a
-// failover is a reconnect and nothing else.
+// Package cluster selects a server among several.
 //
-// It knows addresses, epochs, slots and time. It does not know bytes, frames or commands: what must
-// be asked over the network is a function that the binding gives it. It opens no connection, and it
-// does not decide what is sent again.
+// Applications use [Shards] to distribute keys over independent servers, and [Equals] to fail over
+// among them. For Sentinel and Redis Cluster they need only [github.com/fdengine/fullduplex/redis].
 //
-// Each decision is a function of what was answered. Where one goroutine owns a state, its type says
-// so; everything else is guarded by the lock beside it.
+// Protocol authors use the discovery types. [Masters] finds the primary in an address list,
+// [Sentinel] queries Redis Sentinels, and [Refresher] maintains the slot [Topology] of a cluster. A
+// pool looks up the address on every dial (Find in [pool.Options]), so a failover is an ordinary
+// reconnect. This package opens no connections: the client supplies callbacks that query the
+// servers.
 package cluster
 
 import "errors"

@@ -1,13 +1,3 @@
-// Package fdengine is the engine: one connection at a time, many callers, full duplex, every
-// command accounted for. It owns order, bytes and time on that connection. It does not know any
-// protocol (Protocol does), does not dial (a pool.Leaser does), does not decide what may be sent
-// again (package carry does) and does not choose addresses.
-//
-// Calls wait in one queue. The writer takes what waits and writes it at once: that is a batch. The
-// reader answers the oldest call of the oldest batch. When the connection dies, what was not
-// answered and may go again is the head of the queue: that is replay. There is no other structure.
-//
-// docs/ENGINE.md follows a command through the files, and names the goroutines.
 package fdengine
 
 import (

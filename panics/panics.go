@@ -1,7 +1,8 @@
-// Package panics is the border between the library and code it did not write. It turns a panic, or a
-// runtime.Goexit, into a value that names the border it crossed. It knows nothing about connections or
-// commands: its callers decide what the failure costs. It holds the only recover of the module; a test greps
-// for others.
+// Package panics converts a panic or [runtime.Goexit] in a callback to an [*Error] that names the
+// callback.
+//
+// It is an implementation package. Applications need it only to inspect such an error with
+// [errors.As].
 package panics
 
 import (

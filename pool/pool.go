@@ -1,8 +1,10 @@
-// Package pool owns connections to one address, or to whoever has one role: it dials them (TCP,
-// unix, TLS), lets the binding set up a session, lends each to one holder at a time, and closes
-// them. It knows when a connection may be lent again and when its server side must be fenced first.
-// It knows nothing about commands, replies or retries; those belong to its holders, usually an
-// engine. All of a Pool's state is guarded by its own mutex.
+// Package pool is the connection pool under the engine. A [Pool] dials a fixed or discovered
+// address over TCP, Unix sockets or TLS, runs the protocol's handshake, and leases each connection
+// to one holder at a time. It tracks failed connections so that the next handshake can fence them
+// on the server. It is safe for concurrent use, and leaves commands and retries to its callers.
+//
+// The package is for protocol authors. Applications use [NewLogger] to enable logging, and
+// [DialError] to inspect a connection failure.
 package pool
 
 import (

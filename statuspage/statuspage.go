@@ -1,6 +1,6 @@
-// Package statuspage shows in a browser what clients do right now: who has a connection, what waits,
-// how long replies take, and why a connection was lost. It knows nothing of clients but that their
-// Stats are structs of numbers; whatever has such numbers can be on the page beside them.
+// Package statuspage serves a live web page of client statistics: connection state, throughput,
+// queue length, latency and recent errors. Applications mount [Handler] on their HTTP server, and
+// can show their own statistics beside those of the clients.
 package statuspage
 
 import (

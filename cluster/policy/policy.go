@@ -1,9 +1,8 @@
-// Package policy says whether, after a failure, the next member of a pool of equals is tried. It is
-// tried because the failure was recognised as one that another member would not have, and never just
-// because something failed.
+// Package policy decides whether a failed attempt fails over to the next member of a group of
+// interchangeable servers or processes. The caller reports the [Result] of each attempt and
+// classifies it with a [Reason]; the [Mode] selects which reasons allow a failover.
 //
-// It knows neither processes nor connections nor commands. Whoever makes the attempts says how each
-// ended (Result) and what it recognised in that (Reason).
+// It is an implementation package, shared by package cluster and the fleet command.
 package policy
 
 import (

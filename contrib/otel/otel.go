@@ -1,5 +1,6 @@
-// Package fdotel makes an OpenTelemetry span of each call of a Redis client, by the semantic
-// conventions for databases. It plugs into [redis.Client.WithTracer].
+// Package fdotel records an OpenTelemetry span for each call of a Redis client, following the
+// semantic conventions for databases. Applications call [Trace], which is built on
+// [redis.Client.WithTracer].
 package fdotel
 
 import (

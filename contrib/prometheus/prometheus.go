@@ -1,6 +1,6 @@
-// Package fdprometheus gives the numbers of clients to a Prometheus registry. It reads their Stats when
-// it is scraped, and does nothing in between. Durations, an Observer, measures each command, for who
-// wants that.
+// Package fdprometheus exports the statistics of an application's clients as Prometheus metrics. A
+// [Collector] reads them at scrape time and adds no cost per command. [Durations] is an optional
+// latency histogram.
 package fdprometheus
 
 import (

@@ -1,9 +1,11 @@
-// Package beanstalk is the text protocol of beanstalkd as bytes: it finds where replies end, takes them apart, and
-// encodes requests that cannot be anything but the one request meant. It knows words, lengths, names and line
-// ends. It does not know connections, what a refusal means for a command, or what may be sent twice: that is the
-// binding's. It is pure; whoever owns the bytes guards them.
+// Package beanstalk is a codec for the beanstalkd text protocol. A [Scanner] frames replies,
+// [Parse] decodes them, and [AppendPut] and the other Append functions encode requests. It does no
+// I/O or locking.
 //
-// Source: doc/protocol.txt of beanstalkd 1.12, and what that server answers.
+// The package is for protocol authors. Applications use
+// [github.com/fdengine/fullduplex/beanstalkd].
+//
+// Source: doc/protocol.txt of beanstalkd 1.12, and the replies of that server.
 package beanstalk
 
 // Word is the first word of a reply: which one it is.

@@ -1,8 +1,12 @@
-// Package resp knows the bytes of the Redis serialization protocol, versions 2 and 3: where a frame ends, what
-// a frame holds, and how a request is written. It does not know what a command or an error code means, and it
-// does no I/O. Values of this package belong to one goroutine; nothing here blocks.
+// Package resp is a codec for RESP2 and RESP3, the Redis serialization protocol. A [Scanner] frames
+// replies, a [Reader] or [Decode] decodes them, and [AppendCommand] encodes requests. It does no
+// I/O, and its values are not safe for concurrent use.
 //
-// Source: the protocol description at https://redis.io/docs/latest/develop/reference/protocol-spec/.
+// The package is for protocol authors and custom reply decoders. Applications use
+// [github.com/fdengine/fullduplex/redis].
+//
+// Source: the protocol description at
+// https://redis.io/docs/latest/develop/reference/protocol-spec/.
 package resp
 
 import (

@@ -1,4 +1,4 @@
-// Package vconn lets clients written for a connection of their own share one. A [Dialer] makes
+// Package vconn lets an application's existing Redis library share one connection. A [Dialer] makes
 // virtual connections: net.Conns that speak RESP and send their commands over the shared connection
 // of a [redis.Client]. A go-redis program needs one line:
 //
