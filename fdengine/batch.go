@@ -13,9 +13,11 @@ const (
 	partBytes    = 8 << 20
 )
 
-// DoBatch sends cmds in order, as one caller would, and waits for all of them; errs[i] is the
-// outcome of cmds[i] (errs has the length of cmds, or is nil). Each command stands alone: one
-// failure touches no other. ctx as in Do. The error is the first of errs that is not nil.
+// DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
+// or as long as cmds; errs[i] receives the result of cmds[i]. ctx applies as in [Engine.Do].
+//
+// The commands are independent: a failure does not stop the others. Check errs before retrying any
+// of them.
 func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) error {
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))

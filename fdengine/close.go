@@ -13,11 +13,12 @@ type Report struct {
 	MaybeExecuted int
 }
 
-// Shutdown accepts nothing more, writes and drains what was accepted, over new connections if need
-// be, until all of it is settled or ctx ends; then it ends the rest as Close does. Calls may be
-// repeated and concurrent. The error is ctx's when it cut the drain short. A completion that blocks
-// delays it until ctx ends, no longer; when ctx did end, completions may run until Done. Called
-// from a callback with a ctx that never ends, it starts the drain and returns ErrReentrant.
+// Shutdown rejects new commands and drains the accepted ones, reconnecting if necessary. If ctx is
+// done first, it fails the rest as [Engine.Close] does and returns the context's error; completions
+// may then run until [Engine.Done] is closed. Calls may be repeated and concurrent.
+//
+// Called from a callback with a ctx that cannot be canceled, it starts the drain and returns
+// [ErrReentrant].
 func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 	var before [3]uint64
 	e.change(func() {
@@ -67,10 +68,10 @@ func (e *Engine) refuseMoreLocked() {
 	e.letInLocked()
 }
 
-// Close ends the engine at once: the connection is cut, everything unsettled ends with ErrClosed by
-// its fate, within a tenth of a second even when the connection blocks; a command whose own code
-// blocks ends with that. It waits for nothing; Done tells when the goroutines are gone. Repeated
-// calls are harmless.
+// Close closes the connection and fails all pending commands with [ErrClosed], each with its own
+// fate. They fail within 100 ms even if the connection blocks, except for a command that is blocked
+// in one of its own methods. Close does not wait; use [Engine.Done] for that. Repeated calls are
+// harmless.
 func (e *Engine) Close() error {
 	e.close(false)
 	return nil

@@ -54,11 +54,12 @@ type Spec struct {
 
 const maxFrames = 65535
 
-// Completion is told the outcome of a Submit. One object may serve many commands. Complete runs
-// exactly once per accepted command, in the order of the outcomes, on a goroutine that the engine
-// has for that: while it blocks, other completions wait, and nothing else. It may use the engine;
-// a call that would wait for later completions, such as Submit when Window + Queue of them are
-// pending, fails with ErrReentrant. A panic in it is counted and changes nothing.
+// Completion is the callback of [Engine.Submit]. One value may serve many commands. Complete runs
+// exactly once per accepted command, in order of completion, on a dedicated goroutine; blocking in
+// it delays only other completions. A panic in it is recovered and counted.
+//
+// It may use the engine. A call that would wait for later completions, such as Submit when Window +
+// Queue of them are pending, fails with [ErrReentrant].
 type Completion interface{ Complete(cmd Command, err error) }
 
 // Submitter is what SubmitAll needs; Engine, Stream and the bindings' clients have it.

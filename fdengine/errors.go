@@ -9,42 +9,64 @@ import (
 
 // Classes of errors, for errors.Is. Every error of a command also has a fate: see FateOf.
 var (
-	ErrClosed        = errors.New("engine closed")
-	ErrQueueFull     = errors.New("queue full")                                 // TrySubmit found no room; NotSent
-	ErrNotSent       = errors.New("not sent: the server cannot have run it")    // every error of that fate
-	ErrMaybeExecuted = errors.New("maybe executed: the server may have run it") // every error of that fate
-	ErrBudget        = errors.New("retry budget spent")
-	ErrPoisoned      = errors.New("poison command: the connection failed on every attempt, even when it was sent alone") // also ErrBudget
-	ErrUnavailable   = errors.New("no usable connection")                                                                // the cause says why
-	ErrStreamBroken  = errors.New("stream broken by an earlier failure")
-	ErrTooLarge      = errors.New("too large") // a request (NotSent) or a reply (Answered) over its limit
-	ErrBroken        = errors.New("engine stopped after an internal fault")
-	ErrReentrant     = errors.New("called from a callback or connect hook: would deadlock")
-	ErrTimeout       = errors.New("command timed out") // Spec.Timeout, or the deadline of Submit's ctx
+	// ErrClosed means that the engine or stream is closed or shutting down.
+	ErrClosed = errors.New("engine closed")
+	// ErrQueueFull is returned by TrySubmit when the queue is full. The command was not sent.
+	ErrQueueFull = errors.New("queue full")
+	// ErrNotSent matches every CallError with the fate NotSent. Retrying is safe.
+	ErrNotSent = errors.New("not sent: the server cannot have run it")
+	// ErrMaybeExecuted matches every CallError with the fate MaybeExecuted. A retry may execute the
+	// command twice.
+	ErrMaybeExecuted = errors.New("maybe executed: the server may have run it")
+	// ErrBudget means that a command has used all its retries; see Options.Budget.
+	ErrBudget = errors.New("retry budget spent")
+	// ErrPoisoned means that the command itself probably breaks the connection. Such an error also
+	// matches ErrBudget.
+	ErrPoisoned = errors.New("poison command: the connection failed on every attempt, even when it was sent alone")
+	// ErrUnavailable means that there was no usable connection, for example for longer than
+	// Options.MaxOutage. The wrapped error gives the reason.
+	ErrUnavailable = errors.New("no usable connection")
+	// ErrStreamBroken means that an earlier command of the Stream failed; see Stream.Reset.
+	ErrStreamBroken = errors.New("stream broken by an earlier failure")
+	// ErrTooLarge means that a request exceeds Options.MaxRequest (NotSent) or a reply exceeds
+	// Options.MaxReply (Answered).
+	ErrTooLarge = errors.New("too large")
+	// ErrBroken means that an internal fault has stopped the engine. Create a new one.
+	ErrBroken = errors.New("engine stopped after an internal fault")
+	// ErrReentrant means that a call from a callback or connect hook would wait for itself.
+	ErrReentrant = errors.New("called from a callback or connect hook: would deadlock")
+	// ErrTimeout means that Spec.Timeout or the deadline of Submit's ctx has expired.
+	ErrTimeout = errors.New("command timed out")
 )
 
-// Fate and Class are those of package carry, so that few need to import it.
+// Aliases, so that callers need not import package carry.
 type (
-	Fate  = carry.Fate  // whether a command may have run
-	Class = carry.Class // whether it may be sent again then
+	// Fate is the delivery status of a command: whether the server may have executed it.
+	Fate = carry.Fate
+	// Class is the retry policy of a command that may have been executed.
+	Class = carry.Class
 )
 
 const (
+	// MaybeExecuted means that the server may have executed the command, or may still do so.
 	MaybeExecuted = carry.MaybeExecuted
-	NotSent       = carry.NotSent
-	Answered      = carry.Answered
+	// NotSent means that the command was not executed: it was never fully written, or was refused.
+	NotSent = carry.NotSent
+	// Answered means that the server replied, possibly with an error.
+	Answered = carry.Answered
 
+	// NoRetry commands are never resent once they may have been executed. This is the default.
 	NoRetry = carry.NoRetry
-	Replay  = carry.Replay
+	// Replay commands are idempotent, and are retried within their budget.
+	Replay = carry.Replay
 )
 
-// CallError is the error of one command that got no answer of its own. It matches, under errors.Is,
-// its class (ErrClosed, ErrBudget, ...), ErrNotSent or ErrMaybeExecuted by its fate, and whatever
-// Cause matches.
+// CallError describes a failed command. Under [errors.Is] it matches its Class, its Cause, and
+// [ErrNotSent] or [ErrMaybeExecuted] according to its Fate.
 type CallError struct {
 	Fate  carry.Fate
 	Sends int   // sends that left this process, refused ones included
-	Class error // one of the Err variables above, or nil when only the fate and the cause speak
+	Class error // one of the Err variables above, or nil
 	Cause error // the transport error, the ctx error, the server's refusal; may be nil
 }
 
@@ -87,9 +109,9 @@ func (e *CallError) Unwrap() error { return e.Cause }
 // error by method.
 type fated interface{ Fate() carry.Fate }
 
-// FateOf says what err proves about its command: the fate of a *CallError, or of an error with a
-// Fate() carry.Fate method (a server's error reply: Answered); Answered for nil; for anything else
-// the cautious MaybeExecuted.
+// FateOf reports whether the command that returned err may have been executed. It returns
+// [Answered] for nil, and the fate of a [*CallError] or of an error with a Fate method, such as an
+// error reply. For any other error it returns [MaybeExecuted].
 func FateOf(err error) carry.Fate {
 	if err == nil {
 		return carry.Answered

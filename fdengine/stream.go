@@ -7,11 +7,13 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Stream is an ordered series of commands on one engine at a time: nothing of it is sent after a gap. When a
-// command of it fails without the server's answer, or is refused, all that are not on their way yet
-// fail too and are not sent, until Reset. A command whose caller withdrew before it was sent, or
-// that was turned away at once, is no gap. Safe for concurrent use; the order is then the order in
-// which the queue takes them.
+// Stream is an ordered sequence of commands that stops at a gap. If a command fails without a
+// reply, or is refused (see [Verdict]), those not yet written fail with [ErrStreamBroken] until
+// [Stream.Reset]. A command that is canceled before it is sent, or rejected at submission, does not
+// break the stream.
+//
+// A Stream uses one engine at a time. It is safe for concurrent use; commands are ordered as they
+// enter the queue.
 type Stream struct {
 	pick  func(context.Context, Command) (*Engine, error)               // nil: it stays on its engine
 	trace func(context.Context, Command) (context.Context, func(error)) // nil: not traced

@@ -7,10 +7,11 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Do sends cmd and waits for its outcome. The ctx bounds the whole call: cancelled before the write
-// the command is never sent (NotSent); after that Do returns at once with MaybeExecuted, and the
-// reply is dropped when it comes. Either way the error matches ctx.Err() under errors.Is, and the
-// engine is done with cmd. It blocks while the queue is full, in the order of the callers.
+// Do sends cmd and waits for its result. While the queue is full, callers block in FIFO order.
+//
+// ctx bounds the whole call. If it is canceled before the write, the command is never sent
+// ([NotSent]). After the write, Do returns at once with [MaybeExecuted] and the reply is discarded.
+// In both cases the error matches ctx.Err() under [errors.Is], and cmd can be reused.
 func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, cmd, nil) }
 
 func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
@@ -108,15 +109,17 @@ func (e *Engine) release(c *call) {
 	}
 }
 
-// Submit queues cmd and returns; done is told the outcome, once, unless Submit returns an error
-// (then nothing was queued, fate NotSent). ctx bounds the wait for room, which is given in the
-// order of the callers; a deadline of ctx becomes the settle-by time of the command. cmd belongs to
-// the engine until done is told.
+// Submit queues cmd and returns without waiting for the reply. If it returns nil, done is called
+// exactly once with the result, and the engine owns cmd until then. Otherwise nothing was queued
+// and the fate is [NotSent].
+//
+// While the queue is full, callers block in FIFO order until ctx is done. A deadline of ctx also
+// applies to the queued command.
 func (e *Engine) Submit(ctx context.Context, cmd Command, done Completion) error {
 	return e.submitFor(ctx, cmd, done, nil, true)
 }
 
-// TrySubmit is Submit that never blocks: without room it returns ErrQueueFull, NotSent.
+// TrySubmit is like [Engine.Submit], but returns [ErrQueueFull] instead of blocking.
 func (e *Engine) TrySubmit(cmd Command, done Completion) error {
 	return e.submitFor(context.Background(), cmd, done, nil, false)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Client is one server, or the primary of several, reached over one connection that all callers
-// share; or, from NewCluster, a cluster of them. Its methods may be called from any goroutine. It
-// dials when there is work, and again after a failure.
+// Client is a client of one server, of the primary among several, or of a cluster (see
+// [NewCluster]). It is safe for concurrent use, and all callers share one connection per primary.
+// It dials on first use and reconnects automatically.
 type Client struct {
 	commands
 
@@ -97,9 +97,9 @@ func (c *Client) moved(addr string, abort bool) {
 	c.leases.pool.Moved(addr, abort)
 }
 
-// Do sends cmd and waits for its reply. The error is nil, a *ServerError, an *fdengine.CallError,
-// or what refused the command; fdengine.FateOf says whether it may have run. When ctx ends first,
-// Do returns at once and the engine does not touch cmd any more.
+// Do sends cmd, usually a [*Cmd] or [*Tx], and waits for its reply. An error reply is a
+// [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
+// whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Do(ctx, cmd) })
@@ -122,8 +122,9 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	return c.engine.Do(ctx, cmd)
 }
 
-// Submit queues cmd; done is told its outcome, exactly once, if and only if Submit returns nil. ctx
-// bounds the wait for room in the queue, and its deadline the command.
+// Submit queues cmd and returns without waiting for the reply. If and only if it returns nil, done
+// is called exactly once with the result; do not use cmd until then. While the queue is full,
+// Submit blocks until ctx is done. A deadline of ctx also applies to the queued command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.tracer != nil {
 		return c.tracedSubmit(ctx, cmd, done, func(ctx context.Context, done fdengine.Completion) error {
@@ -140,7 +141,7 @@ func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine
 	return c.engine.Submit(ctx, cmd, done)
 }
 
-// TrySubmit is Submit without waiting: fdengine.ErrQueueFull when there is no room.
+// TrySubmit is like [Client.Submit], but returns [fdengine.ErrQueueFull] instead of blocking.
 func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
 	if c.tracer != nil {
 		return c.tracedSubmit(context.Background(), cmd, done, func(_ context.Context, done fdengine.Completion) error {
@@ -155,10 +156,12 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 	return c.engine.TrySubmit(cmd, done)
 }
 
-// DoBatch sends commands in order and waits for all; errs[i] is the outcome of cmds[i], where errs
-// is not nil. It returns the first error; when there is none, each has a reply. Each stands alone:
-// use a Tx for all or nothing, a Stream for nothing after a failure. That of Engine takes a Tx
-// among them.
+// DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
+// or as long as cmds; errs[i] receives the result of cmds[i].
+//
+// The commands are independent: a failure does not stop the others, so check errs before retrying
+// any of them. Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To
+// pipeline several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error {
@@ -189,9 +192,9 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 
 var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}
 
-// Stream returns a handle for commands in order, of which none is sent after one that may not have run.
-// An error reply of the server is an answer like any other, but for those by which it refuses to serve now,
-// such as READONLY or CLUSTERDOWN: they break the Stream, until its Reset.
+// Stream returns an ordered sequence of commands that stops sending after one that may not have
+// run. Ordinary error replies do not break it. Those that mean the server is unavailable, such as
+// READONLY or CLUSTERDOWN, break it until [fdengine.Stream.Reset].
 func (c *Client) Stream() *fdengine.Stream {
 	if c.tracer != nil {
 		s := c.untraced.Stream()
@@ -218,8 +221,8 @@ func (c *Client) Ping(ctx context.Context) error {
 // is work: Ping asks for one.
 func (c *Client) Ready() <-chan struct{} { return c.any().engine.Ready() }
 
-// Engine is the engine behind the client, for what the client does not offer. Closing it closes the
-// client. A cluster has one for each of its Masters, and returns nil.
+// Engine returns the underlying engine; closing it closes the client. It is nil for a cluster,
+// where each of [Client.Masters] has its own.
 func (c *Client) Engine() *fdengine.Engine { return c.engine }
 
 // any is c, or the client of a master that serves.
@@ -245,7 +248,8 @@ func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	return r, errors.Join(err, c.leases.drain(ctx, &r))
 }
 
-// Close fails what is unsettled and ends the client, without waiting.
+// Close fails all pending commands and closes the client without waiting. [Client.Shutdown] drains
+// them first.
 func (c *Client) Close() error {
 	c.leases.close()
 	c.leases.kill()

@@ -15,9 +15,8 @@ import (
 )
 
 var (
-	// Nil is what reading a null reply as a value returns: the key, field or member does not exist.
-	// Do returns it too, unwrapped, when a conditional write such as SET with NX has written
-	// nothing.
+	// Nil is the error for a null reply: the key, field or member does not exist. Do also returns
+	// it, unwrapped, when a conditional write such as SET with NX wrote nothing.
 	Nil error = null{}
 	// ErrNoReply is what the reply methods of a Cmd return when it was not sent, has not completed,
 	// or failed without an answer; the error of Do or of the completion says why.
@@ -34,7 +33,7 @@ type null struct{}
 func (null) Error() string    { return "redis: nil" }
 func (null) Fate() carry.Fate { return carry.Answered }
 
-// ServerError is an error reply. It is an answer: the server has dealt with the command.
+// ServerError is an error reply from the server, such as WRONGTYPE.
 type ServerError struct {
 	Code    string // first word in capitals (ERR, WRONGTYPE, READONLY); empty when the server gave none
 	Message string // what follows it

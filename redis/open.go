@@ -13,10 +13,13 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Open makes the Client for whatever o leads to: it asks the servers whether they are nodes of a
-// cluster, and calls NewCluster if most are, else New. For programs whose users say where to
-// connect. It waits for an answer as a first command would: until ctx ends, or for Engine.MaxOutage,
-// which is 5 s here by default. The error tells why the last server asked did not answer.
+// Open detects whether the servers in o are cluster nodes. It calls [NewCluster] if most are, and
+// otherwise [New]. Use it when the address comes from configuration. It waits for a server until
+// ctx is done or for Engine.MaxOutage, which defaults to 5 s here, and then returns the last
+// connection error.
+//
+// A Sentinel address without MasterName is an error. With MasterName, Open is the same as New and
+// does not dial.
 func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.Validate(); err != nil || o.MasterName != "" {
 		return New(o)

@@ -18,15 +18,14 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Options say which server to talk to, as whom, and how. Zero fields take the stated default. Addr
-// is required. Formatting or logging Options never shows the password, unless they are an
-// unexported field of what is formatted: there package fmt cannot ask how.
+// Options configure a [Client]. Exactly one of Addr and Addrs is required; other zero fields take
+// the stated default. Formatting or logging Options hides the passwords, unless the Options are in
+// an unexported field, whose methods package fmt cannot call.
 type Options struct {
 	Network string // "tcp" (default), "unix"; with a DialFunc anything it understands
 	Addr    string // host:port, or the path of a socket
-	// Addrs are several servers in place of Addr, host:port each, of which one is the primary: each
-	// dial asks all who it is. With a MasterName they are Sentinels, which are asked for the master
-	// of that name.
+	// Addrs replaces Addr with several host:port addresses: Sentinels if MasterName is set, seed
+	// nodes for NewCluster, and otherwise servers among which each dial finds the primary.
 	Addrs      []string
 	MasterName string
 	// Map translates addresses that servers and Sentinels name into those that reach them from here,

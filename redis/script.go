@@ -143,21 +143,21 @@ func (s *Script) vouched(cmd *Cmd) fdengine.Command {
 	return cmd
 }
 
-// RefusedWhole is an EVAL, EVALSHA or FCALL that the server refuses whole or not at all. Who makes
-// one vouches that
+// RefusedWhole marks an EVAL, EVALSHA or FCALL as safe to retry after a transient error reply:
+// READONLY, LOADING, BUSY, TRYAGAIN, CLUSTERDOWN, MASTERDOWN or NOREPLICAS. The caller guarantees
+// that the script
 //
-//   - the script has written nothing, or has taken it back, when one of its commands is refused because the server
-//     cannot serve now: READONLY, LOADING, BUSY, TRYAGAIN, CLUSTERDOWN, MASTERDOWN, NOREPLICAS. A script whose first
-//     write decides is such a one: servers since 7.0 refuse none of these ways once a script has written;
-//   - it answers in none of these words of its own, nor with NOSCRIPT.
+//   - leaves no writes behind when one of its commands fails with such a code. Since Redis 7.0
+//     these errors do not occur after a script's first write;
+//   - never returns these codes or NOSCRIPT of its own accord.
 //
-// Such a refusal then means what it means for any other command: nothing ran, so the script goes
-// out again after a pause, NoRetry or not, and its budget is not charged. A script that breaks the
-// word may run more often than it should. Without it a refusal that may come from inside a script
-// says nothing, and only a Replay one goes again, within its budget.
+// The script is then retried after a pause, even if it is NoRetry, without using its retry budget.
+// A script that breaks the guarantee may run too often. Without RefusedWhole, an error that may
+// come from inside a script is retried only for a Replay script, within its budget.
 //
-// It is given to Do, Submit, a Stream or DoBatch in place of the Cmd, which keeps the reply. Inside
-// a Tx and on lent connections the server decides about the Cmd as without it.
+// Pass it to [Client.Do], [Client.Submit] or a Stream instead of the Cmd, which still receives the
+// reply. [Client.DoBatch] and [Tx] accept only a *Cmd, and on a dedicated connection the mark has
+// no effect.
 type RefusedWhole struct{ *Cmd }
 
 // Spec implements fdengine.Speccer.

@@ -15,14 +15,14 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Tx runs commands between MULTI and EXEC: in one piece on the wire, with no command of another
-// caller in between, and all of them or none (an error inside EXEC excepted: the others took effect
-// then). It is one command for the engine: one fate, one budget, sent again whole or not at all.
-// Each Cmd gets its own reply. All belong to the engine from submit to completion.
+// Tx runs commands between MULTI and EXEC, with no command of another caller in between. Either all
+// are executed or none; an error inside EXEC does not roll back the others. A Tx has one fate and
+// one retry budget, and is retried only as a whole. Each [Cmd] receives its own reply and must not
+// be used until the Tx completes.
 //
-// A user without the right to MULTI gets a *TxError that says so, and nothing runs. Each new connection
-// asks for that right: one that is given later counts from the next connection on, one that is taken away
-// meanwhile lets the server run the commands one by one, which the *TxError then says.
+// If the ACL denies MULTI, Do returns a [*TxError] and no command is executed. The permission is
+// checked once per connection, so a grant takes effect after a reconnect. If it is revoked on an
+// open connection, the server runs the commands individually, and the TxError reports that.
 type Tx struct {
 	cmds    []*Cmd
 	vouched bool
