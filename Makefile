@@ -137,7 +137,7 @@ histories: ## Check that jobd histories are linearizable (SEED=)
 	cd jobs && $(GO) test -v -count=1 -timeout 10m -run 'Linearizable|AnEntry' ./cmd/jobd -args \
 	  -history.kills=20 -history.seed=$(or $(SEED),0) -schedule.minute
 
-# Faults at every place, judged by the servers, in about a quarter of an hour: docs/FAULTS.md. SEED=n makes the random
+# Faults at every place, judged by the servers, in about a quarter of an hour: docs/TESTING.md. SEED=n makes the random
 # choices of an earlier run again.
 .PHONY: faults
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
@@ -155,7 +155,7 @@ cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
 	@$(GO) test -c -o bin/failover ./internal/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
 
-# Changes one operator of the core at a time and runs the tests, which should notice: docs/FAULTS.md. By hand only, it
+# Changes one operator of the core at a time and runs the tests, which should notice: docs/TESTING.md. By hand only, it
 # takes hours. The time that a mutant has is measured by a first run of the tests, which must not come from the cache.
 .PHONY: mutants
 mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)

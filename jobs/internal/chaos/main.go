@@ -1,5 +1,5 @@
 // Command chaos runs a seeded schedule of overlapping faults against real jobd processes under load,
-// and checks that every acknowledged job exists once and is run. See docs/FAULTS.md.
+// and checks that every acknowledged job exists once and is run. See docs/TESTING.md.
 //
 //	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease] [-v]
 //
