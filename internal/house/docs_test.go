@@ -1,6 +1,7 @@
 package house_test
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,26 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+// documents returns the text of every Markdown file, by path.
+func documents(t *testing.T) map[string]string {
+	texts := map[string]string{}
+	require.NoError(t, filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || name == root:
+			return err
+		case d.IsDir() && (strings.HasPrefix(d.Name(), ".") || d.Name() == "dist"):
+			return filepath.SkipDir
+		case filepath.Ext(name) != ".md":
+			return nil
+		}
+		b, err := os.ReadFile(name)
+		texts[name] = string(b)
+		return err
+	}))
+	require.Contains(t, texts, filepath.Join(root, "jobs", "README.md"))
+	return texts
+}
 
 // bare is code without what differs between a document and a file: indents, and how the main function is called.
 func bare(code string) string {
@@ -25,13 +46,9 @@ func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
 		require.NoError(t, err)
 		all.WriteString(bare(string(b)))
 	}
-	documents, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	require.NoError(t, err)
-	for _, name := range append(documents, filepath.Join(root, "README.md")) {
-		b, err := os.ReadFile(name)
-		require.NoError(t, err)
+	for name, text := range documents(t) {
 		var pieces []string
-		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(b), -1) {
+		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text, -1) {
 			code := m[1]
 			if strings.HasPrefix(code, "package ") { // a whole program
 				code = code[strings.Index(code, "\nfunc ")+1:]
@@ -39,7 +56,7 @@ func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
 			pieces = append(pieces, bare(code))
 		}
 		if strings.HasPrefix(filepath.Base(name), "FROM-") {
-			for _, m := range regexp.MustCompile(`(?m)^\|.*\| (.*) \|$`).FindAllStringSubmatch(string(b), -1) {
+			for _, m := range regexp.MustCompile(`(?m)^\|.*\| (.*) \|$`).FindAllStringSubmatch(text, -1) {
 				for _, span := range regexp.MustCompile("`([^`]*\\(.*?)`").FindAllStringSubmatch(m[1], -1) {
 					pieces = append(pieces, span[1])
 				}
@@ -50,5 +67,14 @@ func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
 				t.Errorf("%s has code that no example or test has:\n%s", name, piece)
 			}
 		}
+	}
+}
+
+// Go code outside a go fence would escape the test above.
+func TestGoSnippetsAreFenced(t *testing.T) {
+	fenced := regexp.MustCompile("(?s)```go\n.*?```")
+	code := regexp.MustCompile(`(?m)^[ \t]*(func [\w(].*\{|\w+(, \w+)* := .*)$`)
+	for name, text := range documents(t) {
+		require.Empty(t, code.FindString(fenced.ReplaceAllString(text, "")), name)
 	}
 }
