@@ -113,7 +113,8 @@ type sharedPool struct {
 	addr    string                    // of the connection; the engine's goroutine has it
 	cache   *cache                    // nil: there is none
 
-	unreached atomic.Bool // the last dial of the client has failed, for this pool or the other one
+	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
+	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
 }
 
 // Dialing says whether ctx comes from what makes a connection that the shared one may have to wait for.
@@ -124,6 +125,9 @@ func (p *sharedPool) Dialing(ctx context.Context) bool {
 // note is told how a Lease of either pool ended.
 func (p *sharedPool) note(err error) {
 	if err == nil || errors.As(err, new(*pool.DialError)) {
+		if err != nil {
+			p.failedAt.Store(new(time.Now()))
+		}
 		p.unreached.Store(err != nil)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// reconnectWait is the default timeout of the one fired command that waits during an outage.
+// reconnectWait is the default timeout of a fired command that waits during an outage.
 const reconnectWait = time.Second
 
 // Fire sends a copy of cmd and discards the reply, for heartbeats, counters and notifications. It
@@ -17,7 +17,8 @@ const reconnectWait = time.Second
 //
 // The command is dropped if the queue is full or the server is known to be unreachable. In an outage
 // Fire triggers a reconnect, and one command at a time for each primary waits up to a second (or its
-// own timeout) for it, so that an infrequent sender loses nothing after the server is back.
+// own timeout) for it. If no dial has failed in the last second, all commands wait, so that an
+// infrequent sender loses nothing after the server is back.
 // Ordering, redirects and retries are those of [Client.TrySubmit]; Shutdown drains what is queued.
 //
 // An error means that the command was dropped at once, and may be ignored: Stats.Fire counts every
@@ -86,18 +87,25 @@ func (f *firedCmd) load(cmd *Cmd) {
 	f.cmd.inheritSettings(cmd)
 }
 
-// limitWait makes the command fail fast, unless it is the one that waits for a reconnect.
+// limitWait makes the command fail fast, unless it is the first to wait for a reconnect, or follows
+// that one while the last failed dial is too old to prove an outage.
 func (f *firedCmd) limitWait(c *Client) {
 	if c.router != nil {
 		key, _ := f.cmd.Key()
 		c = c.MasterOf(key)
 	}
 	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
-	if waiting := &c.options.fires.waiting; down && !f.cmd.fast && waiting.CompareAndSwap(false, true) {
-		f.waiting, f.cmd.timeout = waiting, cmp.Or(max(f.cmd.timeout, 0), reconnectWait)
-	} else {
+	waiting := &c.options.fires.waiting
+	switch {
+	case f.cmd.fast:
+		return
+	case down && waiting.CompareAndSwap(false, true):
+		f.waiting = waiting
+	case !waiting.Load() || time.Since(*c.pool.failedAt.Load()) <= reconnectWait:
 		f.cmd.fast = true
+		return
 	}
+	f.cmd.timeout = cmp.Or(max(f.cmd.timeout, 0), reconnectWait)
 }
 
 // Complete implements fdengine.Completion.

@@ -83,3 +83,24 @@ func TestFireDoesNotWaitForRoom(t *testing.T) {
 		require.Equal(t, FireStats{Calls: 3, Dropped: 2, Maybe: 1}, r.Stats().Fire)
 	})
 }
+
+// An idle client does not redial, so its last failure says nothing about the server now.
+func TestFireLosesNothingOfABurstLongAfterAnOutage(t *testing.T) {
+	var up atomic.Pointer[rig]
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if r := up.Load(); r != nil {
+			return r.net.Dial(ctx, network, addr)
+		}
+		return nil, errors.New("refused")
+	}
+	bubble(t, scripted.Options{}, Options{DialFunc: dial}, func(t *testing.T, r *rig) {
+		_ = r.Fire(Incr("n"))
+		time.Sleep(time.Minute)
+		up.Store(r)
+		for range 200 {
+			require.NoError(t, r.Fire(Incr("n")))
+		}
+		time.Sleep(time.Second)
+		require.Equal(t, FireStats{Calls: 201, Dropped: 1, Succeeded: 200}, r.Stats().Fire)
+	})
+}
