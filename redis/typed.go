@@ -33,10 +33,10 @@ func Some[T any](v T) Optional[T] { return Optional[T]{v, true} }
 // Retry selects whether a command is resent when its connection fails after it may have run.
 type Retry uint8
 
-// The retry policies.
+// The retry policies. The zero value keeps the current one, which is RetryIdempotent on a Client.
 const (
-	RetryIdempotent Retry = iota // only idempotent commands, such as GET and plain SET; no transactions
-	RetryAlways                  // the caller accepts that the command may run twice
+	RetryIdempotent Retry = iota + 1 // only idempotent commands, such as GET and plain SET; no transactions
+	RetryAlways                      // the caller accepts that the command may run twice
 	RetryNever
 )
 
@@ -96,6 +96,7 @@ func (s *CallOptions) apply(cmd *Cmd) {
 
 // WithCache returns a view whose reads of one key use the client-side cache, with the guarantees of
 // [Client.Cached]. A reply is kept for at most ttl. Pipelines and dedicated connections bypass the cache.
+// Without Options.CacheBytes nothing is cached.
 func (c *commands) WithCache(ttl time.Duration) *Commands {
 	view := &Commands{*c}
 	view.cacheTTL = ttl

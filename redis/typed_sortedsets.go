@@ -103,7 +103,7 @@ func (c *typedCall) zRevRangeBy(by ZRangeBy) *typedCall {
 // ZRangeArgs is a range of ranks, or with ByScore or ByLex of bounds as in [ZRangeBy].
 type ZRangeArgs struct {
 	Key            string
-	Start, Stop    string // in the order of the result: with Rev, Start is the higher bound
+	Start, Stop    string // in the order of the result: with Rev, Start is the higher score or member
 	ByScore, ByLex bool
 	Rev            bool
 	Offset, Count  int64 // with ByScore or ByLex; a Count of 0 means all

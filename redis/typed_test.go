@@ -140,6 +140,8 @@ func TestTheRetryClassFollowsArgumentsAndCallOptions(t *testing.T) {
 	require.Equal(t, fdengine.Spec{Class: fdengine.NoRetry}, r.Spec)
 	_ = c.SetEx(ctx, "k", "NX", time.Second)
 	require.Equal(t, fdengine.Replay, r.Class)
+	_, _ = c.With(CallOptions{Retry: RetryAlways}).With(CallOptions{Retry: RetryIdempotent}).Incr(ctx, "k")
+	require.Equal(t, fdengine.NoRetry, r.Class)
 	_ = c.With(CallOptions{Retry: RetryNever}).Set(ctx, "k", "v")
 	require.Equal(t, fdengine.NoRetry, r.Class)
 }
