@@ -16,7 +16,7 @@ import (
 
 // ErrIncomplete means that a command for several slots or nodes of a cluster cannot be shown to have
 // reached them all. The fate is NotSent if it ran nowhere, and MaybeExecuted otherwise.
-var ErrIncomplete = errors.New("redis: cluster-wide command incomplete")
+var ErrIncomplete = errors.New("redis: command did not complete on every slot or node")
 
 var errUnsettled = fmt.Errorf("%w: slots are migrating or the topology is changing", ErrIncomplete)
 

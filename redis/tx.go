@@ -120,7 +120,7 @@ func (e *TxError) Error() string {
 		s = "redis: transaction aborted"
 	}
 	if e.Index >= 0 {
-		s += fmt.Sprintf(" (index %d)", e.Index)
+		s += fmt.Sprintf(" (command at index %d)", e.Index)
 	}
 	return s + ": " + e.Err.Error()
 }
