@@ -28,7 +28,17 @@ func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
 	s.Restart()
 	require.Equal(t, "", s.Text("GET", "x")+s.Text("GET", "y"))
 
-	c.do([]string{"PING", "MULTI", "INCR x", "NONE y"}, "+PONG", "+OK", "+QUEUED")
+	c.do([]string{"PING"}, "+PONG")
+	// Queued commands are not validated during an outage, which ends just after the first reply.
+	eventually(t, "the outage has ended", func() bool {
+		for _, stats := range d.Stats() {
+			if stats.Engine.Outage > 0 {
+				return false
+			}
+		}
+		return true
+	})
+	c.do([]string{"MULTI", "INCR x", "NONE y"}, "+OK", "+QUEUED")
 	require.Contains(t, c.reply(), "-ERR unknown command")
 	c.do([]string{"EXEC"}, "-EXECABORT Transaction discarded because of previous errors.")
 	c.do([]string{"MULTI", "INCR x"}, "+OK", "+QUEUED")
