@@ -66,6 +66,7 @@ func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 	s := start(t, Options{})
 	c := primary(t, s)
 	for i := range 32 { // more than the sockets buffer
+		require.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 		c.do(wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: make([]byte, wire.MaxPayload)}})
 	}
 	reply, err := http.Get("http://" + s.Addr() + "/backup")
