@@ -62,7 +62,7 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	p.mu.Unlock()
 
 	deadline := time.Now().Add(p.opts.DialTimeout)
-	dialCtx, cancel := context.WithDeadline(ctx, deadline)
+	dialCtx, cancel := context.WithDeadlineCause(ctx, deadline, ErrDialTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
 	a := new(attempt)

@@ -59,12 +59,15 @@ var errNoTracking = errors.New("redis: client-side caching (CacheBytes in Option
 
 // run implements pool.Options.Handshake. Errors that dialing again cannot heal are pool.Permanent.
 // None carries the password, although servers quote what they do not understand.
-func (h handshake) run(_ context.Context, d *pool.Dial) error {
+func (h handshake) run(ctx context.Context, d *pool.Dial) error {
 	if h.peer == nil {
 		h.peer = new(peer)
 	}
 	known := h.peer.load()
 	served, err := h.shake(newRespConn(d.Conn, d.Password), d, &known)
+	if err != nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), pool.ErrDialTimeout) {
+		return err // the caller gave up, which says nothing about the server
+	}
 	if err != nil && !errors.As(err, new(*ServerError)) && !errors.Is(err, cluster.ErrClusterNotReady) { // nobody answered
 		known = traits{doubt: true, bare: served}
 	}

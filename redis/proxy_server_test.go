@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -116,5 +118,24 @@ func TestAServerThatWasRestartedDuringAHandshakeIsNotTakenForAProxy(t *testing.T
 		r.server.CloseConns()
 		require.NoError(t, r.Do(context.Background(), Echo("b")))
 		require.Equal(t, "HELLO CLIENT CLIENT MULTI EXEC PING ECHO", verbs(r.server, 3))
+	})
+}
+
+// Two handshakes that their callers canceled looked like a proxy that hangs up at HELLO. All later
+// connections then lacked RESP3, tracking, fencing and unblocking.
+func TestCanceledHandshakesDoNotDowngradeLaterConnections(t *testing.T) {
+	so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if c.Index() < 2 && req.Verb() == "HELLO" {
+			return scripted.Stall()
+		}
+		return scripted.Action{}
+	}}
+	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
+		for range 2 {
+			require.ErrorIs(t, r.Blocking(bg, split("BLPOP q 0").WithTimeout(time.Millisecond)), context.DeadlineExceeded)
+			synctest.Wait()
+		}
+		require.NoError(t, r.Do(bg, Echo("a")))
+		require.Equal(t, "HELLO CLIENT CLIENT MULTI EXEC PING ECHO", verbs(r.server, 2))
 	})
 }
