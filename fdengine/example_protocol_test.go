@@ -13,30 +13,35 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// memcached knows where a reply ends: one line, and behind VA as many bytes as that says.
+// memcached frames replies: one line, followed by a value if the line is "VA <size>".
 type memcached struct{}
 
 func (memcached) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
 	line, _, whole := bytes.Cut(buf, []byte("\r\n"))
 	if !whole {
-		return 0, len(buf) + 1, kind, nil
+		return 0, len(buf) + 1, fdengine.KindReply, nil
 	}
-	size := -2
+	n = len(line) + 2
 	if bytes.HasPrefix(line, []byte("VA ")) {
-		_, err = fmt.Sscanf(string(line), "VA %d", &size) // an error cuts the connection
+		var size uint32
+		if _, err := fmt.Sscanf(string(line), "VA %d", &size); err != nil {
+			return 0, 0, fdengine.KindReply, err // closes the connection
+		}
+		n += int(size) + 2
 	}
-	if n = len(line) + 2 + size + 2; len(buf) < n {
-		return 0, n, kind, err
+	if len(buf) < n {
+		return 0, n, fdengine.KindReply, nil
 	}
-	return n, 0, kind, err
+	return n, 0, fdengine.KindReply, nil
 }
 
+// Verdict is never called, because Next reports no refusals.
 func (memcached) Verdict([]byte, bool) (v fdengine.Verdict) { return v }
 
-// request is one command, and the place for its value.
+// request is one command and its result.
 type request struct {
 	text  string
-	class fdengine.Class // NoRetry, unless it says that it may run twice
+	class fdengine.Class // NoRetry by default; Replay if idempotent
 	value string
 }
 
@@ -50,13 +55,19 @@ func (r *request) DecodeReply(reply fdengine.Reply) error {
 	return nil
 }
 
-// greet proves that a new connection serves.
+// greet checks a new connection with one round trip.
 func greet(_ context.Context, d *pool.Dial) error {
-	_, err := io.WriteString(d.Conn, "mn\r\n")
-	if err == nil {
-		_, err = io.ReadFull(d.Conn, make([]byte, len("MN\r\n")))
+	if _, err := io.WriteString(d.Conn, "mn\r\n"); err != nil {
+		return err
 	}
-	return err
+	reply := make([]byte, 4)
+	if _, err := io.ReadFull(d.Conn, reply); err != nil {
+		return err
+	}
+	if string(reply) != "MN\r\n" {
+		return pool.ErrForeign
+	}
+	return nil
 }
 
 func Example_protocol() {

@@ -17,13 +17,13 @@ var _ = func(ctx context.Context, newProtocol func() fdengine.Protocol, p pool.L
 	e, err := fdengine.New(fdengine.Options{Protocol: newProtocol, Leaser: p, Ping: newPing})
 	check(err)
 	check(e.Do(ctx, cmd))                                   // wait for the outcome
-	check(e.DoBatch(ctx, cmds, errs))                       // many at once, one wake
-	check(e.Submit(ctx, cmd, completion))                   // be told; blocks only for room
+	check(e.DoBatch(ctx, cmds, errs))                       // pipeline, and wait for all
+	check(e.Submit(ctx, cmd, completion))                   // asynchronous; blocks if the queue is full
 	check(e.TrySubmit(cmd, completion))                     // never blocks: ErrQueueFull
-	for cmd, err := range fdengine.SubmitAll(ctx, e, all) { // a stream of any length, 4,096 under way
+	for cmd, err := range fdengine.SubmitAll(ctx, e, all) { // any number, in bounded memory
 		fmt.Println(cmd, err)
 	}
-	s := e.Stream()                // ordered: nothing is sent after a gap
+	s := e.Stream()                // ordered; stops at the first failure
 	report, err := e.Shutdown(ctx) // drain, bounded by ctx
 	fmt.Println(s, report, err)
 }
