@@ -79,7 +79,7 @@ func ExampleClient_WithCache() {
 
 // The client follows the primary.
 func ExampleNew_failover() {
-	several := redis.Options{Addrs: []string{"10.0.0.1:6379", "10.0.0.2:6379"}} // asked who is the primary
+	several := redis.Options{Addrs: []string{"10.0.0.1:6379", "10.0.0.2:6379"}} // a primary and its replicas
 	sentinels := redis.Options{Addrs: []string{"10.0.0.1:26379", "10.0.0.2:26379"}, MasterName: "main"}
 	for _, o := range []redis.Options{several, sentinels} {
 		c, err := redis.New(o)

@@ -29,8 +29,8 @@ func ExampleClient_submitAll() {
 	}
 }
 
-// In a Stream nothing is sent after a gap: if the connection is lost before the first of these was
-// answered, the second is not sent. Outside of a Stream it would go to the next connection.
+// If the first command fails with its connection while the second is still queued, the second is not
+// sent. Outside a Stream it would be sent on the next connection.
 func ExampleClient_Stream() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -49,7 +49,7 @@ func ExampleClient_Stream() {
 	all.Wait()
 }
 
-// A connection of one's own, for what would disturb others: here another database.
+// A dedicated connection can change its state without affecting other callers.
 func ExampleClient_Lend() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {

@@ -54,17 +54,17 @@ func ExampleIncr() {
 	}
 }
 
-// pushes is told the outcomes of many commands.
+// pushes is a completion callback for many commands.
 type pushes struct{ sync.WaitGroup }
 
 func (p *pushes) Complete(cmd fdengine.Command, err error) {
 	if err != nil {
-		log.Println(cmd, err) // fdengine.FateOf(err) says whether it may have been pushed
+		log.Println(cmd, fdengine.FateOf(err), err)
 	}
 	p.Done()
 }
 
-// Many commands under way at once, waited for together.
+// Submit many commands asynchronously, then wait for all of them.
 func ExampleClient_Submit() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {

@@ -3,7 +3,6 @@ package redis_test
 import (
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
@@ -82,17 +81,6 @@ func ExamplePipeline_watch() {
 	fmt.Println(err)
 }
 
-func ExampleNew_sentinelTLS() {
-	c, err := redis.New(redis.Options{
-		Addrs: []string{"sentinel-1:26379", "sentinel-2:26379"}, MasterName: "main",
-		TLS: &tls.Config{MinVersion: tls.VersionTLS13},
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-}
-
 func TestTheTypedExamplesAndMigrationTablesWork(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	var err error
@@ -106,6 +94,14 @@ func TestTheTypedExamplesAndMigrationTablesWork(t *testing.T) {
 	ExamplePipeline_watch()
 	require.Equal(t, []string{"Dr. Ann", "", "25", "1"},
 		[]string{s.Text("GET", "name:1"), s.Text("GET", "lock"), s.Text("ZSCORE", "scores", "ann"), s.Text("GET", "visits")})
+
+	ExamplePipeline_many()
+	ExampleClient_DoBatch_many()
+	Example_maybeExecuted()
+	Example_deduplicate()
+	Example_deduplicate()
+	require.Equal(t, []string{"1", "1000", "1", "25"},
+		[]string{s.Text("GET", "counter:999"), s.Text("LLEN", "numbers"), s.Text("GET", "orders"), s.Text("GET", "{ann}:balance")})
 
 	v, id, ttl, m := "v", "me", time.Minute, map[string]string{"f": "v"}
 	works := func(got any, err error) {
