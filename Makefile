@@ -88,7 +88,7 @@ fuzz: ## Run each fuzz target (FUZZTIME=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Compares this library with other clients in about five minutes, and updates docs/PERFORMANCE.md and its chart.
+# Compares this library with other clients in about twelve minutes, and updates docs/PERFORMANCE.md and its chart.
 # QUICK=1 runs short rounds and BARS=W,C selects targets; both only print.
 peers: servers ## Benchmark against other clients (QUICK=1, BARS=)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS))

@@ -76,13 +76,13 @@ type bar struct {
 }
 
 var bars = []bar{
-	{"C", "CPU, geometric mean of the ten cells up to 4 KiB", names(calling, pipelined), true, cpu, ours, peers, 0.95, 0.70},
-	{"C", "CPU, worst of those cells", names(calling, pipelined), false, cpu, ours, peers, 1.25, 0.95},
-	{"W", "throughput of computing callers, worst cell", names(computing), false, rate, ours, peers, 1.10, 1.25},
+	{"C", "CPU, geometric mean of the ten loads up to 4 KiB", names(calling, pipelined), true, cpu, ours, peers, 0.95, 0.70},
+	{"C", "CPU, worst of those loads", names(calling, pipelined), false, cpu, ours, peers, 1.25, 0.95},
+	{"W", "throughput of computing callers, worst load", names(computing), false, rate, ours, peers, 1.10, 1.25},
 	{"A", "allocations per command (count; the GET results are 0.5)", names(calling[:3]), false, allocs, ours, nil, 0.52, 0},
-	{"1", "throughput of one caller, worst cell", names(alone), false, rate, ours, peers, 0.56, 0.95},
-	{"B", "CPU of pipelines, worst cell", names(pipelined), false, cpu, ours, peers, 1.25, 0.95},
-	{"R", "throughput, geometric mean of the ten cells", names(calling, pipelined), true, rate, ours, peers, 0, 1.1},
+	{"1", "throughput of one caller, worst load", names(alone), false, rate, ours, peers, 0.56, 0.95},
+	{"B", "CPU of pipelines, worst load", names(pipelined), false, cpu, ours, peers, 1.25, 0.95},
+	{"R", "throughput, geometric mean of the ten loads", names(calling, pipelined), true, rate, ours, peers, 0, 1.1},
 	{"T", "p99 latency of 64 and 512 callers, against default settings", names(calling[1:3]), false, p99, ours, defaults, 0, 0.7},
 	{"L", "CPU with 1 MiB values", names(large), false, cpu, ours, peers, 0, 1},
 	{"X", "CPU with an Observer, against none", names(calling[1:2]), false, cpu, "fullduplex observer", []string{ours}, 1.35, 1.1},

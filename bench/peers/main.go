@@ -89,7 +89,7 @@ func runAll() error {
 	root := flag.String("write", "", "after a full run, write the results to docs/ below this directory")
 	clustered := flag.Bool("cluster", false, "clients of a cluster instead")
 	flag.Parse()
-	r := run{bars: bars, rounds: 7, length: 300 * time.Millisecond, begun: time.Now(), spins: calibrate(), results: results{}}
+	r := run{bars: bars, rounds: 15, length: 300 * time.Millisecond, begun: time.Now(), spins: calibrate(), results: results{}}
 	if *clustered {
 		r.rounds, r.length = 5, 800*time.Millisecond
 	}

@@ -52,7 +52,7 @@ func (r *run) markdown() string {
 		}
 		b.WriteString("\n")
 	}
-	b.WriteString("### Targets\n\n| bar | ratio to the best peer, unless stated | result | must | goal |\n|---|---|---:|---|---|\n")
+	b.WriteString("### Targets\n\n| id | ratio to the best peer, unless stated | result | required | goal |\n|---|---|---:|---|---|\n")
 	for _, bar := range r.bars {
 		v := r.results.overall(bar)
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", bar.id, bar.title, number3(v), bar.by.verdict(v, bar.must), bar.by.verdict(v, bar.goal))
