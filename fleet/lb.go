@@ -22,22 +22,31 @@ import (
 	"github.com/fdengine/fullduplex/fleet/config"
 )
 
-const lbHelp = `Run the tool of the next model of POOL with ARGS, and with the model after that if it fails in a way that is recognised
-as one that another model may not have. The first one is the one after the last that succeeded.
+const lbHelp = `Run the tool of the next model in POOL, with ARGS appended to the model's args. Each run
+starts with the model after the last successful one, and tries each model at most once.
 
-The tool has the terminal, as if it had been started by itself. What comes in through a pipe is given to each attempt
-from the beginning. A tool that shows nothing for 3 seconds, and is not configured as silent, is ended.`
+Failover modes:
+  safe-only  try the next model after a failover-safe failure, such as a rate limit,
+             an unreachable upstream or a startup timeout
+  always     try the next model after any failure except an interrupt
+  off        make one attempt
 
-const afterDash = "what is for the tool comes after a --"
+A tool that prints nothing in its first 3 seconds is killed (a startup timeout), so its
+work may run twice, even in safe-only mode. To disable the timeout, set silent = true
+in [tools.NAME].
+
+The tool can use the terminal. Piped input, up to 64 MiB, is replayed to each attempt.`
+
+const afterDash = "put the tool's arguments after --"
 
 func lbCommand(load func() (*config.Config, error), code *int, in, out, errs *os.File) *cobra.Command {
 	var failover string
 	var no bool
 	c := &cobra.Command{
 		Use:     "lb POOL [--failover MODE | --no-failover] -- ARGS...",
-		Short:   "Run a tool with one model of a pool, and with another one if that helps",
+		Short:   "Run the tool of a pool's next model, with failover",
 		Long:    lbHelp,
-		Example: "  fleet lb web -- -p hello\n  fleet lb web --failover always -- -p hello",
+		Example: "  fleet lb web -- -sS --fail\n  fleet lb web --failover always -- -sS --fail",
 		RunE: func(c *cobra.Command, args []string) error {
 			dash := c.ArgsLenAtDash()
 			if dash < 0 {
@@ -47,10 +56,10 @@ func lbCommand(load func() (*config.Config, error), code *int, in, out, errs *os
 			case dash == 0:
 				return errors.New("the name of a pool is missing: fleet lb POOL -- ARGS...")
 			case dash > 1:
-				return fmt.Errorf("%q is more than the name of a pool: %s", args[:dash], afterDash)
+				return fmt.Errorf("expected one pool name, got %q: %s", args[:dash], afterDash)
 			}
 			if no && c.Flags().Changed("failover") && failover != policy.Off.String() {
-				return fmt.Errorf("--no-failover and --failover %s are both given: want one of them", failover)
+				return fmt.Errorf("--no-failover and --failover %s are mutually exclusive", failover)
 			}
 			if no {
 				failover = policy.Off.String()
@@ -74,7 +83,7 @@ func lbCommand(load func() (*config.Config, error), code *int, in, out, errs *os
 	}
 	c.DisableFlagsInUseLine = true
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return fmt.Errorf("%w: %s", err, afterDash) })
-	c.Flags().StringVar(&failover, "failover", policy.SafeOnly.String(), "`MODE`: when another model is tried after a failure: off, safe-only (it may not have that failure) or always")
+	c.Flags().StringVar(&failover, "failover", policy.SafeOnly.String(), "failover `MODE`: safe-only, always or off")
 	c.Flags().BoolVar(&no, "no-failover", false, "the same as --failover off")
 	return c
 }
@@ -111,7 +120,7 @@ func (b *balancer) run() (int, error) {
 	}
 	if i, ok := o.Selected(); ok {
 		if err := remember(b.pool, names[i]); err != nil {
-			b.say("%s succeeded, but the next run will not know: %v", names[i], err)
+			b.say("%s succeeded, but the round-robin position could not be saved: %v", names[i], err)
 		}
 		return exitDone, nil
 	}
@@ -148,6 +157,9 @@ func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 	r, err := b.streams.Run(m.Command(b.args), startup, b.signals)
 	if err != nil {
 		return policy.Result{}, 0, fmt.Errorf("model %q: %w", m.Name, err)
+	}
+	if r.TimedOut {
+		b.say("killed %s after %v without output; if that is normal, set silent = true in [tools.%s]", m.Name, startup, m.Tool)
 	}
 	return policy.Result{Err: r.Err(), TimedOut: r.TimedOut, Interrupted: r.Interrupted}, m.Runs.Recognise(r.Code, r.Stderr), nil
 }

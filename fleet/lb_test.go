@@ -134,15 +134,15 @@ func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
 	for name, tc := range map[string]struct{ conf, args, errs string }{
 		"a binary is missing":  {"p = ['good', 'x']\n[models.x]\ntool = 'x'\n[tools.x]\ncommand = '/nowhere/x'\n", "lb p --", `model "x": tool "x": `},
 		"an invalid directory": {"p = ['good', 'x']\n[models.x]\ntool = 'sh'\ndir = '/nowhere'\n", "lb p --", `model "x": dir: `},
-		"a missing tool":       {"p = ['good', 'x']\n[models.x]\ntool = 'x'\n", "lb p --", `model "x": there is no tool "x"`},
-		"a missing model":      {"p = ['good', 'x']\n", "lb p --", `there is no model "x"`},
+		"a missing tool":       {"p = ['good', 'x']\n[models.x]\ntool = 'x'\n", "lb p --", `model "x": tool "x" is not defined in [tools]`},
+		"a missing model":      {"p = ['good', 'x']\n", "lb p --", `model "x" is not defined in [models]`},
 		"an empty pool":        {"p = []\n", "lb p --", "the pool has no members"},
-		"a missing pool":       {"p = ['good']\n", "lb q --", `there are ["p"]`},
+		"a missing pool":       {"p = ['good']\n", "lb q --", `configured pools are ["p"]`},
 		"no pool":              {"p = ['good']\n", "lb -- p", "the name of a pool is missing"},
-		"a forgotten --":       {"p = ['good']\n", "lb p x", "what is for the tool comes after a --"},
-		"no -- either":         {"p = ['good']\n", "lb p -x", "what is for the tool comes after a --"},
+		"a forgotten --":       {"p = ['good']\n", "lb p x", "put the tool's arguments after --"},
+		"no -- either":         {"p = ['good']\n", "lb p -x", "put the tool's arguments after --"},
 		"a bad mode":           {"p = ['good']\n", "lb p --failover maybe -- x", `--failover: "maybe" is no failover mode: want off, safe-only or always`},
-		"two modes":            {"p = ['good']\n", "lb p --failover always --no-failover -- x", "--no-failover and --failover always are both given"},
+		"two modes":            {"p = ['good']\n", "lb p --failover always --no-failover -- x", "--no-failover and --failover always are mutually exclusive"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			home(t)
@@ -153,6 +153,24 @@ func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
 			require.NotContains(t, errs, "try 1/")
 		})
 	}
+}
+
+func TestAStartupTimeoutFailsOverAndNamesTheSettingThatDisablesIt(t *testing.T) {
+	home(t)
+	const conf = `p = ["quiet", "next"]
+[tools.echo]
+silent = true
+[models.quiet]
+tool = "sh"
+args = ["-c", "exec sleep 60"]
+[models.next]
+tool = "echo"
+`
+	code, out, errs := fleet(t, conf, "lb", "p", "--", "ran")
+	require.Zero(t, code, errs)
+	require.Equal(t, "ran\n", out)
+	require.Contains(t, errs, "[lb:p] killed quiet after 3s without output; if that is normal, set silent = true in [tools.sh]\n"+
+		"[lb:p] quiet -> failover-safe (reason=startup_timeout)\n")
 }
 
 func TestABinaryThatVanishesBetweenAttemptsEndsTheRun(t *testing.T) {
@@ -213,5 +231,5 @@ func TestCheckTellsAllFaultsAtOnce(t *testing.T) {
 	require.Equal(t, 3, strings.Count(errs, "fleet: pool "), errs)
 	code, _, errs = fleet(t, "", "pools", "--config", "/nowhere/fleet.toml")
 	require.Equal(t, exitFailed, code)
-	require.Equal(t, "fleet: open /nowhere/fleet.toml: no such file or directory: write one, as README.md shows, or name another with --config\n", errs)
+	require.Equal(t, "fleet: open /nowhere/fleet.toml: no such file or directory: create it (fleet --help has an example) or use --config FILE\n", errs)
 }

@@ -1,11 +1,11 @@
 //go:build unix
 
-// Command fleet runs a tool with one of several models that can stand in for one another. The next one is tried when
-// the tool failed in a way that is recognised as one that another model may not have, and not otherwise.
+// Command fleet runs a command-line tool against a pool of interchangeable models (servers, accounts
+// or API keys), with round-robin selection and failover.
 //
-//	fleet lb POOL -- ARGS...   run the pool's tool, with the model after the one that succeeded last
-//	fleet pools                show the pools, and whose turn it is
-//	fleet check                say what is wrong with the configuration
+//	fleet lb POOL -- ARGS...   run the tool of the pool's next model
+//	fleet pools                list the pools, each starting with its next model
+//	fleet check                validate the configuration
 //
 // Exit codes: 0 the tool succeeded; 130 the user interrupted it; 1 anything else.
 package main
@@ -32,10 +32,21 @@ const (
 
 func main() { os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr)) }
 
-const rootHelp = `fleet runs a tool with one of several models that can stand in for one another. The next one is tried when the tool
-failed in a way that is recognised as one that another model may not have, and not otherwise.
+const rootHelp = `fleet runs a command-line tool against a pool of interchangeable models (servers,
+accounts or API keys), with round-robin selection and failover.
 
-Models, the tools that talk to them and pools of models are in a configuration file: see README.md.`
+Define pools and models in a TOML configuration file:
+
+  [pools]
+  web = ["a", "b"]
+
+  [models]
+  a = { tool = "curl", args = ["http://127.0.0.1:8001/"] }
+  b = { tool = "curl", args = ["http://127.0.0.1:8002/"] }
+
+Tools other than curl also need a [tools.NAME] table; see fleet/README.md.
+
+Exit codes: 0 success, 130 interrupted, 1 any other failure.`
 
 // run executes one command line and returns its exit code.
 func run(args []string, in, out, errs *os.File) int {
@@ -52,7 +63,7 @@ func run(args []string, in, out, errs *os.File) int {
 	load := func() (*config.Config, error) {
 		conf, err := config.Load(file)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%w: write one, as README.md shows, or name another with --config", err)
+			err = fmt.Errorf("%w: create it (fleet --help has an example) or use --config FILE", err)
 		}
 		return conf, err
 	}
@@ -70,8 +81,8 @@ func run(args []string, in, out, errs *os.File) int {
 
 func checkCommand(load func() (*config.Config, error)) *cobra.Command {
 	return &cobra.Command{
-		Use: "check", Short: "Say what is wrong with the configuration", Args: cobra.NoArgs,
-		Long: "Say what is wrong with the configuration, or that each model of each pool can be started. Nothing is started.",
+		Use: "check", Short: "Validate the configuration", Args: cobra.NoArgs,
+		Long: "Validate the configuration and check that each model's command and directory exist.\nNo tool is started.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			conf, err := load()
 			if err != nil {
@@ -88,7 +99,7 @@ func checkCommand(load func() (*config.Config, error)) *cobra.Command {
 
 func poolsCommand(load func() (*config.Config, error)) *cobra.Command {
 	return &cobra.Command{
-		Use: "pools", Short: "Show the pools, each with its models from the next one on", Args: cobra.NoArgs,
+		Use: "pools", Short: "List the pools, each starting with its next model", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			conf, err := load()
 			if err != nil {

@@ -12,7 +12,7 @@ import (
 const mostKept = 64 << 20
 
 // ErrInputGone says that a program cannot have standard input from its beginning any more.
-var ErrInputGone = errors.New("standard input was longer than can be kept for another attempt (64 MiB): give it as a file")
+var ErrInputGone = errors.New("cannot replay more than 64 MiB of piped input: redirect standard input from a file")
 
 // input reads standard input for one program after the other, since a read that has begun cannot be taken back when
 // its program has ended. Each gets all of it from the beginning, or, when nothing is kept, what no other has had.

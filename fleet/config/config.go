@@ -56,7 +56,7 @@ func Load(file string) (*Config, error) {
 		var faults []error
 		for _, e := range unknown.Errors {
 			line, _ := e.Position()
-			faults = append(faults, fmt.Errorf("%s:%d: %s is not known here", file, line, strings.Join(e.Key(), ".")))
+			faults = append(faults, fmt.Errorf("%s:%d: unknown key %s", file, line, strings.Join(e.Key(), ".")))
 		}
 		return nil, errors.Join(faults...)
 	case errors.As(err, &wrong):
@@ -104,7 +104,7 @@ var ErrNoPool = errors.New("no such pool")
 func (c *Config) Pool(name string) ([]*Model, error) {
 	members, ok := c.Pools[name]
 	if !ok {
-		return nil, fmt.Errorf("pool %q: %w: there are %q", name, ErrNoPool, c.Names())
+		return nil, fmt.Errorf("pool %q: %w: configured pools are %q", name, ErrNoPool, c.Names())
 	}
 	var models []*Model
 	var faults []error
@@ -112,9 +112,9 @@ func (c *Config) Pool(name string) ([]*Model, error) {
 		m := c.Models[member]
 		switch {
 		case slices.Contains(members[:i], member):
-			faults = append(faults, fmt.Errorf("model %q is in it twice", member))
+			faults = append(faults, fmt.Errorf("model %q is listed twice", member))
 		case m == nil:
-			faults = append(faults, fmt.Errorf("there is no model %q", member))
+			faults = append(faults, fmt.Errorf("model %q is not defined in [models]", member))
 		default:
 			if err := m.Ready(); err != nil {
 				faults = append(faults, err)
@@ -137,7 +137,7 @@ func (c *Config) Names() []string { return slices.Sorted(maps.Keys(c.Pools)) }
 // Ready says what is missing to run m: its tool, the tool's program, its directory.
 func (m *Model) Ready() error {
 	if m.Runs == nil {
-		return fmt.Errorf("model %q: there is no tool %q", m.Name, m.Tool)
+		return fmt.Errorf("model %q: tool %q is not defined in [tools]", m.Name, m.Tool)
 	}
 	if m.Dir != "" {
 		if info, err := os.Stat(m.Dir); err != nil {

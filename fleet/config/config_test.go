@@ -29,10 +29,10 @@ func TestWhatCannotBeUnderstoodIsToldWithItsPlace(t *testing.T) {
 	for text, want := range map[string][]string{
 		"[models.a\n":                         {":1:"},
 		"[models.a]\ntool = 3\n":              {":2:"},
-		"[models.a]\ntool = 'x'\nmodel = 1\n": {":3: models.a.model is not known here"},
-		"[pool]\nx = []\n[modles.a]\n":        {":1: pool is not known here", ":3: modles.a is not known here"},
-		"[tools.x]\nfailures = [{ exit = 1, reason = 'bad luck' }]\n":                        {"tool x: failure 1: ", `"bad luck" is no reason: want one of`, "rate_limited"},
-		"[tools.x]\nfailures = [{ reason = 'rate_limited' }]\n":                              {"it fits every failure: want exit, stderr or both"},
+		"[models.a]\ntool = 'x'\nmodel = 1\n": {":3: unknown key models.a.model"},
+		"[pool]\nx = []\n[modles.a]\n":        {":1: unknown key pool", ":3: unknown key modles.a"},
+		"[tools.x]\nfailures = [{ exit = 1, reason = 'bad luck' }]\n":                        {"tool x: failure rule 1: ", `"bad luck" is no reason: want one of`, "rate_limited"},
+		"[tools.x]\nfailures = [{ reason = 'rate_limited' }]\n":                              {"no condition: set exit, stderr or both"},
 		"[tools.x]\nfailures = [{ exit = 0, reason = 'rate_limited' }]\n":                    {"exit is 0: want 1 to 255"},
 		"[tools.x]\nfailures = [{ stderr = '(', reason = 'startup_timeout' }]\n":             {"missing closing )", `"startup_timeout" is no reason`},
 		"[tools.curl]\nfailures = [{ exit = 1 }]\n[tools.y]\nfailures = [{ exit = 256 }]\n ": {"tool curl", "tool y", "exit is 256"},
@@ -94,7 +94,7 @@ command = "DIR/tool"
 	_, err = c.Pool("bad")
 	all := c.Check()
 	for _, part := range []string{
-		`pool "bad": model "a" is in it twice`, `pool "bad": there is no model "none"`, `pool "bad": model "lost": there is no tool "nowhere"`,
+		`pool "bad": model "a" is listed twice`, `pool "bad": model "none" is not defined in [models]`, `pool "bad": model "lost": tool "nowhere" is not defined in [tools]`,
 		`pool "bad": model "homeless": dir: `, `pool "bad": model "broken": tool "missing": `,
 	} {
 		require.ErrorContains(t, err, part)

@@ -37,12 +37,12 @@ func (t *Tool) compile() error {
 		r.reason, err = policy.ParseReason(r.Reason)
 		r.pattern, bad = regexp.Compile(r.Stderr)
 		if r.Exit == nil && r.Stderr == "" {
-			bad = errors.New("it fits every failure: want exit, stderr or both")
+			bad = errors.New("no condition: set exit, stderr or both")
 		} else if r.Exit != nil && (*r.Exit < 1 || *r.Exit > 255) {
 			bad = errors.Join(bad, fmt.Errorf("exit is %d: want 1 to 255", *r.Exit))
 		}
 		if err = errors.Join(err, bad); err != nil {
-			faults = append(faults, fmt.Errorf("failure %d: %w", i+1, err))
+			faults = append(faults, fmt.Errorf("failure rule %d: %w", i+1, err))
 		}
 	}
 	return errors.Join(faults...)
