@@ -22,11 +22,11 @@ func ExampleClient() {
 	id, err := c.Put(context.Background(), job)
 	switch {
 	case err == nil && job.Buried:
-		fmt.Println("stored, but somebody must kick it:", id)
+		fmt.Println("stored, but buried until it is kicked:", id)
 	case err == nil:
 		fmt.Println("stored:", id)
 	case errors.Is(err, fdengine.ErrNotSent):
-		fmt.Println("not stored, for certain:", err)
+		fmt.Println("not stored; safe to retry:", err)
 	case errors.Is(err, fdengine.ErrMaybeExecuted):
 		fmt.Println("may have been stored:", err)
 	default:
@@ -53,17 +53,17 @@ func ExampleConsumer() {
 		}
 		work(job.Body)
 		if err := job.Delete(ctx); errors.Is(err, beanstalkd.ErrReservationLost) {
-			fmt.Println("somebody else may do it again:", job.ID)
+			fmt.Println("the job may be delivered again:", job.ID)
 		}
 	}
 }
 
-// Several servers with the same workers: a job goes to the next one where one drains, has no memory or cannot be reached.
+// A put fails over to the next server if one is draining, out of memory or unreachable.
 func ExampleRecognise() {
 	var clients []*beanstalkd.Client
 	for _, addr := range []string{"10.0.0.1:11300", "10.0.0.2:11300"} {
 		o := beanstalkd.Options{Addr: addr}
-		o.Engine.MaxOutage = time.Second // then the next one is asked
+		o.Engine.MaxOutage = time.Second // before failing over
 		c, err := beanstalkd.New(o)
 		if err != nil {
 			fmt.Println(err)
@@ -83,7 +83,7 @@ func ExampleRecognise() {
 		fmt.Println("not stored, or in doubt:", err)
 		return
 	}
-	stats, err := at.StatsJob(context.Background(), job.ID) // an id is one of its server
+	stats, err := at.StatsJob(context.Background(), job.ID) // ids are per server
 	fmt.Println(stats, err)
 }
 

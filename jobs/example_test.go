@@ -10,10 +10,9 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
-	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A job is submitted, and a worker runs it. In a program the addresses are those of all nodes, and Run ends with the program.
+// A worker runs one job on an embedded node. With a cluster, list all nodes in Addrs.
 func ExampleWorker() {
 	dir, err := os.MkdirTemp("", "jobs")
 	if err != nil {
@@ -32,12 +31,12 @@ func ExampleWorker() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Submit(context.Background(), wire.Job{ID: "invoice-17", Queue: "mail", Payload: []byte("hello")}); err != nil {
+	if _, err := c.Submit(context.Background(), jobs.Job{ID: "invoice-17", Queue: "mail", Payload: []byte("hello")}); err != nil {
 		log.Fatal(err)
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	err = jobs.Worker{Options: o, Queue: "mail", Handle: func(_ context.Context, j *wire.Record) ([]byte, error) {
+	err = jobs.Worker{Options: o, Queue: "mail", Handle: func(_ context.Context, j *jobs.Record) ([]byte, error) {
 		fmt.Printf("%s: %s\n", j.ID, j.Payload)
 		cancel()
 		return nil, nil
