@@ -25,9 +25,9 @@ func ExampleClient() {
 		fmt.Println("stored, but buried until it is kicked:", id)
 	case err == nil:
 		fmt.Println("stored:", id)
-	case errors.Is(err, fdengine.ErrNotSent):
-		fmt.Println("not stored; safe to retry:", err)
-	case errors.Is(err, fdengine.ErrMaybeExecuted):
+	case fdengine.FateOf(err) == fdengine.NotSent:
+		fmt.Println("not stored:", err)
+	case fdengine.FateOf(err) == fdengine.MaybeExecuted:
 		fmt.Println("may have been stored:", err)
 	default:
 		fmt.Println("refused:", err)

@@ -2,7 +2,6 @@ package redis_test
 
 import (
 	"context"
-	"errors"
 	"log"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -22,7 +21,7 @@ func Example_streamProducer() {
 	switch {
 	case err == nil:
 		log.Println("added:", id)
-	case errors.Is(err, fdengine.ErrMaybeExecuted):
+	case fdengine.FateOf(err) == fdengine.MaybeExecuted:
 		log.Println("outcome unknown; a retry may add a duplicate:", err)
 	default:
 		log.Println("not added:", err)
