@@ -15,15 +15,15 @@ func handleJobs(ctx context.Context, c *redis.Client) error {
 	if err != nil {
 		return err
 	}
-	defer jobs.Close() // others get what was read ahead
+	defer jobs.Close() // releases prefetched jobs
 	for {
 		job, err := jobs.Reserve(ctx)
 		if err != nil {
 			return err
 		}
 		fmt.Println("working on", job.Fields["payload"])
-		if err := job.Delete(context.Background()); err != nil { // also when ctx has ended meanwhile
-			log.Println("done, but it may be handed out again:", job.ID, err)
+		if err := job.Delete(context.Background()); err != nil { // even if ctx is canceled
+			log.Println("done, but it may be redelivered:", job.ID, err)
 		}
 	}
 }
