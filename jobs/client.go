@@ -1,13 +1,3 @@
-// Package jobs talks to a job controller: one node, or several of which one is the primary. It is a binding on the
-// engine of package fdengine: one connection that all callers share, which follows the primary. When that dies, what
-// was under way is sent again to the next one, and callers see nothing but a pause. Package wire says what requests
-// and refusals mean; a refusal is an error that matches one of the Err values:
-//
-//	errors.Is(err, jobs.ErrConflict)
-//
-// A command that ends because there was no primary for too long matches cluster.ErrClusterNotReady.
-//
-// Worker runs a function for each job of a queue.
 package jobs
 
 import (
@@ -23,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Client is a connection to the primary. Its methods may be called from any goroutine. It dials when there is work.
+// Client is a pipelined connection to the leader of a jobd cluster. It connects on demand, follows
+// failovers, and is safe for concurrent use.
 type Client struct {
 	o       Options
 	masters *cluster.Masters
@@ -32,7 +23,7 @@ type Client struct {
 	done    chan struct{}
 }
 
-// New makes a Client. An error means that o is not valid: nothing is dialed yet.
+// New returns a Client without waiting for a connection. It fails only if o is invalid.
 func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -83,16 +74,19 @@ func (c *Client) ok(ctx context.Context, q wire.Request) error {
 	return err
 }
 
-// Submit makes a job, once, however often it has to be sent. An empty ID is made up, which is good for this call
-// alone: who may submit a job again later gives it one. Besides what fdengine.FateOf tells, errors are [ErrConflict],
-// [ErrExpired] and [ErrFull].
+// Submit creates a job. If one with the same ID, queue and payload exists, Submit succeeds, leaves
+// it unchanged and sets [Submission.Known]. An empty ID is replaced by a random one, which
+// deduplicates only the retries within this call.
+//
+// Refusals include [ErrConflict], [ErrExpired] and [ErrFull]. After other errors, [fdengine.FateOf]
+// reports whether the job may have been created.
 func (c *Client) Submit(ctx context.Context, j Job) (*Submission, error) {
 	s := c.submission(j)
 	return s, c.engine.Do(ctx, s)
 }
 
-// SubmitAll submits jobs as they come, 4,096 at a time, and yields each with its outcome, in their order.
-// The deadline of ctx bounds them; to end it otherwise does not take back what is under way.
+// SubmitAll submits jobs with up to 4,096 in flight, and yields each result in input order. The
+// deadline of ctx applies to every job; canceling ctx does not withdraw those in flight.
 func (c *Client) SubmitAll(ctx context.Context, jobs iter.Seq[Job]) iter.Seq2[*Submission, error] {
 	return fdengine.SubmitAll(ctx, c.engine, func(yield func(*Submission) bool) {
 		for j := range jobs {
@@ -110,7 +104,7 @@ func (c *Client) submission(j Job) *Submission {
 	return &Submission{Job: j, failFast: c.o.FailFast}
 }
 
-// Get returns a job, or nil when there is none of that id (any more).
+// Get returns a job. It returns nil and no error if the id is unknown or its retention has passed.
 func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 	return do(ctx, c, wire.Get{ID: id}, wire.ReadJob)
 }
@@ -158,11 +152,12 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return do(ctx, c, wire.GetStats{}, wire.ReadStats)
 }
 
-// Engine is what the client runs on, for who submits many Submissions with a fdengine.Completion.
+// Engine returns the underlying engine, for example to send a [Submission] asynchronously with a
+// [fdengine.Completion] callback.
 func (c *Client) Engine() *fdengine.Engine { return c.engine }
 
-// Close fails what is under way and returns when everything has ended. For who wants the answers first there is
-// Engine().Shutdown.
+// Close fails the requests in flight and waits for the client's goroutines to exit. To wait for the
+// replies first, call [fdengine.Engine.Shutdown] on [Client.Engine].
 func (c *Client) Close() error {
 	err := c.engine.Close()
 	<-c.done

@@ -49,16 +49,16 @@ func asUnsupported(q wire.Request, err error) error {
 	return wire.Refuse(wire.Unsupported, "this request needs cluster version %d: upgrade every jobd node", wire.MinVersion(q))
 }
 
-// Submission is the command that makes a job, for who has many of them: see Client.Engine.
+// Submission is a submitted job and its result. It is also a command for [Client.Engine].
 type Submission struct {
 	wire.Job
 	// Since is the time of the first attempt; zero = now. Persist it if you retry after a restart: the answer is then
 	// wire.Expired instead of a second job if the id may have been forgotten.
 	Since time.Time
 
-	Index uint64 // its place in the order of all jobs
+	Index uint64 // the job's sequence number, in submission order
 	Known bool   // the id existed when the last send arrived
-	Sends int    // of which the last one was answered
+	Sends int    // number of times the request was sent
 	// Existed reports that the job certainly existed before this call. Known without Existed means that an earlier
 	// send of this call, whose reply was lost, may have created it.
 	Existed bool

@@ -14,29 +14,29 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// DefaultPort is that of an address without one.
+// DefaultPort is used for an address without a port.
 const DefaultPort = 9991
 
 // Options configure a Client. Addrs is required.
 type Options struct {
 	Addrs  []string    // host:port of all nodes
-	Secret string      `json:"-"` // that of the nodes; empty = none
-	TLS    *tls.Config // nil = without
-	// MaxOutage is how long a command waits while there is no primary; default 30 s, negative = for ever.
+	Secret string      `json:"-"` // the cluster's shared secret; empty = none
+	TLS    *tls.Config // nil = plain TCP
+	// MaxOutage is how long a call waits for a reachable leader; default 30 s, negative = no limit.
 	MaxOutage time.Duration
-	// FailFast ends commands with fdengine.ErrUnavailable as soon as it is known that there is no primary.
+	// FailFast fails calls with [fdengine.ErrUnavailable] during a known outage instead of waiting.
 	FailFast bool
 	// Member joins with each connection, which is kept open for that. nil = nobody.
 	Member *wire.Member
-	// OnEvent gets what Member wants to hear of, and a wire.Gap when some of it may have been lost: after each
-	// further connection, too. It is called by one goroutine at a time and must not block.
+	// OnEvent receives the events that Member subscribes to, and a [wire.Gap] when some may have been
+	// missed, including on each new connection. Calls are serialized and must not block.
 	OnEvent func(wire.Event)
-	Logger  *pool.Logger // hears of outages; nil = silent
+	Logger  *pool.Logger // logs outages; nil = silent
 
 	wait time.Duration // for which the server may hold an answer back
 }
 
-// Validate returns all faults at once.
+// Validate reports every invalid option in one error.
 func (o Options) Validate() error {
 	addrs, faults := cluster.ParseAddrs(o.Addrs, DefaultPort)
 	if len(addrs) == 0 {

@@ -14,13 +14,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
-// Local are the nodes that jobd starts here when it is told nothing else, one or three of them.
+// Local is the URL of the nodes that "jobd DIR" or "jobd --nodes 3 DIR" starts by default.
 const Local = "jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993"
 
-// ParseURL reads what users give as the place of a job controller, and the files it names:
+// ParseURL parses a cluster URL and reads the files that it names:
 //
 //	jobd://host:port,host:port,host:port[?secret-file=FILE]
-//	jobds://...[?secret-file=FILE&tls-ca=FILE]    with TLS; tls-ca signed the nodes' certificates, default the system's
+//	jobds://host:port,host:port,host:port[?secret-file=FILE&tls-ca=FILE]
+//
+// The jobds scheme uses TLS. Nodes are verified against tls-ca, or by default the system roots.
 func ParseURL(text string) (o Options, err error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme != "jobd" && scheme != "jobds" {
@@ -64,7 +66,7 @@ func ReadSecret(file string) (string, error) {
 	return secret, nil
 }
 
-// ReadCA reads the certificates that signed those of the nodes, PEM.
+// ReadCA reads CA certificates from a PEM file.
 func ReadCA(file string) (*x509.CertPool, error) {
 	b, err := textfile.Read(file)
 	if err != nil {

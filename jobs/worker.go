@@ -15,20 +15,21 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Worker runs Handle for each job of its queues. A job runs at least once: when the worker dies, or is cut off for
-// longer than Lease, another one gets the job. Options, Handle, and Queue or Queues are required.
+// Worker runs Handle for each job of its queues. If the worker dies or is disconnected for longer
+// than Lease, its jobs that have tries left run again, so Handle should be idempotent. Options,
+// Handle, and Queue or Queues are required.
 type Worker struct {
-	Options Options // Member, MaxOutage and FailFast are the worker's
+	Options Options // Member, MaxOutage and FailFast are ignored
 	Queue   string
 	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
 	// job. After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
 	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost or the run times out.
 	Handle func(ctx context.Context, j *Record) (output []byte, err error)
 
-	Name     string        // by which it is listed; default host name and process id
-	Info     string        // for people
-	Parallel int           // jobs at a time; default 1
-	Lease    time.Duration // after which another worker gets the job of one that has died; default 30 s
+	Name     string        // shown in Stats; default host name and process id
+	Info     string        // free-form description, shown in Stats
+	Parallel int           // maximum concurrent jobs; default 1
+	Lease    time.Duration // lease duration, renewed while Handle runs; default 30 s
 
 	// Queues are served in turn, together with Queue. Priorities apply within a queue.
 	Queues []string

@@ -1,10 +1,9 @@
-// Package state keeps a file that says which lines of an input have been dealt with, so that a run which was ended
-// at any moment, also by a kill -9 or a power cut, can be gone on with. It knows line numbers, ranges and fsync; it
-// does not know what a job is, where jobs go, or what is to be done with a line in doubt.
+// Package state implements the journal behind jobsub --resume. It tracks input line numbers and
+// knows nothing of jobs or targets. Applications do not need it.
 //
-// The file is a journal: lines of text that are appended and synced. Before a line of the input may be sent, the
-// journal says that it may be; afterwards it says what became of it. So whatever the moment, a line is known to be
-// taken, known not to be, never sent, or in doubt.
+// The journal is an append-only text file. An intent record is synced before a line is sent, and
+// the outcome is appended afterwards. After a crash or power loss, every line is therefore
+// acknowledged, known to have failed, never sent, or in doubt.
 package state
 
 import (

@@ -1,7 +1,7 @@
-// Package submit reads jobs from a file, paces them, hands each to a Target and keeps the account of what
-// became of them. It knows input formats and arithmetic; it does not know which server the jobs go to, how
-// they are encoded, or whether they may be sent again: that is the Target's. Memory is bounded by the window
-// and the longest line, whatever the size of the input (Ledger is the stated exception).
+// Package submit implements jobsub's pipeline: it parses the input, limits the rate, passes each
+// job to a [Target] and counts the outcomes. Encoding and retries are up to the Target. Memory is
+// bounded by the window and the longest record, unless a [Ledger] is used. Applications use package
+// jobs instead.
 package submit
 
 import (

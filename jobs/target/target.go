@@ -1,7 +1,7 @@
-// Package target is the places that jobs can be sent to, and read back from: a job controller, or one that is started
-// inside this process, a stream or a list of a Redis server, a tube of a beanstalkd, and several of those at once. It knows how a
-// job is spelled there and what an answer to it means; when a command goes out, and whether again, is the library's
-// affair, which the package tells only the class of its commands.
+// Package target implements jobsub's destinations: a jobd cluster, an embedded jobd, a Redis stream
+// or list, a beanstalkd tube, or several of these. It encodes jobs, interprets replies and reads
+// jobs back for verification. It marks which commands are idempotent and leaves retries to the
+// engine. Applications use package jobs instead.
 package target
 
 import (

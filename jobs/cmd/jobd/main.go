@@ -1,10 +1,11 @@
-// Command jobd is a job server that survives its primary: one node, or one of several that agree.
+// Command jobd is a job queue server replicated with Raft. Its subcommands run workers, a cron
+// scheduler and an HTTP API, and administer the cluster; see jobd -h.
 //
 //	jobd DIR                                              one node, at 127.0.0.1:9991
-//	jobd --nodes 3 DIR                                    three processes here, to try a failover
-//	jobd --id 1 --peers h1:9991,h2:9991,h3:9991 ... DIR   a node of a cluster over three machines
+//	jobd --nodes 3 DIR                                    a local test cluster
+//	jobd --id 1 --peers h1:9991,h2:9991,h3:9991 ... DIR   one node of a three-machine cluster
 //
-// Exit codes: 0 ended by SIGINT or SIGTERM; 1 anything else.
+// The exit code is 0 on success, including a clean shutdown on SIGINT or SIGTERM, and 1 otherwise.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Command jobsub submits jobs from a file or from standard input to a job controller (jobd), to Redis streams and lists
-// and to beanstalkd tubes, at full speed or at a given rate, and ends with an account of every one of them: answered,
-// not sent, or maybe taken.
+// Command jobsub submits jobs in bulk from a file or standard input to jobd, Redis streams and
+// lists, or beanstalkd tubes, and reports how many were acknowledged, refused, not sent or maybe
+// submitted.
 //
 //	jobsub submit --to jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993 jobs.ndjson
 //	jobsub submit --to 'redis://127.0.0.1:6379/0?stream=jobs' jobs.ndjson
@@ -8,8 +8,8 @@
 //	jobsub demo
 //	jobsub bench 'redis://127.0.0.1:6379/0?stream=bench'
 //
-// Exit codes: 0 every accepted job was taken by the server (and, with --verify, found there once); 1 anything
-// else; 130 interrupted by SIGINT or SIGTERM.
+// The exit code is 0 if every job was acknowledged, no record was corrupt, and --verify and --wait
+// found no problem; 130 after SIGINT or SIGTERM; and 1 otherwise.
 package main
 
 import (
