@@ -48,7 +48,7 @@ func refused(err error) error {
 	case r.Word.NotHere():
 		return fmt.Errorf("%w: %w", cluster.ErrClusterNotReady, err)
 	case r.Word == wire.NoAuth:
-		return pool.Permanent(fmt.Errorf("the secret is wrong: %w", err))
+		return pool.Permanent(fmt.Errorf("the secret is wrong or missing (set ?secret-file=FILE in the URL): %w", err))
 	case r.Word == wire.Invalid:
 		return pool.Permanent(err)
 	}

@@ -26,7 +26,7 @@ type Options struct {
 	MaxOutage time.Duration
 	// FailFast fails calls with [fdengine.ErrUnavailable] during a known outage instead of waiting.
 	FailFast bool
-	// Member joins with each connection, which is kept open for that. nil = nobody.
+	// Member, if set, lists this client in [Stats] and keeps it connected. See [NewMember].
 	Member *wire.Member
 	// OnEvent receives the events that Member subscribes to, and a [wire.Gap] when some may have been
 	// missed, including on each new connection. Calls are serialized and must not block.
@@ -40,7 +40,7 @@ type Options struct {
 func (o Options) Validate() error {
 	addrs, faults := cluster.ParseAddrs(o.Addrs, DefaultPort)
 	if len(addrs) == 0 {
-		faults = append(faults, errors.New("there is no address of a node"))
+		faults = append(faults, errors.New("no address given: want the host:port of each node"))
 	}
 	if m := o.Member; m != nil && (m.Name == "" || len(m.Name) > wire.MaxID || len(m.Info) > wire.MaxInfo) {
 		faults = append(faults, fmt.Errorf("Member has a name of %d bytes and an info of %d: want 1 to %d and at most %d",

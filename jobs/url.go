@@ -43,9 +43,9 @@ func ParseURL(text string) (o Options, err error) {
 		case name == "tls-ca" && o.TLS != nil:
 			o.TLS.RootCAs, err = ReadCA(file)
 		case name == "tls-ca":
-			err = errors.New("tls-ca is for jobds://, which is with TLS")
+			err = errors.New("tls-ca is for jobds:// URLs only")
 		default:
-			err = fmt.Errorf("unknown parameter %.32q; known are secret-file, tls-ca", name)
+			err = fmt.Errorf("unknown parameter %.32q; want secret-file or tls-ca", name)
 		}
 		errs = append(errs, err)
 	}
@@ -74,7 +74,7 @@ func ReadCA(file string) (*x509.CertPool, error) {
 	}
 	p := x509.NewCertPool()
 	if !p.AppendCertsFromPEM(b) {
-		return nil, fmt.Errorf("%s has no certificate", file)
+		return nil, fmt.Errorf("%s has no certificate in PEM format", file)
 	}
 	return p, nil
 }

@@ -115,7 +115,7 @@ func ready(ctx context.Context, c *jobs.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if _, err := c.Get(ctx, "readyz"); err != nil {
-		return errors.New("no primary is reachable")
+		return errors.New("no leader is reachable")
 	}
 	return nil
 }

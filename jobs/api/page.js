@@ -114,7 +114,7 @@ function showStats(s) {
   for (const q of s.queues) if (!offered.has(q.url_name)) $("filter-queue").add(new Option(visible(q.name), q.url_name))
   $("keep-done").defaultValue = s.retention.done_ms / HOUR // leaves an edited field alone
   $("keep-failed").defaultValue = s.retention.failed_ms / HOUR
-  report("state", `the primary is ${s.primary}, of ${s.nodes.length} node${s.nodes.length > 1 ? "s" : ""}`)
+  report("state", `the leader is ${s.primary}, of ${s.nodes.length} node${s.nodes.length > 1 ? "s" : ""}`)
   before = { queues: new Map(s.queues.map(q => [q.url_name, q])), at: now }
 }
 

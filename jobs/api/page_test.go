@@ -59,7 +59,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	}
 
 	text := browse(t, c, reader)
-	for _, want := range []string{"mail", "<b>no</b> such address", "the primary is " + addrOf(t, c), "b/c"} {
+	for _, want := range []string{"mail", "<b>no</b> such address", "the leader is " + addrOf(t, c), "b/c"} {
 		require.Contains(t, text, want)
 	}
 	for id, want := range map[string]wire.State{"a": wire.Waiting, "b/c": wire.Canceled, "..": wire.Canceled, "\xff\u202e": wire.Canceled} {

@@ -83,7 +83,7 @@ func (n *Node) bootstrap() (why string, err error) {
 		return "a new cluster needs an answer from every peer: " + silent.Error(), nil
 	}
 	if founder := n.founder(answers); founder != n.o.Addr {
-		return founder + " has to found the cluster", nil
+		return founder + " has to bootstrap the cluster", nil
 	}
 	return "the first election", n.found()
 }

@@ -160,7 +160,7 @@ func TestAnotherFileIsRefusedAndLeftAlone(t *testing.T) {
 	require.ErrorContains(t, err, "damaged in line 1")
 	require.NoError(t, os.WriteFile(path, []byte("a job\n"), 0o600))
 	_, err = Open(path)
-	require.ErrorContains(t, err, "is no state file")
+	require.ErrorContains(t, err, "is not a jobsub state file")
 }
 
 func TestAllThatDiffersFromTheEarlierRunIsToldAtOnce(t *testing.T) {

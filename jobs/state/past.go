@@ -80,7 +80,7 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 	text := strings.TrimPrefix(string(b), "\ufeff")
 	whole = int64(len(b) - len(text))
 	if n := min(len(text), len(magic)); text[:n] != magic[:n] {
-		return nil, 0, fmt.Errorf("%s is no state file of jobsub", path)
+		return nil, 0, fmt.Errorf("%s is not a jobsub state file", path)
 	}
 	for number := 1; ; number++ {
 		line, rest, ok := strings.Cut(text, "\n")

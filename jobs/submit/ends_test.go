@@ -124,7 +124,7 @@ func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
 		a, err := r.Run(ctx, in, impatient{f})
 		require.ErrorIs(t, err, submit.ErrInterrupted)
 		require.ErrorIs(t, err, submit.ErrUnanswered)
-		require.ErrorContains(t, err, "without an answer when the run was ended: 3 jobs, 3s after the interruption")
+		require.ErrorContains(t, err, "no reply before the run was stopped: 3 jobs, 3s after the interruption")
 		require.NotContains(t, err.Error(), "context canceled")
 		require.Equal(t, []int64{5, 2, 3}, []int64{a.Accepted, a.Answered, a.Maybe})
 	})

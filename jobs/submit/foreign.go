@@ -19,7 +19,7 @@ var packed = []struct{ head, is string }{
 	{"\x1f\x8b", "gzip data"},
 	{"\x28\xb5\x2f\xfd", "zstd data"},
 	{"\xfd7zXZ\x00", "xz data"},
-	{"PK\x03\x04", "a zip archive, or a workbook of a spreadsheet"},
+	{"PK\x03\x04", "a zip archive, or a spreadsheet workbook"},
 }
 
 // arrayStart is how an array of objects begins. A line of a log may begin with [ as well.
@@ -30,20 +30,20 @@ var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // never written
 func foreign(line []byte, whole bool, f Format) error {
 	for _, p := range packed {
 		if bytes.HasPrefix(line, []byte(p.head)) {
-			return fmt.Errorf("%w: it is %s; want it unpacked, as text", ErrNoJobs, p.is)
+			return fmt.Errorf("%w: it is %s; unpack or export it to a text file first", ErrNoJobs, p.is)
 		}
 	}
 	if utf16(line) {
-		return fmt.Errorf("%w: it is UTF-16, as some Windows programs save text; want UTF-8 (iconv -f UTF-16 -t UTF-8 makes it)", ErrNoJobs)
+		return fmt.Errorf("%w: it is UTF-16, as some Windows programs save text; want UTF-8 (convert with iconv -f UTF-16 -t UTF-8)", ErrNoJobs)
 	}
 	text := trim(line)
 	switch {
 	case f != FormatNDJSON:
 		return nil
 	case arrayStart.Match(text):
-		return fmt.Errorf("%w: it is a JSON array; want one object per line (jq -c '.[]' makes them), or --format json", ErrNoJobs)
+		return fmt.Errorf("%w: it is a JSON array; want one object per line (convert with jq -c '.[]'), or --format json", ErrNoJobs)
 	case !bytes.HasPrefix(text, []byte("{")):
-		return fmt.Errorf("%w: its first line is no JSON object but %.40q; want NDJSON, or --format lines, which makes "+
+		return fmt.Errorf("%w: its first line is not a JSON object: %.40q; want NDJSON, or --format lines, which makes "+
 			"each line the payload of a job, or --format csv for a table", ErrNoJobs, text)
 	case !whole:
 		return nil
@@ -51,12 +51,12 @@ func foreign(line []byte, whole bool, f Format) error {
 	var fields map[string]json.RawMessage
 	err := json.NewDecoder(bytes.NewReader(text)).Decode(&fields)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: its first JSON object goes on behind the line; want each whole on one line (jq -c . makes that), or --format json",
+		return fmt.Errorf("%w: its first JSON object spans several lines; want one object per line (convert with jq -c .), or --format json",
 			ErrNoJobs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if fields["payload"] == nil && arrayStart.Match(fields[name]) {
-			return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (jq -c '.[%q][]' makes them), or --raw to submit whole objects",
+			return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (convert with jq -c '.[%q][]'), or --raw to submit whole objects",
 				ErrNoJobs, name, name)
 		}
 	}

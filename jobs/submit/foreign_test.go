@@ -35,20 +35,20 @@ func gzipped(t *testing.T, text string) string {
 func TestAnInputThatIsNoNDJSONIsRefusedWithWhatItIsBeforeAnyPieceIsSubmitted(t *testing.T) {
 	jobs := "{\"id\":\"a\",\"payload\":1}\n{\"id\":\"b\",\"payload\":2}\n"
 	for in, want := range map[string]string{
-		"[{\"payload\":1},{\"payload\":2}]\n":                                "JSON array; want one object per line (jq -c '.[]'",
+		"[{\"payload\":1},{\"payload\":2}]\n":                                "JSON array; want one object per line (convert with jq -c '.[]'",
 		"\n[\n{\"payload\":1},\n{\"payload\":2}\n]\n":                        "JSON array",
 		"[" + strings.Repeat("{\"payload\":1},\n", 3) + "]":                  "JSON array",
 		"[{\"payload\":\"" + strings.Repeat("x", 2000) + "\"}]":              "JSON array", // longer than a line may be
-		"{\n  \"id\": \"a\",\n  \"payload\": 1\n}\n{\n  \"payload\": 2\n}\n": "goes on behind the line; want each whole on one line (jq -c .",
-		"{\"jobs\":[\n{\"payload\":1},\n{\"payload\":2}\n]}\n":               "goes on behind the line",
-		"{\"n\":2,\"jobs\":[{\"payload\":1},{\"payload\":2}]}\n":             `the list "jobs" inside; want one object per line (jq -c '.["jobs"][]'`,
-		"id,queue,payload\na,q,1\n":                                          `no JSON object but "id,queue,payload"; want NDJSON, or --format lines`,
-		"# jobs of today\n" + jobs:                                           "no JSON object",
+		"{\n  \"id\": \"a\",\n  \"payload\": 1\n}\n{\n  \"payload\": 2\n}\n": "spans several lines; want one object per line (convert with jq -c .",
+		"{\"jobs\":[\n{\"payload\":1},\n{\"payload\":2}\n]}\n":               "spans several lines",
+		"{\"n\":2,\"jobs\":[{\"payload\":1},{\"payload\":2}]}\n":             `the list "jobs" inside; want one object per line (convert with jq -c '.["jobs"][]'`,
+		"id,queue,payload\na,q,1\n":                                          `not a JSON object: "id,queue,payload"; want NDJSON, or --format lines`,
+		"# jobs of today\n" + jobs:                                           "not a JSON object",
 		"\xff\xfe" + inUTF16(binary.LittleEndian, jobs):                      "UTF-16",
 		"\xfe\xff" + inUTF16(binary.BigEndian, jobs):                         "UTF-16",
 		inUTF16(binary.LittleEndian, jobs):                                   "UTF-16",
 		inUTF16(binary.BigEndian, jobs):                                      "UTF-16",
-		gzipped(t, jobs):                                                     "gzip data; want it unpacked",
+		gzipped(t, jobs):                                                     "gzip data; unpack or export it",
 		"PK\x03\x04\x14\x00\n":                                               "zip archive",
 	} {
 		f := &fake{}

@@ -15,11 +15,11 @@ import (
 var (
 	errNotJSON      = errors.New("not valid JSON")
 	errNoObject     = errors.New("not an object")
-	errIncomplete   = errors.New("the JSON object is not complete: want a whole one on the line")
+	errIncomplete   = errors.New("the JSON object is not complete: want one object per line")
 	errMore         = errors.New("want nothing after the object")
 	errNoPayload    = errors.New(`no field "payload" (--raw submits whole JSON values, --format lines any lines)`)
 	errUnknownField = errors.New("unknown field, want id, queue and payload, or for jobd also priority, due, tries, backoff_ms and timeout_ms (--raw submits the whole object as the payload)")
-	errTwice        = errors.New("is there twice")
+	errTwice        = errors.New("appears twice")
 	errID           = errors.New("want a string or a whole number, without fraction or exponent")
 	errQueue        = errors.New("want a string")
 	errNotUTF8      = errors.New("not valid UTF-8")
@@ -101,7 +101,7 @@ func fieldsOf(text []byte) (o object, err error) {
 		}
 		key, ok := name.(string)
 		if !ok {
-			return o, fmt.Errorf("%w: %v is no name of a field", errNotJSON, name)
+			return o, fmt.Errorf("%w: %v is not a field name", errNotJSON, name)
 		}
 		into := o.field(key)
 		switch {

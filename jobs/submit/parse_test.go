@@ -105,7 +105,7 @@ func TestCorruptLinesAreNamedByNumberCountedAndSkipped(t *testing.T) {
 	}, "\n")
 	want := []heard{{2, "the JSON object is not complete"}, {3, "invalid character"}, {5, "payload"}, {6, "priority"}, {7, "after the object"},
 		{8, "want a string or a whole number"}, {9, "queue"}, {10, "too long"},
-		{13, `"ID"`}, {14, `"Payload"`}, {15, `"id" is there twice`}, {16, `"payload" is there twice`}, {17, `"payload" is there twice`},
+		{13, `"ID"`}, {14, `"Payload"`}, {15, `"id" appears twice`}, {16, `"payload" appears twice`}, {17, `"payload" appears twice`},
 		{18, "2.0"}, {19, "2e0"}, {20, "-0"}, {21, "not valid UTF-8"}, {22, "invalid character"}, {23, "not an object"}}
 
 	var got []heard

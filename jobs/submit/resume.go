@@ -19,7 +19,7 @@ var ErrOtherInput = errors.New("not the input of the earlier run")
 
 // errInDoubt is the outcome of a job that is not sent because an earlier run may have sent it. Its fate is
 // MaybeExecuted, as that of every error which does not know better.
-var errInDoubt = errors.New("an earlier run may have sent it, and ended before the answer")
+var errInDoubt = errors.New("an earlier run may have sent it, and stopped before the reply")
 
 // CheckInput reads as much of in as earlier runs have dealt with and compares it with what they saw. It returns
 // ErrOtherInput, wrapped, when it is something else. Lines behind those may have changed or come to be.
@@ -33,13 +33,13 @@ func (o Options) CheckInput(in io.Reader, past *state.Past) error {
 		switch _, err := l.next(); {
 		case err == nil:
 		case errors.Is(err, io.EOF):
-			return fmt.Errorf("%w: it has %d lines, and %d were dealt with", ErrOtherInput, l.n, past.Sent)
+			return fmt.Errorf("%w: it has %d lines, but %d were already processed", ErrOtherInput, l.n, past.Sent)
 		default:
 			return fmt.Errorf("line %d: %w", l.n+1, err)
 		}
 	}
 	if past.Sent > 0 && l.sum != past.Hash {
-		return fmt.Errorf("%w: its first %d lines have hash %016x, those that were dealt with have %016x",
+		return fmt.Errorf("%w: its first %d lines have hash %016x, but the state file recorded %016x",
 			ErrOtherInput, past.Sent, l.sum, past.Hash)
 	}
 	return nil

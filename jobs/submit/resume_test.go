@@ -282,7 +282,7 @@ func TestAnotherInputIsRefusedAndAGrownOneIsNot(t *testing.T) {
 	_, err := d.run("one\r\ntwo\nthree", &fake{}, submit.Options{})
 	require.NoError(t, err)
 	for in, want := range map[string]string{
-		"one\r\ntwo\n":              "it has 2 lines, and 3 were dealt with",
+		"one\r\ntwo\n":              "it has 2 lines, but 3 were already processed",
 		"":                          "it has 0 lines",
 		"one\r\ntwo\nthree\n":       "",
 		"one\r\ntwo\nthree\nmore":   "",

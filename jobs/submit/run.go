@@ -16,7 +16,7 @@ var (
 	// ErrInterrupted: ctx ended before the input did, or before everything was answered.
 	ErrInterrupted = errors.New("interrupted")
 	// ErrUnanswered: an interrupted run did not wait longer for the answers.
-	ErrUnanswered = errors.New("without an answer when the run was ended")
+	ErrUnanswered = errors.New("no reply before the run was stopped")
 	// ErrCorrupt: a corrupt line ended the run (Options.Strict).
 	ErrCorrupt = errors.New("corrupt line")
 	// ErrHopeless: an outcome ended the run (Options.Hopeless), or jobd refused a job with FULL.

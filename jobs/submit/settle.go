@@ -136,7 +136,7 @@ func (r *Run) shutdown(to Target) error {
 	err = errors.Join(err, r.settleAll(wait))
 	r.desk.stop()
 	if open = r.made - len(r.free); open > 0 {
-		err = errors.Join(err, fmt.Errorf("%d jobs were never settled by the target", open))
+		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))
 	}
 	return err
 }

@@ -21,7 +21,7 @@ var ErrBody error = bodyError{}
 
 type bodyError struct{}
 
-func (bodyError) Error() string    { return "body=job needs NDJSON input: a plain line is no JSON" }
+func (bodyError) Error() string    { return "body=job needs NDJSON input: a plain line is not JSON" }
 func (bodyError) Fate() carry.Fate { return carry.NotSent }
 
 func (b body) append(dst []byte, job submit.Job) ([]byte, error) {

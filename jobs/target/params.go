@@ -41,11 +41,11 @@ func (s *spec) unknown(own string, known ...string) (faults []error) {
 		}
 		s.query.Del(name)
 		if len(name) > 32 || strings.ContainsFunc(name, odd) {
-			name = "(its name does not look like one)" // it may be a piece of a password
+			name = "(not shown: malformed name)" // it may be a piece of a password
 		} else if s.query.Has("password") || s.query.Has("sentinel_password") {
 			name = "(not shown: it may be part of the password)"
 		}
-		faults = append(faults, fmt.Errorf("unknown parameter %s; known are %s", name, strings.Join(append([]string{own}, known...), ", ")))
+		faults = append(faults, fmt.Errorf("unknown parameter %s; known parameters are %s", name, strings.Join(append([]string{own}, known...), ", ")))
 	}
 	return faults
 }
@@ -88,7 +88,7 @@ func (s *spec) parseBody() error {
 func (s *spec) parseBeanstalk() error {
 	var faults []error
 	if s.url.User != nil {
-		faults = append(faults, errors.New("beanstalkd knows no users and passwords"))
+		faults = append(faults, errors.New("beanstalkd does not support a user or password"))
 	}
 	if s.url.Hostname() == "" {
 		faults = append(faults, errors.New("no host"))

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoMark: a target cannot be read back, since nothing tells where the jobs of the run begin.
-var ErrNoMark = errors.New("it was not marked where the jobs begin (the run was begun without --verify, or by a user who may not read)")
+var ErrNoMark = errors.New("no start position was recorded (the first run had no --verify, or no read permission)")
 
 // peekAtOnce is how many jobs are looked at in one go.
 const peekAtOnce = 512

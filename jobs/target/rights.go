@@ -19,7 +19,7 @@ type DeniedError struct {
 }
 
 func (e *DeniedError) Error() string {
-	return fmt.Sprintf("user %s needs the right to %s: %v", e.User, e.Needs, e.Cause)
+	return fmt.Sprintf("user %s needs permission to %s: %v", e.User, e.Needs, e.Cause)
 }
 
 // Unwrap returns the server's answer.
@@ -50,7 +50,7 @@ func (t *server) toAdd(err error, once bool) error {
 		verb = "RPUSH"
 	}
 	if once {
-		return t.lacks(err, fmt.Sprintf("EVAL, EVALSHA, SADD, SREM and %s with the keys %s and %s (with --ids never to %s alone)",
+		return t.lacks(err, fmt.Sprintf("EVAL, EVALSHA, SADD, SREM and %s with the keys %s and %s (with --ids never, only %s)",
 			verb, t.key, t.idsKey, verb))
 	}
 	return t.lacks(err, fmt.Sprintf("%s with the key %s", verb, t.key))

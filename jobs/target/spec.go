@@ -50,11 +50,11 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 		return s, false, errors.New("cannot be parsed as a URL; a / # ? or @ in a password must be percent-encoded, and a port is a number")
 	}
 	if strings.Contains(u.Host, ",") {
-		return s, false, errors.New("several servers in one target: each server is a target of its own, and further nodes of a cluster or further Sentinels are addr=HOST:PORT behind the ?")
+		return s, false, errors.New("several servers in one target: give each independent server its own target, or add cluster nodes and Sentinels with ?addr=HOST:PORT")
 	}
 	s.url = *u
 	if s.query, err = url.ParseQuery(u.RawQuery); err != nil {
-		return s, false, errors.New("the part behind the ? cannot be parsed") // its words may be a password's
+		return s, false, errors.New("the query string cannot be parsed") // its words may be a password's
 	}
 	if strings.HasPrefix(s.scheme, "redis") {
 		s.scheme, err = "redis", s.parseRedis()

@@ -21,7 +21,7 @@ func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
 		"a port":            {"redis://u:secret@h:99999/0", `target 1 (redis://h:99999/0): pool: Addr "h:99999" has port "99999", it must be 1 to 65535`},
 		"a tube's port":     {"beanstalk://h:99999/t", `port "99999", it must be 1 to 65535`},
 		"no port":           {"redis://u:secret@h:0", `port "0"`},
-		"a useless one":     {"redis://h?max_retries=3", "unknown parameter max_retries; known are stream, list, body, addr, client_name"},
+		"a useless one":     {"redis://h?max_retries=3", "unknown parameter max_retries; known parameters are stream, list, body, addr, client_name"},
 		"empty stream":      {"redis://u:secret@127.0.0.1:1/0?stream=", "stream has no value"},
 		"stream twice":      {"redis://u:secret@127.0.0.1:1/0?stream=a&stream=b", "stream is given twice"},
 		"stream and list":   {"redis://u:secret@127.0.0.1:1/0?stream=a&list=b", "both given"},
@@ -35,7 +35,7 @@ func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
 		"several tubes":     {"beanstalk://h:1,i:1/t", "target 1 (beanstalk://h:1,i:1/t): several servers in one target"},
 		"several servers":   {"redis://u:secret@h,i", "several servers in one target"},
 		"a bad address":     {"redis://h?addr=i:x", `target 1 (redis://h): redis: Addrs: address "i:x": port "x"`},
-		"users of a tube":   {"beanstalk://u:secret@127.0.0.1:1/t", "no users"},
+		"users of a tube":   {"beanstalk://u:secret@127.0.0.1:1/t", "does not support a user"},
 		"a bad priority":    {"beanstalk://127.0.0.1:1/t?priority=-1", "priority"},
 		"a bad delay":       {"beanstalk://127.0.0.1:1/t?delay=5", "delay"},
 		"no time to run":    {"beanstalk://127.0.0.1:1/t?ttr=0s", `ttr is "0s": want a duration such as 90s, from 1s to `},
@@ -58,7 +58,7 @@ func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
 	for _, want := range []string{
 		"target 1 (redis://a:1): stream and list are both given", "target 1 (redis://a:1): unknown parameter steam",
 		`target 1 (redis://a:1): body is "soul"`, "target 1 (redis://a:1): redis: URL: dial_timeout is neither",
-		"target 3 (beanstalk://b:99999/): beanstalkd knows no users", "target 3 (beanstalk://b:99999/): no tube", "target 3 (beanstalk://b:99999/): pool: Addr",
+		"target 3 (beanstalk://b:99999/): beanstalkd does not support a user", "target 3 (beanstalk://b:99999/): no tube", "target 3 (beanstalk://b:99999/): pool: Addr",
 		`target 3 (beanstalk://b:99999/): ttr is "0s"`, `delay is "-1s"`, `priority is "x": want 0 to 4294967295`, "unknown parameter colour",
 	} {
 		require.ErrorContains(t, err, want)

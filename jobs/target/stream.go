@@ -19,7 +19,7 @@ func (t *server) readStream(ctx context.Context, found func(id, queue, payload [
 	for count := firstPage; ; count = p.nextCount() {
 		p.forward(t.key, p.last, count)
 		if err := t.reader.Do(ctx, &p); err != nil {
-			return fmt.Errorf("behind %s: %w", p.last, err)
+			return fmt.Errorf("after entry %s: %w", p.last, err)
 		}
 		if p.entries < count {
 			return nil

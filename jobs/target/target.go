@@ -158,7 +158,7 @@ func check(specs []string, o Options) ([]spec, error) {
 func alike(all []spec) error {
 	for _, s := range all {
 		if s.scheme != "beanstalk" || s.body != all[0].body {
-			return errors.New("failover is for beanstalk://host:port/TUBE alone, all with the same body")
+			return errors.New("failover is for beanstalk://host:port/TUBE targets only, all with the same body parameter")
 		}
 	}
 	return nil

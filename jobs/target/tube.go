@@ -126,7 +126,7 @@ func (t *tube) Parts() []Part {
 		p.Warning = fmt.Sprintf("could not be used at the start: %v", t.absent)
 	}
 	if n := t.buried.Load(); n > 0 {
-		p.Warning = fmt.Sprintf("%d jobs were stored but buried for want of memory: kick them", n)
+		p.Warning = fmt.Sprintf("%d jobs were stored but buried because beanstalkd ran out of memory: kick them", n)
 	}
 	return []Part{p}
 }

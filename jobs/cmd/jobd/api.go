@@ -44,7 +44,7 @@ Without --token-file, any local client has full access, and the Host header must
 --allow-host name. With it, requests need "Authorization: Bearer TOKEN"; in a browser, enter the token as the password
 with any user name. Listening beyond loopback requires both a token and TLS.
 
-GET /healthz (the process is up) and GET /readyz (the primary answers) need no token. On SIGINT or SIGTERM, requests in
+GET /healthz (the process is up) and GET /readyz (the leader is reachable) need no token. On SIGINT or SIGTERM, requests in
 progress get 5 s to finish.`,
 		Example: `  jobd api
   curl -d '{"id":"mail-1", "queue":"mail", "payload":{"to":"ann"}}' http://127.0.0.1:8080/jobs
@@ -58,7 +58,7 @@ progress get 5 s to finish.`,
 	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "`NAMES` to accept in the Host header besides localhost, separated by commas")
 	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with the token that requests must present, at least 16 characters")
 	fs.StringVar(&f.cert, "tls-cert", "", "`FILE` with the certificate for HTTPS, PEM")
-	fs.StringVar(&f.key, "tls-key", "", "`FILE` with its key, PEM")
+	fs.StringVar(&f.key, "tls-key", "", "`FILE` with the private key for --tls-cert, PEM")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o, err := connection(*where, s)
 		if err != nil {
@@ -136,7 +136,7 @@ func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
 	if err != nil {
 		errs = append(errs, fmt.Errorf("--listen: %w", err))
 	} else if !addr.IP.IsLoopback() && (!f.hasToken || config == nil) {
-		errs = append(errs, fmt.Errorf("--listen is %q: want an address of loopback, or --token-file, --tls-cert and --tls-key", f.listen))
+		errs = append(errs, fmt.Errorf("--listen is %q: want a loopback address, or --token-file, --tls-cert and --tls-key", f.listen))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 
 // to adds the option that names the nodes, for commands that are clients.
 func to(c *cobra.Command) *string {
-	return c.Flags().String("to", jobs.Local, "`URL` of all nodes: jobd://HOST:PORT,HOST:PORT,... or jobds:// with TLS; ?secret-file=FILE&tls-ca=FILE where they are needed")
+	return c.Flags().String("to", jobs.Local, "`URL` of all nodes: jobd://HOST:PORT,HOST:PORT,... (jobds:// for TLS), optionally with ?secret-file=FILE&tls-ca=FILE")
 }
 
 // connection makes client options of it. Outages are told on s.err.

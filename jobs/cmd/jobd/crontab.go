@@ -69,7 +69,7 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		}
 	}
 	if len(all) == 0 {
-		errs = append(errs, errors.New("it has no entry"))
+		errs = append(errs, errors.New("the crontab has no entry"))
 	}
 	return all, errors.Join(errs...)
 }

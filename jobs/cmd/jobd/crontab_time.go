@@ -93,7 +93,7 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	// Only "@every DURATION" has another type, and a descriptor is a single word here.
 	c := cronTime{spec: parsed.(*cron.SpecSchedule), zone: zone, fixed: fields[0] != "@hourly"}
 	if c.spec.Next(time.Now()).IsZero() {
-		return c, errors.New("there is no such day")
+		return c, errors.New("there is no such day in the given months")
 	}
 	if len(fields) == 5 {
 		star := func(i int) bool { return strings.IndexAny(fields[i], "*?") == 0 }

@@ -35,18 +35,18 @@ type flags struct {
 
 func (f *flags) add(c *cobra.Command) {
 	fs := c.Flags()
-	fs.StringVar(&f.addr, "addr", fmt.Sprintf("127.0.0.1:%d", defaultPort), "`HOST:PORT` by which clients reach a single node")
-	fs.StringVar(&f.listen, "listen", "", "`HOST:PORT` to listen on, when that is not the address by which clients and other nodes reach this one")
-	fs.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of all nodes of the cluster, separated by commas, the same everywhere")
-	fs.IntVar(&f.id, "id", 0, "the place of this node in --peers, from 1 on")
-	fs.IntVar(&f.nodes, "nodes", 0, "run `N` nodes here, in processes of their own on ports from that of --addr on, to try a failover")
-	fs.StringVar(&f.secret, "secret-file", "", "`FILE` with the secret that clients and nodes share")
+	fs.StringVar(&f.addr, "addr", fmt.Sprintf("127.0.0.1:%d", defaultPort), "`HOST:PORT` of this node when --peers is not given")
+	fs.StringVar(&f.listen, "listen", "", "`HOST:PORT` to bind, if different from the address advertised by --addr or --peers")
+	fs.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of all nodes, separated by commas; use the same list on every node")
+	fs.IntVar(&f.id, "id", 0, "position of this node in --peers, starting at 1")
+	fs.IntVar(&f.nodes, "nodes", 0, "run a local test cluster of `N` processes, on consecutive ports starting at --addr")
+	fs.StringVar(&f.secret, "secret-file", "", "`FILE` with the secret that clients and nodes share, at least 16 characters")
 	fs.StringVar(&f.cert, "tls-cert", "", "`FILE` with the certificate of this node, PEM")
-	fs.StringVar(&f.key, "tls-key", "", "`FILE` with its key, PEM")
-	fs.StringVar(&f.ca, "tls-ca", "", "`FILE` with the certificate that signed those of the nodes, PEM; default the system's")
-	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "further `NAMES` to accept in the HTTP Host header when there is no secret")
-	fs.StringVar(&f.restore, "restore", "", "`FILE` with a backup that a new cluster starts with; the directories of all nodes must be empty")
-	fs.DurationVar(&f.failover, "failover", time.Second, "silence of the primary after which the others elect another one; they do so at once when its process has ended")
+	fs.StringVar(&f.key, "tls-key", "", "`FILE` with the private key for --tls-cert, PEM")
+	fs.StringVar(&f.ca, "tls-ca", "", "`FILE` with the CA certificates that verify other nodes, PEM (default: the system roots)")
+	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "additional `NAMES` to accept in the HTTP Host header when there is no secret")
+	fs.StringVar(&f.restore, "restore", "", "start a new cluster from the backup `FILE`; the directories of all nodes must be empty")
+	fs.DurationVar(&f.failover, "failover", time.Second, "election timeout for an unresponsive leader; if its process exits, the election starts immediately")
 	f.limits.add(c)
 }
 
@@ -69,7 +69,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	case len(f.peers) == 0 && f.id != 0:
 		bad("--id is %d, and --peers is not given: want both or neither", f.id)
 	case len(f.peers) > 0 && (f.id < 1 || f.id > len(o.Peers)):
-		bad("--id is %d: want 1 to %d, the place of this node in --peers", f.id, len(o.Peers))
+		bad("--id is %d: want 1 to %d, the position of this node in --peers", f.id, len(o.Peers))
 	case len(f.peers) > 0:
 		o.Addr = o.Peers[f.id-1]
 	}

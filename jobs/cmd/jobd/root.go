@@ -15,7 +15,7 @@ func run(args []string, s std) int {
 	f := &flags{}
 	root := &cobra.Command{
 		Use:           "jobd [flags] DIR",
-		Short:         "A job server that survives its primary",
+		Short:         "A replicated job queue server",
 		Long:          rootHelp,
 		Version:       version.String(),
 		Args:          cobra.ExactArgs(1),
@@ -58,21 +58,22 @@ func isNodeDir(dir string) bool {
 	return err == nil
 }
 
-const rootHelp = `jobd is a job server that survives its primary. Jobs are submitted with ids of the submitter's choice, and one id
-makes one job, whatever happens to connections and servers meanwhile. Workers lease jobs, and a job whose worker dies
-runs again.
+const rootHelp = `jobd is a job queue server replicated with Raft. A job is acknowledged once a majority of nodes has synced it to disk.
+Submits are deduplicated by job id, so they are safe to retry. Workers lease jobs; if a worker dies, its jobs are retried.
 
 ONE NODE
-  jobd DIR serves at 127.0.0.1:9991 and keeps everything in DIR.
+  jobd DIR              listen on 127.0.0.1:9991 and store the data in DIR
+  jobd job submit hi    submit a job to the queue "default"
+  jobd work -- cat      run a command for each job
 
 TRYING A FAILOVER
-  jobd --nodes 3 DIR runs three processes here and says their process ids. Kill the primary with kill -9: another one
-  takes over at once, and the dead one is started again.
+  jobd --nodes 3 DIR runs three local nodes and prints their process ids. Find the leader with jobd member list and
+  kill -9 it: another node takes over, and the killed one is restarted. Logs also call the leader the primary.
 
 A CLUSTER
-  Three machines tolerate the loss of one, five that of two. Each runs jobd with the same --peers, its own place in that
-  list as --id, and the same --secret-file, --tls-cert, --tls-key and --tls-ca. The first start waits until all are there.
-  Clients need all addresses. Upgrade one node at a time: SIGTERM transfers leadership.
+  Three nodes tolerate one failure, five tolerate two. Give each the same --peers and --secret-file, its position in
+  --peers as --id, and --tls-cert, --tls-key and --tls-ca. The first start waits for all peers.
+  Give clients all addresses. Upgrade one node at a time: SIGTERM transfers leadership.
 
 REPAIRS
   After a disk loss, start the node with its usual flags and an empty DIR. It waits for the others to have a leader,

@@ -27,8 +27,8 @@ const reach = time.Minute
 func scheduleCommand(s std) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "schedule [flags] FILE",
-		Short: "Submit jobs by a crontab",
-		Long: `Submit jobs by a crontab.
+		Short: "Submit jobs on a cron schedule",
+		Long: `Submit jobs on a cron schedule.
 
 Each line of FILE has five time fields (minute, hour, day of month, month, day of week; Sunday is 0 or 7) or a descriptor
 such as @daily, then a queue name, then the payload. Lines that start with # are comments. CRON_TZ=Europe/Berlin sets the
@@ -41,7 +41,7 @@ time zone of the lines after it; the default is the machine's. As in cron, a fix
 Each run is submitted up to a minute early, with an id derived from the entry and the due time. The server deduplicates
 by id, so restarts and redundant schedulers in the same time zone are safe. FILE is read once, at startup.
 
-After a pause, an outage or a clock jump, a running scheduler makes up the runs of the last 24 hours. It skips older
+After a pause, an outage or a clock jump, a running scheduler catches up on the runs of the last 24 hours. It skips older
 runs, and runs whose id the server may have forgotten, since those could be duplicates. Both are reported on standard
 error. When the clock is set back, no run is submitted again.`,
 		Args: cobra.ExactArgs(1),

@@ -62,7 +62,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 				if ctx.Err() != nil {
 					return
 				}
-				fmt.Fprintf(s.out, "node %d has ended (%v) and is started again in 3 s\n", i+1, err)
+				fmt.Fprintf(s.out, "node %d exited (%v); restarting it in 3 s\n", i+1, err)
 				select {
 				case <-ctx.Done():
 				case <-time.After(3 * time.Second):

@@ -59,9 +59,9 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 	fs.StringSliceVar(&w.Queues, "queues", nil, "`NAMES` of several queues, separated by commas")
 	fs.DurationVar(&w.Timeout, "timeout", 0, "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
 	noRetry := fs.IntSlice("no-retry-exit-code", nil, "exit `CODES` that fail a job without further retries, separated by commas")
-	fs.StringVar(&w.Name, "name", "", "`NAME` by which this worker is listed (default host name and process id)")
+	fs.StringVar(&w.Name, "name", "", "`NAME` of this worker in listings (default host name and process id)")
 	fs.IntVar(&w.Parallel, "parallel", 1, "run up to `N` commands at a time")
-	fs.DurationVar(&w.Lease, "lease", 30*time.Second, "how long after the death of this worker another one gets its jobs")
+	fs.DurationVar(&w.Lease, "lease", 30*time.Second, "lease duration, renewed while a job runs; a dead worker's jobs are retried when it expires")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if w.Options, err = connection(*where, s); err != nil {
 			return err

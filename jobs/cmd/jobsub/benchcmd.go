@@ -26,7 +26,7 @@ func benchCommand(s std, code *int) *cobra.Command {
 	b := &benchWork{std: s, flags: flags{ids: "auto"}}
 	c := &cobra.Command{
 		Use:     "bench TARGET...",
-		Short:   "Submit generated jobs and measure rate, latency and processor time",
+		Short:   "Submit generated jobs and measure throughput, latency and CPU time",
 		Long:    benchHelp,
 		Example: benchExample,
 		Args:    cobra.MinimumNArgs(1),
@@ -38,10 +38,10 @@ func benchCommand(s std, code *int) *cobra.Command {
 	}
 	b.add(c, true)
 	fs := c.Flags()
-	fs.Int64Var(&b.jobs, "jobs", 100_000, "how many jobs")
-	fs.DurationVar(&b.during, "for", 0, "submit for that long instead of --jobs")
-	fs.IntVar(&b.size, "size", 512, "payload of a job in `BYTES`")
-	fs.BoolVar(&b.own, "with-ids", false, "give the jobs ids, so that a Redis server remembers them")
+	fs.Int64Var(&b.jobs, "jobs", 100_000, "number of jobs")
+	fs.DurationVar(&b.during, "for", 0, "submit for this long instead of --jobs")
+	fs.IntVar(&b.size, "size", 512, "payload size in `BYTES`")
+	fs.BoolVar(&b.own, "with-ids", false, "give the jobs ids, so that Redis deduplicates them")
 	b.soften(c, "jobs", "for", "size")
 	return c
 }
@@ -92,7 +92,7 @@ func (b *benchWork) do(c *cobra.Command) (code int, err error) {
 		return b.print(none, err)
 	}
 	ctx, calm := interruptible(c.Context(),
-		func() { fmt.Fprintf(b.err, "interrupted: up to %v for what is in flight\n", b.drain) }, func() {})
+		func() { fmt.Fprintf(b.err, "interrupted: waiting up to %v for jobs in flight\n", b.drain) }, func() {})
 	defer calm()
 	t, err := target.Open(ctx, b.to, o)
 	if err != nil && ctx.Err() != nil {

@@ -27,8 +27,8 @@ func demoCommand(s std, code *int) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "demo",
-		Short: "Submit jobs made of the files of the Go installation, read them all back and compare",
-		Long: `Submit jobs made of the files of the Go installation, read them all back and compare.
+		Short: "Submit sample jobs, then read them back and verify them",
+		Long: `Submit sample jobs, then read them back and verify them.
 
 Each file below GOROOT becomes a job with its path, size and hash; the list is repeated under new ids until
 there are enough jobs. They go to a server inside this process unless --to names another. Afterwards every job
@@ -62,9 +62,9 @@ is read back, and id, queue and payload are compared. Without a Go installation,
 		},
 	}
 	f.add(c, false)
-	c.Flags().IntVar(&jobs, "jobs", 100_000, "how many jobs")
+	c.Flags().IntVar(&jobs, "jobs", 100_000, "number of jobs")
 	f.soften(c, "jobs")
-	c.Flags().StringVar(&root, "root", "", "make the jobs of the files below `DIR` instead of GOROOT")
+	c.Flags().StringVar(&root, "root", "", "generate jobs from the files under `DIR` instead of GOROOT")
 	return c
 }
 

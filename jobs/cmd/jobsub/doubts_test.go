@@ -75,8 +75,8 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 			require.Equal(t, exitFailed, code)
 			require.Contains(t, errs, "4 jobs of earlier runs were in doubt: 3 of them were found")
 			require.Contains(t, out, "account: accepted=1 answered=0 not_sent=0 maybe=1 ")
-			require.Contains(t, errs, "1 maybe taken: an earlier run may have sent it")
-			require.Contains(t, errs, "with --maybe resend it sends them as well; some may then be there twice")
+			require.Contains(t, errs, "1 maybe submitted: an earlier run may have sent it")
+			require.Contains(t, errs, "add --maybe resend to send them too, at the risk of duplicates")
 			require.Equal(t, 9, tc.size())
 
 			code, out, errs = jobsub("", append(args, "--maybe", "resend", "--verify")...)
@@ -105,7 +105,7 @@ func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 		code, out, errs = jobsub("", append(args, "--verify")...)
 		require.Zero(t, code, errs)
 		require.Contains(t, out, "lost=0 duplicated=4 ")
-		require.Contains(t, errs, "4 copies are of jobs that this or an earlier run sent again")
+		require.Contains(t, errs, "4 duplicates come from resending jobs with an unknown outcome")
 	}
 	s.Text("RPUSH", "l", "1") // a copy of a job that was never in doubt
 	code, out, errs = jobsub("", append(args, "--verify")...)
@@ -120,7 +120,7 @@ func TestAnIDThatComesTwiceInTheInputIsNotSaidToBeFromBefore(t *testing.T) {
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "lost=0 duplicated=0 ")
 	require.Contains(t, out, "once=3 known=2")
-	require.Contains(t, errs, "1 of the known jobs are not among what was read back: their ids were there before the run, or came in with another payload")
+	require.Contains(t, errs, "1 of the known jobs were not read back: their ids existed before this run, or were submitted with another payload")
 }
 
 func jsonLines(n int) (s string) {

@@ -104,7 +104,7 @@ func TestFailoverIsForTubesThatAreAlike(t *testing.T) {
 	for _, to := range []string{"redis://127.0.0.1:1", "beanstalk://127.0.0.1:1/in?body=job", "embedded:"} {
 		code, _, errs := jobsub("{\"payload\":1}\n", "submit", "--failover", "--to", "beanstalk://127.0.0.1:2/in", "--to", to)
 		require.Equal(t, exitFailed, code)
-		require.Contains(t, errs, "failover is for beanstalk://host:port/TUBE alone, all with the same body")
+		require.Contains(t, errs, "failover is for beanstalk://host:port/TUBE targets only, all with the same body parameter")
 	}
 	code, out, errs := jobsub("a\n", "submit", "--failover", "--dry-run", "--format", "lines", "--to", "beanstalk://a/in", "--to", "beanstalk://b/in")
 	require.Zero(t, code, errs)

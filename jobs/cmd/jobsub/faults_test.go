@@ -176,7 +176,7 @@ func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
 	code, out, errs = jobsub("", args...)
 	require.Zero(t, code, "nothing new is wrong")
 	require.Contains(t, out, " earlier=2 corrupt=31")
-	require.Contains(t, errs, "31 of them were told by earlier runs")
+	require.Contains(t, errs, "31 of them were reported by earlier runs")
 	require.NotContains(t, errs, "invalid character")
 }
 

@@ -126,10 +126,10 @@ func (w *work) tell(e ending) {
 		}
 	}
 	if a.Corrupt > 0 {
-		w.say("corrupt=%d: these lines are no jobs and were skipped", a.Corrupt)
+		w.say("corrupt=%d: these records are not valid jobs and were skipped", a.Corrupt)
 	}
 	if a.Told > 0 {
-		w.say("%d of them were told by earlier runs, and do not make this one a failure", a.Told)
+		w.say("%d of them were reported by earlier runs and do not affect the exit code", a.Told)
 	}
 	if a.Failed > 0 {
 		w.say("failed=%d: the server refused them", a.Failed)
@@ -138,14 +138,14 @@ func (w *work) tell(e ending) {
 		w.say("%d %s: %s", r.Jobs, outcomes[r.Fate], r.Text)
 	}
 	if a.Once > 0 {
-		w.say("once=%d: the server remembers the ids of these jobs, so each is there exactly once", a.Once)
+		w.say("once=%d: the server deduplicates these jobs by id, so each was added exactly once", a.Once)
 	}
 	if a.Known > 0 {
-		w.say("known=%d: ids of these were there already, from an earlier run, line or send; nothing was added", a.Known)
+		w.say("known=%d: these ids already existed, from an earlier run, line or retry; nothing was added", a.Known)
 	}
 	open := a.Failed + a.NotSent + a.Maybe
 	if w.report == "" && open+w.wrong(a) > 0 {
-		w.say("--report FILE lists the jobs that were not taken, and the corrupt lines")
+		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
 	w.tellNext(e, open > 0)
 	if e.verifyErr != nil {
@@ -161,7 +161,7 @@ func (w *work) tell(e ending) {
 
 // outcomes are the fates of jobs that were not taken, as they are told. Never written.
 var outcomes = map[string]string{
-	carry.Answered.String(): "refused", carry.NotSent.String(): "not sent", carry.MaybeExecuted.String(): "maybe taken",
+	carry.Answered.String(): "refused", carry.NotSent.String(): "not sent", carry.MaybeExecuted.String(): "maybe submitted",
 }
 
 // tellNext says how to go on with a run that left something open.
@@ -170,22 +170,22 @@ func (w *work) tellNext(e ending, open bool) {
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
-		w.say("without --strict the same command skips that line and goes on")
+		w.say("run the same command without --strict to skip that line and continue")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:
-		w.say("each job up to line %d was taken; --from-line %d goes on behind it", a.Lines, a.Lines+1)
+		w.say("every job up to line %d was acknowledged; continue with --from-line %d", a.Lines, a.Lines+1)
 	case w.resume == "" && (e.err != nil || open) && a.Open > 0:
-		w.say("the first line that is not done is %d; --from-line %d begins there, and sends again any job up to line %d that was taken or may have been: with --resume STATEFILE a run knows which", a.Open, a.Open, a.Lines)
+		w.say("the first unfinished line is %d; --from-line %d restarts there, but may duplicate jobs up to line %d (start runs with --resume STATEFILE to avoid this)", a.Open, a.Open, a.Lines)
 	case w.resume != "" && a.Maybe > 0 && !w.options.ResendMaybe:
-		w.say("maybe=%d: the same command goes on with all others; with --maybe resend it sends them as well; some may then be there twice", a.Maybe)
+		w.say("maybe=%d: running the same command again skips these jobs; add --maybe resend to send them too, at the risk of duplicates", a.Maybe)
 	case w.resume != "" && (e.err != nil && e.began || open):
-		w.say("the same command goes on with what is left")
+		w.say("run the same command again to submit the remaining jobs")
 	}
 }
 
 func (w *work) tellVerdict(v *submit.Verdict) {
 	if v.Lost > 0 {
-		w.say("%d jobs that were answered are not there: workers have taken them, or the server lost them in a crash or a failover; "+
-			"if all jobs have ids, the same command without --resume adds those that it lost and no others", v.Lost)
+		w.say("%d acknowledged jobs are missing: workers consumed them, or the server lost them in a crash or a failover; "+
+			"if all jobs have ids, the same command without --resume resubmits only the lost ones", v.Lost)
 	}
 	if v.Expired > 0 {
 		w.say("%d jobs could not be checked and are presumed finished: jobd deletes finished jobs after their retention period", v.Expired)
@@ -194,16 +194,16 @@ func (w *work) tellVerdict(v *submit.Verdict) {
 		w.say("%d of the jobs in doubt are on the server", v.Landed)
 	}
 	if v.Before > 0 {
-		w.say("%d of the known jobs are not among what was read back: their ids were there before the run, or came in with another payload", v.Before)
+		w.say("%d of the known jobs were not read back: their ids existed before this run, or were submitted with another payload", v.Before)
 	}
 	if v.Resent > 0 {
-		w.say("%d copies are of jobs that this or an earlier run sent again although they may have been taken", v.Resent)
+		w.say("%d duplicates come from resending jobs with an unknown outcome, in this run or an earlier one", v.Resent)
 	}
 	if v.Excess > 0 {
-		w.say("%d copies more than were sent are on the server", v.Excess)
+		w.say("the server has %d more copies than were sent", v.Excess)
 	}
 	if v.Unsent > 0 {
-		w.say("%d jobs reported as not sent are on the server: a defect of this program", v.Unsent)
+		w.say("%d jobs reported as not sent are on the server: this is a bug in jobsub", v.Unsent)
 	}
 	if v.Strange > 0 {
 		w.say("%d entries on the server are not jobs of this run", v.Strange)

@@ -38,12 +38,12 @@ func (f *flags) add(c *cobra.Command, bench bool) {
 		fs.StringVar(&f.ids, "ids", f.ids, "which ids Redis and jobd deduplicate by: auto (explicit ids), always (also FILE:LINE for other jobs) or never")
 	}
 	fs.Float64Var(&f.rate, "rate", 0, "jobs per second; 0 = as fast as the server answers")
-	fs.IntVar(&f.window, "window", 4096, "jobs in flight")
+	fs.IntVar(&f.window, "window", 4096, "maximum number of jobs in flight")
 	fs.IntVar(&f.retries, "retries", 0, "resend a job whose reply was lost up to `N` times (default 16 where the target deduplicates it, otherwise 0)")
 	fs.BoolVar(&f.noRetry, "no-retry", false, "never resend a job whose reply was lost")
 	fs.DurationVar(&f.outage, "max-outage", 30*time.Second, "how long to wait for an unavailable server before giving up")
-	fs.DurationVar(&f.drain, "drain", 10*time.Second, "how long an interrupted run waits for answers; 0s = not at all")
-	fs.BoolVar(&f.json, "json", false, "write the account to standard output as JSON")
+	fs.DurationVar(&f.drain, "drain", 10*time.Second, "how long an interrupted run waits for replies; 0s = do not wait")
+	fs.BoolVar(&f.json, "json", false, "write the final summary to standard output as JSON")
 	fs.BoolVar(&f.quiet, "quiet", false, "show no progress")
 	f.soften(c, "rate", "window", "retries", "max-outage", "drain")
 }

@@ -1,28 +1,29 @@
 package main
 
-const rootHelp = `jobsub submits jobs from a file or from standard input at full speed, and ends with an account of every
-one of them: taken, refused, not sent, or maybe taken.
+const rootHelp = `jobsub submits jobs in bulk from a file or standard input, and reports how many were acknowledged, refused,
+not sent, or maybe submitted (the reply was lost).
 
 TARGETS
-  jobd://host:port,host:port,host:port               a job controller, all its nodes: jobd -h. With TLS it is jobds://;
-                                                     ?secret-file=FILE&tls-ca=FILE where they are needed
-  redis://[user:password@]host:port/db?stream=NAME   a stream of a Redis or Valkey server; one entry per job,
-                                                     with the fields id, queue and payload (default: stream=jobs)
-  redis://[user:password@]host:port/db?list=NAME     a list; one element per job, put at the tail
-  beanstalk://host:port/TUBE                         a tube of a beanstalkd
-  embedded:                                          a job controller inside jobsub, gone with it: for trying things
+  jobd://host:port,host:port,host:port               all nodes of a jobd cluster; jobds:// for TLS
+                                                     (optional: ?secret-file=FILE&tls-ca=FILE)
+  redis://[user:password@]host:port/db?stream=NAME   a Redis or Valkey stream; one entry per job, with the
+                                                     fields id, queue and payload (default: stream=jobs)
+  redis://[user:password@]host:port/db?list=NAME     a list; one element per job, appended with RPUSH
+  beanstalk://host:port/TUBE                         a beanstalkd tube
+  embedded:                                          a temporary in-process jobd, discarded on exit
 
-  rediss:// is Redis over TLS. A list element or tube job is the payload as it is; with body=job behind the ? it is
-  a JSON object with id, queue and payload. Tubes also take priority=N, delay=90s and ttr=60s there.
+  Use rediss:// for Redis over TLS. Lists and tubes store only the payload; with the parameter body=job they store
+  a JSON object with id, queue and payload. Tubes also accept priority=N, delay=90s and ttr=60s.
 
-  The host may be any node of a Redis Cluster, and with master_name=NAME it is a Sentinel that knows the primary of that
-  name. Further nodes or Sentinels are addr=host:port, once for each. Independent servers are a --to each, and share the jobs.
+  A Redis host may be any node of a Redis Cluster or, with master_name=NAME, a Sentinel. Add addr=host:port for each
+  additional node or Sentinel. To shard jobs over independent servers, repeat --to.
 
 EXIT CODES
-  0 every accepted job was taken (and, with --verify, found there once), and no line was corrupt; 130 interrupted by
-  SIGINT or SIGTERM; 1 anything else.`
+  0    every job was acknowledged, no record was corrupt, and --verify and --wait found no problem
+  1    any failure
+  130  interrupted by SIGINT or SIGTERM`
 
-const submitHelp = `Submit the jobs of a file, or of standard input.
+const submitHelp = `Submit jobs from a file or standard input.
 
 INPUT
   ndjson    One job per line: {"id":"a","queue":"mail","payload":ANY JSON}. Only payload is required. Jobs for jobd
@@ -67,18 +68,17 @@ const submitExample = `  jobsub submit --to jobd://127.0.0.1:9991,127.0.0.1:9992
   jobsub submit --to jobd://127.0.0.1:9991 --queue mail --resume mail.state customers.csv.gz
   jobsub submit --to 'redis://127.0.0.1:6379/0?stream=jobs' jobs.ndjson
   jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --resume jobs.state --report jobs.open jobs.ndjson
-  jobsub submit --to 'redis://n1:7000?addr=n2:7000&stream=jobs' jobs.ndjson                   (a cluster)
-  jobsub submit --to 'redis://s1?addr=s2&addr=s3&master_name=mymaster&stream=jobs' jobs.ndjson  (Sentinels)
+  jobsub submit --to 'redis://n1:7000?addr=n2:7000&stream=jobs' jobs.ndjson  # Redis Cluster
+  jobsub submit --to 'redis://s1?addr=s2&addr=s3&master_name=mymaster&stream=jobs' jobs.ndjson  # Sentinel
   jobsub submit --to beanstalk://127.0.0.1:11300/mail --to beanstalk://127.0.0.2:11300/mail --format lines jobs.txt
   generate | jobsub submit --to 'redis://127.0.0.1:6379/0' --rate 500 -`
 
-const benchHelp = `Submit generated jobs to TARGET and measure rate, latency and processor time.
+const benchHelp = `Submit generated jobs to TARGET and measure throughput, latency and CPU time.
 
-Latency is from handing a job over to its outcome; at full speed most of it is the wait behind the other jobs in
-flight, so for the latency under a certain load give --rate. Processor time is that of this process (with embedded:
-the server's is in it) and covers making, reading, submitting and settling a job.
+Latency is measured from submit to reply. At full speed it is mostly queueing delay; use --rate to measure it at a
+given load. CPU time covers this whole process, including job generation and, with embedded:, the server.
 
-The jobs stay in the target: name a stream, list or tube that nobody works on, and delete it afterwards.`
+The jobs stay in the target: use a stream, list or tube that has no consumers, and delete it afterwards.`
 
 const benchExample = `  jobsub bench 'redis://127.0.0.1:6379/0?stream=bench' --jobs 500000
   jobsub bench beanstalk://127.0.0.1:11300/bench --for 10s --rate 5000 --size 2000`

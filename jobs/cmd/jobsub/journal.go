@@ -43,7 +43,7 @@ func (w *work) checkInput(past *state.Past) error {
 	}
 	if errors.Is(err, submit.ErrOtherInput) {
 		err = fmt.Errorf("%s belongs to another input than %s, or lines that were already read have changed "+
-			"(leave those as they were: corrected lines go into a file of their own): %w", w.resume, w.input, err)
+			"(restore them, and submit corrections from a separate file): %w", w.resume, w.input, err)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -79,7 +79,7 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	err = readBack(ctx, t, doubts.Found)
 	var denied *target.DeniedError
 	if errors.Is(err, target.ErrNoMark) || errors.As(err, &denied) {
-		w.say("%d jobs of earlier runs stay in doubt, since they cannot be looked for: %v", n, err)
+		w.say("%d jobs of earlier runs stay in doubt, since they cannot be looked up: %v", n, err)
 		return nil
 	}
 	if err != nil {

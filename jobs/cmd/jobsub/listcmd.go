@@ -15,11 +15,11 @@ func listCommand(s std) *cobra.Command {
 	var to, queue, state string
 	c := &cobra.Command{
 		Use:   "list [--to jobd://...]",
-		Short: "List the jobs of a job controller",
-		Long: `List the jobs of a job controller, oldest first.
+		Short: "List the jobs of a jobd cluster",
+		Long: `List the jobs of a jobd cluster, oldest first.
 
-Each line has, separated by tabs: waiting, running, done, failed or canceled; how often the job has run; queue; id; and the
-last line of its output, quoted. Finished jobs are listed until their retention period ends; see jobd retention.
+The tab-separated columns are state, number of runs, queue, id, and the last line of output (quoted).
+Finished jobs are listed until their retention period ends; see jobd retention.
 Control characters and invalid UTF-8 in a queue name or id are shown as escapes such as \t and \x1b.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -44,8 +44,8 @@ Control characters and invalid UTF-8 in a queue name or id are shown as escapes 
 		},
 	}
 	fs := c.Flags()
-	fs.StringVar(&to, "to", jobs.Local, "`TARGET` whose jobs to list, a jobd://")
-	fs.StringVar(&queue, "queue", "", "only those of the queue `NAME`")
-	fs.StringVar(&state, "state", "", "only those that are waiting, running, done, failed or canceled")
+	fs.StringVar(&to, "to", jobs.Local, "`TARGET` to list: a jobd:// or jobds:// URL")
+	fs.StringVar(&queue, "queue", "", "only jobs of the queue `NAME`")
+	fs.StringVar(&state, "state", "", "only jobs that are waiting, running, done, failed or canceled")
 	return c
 }

@@ -135,7 +135,7 @@ func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
 		require.Contains(t, out, "account: accepted=0 ")
 		code, _, errs = jobsub("", "submit", "--to", to, "--verify", in)
 		require.Equal(t, exitFailed, code)
-		require.Regexp(t, "user writer needs the right to (XREVRANGE and XRANGE|LLEN and LRANGE) with the key jobs: redis: NOPERM", errs)
+		require.Regexp(t, "user writer needs permission to (XREVRANGE and XRANGE|LLEN and LRANGE) with the key jobs: redis: NOPERM", errs)
 	}
 }
 
@@ -155,11 +155,11 @@ func TestAUserWhoMayOnlyAddCanSubmitButNotVerify(t *testing.T) {
 		code, out, errs = jobsub("{\"id\":1,\"payload\":1}\n", "submit", "--to", to)
 		require.Equal(t, exitFailed, code)
 		require.Contains(t, out, "answered=1 ")
-		require.Regexp(t, "1 refused: user writer needs the right to EVAL, EVALSHA, SADD, SREM and (XADD|RPUSH) with the keys jobs and jobs:ids", errs)
+		require.Regexp(t, "1 refused: user writer needs permission to EVAL, EVALSHA, SADD, SREM and (XADD|RPUSH) with the keys jobs and jobs:ids", errs)
 		code, out, errs = jobsub("c\n", "submit", "--format", "lines", "--to", strings.ReplaceAll(to, "=jobs", "=others"))
 		require.Equal(t, exitFailed, code)
 		require.Contains(t, out, "answered=1 ")
-		require.Contains(t, errs, "1 refused: user writer needs the right to ")
+		require.Contains(t, errs, "1 refused: user writer needs permission to ")
 		require.Contains(t, errs, " with the key others: redis: NOPERM ")
 	}
 }
@@ -173,8 +173,8 @@ func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
 	require.Equal(t, 1, code)
 	require.Contains(t, out, "account: accepted=2 answered=2 not_sent=0 maybe=0 ")
 	require.Contains(t, errs, "failed=2")
-	require.Contains(t, errs, "jobsub: 1 refused: user reader needs the right to XADD with the key jobs: redis: NOPERM ", "the reason of each, once")
-	require.Contains(t, errs, "the first line that is not done is 1; --from-line 1 begins there, and sends again any job up to line 3 that was taken or may have been:",
+	require.Contains(t, errs, "jobsub: 1 refused: user reader needs permission to XADD with the key jobs: redis: NOPERM ", "the reason of each, once")
+	require.Contains(t, errs, "the first unfinished line is 1; --from-line 1 restarts there, but may duplicate jobs up to line 3 (",
 		"none was")
 	require.NotContains(t, out+errs, "secret")
 	require.Zero(t, s.Int("SCARD", "jobs:ids"), "an id is not remembered when its job was refused")

@@ -107,7 +107,7 @@ func (v view) draw(b *progressbar.ProgressBar) {
 	a := v.r.Account()
 	text := fmt.Sprintf("%d jobs %.0f/s", a.Answered, a.Rate())
 	if bad := a.Failed + a.NotSent + a.Maybe + a.Corrupt; bad > 0 {
-		text += fmt.Sprintf(" %d not taken", bad)
+		text += fmt.Sprintf(" %d unacknowledged", bad)
 	}
 	b.Describe(text)
 	n, _ := v.done(a)

@@ -217,9 +217,9 @@ func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
 		"another input":   {[]string{"--to", to, "--resume", statefile, other}, "belongs to another input than " + other},
 		"another target":  {[]string{"--to", to + "2", "--resume", statefile, in}, "begun with targets"},
 		"another setting": {[]string{"--to", to, "--resume", statefile, "--queue", "q", in}, `queue "default", this run has "q"`},
-		"the input":       {[]string{"--to", to, "--resume", other, in}, "is no state file"},
+		"the input":       {[]string{"--to", to, "--resume", other, in}, "is not a jobsub state file"},
 		"standard input":  {[]string{"--to", to, "--resume", statefile}, "--resume needs a FILE"},
-		"embedded":        {[]string{"--to", "embedded:", "--resume", statefile, in}, "gone with the run"},
+		"embedded":        {[]string{"--to", "embedded:", "--resume", statefile, in}, "discarded on exit"},
 		"from a line":     {[]string{"--to", to, "--resume", statefile, "--from-line", "2", in}, "--resume and --from-line are both given"},
 		"no such choice":  {[]string{"--to", to, "--maybe", "perhaps", in}, `--maybe is "perhaps"`},
 	} {
@@ -248,5 +248,5 @@ func TestACorrectedLineIsToldToGoIntoAFileOfItsOwn(t *testing.T) {
 	code, _, errs = jobsub("", args...)
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "or lines that were already read have changed")
-	require.Contains(t, errs, "corrected lines go into a file of their own")
+	require.Contains(t, errs, "submit corrections from a separate file")
 }

@@ -15,7 +15,7 @@ func run(args []string, s std) int {
 	s.out = out
 	root := &cobra.Command{
 		Use:           "jobsub",
-		Short:         "Submit jobs at full speed and account for every one",
+		Short:         "Submit jobs in bulk to jobd, Redis or beanstalkd",
 		Long:          rootHelp,
 		Version:       version.String(),
 		SilenceUsage:  true,

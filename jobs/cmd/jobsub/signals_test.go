@@ -152,7 +152,7 @@ func TestASecondInterruptEndsAtOnceWithAnAccount(t *testing.T) {
 	require.NoError(t, err)
 	b.await(t, "in_flight=1")
 	require.NoError(t, b.Process.Signal(os.Interrupt))
-	b.await(t, "once more ends at once")
+	b.await(t, "interrupt again to stop now")
 	require.NoError(t, b.Process.Signal(os.Interrupt))
 	code, errs := b.end(t)
 	s.Cont()

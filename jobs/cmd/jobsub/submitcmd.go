@@ -31,7 +31,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	var f submitFlags
 	c := &cobra.Command{
 		Use:     "submit --to TARGET [FILE|-]",
-		Short:   "Submit the jobs of a file, or of standard input",
+		Short:   "Submit jobs from a file or standard input",
 		Long:    submitHelp,
 		Example: submitExample,
 		Args:    cobra.MaximumNArgs(1),
@@ -50,9 +50,9 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.StringVar(&f.format, "format", "ndjson", "ndjson, json, csv, tsv, lines, or auto (ndjson or lines); the extensions .json, .csv and .tsv select their format")
 	fs.IntVar(&f.maxLine, "max-line", 1<<20, "limit of a line, row or array element in `BYTES`; a longer one is corrupt")
 	fs.Int64Var(&f.fromLine, "from-line", 1, "start at line or array element `N`")
-	fs.StringVar(&f.queue, "queue", "default", "queue of jobs that name none")
-	fs.BoolVar(&f.strict, "strict", false, "end at the first corrupt line")
-	fs.BoolVar(&w.skipCorrupt, "skip-corrupt", false, "corrupt lines do not make the exit code 1")
+	fs.StringVar(&f.queue, "queue", "default", "queue for jobs that do not specify one")
+	fs.BoolVar(&f.strict, "strict", false, "stop at the first corrupt record")
+	fs.BoolVar(&w.skipCorrupt, "skip-corrupt", false, "do not exit with 1 because of corrupt records")
 	fs.BoolVar(&w.verify, "verify", false, "read the jobs back and compare (about 40 bytes of memory per job, 80 for jobd)")
 	fs.BoolVar(&w.wait, "wait", false, "wait until the jobs have finished, and exit with 1 if any failed or was canceled; needs one jobd:// target")
 	fs.StringVar(&w.resume, "resume", "", "record progress in `STATEFILE`, and continue from it if it exists")
@@ -138,17 +138,17 @@ func isDevice(in io.Reader) bool {
 // resumable says what stands in the way of --resume.
 func (w *work) resumable(c *cobra.Command) (faults []error) {
 	if w.input == "" || !isFile(w.input) {
-		faults = append(faults, errors.New("--resume needs a FILE: what comes through a pipe cannot be read again"))
+		faults = append(faults, errors.New("--resume needs a FILE: a pipe cannot be reread"))
 	}
 	if sameFile(w.resume, w.input) {
-		faults = append(faults, fmt.Errorf("--resume is %s: that is the input, want a file of its own", w.resume))
+		faults = append(faults, fmt.Errorf("--resume is %s: that is the input, want a separate state file", w.resume))
 	}
 	if c.Flags().Changed("from-line") {
 		faults = append(faults, errors.New("--resume and --from-line are both given: want one of them"))
 	}
 	for _, spec := range w.to {
 		if strings.HasPrefix(spec, "embedded:") {
-			faults = append(faults, errors.New("--resume with embedded: the server would be gone with the run"))
+			faults = append(faults, errors.New("--resume with embedded: is not supported, because its jobs are discarded on exit"))
 		}
 	}
 	return faults

@@ -61,7 +61,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	var running atomic.Pointer[submit.Run]
 	ctx, calm := interruptible(parent,
 		func() {
-			fmt.Fprintf(w.err, "interrupted: up to %v for what is in flight; once more ends at once\n", w.drain)
+			fmt.Fprintf(w.err, "interrupted: waiting up to %v for jobs in flight; interrupt again to stop now\n", w.drain)
 		},
 		func() {
 			var a submit.Account
