@@ -55,7 +55,7 @@ type Pending struct {
 // While the disk is low it refuses entries with a SUBMIT; a [Batch] enforces all [Limits] per job.
 func (n *Node) Apply(term uint64, requests []byte) Pending {
 	if n.full.Load() && term != 0 && n.Term() == term && hasSubmit(requests) {
-		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "of node " + n.o.Addr}}
+		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "no disk space on node " + n.o.Addr}}
 	}
 	return n.propose(term, requests)
 }
@@ -98,6 +98,6 @@ func (p Pending) Wait() ([]byte, error) {
 	case *wire.Refusal:
 		return nil, got
 	default:
-		return nil, &wire.Refusal{Word: wire.Uncertain, Term: term(), Text: "this node fails"}
+		return nil, &wire.Refusal{Word: wire.Uncertain, Term: term(), Text: "this node has failed"}
 	}
 }

@@ -146,7 +146,7 @@ func (s *State) leased(id string, token uint64) (*job, error) {
 		j.edit().unconfirmed = false
 		return j, nil
 	}
-	return nil, wire.Refuse(wire.Stale, "the job is another worker's, has ended, or was canceled")
+	return nil, wire.Refuse(wire.Stale, "the lease is lost: it expired, or the job finished or was canceled")
 }
 
 func (s *State) renew(q wire.Renew) error {

@@ -1,10 +1,9 @@
-// Package queue is the state of the job controller: jobs by id, queues by priority, leases, and
-// what is forgotten when. It reads no clock, and does no I/O but to load from a [Storage]; what it
-// does depends on the entries applied and on nothing else, so that every node that applies the same
-// entries has the same state and gives the same replies. That an id makes one job is decided here
-// and nowhere else.
+// Package queue implements jobd's replicated state machine: jobs, priority queues, leases,
+// deduplication and retention. It is deterministic: it reads no clock and does no I/O except to
+// load from a [Storage], so nodes that apply the same log entries have the same state and replies.
+// Applications use package jobs instead.
 //
-// A State belongs to one goroutine at a time.
+// A [State] is not safe for concurrent use.
 package queue
 
 import (
@@ -130,7 +129,7 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	case wire.Bulk:
 		return s.once(dst, q.RequestID, func() ([]byte, error) { return wire.AppendProgress(nil, s.bulk(q)), nil }), nil
 	default:
-		return dst, fmt.Errorf("%T is no request of an entry", q)
+		return dst, fmt.Errorf("%T cannot be stored in a log entry", q)
 	}
 	if err != nil {
 		return wire.AppendError(dst, err), nil

@@ -17,12 +17,12 @@ func (s *Server) metrics(to io.Writer) {
 	gauge := func(name, help string, value int) {
 		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s gauge\n%s %d\n", name, help, name, name, value)
 	}
-	gauge("jobd_primary", "Whether this node is the primary.", bit(s.node.Term() != 0))
+	gauge("jobd_primary", "Whether this node is the Raft leader.", bit(s.node.Term() != 0))
 	gauge("jobd_ready", "Whether /readyz succeeds.", bit(s.node.Ready() == nil))
 	gauge("jobd_voters", "Voting members of the cluster.", len(s.node.Nodes()))
 	followerMetrics(to, s.node.Followers())
-	gauge("jobd_connections", "Connections of clients.", conns)
-	gauge("jobd_members", "Workers and others that joined.", members)
+	gauge("jobd_connections", "Open client connections.", conns)
+	gauge("jobd_members", "Connected workers, schedulers and API servers.", members)
 	limitMetrics(to, s.node.LimitStatus())
 	var queues []queueMetrics
 	var version int
@@ -36,13 +36,13 @@ func (s *Server) metrics(to io.Writer) {
 	})
 	gauge("jobd_cluster_version", "Version of the replicated state.", version)
 	for i, m := range []struct{ name, kind, help string }{
-		{"jobd_jobs_waiting", "gauge", "Jobs that a worker can have."},
-		{"jobd_jobs_delayed", "gauge", "Jobs that are not due."},
-		{"jobd_jobs_running", "gauge", "Jobs that a worker has."},
-		{"jobd_jobs_failed", "gauge", "Jobs that failed for good and are kept."},
-		{"jobd_jobs_submitted_total", "counter", "Jobs made."},
-		{"jobd_jobs_done_total", "counter", "Jobs done."},
-		{"jobd_runs_failed_total", "counter", "Runs that failed."},
+		{"jobd_jobs_waiting", "gauge", "Jobs ready to be leased."},
+		{"jobd_jobs_delayed", "gauge", "Jobs waiting for their due time or retry backoff."},
+		{"jobd_jobs_running", "gauge", "Jobs leased to a worker."},
+		{"jobd_jobs_failed", "gauge", "Permanently failed jobs within their retention period."},
+		{"jobd_jobs_submitted_total", "counter", "Jobs created, excluding duplicate submits."},
+		{"jobd_jobs_done_total", "counter", "Jobs completed successfully."},
+		{"jobd_runs_failed_total", "counter", "Failed runs, including timeouts and expired leases."},
 	} {
 		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		for _, q := range queues {

@@ -1,6 +1,6 @@
-// Package server is the job controller as a program runs it: a node (package node), and clients on
-// connections that are read and answered in order, any number of requests at a time (package wire).
-// It also knows who waits for work and who joined.
+// Package server runs a jobd node in the current process; see [Start]. It serves pipelined client
+// connections (package wire) on top of a Raft node (package node), and tracks waiting lease
+// requests and joined clients.
 //
 // One address serves clients, the other nodes, and HTTP: GET /healthz, /readyz, /metrics in the text
 // format of Prometheus, and /backup, the leader's whole state for Options.Backup. With a secret,
@@ -62,8 +62,9 @@ type Server struct {
 	}
 }
 
-// Start starts a Server. It serves when its node is the primary, which may take a while; until then
-// and elsewhere clients are told where to go. Errors say what is wrong with options or directory.
+// Start opens the directory and starts listening, without waiting for an election. Only the leader
+// serves requests; other nodes redirect clients to it. Listening beyond loopback requires TLS and a
+// secret.
 func Start(o Options) (*Server, error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
@@ -113,11 +114,11 @@ func mayListen(o Options) error {
 	addrs, err := net.DefaultResolver.LookupIPAddr(context.Background(), host)
 	for _, a := range addrs {
 		if !a.IP.IsLoopback() {
-			err = errors.New("that is not loopback")
+			err = errors.New("not a loopback address; set --tls-cert, --tls-key and --secret-file")
 		}
 	}
 	if err != nil || len(addrs) == 0 {
-		return fmt.Errorf("listen on %q without TLS and a secret: %w", o.Listen, err)
+		return fmt.Errorf("cannot listen on %q without TLS and a secret: %w", o.Listen, err)
 	}
 	return nil
 }
@@ -140,7 +141,7 @@ func (s *Server) accept() {
 			return
 		}
 		if err != nil { // too many open files, say
-			s.o.Log.Error("no connection can be accepted", "err", err)
+			s.o.Log.Error("failed to accept a connection", "err", err)
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}

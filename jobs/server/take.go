@@ -18,7 +18,7 @@ func (c *conn) take(frame []byte) {
 	if greets && c.s.secret(hello.Secret) {
 		c.known = true
 	} else if greets || !c.known {
-		err = wire.Refuse(wire.NoAuth, "HELLO %s AUTH with the secret comes first", wire.Protocol)
+		err = wire.Refuse(wire.NoAuth, "authenticate with HELLO %s AUTH and the cluster's secret", wire.Protocol)
 	}
 	if err == nil {
 		err = c.admit(q)

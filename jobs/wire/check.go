@@ -27,7 +27,7 @@ func check(q Request) error {
 	case Lease:
 		return cmp.Or(
 			checkQueue(q.Queue),
-			within("bytes of the worker", int64(len(q.Worker)), 0, MaxID),
+			within("worker name length", int64(len(q.Worker)), 0, MaxID),
 			within("count", int64(q.Count), 1, MaxCount),
 			within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds()),
 			within("wait-ms", q.Wait.Milliseconds(), 0, MaxWait.Milliseconds()))
@@ -36,7 +36,7 @@ func check(q Request) error {
 	case Renew:
 		return within("lease-ms", q.For.Milliseconds(), 1, MaxLease.Milliseconds())
 	case Finish:
-		return within("bytes of the output", int64(len(q.Output)), 0, MaxOutput)
+		return within("output length", int64(len(q.Output)), 0, MaxOutput)
 	case Abort:
 		return check(Finish{Output: q.Output})
 	case LeaseNext:
@@ -50,14 +50,14 @@ func check(q Request) error {
 	case Bulk:
 		return q.check()
 	case Join:
-		return cmp.Or(within("bytes of the name", int64(len(q.Name)), 1, MaxID),
-			within("bytes of the info", int64(len(q.Info)), 0, MaxInfo))
+		return cmp.Or(within("name length", int64(len(q.Name)), 1, MaxID),
+			within("info length", int64(len(q.Info)), 0, MaxInfo))
 	}
 	return nil
 }
 
-func checkQueue(name string) error   { return within("bytes of the queue", int64(len(name)), 1, MaxID) }
-func checkRequestID(id string) error { return within("bytes of the ID", int64(len(id)), 0, MaxID) }
+func checkQueue(name string) error   { return within("queue name length", int64(len(name)), 1, MaxID) }
+func checkRequestID(id string) error { return within("request ID length", int64(len(id)), 0, MaxID) }
 
 func within(what string, n, low, high int64) error {
 	if n < low || n > high {

@@ -127,5 +127,5 @@ func (q Bulk) check() error {
 	case q.State != Waiting && q.State != Running:
 		return Refuse(Invalid, "state is %.20q: want waiting, running or failed", q.State)
 	}
-	return cmp.Or(within("bytes of the queue", int64(len(q.Queue)), 0, MaxID), checkRequestID(q.RequestID))
+	return cmp.Or(within("queue name length", int64(len(q.Queue)), 0, MaxID), checkRequestID(q.RequestID))
 }

@@ -30,7 +30,7 @@ func TestVersion3RequestsAreValidated(t *testing.T) {
 		"deduplication window": Retain{Retention: Retention{Done: time.Nanosecond}},
 		"only failed jobs":     Bulk{Filter: Filter{State: Waiting}},
 		"want waiting":         Bulk{Filter: Filter{State: Done}, Cancel: true},
-		"bytes of the queue":   Pause{},
+		"queue name length":    Pause{},
 		"wait-ms must be 0":    LeaseNext{LeaseOnce: waiting, Finish: &Finish{}},
 		"number of queues":     LeaseNext{LeaseOnce: leaseOnce, Queues: make([]string, MaxQueues)},
 		"timeout is":           Submit{Job: Job{ID: "a", Queue: "q", Timeout: -1}},

@@ -8,15 +8,15 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Job is what a submitter says. ID, Queue and Payload are required, the rest has defaults.
+// Job is a unit of work as it is submitted. ID and Queue are required.
 type Job struct {
 	ID       string
 	Queue    string
 	Payload  []byte
-	Priority int           // higher ones are leased first, of equals the oldest; -1000 to 1000
-	Due      time.Time     // not leased before; zero = at once
-	Tries    int           // how often it may run; 0 = DefaultTries
-	Backoff  time.Duration // pause after the first failure, doubled after each further one; 0 = DefaultBackoff
+	Priority int           // highest is leased first, then oldest; -1000 to 1000
+	Due      time.Time     // earliest time to run; zero = now
+	Tries    int           // maximum number of runs; 0 = DefaultTries
+	Backoff  time.Duration // delay before the first retry, doubled for each later one; 0 = DefaultBackoff
 	Timeout  time.Duration // a run that takes longer fails; 0 = none. Needs cluster version 3
 }
 
@@ -53,16 +53,16 @@ const (
 // HasEnded reports whether the job will not run again by itself.
 func (s State) HasEnded() bool { return s == Done || s == Failed || s == Canceled }
 
-// Record is a job as the controller has it.
+// Record is a stored job with its state, lease and output.
 type Record struct {
 	Job              // Due of a waiting job that failed is when it runs again
 	State  State     //
-	Index  uint64    // its place in the order of all jobs; never used again
-	Token  uint64    // of its lease, while it runs
+	Index  uint64    // sequence number, in submission order; never reused
+	Token  uint64    // fencing token of its lease, while it runs
 	Until  time.Time // when the lease ends, while it runs
-	Runs   int       // begun so far
-	Worker string    // who leased it last
-	Output []byte    // of the last run that ended: its result, or what it said when it failed
+	Runs   int       // number of runs started
+	Worker string    // the worker that last leased it
+	Output []byte    // result or error output of the last finished run
 }
 
 // AppendRecord writes a job of a reply.

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Word is the first word of a refusal, and the class of a *Refusal for errors.Is.
+// Word is the error code that starts a [Refusal]. Match it with [errors.Is].
 type Word string
 
 // Not here: the command has not run and may go to the primary, in order. The connection is of no
@@ -36,7 +36,7 @@ const Uncertain Word = "UNCERTAIN"
 const (
 	Exists    Word = "EXISTS"   // a job with this id, queue and payload exists at Index
 	Conflict  Word = "CONFLICT" // the id is another job's
-	Expired   Word = "EXPIRED"  // too old for anybody to know whether it was there
+	Expired   Word = "EXPIRED"  // the submit is too old to be deduplicated
 	NoJob     Word = "NOJOB"
 	Ended     Word = "ENDED" // or, for RETRY, not failed
 	Stale     Word = "STALE"

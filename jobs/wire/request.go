@@ -163,21 +163,26 @@ func parse(frame []byte, check func(Request) error) (Request, error) {
 	q, known := read(word, &f)
 	switch {
 	case f.err != nil:
-		return nil, Refuse(Invalid, "%s: %v", word, f.err)
+		return nil, invalidRequest(word, f.err)
 	case !known:
 		return nil, Refuse(Invalid, "no such command: %.20q", word)
 	case args < least[word]:
 		return nil, Refuse(Invalid, "%s has %d arguments: want at least %d", word, args, least[word])
 	case f.left > 0:
-		return nil, Refuse(Invalid, "%s has an argument that is not known: %.20q", word, f.text())
+		return nil, Refuse(Invalid, "%s has an unexpected argument: %.20q", word, f.text())
 	}
 	if err := check(q); err != nil {
-		if r, ok := err.(*Refusal); ok {
-			return nil, Refuse(Invalid, "%s: %s", word, r.Text)
-		}
-		return nil, Refuse(Invalid, "%s: %v", word, err)
+		return nil, invalidRequest(word, err)
 	}
 	return q, nil
+}
+
+// invalidRequest prefixes err with the command, without repeating its error code.
+func invalidRequest(command string, err error) error {
+	if r, ok := err.(*Refusal); ok {
+		return Refuse(Invalid, "%s: %s", command, r.Text)
+	}
+	return Refuse(Invalid, "%s: %v", command, err)
 }
 
 // least are the arguments that a command must have.
@@ -191,7 +196,7 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "HELLO":
 		var h Hello
 		if version := f.text(); version != Protocol && f.err == nil {
-			f.err = Refuse(Invalid, "protocol %.20q is not spoken here, %s is", version, Protocol)
+			f.err = Refuse(Invalid, "protocol %.20q is not supported: want %s", version, Protocol)
 		}
 		f.options([]option{{"AUTH", func() { h.Secret = f.text() }}})
 		return h, true
@@ -275,7 +280,7 @@ func (f *fields) options(known []option) {
 			i = slices.IndexFunc(known, func(o option) bool { return o.word == upper })
 		}
 		if i < 0 || f.left == 0 {
-			f.err = Refuse(Invalid, "%.20q is no option, or has no value", word)
+			f.err = Refuse(Invalid, "%.20q is not an option, or has no value", word)
 			return
 		}
 		known[i].read()

@@ -1,49 +1,46 @@
-// Package wire is what clients and the job controller say to each other: requests, replies, pushes,
-// refusals and limits, as types with one function that writes each and one that reads it. Both
-// sides use these. It does no I/O and knows nothing of queues or leases.
+// Package wire encodes and decodes the jobd protocol: requests, replies, push messages and error
+// replies. The client and the server both use it, and it does no I/O. Applications can use the
+// aliases in package jobs instead.
 //
-// The protocol is RESP: a request is an array of bulk strings, replies come in the order of the
-// requests, any number of which may be under way. A request sees the effects of the earlier ones on
-// its connection, and of no later one. Each is whole in one round trip. Words of
-// requests may be in any letter case.
+// The protocol is RESP. A request is an array of bulk strings with case-insensitive keywords, and
+// takes one round trip. Requests may be pipelined, and replies arrive in order. A request sees the
+// effects of the earlier ones on its connection, and of no later one.
 //
-// docs/JOBD-PROTOCOL.md lists the commands and their replies. [MinVersion] gives the cluster version
-// that a request needs.
+// docs/JOBD-PROTOCOL.md lists the commands and their replies. [MinVersion] gives the cluster
+// version that a request needs.
 //
-// Times are milliseconds since 1970, durations milliseconds. A record is an array; later versions
-// append fields to it, so a reader skips what it does not know and takes what is missing for zero.
+// Times are Unix milliseconds, and durations are milliseconds. A record is an array to which later
+// versions may append fields: a reader skips unknown fields and treats missing ones as zero.
 //
-// # One job for one id
+// # Deduplication
 //
-// The id is the submitter's: made once for each job, kept over every attempt. A SUBMIT whose reply
-// was lost is sent again as it was: EXISTS then says that the job is there, once, in that queue and
-// with that payload. CONFLICT says that the id belongs to another job. An id is remembered as long
-// as its job, and for the [Retention] after it has ended. SINCE says when the submitter first sent this: if
-// the id is unknown and jobs from that time have been forgotten, the answer is EXPIRED instead of
-// a possible second job.
+// The client chooses a job's id and retries a SUBMIT unchanged if the reply is lost. EXISTS means
+// that a job with this id, queue and payload exists; other fields are not compared. CONFLICT means
+// that the queue or payload differs. An id is kept until its job has finished and the [Retention]
+// has passed. SINCE is the time of the first attempt: if the id is unknown and jobs from that time
+// have been deleted, the reply is EXPIRED instead of a possible duplicate.
 //
 // # Leases
 //
-// A job runs at least once. Who leases it has it until the lease ends, later by RENEW, and gets a
-// token that is higher than all before. DONE, FAIL and RENEW of a token that is not the job's
-// latest are STALE: somebody else has the job, or it was canceled. DONE and FAIL may be sent again
-// when their reply was lost. So may a LEASE with an ID; see [LeaseOnce]. A LEASE that waits holds
-// back the requests after it, so give it a connection of its own.
+// A worker holds a job until its lease expires; RENEW extends the lease. Each lease has a fencing
+// token higher than all earlier ones. DONE, FAIL and RENEW reply STALE once the lease is lost or
+// the job is canceled. DONE and FAIL are idempotent, as is a LEASE with an ID; see [LeaseOnce]. A
+// waiting LEASE blocks the requests after it, so give it a dedicated connection.
 //
-// # Who joined
+// # Members and events
 //
-// JOIN makes the connection a member: it is listed in STATS, and gets pushes (frames that begin
-// with ">" and answer nothing) when one of its WORK queues gets work, and for each job of its ENDS
-// queues that ended. It is forgotten with the connection, or when nothing came from it for
-// MemberTimeout; so it joins again on each new connection, and says HB in between. Pushes that it
-// does not take are dropped, and a push "gap" tells so.
+// JOIN registers the connection as a [Member], which is listed in STATS. It receives a push message
+// (a ">" frame) when one of its WORK queues gets work, and when a job of its ENDS queues finishes.
+// The registration lasts until the connection closes or is idle for [MemberTimeout], so send JOIN
+// on each connection and HB as a heartbeat. If the client reads too slowly, events are dropped and
+// it receives a [Gap].
 //
-// # The primary
+// # Leadership
 //
-// Only the primary serves, and only the connections of its term. Everybody else refuses with one of
-// REDIRECT, NOMASTER and NOTREADY: nothing has run, go elsewhere. After such a refusal a connection
-// gets nothing else, so that what was sent in order does not run with a hole in it. See Word for
-// all refusals.
+// Only the leader (the primary) serves requests, and only on connections of its current term.
+// Otherwise the reply is REDIRECT, NOMASTER or NOTREADY, and the request was not executed. Later
+// requests on that connection are refused too, which preserves their order: reconnect to the leader
+// and retry. [Word] lists all error codes.
 package wire
 
 import "time"

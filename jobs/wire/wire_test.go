@@ -67,7 +67,7 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 func TestARefusalKeepsItsFieldsAndMatchesItsWord(t *testing.T) {
 	for _, want := range []*Refusal{
 		{Word: Redirect, Term: 7, Addr: "[::1]:99"}, {Word: NotReady, Term: 8, Retry: 25 * time.Millisecond, Text: "catching up with the log"},
-		{Word: Exists, Index: 3}, {Word: Invalid, Text: "a=b is no option"}, {Word: Stale},
+		{Word: Exists, Index: 3}, {Word: Invalid, Text: "a=b is not an option"}, {Word: Stale},
 	} {
 		err := ReadOK(AppendError(nil, want))
 		require.Equal(t, want, err)
@@ -85,12 +85,12 @@ func TestARequestThatIsWrongIsRefusedWithTheReason(t *testing.T) {
 		"NOPE":                       `no such command: "NOPE"`,
 		"SUBMIT a":                   "SUBMIT has 1 arguments: want at least 3",
 		"submit a q x PRIORITY 5000": "priority is 5000: want -1000 to 1000",
-		"SUBMIT a q x COLOUR red":    `"COLOUR" is no option`,
-		"SUBMIT a q x DUE":           `"DUE" is no option, or has no value`,
+		"SUBMIT a q x COLOUR red":    `"COLOUR" is not an option`,
+		"SUBMIT a q x DUE":           `"DUE" is not an option, or has no value`,
 		"SUBMIT a q x DUE soon":      "an integer",
-		"GET a b":                    `an argument that is not known: "b"`,
+		"GET a b":                    `an unexpected argument: "b"`,
 		"LEASE q w 0 1 1":            "count is 0: want 1 to 1000",
-		"HELLO 3":                    `protocol "3" is not spoken here, FD1 is`,
+		"HELLO 3":                    `INVALID HELLO: protocol "3" is not supported: want FD1`,
 	} {
 		words := strings.Fields(line)
 		frame := resp.AppendArrayHeader(nil, len(words))
