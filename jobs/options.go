@@ -39,7 +39,7 @@ type Options struct {
 // Validate reports every invalid option in one error.
 func (o Options) Validate() error {
 	addrs, faults := cluster.ParseAddrs(o.Addrs, DefaultPort)
-	if len(addrs) == 0 {
+	if len(addrs) == 0 && len(faults) == 0 {
 		faults = append(faults, errors.New("no address given: want the host:port of each node"))
 	}
 	if m := o.Member; m != nil && (m.Name == "" || len(m.Name) > wire.MaxID || len(m.Info) > wire.MaxInfo) {

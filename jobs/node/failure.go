@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"runtime"
 	"syscall"
 
@@ -44,6 +45,9 @@ func advise(dir string, err error) error {
 		advice = ". The disk may have dropped data: repair or replace it. " + replaceAdvice
 	case errors.Is(err, store.ErrDamaged):
 		advice = ". " + replaceAdvice
+	}
+	if path, ok := errors.AsType[*fs.PathError](err); ok && path.Path == dir {
+		return fmt.Errorf("%w%s", err, advice)
 	}
 	return fmt.Errorf("%s: %w%s", dir, err, advice)
 }

@@ -51,7 +51,7 @@ func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 	}
 	stats, err := t.client.Stats(ctx)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", t.name, err), t.client.Close())
+		return nil, errors.Join(connectError(t.name, err), t.client.Close())
 	}
 	if t.mark == "" {
 		t.began = time.Now().UTC()

@@ -40,14 +40,14 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 		return nil, err
 	}
 	if err := t.connect(ctx); err != nil {
-		return nil, fmt.Errorf("%s: %w", t.name, err)
+		return nil, connectError(t.name, err)
 	}
 	mark, err := t.look(ctx, o.Verify)
 	if fdengine.FateOf(err) == carry.Answered && denied(err) && !o.Verify {
 		err = nil // who submits needs no mark, and producers often may do nothing but write
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", t.name, t.toRead(err)), t.Close())
+		return nil, errors.Join(connectError(t.name, t.toRead(err)), t.Close())
 	}
 	if t.mark == "" {
 		t.mark = mark

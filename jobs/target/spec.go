@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"strings"
@@ -104,6 +105,19 @@ func (s *spec) name() string {
 		db = "0"
 	}
 	return s.url.Scheme + "://" + s.addr(port) + "/" + db + "?" + watched + kind + "=" + url.QueryEscape(s.key) + as
+}
+
+// connectError prefixes err with the name of its target, or with only the scheme if err already has
+// the target's first address.
+func connectError(name string, err error) error {
+	scheme, addr, _ := strings.Cut(name, "://")
+	if end := strings.IndexAny(addr, ",/"); end >= 0 {
+		addr = addr[:end]
+	}
+	if addr != "" && strings.Contains(err.Error(), " "+addr+":") {
+		name = scheme + " target"
+	}
+	return fmt.Errorf("%s: %w", name, err)
 }
 
 func (s *spec) addr(port string) string {

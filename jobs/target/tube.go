@@ -32,7 +32,7 @@ func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
 		name: s.name(), spec: s, options: s.tubeOptions(o), retries: retries(o.Retries).of(false), mark: o.markOf(s.name()),
 	}
 	if err := t.look(ctx, o.ReadBack && t.mark == ""); err != nil {
-		if err = fmt.Errorf("%s: %w", t.name, err); !o.Failover || ctx.Err() != nil {
+		if err = connectError(t.name, err); !o.Failover || ctx.Err() != nil {
 			return nil, err
 		}
 		t.absent = err

@@ -74,8 +74,11 @@ func replaceFile(name string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s belongs to a node: choose another name", name)
 	}
 	f, err := os.CreateTemp(dir, filepath.Base(name)+".*.partial")
+	if path, ok := errors.AsType[*os.PathError](err); ok {
+		err = path.Err // without the temporary name
+	}
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot create %s: %w", name, err)
 	}
 	defer os.Remove(f.Name())
 	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -101,12 +101,8 @@ func (f *flags) tls() (*tls.Config, error) {
 	}
 	c := &tls.Config{Certificates: []tls.Certificate{pair}}
 	if f.ca != "" {
-		b, err := textfile.Read(f.ca)
-		if c.RootCAs = x509.NewCertPool(); err == nil && !c.RootCAs.AppendCertsFromPEM(b) {
-			err = errors.New("it has no certificate")
-		}
-		if err != nil {
-			return nil, fmt.Errorf("--tls-ca %s: %w", f.ca, err)
+		if c.RootCAs, err = jobs.ReadCA(f.ca); err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
 		}
 	}
 	return c, nil
@@ -114,9 +110,15 @@ func (f *flags) tls() (*tls.Config, error) {
 
 // loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, certErr := textfile.Read(certFile)
-	key, keyErr := textfile.Read(keyFile)
-	if err := errors.Join(certErr, keyErr); err != nil {
+	read := func(file string) ([]byte, error) {
+		if file == "" {
+			return nil, errors.New("both flags are required for TLS")
+		}
+		return textfile.Read(file)
+	}
+	cert, certErr := read(certFile)
+	key, keyErr := read(keyFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(cert, key)

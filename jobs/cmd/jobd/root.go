@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/internal/version"
+	"github.com/fdengine/fullduplex/jobs/internal/usage"
 )
 
 // run executes one command line and returns its exit code.
@@ -35,6 +36,7 @@ func run(args []string, s std) int {
 		root.AddCommand(memberCommand(s), backupCommand(s), recoverCommand(s))
 		root.AddCommand(controlCommands(args, s)...)
 	}
+	usage.OnBadArgs(root)
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -21,9 +20,12 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	host, text, err := net.SplitHostPort(f.addr)
-	port, bad := strconv.Atoi(text)
-	if err = errors.Join(err, bad); err != nil {
+	if err != nil {
 		return fmt.Errorf("--addr: %w", err)
+	}
+	port, err := strconv.Atoi(text)
+	if err != nil {
+		return fmt.Errorf("--addr is %q: want a numeric port", f.addr)
 	}
 	if f.nodes > 9 || len(f.peers) > 0 || f.id != 0 || f.restore != "" {
 		return fmt.Errorf("--nodes is %d: want at most 9, and neither --peers, --id nor --restore", f.nodes)

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/internal/version"
+	"github.com/fdengine/fullduplex/jobs/internal/usage"
 )
 
 // run executes one command line and returns its exit code.
@@ -22,6 +23,7 @@ func run(args []string, s std) int {
 		SilenceErrors: true,
 	}
 	root.AddCommand(submitCommand(s, &code), demoCommand(s, &code), benchCommand(s, &code), listCommand(s))
+	usage.OnBadArgs(root)
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
