@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -40,6 +43,56 @@ func (u *unended) add(index uint64) {
 		defer u.mu.Unlock()
 		u.all[index] = struct{}{}
 	}
+}
+
+// WaitAlso adds jobs of earlier runs to those that the [Waiter] t waits for. It returns how many of
+// them the server does not have. Call it before Wait.
+func WaitAlso(ctx context.Context, t Target, earlier iter.Seq2[submit.Job, error]) (missing int, err error) {
+	c, ok := t.(*controller)
+	if !ok {
+		return 0, errors.ErrUnsupported
+	}
+	ids := map[string]bool{}
+	var unidentified error
+	for job, err := range earlier {
+		switch {
+		case err != nil:
+			return 0, err
+		case c.ids.remembers(job):
+			ids[string(job.ID)] = true
+		case c.resumed:
+			ids[c.run+strconv.FormatInt(job.Line, 10)] = true
+		default:
+			unidentified = errors.New("the state file is from a version that did not record generated ids; check those jobs with jobsub list")
+		}
+	}
+	err = c.watch(ctx, ids)
+	return len(ids), errors.Join(err, unidentified)
+}
+
+// watch moves the jobs that exist from ids to t.unended. It lists from the start, since an id may
+// be older than the first run.
+func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error) {
+	if len(ids) == 0 {
+		return nil
+	}
+	c, err := jobs.New(t.options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	for j, err := range c.All(ctx, wire.List{Count: wire.MaxCount}) {
+		if err != nil {
+			return fmt.Errorf("%s: %w", t.name, err)
+		}
+		if ids[j.ID] {
+			t.unended.add(j.Index)
+		}
+		if delete(ids, j.ID); len(ids) == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 // Wait implements Waiter. It looks at the jobs from the first one on that has not ended.

@@ -100,3 +100,30 @@ func (w *work) detectHash(ctx context.Context, t target.Target) error {
 	defer f.Close()
 	return target.DetectHash(ctx, t, submit.SentJobs(f, w.options))
 }
+
+// includeEarlier extends --wait to the jobs that earlier runs submitted, or may have.
+func (w *work) includeEarlier(ctx context.Context, t target.Target) error {
+	if w.resume == "" {
+		return nil
+	}
+	f, err := w.reopen()
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	past := w.options.Past
+	missing, err := target.WaitAlso(ctx, t, func(yield func(submit.Job, error) bool) {
+		for job, err := range submit.SentJobs(f, w.options) {
+			if (err != nil || past.Acked.Has(job.Line) || past.Doubt(job.Line)) && !yield(job, err) {
+				return
+			}
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("cannot wait for all jobs of earlier runs: %w", err)
+	}
+	if missing > 0 {
+		w.say("%d jobs of earlier runs were not found and are not counted: jobd deletes finished jobs after their retention period", missing)
+	}
+	return nil
+}

@@ -122,6 +122,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 		end.verdict, end.verifyErr = verify(ctx, t, w.options.Ledger)
 	}
 	if waiter, ok := t.(target.Waiter); ok && w.wait && ctx.Err() == nil {
+		end.err = errors.Join(end.err, w.includeEarlier(ctx, t))
 		ends, err := waiter.Wait(ctx)
 		end.ends, end.err, end.interrupted = ends, errors.Join(end.err, err), ctx.Err() != nil
 	}

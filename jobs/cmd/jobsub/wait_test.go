@@ -1,0 +1,44 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/server"
+)
+
+// A resumed --wait ignored the jobs of earlier runs, and exited with 0 although they had failed.
+func TestWaitIncludesTheJobsOfEarlierRuns(t *testing.T) {
+	t.Parallel()
+	to, c := startJobdNode(t, server.Options{})
+	_, err := c.Submit(t.Context(), jobs.Job{ID: "known", Queue: "default", Payload: []byte("1")})
+	require.NoError(t, err)
+	in := file(t, `{"id":"known","payload":1}
+{"id":"own","payload":2}
+{"id":"own","payload":2}
+{"payload":3}`)
+	args := []string{"submit", "--to", to, "--resume", namedFile(t, "state", ""), in}
+	code, _, errs := jobsub("", args...)
+	require.Zero(t, code, errs)
+	code, _, errs = jobsub(strings.Repeat(`{"payload":3}`+"\n", 4), "submit", "--to", to, "--queue", "unrelated")
+	require.Zero(t, code, errs)
+
+	leased, err := c.Lease(t.Context(), jobs.Lease{Queue: "default", Count: 3, For: time.Hour})
+	require.NoError(t, err)
+	require.NoError(t, c.Done(t.Context(), &leased[0], nil))
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		code, _, errs = jobsub("", append(args, "--wait")...)
+	}()
+	require.NoError(t, c.Cancel(t.Context(), leased[1].ID))
+	require.NoError(t, c.Abort(t.Context(), &leased[2], nil))
+	<-exited
+	require.Contains(t, errs, "done=1 failed=1 canceled=1")
+	require.NotContains(t, errs, "retention")
+	require.Equal(t, exitFailed, code)
+}
