@@ -44,6 +44,8 @@ const (
 	idle     = time.Second     // how long a LEASE waits for work
 	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight
 
+	defaultGrace = 500 * time.Millisecond // fits in the second that the server allows after any timeout
+
 	// For clusters below version 3.
 	probeInterval = 10 * time.Second       // between attempts to use the newer requests
 	pollWait      = 100 * time.Millisecond // replaces idle when several queues are polled
@@ -55,7 +57,7 @@ func (w Worker) withDefaults() Worker {
 		w.Queues = append([]string{w.Queue}, w.Queues...)
 	}
 	w.Queues = slices.Compact(slices.Sorted(slices.Values(w.Queues)))
-	w.Grace = cmp.Or(w.Grace, 500*time.Millisecond)
+	w.Grace = cmp.Or(w.Grace, defaultGrace)
 	w.Parallel = cmp.Or(w.Parallel, 1)
 	w.Lease = cmp.Or(w.Lease, 30*time.Second)
 	w.Options.Member, w.Options.MaxOutage, w.Options.FailFast = nil, -1, false
@@ -168,7 +170,11 @@ func (r *runner) leaseNext(ctx context.Context, c *Client, count int, wait time.
 		return nil, ErrUnsupported
 	}
 	once := wire.LeaseOnce{Lease: r.request(0, count, wait), ID: rand.Text(), Confirm: true}
-	got, err := do(ctx, c, wire.LeaseNext{LeaseOnce: once, Queues: r.Queues[1:], Finish: finish}, wire.ReadJobs)
+	q := wire.LeaseNext{LeaseOnce: once, Queues: r.Queues[1:], Finish: finish}
+	if r.Grace > defaultGrace {
+		q.Grace = min(r.Grace, wire.MaxTimeout)
+	}
+	got, err := do(ctx, c, q, wire.ReadJobs)
 	if errors.Is(err, ErrUnsupported) {
 		now := time.Now()
 		r.refused.Store(&now)
@@ -182,12 +188,14 @@ func (r *runner) request(queue, count int, wait time.Duration) Lease {
 
 // await leases up to count jobs, and waits a while if there are none.
 func (r *runner) await(ctx context.Context, count int) ([]Record, error) {
+	if len(r.Queues) > 1 || r.Grace > defaultGrace {
+		if got, err := r.leaseNext(ctx, r.leases, count, idle, nil); !errors.Is(err, ErrUnsupported) {
+			return got, err
+		}
+	}
 	confirm := LeaseOptions{Confirm: true}
 	if len(r.Queues) == 1 {
 		return r.leases.LeaseWith(ctx, r.request(0, count, idle), confirm)
-	}
-	if got, err := r.leaseNext(ctx, r.leases, count, idle, nil); !errors.Is(err, ErrUnsupported) {
-		return got, err
 	}
 	for range r.Queues {
 		r.turn = (r.turn + 1) % len(r.Queues)

@@ -11,7 +11,7 @@ import (
 // appendControls encodes the state that version 3 adds, as a sequence of bulk strings. Each list
 // begins with its length.
 //
-//	keepEnded keepFailed [paused queue] [queue served] [job timeout deadline] [request reply]
+//	keepEnded keepFailed [paused queue] [queue served] [job timeout grace deadline] [request reply]
 func (s *State) appendControls(b []byte) []byte {
 	if s.version < 3 {
 		return b
@@ -26,7 +26,8 @@ func (s *State) appendControls(b []byte) []byte {
 	}
 	b = appendInts(b, int64(len(s.deadlines)))
 	for _, id := range slices.Sorted(maps.Keys(s.deadlines)) {
-		b = appendInts(resp.AppendBulkString(b, id), s.deadlines[id].timeout, s.deadlines[id].at)
+		d := s.deadlines[id]
+		b = appendInts(resp.AppendBulkString(b, id), d.timeout, d.grace, d.at)
 	}
 	b = appendInts(b, int64(len(s.receiptOrder)))
 	for _, id := range s.receiptOrder {
@@ -72,7 +73,7 @@ func (s *State) readControls(b []byte) error {
 			q.served = uint64(served)
 		}
 	})
-	each(func(id string) { s.deadlines[id] = deadline{r.int(), r.int()} })
+	each(func(id string) { s.deadlines[id] = deadline{r.int(), r.int(), r.int()} })
 	each(func(id string) { s.remember(id, r.text()) })
 	return r.err
 }

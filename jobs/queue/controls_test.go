@@ -94,6 +94,18 @@ func TestATimeoutCountsNeitherOutagesNorUnconfirmedTries(t *testing.T) {
 	require.Equal(t, wire.Failed, r.Get("a").State)
 }
 
+func TestAGracePeriodSurvivesARestartAndThenEnds(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.submit(wire.Job{ID: "a", Queue: "q", Tries: 1, Timeout: 30 * time.Second}))
+	j := r.leaseNext("x", wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Confirm: true}, Grace: 20 * time.Second})[0]
+	r.restart()
+	require.NoError(t, r.do(wire.Renew{ID: "a", Token: j.Token, For: time.Hour}))
+	r.pass(50 * time.Second)
+	require.Equal(t, wire.Running, r.Get("a").State)
+	r.pass(time.Second)
+	require.Equal(t, wire.Failed, r.Get("a").State)
+}
+
 func TestAReplayedControlDoesNotUndoLaterChanges(t *testing.T) {
 	r := newRig(t)
 	pause, retry := wire.Pause{Queue: "q", RequestID: "p"}, wire.RetryOnce{ID: "a", RequestID: "r"}

@@ -44,7 +44,7 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 		d.unconfirmed = q.Confirm && j.runs >= j.tries
 		s.detach(j)
 		s.attach(j, q.ID)
-		s.startRun(j, q.Timeout.Milliseconds())
+		s.startRun(j, q.Timeout.Milliseconds(), q.Grace.Milliseconds())
 		s.hold(j, q.For)
 		leased = append(leased, j)
 		size += j.size(payload)

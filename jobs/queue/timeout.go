@@ -7,18 +7,22 @@ import (
 
 // deadline limits a run, however often its lease is renewed. Few jobs have one at a time, so it is
 // not a field of job.
-type deadline struct{ timeout, at int64 }
+type deadline struct{ timeout, grace, at int64 }
 
-// startRun sets the deadline from the job's timeout or the lease's, whichever is shorter.
-func (s *State) startRun(j *job, timeout int64) {
+// startRun sets the deadline from the job's timeout or the lease's, whichever is shorter, and
+// the grace period that the worker needs to stop the run.
+func (s *State) startRun(j *job, timeout, grace int64) {
 	own := int64(j.view().timeout)
 	if timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout)); timeout > 0 {
-		s.deadlines[j.id] = deadline{timeout, s.now + timeout + timeoutGrace}
+		s.deadlines[j.id] = deadline{timeout, grace, s.now + timeout + grace + timeoutGrace}
 	}
 }
 
 // restartRun is for a leased job that turns out not to have begun yet.
-func (s *State) restartRun(j *job) { s.startRun(j, s.deadlines[j.id].timeout) }
+func (s *State) restartRun(j *job) {
+	d := s.deadlines[j.id]
+	s.startRun(j, d.timeout, d.grace)
+}
 
 func (s *State) timedOut(j *job) bool {
 	d, ok := s.deadlines[j.id]
@@ -36,6 +40,6 @@ func (s *State) timeOut(j *job) {
 // shiftDeadlines moves the deadlines across a gap in time, as resume does with leases.
 func (s *State) shiftDeadlines(now int64) {
 	for id, d := range s.deadlines {
-		s.deadlines[id] = deadline{d.timeout, now + max(d.at-s.now, leaseGrace)}
+		s.deadlines[id] = deadline{d.timeout, d.grace, now + max(d.at-s.now, leaseGrace)}
 	}
 }

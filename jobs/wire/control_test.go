@@ -12,7 +12,7 @@ var leaseOnce = LeaseOnce{Lease{"q", "w", 1, time.Minute, 0}, "x", true}
 func TestVersion3RequestsRoundTrip(t *testing.T) {
 	for _, q := range []Request{
 		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte("x"), Timeout: MaxTimeout}},
-		LeaseNext{leaseOnce, []string{"r", "s"}, time.Second, &Finish{"a", 9, true, []byte("no")}},
+		LeaseNext{leaseOnce, []string{"r", "s"}, time.Second, time.Minute, &Finish{"a", 9, true, []byte("no")}},
 		Abort{"a", 9, []byte("no")}, RetryOnce{"a", "x"}, Pause{"q", false, ""}, Pause{"q", true, "x"},
 		Retain{Retention{time.Hour, 0}, "x"}, Bulk{}, Bulk{Filter{"q", Running}, true, 3, 9, "x"},
 	} {
@@ -33,6 +33,7 @@ func TestVersion3RequestsAreValidated(t *testing.T) {
 		"queue name length":    Pause{},
 		"wait-ms must be 0":    LeaseNext{LeaseOnce: waiting, Finish: &Finish{}},
 		"number of queues":     LeaseNext{LeaseOnce: leaseOnce, Queues: make([]string, MaxQueues)},
+		"GRACE is":             LeaseNext{LeaseOnce: leaseOnce, Grace: -time.Second},
 		"timeout is":           Submit{Job: Job{ID: "a", Queue: "q", Timeout: -1}},
 	} {
 		_, err := ReadRequest(q.Append(nil))

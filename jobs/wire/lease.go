@@ -28,6 +28,9 @@ type LeaseNext struct {
 	Queues []string
 	// Timeout limits each run, unless the job's own is shorter; 0 = none.
 	Timeout time.Duration
+	// Grace is how long the worker may take to stop a run that has timed out. It delays the moment
+	// at which the server fails the run by itself.
+	Grace time.Duration
 	// Finish is committed together with the lease, and Wait must then be 0. If it is refused, that is
 	// the reply and nothing is leased.
 	Finish *Finish
@@ -38,7 +41,7 @@ func (q LeaseOnce) Append(dst []byte) []byte { return LeaseNext{LeaseOnce: q}.Ap
 
 func (q LeaseNext) Append(dst []byte) []byte {
 	n := 6 + 2*len(q.Queues)
-	for _, present := range [...]bool{q.ID != "", q.Confirm, q.Timeout != 0} {
+	for _, present := range [...]bool{q.ID != "", q.Confirm, q.Timeout != 0, q.Grace != 0} {
 		if present {
 			n += 2
 		}
@@ -59,6 +62,9 @@ func (q LeaseNext) Append(dst []byte) []byte {
 	}
 	if q.Timeout != 0 {
 		dst = appendInt(resp.AppendBulkString(dst, "TIMEOUT"), nonzeroMillis(q.Timeout))
+	}
+	if q.Grace != 0 {
+		dst = appendInt(resp.AppendBulkString(dst, "GRACE"), nonzeroMillis(q.Grace))
 	}
 	if q.Finish != nil {
 		dst = q.Finish.appendFields(dst)
@@ -91,11 +97,12 @@ func readLease(f *fields) Request {
 		{"CONFIRM", func() { q.Confirm = f.int() != 0 }},
 		{"QUEUE", func() { q.Queues = append(q.Queues, f.text()) }},
 		{"TIMEOUT", func() { q.Timeout = f.duration() }},
+		{"GRACE", func() { q.Grace = f.duration() }},
 		{"DONE", func() { finish(false) }},
 		{"FAIL", func() { finish(true) }},
 	})
 	switch {
-	case q.Queues != nil || q.Timeout != 0 || q.Finish != nil:
+	case q.Queues != nil || q.Timeout != 0 || q.Grace != 0 || q.Finish != nil:
 		return q
 	case q.ID != "" || q.Confirm:
 		return q.LeaseOnce
@@ -106,6 +113,7 @@ func readLease(f *fields) Request {
 func (q LeaseNext) check() error {
 	err := cmp.Or(check(q.LeaseOnce),
 		within("the number of queues", int64(1+len(q.Queues)), 1, MaxQueues),
+		within("GRACE", q.Grace.Milliseconds(), 0, MaxTimeout.Milliseconds()),
 		within("TIMEOUT", q.Timeout.Milliseconds(), 0, MaxTimeout.Milliseconds()))
 	for _, name := range q.Queues {
 		err = cmp.Or(err, checkQueue(name))
