@@ -63,7 +63,7 @@ func terminate(leader *os.Process) {
 
 // alive and kill also address the leader directly, in case it has moved to another group.
 func alive(leader *os.Process) bool {
-	return syscall.Kill(-leader.Pid, 0) == nil || leader.Signal(syscall.Signal(0)) == nil
+	return leader.Signal(syscall.Signal(0)) == nil || syscall.Kill(-leader.Pid, 0) == nil && !onlyZombies(leader.Pid)
 }
 
 func kill(leader *os.Process) {

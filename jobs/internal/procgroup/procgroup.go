@@ -67,6 +67,7 @@ func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 // for its own children.
 func (c Command) stop(leader *os.Process) {
 	terminate(leader)
+	defer kill(leader) // also covers a process that was forked while alive scanned the group
 	deadline := time.After(c.Grace)
 	for alive(leader) {
 		select {
@@ -75,7 +76,6 @@ func (c Command) stop(leader *os.Process) {
 		case <-deadline:
 		case <-c.Kill:
 		}
-		kill(leader)
 		return
 	}
 }
