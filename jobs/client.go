@@ -111,7 +111,11 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 
 // List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. However
 // many other jobs lie between the matches, only the last page is short, unless q.Full is set.
+// An unknown q.State is an error.
 func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
+	if s := q.State; s != "" && s != Waiting && s != Running && !s.HasEnded() {
+		return Page{}, wire.Refuse(wire.Invalid, "state is %.20q: want waiting (includes delayed jobs), running, done, failed or canceled", s)
+	}
 	q.Count = cmp.Or(q.Count, 100)
 	for {
 		part, err := do(ctx, c, q, wire.ReadPage)

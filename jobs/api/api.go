@@ -9,6 +9,7 @@ import (
 	"context"
 	_ "embed"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -204,7 +205,9 @@ func list(c *jobs.Client, r *http.Request) (int, any, error) {
 			return 0
 		}
 		n, err := strconv.ParseUint(value, 10, 63)
-		errs = append(errs, err)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s is %.32q: want a non-negative integer", name, value))
+		}
 		return n
 	}
 	q := wire.List{

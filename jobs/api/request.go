@@ -2,13 +2,16 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -20,7 +23,11 @@ const (
 )
 
 // bad marks an error as the client's.
-func bad(err error) error { return errors.Join(err, wire.Invalid) }
+func bad(err error) error { return badRequest{err} }
+
+type badRequest struct{ error }
+
+func (e badRequest) Unwrap() []error { return []error{e.error, wire.Invalid} }
 
 // decode reads one JSON object without unknown fields. It consumes the whole body, because only
 // then does net/http watch for the client to disconnect.
@@ -32,12 +39,42 @@ func decode[T any](r *http.Request) (v T, err error) {
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&v); err != nil {
-		return v, bad(fmt.Errorf("JSON body: %w", err))
+		return v, bad(explainJSON(err))
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return v, bad(errors.New("unexpected data after the JSON object"))
 	}
 	return v, nil
+}
+
+// explainJSON restates a decoding error without Go's type names and time layouts.
+func explainJSON(err error) error {
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		field := e.Field[strings.LastIndexByte(e.Field, '.')+1:] // the path names embedded structs
+		return fmt.Errorf("%s: got %.40s, want %s", cmp.Or(field, "JSON body"), e.Value, jsonType(e.Type))
+	}
+	if e, ok := errors.AsType[*time.ParseError](err); ok {
+		return fmt.Errorf("time %.40q: want RFC 3339, such as 2030-01-31T08:00:00Z", e.Value)
+	}
+	if errors.Is(err, io.EOF) {
+		return errors.New("the body is empty: want a JSON object")
+	}
+	return fmt.Errorf("JSON body: %w", err)
+}
+
+// jsonType names the JSON form of a request or of one of its fields.
+func jsonType(t reflect.Type) string {
+	switch kind := t.Kind(); {
+	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t == reflect.TypeFor[time.Time]():
+		return "a string"
+	case kind == reflect.Bool:
+		return "true or false"
+	case kind == reflect.Slice:
+		return "an array"
+	case kind == reflect.Struct:
+		return "an object"
+	}
+	return "an integer"
 }
 
 // strictQuery rejects malformed, unknown and repeated parameters. Ignoring a mistyped filter would
