@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -51,6 +52,9 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		case m == nil:
 			var e entry
 			if e, err = readEntry(line, zone); err == nil {
+				if !utf8.ValidString(line) {
+					warnings = append(warnings, fmt.Sprintf("line %d: not valid UTF-8, so its bytes are submitted unchanged; if it is text, save the file as UTF-8", i+1))
+				}
 				if e.dayStep {
 					warnings = append(warnings, fmt.Sprintf("line %d: a day field starts with *, so both must match, as in cron; to match either, write a range such as 1-31/2", i+1))
 				}

@@ -21,21 +21,22 @@ func jobSubmitCommand(s std) *cobra.Command {
 		Example: `  jobd job submit --queue mail --id mail-1 --timeout 5m '{"to":"ann"}'`,
 		Args:    cobra.MaximumNArgs(1),
 	}
-	var j jobs.Job
+	j := jobs.Job{Backoff: wire.DefaultBackoff}
+	var delay time.Duration
 	fs := c.Flags()
 	fs.StringVar(&j.ID, "id", "", "`ID` of the job (default random)")
 	fs.StringVar(&j.Queue, "queue", "default", "`NAME` of the queue")
 	fs.IntVar(&j.Priority, "priority", 0, "-1000 to 1000; higher priorities run first")
 	fs.IntVar(&j.Tries, "tries", wire.DefaultTries, "maximum number of runs")
-	fs.DurationVar(&j.Backoff, "backoff", wire.DefaultBackoff, "delay before the first retry; doubles with each further one")
-	fs.DurationVar(&j.Timeout, "timeout", 0, "fail a run that takes longer (default no limit)")
-	delay := fs.Duration("delay", 0, "wait this long before the first run")
+	fs.Var((*durationValue)(&j.Backoff), "backoff", "delay before the first retry; doubles with each further one")
+	fs.Var((*durationValue)(&j.Timeout), "timeout", "fail a run that takes longer (default no limit)")
+	fs.Var((*durationValue)(&delay), "delay", "wait this long before the first run")
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
 		if len(args) > 0 {
 			j.Payload = []byte(args[0])
 		}
-		if *delay != 0 {
-			j.Due = time.Now().Add(*delay)
+		if delay != 0 {
+			j.Due = time.Now().Add(delay)
 		}
 		submitted, err := client.Submit(ctx, j)
 		if err != nil {

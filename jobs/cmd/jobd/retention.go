@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,32 +54,16 @@ func printRetention(ctx context.Context, client *jobs.Client, s std) error {
 	return err
 }
 
-// retentionValue is a duration flag that also accepts whole days, such as 7d.
+// retentionValue is a durationValue within the limits of retention.
 type retentionValue time.Duration
 
-func (retentionValue) Type() string { return "duration" }
-
-func (v retentionValue) String() string {
-	switch d := time.Duration(v); {
-	case d == 0:
-		return ""
-	case d%(24*time.Hour) == 0:
-		return fmt.Sprintf("%dd", d/(24*time.Hour))
-	default:
-		return d.String()
-	}
-}
+func (retentionValue) Type() string     { return "duration" }
+func (v retentionValue) String() string { return durationValue(v).String() }
 
 func (v *retentionValue) Set(s string) error {
-	if number, ok := strings.CutSuffix(s, "d"); ok {
-		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
-			s = fmt.Sprintf("%dh", 24*days)
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < wire.Keep || d > wire.MaxKeep {
+	err := (*durationValue)(v).Set(s)
+	if d := time.Duration(*v); err != nil || d < wire.Keep || d > wire.MaxKeep {
 		return errors.New("want 15m to 366d, such as 36h or 7d")
 	}
-	*v = retentionValue(d)
 	return nil
 }

@@ -30,7 +30,7 @@ const (
 var errWorkerAborted = errors.New("worker aborted by a signal")
 
 func workCommand(s std) *cobra.Command {
-	var w jobs.Worker
+	w := jobs.Worker{Lease: 30 * time.Second}
 	c := &cobra.Command{
 		Use:   "work [flags] -- COMMAND [ARG]...",
 		Short: "Run a command for each job",
@@ -57,11 +57,11 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 	queue := repeatedString{last: "default"}
 	fs.Var(&queue, "queue", "`NAME` of the queue")
 	fs.StringSliceVar(&w.Queues, "queues", nil, "`NAMES` of several queues, separated by commas")
-	fs.DurationVar(&w.Timeout, "timeout", 0, "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
+	fs.Var((*durationValue)(&w.Timeout), "timeout", "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
 	noRetry := fs.IntSlice("no-retry-exit-code", nil, "exit `CODES` that fail a job without further retries, separated by commas")
 	fs.StringVar(&w.Name, "name", "", "`NAME` of this worker in listings (default host name and process id)")
 	fs.IntVar(&w.Parallel, "parallel", 1, "run up to `N` commands at a time")
-	fs.DurationVar(&w.Lease, "lease", 30*time.Second, "lease duration, renewed while a job runs; a dead worker's jobs are retried when it expires")
+	fs.Var((*durationValue)(&w.Lease), "lease", "lease duration, renewed while a job runs; a dead worker's jobs are retried when it expires")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if w.Options, err = connection(*where, s); err != nil {
 			return err
@@ -73,6 +73,9 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 			if code < 1 || code > 255 {
 				return fmt.Errorf("--no-retry-exit-code is %d: want 1 to 255", code)
 			}
+		}
+		for i, name := range w.Queues {
+			w.Queues[i] = strings.TrimSpace(name)
 		}
 		if queue.count > 0 || !fs.Changed("queues") {
 			w.Queues = append(w.Queues, queue.last)
@@ -167,6 +170,9 @@ func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, noRe
 	how := "done"
 	if err != nil {
 		how = fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
+	}
+	if errors.Is(err, jobs.ErrTimeout) || errors.Is(err, jobs.ErrDoNotRetry) {
+		how += ", ended" // or the duration would read as part of the error
 	}
 	fmt.Fprintf(s.out, "%s %s after %v\n", text.Terminal(j.ID), how, time.Since(began).Round(time.Millisecond))
 	return output, err

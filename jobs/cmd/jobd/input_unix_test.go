@@ -1,0 +1,47 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+)
+
+func TestCommandLineInput(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, time.Second)
+	c := cluster.connect()
+	cli := func(t *testing.T, code int, line string) string {
+		var out strings.Builder
+		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.url()), std{&out, &out}), "%s", &out)
+		return out.String()
+	}
+	t.Run("an unknown state is an error", func(t *testing.T) {
+		require.Contains(t, cli(t, exitFailed, "job list --state faild"), "want waiting")
+	})
+	t.Run("durations accept days", func(t *testing.T) {
+		cli(t, exitDone, "job submit --id days --timeout 30d --delay 2d")
+		j, err := c.Get(t.Context(), "days")
+		require.NoError(t, err)
+		require.Equal(t, 720*time.Hour, j.Timeout)
+		require.WithinDuration(t, time.Now().Add(48*time.Hour), j.Due, time.Hour)
+	})
+	t.Run("queue lists may contain spaces", func(t *testing.T) {
+		worker := cluster.role("work", "--queues", "q, r", "--no-retry-exit-code", "1", "--", "false")
+		runToEnd(t, c, jobs.Job{ID: "a", Queue: "r"})
+		await(t, "the run is logged", func() bool { return strings.Contains(worker.Output(), "do not retry, ended after ") })
+	})
+}
+
+func TestACrontabEntryThatIsNotUTF8IsKeptWithAWarning(t *testing.T) {
+	all, err := readCrontab(strings.NewReader("# caf\xe9\n@daily q café\n@daily q caf\xe9\n"))
+	require.NoError(t, err)
+	require.Empty(t, all[0].warnings)
+	require.Contains(t, strings.Join(all[1].warnings, ""), "line 3: not valid UTF-8")
+	require.Equal(t, "caf\xe9", string(all[1].payload))
+}
