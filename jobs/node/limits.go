@@ -127,7 +127,7 @@ func (o *occupancy) check(added, written volume) *breach {
 func (b *breach) String() string {
 	return fmt.Sprintf([limitCount]string{
 		"the limit on unfinished jobs is reached (--%v %s on %s): run or cancel jobs, or raise it",
-		"the limit on jobs in memory, including ended ones, is reached (--%v %s on %s): wait for ended jobs to expire, shorten their retention, or add memory",
+		"the limit on jobs in memory, including ended ones, is reached (--%v %s on %s): raise it if memory allows, or wait: a job counts until its retention is over, at least 15m after it ends",
 		"the job would exceed the limit on payload bytes (--%v %s on %s): run jobs, cancel waiting or failed ones, or raise it",
 		"the disk is nearly full (--%v %s on %s): run or cancel jobs, or free disk space",
 	}[b.limit], b.limit, b.limit.format(b.bound), b.addr)

@@ -154,6 +154,13 @@ func (p *Past) Matches(path string, o Origin) error {
 	}
 	if was, is := names(p.Origin.Targets), names(o.Targets); !slices.Equal(was, is) {
 		bad("targets %s, this run has %s", strings.Join(was, " "), strings.Join(is, " "))
+		if slices.ContainsFunc(was, func(name string) bool { return strings.HasPrefix(name, "jobd:") }) {
+			errs = append(errs, errors.New("the original jobd node list works as long as one of its nodes is a running member"))
+		}
+	}
+	if len(errs) > 0 {
+		errs = append(errs, fmt.Errorf("to continue, use the original options; to start over, delete %s "+
+			"(safe if no job was submitted; otherwise jobs may be duplicated)", path))
 	}
 	return errors.Join(errs...)
 }

@@ -58,7 +58,7 @@ func (r *Run) collect(need int) error {
 			err = fmt.Errorf("%w: %w", ErrHopeless, t.err)
 		}
 		if err == nil && errors.Is(t.err, wire.Full) {
-			err = fmt.Errorf("%w: the cluster is at a limit; let workers drain it or raise the limit: %w", ErrHopeless, t.err)
+			err = fmt.Errorf("%w: the cluster is at a limit: %w", ErrHopeless, t.err)
 		}
 		if first == nil {
 			first = err

@@ -1,0 +1,15 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAMismatchExplainsHowToContinue(t *testing.T) {
+	past := Past{Origin: Origin{Settings: map[string]string{}, Targets: []Place{{Name: "jobd://a:1,b:1"}}}}
+	err := past.Matches("st", Origin{Settings: map[string]string{"raw": "true"}, Targets: past.Origin.Targets})
+	require.ErrorContains(t, err, "delete st")
+	require.NotContains(t, err.Error(), "node list")
+	require.ErrorContains(t, past.Matches("st", Origin{Targets: []Place{{Name: "jobd://a:1,c:1"}}}), "original jobd node list")
+}
