@@ -147,6 +147,7 @@ func TestASecondInterruptEndsAtOnceWithAnAccount(t *testing.T) {
 	_, err := b.in.WriteString("one\n")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
+	s.Text("PING") // the reply to XLEN can overtake the reply to the first job
 	s.Stop()
 	_, err = b.in.WriteString("two\n")
 	require.NoError(t, err)
