@@ -15,15 +15,15 @@ import (
 )
 
 // overFailover submits 8,000 jobs to a stream, at 4,000 a second, and calls fail when a quarter of them is there. args
-// are for another run: the last two are --resume and its file.
-func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func()) (s summary, args []string) {
+// are for another run: the last two are --resume and its file. flags apply to this run only.
+func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
 	t.Helper()
 	format := map[bool]string{true: "ndjson", false: "lines"}[ids]
 	args = []string{"submit", "--to", to, "--json", "--verify", "--format", format, bigFile(t, 8000, ids), "--resume", filepath.Join(t.TempDir(), "state")}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s = submitted(t, append(args, "--rate", "4000")...)
+		s = submitted(t, append(append(args, "--rate", "4000"), flags...)...)
 	}()
 	awaitLength(t, primary, stream, 2000)
 	fail()
@@ -87,12 +87,13 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	nodes := testserver.StartCluster(t)
 	stream, slot := inShard(0)
 	master := nodes.Master(slot)
+	const window = 500 // jobs in flight at the kill are replayed, so only those before them are lost
 	s, args := overFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
 		nodes.Replica(master).Text("CONFIG", "SET", "masterauth", "wrong") // it will not be let in again
 		master.Text("CLIENT", "KILL", "TYPE", "replica")
-		awaitLength(t, master, stream, master.Int("XLEN", stream)+100)
+		awaitLength(t, master, stream, master.Int("XLEN", stream)+100+window)
 		master.Kill9()
-	})
+	}, "--window", fmt.Sprint(window))
 	lost := *s.Lost
 	require.EqualValues(t, 8000, s.Once)
 	require.GreaterOrEqual(t, lost, int64(100))
