@@ -100,6 +100,9 @@ func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
 		return
 	}
 	defer n.endChange()
+	if n.replacing.Load() > 0 { // the node that is about to be added may be an older one
+		return
+	}
 	version := queue.Version
 	for _, s := range n.servers() {
 		version = min(version, answers[s.ID].Version)

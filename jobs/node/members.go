@@ -102,7 +102,8 @@ func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddr
 	} else if info.Node != string(id) {
 		return wire.Refuse(wire.Conflict, "another node answers at %s", addr)
 	}
-	replaced := false
+	replaced := int32(0)
+	defer func() { n.replacing.Add(-replaced) }()
 	decide := func(r *raft.Raft, prev uint64) (raft.Future, error) {
 		s, listed := n.server(id)
 		all := n.servers()
@@ -118,13 +119,14 @@ func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddr
 			return nil, wire.Refuse(wire.Conflict, "%s is another member's address: check --id, or remove that member", addr)
 		case holder >= 0:
 			n.o.Log.Warn("a new node replaces the member at its address", "member", addr)
-			replaced = true
+			replaced++
+			n.replacing.Add(1)
 			return r.RemoveServer(all[holder].ID, prev, enqueueTimeout), nil
 		}
 		n.o.Log.Info("a node joins", "member", addr)
 		return r.AddNonvoter(id, addr, prev, enqueueTimeout), nil // a voter keeps its vote
 	}
-	if err := n.changeMembers(ctx, decide); err != nil || !replaced {
+	if err := n.changeMembers(ctx, decide); err != nil || replaced == 0 {
 		return err
 	}
 	return n.changeMembers(ctx, decide)

@@ -99,6 +99,7 @@ type Node struct {
 	suspended  atomic.Int32  // requests are refused while this is positive
 	version    atomic.Int64  // of new entries
 	changing   chan struct{} // a semaphore for changes of membership and version
+	replacing  atomic.Int32  // members that were removed for a node that is not added yet
 	proposer   proposer
 	admission  admission
 	capacities capacities
