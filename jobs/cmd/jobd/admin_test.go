@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"strings"
 	"testing"
@@ -31,7 +30,7 @@ func TestAMistakenBackupOrRecoveryChangesNothing(t *testing.T) {
 		"recover missing": "missing",
 		"member delete":   "unknown command",
 	} {
-		var out bytes.Buffer
+		var out lockedBuffer
 		require.Equal(t, exitFailed, run(strings.Fields(line), std{&out, &out}), line)
 		require.Contains(t, out.String(), want)
 	}

@@ -74,14 +74,8 @@ progress get 5 s to finish.`,
 }
 
 func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
-	o.FailFast, o.MaxOutage = true, 5*time.Second // the latter for a server that is there and busy
-	o.Member = jobs.NewMember("api")
-	client, err := jobs.New(o)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	srv, err := f.server(api.New(client))
+	var routes struct{ http.Handler } // set last: the client joins the cluster as soon as it exists
+	srv, err := f.server(&routes)
 	if err != nil {
 		return err
 	}
@@ -90,6 +84,15 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	if err != nil {
 		return err
 	}
+	defer l.Close()
+	o.FailFast, o.MaxOutage = true, 5*time.Second // the latter for a server that is there and busy
+	o.Member = jobs.NewMember("api")
+	client, err := jobs.New(o)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	routes.Handler = api.New(client)
 	scheme := "http"
 	if srv.TLSConfig != nil {
 		scheme, l = "https", tls.NewListener(l, srv.TLSConfig)

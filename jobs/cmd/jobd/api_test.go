@@ -111,7 +111,7 @@ func TestTheAPIRefusesUnsafeFlags(t *testing.T) {
 		{[]string{"--tls-key", cert.KeyFile}, "--tls-cert and --tls-key"},
 		{[]string{"--allow-host", "*"}, "wildcard"},
 	} {
-		var errs strings.Builder
+		var errs lockedBuffer
 		require.Equal(t, exitFailed, run(append([]string{"api"}, tc.args...), std{io.Discard, &errs}))
 		require.Contains(t, errs.String(), tc.want)
 	}

@@ -20,7 +20,7 @@ func TestJobsAndQueuesAreControlledFromTheCommandLine(t *testing.T) {
 	c := cluster.connect()
 	cli := func(code int, line, want string) {
 		t.Helper()
-		var out strings.Builder
+		var out lockedBuffer
 		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.url()), std{&out, &out}), "%s: %s", line, &out)
 		require.Regexp(t, want, out.String(), line)
 	}

@@ -17,7 +17,7 @@ func TestCommandLineInput(t *testing.T) {
 	cluster := startNodes(t, 1, time.Second)
 	c := cluster.connect()
 	cli := func(t *testing.T, code int, line string) string {
-		var out strings.Builder
+		var out lockedBuffer
 		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.url()), std{&out, &out}), "%s", &out)
 		return out.String()
 	}

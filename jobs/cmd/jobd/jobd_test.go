@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -33,7 +32,7 @@ func TestWrongOptionsAreToldTogetherAndNothingStarts(t *testing.T) {
 		if line != "" {
 			args = append(args, dir)
 		}
-		var out, errs bytes.Buffer
+		var out, errs lockedBuffer
 		require.Equal(t, exitFailed, run(args, std{&out, &errs}), line)
 		for _, w := range want {
 			require.Contains(t, errs.String(), w, line)

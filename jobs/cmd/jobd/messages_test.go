@@ -26,7 +26,7 @@ func TestCommonMistakesAreExplainedOnce(t *testing.T) {
 		"want a numeric port":                 {"--nodes", "3", "--addr", "127.0.0.1:x", dir},
 	} {
 		t.Run(filepath.Base(want), func(t *testing.T) {
-			var errs strings.Builder
+			var errs lockedBuffer
 			require.Equal(t, exitFailed, run(args, std{io.Discard, &errs}))
 			require.Equal(t, 1, strings.Count(errs.String(), want), errs.String())
 		})

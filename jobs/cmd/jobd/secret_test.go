@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"os"
 	"path/filepath"
@@ -62,7 +61,7 @@ func TestANodeAcceptsItsSecretInEveryEncoding(t *testing.T) {
 	for path := range files {
 		// These use the client, peer and HTTP protocols.
 		for _, args := range [][]string{{"queue", "list"}, {"backup", path + ".backup"}} {
-			var out bytes.Buffer
+			var out lockedBuffer
 			code := run(append(args, "--to", "jobd://"+n.Addr()+"?secret-file="+path), std{&out, &out})
 			require.Equal(t, exitDone, code, "%s with %q: %s", args[0], files[path], &out)
 		}
