@@ -145,16 +145,16 @@ func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T
 
 // The control: the same run finds duplicates when jobd is built without the lines that prevent them.
 func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
+	const file = "../../queue/limits.go"
+	source, err := os.ReadFile(file)
+	require.NoError(t, err)
+	const check = "if j := s.find(q.ID); j != nil && j.hash == sum {"
+	require.Contains(t, string(source), check) // before the skip, so that make test notices a stale patch
 	if !*control {
 		t.Skip("make failover runs it")
 	}
-	const file = "../../queue/requests.go"
-	source, err := os.ReadFile(file)
-	require.NoError(t, err)
-	const check = "if j := s.jobs[q.ID]; j != nil && j.hash == sum {"
-	require.Contains(t, string(source), check)
 	dir := t.TempDir()
-	without := filepath.Join(dir, "requests.go")
+	without := filepath.Join(dir, "limits.go")
 	require.NoError(t, os.WriteFile(without, []byte(strings.Replace(string(source), check, "if j := (*job)(nil); j != nil {", 1)), 0o600))
 	real, err := filepath.Abs(file)
 	require.NoError(t, err)
