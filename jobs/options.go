@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/certs"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -34,6 +36,10 @@ type Options struct {
 	Logger  *pool.Logger // logs outages; nil = silent
 
 	wait time.Duration // for which the server may hold an answer back
+
+	// Set by ParseURL: the file tls-ca, and the pool that it put into TLS.
+	ca       *certs.Files[x509.CertPool]
+	parsedCA *x509.CertPool
 }
 
 // Validate reports every invalid option in one error.
@@ -83,5 +89,15 @@ func (o *Options) push(frame []byte) {
 }
 
 func (o *Options) pool(find func(context.Context, bool) (string, error)) pool.Options {
-	return pool.Options{Find: find, TLS: o.TLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
+	return pool.Options{Find: find, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
+}
+
+// renewedTLS returns TLS with the current content of the URL's tls-ca, or nil to use TLS as it is.
+func (o *Options) renewedTLS(string) *tls.Config {
+	if o.ca == nil || o.TLS.RootCAs != o.parsedCA {
+		return nil
+	}
+	config := o.TLS.Clone()
+	config.RootCAs = o.ca.Current(o.Logger.Log)
+	return config
 }

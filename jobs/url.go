@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fdengine/fullduplex/jobs/internal/textfile"
+	"github.com/fdengine/fullduplex/jobs/internal/certs"
 )
 
 // Local is the URL of the nodes that "jobd DIR" or "jobd --nodes 3 DIR" starts by default.
@@ -23,6 +23,7 @@ const Local = "jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993"
 //	jobds://host:port,host:port,host:port[?secret-file=FILE&tls-ca=FILE]
 //
 // The jobds scheme uses TLS. Nodes are verified against tls-ca, or by default the system roots.
+// A Client reads tls-ca again for each connection, unless the caller replaces TLS.RootCAs.
 func ParseURL(text string) (o Options, err error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme != "jobd" && scheme != "jobds" {
@@ -41,7 +42,9 @@ func ParseURL(text string) (o Options, err error) {
 		case name == "secret-file":
 			o.Secret, err = ReadSecret(file)
 		case name == "tls-ca" && o.TLS != nil:
-			o.TLS.RootCAs, err = ReadCA(file)
+			if o.ca, err = certs.OpenCA(file); err == nil {
+				o.TLS.RootCAs, o.parsedCA = o.ca.Loaded(), o.ca.Loaded()
+			}
 		case name == "tls-ca":
 			err = errors.New("tls-ca is for jobds:// URLs only")
 		default:
@@ -68,13 +71,9 @@ func ReadSecret(file string) (string, error) {
 
 // ReadCA reads CA certificates from a PEM file.
 func ReadCA(file string) (*x509.CertPool, error) {
-	b, err := textfile.Read(file)
+	ca, err := certs.OpenCA(file)
 	if err != nil {
 		return nil, err
 	}
-	p := x509.NewCertPool()
-	if !p.AppendCertsFromPEM(b) {
-		return nil, fmt.Errorf("%s has no certificate in PEM format", file)
-	}
-	return p, nil
+	return ca.Loaded(), nil
 }

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
+	"slices"
 	"syscall"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
@@ -46,10 +48,21 @@ func advise(dir string, err error) error {
 	case errors.Is(err, store.ErrDamaged):
 		advice = ". " + replaceAdvice
 	}
+	if needsOperator(err) {
+		err = incurable.Mark(err)
+	}
 	if path, ok := errors.AsType[*fs.PathError](err); ok && path.Path == dir {
 		return fmt.Errorf("%w%s", err, advice)
 	}
 	return fmt.Errorf("%s: %w%s", dir, err, advice)
+}
+
+// needsOperator reports whether a restart would fail again, or hide that the disk has dropped data.
+// A shortage may pass, whatever it made fail.
+func needsOperator(err error) bool {
+	is := func(class error) bool { return errors.Is(err, class) }
+	return slices.ContainsFunc([]error{errRemoved, store.ErrDamaged, store.ErrWrite, store.ErrNewerFormat, queue.ErrNewerVersion}, is) &&
+		!slices.ContainsFunc([]error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, is)
 }
 
 // haltingStore ends the calling Raft goroutine on the errors to which Raft responds with a panic.

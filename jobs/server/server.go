@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -43,6 +45,9 @@ type Options struct {
 	// Secret. Loopback addresses, localhost and the node's own names are always allowed.
 	AllowHosts []string
 	Limits     node.Limits // beyond which new jobs are refused with FULL
+	// RootCAs, if set, replaces TLS.RootCAs for each connection to another node, so that the CAs can
+	// be renewed. To renew this node's certificate, use TLS.GetCertificate.
+	RootCAs func() *x509.CertPool
 }
 
 // Server is a running node with its clients.
@@ -72,7 +77,7 @@ func Start(o Options) (*Server, error) {
 	if o.Listen == "" {
 		o.Listen = o.Addr
 	}
-	if err := errors.Join(mayListen(o), hostguard.Validate(o.AllowHosts)); err != nil {
+	if err := errors.Join(mayListen(o), incurable.Mark(hostguard.Validate(o.AllowHosts))); err != nil {
 		return nil, err
 	}
 	l, err := net.Listen("tcp", o.Listen)
@@ -114,7 +119,7 @@ func mayListen(o Options) error {
 	addrs, err := net.DefaultResolver.LookupIPAddr(context.Background(), host)
 	for _, a := range addrs {
 		if !a.IP.IsLoopback() {
-			err = errors.New("not a loopback address; set --tls-cert, --tls-key and --secret-file")
+			err = incurable.Mark(errors.New("not a loopback address; set --tls-cert, --tls-key and --secret-file"))
 		}
 	}
 	if err != nil || len(addrs) == 0 {
@@ -125,7 +130,12 @@ func mayListen(o Options) error {
 
 // dial connects to another node.
 func (s *Server) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return peer.Dialer(s.o.TLS)(ctx, addr)
+	config := s.o.TLS
+	if config != nil && s.o.RootCAs != nil {
+		config = config.Clone()
+		config.RootCAs = s.o.RootCAs()
+	}
+	return peer.Dialer(config)(ctx, addr)
 }
 
 // Addr is where clients reach it.

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os/signal"
@@ -28,6 +29,7 @@ type apiFlags struct {
 	tokenFile  string
 	hasToken   bool // --token-file was given; an empty name must not turn authentication off
 	cert, key  string
+	tls        tlsFiles
 }
 
 func apiCommand(s std) *cobra.Command {
@@ -45,7 +47,7 @@ Without --token-file, any local client has full access, and the Host header must
 with any user name. Listening beyond loopback requires both a token and TLS.
 
 GET /healthz (the process is up) and GET /readyz (the leader is reachable) need no token. On SIGINT or SIGTERM, requests in
-progress get 5 s to finish.`,
+progress get 5 s to finish. Renewed certificate, key and CA files apply to new connections without a restart.`,
 		Example: `  jobd api
   curl -d '{"id":"mail-1", "queue":"mail", "payload":{"to":"ann"}}' http://127.0.0.1:8080/jobs
   curl -d '{"queues":["mail"], "wait_ms":20000}' http://127.0.0.1:8080/leases
@@ -74,6 +76,9 @@ progress get 5 s to finish.`,
 }
 
 func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
+	hangups := catchHangups()
+	outliveLogReader()
+	f.tls.logger = slog.New(slog.NewTextHandler(s.err, nil))
 	var routes struct{ http.Handler } // set last: the client joins the cluster as soon as it exists
 	srv, err := f.server(&routes)
 	if err != nil {
@@ -101,10 +106,14 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	defer srv.Close()
 	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(l) }()
-	select {
-	case err := <-failed:
-		return err
-	case <-ctx.Done():
+	for ctx.Err() == nil {
+		select {
+		case err := <-failed:
+			return err
+		case <-hangups:
+			f.tls.reload()
+		case <-ctx.Done():
+		}
 	}
 	drain, cancel := context.WithTimeout(context.Background(), apiDrain)
 	defer cancel()
@@ -129,16 +138,14 @@ func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
 	}
 	var config *tls.Config
 	if f.cert != "" || f.key != "" {
-		pair, err := loadKeyPair(f.cert, f.key)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("--tls-cert and --tls-key: %w", err))
-		}
-		config = &tls.Config{Certificates: []tls.Certificate{pair}}
+		var err error
+		config, err = f.tls.open(f.cert, f.key, "")
+		errs = append(errs, err)
 	}
 	addr, err := net.ResolveTCPAddr("tcp", f.listen)
 	if err != nil {
 		errs = append(errs, fmt.Errorf("--listen: %w", err))
-	} else if !addr.IP.IsLoopback() && (!f.hasToken || config == nil) {
+	} else if !addr.IP.IsLoopback() && (!f.hasToken || f.cert == "" && f.key == "") {
 		errs = append(errs, fmt.Errorf("--listen is %q: want a loopback address, or --token-file, --tls-cert and --tls-key", f.listen))
 	}
 	if err := errors.Join(errs...); err != nil {

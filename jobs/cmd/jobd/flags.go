@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/jobs"
-	"github.com/fdengine/fullduplex/jobs/internal/textfile"
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -31,6 +29,8 @@ type flags struct {
 	restore               string
 	failover              time.Duration
 	limits                limitFlags
+	noRestartCode         uint8
+	tls                   tlsFiles // set by options
 }
 
 func (f *flags) add(c *cobra.Command) {
@@ -47,15 +47,16 @@ func (f *flags) add(c *cobra.Command) {
 	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "additional `NAMES` to accept in the HTTP Host header when there is no secret")
 	fs.StringVar(&f.restore, "restore", "", "start a new cluster from the backup `FILE`; the directories of all nodes must be empty")
 	fs.DurationVar(&f.failover, "failover", time.Second, "election timeout for an unresponsive leader; if its process exits, the election starts immediately")
+	fs.Uint8Var(&f.noRestartCode, "no-restart-exit-code", exitFailed, "exit with `CODE` when a restart cannot help: the node was removed, its directory is damaged, or a flag is invalid")
 	f.limits.add(c)
 }
 
 // options reads the files that flags name. All faults are told at once. done closes what it opened.
 func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	bad := func(format string, args ...any) { errs = append(errs, incurable.Mark(fmt.Errorf(format, args...))) }
 	o = server.Options{Dir: f.dir, Addr: f.addr, Listen: f.listen, Failover: f.failover, AllowHosts: f.allowHosts, Log: slog.New(slog.NewTextHandler(s.err, nil))}
-	o.Limits = f.limits.Limits
+	o.Limits, f.tls.logger = f.limits.Limits, o.Log
 	done = func() {}
 	if f.failover < 50*time.Millisecond || f.failover > time.Minute {
 		bad("--failover is %v: want 50ms to 1m", f.failover)
@@ -75,51 +76,22 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	}
 	if f.secret != "" {
 		if o.Secret, err = jobs.ReadSecret(f.secret); err != nil {
-			bad("--secret-file: %w", err)
+			errs = append(errs, fmt.Errorf("--secret-file: %w", err))
 		}
 	}
 	if f.cert != "" || f.key != "" || f.ca != "" {
-		if o.TLS, err = f.tls(); err != nil {
+		o.RootCAs = f.tls.roots
+		if o.TLS, err = f.tls.open(f.cert, f.key, f.ca); err != nil {
 			errs = append(errs, err)
 		}
 	}
 	if f.restore != "" {
 		file, err := os.Open(f.restore)
 		if err != nil {
-			bad("--restore: %w", err)
+			errs = append(errs, fmt.Errorf("--restore: %w", err))
 		} else {
 			o.Backup, done = io.Reader(file), func() { _ = file.Close() }
 		}
 	}
 	return o, done, errors.Join(errs...)
-}
-
-func (f *flags) tls() (*tls.Config, error) {
-	pair, err := loadKeyPair(f.cert, f.key)
-	if err != nil {
-		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
-	}
-	c := &tls.Config{Certificates: []tls.Certificate{pair}}
-	if f.ca != "" {
-		if c.RootCAs, err = jobs.ReadCA(f.ca); err != nil {
-			return nil, fmt.Errorf("--tls-ca: %w", err)
-		}
-	}
-	return c, nil
-}
-
-// loadKeyPair is tls.LoadX509KeyPair for files that may have a byte order mark.
-func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	read := func(file string) ([]byte, error) {
-		if file == "" {
-			return nil, errors.New("both flags are required for TLS")
-		}
-		return textfile.Read(file)
-	}
-	cert, certErr := read(certFile)
-	key, keyErr := read(keyFile)
-	if err := cmp.Or(certErr, keyErr); err != nil {
-		return tls.Certificate{}, err
-	}
-	return tls.X509KeyPair(cert, key)
 }

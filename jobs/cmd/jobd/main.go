@@ -6,6 +6,7 @@
 //	jobd --id 1 --peers h1:9991,h2:9991,h3:9991 ... DIR   one node of a three-machine cluster
 //
 // The exit code is 0 on success, including a clean shutdown on SIGINT or SIGTERM, and 1 otherwise.
+// With --no-restart-exit-code, a node has another code for the failures that a restart does not cure.
 package main
 
 import (

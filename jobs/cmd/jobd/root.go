@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/internal/version"
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/usage"
 )
 
@@ -19,7 +20,7 @@ func run(args []string, s std) int {
 		Short:         "A replicated job queue server",
 		Long:          rootHelp,
 		Version:       version.String(),
-		Args:          cobra.ExactArgs(1),
+		Args:          func(c *cobra.Command, args []string) error { return incurable.Mark(cobra.ExactArgs(1)(c, args)) },
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -37,11 +38,15 @@ func run(args []string, s std) int {
 		root.AddCommand(controlCommands(args, s)...)
 	}
 	usage.OnBadArgs(root)
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return incurable.Mark(err) })
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
 	if err := root.Execute(); err != nil {
 		fmt.Fprintf(s.err, "jobd: %v\n", err)
+		if incurable.Is(err) {
+			return int(f.noRestartCode)
+		}
 		return exitFailed
 	}
 	return exitDone
@@ -76,6 +81,7 @@ A CLUSTER
   Three nodes tolerate one failure, five tolerate two. Give each the same --peers and --secret-file, its position in
   --peers as --id, and --tls-cert, --tls-key and --tls-ca. The first start waits for all peers.
   Give clients all addresses. Upgrade one node at a time: SIGTERM transfers leadership.
+  Renewed certificate, key and CA files apply to new connections without a restart.
 
 REPAIRS
   After a disk loss, start the node with its usual flags and an empty DIR. It waits for the others to have a leader,

@@ -72,6 +72,7 @@ error. When the clock is set back, no run is submitted again.`,
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
+		outliveLogReader()
 		return schedule(ctx, o, all, s)
 	}
 	return c

@@ -17,6 +17,8 @@ const stopTimeout = 30 * time.Second
 func serve(ctx context.Context, f *flags, s std) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	hangups := catchHangups()
+	outliveLogReader()
 	o, done, err := f.options(s)
 	defer done()
 	if err != nil {
@@ -28,9 +30,13 @@ func serve(ctx context.Context, f *flags, s std) error {
 		return err
 	}
 	fmt.Fprintf(s.out, "jobd serves at %s, everything is in %s\n", node.Addr(), f.dir)
-	select {
-	case <-ctx.Done():
-	case err = <-node.Failed():
+	for err == nil && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case err = <-node.Failed():
+		case <-hangups:
+			f.tls.reload()
+		}
 	}
 	stop() // a second signal ends the process at once
 	closed := make(chan error, 1)

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,10 +17,18 @@ import (
 	"time"
 )
 
+// exitNoRestart is the --no-restart-exit-code of the nodes: EX_CONFIG of sysexits.h.
+const exitNoRestart = 78
+
 // tryOut runs a cluster here, each node in a process of its own, and starts again what is killed.
 func tryOut(ctx context.Context, f *flags, s std) error {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // the nodes would outlive their terminal
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(ctx, signals...)
 	defer stop()
+	outliveLogReader()
 	host, text, err := net.SplitHostPort(f.addr)
 	if err != nil {
 		return fmt.Errorf("--addr: %w", err)
@@ -47,7 +57,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 			"--secret-file", f.secret, "--tls-cert", f.cert, "--tls-key", f.key, "--tls-ca", f.ca,
 			"--allow-host", strings.Join(f.allowHosts, ","), filepath.Join(f.dir, strconv.Itoa(i+1)),
 		}
-		args = append(f.limits.args(), args...)
+		args = slices.Concat(f.limits.args(), []string{"--no-restart-exit-code", strconv.Itoa(exitNoRestart)}, args)
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				cmd := exec.CommandContext(ctx, self, args...)
@@ -64,6 +74,10 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 				if ctx.Err() != nil {
 					return
 				}
+				if cmd.ProcessState.ExitCode() == exitNoRestart {
+					fmt.Fprintf(s.out, "node %d exited, and a restart would not help\n", i+1)
+					return
+				}
 				fmt.Fprintf(s.out, "node %d exited (%v); restarting it in 3 s\n", i+1, err)
 				select {
 				case <-ctx.Done():
@@ -72,6 +86,8 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 			}
 		})
 	}
-	wg.Wait()
+	if wg.Wait(); ctx.Err() == nil {
+		return errors.New("no node is left")
+	}
 	return nil
 }

@@ -112,6 +112,7 @@ func runWorker(ctx context.Context, w jobs.Worker, args []string, noRetry []int,
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	defer signal.Stop(signals)
+	outliveLogReader()
 
 	running, abort := context.WithCancelCause(context.Background())
 	defer abort(nil)

@@ -1,0 +1,186 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/jobs"
+)
+
+// daemon is a jobd process.
+type daemon struct {
+	*exec.Cmd
+	log    lockedBuffer
+	exited chan struct{}
+}
+
+func newDaemon(t *testing.T, args ...string) *daemon {
+	name, err := binary()
+	require.NoError(t, err)
+	d := &daemon{Cmd: exec.Command(name, args...), exited: make(chan struct{})}
+	d.Stdout, d.Stderr = &d.log, &d.log
+	endWithParent(d.Cmd)
+	return d
+}
+
+func (d *daemon) start(t *testing.T) *daemon {
+	require.NoError(t, d.Start())
+	go func() {
+		defer close(d.exited)
+		_ = d.Wait()
+	}()
+	t.Cleanup(func() {
+		_ = d.Process.Kill()
+		<-d.exited
+	})
+	return d
+}
+
+func (d *daemon) exitCode(t *testing.T) int {
+	select {
+	case <-d.exited:
+	case <-time.After(time.Minute):
+		require.Fail(t, "still running", d.log.String())
+	}
+	return d.ProcessState.ExitCode()
+}
+
+func (d *daemon) awaitLog(t *testing.T, text string) {
+	require.Eventually(t, func() bool { return strings.Contains(d.log.String(), text) }, time.Minute, 10*time.Millisecond, "%s", &d.log)
+}
+
+// awaitReady uses HTTPS unless config is nil.
+func awaitReady(t *testing.T, addr string, config *tls.Config) {
+	url := "https://" + addr + "/readyz"
+	if config == nil {
+		url = "http://" + addr + "/readyz"
+	}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	require.Eventually(t, func() bool {
+		r, err := client.Get(url)
+		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
+	}, 30*time.Second, 20*time.Millisecond, url)
+}
+
+func copyFile(t *testing.T, to, from string) {
+	b, err := os.ReadFile(from)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(to, b, 0o600))
+}
+
+// Nodes, API servers and clients use renewed certificates and CAs without a restart.
+func TestRenewedCertificateAndCA(t *testing.T) {
+	t.Parallel()
+	old, renewed := testserver.NewCertificate(t), testserver.NewCertificate(t)
+	addrs := testserver.FreeAddrs(t, 4)
+	peers, api, files := addrs[:3], addrs[3], []string{"--tls-cert", old.CertFile, "--tls-key", old.KeyFile}
+	url := "jobds://" + strings.Join(peers, ",") + "?tls-ca=" + old.CertFile
+	nodes := map[string]*daemon{}
+	for i, addr := range peers {
+		args := []string{"--peers", strings.Join(peers, ","), "--id", strconv.Itoa(i + 1), "--tls-ca", old.CertFile, t.TempDir()}
+		nodes[addr] = newDaemon(t, append(args, files...)...).start(t)
+	}
+	newDaemon(t, append([]string{"api", "--listen", api, "--to", url}, files...)...).start(t)
+	for _, addr := range addrs {
+		awaitReady(t, addr, old.Client)
+	}
+	o, err := jobs.ParseURL(url)
+	require.NoError(t, err)
+	c, err := jobs.New(o)
+	require.NoError(t, err)
+	defer c.Close()
+	stats, err := c.Stats(t.Context())
+	require.NoError(t, err)
+	leader := nodes[stats.Node]
+
+	copyFile(t, old.KeyFile, renewed.KeyFile)
+	require.NoError(t, leader.Process.Signal(syscall.SIGHUP))
+	leader.awaitLog(t, "private key does not match")
+	awaitReady(t, stats.Node, old.Client)
+
+	copyFile(t, old.CertFile, renewed.CertFile)
+	awaitReady(t, stats.Node, renewed.Client)
+	require.NoError(t, leader.Process.Kill())
+	<-leader.exited
+	awaitReady(t, api, renewed.Client)
+	_, err = c.Submit(t.Context(), jobs.Job{Queue: "q"})
+	require.NoError(t, err)
+}
+
+func TestHangupAndClosedLogEndNoServer(t *testing.T) {
+	t.Parallel()
+	addrs := testserver.FreeAddrs(t, 2)
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	require.NoError(t, r.Close())
+	defer w.Close()
+	all := []*daemon{newDaemon(t, "--addr", addrs[0], t.TempDir()), newDaemon(t, "api", "--listen", addrs[1], "--to", "jobd://"+addrs[0])}
+	for i, d := range all {
+		d.Stdout, d.Stderr = w, w
+		d.start(t)
+		awaitReady(t, addrs[i], nil)
+		require.NoError(t, d.Process.Signal(syscall.SIGHUP))
+		awaitReady(t, addrs[i], nil)
+	}
+	for _, d := range all {
+		require.NoError(t, d.Process.Signal(syscall.SIGTERM))
+		require.Equal(t, exitDone, d.exitCode(t))
+	}
+}
+
+// The packaged unit restarts a node unless that cannot help. Without its flag, every failure is 1.
+func TestUnitRestartsOnlyWhatMayRecover(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("../../../packaging/jobd.service")
+	require.NoError(t, err)
+	setting := func(name string) []string {
+		_, rest, _ := strings.Cut(string(unit), "\n"+name+"=")
+		line, _, _ := strings.Cut(rest, "\n")
+		return strings.Fields(line)
+	}
+	flag, final := setting("ExecStart")[1], setting("RestartPreventExitStatus")
+	busy, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer busy.Close()
+	damaged := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(damaged, "node"), []byte("garbage"), 0o600))
+	for line, restart := range map[string]bool{
+		"--addr 127.0.0.1:0 " + damaged:                      false,
+		"--id 1 " + t.TempDir():                              false,
+		"--no-such-flag " + t.TempDir():                      false,
+		"--secret-file missing " + t.TempDir():               true,
+		"--addr " + busy.Addr().String() + " " + t.TempDir(): true,
+	} {
+		require.Equal(t, exitFailed, newDaemon(t, strings.Fields(line)...).start(t).exitCode(t), line)
+		if code := newDaemon(t, strings.Fields(flag+" "+line)...).start(t).exitCode(t); restart {
+			require.NotContains(t, final, strconv.Itoa(code), line)
+		} else {
+			require.Contains(t, final, strconv.Itoa(code), line)
+		}
+	}
+
+	peers := testserver.FreeAddrs(t, 2)
+	var last *daemon
+	for i := range peers {
+		last = newDaemon(t, flag, "--peers", strings.Join(peers, ","), "--id", strconv.Itoa(i+1), t.TempDir()).start(t)
+	}
+	awaitReady(t, peers[1], nil)
+	require.Equal(t, exitDone, newDaemon(t, "member", "remove", "--to", "jobd://"+peers[0], peers[1]).start(t).exitCode(t))
+	require.Equal(t, exitNoRestart, last.exitCode(t))
+	require.Contains(t, final, strconv.Itoa(exitNoRestart))
+}

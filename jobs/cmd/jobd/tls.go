@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+
+	"github.com/fdengine/fullduplex/jobs/internal/certs"
+)
+
+// tlsFiles are the files of --tls-cert, --tls-key and --tls-ca. The zero value has none.
+type tlsFiles struct {
+	pair   *certs.Files[tls.Certificate]
+	ca     *certs.Files[x509.CertPool] // nil = the system's
+	logger *slog.Logger
+}
+
+// open loads the files, of which ca may be empty, and returns a configuration that follows the pair.
+func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
+	t.pair, err = certs.OpenPair(cert, key)
+	if missing, ok := errors.AsType[*fs.PathError](err); ok && missing.Path == "" {
+		err = errors.New("both flags are required for TLS")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
+	}
+	if ca != "" {
+		if t.ca, err = certs.OpenCA(ca); err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+	}
+	return &tls.Config{
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.pair.Current(t.log), nil },
+	}, nil
+}
+
+// roots returns the current CAs, or nil for the system's.
+func (t *tlsFiles) roots() *x509.CertPool {
+	if t.ca == nil {
+		return nil
+	}
+	return t.ca.Current(t.log)
+}
+
+// reload looks at the files without waiting for a handshake, so that the log shows the result.
+func (t *tlsFiles) reload() {
+	if t.pair == nil {
+		t.logger.Info("ignoring SIGHUP: there is no certificate to reload")
+		return
+	}
+	t.roots()
+	if leaf := t.pair.Current(t.log).Leaf; leaf != nil {
+		t.logger.Info("certificate in use", "serial", leaf.SerialNumber.Text(16), "expires", leaf.NotAfter)
+	}
+}
+
+func (t *tlsFiles) log(level slog.Level, msg string, args ...any) {
+	t.logger.Log(context.Background(), level, msg, args...)
+}
