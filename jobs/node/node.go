@@ -166,6 +166,9 @@ func (n *Node) id() raft.ServerID { return raft.ServerID(n.store.Identity().Node
 
 // start starts Raft and the goroutines that depend on it.
 func (n *Node) start() error {
+	if err := n.store.DropStaleSuffix(); err != nil {
+		return err
+	}
 	n.machine.load()
 	n.reserveSpace()
 	c := raft.DefaultConfig()
@@ -178,7 +181,7 @@ func (n *Node) start() error {
 	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}
-		r, err := raft.NewRaft(c, n.machine, logs, logs, n.store.Snapshots(), n.transport)
+		r, err := raft.NewRaft(c, n.machine, logs, &voteStore{StableStore: logs}, n.store.Snapshots(), n.transport)
 		n.raft.Store(r)
 		return err
 	})

@@ -26,3 +26,35 @@ func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
 		require.True(t, reply.Success)
 	})
 }
+
+// A deposed leader's uncommitted entries may reach beyond the snapshot that replaces them.
+func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInMemory(t)
+		a := c.leader()
+		c.kill("b", "c")
+		for i := range 50 {
+			a.Apply(a.Term(), sized(i, 10).Append(nil))
+		}
+		synctest.Wait()
+		stale := a.raft.Load().LastIndex()
+		c.kill("a")
+		c.start("b", "c")
+		c.submit("before")
+		time.Sleep(time.Second) // until the log is at rest
+		leader := c.leader()
+		require.True(t, leader.save())
+		require.NoError(t, leader.store.DeleteRange(0, leader.store.SnapshotIndex()))
+		require.Less(t, leader.store.SnapshotIndex(), stale)
+
+		c.start("a")
+		a = c.node("a")
+		c.until(func() bool { return a.store.SnapshotIndex() == leader.store.SnapshotIndex() })
+		require.ErrorIs(t, a.store.GetLog(stale, new(raft.Log)), raft.ErrLogNotFound)
+		c.submit("after")
+		c.until(func() bool { return a.machine.applied.Load() == leader.machine.applied.Load() })
+		c.elect("a")
+		require.NotNil(t, c.job("after"))
+		require.Nil(t, c.job("49"))
+	})
+}

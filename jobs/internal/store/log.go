@@ -56,6 +56,12 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 // batches that it bounds only in number.
 func (s *Store) Describe(index uint64, l *raft.Log) error {
 	e, ok := s.log.get(index)
+	if !ok && index == s.SnapshotIndex()+1 {
+		// Raft caches the log's last index, also when a snapshot has discarded the log, and appends
+		// below it only after a conflict. Term 0 conflicts with any entry, and Fill refuses it.
+		*l = raft.Log{Index: index, Type: raft.LogCommand}
+		return s.Err()
+	}
 	if !ok {
 		return raft.ErrLogNotFound
 	}
@@ -99,6 +105,8 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 // StoreLogs implements raft.LogStore. It retains the data. Entries that the snapshot covers are
 // skipped: jobs may refer to the stored ones.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
+	done := s.pending.begin()
+	defer func() { done() }()
 	s.writer.Lock()
 	defer s.writer.Unlock()
 	for len(logs) > 0 && logs[0].Index <= s.SnapshotIndex() {
@@ -128,7 +136,10 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		if err != nil {
 			return err
 		}
-		rest = rest[n:]
+		if rest = rest[n:]; len(rest) > 0 {
+			done()
+			done = s.pending.begin() // each batch is progress
+		}
 	}
 	for _, l := range logs {
 		s.log.append(l.Index, entry{l.Term, uint32(len(l.Data)), l.Type, l.Data})
@@ -138,6 +149,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore for a prefix or a suffix of the log.
 func (s *Store) DeleteRange(first, last uint64) error {
+	defer s.pending.begin()()
 	return s.update(func(_ *manifest, log *bounds) {
 		if first <= log.First {
 			log.First = max(log.First, last+1)
@@ -145,4 +157,14 @@ func (s *Store) DeleteRange(first, last uint64) error {
 			log.End = min(log.End, first)
 		}
 	})
+}
+
+// DropStaleSuffix deletes entries that follow the snapshot but have an earlier term. Earlier
+// releases kept them when they installed a snapshot that contradicted the log.
+func (s *Store) DropStaleSuffix() error {
+	snapshot := s.Snapshot()
+	if next, ok := s.log.get(snapshot.Index + 1); !ok || next.term >= snapshot.Term {
+		return nil
+	}
+	return s.update(func(_ *manifest, log *bounds) { *log = bounds{} })
 }

@@ -51,25 +51,45 @@ func (s *Store) UpdateIdentity(change func(*Identity)) error {
 	return s.update(func(m *manifest, _ *bounds) { change(&m.Identity) })
 }
 
-// Set implements raft.StableStore.
+// The keys under which Raft stores its term and its vote. It does not export them, so tests pin
+// these names.
+const (
+	termKey          = "CurrentTerm"
+	voteTermKey      = "LastVoteTerm"
+	VoteCandidateKey = "LastVoteCand"
+)
+
+// Set implements raft.StableStore. A vote's candidate is committed together with its term.
 func (s *Store) Set(key, value []byte) error {
-	return s.update(func(m *manifest, _ *bounds) { m.Values[string(key)] = bytes.Clone(value) })
+	defer s.pending.begin()()
+	return s.update(func(m *manifest, _ *bounds) {
+		m.Values[string(key)] = bytes.Clone(value)
+		if string(key) != VoteCandidateKey {
+			return
+		}
+		if term := s.voteTerm.Swap(0); term != 0 {
+			m.Values[voteTermKey] = encodeUint(term)
+		}
+	})
 }
 
 // Get implements raft.StableStore.
 func (s *Store) Get(key []byte) ([]byte, error) { return s.manifest.Load().Values[string(key)], nil }
 
-// SetUint64 implements raft.StableStore.
-func (s *Store) SetUint64(key []byte, n uint64) error { return s.Set(key, encodeUint(n)) }
+// SetUint64 implements raft.StableStore. A vote's term takes effect only with the candidate, which
+// Raft sets next. A crash between two commits would leave a vote for the previous candidate.
+func (s *Store) SetUint64(key []byte, n uint64) error {
+	if string(key) == voteTermKey {
+		s.voteTerm.Store(n)
+		return s.Err()
+	}
+	return s.Set(key, encodeUint(n))
+}
 
 // GetUint64 implements raft.StableStore.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return decodeUint(s.manifest.Load().Values[string(key)]), nil
 }
-
-// termKey is where Raft stores its term. Raft has no API to start a cluster from a snapshot at a
-// chosen term, so a test pins this name.
-const termKey = "CurrentTerm"
 
 // Term returns the latest Raft term that the node has seen.
 func (s *Store) Term() uint64 { return decodeUint(s.manifest.Load().Values[termKey]) }

@@ -104,10 +104,12 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 	}
 	err = s.update(func(m *manifest, log *bounds) {
 		m.Snapshot, m.SnapshotSum = meta, sum.Sum64()
-		// Entries that do not lead up to the snapshot may be from a lost term. Raft would keep them,
-		// and replicate them if this node became the leader.
-		if last, ok := s.log.get(meta.Index); !ok || last.term != meta.Term {
+		// A log that contradicts the snapshot is from a lost term, also beyond the snapshot. Raft
+		// would keep it, vote by it and adopt its membership changes at the next start.
+		if last, ok := s.log.get(meta.Index); !ok {
 			log.First = max(log.First, meta.Index+1)
+		} else if last.term != meta.Term {
+			*log = bounds{}
 		}
 		also(m, log)
 	})

@@ -68,6 +68,8 @@ type Store struct {
 	failure   atomic.Pointer[error]
 	memTable  int64 // the size of a write buffer
 	lastChunk atomic.Pointer[chunk]
+	voteTerm  atomic.Uint64 // of a vote whose candidate is not set yet
+	pending   operations
 
 	// The locks, in their order.
 	snapshot snapshotState
@@ -90,7 +92,7 @@ func Open(o Options) (_ *Store, err error) {
 			return nil, err
 		}
 	}
-	s.reserve.fs, s.o.FS = s.o.FS, retryFS{s.o.FS, s}
+	s.reserve.fs, s.o.FS = s.o.FS, retryFS{timedFS{s.o.FS, &s.pending}, s}
 	s.memTable = memTableFor(s.o.FS, o.Dir)
 	s.manifest.Store(&manifest{})
 	err = s.open()

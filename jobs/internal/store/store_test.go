@@ -139,7 +139,7 @@ func TestRaftStoresItsTermUnderTermKey(t *testing.T) {
 }
 
 func TestASnapshotDiscardsTheEntriesThatItContradicts(t *testing.T) {
-	for term, want := range map[uint64]uint64{2: 9, 3: 11} {
+	for term, want := range map[uint64]uint64{2: 9, 3: 0} {
 		r := filled(t)
 		require.NoError(t, r.receive(10, term))
 		first, err := r.FirstIndex()

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Stalled returns how long the oldest unfinished read, or write of the log or vote, has taken so far.
+// It is 0 if there is none, and never waits for the disk.
+func (s *Store) Stalled() time.Duration {
+	s.pending.Lock()
+	defer s.pending.Unlock()
+	if len(s.pending.began) == 0 {
+		return 0
+	}
+	return time.Since(s.pending.began[0])
+}
+
+// operations holds the start times of the disk operations in progress, oldest first.
+type operations struct {
+	sync.Mutex
+	began []time.Time
+}
+
+func (o *operations) begin() (done func()) {
+	o.Lock()
+	defer o.Unlock()
+	now := time.Now()
+	o.began = append(o.began, now)
+	return func() {
+		o.Lock()
+		defer o.Unlock()
+		i := slices.Index(o.began, now)
+		o.began = slices.Delete(o.began, i, i+1)
+	}
+}
+
+// timedFS records Pebble's reads of its tables and blob files. Writes are recorded where Raft waits
+// for them, since a long sync in the background holds up nothing.
+type timedFS struct {
+	vfs.FS
+	pending *operations
+}
+
+func (fs timedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	defer fs.pending.begin()()
+	f, err := fs.FS.Open(name, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return timedFile{f, fs.pending}, nil
+}
+
+type timedFile struct {
+	vfs.File
+	pending *operations
+}
+
+func (f timedFile) ReadAt(b []byte, at int64) (int, error) {
+	defer f.pending.begin()()
+	return f.File.ReadAt(b, at)
+}

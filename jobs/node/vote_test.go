@@ -1,0 +1,141 @@
+package node
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/internal/store"
+)
+
+// elect makes a running node the leader.
+func (c *cluster) elect(addr string) {
+	c.until(func() bool {
+		if c.node(addr).Term() == 0 {
+			c.node(addr).transport.Campaign()
+			time.Sleep(4 * tickInterval)
+		}
+		return c.node(addr).Term() != 0
+	})
+}
+
+// staleVote returns a stopped cluster in which b's latest vote went to a, and a lacks a job.
+func staleVote(t *testing.T) *cluster {
+	c := threeInMemory(t)
+	c.kill("c")
+	c.node("a").transport.Campaign()
+	synctest.Wait()
+	c.elect("a")
+	c.kill("b")
+	c.start("c")
+	c.ready("c")
+	c.elect("c")
+	c.start("b")
+	c.ready("a", "b")
+	c.kill("a")
+	c.submit("acknowledged")
+	c.kill("b", "c")
+	return c
+}
+
+// requireStaleNodeLoses lets a ask b for its vote, without a pre-vote.
+func (c *cluster) requireStaleNodeLoses() {
+	c.start("a", "b")
+	c.node("a").transport.Campaign()
+	require.NotNil(c.t, c.job("acknowledged"))
+	c.start("c")
+	c.ready(c.peers...)
+	require.NotNil(c.t, c.job("acknowledged"))
+}
+
+// fuse is a disk that loses power before a chosen write.
+type fuse struct {
+	sync.Mutex
+	disk  *vfs.MemFS
+	rnd   *rand.Rand
+	left  int        // writes until then; 0 = not armed
+	after *vfs.MemFS // what the power cut has left
+}
+
+func (f *fuse) inject(op errorfs.Op) error {
+	f.Lock()
+	defer f.Unlock()
+	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
+		return nil
+	}
+	if f.left--; f.left == 0 {
+		f.after = f.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * f.rnd.IntN(3), RNG: f.rnd})
+	}
+	if f.after != nil {
+		return syscall.EIO
+	}
+	return nil
+}
+
+// burn arms the fuse while f runs, and returns nil if it did not blow.
+func (f *fuse) burn(writes int, do func()) *vfs.MemFS {
+	f.Lock()
+	f.left = writes
+	f.Unlock()
+	do()
+	f.Lock()
+	defer f.Unlock()
+	f.left = 0
+	return f.after
+}
+
+// A node may crash between any two writes of an election, as the candidate or as a voter.
+func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
+	for _, candidate := range []string{"b", "c"} {
+		for write, crashed := 1, true; crashed; write++ {
+			require.Less(t, write, 100)
+			crashed = false
+			t.Run(fmt.Sprint(candidate, write), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := staleVote(t)
+					f := &fuse{disk: c.disks["b"].(*vfs.MemFS), rnd: rand.New(rand.NewPCG(*seeds, uint64(write)))}
+					c.disks["b"] = errorfs.Wrap(f.disk, errorfs.InjectorFunc(f.inject))
+					c.start("b", "c")
+					after := f.burn(write, func() {
+						c.node(candidate).transport.Campaign()
+						time.Sleep(4 * tickInterval)
+					})
+					if crashed = after != nil; !crashed {
+						require.NotZero(t, c.node(candidate).Term())
+						require.Greater(t, write, 6, "a term, a vote and an entry are written and synced")
+						return
+					}
+					c.kill("b", "c")
+					c.disks["b"] = after
+					c.requireStaleNodeLoses()
+				})
+			})
+		}
+	}
+}
+
+// Earlier releases could leave a vote's new term beside the previous candidate.
+func TestAVoteThatAReleaseLeftTornIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := staleVote(t)
+		s, err := store.Open(store.Options{Dir: c.dirs["b"], FS: c.disks["b"]})
+		require.NoError(t, err)
+		term := binary.BigEndian.AppendUint64(nil, s.Term()+1)
+		require.NoError(t, s.Set([]byte("CurrentTerm"), term))
+		require.NoError(t, s.Set([]byte("LastVoteTerm"), term))
+		candidate, err := s.Get([]byte("LastVoteCand"))
+		require.NoError(t, err)
+		require.Equal(t, "a", string(candidate))
+		require.NoError(t, s.Close())
+		c.requireStaleNodeLoses()
+	})
+}
