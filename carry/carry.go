@@ -11,8 +11,8 @@ package carry
 type Sent uint8
 
 const (
-	Whole Sent = iota // its last byte was accepted by the kernel: the server may have run it
-	Part              // some of it, not the last byte: the server cannot have run it
+	Whole Sent = iota // the kernel accepted all of it, or a part that has an effect: it may have run
+	Part              // the kernel accepted only a part that has no effect: it cannot have run
 	None              // nothing of it
 )
 

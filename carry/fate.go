@@ -4,11 +4,11 @@ package carry
 type Fate uint8
 
 const (
-	// MaybeExecuted: the last byte of at least one send was accepted by the kernel, and no refusal
-	// answered that send. The server may have run it, or may still.
+	// MaybeExecuted means that the kernel accepted enough of at least one send for it to have an
+	// effect, and no refusal answered that send. The server may have run it, or may still do so.
 	MaybeExecuted Fate = iota
-	// NotSent: the server cannot have run it. Each of its sends ended before the last byte was
-	// accepted, or was answered by a refusal.
+	// NotSent means that the server cannot have run any part of the command. Each send ended before
+	// it could have an effect, or was refused.
 	NotSent
 	// Answered: the server replied, and the reply decides.
 	Answered

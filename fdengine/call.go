@@ -61,14 +61,15 @@ type call struct {
 	stream   *Stream
 	section  *section // of the stream, since the queue took c
 	settleBy int64    // 0 = never
-	entry    *entry   // where its submitter waits for room; guarded by the engine's lock
-	*details          // nil until the call is observed or refused
+	*details          // nil until the call is observed, is refused or waits for room
 }
 
-// details is the part of a call that only an Observer or a refusal needs.
+// details is the part of a call that only an Observer, a refusal or a blocked Submit needs.
 type details struct {
 	start int64
 	name  string
+
+	entry *entry // where its submitter waits for room; guarded by the engine's lock
 
 	refusedAt int64  // for the first time; 0 = never
 	asking    asking // what the last redirect put before the request
@@ -88,7 +89,9 @@ func (c *call) hasMoved() bool { return c.details != nil && c.moved }
 type traits struct {
 	Class                    carry.Class
 	Opaque, Atomic, FailFast bool
-	Budget, Frames, Skip     int32
+	Budget                   int32
+	Frames, Skip             int32
+	Preamble                 int32 // leading bytes that have no effect, less than the call's size
 }
 
 // size is the length of the request on the wire.
@@ -100,7 +103,10 @@ type asking struct{ bytes, frames int32 }
 // reset makes a settled call ready for its next use.
 func (c *call) reset() {
 	c.returnBuffer()
-	c.cmd, c.done, c.payload, c.tail = nil, nil, "", 0
+	c.cmd, c.done = nil, nil
+	if c.payload != "" {
+		c.payload, c.tail = "", 0
+	}
 	c.charged, c.counted, c.maybe = 0, false, false
 	if c.err != nil || c.stream != nil || c.settleBy != 0 {
 		c.err, c.stream, c.section, c.settleBy = nil, nil, nil, 0
@@ -181,18 +187,50 @@ func (c *call) encode(spec *Spec) error {
 		c.needDetails()
 		c.name = NameOf(c.cmd)
 	}
-	return c.appendRequest()
+	if err := c.appendRequest(); err != nil {
+		return err
+	}
+	c.spec.Preamble = int32(c.preamble(spec))
+	return nil
+}
+
+// preamble returns how many bytes of the encoded request can be written without any effect.
+func (c *call) preamble(spec *Spec) int {
+	if p, ok := c.cmd.(Preambler); ok {
+		return min(max(p.Preamble(c.request), 0), c.size()-1)
+	}
+	if spec.Frames > 1 {
+		return 0
+	}
+	return c.size() - 1
+}
+
+// sentAfter classifies a send of c of which the kernel accepted n bytes.
+func (c *call) sentAfter(n int) carry.Sent {
+	switch {
+	case n == 0:
+		return carry.None
+	case n <= int(c.spec.Preamble):
+		return carry.Part
+	}
+	return carry.Whole
 }
 
 // appendTo runs the command's encoder.
 func (c *call) appendTo(dst []byte) ([]byte, error) {
-	if s, ok := c.cmd.(Splitter); ok && c.home.opt.OnReply == nil { // OnReply needs the request in one piece
+	if s, ok := c.cmd.(Splitter); ok && !c.needsWholeRequest() {
 		if request, at, payload := s.AppendSplit(c.cmd, dst); payload != "" {
 			c.payload, c.tail = payload, int32(len(request[at:]))
 			return request, nil
 		}
 	}
 	return c.cmd.AppendRequest(dst)
+}
+
+// needsWholeRequest reports whether user code will read the request, which must then be in one piece.
+func (c *call) needsWholeRequest() bool {
+	_, declares := c.cmd.(Preambler)
+	return declares || c.home.opt.OnReply != nil
 }
 
 // complete checks s and fills in the defaults.

@@ -28,6 +28,21 @@ type Splitter interface {
 	AppendSplit(submitted Command, dst []byte) (request []byte, at int, payload string)
 }
 
+// Preambler is the optional method by which a Command of several requests declares how much of it is
+// harmless. Without it, a partly written command is [NotSent] if it has one reply frame, and
+// [MaybeExecuted] if it has several, because its first requests may have run.
+//
+// The engine calls it once for each submit, on the caller's goroutine, after AppendRequest.
+type Preambler interface {
+	// Preamble returns how many leading bytes of request the server can receive without an effect
+	// that outlasts the connection. That is len(request)-1 if only the last request has an effect,
+	// as in a transaction; that request's refusal is then the refusal of the whole command.
+	//
+	// Return 0 for a request that the receiver did not encode: a command that embeds it inherits
+	// this method, and may add requests of its own.
+	Preamble(request []byte) int
+}
+
 // Reply is what a command is answered with.
 type Reply struct {
 	Frame []byte // all frames after Spec.Skip, concatenated; valid during the call only

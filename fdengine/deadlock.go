@@ -86,7 +86,7 @@ func (s *session) checkReaderLocked(by func(int64) bool) {
 
 // alertLocked makes the goroutine that waits for c check for a deadlock.
 func (c *call) alertLocked() {
-	if c.entry != nil {
+	if c.details != nil && c.entry != nil {
 		signal(c.entry.alert)
 	} else if c.done == nil {
 		signal(c.ready)

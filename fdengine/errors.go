@@ -50,8 +50,8 @@ type (
 const (
 	// MaybeExecuted means that the server may have executed the command, or may still do so.
 	MaybeExecuted = carry.MaybeExecuted
-	// NotSent means that the command was not executed: it was never fully written, or it was
-	// refused and was waiting for a retry.
+	// NotSent means that no part of the command was executed: too little of it was written, or it
+	// was refused and was waiting for a retry.
 	NotSent = carry.NotSent
 	// Answered means that the server replied, possibly with an error.
 	Answered = carry.Answered

@@ -12,7 +12,6 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
@@ -141,8 +140,7 @@ func group(token string, class carry.Class) *scripted.Cmd {
 
 func TestACommandOfSeveralFramesIsOne(t *testing.T) {
 	push := scripted.PushFrame("p")
-	s := script{"g1": first(1, scripted.DropAfter()), "g2-1": always(scripted.Action{PushBefore: push, PushAfter: push}),
-		"g3-1": always(scripted.Refuse("LOADING retry=5"))}
+	s := script{"g1": first(1, scripted.DropAfter()), "g2-1": always(scripted.Action{PushBefore: push, PushAfter: push})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		g2 := group("g2", carry.NoRetry)
 		require.NoError(t, r.Do(bg, g2))
@@ -156,27 +154,6 @@ func TestACommandOfSeveralFramesIsOne(t *testing.T) {
 		ok(t, oc, x)
 		require.NoError(t, settledOf(t, oc, g1))
 		require.Equal(t, []string{"g1-m", "g1-1", "g1-2", "g1", "x"}, r.server.ConnTokens(1), "replayed whole")
-
-		// One refused frame refuses the command, after all its frames were read.
-		g3 := group("g3", carry.NoRetry)
-		g3.Traits.Timeout = 100 * time.Millisecond
-		require.Error(t, r.Do(bg, g3))
-		require.NoError(t, r.Do(bg, scripted.Echo("f")))
-		require.Equal(t, 2, r.server.Conns())
-	})
-}
-
-func TestACommandOfSeveralFramesCutBeforeItsLastByteIsNotSent(t *testing.T) {
-	g := group("g", carry.NoRetry)
-	enc, _ := g.AppendRequest(nil)
-	g.Encodes = 0
-	bubble(t, setup{}, func(t *testing.T, r *rig) {
-		require.NoError(t, r.Ping(bg))
-		r.conn(0).Out().CutAfter(int64(len(enc))-1, memnet.Cut{})
-		require.NoError(t, r.Do(bg, g))
-		require.Equal(t, 1, g.Sends)
-		require.Equal(t, 1, r.server.Executions("g"))
-		require.Equal(t, []string{"g-m", "g-1", "g-2", "g"}, r.server.ConnTokens(1))
 	})
 }
 

@@ -79,7 +79,7 @@ type entry struct {
 // answerEntryLocked tells the submitter of c who waits for room, if there is one, whether it has
 // found some.
 func (c *call) answerEntryLocked(err error) {
-	if c.entry != nil {
+	if c.details != nil && c.entry != nil {
 		c.entry.result <- err
 		c.entry = nil
 	}

@@ -63,6 +63,23 @@ type command struct {
 // judging is a command that judges its own replies.
 type judging struct{ *command }
 
+// declaring and judgingDeclaring are commands that declare a preamble.
+type (
+	declaring        struct{ *command }
+	judgingDeclaring struct{ judging }
+)
+
+func (d declaring) Preamble(request []byte) int        { return d.preamble(request) }
+func (d judgingDeclaring) Preamble(request []byte) int { return d.preamble(request) }
+
+// preamble is true to the server: it counts an execution for each ECHO, and none for ASKING.
+func (c *command) preamble(request []byte) int {
+	if c.r.plan.front == "ECHO" {
+		return len(scripted.AppendRequest(nil, "ECHO", "p"+c.token)) - 1
+	}
+	return len(request) - 1
+}
+
 func newCommand(r *record) fdengine.Command {
 	p := r.plan
 	c := &command{r: r, token: p.token, pad: strings.Repeat("x", p.size)}
@@ -73,18 +90,20 @@ func newCommand(r *record) fdengine.Command {
 	case "ECHO":
 		c.spec.Frames = 2
 	}
-	if p.judge != "" {
+	switch {
+	case p.judge != "" && p.declares:
+		return judgingDeclaring{judging{c}}
+	case p.judge != "":
 		return judging{c}
+	case p.declares:
+		return declaring{c}
 	}
 	return c
 }
 
-func of(cmd fdengine.Command) *command {
-	if j, ok := cmd.(judging); ok {
-		return j.command
-	}
-	return cmd.(*command)
-}
+func (c *command) self() *command { return c }
+
+func of(cmd fdengine.Command) *command { return cmd.(interface{ self() *command }).self() }
 
 func (c *command) Spec() fdengine.Spec { return c.spec }
 
@@ -168,6 +187,12 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 		v := scripted.Judge(line)
 		if ends(line, v) {
 			r.w.poison()
+		}
+		if r.plan.front == "ECHO" && v.Ran == fdengine.RanNo { // its first request has run
+			v.Ran = fdengine.RanMaybe
+			if r.plan.opaque {
+				v.Conn = fdengine.Keep
+			}
 		}
 		return v
 	}

@@ -137,7 +137,7 @@ func (g *generator) plan(parent bool) *plan {
 	pl.budget = pick(g, 0, 0, 1, 2, 3, -1)
 	pl.fast, pl.opaque = g.IntN(12) == 0, g.IntN(12) == 0
 	if g.prefix && g.IntN(3) == 0 {
-		pl.front = pick(g, "ASKING", "ECHO")
+		pl.front, pl.declares = pick(g, "ASKING", "ECHO", "ECHO"), g.IntN(2) == 0
 	}
 	if g.hit(g.leave / 2) {
 		pl.timeout = pick(g, ms, g.span(ms, 50*ms))

@@ -111,6 +111,11 @@ func (v *evidence) settled(r *record) {
 // fate is P2 and P3.
 func (v *evidence) fate(r *record) {
 	tok, n, left, refused := r.plan.token, v.execs[r.plan.token], v.left[r.plan.token], v.w.refused[r.plan.token]
+	if first := v.execs["p"+tok]; first > 0 && fdengine.FateOf(r.err) == carry.NotSent {
+		v.fail("P3: %s is not sent, but its first request was executed %d times: %v", tok, first, r.err)
+	} else if first > 1 && r.decodes > 0 && !r.maybe {
+		v.fail("P3: the first request of %s was executed %d times, but its reply reports no earlier send", tok, first)
+	}
 	if r.err == nil {
 		switch {
 		case n == 0:
@@ -139,7 +144,7 @@ func (v *evidence) fate(r *record) {
 			v.fail("P3: %s is not sent, has left %d times, %d refused, executed %d: %v", tok, left, refused, n, r.err)
 		}
 	case carry.MaybeExecuted:
-		if called && ce.Sends == 0 || left == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.wires) == 0) {
+		if called && ce.Sends == 0 || left+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.wires) == 0) {
 			v.fail("P3: %s never left, and is said to have: %v", tok, r.err)
 		}
 	case carry.Answered:
@@ -165,6 +170,9 @@ func (v *evidence) sends(r *record) {
 	if n := v.execs[tok]; n > budget+1 || left > budget+1+refused {
 		v.fail("%s: %s with budget %d was executed %d times, left %d times, %d of them refused", name, tok, budget, n, left, refused)
 	}
+	if n := v.execs["p"+tok]; n > budget+1 {
+		v.fail("%s: the first request of %s with budget %d was executed %d times", name, tok, budget, n)
+	}
 	var ce *fdengine.CallError
 	sends, final := r.sends, true // final: the number is exact
 	if r.err != nil {
@@ -180,9 +188,17 @@ func (v *evidence) sends(r *record) {
 			v.fail("P5: %s may go again and failed: %v", tok, r.err)
 		}
 	}
-	if sends < left || final && v.exact && sends != left {
+	if sends < left || final && v.exact && sends > left+v.partial(r) {
 		v.fail("P3: %s speaks of %d sends, %d left: %v", tok, sends, left, r.err)
 	}
+}
+
+// partial bounds how often r was written in part and may still have had an effect.
+func (v *evidence) partial(r *record) int {
+	if p := r.plan; p.front == "" || p.front == "ASKING" && p.declares {
+		return 0
+	}
+	return v.torn
 }
 
 // withdrawn says whether the outcome of r is that its caller left.

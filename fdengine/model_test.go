@@ -51,6 +51,26 @@ func TestModel(t *testing.T) {
 	}
 }
 
+// TestModelCutsAtEveryByte checks the promises for a pipeline of commands with two requests each,
+// wherever its write is cut.
+func TestModelCutsAtEveryByte(t *testing.T) {
+	const handshake, pipeline = 14, 200 // bytes
+	for _, class := range []carry.Class{carry.NoRetry, carry.Replay} {
+		for at := int64(handshake); at <= handshake+pipeline; at++ {
+			p := &program{heal: true, fenced: at%2 == 0, callers: [][]step{{{op: "DoBatch", stream: -1, cmds: []*plan{
+				{token: "c1", class: class, front: "ECHO"},
+				{token: "c2", class: class, front: "ECHO", declares: true},
+				{token: "c3", class: class, front: "ASKING"},
+				{token: "c4", class: class, front: "ASKING", declares: true},
+			}}}}}
+			p.dials = []dialFault{{name: fmt.Sprint("cut at ", at), arm: func(c, _ *memnet.Conn) { c.Out().CutAt(at, memnet.Cut{}) }}}
+			if bad, details := execute(t, p); len(bad) > 0 {
+				t.Fatalf("%v, cut at %d:\n%s\n%s", class, at, strings.Join(bad, "\n"), details)
+			}
+		}
+	}
+}
+
 // execute runs p in a bubble and says which promises it broke.
 func execute(t *testing.T, p *program) (bad []string, details string) {
 	// Real time, outside the bubble: a program that goes round in circles never gets there in fake time.
@@ -135,21 +155,22 @@ type leave struct {
 
 // plan is one command. The words are "" where nothing is special.
 type plan struct {
-	token   string
-	class   carry.Class
-	budget  int // as in Spec
-	fast    bool
-	opaque  bool
-	front   string // another request before its own
-	timeout time.Duration
-	size    int
-	encode  string
-	decode  string
-	judge   string
-	times   int // of "again"
-	done    string
-	child   *plan // sent by the completion
-	acts    []act // of the server, by attempt; later ones are sound
+	token    string
+	declares bool // it is a Preambler
+	class    carry.Class
+	budget   int // as in Spec
+	fast     bool
+	opaque   bool
+	front    string // another request before its own
+	timeout  time.Duration
+	size     int
+	encode   string
+	decode   string
+	judge    string
+	times    int // of "again"
+	done     string
+	child    *plan // sent by the completion
+	acts     []act // of the server, by attempt; later ones are sound
 }
 
 // act is what the server does with one attempt.

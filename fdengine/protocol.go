@@ -13,8 +13,10 @@ type Protocol interface {
 	// say KindPush, if it is one: one over the limit answers nobody. err: the stream is lost.
 	// Next may reorder buf in place, to return first a push that arrived inside a reply.
 	Next(buf []byte) (n, need int, kind Kind, err error)
-	// Verdict judges a refusal frame, before DecodeReply. maybe: an earlier send of the command may
-	// have run.
+	// Verdict judges a refusal frame, before DecodeReply. maybe reports that an earlier send of the
+	// command may have run. If a reply has several frames, the first refusal decides what happens
+	// next, but RanNo holds only if every request that has an effect was refused with it; see
+	// [Preambler].
 	Verdict(frame []byte, maybe bool) Verdict
 }
 
@@ -81,7 +83,7 @@ const (
 type Hint struct {
 	Addr   string // where the server said to go; empty = it did not say
 	Term   uint64 // epoch of the one who said so; 0 = none
-	Prefix []byte // bytes to put before the request there (an encoded ASKING); copied by the engine
+	Prefix []byte // requests to send first there, such as ASKING, with no lasting effect; copied by the engine
 	Frames int    // reply frames the prefix adds, to be skipped
 }
 

@@ -35,8 +35,8 @@ type reader struct {
 	next  int     // of calls, the oldest one without an answer
 
 	// The reply of that one so far: its frames lie one behind the other from r on.
-	frames, have, skip int    // how many, their bytes, and the bytes that are not for the command
-	refusalAt          [2]int // where the first refusal among them lies
+	frames, have, skip int            // how many, their bytes, and the bytes that are not for the command
+	refusals           []refusedFrame // the refusals among them
 
 	at      *call  // taken, and its own code may be running
 	running string // user code: the border that it is behind
@@ -168,8 +168,8 @@ func (r *reader) answer() error {
 		if c == nil || r.old > 0 {
 			return errSurplus
 		}
-		if kind == KindRefusal && r.refusalAt[1] == 0 {
-			r.refusalAt = [2]int{r.have, r.have + n}
+		if kind == KindRefusal {
+			r.refusals = append(r.refusals, refusedFrame{r.frames, r.have, r.have + n})
 		}
 		r.frames++
 		r.have += n
@@ -222,12 +222,11 @@ func (r *reader) reply(c *call) error {
 		r.running = ""
 	}
 	frames := r.buf[r.r : r.r+r.have]
-	refused := r.refusalAt[1] > 0
+	refused := len(r.refusals) > 0
 	var v Verdict
+	partly := false
 	if refused {
-		r.running = "Verdict"
-		v = r.proto.Verdict(frames[r.refusalAt[0]:r.refusalAt[1]], c.maybe)
-		r.running = ""
+		v, partly = r.judgeRefusals(c, frames)
 	}
 	mine := c.state.CompareAndSwap(sent, deciding)
 	if mine {
@@ -243,6 +242,9 @@ func (r *reader) reply(c *call) error {
 	}
 	if c.spec.Opaque && v.Ran == RanNo { // perhaps the word of user code, which knows nothing of the connection
 		v.Conn = Keep
+	}
+	if partly {
+		v.Ran = RanMaybe
 	}
 	reply := Reply{Frame: frames[r.skip:], Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}
 	r.past(c)
@@ -286,7 +288,7 @@ func (r *reader) gap(c *call) {
 func (r *reader) past(c *call) {
 	r.next++
 	r.r += r.have
-	r.frames, r.have, r.skip, r.refusalAt = 0, 0, 0, [2]int{}
+	r.frames, r.have, r.skip, r.refusals = 0, 0, 0, r.refusals[:0]
 	r.flown.add(c)
 }
 

@@ -10,6 +10,54 @@ import (
 // longestAfter bounds what a server may say in Verdict.After: a command that waits holds its room.
 const longestAfter = time.Minute
 
+// refusedFrame locates a refusal within a reply: its index among the frames, and its bytes.
+type refusedFrame struct{ index, from, to int }
+
+// judgeRefusals returns the Protocol's verdict on the first refusal in the reply to c. partly reports
+// that another request of c may have run, so that the verdict does not hold for the whole command. A
+// Verdicter decides that itself.
+func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
+	r.running = "Verdict"
+	first := r.refusals[0]
+	v = r.proto.Verdict(frames[first.from:first.to], c.maybe)
+	if c.spec.Frames > 1 && !c.judges {
+		from := c.prefixFrames() // the first frame whose request may have an effect
+		if int(c.spec.Preamble) == c.size()-1 && !r.refusedPreamble(c) {
+			from = int(c.spec.Frames) - 1
+		}
+		notRun := 0
+		for i, f := range r.refusals {
+			each := v
+			if i > 0 {
+				each = r.proto.Verdict(frames[f.from:f.to], c.maybe)
+				if each.Conn > v.Conn {
+					v.Conn, v.Err = each.Conn, each.Err
+				}
+			}
+			if f.index >= from && each.Ran == RanNo {
+				notRun++
+			}
+		}
+		partly = from+notRun < int(c.spec.Frames)
+	}
+	r.running = ""
+	return v, partly
+}
+
+// prefixFrames returns the number of reply frames that answer the prefix of a redirect.
+func (c *call) prefixFrames() int {
+	if c.details == nil {
+		return 0
+	}
+	return int(c.asking.frames)
+}
+
+// refusedPreamble reports whether the server refused the first request of c, the oldest call in
+// flight. That voids its preamble: after a refused MULTI, the requests that follow run individually.
+func (r *reader) refusedPreamble(c *call) bool {
+	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
+}
+
 // again sends the refused c once more, as v says, if its class and its budget allow that and it was
 // not refused for too long. False: the refusal is its answer, as it always is in a Stream.
 func (r *reader) again(c *call, v *Verdict) bool {
@@ -137,6 +185,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 // earlier one wanted.
 func (c *call) ask(h Hint) {
 	c.request = append(slices.Clone(h.Prefix), c.request[c.asking.bytes:]...)
+	c.spec.Preamble += int32(len(h.Prefix)) - c.asking.bytes
 	c.spec.Frames += int32(h.Frames) - c.asking.frames
 	c.spec.Skip += int32(h.Frames) - c.asking.frames
 	c.asking = asking{int32(len(h.Prefix)), int32(h.Frames)}

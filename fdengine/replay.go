@@ -28,7 +28,10 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 		tail := slices.Concat(append([][]*call{r.calls[r.next:]}, s.inFlight...)...)
 		now, gone := e.now(), load{}
 		for i, c := range tail {
-			part := w.sentOf(len(tail) - i)
+			part := c.sentAfter(w.acceptedOf(c, len(tail)-i))
+			if i == 0 && r.refusedPreamble(c) {
+				part = carry.Whole
+			}
 			lost = lost || part != carry.None
 			size := c.size() // once it has its outcome it is not ours
 			if !e.carryLocked(c, part, now) {

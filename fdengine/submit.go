@@ -158,6 +158,7 @@ func (e *Engine) submit(c *call, wait bool) (at *entry, err error) {
 	e.change(func() {
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
 			at = e.entries.Get().(*entry)
+			c.needDetails()
 			c.entry = at
 			if !e.tellableLocked(c) || e.suspect.Load() {
 				c.alertLocked()

@@ -9,8 +9,6 @@ import (
 	"runtime"
 	"slices"
 	"time"
-
-	"github.com/fdengine/fullduplex/carry"
 )
 
 const (
@@ -257,16 +255,15 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// sentOf says how much of the call that lies n places before the end of the last batch has left.
-func (w *writer) sentOf(n int) carry.Sent {
+// acceptedOf returns how many bytes of c the kernel accepted. c is the nth call in flight, counted
+// from the newest, which is 1.
+func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
-	switch {
-	case i < 0 || w.ends[i] <= w.accepted:
-		return carry.Whole
-	case i == 0 && w.accepted > 0 || i > 0 && w.ends[i-1] < w.accepted:
-		return carry.Part
+	if i < 0 { // an earlier batch
+		return c.size()
 	}
-	return carry.None
+	start := w.ends[i] - c.size()
+	return min(max(w.accepted-start, 0), c.size())
 }
 
 // launch puts a batch in flight, whose last write is about to begin.
