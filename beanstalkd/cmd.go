@@ -28,6 +28,7 @@ type Cmd struct {
 	request []byte // without the `use` of its tube
 	bad     error  // of the arguments
 	tubes   *tubes
+	encoded int // the length of the last request, with its `use`
 
 	answered bool
 	err      error
@@ -67,11 +68,24 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	case c.bad != nil:
 		return dst, c.bad
 	}
-	dst, err := appendUse(dst, c.use())
+	out, err := appendUse(dst, c.use())
 	if err != nil {
 		return dst, err
 	}
-	return append(dst, c.request...), nil
+	c.encoded = len(out) + len(c.request) - len(dst)
+	return append(out, c.request...), nil
+}
+
+// Preamble implements fdengine.Preambler.
+func (c *Cmd) Preamble(request []byte) int { return preamble(request, c.encoded) }
+
+// preamble covers all but the last byte of a command, because `use` affects only its connection. It
+// covers nothing of a request that a type which embeds the command has changed.
+func preamble(request []byte, encoded int) int {
+	if len(request) != encoded {
+		return 0
+	}
+	return len(request) - 1
 }
 
 // Verdict implements fdengine.Verdicter.

@@ -36,7 +36,8 @@ type Put struct {
 	Sends  int  // how often it left this process
 	Maybe  bool // an earlier send may have stored it as well
 
-	tubes *tubes
+	tubes   *tubes
+	encoded int // the length of the last request
 }
 
 // Spec implements fdengine.Speccer.
@@ -62,11 +63,17 @@ func (p *Put) AppendRequest(dst []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	if dst, err = appendUse(dst, p.tubes.use(p.Tube)); err != nil {
+	out, err := appendUse(dst, p.tubes.use(p.Tube))
+	if err != nil {
 		return dst, err
 	}
-	return beanstalk.AppendPut(dst, p.Priority, uint32(delay), uint32(run), p.Body), nil
+	out = beanstalk.AppendPut(out, p.Priority, uint32(delay), uint32(run), p.Body)
+	p.encoded = len(out) - len(dst)
+	return out, nil
 }
+
+// Preamble implements fdengine.Preambler.
+func (p *Put) Preamble(request []byte) int { return preamble(request, p.encoded) }
 
 // Verdict implements fdengine.Verdicter.
 func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {

@@ -134,6 +134,9 @@ func (t *trackedRead) AppendRequest(dst []byte) ([]byte, error) {
 	return t.tx.AppendRequest(append(dst, "*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n"...))
 }
 
+// Preamble implements fdengine.Preambler: none of the requests has a lasting effect.
+func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
+
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)

@@ -71,6 +71,10 @@ func (m *wrappedScript) AppendRequest(dst []byte) ([]byte, error) {
 	return append(out, execRequest...), nil
 }
 
+// Preamble implements fdengine.Preambler. It ends within the script, which runs without EXEC if the
+// ACL denies MULTI.
+func (m *wrappedScript) Preamble(request []byte) int { return len(request) - len(execRequest) - 1 }
+
 // Verdict implements fdengine.Verdicter.
 func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	x, err := m.tx.split(frames)

@@ -29,6 +29,7 @@ type Tx struct {
 	fast    bool
 	budget  int
 	timeout time.Duration
+	encoded int // the length of the last request
 }
 
 const (
@@ -99,7 +100,16 @@ func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
 			return dst, fmt.Errorf("redis: command %d of a transaction: %w", i, err)
 		}
 	}
+	t.encoded = len(out) + len(execRequest) - len(dst)
 	return append(out, execRequest...), nil
+}
+
+// Preamble implements fdengine.Preambler: the server discards a transaction that lacks its EXEC.
+func (t *Tx) Preamble(request []byte) int {
+	if len(request) != t.encoded {
+		return 0
+	}
+	return len(request) - 1
 }
 
 // ErrTxAborted says that a transaction under Watch did not run: a watched key had changed, or moved to

@@ -55,6 +55,22 @@ func (x *exchange) Key() (key []byte, ok bool) { return x.key, x.key != nil }
 // AppendRequest implements fdengine.Command.
 func (x *exchange) AppendRequest(dst []byte) ([]byte, error) { return append(dst, x.request...), nil }
 
+// Preamble implements fdengine.Preambler.
+func (x *exchange) Preamble(request []byte) int {
+	if x.spec.Atomic { // nothing runs before EXEC
+		return len(request) - 1
+	}
+	return firstRequest(request, x.spec.Frames) - 1
+}
+
+// firstRequest returns the length of the first of n requests.
+func firstRequest(requests []byte, n int) int {
+	if n <= 1 {
+		return len(requests)
+	}
+	return len(parse(requests).Frame)
+}
+
 // DecodeReply implements fdengine.Command.
 func (x *exchange) DecodeReply(r fdengine.Reply) error {
 	x.reply, x.got = append(x.reply[:0], r.Frame...), x.spec.Frames

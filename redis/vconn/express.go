@@ -74,6 +74,9 @@ func (e *express) Spec() fdengine.Spec { return e.spec }
 // AppendRequest implements fdengine.Command.
 func (e *express) AppendRequest(dst []byte) ([]byte, error) { return append(dst, e.request...), nil }
 
+// Preamble implements fdengine.Preambler.
+func (e *express) Preamble(request []byte) int { return firstRequest(request, e.spec.Frames) - 1 }
+
 // Verdict implements fdengine.Verdicter.
 func (e *express) Verdict(replies []byte, _ bool) fdengine.Verdict {
 	return redis.JudgeAll(replies, e.spec.Frames, false)
