@@ -202,6 +202,9 @@ func (s *story) finish(t *testing.T) {
 			require.FailNow(t, "never settled", "%v: %s", s.plan, c.name)
 		}
 	}
+	// Let the reader see a cut that follows the last reply. Otherwise the next command can be written
+	// to the dead connection, meet the second cut too, and rightly exhaust its budget of one retry.
+	synctest.Wait()
 	s.after.Complete(nil, s.client.Do(ctx, s.after.cmd))
 	next := s.next.cmd.(onStream)
 	s.next.Complete(nil, next.flow.Do(ctx, next.Command))
