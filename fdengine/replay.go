@@ -47,6 +47,9 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 		if s.trial > 0 && len(tail) > 1 { // their replies may be too much together: see widenLocked
 			e.mu.bears, e.mu.cautious = len(tail)/2, 32
 		}
+		if lost {
+			s.conn.MarkUnanswered()
+		}
 		e.mu.suspicious = lost || e.mu.suspicious && s.good == 0
 		e.mu.count.Replays += uint64(repeated)
 		e.mu.sess = nil

@@ -23,9 +23,9 @@ type Leaser interface {
 	Lease(ctx context.Context) (*Conn, error)
 	// Put takes back a connection that ended cleanly: at a frame boundary, nothing unanswered.
 	Put(c *Conn)
-	// Remove takes back a connection that must carry no further command, and closes it. A why that
-	// is not nil, and does not say that the peer closed the connection, makes the next dial fence
-	// the old session (Dial.Fence).
+	// Remove takes back a connection that must carry no further command, and closes it. A non-nil
+	// why makes the next dial fence the old session (Dial.Fence). The exception is io.EOF on a
+	// connection without unanswered requests: see Conn.MarkUnanswered.
 	Remove(c *Conn, why error)
 }
 
@@ -45,6 +45,9 @@ type Conn struct {
 	created time.Time
 	handoff *atomic.Bool // of the connection: shared by its successive leases
 	owner   *Pool        // nil when not from a Pool
+
+	unanswered bool // see MarkUnanswered
+	peerClosed bool // the peer ended it in a way that needs a fence
 
 	expiry *time.Timer // closes the connection unless it is lent before; guarded by owner.mu, set while idle
 }
@@ -118,6 +121,11 @@ func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 	}
 	return err
 }
+
+// MarkUnanswered records that requests written to c were not answered, so that Remove fences the
+// session even after an orderly close: a proxy may close the client's side and still deliver them.
+// The holder calls it before Remove.
+func (c *Conn) MarkUnanswered() { c.unanswered = true }
 
 // MarkHandoff asks the holder to end its session cleanly and Put the connection soon. Options.OnPut
 // can move it then; without that hook it is closed. Safe from any goroutine.

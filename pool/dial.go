@@ -22,11 +22,17 @@ type Dial struct {
 	Conn     *Conn
 	Username string // from Options.Credentials, as the password is
 	Password string `json:"-"`
-	// Fence lists the Session of each connection to the same address that was removed with an error
-	// although the server had not closed it: the server may still be executing what it received
-	// there. The Handshake must stop these sessions, or fail, before it returns nil.
+	// Fence lists the Session of each connection to the same address that was removed with an
+	// error, including a reset: the server may still execute requests from it. The Handshake must
+	// stop these sessions, or fail, before it returns nil.
 	Fence []any
+
+	peerClosed []bool // for each of Fence
 }
+
+// PeerClosed reports whether the connection of Fence[i] was closed or reset by the peer. The server
+// may then have restarted, and given that session's id to another client.
+func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format shows the user and nothing of the password, for every verb.
 func (d Dial) Format(f fmt.State, _ rune) {
@@ -278,7 +284,7 @@ func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	p.mu.Unlock()
 	for _, c := range given {
 		if c.addr == d.Conn.addr {
-			d.Fence = append(d.Fence, c.Session)
+			d.Fence, d.peerClosed = append(d.Fence, c.Session), append(d.peerClosed, c.peerClosed)
 		}
 	}
 	if err := p.opts.Handshake(ctx, d); err != nil {

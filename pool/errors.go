@@ -113,10 +113,15 @@ func IsPermanent(err error) bool {
 // peerClosed reports whether err says that the peer ended the connection itself. Cautious: an
 // unexpected EOF may be a parser's own word and does not count, nor does what code panicked with.
 func peerClosed(err error) bool {
+	return reset(err) || ask(func() bool { return !is[*panics.Error](err) && errors.Is(err, io.EOF) })
+}
+
+// reset reports whether err results from a TCP reset, which a middlebox may send on its own.
+func reset(err error) bool {
 	const windowsReset = syscall.Errno(10054) // WSAECONNRESET, which syscall.ECONNRESET is not
 	return ask(func() bool {
-		return !is[*panics.Error](err) && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) ||
-			errors.Is(err, syscall.EPIPE) || errors.Is(err, windowsReset))
+		return !is[*panics.Error](err) &&
+			(errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, windowsReset))
 	})
 }
 

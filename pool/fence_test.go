@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -26,8 +27,8 @@ func TestTheCauseOfARemoveDecidesOnTheFence(t *testing.T) {
 	}{
 		"clean":            {nil, false, pool.ReasonClean},
 		"end of file":      {wrap(io.EOF), false, pool.ReasonPeerClosed},
-		"reset":            {wrap(os.NewSyscallError("read", syscall.ECONNRESET)), false, pool.ReasonPeerClosed},
-		"broken pipe":      {wrap(syscall.EPIPE), false, pool.ReasonPeerClosed},
+		"reset":            {wrap(os.NewSyscallError("read", syscall.ECONNRESET)), true, pool.ReasonPeerClosed},
+		"broken pipe":      {wrap(syscall.EPIPE), true, pool.ReasonPeerClosed},
 		"timeout":          {wrap(os.ErrDeadlineExceeded), true, pool.ReasonFailed},
 		"kernel timeout":   {wrap(syscall.ETIMEDOUT), true, pool.ReasonFailed},
 		"ctx":              {context.DeadlineExceeded, true, pool.ReasonFailed},
@@ -184,6 +185,40 @@ func TestAWaiterIsNotServedAConnectionThatWouldPassTheFence(t *testing.T) {
 		close(gate)
 		require.ErrorIs(t, (<-slow).err, errBoom)
 		p.Put(got.c)
+	})
+}
+
+func TestEOFWithUnansweredRequestsIsFenced(t *testing.T) {
+	var closed []bool
+	s, n := &peer{}, &numbered{}
+	p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: func(ctx context.Context, d *pool.Dial) error {
+		for i := range d.Fence {
+			closed = append(closed, d.PeerClosed(i))
+		}
+		return n.handshake(ctx, d)
+	}})
+	a, b := lease(t, p), lease(t, p)
+	a.MarkUnanswered()
+	p.Remove(a, io.EOF)
+	p.Remove(b, errBoom)
+	p.Put(lease(t, p))
+	require.Equal(t, []any{1, 2}, n.lastFence())
+	require.Equal(t, []bool{true, false}, closed)
+}
+
+func TestExpireStopsReuseOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, n := &peer{}, &numbered{}
+		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
+		held := lease(t, p)
+		p.Put(lease(t, p))
+		time.Sleep(time.Second)
+		p.Expire(time.Now())
+		require.False(t, held.ShouldHandoff())
+		p.Put(held)
+		p.Put(lease(t, p))
+		require.Equal(t, 3, lease(t, p).Session)
+		require.Equal(t, map[pool.Reason]uint64{pool.ReasonAge: 2}, p.Stats().Removed)
 	})
 }
 

@@ -1,6 +1,9 @@
 package pool
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Lease implements Leaser: the idle connection that was used last and is still alive, else a new
 // one. When Size connections are out it waits, first come first served. It returns ctx.Err() when
@@ -20,6 +23,8 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 			why = ReasonFence // only a new connection can fence
 		case p.elsewhereLocked(c):
 			why = ReasonMoved
+		case c.created.Before(p.mu.expired):
+			why = ReasonAge
 		}
 		if why == "" {
 			p.mu.counts.Reuses++
@@ -32,6 +37,16 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 		c = p.replace(c, why)
 	}
 	return p.dial(ctx)
+}
+
+// Expire stops the reuse of connections created before t. Unlike [Pool.Evict], it does not disturb
+// running leases.
+func (p *Pool) Expire(t time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t.After(p.mu.expired) {
+		p.mu.expired = t
+	}
 }
 
 // acquire returns an idle connection, not yet examined, or nil and a place to dial into.

@@ -11,6 +11,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
 )
 
 // Pool is the usual Leaser. All methods are safe from any goroutine.
@@ -33,6 +34,8 @@ type Pool struct {
 		lent    map[*Conn]struct{}
 		fences  []*Conn // removed, and to be fenced before any idle connection is lent
 		counts  Stats   // only what grows
+
+		expired time.Time // connections created earlier are not lent again
 
 		home   string          // with Options.Find: the address where its role is served, as far as known
 		place  context.Context // ends when that changes

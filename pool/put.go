@@ -23,6 +23,7 @@ func (p *Pool) Put(c *Conn) {
 	marked, hook := c.ShouldHandoff(), p.opts.OnPut != nil && p.ctx.Err() == nil
 	if hook {
 		if err := p.onPut(c); err != nil {
+			c.peerClosed = reset(err)
 			p.discard(c, reasonOf(err))
 			return
 		}
@@ -48,6 +49,7 @@ func (p *Pool) Remove(c *Conn, why error) {
 		return
 	}
 	reason := reasonOf(why)
+	c.peerClosed = reason == ReasonPeerClosed && (c.unanswered || reset(why))
 	if reason != ReasonClean && !impatient(why) {
 		p.mu.Lock()
 		p.mu.failed = true
@@ -97,7 +99,7 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.opts.Logger.closed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if why == ReasonFailed && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
+	if (why == ReasonFailed || c.peerClosed) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
 		p.mu.fences = append(p.mu.fences, c)
 	}
 	p.mu.counts.Removed[why]++

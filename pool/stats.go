@@ -24,13 +24,13 @@ type Reason string
 const (
 	ReasonClean      Reason = "clean"       // Remove without an error
 	ReasonFailed     Reason = "failed"      // Remove with an error, or OnPut failed; the session is fenced
-	ReasonPeerClosed Reason = "peer closed" // the peer closed or reset it
+	ReasonPeerClosed Reason = "peer closed" // the peer closed or reset it; see Leaser.Remove for fencing
 	ReasonHandoff    Reason = "handoff"     // marked for handoff, and no OnPut to do it
 	ReasonMoved      Reason = "moved"       // idle, and its role is served elsewhere now
 	ReasonStray      Reason = "stray bytes" // bytes to read that no command asked for
 	ReasonUnfit      Reason = "unfit"       // it takes no deadline, or cannot be examined while idle
 	ReasonIdle       Reason = "idle"        // IdleTimeout
-	ReasonAge        Reason = "age"         // MaxAge
+	ReasonAge        Reason = "age"         // MaxAge, or Expire
 	ReasonFence      Reason = "fence"       // idle, replaced by a dial that fences
 	ReasonClosed     Reason = "pool closed"
 )

@@ -159,11 +159,8 @@ func (r *rig) late(t trouble) {
 	}
 }
 
-// lateAfterReset is late for a client that believes the server to be gone, because somebody between them says so. No
-// session is fenced after what looks like the server's own end (pool.Dial.Fence), so that order is lost then; that is
-// no promise, and only the beanstalkd is asked, of whom no order is expected.
+// lateAfterReset is late for a client that gets a reset from a middlebox, which still delivers its requests.
 func (r *rig) lateAfterReset(t trouble) {
-	t.site = tubeSite
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *proxy.Link) { l.Freeze(proxy.Requests) })
 	r.hold(t.hold / 8)
