@@ -31,6 +31,8 @@ func (c *Client) startDiscovery() {
 	}
 	if c.options.find == nil {
 		c.moved(c.options.Addr, false) // else the first dial counts as a move, which skips the next backoff
+		c.allowBare()
+		r.running.Go(func() { c.recheckBare(ctx) })
 	}
 	r.running.Go(func() { r.run(ctx) })
 	if c.finder != nil {

@@ -33,7 +33,7 @@ type member struct {
 // dial makes one attempt to open the temporary connection, which is cut when ctx ends.
 func (m *member) dial(ctx context.Context) error {
 	o := *m.options
-	o.Addr, o.peer = m.addr, o.newPeer() // a dead node must not change how others are greeted
+	o.Addr, o.peer = m.addr, &peer{rotates: o.Credentials != nil} // a dead node must not change how others are greeted
 	p, err := pool.New(o.pool())
 	if err != nil {
 		return err

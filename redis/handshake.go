@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -64,12 +65,27 @@ func (h handshake) run(ctx context.Context, d *pool.Dial) error {
 		h.peer = new(peer)
 	}
 	known := h.peer.load()
+	if time.Since(known.refusedAt) >= refusalsLast {
+		known.refused = nil
+	}
+	if known.bare && !known.confirmed {
+		h.peer.confirm(ctx, &known)
+	}
+	refused := known.refused
 	served, err := h.shake(newRespConn(d.Conn, d.Password), d, &known)
+	if d.Conn.Session != nil {
+		h.peer.proven.Store(true)
+	}
 	if err != nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), pool.ErrDialTimeout) {
 		return err // the caller gave up, which says nothing about the server
 	}
-	if err != nil && !errors.As(err, new(*ServerError)) && !errors.Is(err, cluster.ErrClusterNotReady) { // nobody answered
-		known = traits{doubt: true, bare: served}
+	switch {
+	case err == nil:
+		h.peer.report(d.Conn.Addr(), &known)
+	case errors.As(err, new(*ServerError)), errors.Is(err, cluster.ErrClusterNotReady):
+		known.refused = refused // a server in trouble may refuse anything
+	default:
+		known = h.peer.afterBreak(known, served)
 	}
 	err = h.peer.believe(err, &known)
 	h.peer.known.Store(&known)
@@ -102,7 +118,7 @@ func (h handshake) shake(w *respConn, d *pool.Dial, known *traits) (served bool,
 		if err != nil {
 			return served, err
 		}
-		known.doubt = false
+		known.doubt, known.bare, known.hangUps = false, false, 0
 	}
 	d.Conn.Unread, err = w.pushes()
 	return false, err
@@ -116,7 +132,7 @@ func (h handshake) all(w *respConn, d *pool.Dial, known *traits) error {
 			if h.tracks {
 				steps = append(steps, step{name: "CLIENT TRACKING", args: []any{"ON", "OPTIN"}})
 			}
-			return known.exchange(w, append(steps, h.session(d)...))
+			return known.exchange(w, append(steps, h.session(d, known)...))
 		}
 		if err = greet(h.hello(d)); errors.Is(err, errAuthFirst) {
 			hello := h.hello(new(pool.Dial))
@@ -132,7 +148,7 @@ func (h handshake) all(w *respConn, d *pool.Dial, known *traits) error {
 		if h.name != "" {
 			steps = append(steps, step{name: "CLIENT SETNAME", args: []any{h.name}, spare: true})
 		}
-		err = known.exchange(w, append(steps, h.session(d)...))
+		err = known.exchange(w, append(steps, h.session(d, known)...))
 	}
 	return err
 }
@@ -169,7 +185,7 @@ func (h handshake) database() []step {
 }
 
 // session is what follows HELLO, or what is said in its place.
-func (h handshake) session(d *pool.Dial) []step {
+func (h handshake) session(d *pool.Dial, known *traits) []step {
 	steps := h.database()
 	s := &Session{Server: fmt.Sprint(d.Conn.RemoteAddr())}
 	steps = append(steps, step{name: "CLIENT ID", spare: true, read: func(reply []byte) (err error) {
@@ -191,9 +207,10 @@ func (h handshake) session(d *pool.Dial) []step {
 		}
 		return nil
 	}})
-	for _, f := range d.Fence {
-		if old, ok := f.(*Session); ok {
-			steps = append(steps, fence(old))
+	for i, f := range d.Fence {
+		// The server may have restarted if it closed the connection, and then an id alone is unsafe.
+		if old, ok := f.(*Session); ok && (old.Addr != "" || !d.PeerClosed(i)) {
+			steps = append(steps, fence(old, known))
 		}
 	}
 	return append(append(steps, multi(d), step{name: "EXEC", spare: true, denied: func(*ServerError) {}}, ping()), h.questions...)
@@ -222,12 +239,16 @@ func ping() step {
 // fence kills an old connection of ours, so that the server runs nothing more of what it received
 // there. The address keeps a restarted server, which counts from 1 again, from killing a stranger.
 // That the connection is gone is fine; so is a missing right, which leaves late execution possible.
-func fence(old *Session) step {
+func fence(old *Session, known *traits) step {
 	args := []any{"ID", old.ID}
 	if old.Addr != "" {
 		args = append(args, "ADDR", old.Addr)
 	}
-	return step{name: "CLIENT KILL", args: args, spare: true}
+	return step{
+		name: "CLIENT KILL", args: args, spare: true,
+		read:   func([]byte) error { known.killDenied = false; return nil },
+		denied: func(e *ServerError) { known.killDenied = !hasPrefixFold(e.Message, "No such client") },
+	}
 }
 
 // check judges the reply to a step: frame, or the error that it is. What is spare may be refused in
@@ -259,7 +280,7 @@ func (s *step) check(frame []byte, refused *ServerError) error {
 		s.denied(refused)
 		return nil
 	case s.spare:
-		s.refused = s.name != "PING" && s.name != "CLIENT KILL" // which had nothing to kill
+		s.refused = s.name != "PING"
 		return nil
 	}
 	return fatal(s.name, refused)

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -15,6 +16,15 @@ type peer struct {
 	rotates bool // user and password are asked for at each dial; constant
 	known   atomic.Pointer[traits]
 
+	logger     *pool.Logger
+	downgrades atomic.Uint64
+	missing    atomic.Pointer[string] // traits.missing of the last successful handshake
+	proven     atomic.Bool            // the server has answered CLIENT ID
+
+	// Both are set before the first dial, or never: then the handshake is never bare.
+	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
+	bareInUse chan struct{}              // wakes Client.recheckBare
+
 	commands catalog // descriptions of commands that the table lacks
 }
 
@@ -24,10 +34,21 @@ type traits struct {
 	doubt     bool      // the last handshake ended without an answer
 	bare      bool      // it hung up after it had answered all that the options need: it gets no more than that
 	unwelcome time.Time // since when each handshake was refused for good; zero: the last one was not
+
+	refusedAt   time.Time // when the first of refused was added
+	killDenied  bool      // the last CLIENT KILL was not permitted
+	hangUps     int       // consecutive handshakes that broke off after the basic commands
+	firstHangUp time.Time // of those
+	confirmed   bool      // peer.confirm has checked bare
 }
 
+// refusalsLast is how long a refused step is left out. Rights change, and servers are upgraded.
+const refusalsLast = time.Minute
+
 // newPeer is the one for all dials of a client with the options that its user gave.
-func (o Options) newPeer() *peer { return &peer{rotates: o.Credentials != nil} }
+func (o Options) newPeer() *peer {
+	return &peer{rotates: o.Credentials != nil, logger: o.Engine.Logger}
+}
 
 func (p *peer) load() traits {
 	if t := p.known.Load(); t != nil {
@@ -61,6 +82,9 @@ func (t *traits) exchange(w *respConn, steps []step) error {
 	err := w.exchange(steps)
 	for _, s := range steps {
 		if s.refused {
+			if len(t.refused) == 0 {
+				t.refusedAt = time.Now()
+			}
 			t.refused = append(slices.Clip(t.refused), s.name)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // stats adds up the statistics of all masters. Shards that have left keep contributing their
 // counters, so that no sum falls.
 func (r *router) stats() (sum Stats) {
-	sum.Fire = r.options.fires.stats()
+	sum.Fire, sum.Handshake = r.options.fires.stats(), r.options.peer.stats()
 	r.mu.Lock()
 	sum.addCounters(r.mu.retired)
 	open := maps.Clone(r.mu.open)
@@ -92,8 +92,9 @@ type Stats struct {
 	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
 	Cache  CacheStats     // of Cached
 
-	Fire     FireStats
-	Replicas ReplicaStats
+	Fire      FireStats
+	Replicas  ReplicaStats
+	Handshake HandshakeStats // zero for the Masters of a cluster, which counts them together
 }
 
 // Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
@@ -102,8 +103,12 @@ func (c *Client) Stats() Stats {
 	if c.router != nil {
 		return c.router.stats()
 	}
-	return Stats{
+	s := Stats{
 		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats(),
 		Fire: c.options.fires.stats(), Replicas: c.options.replicas.stats(),
 	}
+	if c.pool.router == nil {
+		s.Handshake = c.options.peer.stats()
+	}
+	return s
 }

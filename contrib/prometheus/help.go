@@ -67,6 +67,10 @@ var helpTexts = map[string]map[string]string{
 		"Dropped":   "Fire-and-forget commands that were not executed.",
 		"Maybe":     "Fire-and-forget commands that may have been executed.",
 	},
+	"redis.HandshakeStats": {
+		"Downgraded": "1 if the last handshake had to do without HELLO, a name or fencing.",
+		"Downgrades": "Handshakes that had to do without HELLO, a name or fencing.",
+	},
 	"redis.ReplicaStats": {
 		"Usable":    "Replicas available for reads.",
 		"Reads":     "Reads served by a replica.",

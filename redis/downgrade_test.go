@@ -1,0 +1,146 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// dropsAtHello closes each connection at HELLO while n is positive, and counts n down.
+func dropsAtHello(n *atomic.Int64) scripted.Options {
+	return scripted.Options{OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Verb() == "HELLO" && n.Add(-1) >= 0 {
+			return scripted.DropBefore()
+		}
+		return scripted.Action{}
+	}}
+}
+
+// echoVia sends an ECHO and returns the verbs of the connection that carried it.
+func echoVia(t *testing.T, r *rig, do func(context.Context, *Cmd) error) string {
+	t.Helper()
+	token := fmt.Sprint("t", r.server.Arrived())
+	require.NoError(t, do(bg, Echo(token)))
+	for i := range r.server.Conns() {
+		for _, req := range r.server.Requests(i) {
+			if req.Token() == token {
+				return verbs(r.server, i)
+			}
+		}
+	}
+	return ""
+}
+
+func (r *rig) doShared(ctx context.Context, cmd *Cmd) error { return r.Do(ctx, cmd) }
+
+func (r *rig) doLent(ctx context.Context, cmd *Cmd) error {
+	conn, err := r.Lend(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Do(ctx, cmd)
+}
+
+func logTo(log *lockedBuffer) (o Options) {
+	o.Engine.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(log, nil)))
+	return o
+}
+
+func TestFewBrokenHandshakesCauseNoDowngrade(t *testing.T) {
+	for n := range int64(4) {
+		var drops atomic.Int64
+		drops.Store(n)
+		bubble(t, dropsAtHello(&drops), Options{}, func(t *testing.T, r *rig) {
+			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
+			drops.Store(7) // a server that was seen to fence gets more credit
+			r.server.CloseConns()
+			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
+			require.Zero(t, r.Stats().Handshake)
+		})
+	}
+}
+
+func TestDowngradeIsReportedAndUndone(t *testing.T) {
+	for _, seenBefore := range []bool{false, true} {
+		var drops atomic.Int64
+		var log lockedBuffer
+		bubble(t, dropsAtHello(&drops), logTo(&log), func(t *testing.T, r *rig) {
+			if seenBefore {
+				require.NoError(t, r.Ping(bg))
+				r.server.CloseConns()
+			}
+			drops.Store(1 << 30)
+			require.NotContains(t, echoVia(t, r, r.doShared), "HELLO")
+			require.NotContains(t, echoVia(t, r, r.doLent), "HELLO")
+			held, err := r.Lend(bg)
+			require.NoError(t, err)
+			require.Equal(t, HandshakeStats{Downgraded: 1, Downgrades: 2}, r.Stats().Handshake)
+
+			conns := r.server.Conns()
+			time.Sleep(10 * time.Minute)
+			require.Less(t, r.server.Conns()-conns, 40, "the checks back off")
+			require.Equal(t, 1, strings.Count(log.text(), "connections are downgraded"))
+
+			drops.Store(0)
+			time.Sleep(time.Minute)
+			require.NoError(t, held.Do(bg, Echo("x")), "a loan is not interrupted")
+			held.Close()
+			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
+			require.Contains(t, echoVia(t, r, r.doLent), "HELLO CLIENT")
+			require.Zero(t, r.Stats().Handshake.Downgraded)
+			synctest.Wait()
+			require.Contains(t, log.text(), "no longer downgraded")
+		})
+	}
+}
+
+// A proxy that has lost its backend answers everything with an error.
+func TestRefusedStepsAreAskedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		refuses func(verb string) bool
+		wait    time.Duration
+	}{
+		"after a failed handshake": {func(string) bool { return true }, 0},
+		"after a minute":           {func(verb string) bool { return verb == "HELLO" || verb == "CLIENT" }, 2 * time.Minute},
+	} {
+		so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
+			if c.Index() == 0 && tc.refuses(req.Verb()) {
+				return scripted.Refuse("ERR upstream failure")
+			}
+			return scripted.Action{}
+		}}
+		bubble(t, so, Options{}, func(t *testing.T, r *rig) {
+			require.NoError(t, r.Ping(bg))
+			require.Equal(t, tc.wait > 0, r.Stats().Handshake.Downgraded == 1, name)
+			time.Sleep(tc.wait)
+			r.server.CloseConns()
+			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT", name)
+			require.Zero(t, r.Stats().Handshake.Downgraded, name)
+		})
+	}
+}
+
+func TestDeniedFenceIsADowngrade(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-@admin")
+	c := connect(t, Options{Addr: s.Addr(), Username: "u", Password: "p"})
+	conn, err := c.Lend(bg)
+	require.NoError(t, err)
+	require.Zero(t, c.Stats().Handshake)
+	conn.lost = errSurplus
+	conn.Close()
+	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.001")))
+	require.Equal(t, HandshakeStats{Downgraded: 1, Downgrades: 1}, c.Stats().Handshake)
+}

@@ -1,0 +1,59 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// A balancer can end the client's side of a connection and still deliver its requests.
+func TestFenceAfterPeerClose(t *testing.T) {
+	for name, end := range map[string]func(*proxy.Link){
+		"reset": func(l *proxy.Link) { l.Reset(proxy.Client) },
+		"FIN":   func(l *proxy.Link) { l.HalfClose(proxy.Replies) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := start(t, testserver.RedisOptions{})
+			relay, err := proxy.New(s.Addr())
+			require.NoError(t, err)
+			defer relay.Close()
+			c := connect(t, Options{Addr: relay.Addr()})
+			id, err := do(t, c, NewCmd("CLIENT", "ID")).Int64()
+			require.NoError(t, err)
+			link := relay.Each(func(l *proxy.Link) { l.Freeze(proxy.Requests) })[0]
+			writes, old := c.Stats().Engine.Writes, newOutcome()
+			lane := link.Lanes(proxy.Requests)[0]
+			before := lane.Accepted()
+			require.NoError(t, c.Submit(bg, Set("k", "old"), old))
+			require.Eventually(t, func() bool { return lane.Accepted() > before && c.Stats().Engine.Writes > writes }, time.Minute, time.Millisecond)
+			end(link)
+			<-old.done
+			require.NoError(t, old.err)
+			do(t, c, Set("k", "new"))
+			require.NotContains(t, "\n"+s.Text("CLIENT", "LIST"), fmt.Sprintf("\nid=%d ", id))
+			link.Thaw(proxy.Requests)
+			<-link.Done()
+			require.Equal(t, "new", s.Text("GET", "k"))
+		})
+	}
+}
+
+// A restarted server reuses ids, so an id without an address may be another client's by now.
+func TestNoFenceByIDAloneAfterReset(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-client", "+client|id", "+client|kill")
+	relay, err := proxy.New(s.Addr())
+	require.NoError(t, err)
+	defer relay.Close()
+	c := connect(t, Options{Addr: relay.Addr(), Username: "u", Password: "p"})
+	do(t, c, Get("k"))
+	relay.Each(func(l *proxy.Link) { l.Reset(proxy.BothSides) })
+	do(t, c, Get("k"))
+	require.NotContains(t, strings.ToLower(s.Text("INFO", "commandstats")), "client|kill")
+}
