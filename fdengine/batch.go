@@ -1,7 +1,9 @@
 package fdengine
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -14,7 +16,8 @@ const (
 )
 
 // DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
-// or as long as cmds; errs[i] receives the result of cmds[i]. ctx applies as in [Engine.Do].
+// or as long as cmds; errs[i] receives the result of cmds[i]. ctx applies as in [Engine.Do]. The
+// returned error is [NotSent] only if no command was sent; see [BatchError].
 //
 // The commands are independent: a failure does not stop the others. Check errs before retrying any
 // of them.
@@ -24,6 +27,7 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	}
 	p := e.parts.Get().(*part)
 	var first error
+	anySent := false
 	for n := 0; n < len(cmds); {
 		calls := e.beginPart(ctx, p, cmds[n:])
 		var err error
@@ -37,6 +41,7 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 			if one != nil {
 				err = one
 			}
+			anySent = anySent || FateOf(one) != NotSent
 			if errs != nil {
 				errs[n+i] = one
 			}
@@ -48,8 +53,45 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 		p.trim(e, len(calls))
 	}
 	e.parts.Put(p)
+	if anySent {
+		return asPartlySent(first)
+	}
 	return first
 }
+
+// BatchError returns the error of a batch whose commands had the given results: the first that is
+// not nil. If that one is [NotSent] but another command was sent, the result has the same class and
+// cause with the fate [MaybeExecuted], because a caller may resend a whole batch that is NotSent.
+func BatchError(errs ...error) error {
+	first := cmp.Or(errs...)
+	if first != nil && slices.ContainsFunc(errs, func(err error) bool { return FateOf(err) != NotSent }) {
+		return asPartlySent(first)
+	}
+	return first
+}
+
+// asPartlySent returns err, which may be nil, with a fate other than NotSent.
+func asPartlySent(err error) error {
+	if FateOf(err) != NotSent {
+		return err
+	}
+	whole := &CallError{Fate: MaybeExecuted, Cause: err}
+	if one, ok := err.(*CallError); ok {
+		whole.Class, whole.Cause = one.Class, one.Cause
+	}
+	if errors.Is(whole.Cause, ErrNotSent) {
+		whole.Cause = withoutNotSent{whole.Cause}
+	}
+	return whole
+}
+
+// withoutNotSent matches what its error matches, except ErrNotSent.
+type withoutNotSent struct{ error }
+
+func (e withoutNotSent) Is(target error) bool {
+	return target != ErrNotSent && errors.Is(e.error, target)
+}
+func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) }
 
 // part keeps the calls of a batch for the next one, which saves two pool operations per command.
 type part struct{ calls []*call }

@@ -301,3 +301,22 @@ func TestSubmitAllStopsAskingForCommandsWhenItsCallerStops(t *testing.T) {
 		require.Equal(t, n, asked)
 	}
 }
+
+func TestBatchIsNotSentOnlyIfNoCommandWasSent(t *testing.T) {
+	cause := errors.New("cannot encode")
+	for _, encodeErr := range []error{cause, &fdengine.CallError{Fate: carry.NotSent, Cause: cause}} {
+		bubble(t, setup{}, func(t *testing.T, r *rig) {
+			bad, errs := &scripted.Cmd{EncodeErr: encodeErr}, make([]error, 2)
+			for _, cmds := range [][]fdengine.Command{{bad, scripted.Echo("a")}, {scripted.Echo("b"), bad}} {
+				for _, err := range []error{r.DoBatch(bg, cmds, nil), r.DoBatch(bg, cmds, errs), fdengine.BatchError(errs...)} {
+					failsAs(t, err, carry.MaybeExecuted, cause)
+					require.NotErrorIs(t, err, fdengine.ErrNotSent)
+				}
+			}
+			require.NoError(t, errs[0])
+			failsAs(t, errs[1], carry.NotSent, cause)
+			failsAs(t, r.DoBatch(bg, []fdengine.Command{bad, bad}, errs), carry.NotSent, cause)
+			failsAs(t, fdengine.BatchError(errs...), carry.NotSent, cause)
+		})
+	}
+}

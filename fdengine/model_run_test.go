@@ -336,14 +336,22 @@ func (w *world) batch(s step, l *lane) {
 	defer cancel()
 	first := w.DoBatch(ctx, cmds, errs)
 	var want error
+	anySent := false
 	for i, r := range rs {
 		of(cmds[i]).release()
 		w.tell(r, errs[i])
 		if want == nil {
 			want = errs[i]
 		}
+		anySent = anySent || fdengine.FateOf(errs[i]) != fdengine.NotSent
 	}
-	if first != want {
+	if unsent, ok := want.(*fdengine.CallError); ok && unsent.Fate == fdengine.NotSent && anySent {
+		whole, ok := first.(*fdengine.CallError)
+		if !ok || whole.Fate != fdengine.MaybeExecuted || errors.Is(first, fdengine.ErrNotSent) ||
+			whole.Class != unsent.Class || unsent.Cause != nil && !errors.Is(first, unsent.Cause) {
+			w.violation("P3: DoBatch returned %v although a command was sent; the first error is %v", first, want)
+		}
+	} else if first != want {
 		w.violation("P1: DoBatch returned %v, the first error is %v", first, want)
 	}
 }
