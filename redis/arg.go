@@ -24,6 +24,7 @@ type moreArgs struct {
 	large  []largeArg    // payloads that enc only has room for
 	bad    error         // arguments that cannot be sent
 	waited time.Duration // for the last lookup; it counts against the timeout
+	order  *replyOrder   // set while the command is in a pipeline with exposed reads
 }
 
 // others is more, made if need be.

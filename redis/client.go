@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -157,11 +156,14 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 }
 
 // DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
-// or as long as cmds; errs[i] receives the result of cmds[i].
+// or as long as cmds; errs[i] receives the result of cmds[i]. The returned error has the fate
+// NotSent only if no command was sent.
 //
 // The commands are independent: a failure does not stop the others, so check errs before retrying
-// any of them. Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To
-// pipeline several transactions, use [fdengine.SubmitAll].
+// any of them. A read is not replayed if a later command of the batch may change its result.
+//
+// Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
+// several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.tracer != nil {
 		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error {
@@ -177,20 +179,8 @@ func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.options.ReplicaReads {
 		return c.doReads(ctx, cmds, errs)
 	}
-	all := commandSlices.Get().(*[]fdengine.Command)
-	for _, cmd := range cmds {
-		*all = append(*all, cmd)
-	}
-	err := c.engine.DoBatch(ctx, *all, errs)
-	if len(cmds) <= maxPooledBatch {
-		clear(*all)
-		*all = (*all)[:0]
-		commandSlices.Put(all)
-	}
-	return err
+	return c.sendAll(ctx, cmds, errs, false)
 }
-
-var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}
 
 // Stream returns an ordered sequence of commands that stops sending after one that may not have
 // run. Ordinary error replies do not break it. Those that mean the server is unavailable, such as

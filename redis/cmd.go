@@ -255,11 +255,16 @@ func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
 	// A script, or a module, may answer LOADING or BUSY in its own words after it wrote.
 	opaque := c.entry.script || !c.entry.known
-	timeout := c.timeout
-	if timeout > 0 && c.args.more != nil {
-		timeout = max(timeout-c.args.more.waited, 1)
+	class, timeout := c.Class(), c.timeout
+	if more := c.args.more; more != nil {
+		if timeout > 0 {
+			timeout = max(timeout-more.waited, 1)
+		}
+		if more.order != nil && more.order.exposed {
+			class = carry.NoRetry
+		}
 	}
-	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
+	return fdengine.Spec{Class: class, Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
 }
 
 // AppendRequest implements fdengine.Command. A command that must not share the connection gives a
@@ -303,6 +308,9 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command: it keeps a copy of the frame, and returns the
 // *ServerError that it may be, or Nil when it says that a conditional write has written nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
+	if more := c.args.more; more != nil && more.order != nil {
+		more.order.record(r)
+	}
 	if c.forget(); c.call != nil {
 		return c.call.keep(r.Frame)
 	}

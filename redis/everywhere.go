@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -45,6 +44,7 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		errs = make([]error, len(cmds))
 	}
 	if err := r.learned(ctx); err != nil {
+		err = withFate(ctx, carry.NotSent, err)
 		for i := range errs {
 			errs[i] = err
 		}
@@ -58,7 +58,7 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		}
 	}
 	r.splitPipeline(ctx, cmds[from:], errs[from:], replicas)
-	return cmp.Or(errs[:len(cmds)]...)
+	return fdengine.BatchError(errs[:len(cmds)]...)
 }
 
 // pipeline sends each master, or else its replicas, its commands in order, and waits for all.
@@ -95,15 +95,4 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replic
 		})
 	}
 	all.Wait()
-}
-
-// sendBatch runs cmds on the shared connection to one primary.
-func (c *Client) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	all := make([]fdengine.Command, len(cmds))
-	for i, cmd := range cmds {
-		if all[i] = cmd; c.pool.router != nil {
-			all[i], _ = routed(cmd, nil)
-		}
-	}
-	return c.engine.DoBatch(ctx, all, errs)
 }

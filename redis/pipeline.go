@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/fdengine/fullduplex/fdengine"
 )
 
 // Pipeline queues typed commands and sends them together. Each method returns a [Result] that Exec
@@ -136,7 +138,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		call.release()
 	}
 	if first != nil && !p.atomic {
-		first = batchError(ctx, first, b.errs)
+		first = fdengine.BatchError(append([]error{first}, b.errs...)...)
 	}
 	b.release()
 	return first

@@ -2,7 +2,7 @@ package redis
 
 import (
 	"context"
-	"slices"
+	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
 )
@@ -30,12 +30,32 @@ func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
 	}
 }
 
-// batchError returns the first error of a pipeline, but not as NotSent if one of its commands was
-// sent: a caller would take that as permission to resend them all.
-func batchError(ctx context.Context, first error, errs []error) error {
-	sent := func(err error) bool { return fdengine.FateOf(err) != fdengine.NotSent }
-	if !sent(first) && slices.ContainsFunc(errs, sent) {
-		return withFate(ctx, fdengine.MaybeExecuted, first)
-	}
-	return first
+// sendBatch runs cmds on the shared connection to one primary, wrapped as a cluster needs them.
+func (c *Client) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	return c.sendAll(ctx, cmds, errs, c.pool.router != nil)
 }
+
+func (c *Client) sendAll(ctx context.Context, cmds []*Cmd, errs []error, wrap bool) (err error) {
+	pooled := commandSlices.Get().(*[]fdengine.Command)
+	sent := *pooled
+	for _, cmd := range cmds {
+		var one fdengine.Command = cmd
+		if wrap {
+			one, _ = routed(cmd, nil)
+		}
+		sent = append(sent, one)
+	}
+	if exposed := exposedReads(cmds); exposed != nil {
+		err = c.sendInOrder(ctx, cmds, sent, errs, exposed)
+	} else {
+		err = c.engine.DoBatch(ctx, sent, errs)
+	}
+	if len(cmds) <= maxPooledBatch {
+		clear(sent)
+		*pooled = sent[:0]
+		commandSlices.Put(pooled)
+	}
+	return err
+}
+
+var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -67,7 +66,7 @@ func (c *Client) doReads(ctx context.Context, cmds []*Cmd, errs []error) error {
 	}
 	if len(errs) == len(cmds) && c.options.forReplicas(ctx, cmds...) {
 		c.options.replicas.readBatch(ctx, cmds, errs)
-		return cmp.Or(errs...)
+		return fdengine.BatchError(errs...)
 	}
 	return c.sendBatch(ctx, cmds, errs)
 }

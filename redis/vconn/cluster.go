@@ -60,7 +60,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 			if unsafeToRetry(data[:n]) && len(cmds) > 1 {
 				err = &uncertainError{err.Error()}
 			}
-			return n, err
+			return n, fdengine.BatchError(append([]error{err}, errs...)...)
 		}
 		i++
 	}

@@ -115,12 +115,14 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		x.key, _ = r.Key()
 	}
 	limit := cmp.Or(w.groupSize, firstGroup)
-	var observed, writes bool
+	var observed, writes, read, changeAfterRead bool
 	for next := *r; ; {
 		n += len(next.Frame)
 		x.spec.Frames++
 		x.spec.Class = min(x.spec.Class, next.Class)
 		observed, writes = observed || hasSideEffect(&next), writes || next.Writes
+		changeAfterRead = changeAfterRead || read && (next.Writes || hasSideEffect(&next))
+		read = read || !next.Writes
 		if n == len(data) || x.spec.Frames == limit {
 			break
 		}
@@ -132,6 +134,9 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	}
 	if x.request = data[:n]; writes {
 		w.noteWrite(x.key)
+	}
+	if changeAfterRead {
+		x.spec.Class = classOfGroup(x.spec, x.request)
 	}
 	l, err := w.execute(x)
 	w.settle(l)
@@ -151,6 +156,14 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		}
 	}
 	return w.checkScripts(n, x.spec.Frames)
+}
+
+// classOfGroup returns the class of a group with a write after a read, given the lowest class of its requests.
+func classOfGroup(spec fdengine.Spec, requests []byte) fdengine.Class {
+	if spec.Class == fdengine.Replay && spec.Frames > 1 && redis.OverwritesRead(requests) {
+		return fdengine.NoRetry
+	}
+	return spec.Class
 }
 
 // needsLink reports whether a stateless request or its reply could close the shared connection.

@@ -42,12 +42,17 @@ func (e *express) claimLocked() bool {
 		return false
 	}
 	spec := fdengine.Spec{Class: fdengine.Replay}
+	var read, writeAfterRead bool
 	for r := range requests(c.mu.batch) {
 		if spec.Frames == firstGroup || r.Opaque || r.Writes && !e.writes || !stateless(&r) || hasSideEffect(&r) {
 			return false
 		}
 		spec.Class, c.mu.identity.command = min(spec.Class, r.Class), r.Name
 		spec.Frames++
+		read, writeAfterRead = read || !r.Writes, writeAfterRead || read && r.Writes
+	}
+	if writeAfterRead {
+		spec.Class = classOfGroup(spec, c.mu.batch)
 	}
 	e.running, e.request, e.spec = true, c.mu.batch, spec
 	c.mu.waiting.masters = append(c.mu.waiting.masters[:0], e.backend.client)

@@ -95,6 +95,15 @@ func connectionError(err error) error {
 	return &uncertainError{err.Error()}
 }
 
+// afterEarlierPart returns the error of a pipeline whose earlier requests have run, when a later one
+// was not sent.
+func afterEarlierPart(err error, earlier []byte) error {
+	if unsafeToRetry(earlier) {
+		return &uncertainError{err.Error()}
+	}
+	return fdengine.BatchError(err, nil)
+}
+
 // refusalText is a server's error without the redaction that a handshake applies.
 func refusalText(e *redis.ServerError) string {
 	switch e.Code {

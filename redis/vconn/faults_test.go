@@ -185,3 +185,26 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 		require.False(t, resent(err), err)
 	})
 }
+
+// The first pipeline of a connection is run by its worker, and the second on the express path.
+func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
+	for _, express := range []bool{false, true} {
+		bubble(t, first("k", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
+			if express {
+				c.do([]string{"SET x 0"}, "$1 x")
+				synctest.Wait()
+			}
+			c.send("GET k", "SET k 0")
+			_, err := c.read()
+			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
+			require.False(t, resent(err))
+			require.Equal(t, 1, s.Executions("k"))
+		})
+	}
+}
+
+func TestReadIsReplayedAfterUnrelatedWrite(t *testing.T) {
+	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, _ *scripted.Server, c *client) {
+		c.do([]string{"GET a", "SET b 0"}, "$1 a", "$1 b")
+	})
+}

@@ -71,14 +71,14 @@ func ambiguous(r *redis.Request) bool {
 	return false
 }
 
-// unsafeToRetry reports whether any of the requests must not run twice.
+// unsafeToRetry reports whether a second run of the requests could change data or replies.
 func unsafeToRetry(data []byte) bool {
 	for r := range requests(data) {
 		if (r.Shares || r.Blocks) && r.Class == fdengine.NoRetry || r.Name == "EXEC" {
 			return true
 		}
 	}
-	return false
+	return redis.OverwritesRead(data)
 }
 
 // argument returns argument i, where 0 is the command's name; nil if there is none.

@@ -72,8 +72,8 @@ func (w *worker) serve() error {
 		for err == nil && at < len(batch) {
 			var n int
 			n, err = w.step(batch[at:])
-			if errors.Is(err, fdengine.ErrNotSent) && unsafeToRetry(batch[:at]) {
-				err = &uncertainError{err.Error()} // an earlier part of the pipeline has run
+			if at > 0 && errors.Is(err, fdengine.ErrNotSent) {
+				err = afterEarlierPart(err, batch[:at])
 			}
 			at += n
 			if behind := w.commit(err == nil && at == len(batch)); err == nil && behind {
