@@ -41,16 +41,17 @@ func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
 		c.kill("a")
 		c.start("b", "c")
 		c.submit("before")
-		time.Sleep(time.Second) // until the log is at rest
 		leader := c.leader()
 		require.True(t, leader.save())
 		require.NoError(t, leader.store.DeleteRange(0, leader.store.SnapshotIndex()))
 		require.Less(t, leader.store.SnapshotIndex(), stale)
 
+		c.sever("a", leader.o.Addr, true) // its request for admission would add an entry
 		c.start("a")
 		a = c.node("a")
 		c.until(func() bool { return a.store.SnapshotIndex() == leader.store.SnapshotIndex() })
 		require.ErrorIs(t, a.store.GetLog(stale, new(raft.Log)), raft.ErrLogNotFound)
+		c.sever("a", leader.o.Addr, false)
 		c.submit("after")
 		c.until(func() bool { return a.machine.applied.Load() == leader.machine.applied.Load() })
 		c.elect("a")
