@@ -64,12 +64,13 @@ func (n *Node) propose(term uint64, requests []byte) Pending {
 	entry := appendTerm(make([]byte, 0, 32+len(requests)), term)
 	n.proposer.Lock()
 	defer n.proposer.Unlock()
+	abandon := *n.stalls.abandon.Load() // before the check, since resign replaces it after the term has ended
 	if term == 0 || n.Term() != term {
 		return Pending{err: n.Refusal()}
 	}
 	entry = n.proposer.headerLocked(n.Version(), n.machine.applied.Load()).Append(entry)
 	future := n.raft.Load().Apply(append(entry, requests...), enqueueTimeout)
-	n.proposer.resume = !abortOn(n.stopped, future)
+	n.proposer.resume = !abortOn(abandon, future)
 	return Pending{n: n, future: future}
 }
 
@@ -89,6 +90,8 @@ func (p Pending) Wait() ([]byte, error) {
 		return nil, p.n.Refusal() // it never came into the log
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return nil, &wire.Refusal{Word: wire.Busy, Term: term(), Retry: 100 * time.Millisecond}
+	case errors.Is(err, raft.ErrRaftShutdown) && p.n.Healthy():
+		return nil, &wire.Refusal{Word: wire.Uncertain, Term: term(), Text: "the leader made no progress and has stepped down"}
 	default:
 		return nil, &wire.Refusal{Word: wire.Uncertain, Term: term(), Text: err.Error()}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -17,7 +18,7 @@ import (
 // readBackup verifies the backup and stores its payloads, before the node contacts any other.
 func (n *Node) readBackup() (err error) {
 	if !n.store.Empty() {
-		return errors.New("it has jobs already: drop --restore to start this node, or restore into another directory")
+		return incurable.Mark(errors.New("it has jobs already: drop --restore to start this node, or restore into another directory"))
 	}
 	digest := sha256.New()
 	if n.backup, err = n.store.Stage(io.TeeReader(n.o.Backup, digest)); err != nil {
@@ -62,8 +63,8 @@ func (n *Node) bootstrap() (why string, err error) {
 	for addr, a := range answers {
 		exists = exists || a.Cluster != ""
 		if n.origin != "" && a.Origin != n.origin && (a.Cluster != "" || a.Origin != "") {
-			return "", fmt.Errorf("the backup was not restored: %s has a cluster or another backup. "+
-				"A restore needs empty directories on all nodes", addr)
+			return "", incurable.Mark(fmt.Errorf("the backup was not restored: %s has a cluster or another backup. "+
+				"A restore needs empty directories on all nodes", addr))
 		}
 	}
 	switch leaders := n.findLeaders(answers); {

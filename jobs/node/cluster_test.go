@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ type cluster struct {
 	peers []string
 	dirs  map[string]string
 	disks map[string]vfs.FS // default the real one
+	taps  atomic.Pointer[func(link, net.Conn) net.Conn] // wraps the dialer's end of new connections
 	wg    sync.WaitGroup
 	mu    struct {
 		sync.Mutex
@@ -110,8 +112,13 @@ func (c *cluster) dial(l link) (net.Conn, error) {
 			n.Peer(there)
 		}
 	})
+	if tap := c.taps.Load(); tap != nil {
+		return (*tap)(l, here), nil
+	}
 	return here, nil
 }
+
+func (c *cluster) tap(wrap func(link, net.Conn) net.Conn) { c.taps.Store(&wrap) }
 
 // sever resets and refuses the connections that from makes, or allows them again.
 func (c *cluster) sever(from, to string, cut bool) {

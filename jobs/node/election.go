@@ -59,7 +59,7 @@ func (n *Node) transfer() error {
 // leader returns the address of the leader that this node knows, or "".
 func (n *Node) leader() string {
 	r := n.raft.Load()
-	if r == nil {
+	if r == nil || n.transport.Resigned(r.CurrentTerm()) {
 		return ""
 	}
 	addr, _ := r.LeaderWithID()

@@ -11,13 +11,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/internal/transport"
 )
 
-// A member lags when the leader sees it maxDelay behind, or another node maxLag entries.
-const (
-	maxDelay = 5 * time.Second
-	maxLag   = 1000
-)
+// maxLag is the number of entries by which a member lags in the view of a node that does not lead.
+const maxLag = 1000
 
 // Follower is another member as the leader sees it.
 type Follower struct {
@@ -27,6 +25,7 @@ type Follower struct {
 	Lagging   bool
 	Lag       uint64 // log entries that it has not acknowledged to this leader
 	Err       error  // of the latest request to it
+	Stalled   bool   // replication to it makes no progress, even if it answers heartbeats
 }
 
 func (f Follower) state() peer.State {
@@ -42,7 +41,7 @@ func (f Follower) state() peer.State {
 // Followers returns nil unless this node is the leader.
 func (n *Node) Followers() (all []Follower) {
 	r, term := n.raft.Load(), n.leading.Load()
-	if !leads(r, term) {
+	if !n.leads(term) {
 		return nil
 	}
 	for _, s := range n.servers() {
@@ -50,7 +49,8 @@ func (n *Node) Followers() (all []Follower) {
 			all = append(all, Follower{
 				Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Lag: last - min(last, p.Match), Err: p.Err,
 				Reachable: p.Err == nil && time.Since(p.Contact) < time.Second+n.o.Failover,
-				Lagging:   p.Match < last && time.Since(p.Current) > maxDelay,
+				Lagging:   p.Match < last && time.Since(p.Current) > transport.MaxDelay,
+				Stalled:   n.followerStalled(s.ID, term),
 			})
 		}
 	}
@@ -63,19 +63,36 @@ func (n *Node) Healthy() bool { return n.ctx.Err() == nil }
 // Ready returns nil if the node serves, or is a caught-up voter with a leader. Otherwise the error
 // says why not.
 func (n *Node) Ready() error {
-	switch commit := n.transport.LeaderCommit(); {
-	case n.closing.Load() || !n.Healthy():
+	if n.closing.Load() || !n.Healthy() {
 		return errors.New("stopping")
+	}
+	if s := n.stalls.current.Load(); s != nil {
+		return s
+	}
+	return n.inService()
+}
+
+// inService is Ready for a running node without a stall.
+func (n *Node) inService() error {
+	switch {
 	case n.Term() != 0:
 		return nil
 	case n.leader() == "" || n.leader() == n.o.Addr || n.store.Identity().Founders > 0:
 		return errors.New(cmp.Or(*n.waits.Load(), "electing a leader"))
 	case !n.dials.Load():
 		return errors.New(cmp.Or(*n.waits.Load(), "connecting to the leader"))
-	case !n.Joined() || commit == 0 || n.raft.Load().CommitIndex() == 0 || int64(commit)-n.machine.applied.Load() > maxLag:
+	case !n.Joined() || !n.caughtUp():
 		return errors.New("catching up with the leader")
 	}
 	return nil
+}
+
+// caughtUp reports whether this follower has applied all that the leader had committed at some time
+// within transport.MaxDelay. A number of entries would say nothing about their size.
+func (n *Node) caughtUp() bool {
+	commit := n.transport.RecentCommit()
+	// Raft's applied index is what it has handed over. The state machine sees no no-ops or barriers.
+	return commit != 0 && n.raft.Load().AppliedIndex() >= commit && !n.store.HasChanges(uint64(n.machine.applied.Load()), commit)
 }
 
 // view describes the members from a survey, and on the leader also from replication.
@@ -130,7 +147,7 @@ func (n *Node) reportFollowers(ctx context.Context) {
 				continue
 			}
 			if f.state() != peer.OK {
-				n.o.Log.Warn("a member is "+string(f.state()), "member", f.Addr, "lag", f.Lag, "err", f.Err)
+				n.o.Log.Warn("a member is "+string(f.state()), "member", f.Addr, "lag", f.Lag, "stalled", f.Stalled, "err", f.Err)
 			} else if degraded[f.Addr] {
 				n.o.Log.Info("a member is healthy again", "member", f.Addr)
 			}

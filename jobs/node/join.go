@@ -56,7 +56,7 @@ func (n *Node) rejoin() (why string, err error) {
 		return fmt.Sprintf("%d of %d founding peers have joined", len(n.voters()), id.Founders), nil
 	case listed && n.leader() != "":
 		return n.checkOutbound(), nil
-	case n.raft.Load().State() == raft.Leader:
+	case n.leads(n.raft.Load().CurrentTerm()):
 		if err := n.admit(n.ctx, n.id(), raft.ServerAddress(n.o.Addr), true); err != nil {
 			return err.Error(), nil
 		}

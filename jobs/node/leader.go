@@ -13,8 +13,13 @@ import (
 
 const tickInterval = 50 * time.Millisecond
 
-func leads(r *raft.Raft, term uint64) bool {
-	return term != 0 && r.State() == raft.Leader && r.CurrentTerm() == term
+// leads reports whether this node is the leader in that term, and has not resigned.
+func (n *Node) leads(term uint64) bool {
+	if term == 0 {
+		return false
+	}
+	r := n.raft.Load()
+	return r.State() == raft.Leader && r.CurrentTerm() == term && !n.transport.Resigned(term)
 }
 
 // lead runs each term in which this node is the leader.
@@ -22,7 +27,7 @@ func (n *Node) lead() {
 	for r := n.raft.Load(); n.nextTick(r); {
 		// The barrier applies everything that earlier leaders acknowledged.
 		began, term := time.Now(), r.CurrentTerm()
-		if leads(r, term) && await(n.ctx, r.Barrier(enqueueTimeout)) == nil && leads(r, term) {
+		if n.leads(term) && await(n.ctx, r.Barrier(enqueueTimeout)) == nil && n.leads(term) {
 			n.leadTerm(r, term, time.Since(began))
 		}
 	}
@@ -48,7 +53,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	wg.Go(func() { n.reportFollowers(ctx) })
 	wg.Go(func() { n.watchCapacity(ctx) })
 	for n.store.Identity().Founders > 0 {
-		if !n.nextTick(r) || !leads(r, term) {
+		if !n.nextTick(r) || !n.leads(term) {
 			return
 		}
 	}
@@ -63,7 +68,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	n.o.Changed()
 	defer n.o.Changed()
 	n.o.Log.Info("this node is the primary", "addr", n.o.Addr, "term", term, "caught up in", catchUp.Round(time.Millisecond))
-	for live := true; live && leads(r, term); live = n.nextTick(r) {
+	for live := true; live && n.leads(term); live = n.nextTick(r) {
 		n.tick(term)
 	}
 }
@@ -118,7 +123,7 @@ func (n *Node) Version() int { return int(n.version.Load()) }
 
 // Term returns the term in which this node is the leader and accepts requests, or 0.
 func (n *Node) Term() uint64 {
-	if term := n.term.Load(); leads(n.raft.Load(), term) && n.suspended.Load() == 0 && n.ctx.Err() == nil {
+	if term := n.term.Load(); n.leads(term) && n.suspended.Load() == 0 && n.ctx.Err() == nil {
 		return term
 	}
 	return 0
@@ -132,6 +137,8 @@ func (n *Node) Refusal() *wire.Refusal {
 	}
 	term := r.CurrentTerm()
 	switch leader, id := r.LeaderWithID(); {
+	case n.transport.Resigned(term):
+		return &wire.Refusal{Word: wire.NoMaster, Term: term, Retry: 50 * time.Millisecond}
 	case id == n.id() || r.State() == raft.Leader:
 		return &wire.Refusal{Word: wire.NotReady, Term: term, Retry: 25 * time.Millisecond, Text: "a new term begins"}
 	case leader == "":

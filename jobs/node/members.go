@@ -70,7 +70,7 @@ func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev
 	}
 	defer n.endChange()
 	r, term := n.raft.Load(), n.leading.Load()
-	if !leads(r, term) || await(ctx, r.Barrier(enqueueTimeout)) != nil || !leads(r, term) {
+	if !n.leads(term) || await(ctx, r.Barrier(enqueueTimeout)) != nil || !n.leads(term) {
 		return n.Refusal()
 	}
 	snapshots, err := n.store.Snapshots().List()
@@ -168,7 +168,7 @@ func (n *Node) remove(ctx context.Context, id raft.ServerID) error {
 			if s.ID == id {
 				continue
 			}
-			if voters++; answers[s.ID].Node != "" {
+			if voters++; answers[s.ID].Node != "" && !answers[s.ID].Stalled && !n.followerStalled(s.ID, n.leading.Load()) {
 				reachable++
 			}
 		}

@@ -103,12 +103,12 @@ type Node struct {
 	proposer   proposer
 	admission  admission
 	capacities capacities
+	stalls     stalls
 	reads      chan struct{} // a read is waiting for heartbeats
 	hangups    chan string   // a connection from this leader has closed
 
 	ctx     context.Context // ends at Close or the first failure
 	cancel  context.CancelFunc
-	stopped chan struct{} // closed after ctx has ended
 	closing atomic.Bool
 	close   func() error
 	wg      sync.WaitGroup
@@ -127,7 +127,7 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	}
 	o.Limits = o.Limits.resolve(o.Dir, o.Log)
 	n := &Node{
-		o: o, failed: make(chan error, 1), stopped: make(chan struct{}),
+		o: o, failed: make(chan error, 1),
 		changing: make(chan struct{}, 1), reads: make(chan struct{}, 1), hangups: make(chan string, 1),
 	}
 	if n.store, err = store.Open(store.Options{Dir: o.Dir, OnFailure: n.fail, FS: fs}); err != nil {
@@ -136,10 +136,12 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.shutDown)
 	n.waits.Store(new("starting"))
+	n.stalls.abandon.Store(new(make(chan struct{})))
 	broken := make(chan error, 1)
 	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, failed: broken}
 	n.transport = transport.New(transport.Options{
 		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Fill: n.store.Fill, Logger: logger(o.Log),
+		Applied: n.machine.applied.Load,
 		Dial: func(ctx context.Context, node, addr string) (net.Conn, error) {
 			return n.client().DialRaft(ctx, node, addr)
 		},
@@ -191,7 +193,7 @@ func (n *Node) start() error {
 	if voters := n.voters(); len(voters) == 1 && voters[0].ID == n.id() {
 		n.transport.Campaign() // nobody else can lead
 	}
-	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.promptReads, n.compact, n.watchDisk, n.comparePeers} {
+	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.watchProgress, n.promptReads, n.compact, n.watchDisk, n.comparePeers} {
 		n.wg.Go(loop)
 	}
 	return nil
@@ -204,7 +206,6 @@ func (n *Node) awaitStop(broken <-chan error) {
 		n.fail(err)
 	case <-n.ctx.Done():
 	}
-	close(n.stopped)
 	_ = n.transport.Close()
 	if r := n.raft.Load(); r != nil {
 		_ = r.Shutdown().Error() // only waits
@@ -218,7 +219,7 @@ func (n *Node) Close() error { return n.close() }
 func (n *Node) shutDown() (err error) {
 	n.closing.Store(true)
 	defer time.AfterFunc(surveyTimeout+2*transferTimeout, n.cancel).Stop()
-	if r := n.raft.Load(); r != nil && r.State() == raft.Leader && n.Healthy() {
+	if r := n.raft.Load(); r != nil && n.leads(r.CurrentTerm()) && n.Healthy() {
 		n.stepDown()
 		n.suspend()
 		_ = n.drain() // the rest is answered UNCERTAIN

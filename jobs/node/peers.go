@@ -105,6 +105,9 @@ func (n *Node) info() peer.Info {
 		Version: queue.Version, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
 		Capacity: new(n.capacity()),
 	}}
+	if i.Stalled = n.diskStall() != nil; i.Stalled {
+		i.Unfit = true
+	}
 	if id.Cluster == "" {
 		i.Origin = n.origin
 	}

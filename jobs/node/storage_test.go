@@ -19,6 +19,14 @@ import (
 
 // threeInMemory is three on simulated disks.
 func threeInMemory(t *testing.T) *cluster {
+	c := inMemory(t)
+	c.start(c.peers...)
+	c.ready(c.peers...)
+	return c
+}
+
+// inMemory prepares a, b and c on simulated disks.
+func inMemory(t *testing.T) *cluster {
 	c := newCluster(t, "a", "b", "c")
 	c.disks = map[string]vfs.FS{}
 	for _, addr := range c.peers {
@@ -26,8 +34,6 @@ func threeInMemory(t *testing.T) *cluster {
 		require.NoError(t, disk.MkdirAll(c.dirs[addr], 0o700))
 		c.disks[addr] = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))})
 	}
-	c.start(c.peers...)
-	c.ready(c.peers...)
 	return c
 }
 

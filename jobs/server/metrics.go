@@ -20,6 +20,7 @@ func (s *Server) metrics(to io.Writer) {
 	gauge("jobd_primary", "Whether this node is the Raft leader.", bit(s.node.Term() != 0))
 	gauge("jobd_ready", "Whether /readyz succeeds.", bit(s.node.Ready() == nil))
 	gauge("jobd_voters", "Voting members of the cluster.", len(s.node.Nodes()))
+	stallMetrics(to, s.node.Stalls())
 	followerMetrics(to, s.node.Followers())
 	gauge("jobd_connections", "Open client connections.", conns)
 	gauge("jobd_members", "Connected workers, schedulers and API servers.", members)
@@ -56,6 +57,17 @@ type queueMetrics struct {
 	values []uint64
 }
 
+func stallMetrics(to io.Writer, stalls []node.Stall) {
+	fmt.Fprint(to, "# HELP jobd_stalled Whether this node makes no progress.\n# TYPE jobd_stalled gauge\n")
+	for _, s := range stalls {
+		fmt.Fprintf(to, "jobd_stalled{cause=%s} %d\n", text.Label(s.Cause), bit(s.Active))
+	}
+	fmt.Fprint(to, "# HELP jobd_stepdowns_total Terms that this node gave up for lack of progress.\n# TYPE jobd_stepdowns_total counter\n")
+	for _, s := range stalls {
+		fmt.Fprintf(to, "jobd_stepdowns_total{cause=%s} %d\n", text.Label(s.Cause), s.StepDowns)
+	}
+}
+
 // followerMetrics has samples only on the leader.
 func followerMetrics(to io.Writer, followers []node.Follower) {
 	gauge := func(name, help string, value func(node.Follower) int) {
@@ -65,6 +77,7 @@ func followerMetrics(to io.Writer, followers []node.Follower) {
 		}
 	}
 	gauge("jobd_peer_up", "Whether the member answers the leader.", func(f node.Follower) int { return bit(f.Reachable) })
+	gauge("jobd_peer_stalled", "Whether replication to the member makes no progress.", func(f node.Follower) int { return bit(f.Stalled) })
 	gauge("jobd_peer_voter", "Whether the member is a voter.", func(f node.Follower) int { return bit(f.Voter) })
 	gauge("jobd_peer_lag_entries", "Log entries that the member has not acknowledged.", func(f node.Follower) int { return int(f.Lag) })
 }

@@ -92,7 +92,8 @@ type Details struct {
 	Last     uint64 `json:"last,omitempty"`     // index of its last log entry
 	Origin   string `json:"origin,omitempty"`   // digest of the backup that it restored or will restore
 	Founders int    `json:"founders,omitempty"` // intended size of its cluster, while that is forming
-	Unfit    bool   `json:"unfit,omitempty"`    // to lead: it is stopping, or its disk is full
+	Unfit    bool   `json:"unfit,omitempty"`    // to lead: it is stopping, or its disk is full or stalled
+	Stalled  bool   `json:"stalled,omitempty"`  // its disk does not answer
 
 	Capacity *Capacity `json:"capacity,omitempty"` // nil before version 3
 }

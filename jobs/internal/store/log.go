@@ -168,3 +168,14 @@ func (s *Store) DropStaleSuffix() error {
 	}
 	return s.update(func(_ *manifest, log *bounds) { *log = bounds{} })
 }
+
+// HasChanges reports whether the log has a command or a membership change in (after, upTo] that the
+// snapshot does not cover.
+func (s *Store) HasChanges(after, upTo uint64) bool {
+	for index := max(after, s.SnapshotIndex()) + 1; index <= upTo; index++ {
+		if e, ok := s.log.get(index); !ok || e.kind == raft.LogCommand || e.kind == raft.LogConfiguration {
+			return true
+		}
+	}
+	return false
+}

@@ -21,11 +21,22 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 		t.deliver(rpc)
 		return
 	}
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: term, LastLog: r.LastIndex(), Success: true}, nil)
+	// Raft ignores both LastLog and NoRetryBackoff in a success, and never sets the latter in one.
+	// Here it marks LastLog as the work counter.
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: term, Success: true, NoRetryBackoff: true, LastLog: t.work()}, nil)
 	select {
 	case t.inbox <- unanswered(rpc): // resets the election timer
 	default:
 	}
+}
+
+// work returns a counter that changes while this node receives entries, applies them or installs a
+// snapshot. It stands still while the node waits for its link, or for its disk to store entries.
+func (t *Transport) work() uint64 {
+	if t.installing.Load() {
+		t.installTicks.Add(1)
+	}
+	return t.streams.arrivals.bytes.Load() + t.installTicks.Load() + uint64(t.o.Applied())
 }
 
 var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
@@ -47,7 +58,7 @@ func (t *Transport) receive() {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
 			if rpc.Reader != nil {
-				rpc.Reader = watchedReader{rpc.Reader, t.streams.closeAccepted}
+				rpc = t.watchSnapshot(rpc)
 			}
 			t.adjust(rpc)
 			t.deliver(rpc)
@@ -57,15 +68,31 @@ func (t *Transport) receive() {
 	}
 }
 
+// watchSnapshot sets t.installing from Raft's first read until its reply, except during reads.
+func (t *Transport) watchSnapshot(rpc raft.RPC) raft.RPC {
+	replies := make(chan raft.RPCResponse, 1)
+	t.wg.Go(func() {
+		select {
+		case reply := <-replies:
+			t.installing.Store(false)
+			rpc.RespChan <- reply
+		case <-t.streams.ctx.Done():
+		}
+	})
+	return raft.RPC{Command: rpc.Command, Reader: watchedReader{rpc.Reader, t}, RespChan: replies}
+}
+
 // watchedReader is the data of a snapshot. Raft's main loop reads it without a deadline, and can
 // neither vote nor append meanwhile.
 type watchedReader struct {
 	io.Reader
-	onStall func()
+	t *Transport
 }
 
 func (r watchedReader) Read(b []byte) (int, error) {
-	defer time.AfterFunc(rpcTimeout, r.onStall).Stop()
+	r.t.installing.Store(false)
+	defer r.t.installing.Store(true)
+	defer time.AfterFunc(idleTimeout, r.t.streams.closeAccepted).Stop()
 	return r.Reader.Read(b)
 }
 
@@ -73,8 +100,8 @@ func (r watchedReader) Read(b []byte) (int, error) {
 func (t *Transport) adjust(rpc raft.RPC) {
 	switch q := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
+		t.noteCommit(q)
 		// Entries after those of this request may be stale, and must not be committed.
-		t.leaderCommit.Store(q.LeaderCommitIndex)
 		q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastIndex(q))
 		// What the snapshot covers is committed, so it matches the leader's log. The library would
 		// look for it in the local log, and reject the request.
@@ -101,6 +128,3 @@ func (t *Transport) admitCandidate(h *raft.RPCHeader, last uint64) {
 		}
 	}
 }
-
-// LeaderCommit returns the commit index that a leader last announced, or 0.
-func (t *Transport) LeaderCommit() uint64 { return t.leaderCommit.Load() }

@@ -20,6 +20,54 @@ type Progress struct {
 	// Current becomes goalTime when Match reaches goal.
 	goal     uint64
 	goalTime time.Time
+
+	// Replication, which has one request at a time in flight.
+	waiting  time.Time // since when no request has succeeded; zero if the latest did
+	inFlight bool
+	worked   time.Time // when the follower last reported progress on the request in flight
+
+	reports bool   // its heartbeat replies carry a work counter; those of earlier releases do not
+	work    uint64 // the latest value
+}
+
+// Stalled reports whether replication has waited for longer than limit without any progress.
+// Answering heartbeats is no progress.
+func (p Progress) Stalled(limit time.Duration) bool {
+	if !p.reports {
+		limit += idleTimeout
+	}
+	return !p.waiting.IsZero() && time.Since(p.waiting) > limit && time.Since(p.worked) > limit
+}
+
+func (p *Progress) begin() {
+	if p.inFlight = true; p.waiting.IsZero() {
+		p.waiting = time.Now()
+	}
+}
+
+// end discounts the work on a request that has failed.
+func (p *Progress) end(succeeded bool) {
+	if p.inFlight, p.worked = false, (time.Time{}); succeeded {
+		p.waiting = time.Time{}
+	}
+}
+
+// report records the work counter in the reply to a heartbeat; see [Transport.heartbeat].
+func (p *Progress) report(a *raft.AppendEntriesResponse) {
+	if p.inFlight && p.reports && a.NoRetryBackoff && a.LastLog != p.work {
+		p.worked = time.Now()
+	}
+	p.reports, p.work = a.NoRetryBackoff, a.LastLog
+}
+
+// answered records a reply in the leader's term. last is the leader's last index.
+func (p *Progress) answered(sent time.Time, match, last uint64) {
+	if p.Err = nil; sent.After(p.Contact) {
+		p.Contact = sent
+	}
+	if p.Match = max(p.Match, match); p.Match >= p.goal {
+		p.Current, p.goal, p.goalTime = p.goalTime, last, time.Now()
+	}
 }
 
 // Progress returns the zero value for a follower that has not been tried in that term.
@@ -32,23 +80,24 @@ func (t *Transport) Progress(id raft.ServerID, term uint64) Progress {
 	return t.mu.followers[id]
 }
 
-func (t *Transport) record(id raft.ServerID, term uint64, sent time.Time, match uint64, err error) {
+func (t *Transport) latestProgress(id raft.ServerID) Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r := t.o.Raft()
-	if r == nil || term < t.mu.term {
+	return t.mu.followers[id]
+}
+
+// update calls change under the lock, unless Raft has not started or a later term has.
+func (t *Transport) update(id raft.ServerID, term uint64, change func(*Progress)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.o.Raft() == nil || term < t.mu.term {
 		return
 	}
 	if term > t.mu.term {
 		t.mu.term, t.mu.followers = term, map[raft.ServerID]Progress{}
 	}
 	p := t.mu.followers[id]
-	if p.Err = err; err == nil && sent.After(p.Contact) {
-		p.Contact = sent
-	}
-	if p.Match = max(p.Match, match); err == nil && p.Match >= p.goal {
-		p.Current, p.goal, p.goalTime = p.goalTime, r.LastIndex(), time.Now()
-	}
+	change(&p)
 	t.mu.followers[id] = p
 	if t.mu.changed != nil {
 		close(t.mu.changed)
@@ -61,7 +110,7 @@ const pollInterval = 20 * time.Millisecond
 // members returns nil unless this node leads in that term.
 func (t *Transport) members(term uint64) []raft.Server {
 	r := t.o.Raft()
-	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || t.streams.ctx.Err() != nil {
+	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || t.Resigned(term) || t.streams.ctx.Err() != nil {
 		return nil
 	}
 	return r.GetConfiguration().Configuration().Servers

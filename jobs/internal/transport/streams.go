@@ -21,41 +21,30 @@ func target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 // streams is a raft.StreamLayer whose connections all close with it.
 type streams struct {
 	o        Options
+	progress func(raft.ServerID) Progress
+	arrivals arrivals
 	accepted chan net.Conn
 	ctx      context.Context
 	cancel   context.CancelFunc
 	mu       struct {
 		sync.Mutex
-		incoming map[net.Conn]bool
+		incoming     map[net.Conn]bool
+		dialed       context.Context // bounds the outgoing connections
+		cancelDialed context.CancelFunc
 	}
 }
 
-func newStreams(o Options) *streams {
-	s := &streams{o: o, accepted: make(chan net.Conn)}
+func newStreams(o Options, progress func(raft.ServerID) Progress) *streams {
+	s := &streams{o: o, progress: progress, accepted: make(chan net.Conn)}
 	s.mu.incoming = map[net.Conn]bool{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.mu.dialed, s.mu.cancelDialed = context.WithCancel(s.ctx)
 	return s
 }
 
 type stream struct {
 	net.Conn
 	closed func()
-	long   bool // the deadline is more than maxStall away
-}
-
-// maxStall ends a snapshot transfer that makes no progress. Raft's own deadline is hours per gigabyte.
-const maxStall = time.Minute
-
-func (c *stream) SetDeadline(t time.Time) error {
-	c.long = time.Until(t) > maxStall
-	return c.Conn.SetDeadline(t)
-}
-
-func (c *stream) Write(b []byte) (int, error) {
-	if c.long {
-		_ = c.SetWriteDeadline(time.Now().Add(maxStall))
-	}
-	return c.Conn.Write(b)
 }
 
 func (c *stream) Close() error {
@@ -63,8 +52,9 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-func (s *streams) own(conn net.Conn, closed func()) net.Conn {
-	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
+// own closes conn when ctx ends. If it is closed before that, own calls closed.
+func own(ctx context.Context, conn net.Conn, closed func()) net.Conn {
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return &stream{Conn: conn, closed: func() {
 		if stop() {
 			closed()
@@ -83,7 +73,7 @@ func (s *streams) offer(conn net.Conn, from string) {
 		s.o.Hangup(from)
 	}
 	select {
-	case s.accepted <- s.own(conn, closed):
+	case s.accepted <- own(s.ctx, &incoming{Conn: conn, arrivals: &s.arrivals}, closed):
 	case <-s.ctx.Done():
 	}
 }
@@ -99,6 +89,14 @@ func (s *streams) closeAccepted() {
 	}
 }
 
+// closeDialed closes every outgoing connection.
+func (s *streams) closeDialed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.cancelDialed()
+	s.mu.dialed, s.mu.cancelDialed = context.WithCancel(s.ctx)
+}
+
 func (s *streams) Accept() (net.Conn, error) {
 	select {
 	case conn := <-s.accepted:
@@ -109,14 +107,17 @@ func (s *streams) Accept() (net.Conn, error) {
 }
 
 func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, timeout)
+	s.mu.Lock()
+	dialed := s.mu.dialed
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(dialed, timeout)
 	defer cancel()
 	node, addr, _ := strings.Cut(string(to), "@")
 	conn, err := s.o.Dial(ctx, node, addr)
 	if err != nil {
 		return nil, err
 	}
-	return s.own(conn, func() {}), nil
+	return newOutgoing(own(dialed, conn, func() {}), func() Progress { return s.progress(raft.ServerID(node)) }), nil
 }
 
 func (s *streams) Close() error {

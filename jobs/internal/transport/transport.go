@@ -1,5 +1,6 @@
 // Package transport carries Raft's RPCs between nodes. It wraps raft.NetworkTransport to bind each
-// connection to a node id, and to record what followers acknowledge, which Raft does not expose.
+// connection to a node id, to record what followers acknowledge, which Raft does not expose, and to
+// make deadlines follow progress.
 package transport
 
 import (
@@ -22,6 +23,7 @@ type Options struct {
 	Dial          func(ctx context.Context, node, addr string) (net.Conn, error)
 	Hangup        func(from string)     // an incoming connection has closed; must not block
 	SnapshotIndex func() uint64         // of this node
+	Applied       func() int64          // index of this node's latest applied entry
 	Fill          func(*raft.Log) error // loads the data of an entry that has none
 	Logger        hclog.Logger
 }
@@ -32,7 +34,10 @@ type Transport struct {
 	o            Options
 	streams      *streams
 	inbox        chan raft.RPC
-	leaderCommit atomic.Uint64
+	commits      commits
+	installing   atomic.Bool   // Raft is working on a snapshot, and not waiting for its data
+	installTicks atomic.Uint64 // heartbeats during that work
+	resigned     atomic.Pointer[resignation]
 	wg           sync.WaitGroup
 	mu           struct {
 		sync.Mutex
@@ -42,16 +47,15 @@ type Transport struct {
 	}
 }
 
-const (
-	poolSize   = 3 // idle connections per node
-	rpcTimeout = 10 * time.Second
-)
+const poolSize = 3 // idle connections per node
 
 // New starts a Transport.
 func New(o Options) *Transport {
-	t := &Transport{o: o, streams: newStreams(o), inbox: make(chan raft.RPC, 1)}
+	t := &Transport{o: o, inbox: make(chan raft.RPC, 1)}
+	t.streams = newStreams(o, t.latestProgress)
+	t.resigned.Store(&resignation{})
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: t.streams, MaxPool: poolSize, Timeout: rpcTimeout, Logger: o.Logger,
+		Stream: t.streams, MaxPool: poolSize, Timeout: idleTimeout, Logger: o.Logger,
 		// Pipelining can deadlock: when a follower rejects a request, Raft stops reading replies
 		// while it may already be waiting for room to send the next.
 		MaxRPCsInFlight: 1,
@@ -79,28 +83,42 @@ func (t *Transport) Campaign() {
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
+	if t.Resigned(q.Term) {
+		return errResigned
+	}
 	if err := t.fill(q); err != nil {
 		return err
 	}
-	sent := time.Now()
+	sent, heartbeat := time.Now(), lastIndex(q) == 0
+	if !heartbeat {
+		t.update(id, q.Term, (*Progress).begin)
+	}
 	err := t.NetworkTransport.AppendEntries(id, target(id, addr), q, a)
-	var match uint64
-	if err == nil && a.Success {
-		match = lastIndex(q)
-	}
-	if err == nil && a.Term != q.Term {
-		t.record(id, q.Term, sent, 0, errLaterTerm)
-	} else {
-		t.record(id, q.Term, sent, match, err)
-	}
-	if err != nil && lastIndex(q) != 0 {
+	t.update(id, q.Term, func(p *Progress) {
+		switch {
+		case err != nil:
+			p.Err = err
+		case a.Term != q.Term:
+			p.Err = errLaterTerm
+		case a.Success:
+			p.answered(sent, lastIndex(q), t.o.Raft().LastIndex())
+		default:
+			p.answered(sent, 0, t.o.Raft().LastIndex())
+		}
+		if !heartbeat {
+			p.end(p.Err == nil && (a.Success || a.NoRetryBackoff)) // the latter narrows down where the logs differ
+		} else if p.Err == nil {
+			p.report(a)
+		}
+	})
+	if err != nil && !heartbeat {
 		t.awaitContact(id, q.Term)
 	}
 	return err
 }
 
-// maxBatch is the data after which a request takes no more entries, so that it crosses a slow link
-// within the timeout.
+// maxBatch is the data after which a request takes no more entries. It bounds the memory that a
+// request needs, and what is sent again when one fails.
 const maxBatch = 2 << 20
 
 // fill loads the entries that fit in the request, and drops the rest. Raft continues after the last
@@ -125,9 +143,16 @@ func lastIndex(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + ui
 // InstallSnapshot implements raft.Transport.
 func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	a *raft.InstallSnapshotResponse, data io.Reader) error {
+	if t.Resigned(q.Term) {
+		return errResigned
+	}
+	t.update(id, q.Term, (*Progress).begin)
 	err := t.NetworkTransport.InstallSnapshot(id, target(id, addr), q, a, data)
+	t.update(id, q.Term, func(p *Progress) {
+		p.Err = err
+		p.end(err == nil && a.Success)
+	})
 	if err != nil {
-		t.record(id, q.Term, time.Time{}, 0, err)
 		t.awaitContact(id, q.Term)
 	}
 	return err
@@ -147,12 +172,18 @@ func skipDead(rpc func() error) (err error) {
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestVoteRequest,
 	a *raft.RequestVoteResponse) error {
+	if t.abstains() {
+		return errResigned
+	}
 	return skipDead(func() error { return t.NetworkTransport.RequestVote(id, target(id, addr), q, a) })
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
+	if t.abstains() {
+		return errResigned
+	}
 	return skipDead(func() error { return t.NetworkTransport.RequestPreVote(id, target(id, addr), q, a) })
 }
 

@@ -1,0 +1,192 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const packet = 1400
+
+// delay is how long a packet of that size takes on a link.
+type delay func(l link, size int) time.Duration
+
+// slowConn accepts every write at once, like deep buffers on the way, and delivers it in packets.
+type slowConn struct {
+	net.Conn
+	writes chan []byte
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func (c slowConn) Write(b []byte) (int, error) {
+	select {
+	case c.writes <- bytes.Clone(b):
+		return len(b), nil
+	case <-c.ctx.Done():
+		return 0, net.ErrClosed
+	}
+}
+
+func (c slowConn) Close() error {
+	c.cancel()
+	return c.Conn.Close()
+}
+
+// slowLinks starts three nodes, and returns a function that sets the delay of their requests.
+func slowLinks(t *testing.T) (*cluster, func(delay)) {
+	c := inMemory(t)
+	var current atomic.Pointer[delay]
+	c.tap(func(l link, conn net.Conn) net.Conn {
+		s := slowConn{Conn: conn, writes: make(chan []byte, 256)}
+		s.ctx, s.cancel = context.WithCancel(t.Context())
+		c.wg.Go(func() {
+			defer s.Close()
+			for s.ctx.Err() == nil {
+				select {
+				case b := <-s.writes:
+					for p := range slices.Chunk(b, packet) {
+						if d := current.Load(); d != nil && !pause(s.ctx, (*d)(l, len(p))) {
+							return
+						}
+						if _, err := conn.Write(p); err != nil {
+							return
+						}
+					}
+				case <-s.ctx.Done():
+				}
+			}
+		})
+		return s
+	})
+	c.start(c.peers...)
+	c.ready(c.peers...)
+	return c, func(d delay) { current.Store(&d) }
+}
+
+// thin limits the links to those nodes to a rate in bytes per second.
+func thin(rate int, to ...string) delay {
+	return func(l link, size int) time.Duration {
+		if !slices.Contains(to, l.to) {
+			return 0
+		}
+		return time.Duration(size) * time.Second / time.Duration(rate)
+	}
+}
+
+// losesLargePackets stalls the matching connections at their first full packet.
+func losesLargePackets(match func(link) bool) delay {
+	return func(l link, size int) time.Duration {
+		if match(l) && size == packet {
+			return time.Hour
+		}
+		return 0
+	}
+}
+
+func (c *cluster) jobsOn(addr string) (jobs int) {
+	c.node(addr).View(func(s *queue.State) { jobs = s.Len() })
+	return jobs
+}
+
+// A transfer may take any time while it moves, and the follower is ready only after it.
+func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
+	for _, by := range []string{"entries", "snapshot"} {
+		t.Run(by, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const jobs = 8
+				c, setDelay := slowLinks(t)
+				c.kill("c")
+				for i := range jobs {
+					c.commit(sized(i, 300_000))
+				}
+				if a := c.leader(); by == "snapshot" {
+					require.True(t, a.save())
+					require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
+				}
+				setDelay(thin(100_000, "c"))
+				c.start("c")
+				c.ready("c")
+				require.Equal(t, jobs, c.jobsOn("c"))
+			})
+		})
+	}
+}
+
+func TestASmallSnapshotCrossesAVeryThinLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, setDelay := slowLinks(t)
+		c.kill("c")
+		c.commit(sized(0, 200_000))
+		a := c.leader()
+		require.True(t, a.save())
+		require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
+		setDelay(thin(12_000, "c"))
+		c.start("c")
+		c.until(func() bool { return c.jobsOn("c") == 1 })
+	})
+}
+
+func TestAFollowerThatGetsOnlyHeartbeatsIsNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, setDelay := slowLinks(t)
+		a := c.leader()
+		term := a.Term()
+		setDelay(losesLargePackets(func(l link) bool { return l.to == "c" }))
+		c.commit(sized(0, 10_000))
+		time.Sleep(7 * time.Second)
+		require.ErrorContains(t, c.node("c").Ready(), "catching up")
+		for _, f := range a.Followers() {
+			require.Equal(t, f.Addr == "c", f.Stalled)
+		}
+		require.ErrorContains(t, a.remove(t.Context(), c.node("b").id()), "no quorum")
+		setDelay(thin(1))
+		c.ready("c")
+		require.Equal(t, 1, c.jobsOn("c"))
+		require.Equal(t, term, a.Term())
+	})
+}
+
+func TestALeaderWhoseLargePacketsAreLostStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, setDelay := slowLinks(t)
+		a, began := c.leader(), time.Now()
+		defer time.AfterFunc(time.Minute, a.cancel).Stop()
+		setDelay(losesLargePackets(func(l link) bool { return l.from == "a" || l.to == "a" }))
+		_, err := a.Apply(a.Term(), sized(0, 10_000).Append(nil)).Wait()
+		require.ErrorIs(t, err, wire.Uncertain)
+		require.ErrorContains(t, a.Ready(), "replication is stalled")
+		require.Contains(t, a.Stalls(), Stall{Cause: "replication", Active: true, StepDowns: 1})
+		require.Contains(t, c.log(), "stepping down")
+		c.commit(sized(0, 10_000))
+		require.Less(t, time.Since(began), 7*time.Second)
+
+		setDelay(thin(1))
+		c.ready("a")
+		require.Contains(t, a.Stalls(), Stall{Cause: "replication", StepDowns: 1})
+	})
+}
+
+func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, setDelay := slowLinks(t)
+		a, began := c.leader(), time.Now()
+		defer time.AfterFunc(time.Minute, a.cancel).Stop()
+		term := a.Term()
+		setDelay(thin(30_000, "b", "c"))
+		c.commit(sized(0, 500_000))
+		require.Greater(t, time.Since(began), 3*a.stallLimit())
+		require.Equal(t, term, a.Term())
+		require.NoError(t, a.Ready())
+	})
+}
