@@ -49,6 +49,9 @@ func (n *Node) join() {
 // waits for; empty = nothing.
 func (n *Node) rejoin() (why string, err error) {
 	id := n.store.Identity()
+	if !id.Admitted && n.store.WasMember(n.id(), n.raft.Load().CommitIndex()) { // the reply to ADD was lost
+		return "joining the cluster", n.markAdmitted()
+	}
 	self, _ := n.server(n.id())
 	listed := string(self.Address) == n.o.Addr
 	switch {
@@ -86,7 +89,12 @@ func (n *Node) rejoin() (why string, err error) {
 	case id.Admitted:
 		return why, nil
 	}
-	return why, n.store.UpdateIdentity(func(id *store.Identity) { id.Admitted = true })
+	return why, n.markAdmitted()
+}
+
+// markAdmitted records that the node has been a member, so that it does not join again after a removal.
+func (n *Node) markAdmitted() error {
+	return n.store.UpdateIdentity(func(id *store.Identity) { id.Admitted = true })
 }
 
 // checkOutbound dials the leader until that has worked once. A follower only accepts connections,

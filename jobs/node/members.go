@@ -91,7 +91,7 @@ func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev
 }
 
 // admit adds a new node as a non-voter, in place of any member at its address. For a member it
-// records a new address. admitted says that the node has been a member before.
+// records a new address. admitted says that the node knows that it has been a member.
 func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, admitted bool) (err error) {
 	info := n.info()
 	if id != n.id() {
@@ -111,7 +111,7 @@ func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddr
 		switch {
 		case s.Address == addr:
 			return nil, nil
-		case admitted && !listed:
+		case !listed && (admitted || n.store.WasMember(id, r.CommitIndex())):
 			return nil, wire.Refuse(peer.Removed, "")
 		case info.Version < n.Version():
 			return nil, wire.Refuse(wire.Invalid, "the cluster has version %d and this node supports %d: upgrade it", n.Version(), info.Version)

@@ -1,0 +1,112 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+)
+
+// filteredConn lets a test change or drop the replies on a connection.
+type filteredConn struct {
+	net.Conn
+	request []byte // the latest
+	filter  func(request, reply []byte) error
+}
+
+func (c *filteredConn) Write(b []byte) (int, error) {
+	c.request = bytes.Clone(b)
+	return c.Conn.Write(b)
+}
+
+func (c *filteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if dropped := c.filter(c.request, b[:n]); dropped != nil {
+		return 0, dropped
+	}
+	return n, err
+}
+
+func (c *cluster) filterReplies(filter func(l link, request, reply []byte) error) {
+	c.tap(func(l link, conn net.Conn) net.Conn {
+		return &filteredConn{Conn: conn, filter: func(request, reply []byte) error { return filter(l, request, reply) }}
+	})
+}
+
+// A removal is final, even if the node never got the reply to its request for admission.
+func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
+	for _, witness := range []string{"its own log", "the leader's log"} {
+		t.Run(witness, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := three(t)
+				a := c.leader()
+				c.filterReplies(func(l link, request, reply []byte) error {
+					if bytes.Contains(request, []byte("\r\nADD\r\n")) && bytes.HasPrefix(reply, []byte("+OK")) {
+						return io.ErrUnexpectedEOF
+					}
+					if l.to == "d" && witness != "its own log" && bytes.Contains(request, []byte("\r\nLOG\r\n")) {
+						return io.ErrUnexpectedEOF
+					}
+					return nil
+				})
+				d := Options{Addr: "d", Peers: []string{"a", "d"}}
+				c.open(d)
+				c.until(func() bool { return len(a.servers()) == 4 })
+				time.Sleep(time.Second)
+				id := c.node("d").id()
+				if witness == "its own log" {
+					c.kill("d")
+				}
+				require.NoError(t, a.remove(t.Context(), id))
+				if witness == "its own log" {
+					c.submit("later")
+					require.True(t, a.save())
+					require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
+					c.open(d)
+				}
+				time.Sleep(2 * time.Second)
+				require.Len(t, a.servers(), 3)
+				require.ErrorIs(t, <-c.node("d").Failed(), errRemoved)
+			})
+		})
+	}
+}
+
+// Between the removal of a member and the addition of its successor, all members are upgraded. The
+// version must not rise then, because the successor may be an older node.
+func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		version := func(v int) []byte { return fmt.Appendf(nil, `"version":%d`, v) }
+		var slow, upgraded atomic.Bool
+		c.filterReplies(func(l link, request, reply []byte) error {
+			if i := bytes.Index(reply, version(queue.Version)); i >= 0 && l.to == "c" && !upgraded.Load() {
+				copy(reply[i:], version(queue.Version-1))
+			}
+			if slow.Load() && bytes.Contains(request, []byte("Entries")) {
+				time.Sleep(300 * time.Millisecond) // the removal outlasts the interval of version checks
+			}
+			return nil
+		})
+		c.start(c.peers...)
+		c.ready(c.peers...)
+		a := c.leader()
+		require.Equal(t, queue.Version-1, a.Version())
+
+		c.wipe("c")
+		slow.Store(true)
+		c.start("c")
+		c.until(func() bool { return c.node("c").Joined() || a.Version() == queue.Version })
+		require.Equal(t, queue.Version-1, a.Version())
+		upgraded.Store(true)
+		c.until(func() bool { return a.Version() == queue.Version })
+	})
+}
