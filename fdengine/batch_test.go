@@ -111,7 +111,7 @@ func TestEachCommandOfABatchStandsAlone(t *testing.T) {
 		cs := []fdengine.Command{scripted.Echo("a"), bad, e, boom, own, nil, d, p}
 		errs := make([]error, len(cs))
 		first := r.DoBatch(bg, cs, errs)
-		require.ErrorIs(t, first, errs[1])
+		failsAs(t, first, carry.MaybeExecuted, bad.EncodeErr)
 		require.NoError(t, errs[0])
 		failsAs(t, errs[1], carry.NotSent, bad.EncodeErr)
 		failsAs(t, errs[2], carry.Answered)
