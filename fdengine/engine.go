@@ -35,8 +35,9 @@ type Engine struct {
 	done      chan struct{}
 	alive     atomic.Int64 // goroutines
 
-	woken atomic.Int64 // callers that were woken and have not run yet
-	full  atomic.Bool  // the writer was woken for a full batch, so it need not yield
+	woken     atomic.Int64 // callers that were woken and have not run yet
+	mayYield  atomic.Bool  // the writer was woken for a batch that a yield may enlarge
+	yieldFrom int64        // the writer does not yield before this time; only it uses the field
 
 	// mu guards everything the engine owes. What it guards is only touched in functions that unlock
 	// in a defer, and never during I/O, a channel operation that may block, or user code.
@@ -185,8 +186,8 @@ func (e *Engine) park() {
 	e.mu.Unlock()
 	defer e.mu.Lock()
 	<-e.wake
-	if !e.full.Load() {
-		yield()
+	if e.mayYield.Load() {
+		e.yield()
 	}
 }
 
@@ -205,7 +206,7 @@ func (e *Engine) unparkLocked() bool {
 		return false
 	}
 	e.mu.parked = false
-	e.full.Store(e.batchFullLocked())
+	e.mayYield.Store(e.worthYieldingLocked())
 	return true
 }
 

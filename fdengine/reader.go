@@ -129,7 +129,7 @@ func (r *reader) makeRoom() {
 // answerAll gives every whole reply that has arrived to its call. Meanwhile the writer is not
 // woken: those who are answered are about to submit.
 func (r *reader) answerAll() error {
-	r.s.e.change(func() { r.s.handsOut = r.s.e.now() })
+	r.s.e.change(r.s.beginDeliveryLocked)
 	defer r.s.handedOut(r) // also when user code ends this goroutine
 	for {
 		err := panics.Guard("reader", func(p *panics.Error) { r.survives(p) }, r.answer)

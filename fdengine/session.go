@@ -34,6 +34,10 @@ type session struct {
 	flying     load    // of all that was written and not answered
 	flew       int64   // until when the time that it was in flight is counted
 
+	// The writer's wait for more calls; see wake.go.
+	gatherFrom int64  // when it began
+	overdueAt  uint64 // the reader's progress when its time ran out; 0 until then
+
 	trial      int   // calls that the server gets at once while it is on trial; 0: it is not
 	writeBegan int64 // when the write at hand began; 0: there is none
 	writeBy    int64 // when it must have got on, where the connection has no deadlines for that; 0: it has

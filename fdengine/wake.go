@@ -1,8 +1,15 @@
 package fdengine
 
+import (
+	"runtime"
+	"time"
+)
+
 // Callers that were just woken are likely to submit again. The engine counts them, and the writer
-// delays a small batch until they have run. It needs no timer for that: the counted goroutines are
-// runnable, and each leaves the count before it returns to user code.
+// delays a small batch until they have run: the counted goroutines are runnable, and each leaves the
+// count before it returns to user code. Callers that compute for long would then move in lockstep
+// and leave the CPU idle during each round trip, so the delay has a time limit. Each submit checks
+// it, and the sweeper does when there is none.
 //
 // call.parked pairs the two sides. Whoever clears it to wake a caller counts that caller, and a
 // caller that finds it cleared subtracts itself. Additions reach Engine.woken once per read, so the
@@ -19,6 +26,23 @@ const (
 const (
 	worthWriting = 32 << 10  // for the reader, which runs user code
 	maxGathered  = 128 << 10 // for woken callers
+)
+
+// The writer waits for at most gatherTime, plus gatherPerCall for each queued call, which is about
+// the cost of the write that the call saves. Time that it has already waited in excess counts
+// against the next writes, up to gatherDebt, so that slow callers on several CPUs are not delayed.
+const (
+	gatherTime    = 200 * time.Microsecond
+	gatherPerCall = 15 * time.Microsecond
+	gatherDebt    = 10 * time.Millisecond
+)
+
+// A yield cannot be cut short. After one that took slowYield times its allowance, the writer does not
+// yield for yieldPause times as long, but at most for maxYieldPause.
+const (
+	slowYield     = 4
+	yieldPause    = 32
+	maxYieldPause = 5 * time.Second
 )
 
 // sleep waits for a signal to c, unless c has its outcome. It returns false if gone is closed first.
@@ -56,10 +80,87 @@ func (e *Engine) batchFullLocked() bool {
 	return n >= minBatch && n*batchShares >= e.mu.held.calls+int(e.woken.Load())
 }
 
-// gatheringLocked reports whether the writer should wait for callers that are about to submit.
+// gatheringLocked reports whether the writer should wait for callers that are about to submit. If so,
+// it schedules the sweeper to end the wait.
 func (s *session) gatheringLocked() bool {
+	if !s.expectsCallsLocked() {
+		return false
+	}
+	now := s.e.now()
+	if now-s.gatherFrom > s.e.allowanceLocked() && !s.readerStuckLocked() {
+		return false
+	}
+	s.e.sweepByLocked(now + int64(tick))
+	return true
+}
+
+// readerStuckLocked reports whether the reader has stayed at one reply since the writer's time ran
+// out. The queued call may then come from that reply's callback. It could never get its own reply, so
+// it is better left unsent.
+func (s *session) readerStuckLocked() bool {
+	if !s.waitsForReaderLocked() {
+		return false
+	}
+	progress := s.reader.progress.Load()
+	if s.overdueAt == 0 {
+		s.overdueAt = progress
+	}
+	return progress == s.overdueAt
+}
+
+func (s *session) queuedBytesLocked() int { return s.e.mu.held.bytes - s.flying.bytes }
+
+func (s *session) waitsForReaderLocked() bool {
+	return s.handsOut > 0 && s.queuedBytesLocked() < worthWriting
+}
+
+// expectsCallsLocked reports whether the batch is small and more calls are likely to follow at once.
+func (s *session) expectsCallsLocked() bool {
 	e := s.e
-	queued := e.mu.held.bytes - s.flying.bytes
-	return s.handsOut > 0 && queued < worthWriting ||
-		queued < maxGathered && e.woken.Load() > 0 && !e.batchFullLocked()
+	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGathered && e.woken.Load() > 0 && !e.batchFullLocked()
+}
+
+// allowanceLocked returns how many nanoseconds of waiting the queued calls are worth.
+func (e *Engine) allowanceLocked() int64 {
+	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
+}
+
+// beginDeliveryLocked records that the reader starts to deliver the replies of one read.
+func (s *session) beginDeliveryLocked() {
+	s.handsOut, s.overdueAt = s.e.now(), 0
+	if s.e.woken.Load() <= 0 { // otherwise the wait for the callers of an earlier read continues
+		s.gatherFrom = s.handsOut
+	}
+}
+
+// chargeGatherLocked deducts the allowance of a batch of n calls from the time that the writer has waited.
+func (s *session) chargeGatherLocked(now int64, n int) {
+	s.overdueAt = 0
+	from := max(s.gatherFrom, now-int64(gatherDebt))
+	s.gatherFrom = min(from+int64(gatherTime)+int64(n)*int64(gatherPerCall), now)
+}
+
+// worthYieldingLocked reports whether the writer should let other goroutines submit before it takes
+// the next batch.
+func (e *Engine) worthYieldingLocked() bool {
+	s := e.mu.sess
+	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked()) // or its time is up
+}
+
+// yield lets runnable goroutines that the engine does not count, such as those that a completion
+// woke, submit before the next write. The writer calls it with the lock released.
+func (e *Engine) yield() {
+	began := e.now()
+	if began < e.yieldFrom {
+		return
+	}
+	runtime.Gosched()
+	now := e.now()
+	if took := now - began; took > slowYield*int64(gatherTime) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if took > slowYield*e.allowanceLocked() {
+			e.yieldFrom = now + min(yieldPause*took, int64(maxYieldPause))
+		}
+	}
 }

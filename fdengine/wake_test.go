@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/echo"
+	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
 // cancelling cancels its caller as the reply arrives, so that two events race to wake it.
@@ -45,4 +47,41 @@ func TestTheWriterDoesNotWaitForCallersThatHaveLeft(t *testing.T) {
 		callers.Wait()
 		require.NoError(t, e.Do(bounded, &echo.Cmd{}))
 	}
+}
+
+// The reader wakes a caller for each reply, so the writer waits for it, but not for all slow decoders.
+func TestSlowDecodersDoNotDelayWrites(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		o, slow := &outcomes{}, echoes("slow", 100, fdengine.NoRetry)
+		for _, c := range slow {
+			c.OnDecode = func(fdengine.Reply) { time.Sleep(time.Millisecond) }
+		}
+		r.together(func() { submitAll(t, r, o, slow...) })
+		pass(10 * time.Millisecond)
+		next := r.later(bg, scripted.Echo("next"))
+		pass(10 * time.Millisecond)
+		assert.Equal(t, 1, r.server.Executions("next"))
+		require.NoError(t, <-next)
+	})
+}
+
+// A woken caller that has not got a CPU delays the writer only briefly.
+func TestWaitForWokenCallersIsBounded(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		synctest.Wait()
+		r.AddWoken(1)
+		first := r.later(bg, scripted.Echo("first"))
+		synctest.Wait()
+		assert.Zero(t, r.server.Executions("first"), "a small batch waits")
+		pass(time.Millisecond)
+		second := r.later(bg, scripted.Echo("second"))
+		synctest.Wait()
+		assert.Equal(t, 1, r.server.Executions("second"), "a submit after the limit ends the wait")
+		third := r.later(bg, scripted.Echo("third"))
+		pass(5 * time.Millisecond)
+		assert.Equal(t, 1, r.server.Executions("third"), "the sweeper ends it too")
+		r.AddWoken(-1)
+		require.NoError(t, errors.Join(<-first, <-second, <-third))
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"slices"
 	"time"
 )
@@ -30,9 +29,6 @@ type writer struct {
 }
 
 func newWriter(s *session) *writer { return &writer{s: s, exact: s.conn.ExactWrite()} }
-
-// yield lets callers that can run say more, before the writer takes what there is.
-func yield() { runtime.Gosched() }
 
 // run writes batches until the session is over. An error is why it cannot go on.
 func (w *writer) run() error {
@@ -275,6 +271,7 @@ func (s *session) launch(calls []*call, size int) {
 			s.used = s.writeBegan
 		}
 		s.copying = false
+		s.chargeGatherLocked(s.writeBegan, len(calls))
 		s.countFlightLocked(s.writeBegan)
 		s.flying.calls += len(calls)
 		s.flying.bytes += size
