@@ -15,6 +15,7 @@ type cell struct {
 	size     int  // bytes of a value
 	batch    int  // commands in a pipeline; 0: single commands
 	deadline bool // each call has a context with a timeout
+	slow     bool // calls take milliseconds, so the rounds are longer and fewer
 }
 
 // tls trusts any certificate, because the server is the benchmark's own, on loopback.
@@ -45,6 +46,15 @@ var (
 		{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, size: 256, work: 20},
 		{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, size: 256, work: 20},
 	}
+	// In each of these, one call of every caller takes about as much CPU time as a round trip. That is
+	// where callers that move in lockstep lose most.
+	sweep = []cell{
+		{name: "40 callers, 100 us of work, 2 ms", server: "2 ms", callers: 40, size: 256, work: 100},
+		{name: "16 callers, 300 us of work, 2 ms", server: "2 ms", callers: 16, size: 256, work: 300},
+		{name: "72 callers, 1 ms of work, 40 ms", server: "40 ms", callers: 72, size: 256, work: 1000, slow: true},
+		{name: "24 callers, 3 ms of work, 40 ms", server: "40 ms", callers: 24, size: 256, work: 3000, slow: true},
+		{name: "8 callers, 10 ms of work, 40 ms", server: "40 ms", callers: 8, size: 256, work: 10000, slow: true},
+	}
 	alone = []cell{
 		{name: "1 caller", server: "redis", callers: 1, size: 256},
 		{name: "1 caller, 0.5 ms", server: "0.5 ms", callers: 1, size: 256},
@@ -53,7 +63,7 @@ var (
 	putting    = []cell{{name: "64 callers, beanstalkd", server: "beanstalkd", callers: 64, size: 200}}
 	unanswered = []cell{{name: "1,000,000 unanswered", server: "silent"}}
 
-	cells = slices.Concat(calling, pipelined, computing, alone, large, putting, unanswered)
+	cells = slices.Concat(calling, pipelined, computing, sweep, alone, large, putting, unanswered)
 )
 
 func names(groups ...[]cell) (all []string) {
@@ -77,11 +87,14 @@ type bar struct {
 
 var bars = []bar{
 	{"C", "CPU, geometric mean of the ten loads up to 4 KiB", names(calling, pipelined), true, cpu, ours, peers, 0.95, 0.70},
-	{"C", "CPU, worst of those loads", names(calling, pipelined), false, cpu, ours, peers, 1.25, 0.95},
-	{"W", "throughput of computing callers, worst load", names(computing), false, rate, ours, peers, 1.10, 1.25},
+	{"C", "CPU, worst of those loads", names(calling, pipelined), false, cpu, ours, peers, 1.20, 0.95},
+	{"W", "throughput of computing callers, worst load", names(computing), false, rate, ours, peers, 1.15, 1.40},
+	{"S", "throughput of callers that compute for 3 ms", names(sweep[3:4]), false, rate, ours, peers, 0.95, 1},
+	{"S", "the same from 100 us to 10 ms, worst load", names(sweep), false, rate, ours, peers, 0, 1},
 	{"A", "allocations per command (count; the GET results are 0.5)", names(calling[:3]), false, allocs, ours, nil, 0.52, 0},
 	{"1", "throughput of one caller, worst load", names(alone), false, rate, ours, peers, 0.56, 0.95},
-	{"B", "CPU of pipelines, worst load", names(pipelined), false, cpu, ours, peers, 1.25, 0.95},
+	{"B", "CPU of pipelines of 256-byte values", names(pipelined[:1]), false, cpu, ours, peers, 1, 0.80},
+	{"B", "CPU of pipelines, worst load", names(pipelined), false, cpu, ours, peers, 1.20, 0.95},
 	{"R", "throughput, geometric mean of the ten loads", names(calling, pipelined), true, rate, ours, peers, 0, 1.1},
 	{"T", "p99 latency of 64 and 512 callers, against default settings", names(calling[1:3]), false, p99, ours, defaults, 0, 0.7},
 	{"L", "CPU with 1 MiB values", names(large), false, cpu, ours, peers, 0, 1},

@@ -142,8 +142,9 @@ func (r *run) cluster(root string) error {
 		of[i] = append(of[i], one[told](r, "cluster", "", "cluster", stores[i].name))
 		fmt.Printf("%-16s %+v\n", stores[i].name, of[i][len(of[i])-1])
 	})
-	text := fmt.Sprintf("%s; %s; `make peers-cluster`, %d rounds. %s\n\n%s",
-		machine(), r.begun.Format("2006-01-02"), r.rounds, r.quiet(), clusterTable(of))
+	text := fmt.Sprintf("%s; %s; `make peers-cluster`, %d rounds.\n\n%s",
+		machine(), r.begun.Format("2006-01-02"), r.rounds, clusterTable(of))
+	fmt.Println(r.quiet())
 	for _, f := range r.failures {
 		text += fmt.Sprintf("\nFailed: %s\n", f)
 	}

@@ -107,7 +107,7 @@ func runAll() error {
 		r.bars = slices.DeleteFunc(slices.Clone(bars), func(b bar) bool { return !slices.Contains(ids, b.id) })
 		for _, id := range ids {
 			if !slices.ContainsFunc(bars, func(b bar) bool { return b.id == id }) {
-				return fmt.Errorf("unknown bar %q: see %s", id, manual)
+				return fmt.Errorf("unknown target %q: the ids are in cells.go", id)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func runAll() error {
 			r.cell(c, rows)
 		}
 	}
-	fmt.Printf("\n%s\n%s\n", r.markdown(), r.quiet())
+	fmt.Printf("\n%s%s\n%s\n", r.markdown(), r.verdicts(), r.quiet())
 	if *root != "" && len(r.failures) == 0 {
 		if err := r.write(*root); err != nil {
 			return err
@@ -132,10 +132,20 @@ func (r *run) failed() error {
 	return errors.New(strings.Join(r.failures, "\n"))
 }
 
+// The rounds of a slow cell.
+const (
+	slowRounds = 3
+	slowLength = 1500 * time.Millisecond
+)
+
 // cell measures all rounds of a cell and prints its medians.
 func (r *run) cell(c cell, rows []contender) {
 	of := map[string][]result{}
 	r.results[c.name] = of
+	if c.slow {
+		defer func(rounds int, length time.Duration) { r.rounds, r.length = rounds, length }(r.rounds, r.length)
+		r.rounds, r.length = slowRounds, slowLength
+	}
 	var shared string
 	if c.server != "silent" && c.server != "beanstalkd" { // a measurement changes their state
 		addr, stop, err := startServer(c.server)

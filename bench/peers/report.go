@@ -31,10 +31,10 @@ var units = [metrics]string{"thousand commands/s", "ns of CPU", "p99, us", "allo
 // tables are shown in the manual and in the chart.
 var tables = []table{
 	{"Client CPU per command", names(calling, pipelined, large), cpu},
-	{"Throughput", names(computing, alone, calling[1:3], pipelined), rate},
+	{"Throughput", names(computing, sweep, alone, calling[1:3], pipelined), rate},
 }
 
-// markdown is the tables of the measured cells, and the verdicts.
+// markdown is the tables of the measured cells.
 func (r *run) markdown() string {
 	var b strings.Builder
 	columns := append([]string{ours}, peers...)
@@ -52,6 +52,24 @@ func (r *run) markdown() string {
 		}
 		b.WriteString("\n")
 	}
+	return b.String()
+}
+
+// others is a table of the results that the tables by load do not show.
+func (r *run) others() string {
+	var b strings.Builder
+	b.WriteString("### Other measurements\n\n| ratio to the best peer, unless stated | result |\n|---|---:|\n")
+	for _, bar := range r.bars {
+		if bar.mean || strings.Contains("ATXKM", bar.id) {
+			fmt.Fprintf(&b, "| %s | %s |\n", bar.title, number3(r.results.overall(bar)))
+		}
+	}
+	return b.String()
+}
+
+// verdicts is a table of the targets. It is printed, and is no part of the manual.
+func (r *run) verdicts() string {
+	var b strings.Builder
 	b.WriteString("### Targets\n\n| id | ratio to the best peer, unless stated | result | required | goal |\n|---|---|---:|---|---|\n")
 	for _, bar := range r.bars {
 		v := r.results.overall(bar)
@@ -117,8 +135,8 @@ func versions() string {
 
 // write updates the manual and the chart below root.
 func (r *run) write(root string) error {
-	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n%s\n\n![Ratio to the best peer in each load](images/peers.svg)\n\n%s",
-		machine(), r.begun.Format("2006-01-02"), r.rounds, r.length, versions(), r.quiet(), r.markdown())
+	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n\n![Ratio to the best peer in each load](images/peers.svg)\n\n%s%s",
+		machine(), r.begun.Format("2006-01-02"), r.rounds, r.length, versions(), r.markdown(), r.others())
 	if err := fill(root, "make peers", text); err != nil {
 		return err
 	}
