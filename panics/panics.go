@@ -11,40 +11,43 @@ import (
 	"runtime/debug"
 )
 
-// ErrGoexit is the Value of an Error whose code called runtime.Goexit (testing.T.FailNow does) instead of
-// panicking.
+// ErrGoexit is the Value of an [Error] if the callback called runtime.Goexit, as testing.T.FailNow
+// does, instead of panicking.
 var ErrGoexit = errors.New("runtime.Goexit called")
 
-// Error says that foreign code panicked, or ended its goroutine, inside a border.
+// Error reports that a callback panicked or called runtime.Goexit.
 type Error struct {
-	Boundary string // which border: a fixed word such as "DecodeReply"
-	Value    any    // what was passed to panic, or ErrGoexit
-	Stack    []byte // the stack at the panic, as debug.Stack prints it
+	Boundary string // name of the callback, a constant such as "DecodeReply"
+	Value    any    // the argument of panic, or ErrGoexit
+	Stack    []byte // stack trace of the panic, in the format of debug.Stack
 }
 
-// Error gives the border and the value, not the stack.
+// Error returns the callback's name and the panic value, without the stack trace.
 func (e *Error) Error() string { return fmt.Sprintf("panic in %s: %v", e.Boundary, e.Value) }
 
-// Unwrap returns the panic value when it is an error, so that errors.Is sees through the border.
+// Unwrap returns the panic value if it is an error, so that errors.Is and errors.As can match it.
 func (e *Error) Unwrap() error {
 	err, _ := e.Value.(error)
 	return err
 }
 
-// Catch runs f on the calling goroutine and returns what f returns; a panic in f becomes an *Error. A
-// runtime.Goexit in f cannot be stopped: Catch does not return then, and the goroutine goes on unwinding.
-// Use Guard to learn of it, or Isolate to survive it.
+// Catch runs f on the calling goroutine and returns its error. If f panics, Catch returns an
+// [*Error] with boundary as the callback's name.
+//
+// A runtime.Goexit in f cannot be stopped: the goroutine exits and Catch does not return. Use
+// [Guard] to be notified of a Goexit, or [Isolate] to survive it.
 func Catch(boundary string, f func() error) error { return Guard(boundary, nil, f) }
 
-// Guard is Catch with a word about Goexit: when f calls runtime.Goexit, exit is called with the *Error on the
-// dying goroutine, from inside its unwinding, and Guard does not return. A nil exit is allowed.
+// Guard runs f and converts a panic to an [*Error], like [Catch]. If f calls runtime.Goexit, Guard
+// does not return, but calls exit with an *Error from a deferred function of the exiting goroutine.
+// exit may be nil.
 func Guard(boundary string, exit func(*Error), f func() error) (err error) {
 	returned := false
 	defer func() {
 		if returned {
 			return
 		}
-		// Since Go 1.21 recover is non-nil for panic(nil) too, so nil here means Goexit.
+		// Since Go 1.21, recover returns non-nil even for panic(nil), so nil means Goexit.
 		if v := recover(); v != nil {
 			err = &Error{Boundary: boundary, Value: v, Stack: debug.Stack()}
 			return
@@ -58,8 +61,9 @@ func Guard(boundary string, exit func(*Error), f func() error) (err error) {
 	return err
 }
 
-// Isolate runs f on a goroutine of its own and waits for it, so that a Goexit in f becomes an *Error like a
-// panic does. It costs a goroutine: for rare calls such as dialing, not for the path of a command.
+// Isolate runs f on a new goroutine and waits for its result. Both a panic and a runtime.Goexit in
+// f are returned as an [*Error]. Because it starts a goroutine, use it for infrequent calls such as
+// dials, not once per command.
 func Isolate(boundary string, f func() error) error {
 	done := make(chan error, 1)
 	// Exactly one of the two sends runs: Guard either returns or calls exit.

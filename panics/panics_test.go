@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestCatchTurnsAPanicIntoAnErrorThatNamesItsBorder(t *testing.T) {
+func TestCatchConvertsPanicToError(t *testing.T) {
 	cause := errors.New("boom")
 	for name, tc := range map[string]struct {
 		f    func() error
@@ -40,34 +40,34 @@ func TestCatchTurnsAPanicIntoAnErrorThatNamesItsBorder(t *testing.T) {
 	require.ErrorIs(t, panics.Catch("x", func() error { panic(cause) }), cause, "an error value is unwrapped")
 }
 
-func TestCatchSeesPanicNil(t *testing.T) {
+func TestCatchRecoversNilPanic(t *testing.T) {
 	err := panics.Catch("x", func() error { panic(nil) })
 	var ne *runtime.PanicNilError
 	require.ErrorAs(t, err, &ne)
 }
 
-func TestCatchReturnsWhatTheFunctionReturns(t *testing.T) {
+func TestCatchReturnsCallbackError(t *testing.T) {
 	cause := errors.New("plain")
 	require.NoError(t, panics.Catch("x", func() error { return nil }))
 	require.Same(t, cause, panics.Catch("x", func() error { return cause }))
 }
 
-func TestGuardTellsOfGoexitAndTheGoroutineEnds(t *testing.T) {
-	told := make(chan *panics.Error, 1)
-	ended := make(chan bool, 1)
+func TestGuardReportsGoexit(t *testing.T) {
+	reported := make(chan *panics.Error, 1)
+	exited := make(chan bool, 1)
 	go func() {
 		returned := false
-		defer func() { ended <- !returned }()
-		_ = panics.Guard("Complete", func(e *panics.Error) { told <- e }, func() error {
+		defer func() { exited <- !returned }()
+		_ = panics.Guard("Complete", func(e *panics.Error) { reported <- e }, func() error {
 			runtime.Goexit()
 			return nil
 		})
 		returned = true
 	}()
-	e := <-told
+	e := <-reported
 	require.Equal(t, "Complete", e.Boundary)
 	require.ErrorIs(t, e, panics.ErrGoexit)
-	require.True(t, <-ended, "a Goexit cannot be stopped: Guard must not return")
+	require.True(t, <-exited, "a Goexit cannot be stopped: Guard must not return")
 }
 
 func TestIsolateSurvivesGoexitAndPanic(t *testing.T) {
@@ -78,7 +78,7 @@ func TestIsolateSurvivesGoexitAndPanic(t *testing.T) {
 	require.NoError(t, panics.Isolate("dial", func() error { return nil }))
 }
 
-func TestCatchCostsNoAllocation(t *testing.T) {
+func TestCatchDoesNotAllocate(t *testing.T) {
 	n := 0
 	got := testing.AllocsPerRun(1000, func() {
 		_ = panics.Catch("x", func() error { n++; return nil })
@@ -86,7 +86,7 @@ func TestCatchCostsNoAllocation(t *testing.T) {
 	require.Zero(t, got)
 }
 
-func TestTheOnlyRecoverOfTheRepositoryIsHere(t *testing.T) {
+func TestNoOtherPackageCallsRecover(t *testing.T) {
 	call := regexp.MustCompile(`\brecover\(\)`)
 	seen := 0
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
