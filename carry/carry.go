@@ -6,57 +6,66 @@
 // [github.com/fdengine/fullduplex/fdengine].
 package carry
 
-// Sent is how much of a request left this process on the connection that died. The zero value is
-// the cautious one.
+// Sent describes how much of a request was written before its connection failed. The zero value is
+// the conservative answer, Whole.
 type Sent uint8
 
 const (
-	Whole Sent = iota // the kernel accepted all of it, or a part that has an effect: it may have run
-	Part              // the kernel accepted only a part that has no effect: it cannot have run
-	None              // nothing of it
+	// Whole means that the kernel accepted the entire request, or a prefix that has an effect. The
+	// command may have run.
+	Whole Sent = iota
+	// Part means that the kernel accepted only a prefix that has no effect. The command cannot have
+	// run.
+	Part
+	// None means that no byte was written, or that the server refused the command without running
+	// it.
+	None
 )
 
-// Call is what is known of one unanswered command when its connection has died.
+// Call is the input of [Decide]: the state of a command after an attempt failed, because the
+// connection was lost or the server refused the command.
 type Call struct {
 	Class   Class
-	Budget  int  // sends that may have run, beyond the first
-	Charged int  // sends that count against Budget so far, without the one at hand
-	Maybe   bool // an earlier send may have run
-	Sent    Sent // of the send at hand
-	Expired bool // the time by which it was to have an outcome has passed
+	Budget  int  // maximum number of retries after the first attempt
+	Charged int  // earlier attempts that count against Budget; excludes the failed one
+	Maybe   bool // the command may have run in an earlier attempt
+	Sent    Sent // how much of the request the failed attempt wrote
+	Expired bool // the command's deadline has passed
 }
 
-// Next is what happens to the command. The zero value ends it.
+// Next is the action to take for a command after a failed attempt: retry it, or fail it for one of
+// three reasons. The zero value fails the command.
 type Next uint8
 
 const (
-	FailNoRetry Next = iota // it may have run, and must not run twice
-	FailBudget              // it has been sent as often as its budget allows
-	FailExpired             // its time has passed
-	Again                   // it is sent again, before everything that was submitted later
+	FailNoRetry Next = iota // fail: the command may have run and must not run twice
+	FailBudget              // fail: the command's retry budget is exhausted
+	FailExpired             // fail: the command's deadline has passed
+	Again                   // retry the command, ahead of all commands submitted after it
 )
 
 func (n Next) String() string {
 	return [...]string{"fails: no retry", "fails: budget", "fails: expired", "again"}[n]
 }
 
-// Decision is the answer of Decide.
+// Decision is the result of [Decide].
 type Decision struct {
 	Next    Next
-	Charged int  // of the Call, with the send at hand where that counts
-	Maybe   bool // it may have run: MaybeExecuted is its fate if it ends now, else NotSent
+	Charged int  // Call.Charged, plus one if the failed attempt counts against the budget
+	Maybe   bool // the command may have run: if it fails now, it is MaybeExecuted, not NotSent
 }
 
-// Decide applies the rules; the first one that fits counts:
+// Decide determines whether a command is retried after a failed attempt. The first matching rule
+// applies:
 //
-//	its time has passed                   it fails
-//	NoRetry, and it may have run          it fails
-//	nothing of it left                    again, free
-//	sent more often than Budget allows    it fails
-//	else                                  again
+//	the deadline has passed               fail
+//	NoRetry, and it may have run          fail
+//	nothing was sent                      retry, without using the budget
+//	the retry budget is exhausted         fail
+//	otherwise                             retry
 //
-// A send that broke off in the middle counts against the budget like a whole one, though it cannot
-// have run: a request that no server takes whole would else be begun for ever.
+// A partial write counts against the budget like a complete one, although the command cannot have
+// run. Otherwise a request that no server accepts in full would be retried forever.
 func Decide(c Call) Decision {
 	d := Decision{Next: Again, Charged: c.Charged, Maybe: c.Maybe || c.Sent == Whole}
 	if c.Sent != None {

@@ -18,8 +18,8 @@ var update = flag.Bool("update", false, "write the golden file anew")
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// each calls f for every command that can be unanswered when its connection dies, with budgets up to 2.
-func each(f func(carry.Call)) {
+// forEachCall calls f with every valid Call that has a budget of at most 2.
+func forEachCall(f func(carry.Call)) {
 	bools := []bool{false, true}
 	for _, class := range []carry.Class{carry.NoRetry, carry.Replay} {
 		for _, sent := range []carry.Sent{carry.None, carry.Part, carry.Whole} {
@@ -36,11 +36,12 @@ func each(f func(carry.Call)) {
 	}
 }
 
-// The whole table of decisions is in testdata, for a reader to check and for a change to show.
-func TestEachDecisionIsTheOneInTheGoldenTable(t *testing.T) {
+// Every decision must match the table in testdata, where the policy can be reviewed and any change
+// shows up as a diff.
+func TestDecideMatchesGoldenTable(t *testing.T) {
 	var b strings.Builder
 	sent := map[carry.Sent]string{carry.None: "none", carry.Part: "part", carry.Whole: "whole"}
-	each(func(c carry.Call) {
+	forEachCall(func(c carry.Call) {
 		d := carry.Decide(c)
 		fmt.Fprintf(&b, "%-8v budget=%d charged=%d maybe=%-5v expired=%-5v left=%-5s -> %-17v charged=%d maybe=%v\n",
 			c.Class, c.Budget, c.Charged, c.Maybe, c.Expired, sent[c.Sent], d.Next, d.Charged, d.Maybe)
@@ -55,15 +56,15 @@ func TestEachDecisionIsTheOneInTheGoldenTable(t *testing.T) {
 	require.Equal(t, string(want), b.String())
 }
 
-func TestWhatMayHaveRunAndMustNotRunTwiceNeverGoesAgain(t *testing.T) {
-	each(func(c carry.Call) {
+func TestDecideNeverRepeatsNoRetryCommand(t *testing.T) {
+	forEachCall(func(c carry.Call) {
 		if d := carry.Decide(c); c.Class == carry.NoRetry && (c.Maybe || c.Sent == carry.Whole) {
 			require.NotEqual(t, carry.Again, d.Next, "%+v", c)
 		}
 	})
 }
 
-func TestNothingRunsMoreOftenThanItsBudgetAllows(t *testing.T) {
+func TestDecideEnforcesRetryBudget(t *testing.T) {
 	for budget := range 5 {
 		c, ran := carry.Call{Class: carry.Replay, Budget: budget}, 0
 		for d := (carry.Decision{Next: carry.Again}); d.Next == carry.Again; {
@@ -75,8 +76,8 @@ func TestNothingRunsMoreOftenThanItsBudgetAllows(t *testing.T) {
 	}
 }
 
-func TestNotSentIsOnlySaidOfWhatCannotHaveRun(t *testing.T) {
-	each(func(c carry.Call) {
+func TestNotSentOnlyIfCommandCannotHaveRun(t *testing.T) {
+	forEachCall(func(c carry.Call) {
 		require.Equal(t, c.Maybe || c.Sent == carry.Whole, carry.Decide(c).Maybe, "%+v", c)
 	})
 	require.Equal(t, carry.MaybeExecuted, carry.Fate(0), "the zero values are the cautious ones")

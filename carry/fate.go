@@ -1,16 +1,18 @@
 package carry
 
-// Fate says whether a command may have run on the server. The zero value is the cautious one.
+// Fate reports whether a command may have run on the server. The zero value is the conservative
+// answer, MaybeExecuted.
 type Fate uint8
 
 const (
-	// MaybeExecuted means that the kernel accepted enough of at least one send for it to have an
-	// effect, and no refusal answered that send. The server may have run it, or may still do so.
+	// MaybeExecuted means that the server may have run the command, or may still run it. In at
+	// least one attempt the kernel accepted enough of the request for it to have an effect, and the
+	// server did not refuse that attempt.
 	MaybeExecuted Fate = iota
-	// NotSent means that the server cannot have run any part of the command. Each send ended before
-	// it could have an effect, or was refused.
+	// NotSent means that the server cannot have run any part of the command. Every attempt either
+	// failed before it could have an effect or was refused by the server.
 	NotSent
-	// Answered: the server replied, and the reply decides.
+	// Answered means that the server replied. The reply determines the command's outcome.
 	Answered
 )
 
@@ -24,14 +26,15 @@ func (f Fate) String() string {
 	return "maybe executed"
 }
 
-// Class says what may be done with a command that may have run. The zero value is the cautious one.
+// Class specifies whether a command that may already have run can be retried. The zero value is the
+// conservative choice, NoRetry.
 type Class uint8
 
 const (
-	// NoRetry: once it may have run it is never sent again, by any path.
+	// NoRetry marks an at-most-once command: once it may have run, it is never resent by any path.
 	NoRetry Class = iota
-	// Replay: running it again does no harm (idempotent, or deduplicated by the server), within its
-	// budget.
+	// Replay marks a command that is safe to run again, because it is idempotent or the server
+	// deduplicates it. It is retried until its retry budget is exhausted.
 	Replay
 )
 
