@@ -10,15 +10,16 @@ import (
 	"path/filepath"
 )
 
-// last is what the file holds.
-type last struct {
+// lastRecord is the JSON content of the file that StoreLast writes.
+type lastRecord struct {
 	Last string `json:"last"`
 }
 
-// ErrCorrupt says that a file is there and does not hold what StoreLast writes.
+// ErrCorrupt is wrapped by the error of [LoadLast] if the file exists but is not in the format that
+// [StoreLast] writes.
 var ErrCorrupt = errors.New("corrupt")
 
-// LoadLast returns the name that was given to StoreLast; empty when there is no such file.
+// LoadLast returns the name that [StoreLast] saved in file, or "" if the file does not exist.
 func LoadLast(file string) (name string, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -27,7 +28,7 @@ func LoadLast(file string) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	var l last
+	var l lastRecord
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(b, []byte("\ufeff"))))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&l); err != nil || l.Last == "" || d.More() {
@@ -36,9 +37,11 @@ func LoadLast(file string) (name string, err error) {
 	return l.Last, nil
 }
 
-// StoreLast keeps the name of the member that succeeded last, for the Pool.First of the next Run. The
-// file has the old content or the new one at any time, whatever ends the process or the machine. Of
-// several processes the last one wins. A directory that is missing is made.
+// StoreLast saves the name of the last successful member in file, so that the caller can choose
+// Pool.First for the next [Run]. It creates missing directories.
+//
+// The file is replaced atomically: it holds either the old or the new content, even if the process
+// or the machine crashes. If several processes store concurrently, the last writer wins.
 func StoreLast(file, name string) (err error) {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
@@ -52,7 +55,7 @@ func StoreLast(file, name string) (err error) {
 			err = errors.Join(err, os.Remove(f.Name()))
 		}
 	}()
-	b, err := json.Marshal(last{name})
+	b, err := json.Marshal(lastRecord{name})
 	if err == nil {
 		_, err = f.Write(append(b, '\n'))
 	}

@@ -16,11 +16,12 @@ import (
 	"github.com/fdengine/fullduplex/cluster/policy"
 )
 
-// storeInto makes a process of this test store names into the file that it says, without end.
-const storeInto = "POLICY_TEST_STORE_INTO"
+// storeFileEnv is an environment variable that holds a file name. If it is set, the test binary
+// calls StoreLast on that file in an endless loop instead of running the tests.
+const storeFileEnv = "POLICY_TEST_STORE_INTO"
 
 func TestMain(m *testing.M) {
-	if file := os.Getenv(storeInto); file != "" {
+	if file := os.Getenv(storeFileEnv); file != "" {
 		for i := 0; ; i++ {
 			if err := policy.StoreLast(file, strings.Repeat(fmt.Sprint(i%10), 1+i%100)); err != nil {
 				panic(err)
@@ -30,7 +31,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func TestTheLastSuccessIsKeptAndAFileThatIsNotOursIsSaidToBeCorrupt(t *testing.T) {
+func TestLastFileRoundTripAndCorruption(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "fleet", "web")
 	got, err := policy.LoadLast(file)
 	require.NoError(t, err, "nothing succeeded yet")
@@ -57,11 +58,11 @@ func TestTheLastSuccessIsKeptAndAFileThatIsNotOursIsSaidToBeCorrupt(t *testing.T
 	require.Error(t, policy.StoreLast(filepath.Join(file, "below"), "a"))
 }
 
-func TestAProcessThatIsKilledWhileItStoresLeavesAWholeFile(t *testing.T) {
+func TestStoreLastIsAtomicWhenKilled(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "web")
 	for range 10 {
 		c := exec.Command(os.Args[0])
-		c.Env = append(os.Environ(), storeInto+"="+file)
+		c.Env = append(os.Environ(), storeFileEnv+"="+file)
 		require.NoError(t, c.Start())
 		require.Eventually(t, func() bool { _, err := os.Stat(file); return err == nil }, 30*time.Second, time.Millisecond)
 		for range rand.N(50) {
@@ -69,7 +70,7 @@ func TestAProcessThatIsKilledWhileItStoresLeavesAWholeFile(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, c.Process.Kill())
-		_ = c.Wait() // it was killed
+		_ = c.Wait() // a killed process always returns an error
 		name, err := policy.LoadLast(file)
 		require.NoError(t, err)
 		require.Equal(t, strings.Repeat(name[:1], len(name)), name)

@@ -10,21 +10,21 @@ import (
 	"slices"
 )
 
-// Mode is what a user wants to be done after a failure.
+// Mode selects the failures after which the next member of a pool is tried.
 type Mode uint8
 
 const (
-	SafeOnly Mode = iota // the next member after a failure that it may not have
-	Off                  // one attempt
-	Always               // the next member after any failure, unless the user ended it or it may have done its work
+	SafeOnly Mode = iota // fail over only if the failure's Kind is FailoverSafe
+	Off                  // never fail over: make a single attempt
+	Always               // fail over after any failure except UserInterrupted and InDoubt
 )
 
 var modes = []string{SafeOnly: "safe-only", Off: "off", Always: "always"}
 
-// String is the name that ParseMode reads.
+// String returns the mode's name, as accepted by [ParseMode].
 func (m Mode) String() string { return modes[m] }
 
-// ParseMode reads off, safe-only or always.
+// ParseMode parses "off", "safe-only" or "always".
 func ParseMode(s string) (Mode, error) {
 	if i := slices.Index(modes, s); i >= 0 {
 		return Mode(i), nil
@@ -32,36 +32,36 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("%q is no failover mode: want off, safe-only or always", s)
 }
 
-// Kind is what a Reason means for the next member.
+// Kind groups each [Reason] by whether a failover to another member is useful and safe.
 type Kind uint8
 
 const (
-	Terminal     Kind = iota // it would most likely fare no better
-	FailoverSafe             // it may succeed, and trying it does no harm
-	Success                  // it is not needed
+	Terminal     Kind = iota // another member would probably fail too, or must not be tried
+	FailoverSafe             // another member may succeed, and trying one is harmless
+	Success                  // the attempt succeeded, so no failover is needed
 )
 
 func (k Kind) String() string { return [...]string{"terminal", "failover-safe", "success"}[k] }
 
-// Reason is why an attempt ended as it did. The set is closed, so that logs can be counted and
-// nothing is tried again for a reason that nobody has thought about.
+// Reason classifies the outcome of an attempt. The set of reasons is fixed, so that log entries can
+// be counted by reason and an unforeseen failure is never considered safe to retry.
 type Reason uint8
 
 const (
-	Unclassified Reason = iota // nobody recognised the failure
+	Unclassified Reason = iota // the failure was not recognised
 	InvalidRequest
 	InvalidCLIUsage
 	TaskFailed
 	AuthPermanentlyUnusable
 	UserInterrupted
-	InDoubt // the work may have been done, and must not be done twice
+	InDoubt // the work may have been done, and must not be repeated
 
-	StartupTimeout // it was ended because it showed no sign of life
+	StartupTimeout // the attempt was aborted because it showed no activity in time
 	RateLimited
 	UpstreamUnreachable
 	AuthTemporarilyUnusable
 	StartupTransientError
-	NotAccepting // the server takes no work now, and took none: it drains, is full or out of memory
+	NotAccepting // the server rejected the work: it is draining, full or out of memory
 
 	Succeeded
 )
@@ -76,7 +76,7 @@ var reasons = []string{
 
 func (r Reason) String() string { return reasons[r] }
 
-// Kind is what the reason means for the next member.
+// Kind reports whether r is a success, a failure that allows a failover, or a terminal failure.
 func (r Reason) Kind() Kind {
 	switch {
 	case r == Succeeded:
@@ -87,14 +87,16 @@ func (r Reason) Kind() Kind {
 	return Terminal
 }
 
-// own are the reasons that Classify finds by itself.
-var own = []Reason{UserInterrupted, InDoubt, StartupTimeout, Succeeded}
+// builtinReasons are the reasons that Classify derives from a Result. A caller's own error
+// classifier cannot assign them.
+var builtinReasons = []Reason{UserInterrupted, InDoubt, StartupTimeout, Succeeded}
 
-// ParseReason reads the name of a reason that an adapter may give.
+// ParseReason parses the name of a reason that a caller's error classifier may assign. It rejects
+// UserInterrupted, InDoubt, StartupTimeout and Succeeded, which only [Classify] assigns.
 func ParseReason(s string) (Reason, error) {
 	var names []string
 	for i, name := range reasons {
-		if slices.Contains(own, Reason(i)) {
+		if slices.Contains(builtinReasons, Reason(i)) {
 			continue
 		}
 		if name == s {
@@ -105,18 +107,19 @@ func ParseReason(s string) (Reason, error) {
 	return 0, fmt.Errorf("%q is no reason: want one of %q", s, names)
 }
 
-// Result is how an attempt ended, as far as it can be told without knowing what was attempted.
+// Result holds the facts about a finished attempt that do not depend on the protocol or tool.
 type Result struct {
-	Err         error // nil: it says that it succeeded
-	TimedOut    bool  // it was ended because it showed no sign of life
-	Interrupted bool  // the user wanted it to end
-	InDoubt     bool  // it failed, and may have done what must not be done twice
+	Err         error // nil if the attempt reported success
+	TimedOut    bool  // the attempt was aborted because it showed no activity in time
+	Interrupted bool  // the user interrupted the attempt
+	InDoubt     bool  // the attempt failed, but may have done work that must not be repeated
 }
 
-// Classify is why an attempt ended. word is what an adapter recognised in the failure, Unclassified
-// when there is none, or nothing that it is sure of. It only counts where the result leaves the
-// question open.
-func Classify(r Result, word Reason) Reason {
+// Classify returns the reason for the outcome of an attempt. recognised is the reason that the
+// caller's error classifier assigned to the failure, or Unclassified if there is no classifier or
+// it is unsure. The facts in r take precedence: recognised is used only for a failure that is not
+// interrupted, timed out or in doubt.
+func Classify(r Result, recognised Reason) Reason {
 	switch {
 	case r.Err == nil && !r.TimedOut:
 		return Succeeded
@@ -126,13 +129,13 @@ func Classify(r Result, word Reason) Reason {
 		return StartupTimeout
 	case r.InDoubt:
 		return InDoubt
-	case slices.Contains(own, word):
+	case slices.Contains(builtinReasons, recognised):
 		return Unclassified
 	}
-	return word
+	return recognised
 }
 
-// Next says whether another member may be tried after an attempt that ended for r.
+// Next reports whether mode m allows trying another member after an attempt with reason r.
 func (m Mode) Next(r Reason) bool {
 	switch {
 	case m == Off, r == Succeeded, r == UserInterrupted, r == InDoubt:
@@ -141,13 +144,14 @@ func (m Mode) Next(r Reason) bool {
 	return m == Always || r.Kind() == FailoverSafe
 }
 
-// Pool is members that can do the same, numbered from 0 to Size-1.
+// Pool describes a group of interchangeable members, numbered from 0 to Size-1.
 type Pool struct {
 	Size  int
-	First int // who is tried first: the one after the last that succeeded
+	First int // index of the member to try first
 }
 
-// PickNext returns the member to try after those in attempted. ok is false when all were.
+// PickNext returns the first member that is not in attempted, in round-robin order from p.First. ok
+// is false if every member has been attempted.
 func PickNext(p Pool, attempted []int) (member int, ok bool) {
 	for i := range p.Size {
 		if member = (p.First + i) % p.Size; !slices.Contains(attempted, member) {

@@ -11,34 +11,34 @@ import (
 
 var errFailed = errors.New("failed")
 
-func TestWhatIsKnownOfAnAttemptPrecedesWhatAnAdapterRecognised(t *testing.T) {
+func TestClassifyPrefersResultOverClassifier(t *testing.T) {
 	for name, tc := range map[string]struct {
-		result policy.Result
-		word   policy.Reason
-		want   policy.Reason
-		kind   policy.Kind
+		result     policy.Result
+		recognised policy.Reason
+		want       policy.Reason
+		kind       policy.Kind
 	}{
-		"success":                                 {policy.Result{}, policy.RateLimited, policy.Succeeded, policy.Success},
-		"success, whatever the user pressed":      {policy.Result{Interrupted: true}, 0, policy.Succeeded, policy.Success},
-		"startup timeout":                         {policy.Result{Err: errFailed, TimedOut: true}, policy.TaskFailed, policy.StartupTimeout, policy.FailoverSafe},
-		"startup timeout that ended well":         {policy.Result{TimedOut: true}, 0, policy.StartupTimeout, policy.FailoverSafe},
-		"interrupted":                             {policy.Result{Err: errFailed, Interrupted: true}, policy.RateLimited, policy.UserInterrupted, policy.Terminal},
-		"interrupted during the startup timeout":  {policy.Result{Err: errFailed, Interrupted: true, TimedOut: true}, 0, policy.UserInterrupted, policy.Terminal},
-		"in doubt":                                {policy.Result{Err: errFailed, InDoubt: true}, policy.UpstreamUnreachable, policy.InDoubt, policy.Terminal},
-		"recognised as recoverable":               {policy.Result{Err: errFailed}, policy.StartupTransientError, policy.StartupTransientError, policy.FailoverSafe},
-		"recognised as terminal":                  {policy.Result{Err: errFailed}, policy.InvalidRequest, policy.InvalidRequest, policy.Terminal},
-		"not recognised":                          {policy.Result{Err: errFailed}, policy.Unclassified, policy.Unclassified, policy.Terminal},
-		"a word that is not an adapter's to give": {policy.Result{Err: errFailed}, policy.Succeeded, policy.Unclassified, policy.Terminal},
+		"success":                                {policy.Result{}, policy.RateLimited, policy.Succeeded, policy.Success},
+		"success despite an interrupt":           {policy.Result{Interrupted: true}, 0, policy.Succeeded, policy.Success},
+		"startup timeout":                        {policy.Result{Err: errFailed, TimedOut: true}, policy.TaskFailed, policy.StartupTimeout, policy.FailoverSafe},
+		"startup timeout without an error":       {policy.Result{TimedOut: true}, 0, policy.StartupTimeout, policy.FailoverSafe},
+		"interrupted":                            {policy.Result{Err: errFailed, Interrupted: true}, policy.RateLimited, policy.UserInterrupted, policy.Terminal},
+		"interrupted during the startup timeout": {policy.Result{Err: errFailed, Interrupted: true, TimedOut: true}, 0, policy.UserInterrupted, policy.Terminal},
+		"in doubt":                               {policy.Result{Err: errFailed, InDoubt: true}, policy.UpstreamUnreachable, policy.InDoubt, policy.Terminal},
+		"recognised as recoverable":              {policy.Result{Err: errFailed}, policy.StartupTransientError, policy.StartupTransientError, policy.FailoverSafe},
+		"recognised as terminal":                 {policy.Result{Err: errFailed}, policy.InvalidRequest, policy.InvalidRequest, policy.Terminal},
+		"not recognised":                         {policy.Result{Err: errFailed}, policy.Unclassified, policy.Unclassified, policy.Terminal},
+		"classifier returns a built-in reason":   {policy.Result{Err: errFailed}, policy.Succeeded, policy.Unclassified, policy.Terminal},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := policy.Classify(tc.result, tc.word)
+			got := policy.Classify(tc.result, tc.recognised)
 			require.Equal(t, tc.want, got, "got %v", got)
 			require.Equal(t, tc.kind, got.Kind())
 		})
 	}
 }
 
-func TestEachModeAllowsTheNextMemberAfterTheseReasons(t *testing.T) {
+func TestModeNextForEveryReason(t *testing.T) {
 	for r := policy.Unclassified; r <= policy.Succeeded; r++ {
 		never := r == policy.UserInterrupted || r == policy.InDoubt || r == policy.Succeeded
 		require.False(t, policy.Off.Next(r), r)
@@ -47,7 +47,7 @@ func TestEachModeAllowsTheNextMemberAfterTheseReasons(t *testing.T) {
 	}
 }
 
-func TestModesAndReasonsAreReadByTheirNamesAndNothingElseIs(t *testing.T) {
+func TestParseModeAndParseReason(t *testing.T) {
 	for _, m := range []policy.Mode{policy.Off, policy.SafeOnly, policy.Always} {
 		got, err := policy.ParseMode(m.String())
 		require.NoError(t, err)
@@ -67,7 +67,7 @@ func TestModesAndReasonsAreReadByTheirNamesAndNothingElseIs(t *testing.T) {
 	}
 }
 
-func TestTheNextMemberIsTheFirstInRoundThatWasNotAttempted(t *testing.T) {
+func TestPickNextIsRoundRobin(t *testing.T) {
 	p := policy.Pool{Size: 3, First: 2}
 	var attempted []int
 	for range 3 {

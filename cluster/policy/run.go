@@ -5,21 +5,21 @@ import (
 	"errors"
 )
 
-// Attempt is one that was made.
+// Attempt records the outcome of trying one member.
 type Attempt struct {
 	Member int
 	Reason Reason
-	Err    error // of its Result
+	Err    error // the Err of the attempt's Result
 }
 
-// End is why a Run ended.
+// End is the reason why [Run] stopped trying members.
 type End uint8
 
 const (
-	TerminalFailure      End = iota // the last attempt failed in a way that another member would too
-	PolicyOff                       // the only attempt failed, and the mode allows no other
+	TerminalFailure      End = iota // the last attempt's failure does not allow a failover
+	PolicyOff                       // the only attempt failed, and the mode is Off
 	RecoverableExhausted            // every member was tried
-	Interrupted                     // by the user
+	Interrupted                     // the user interrupted the run
 	Done                            // the last attempt succeeded
 )
 
@@ -27,13 +27,14 @@ func (e End) String() string {
 	return [...]string{"terminal_failure", "policy_off", "recoverable_exhausted", "user_interrupted", "success"}[e]
 }
 
-// Outcome is what came of a Run.
+// Outcome is the result of [Run].
 type Outcome struct {
 	End      End
-	Attempts []Attempt // in their order
+	Attempts []Attempt // in chronological order
 }
 
-// Selected is the member that succeeded. Only that one is worth remembering for Pool.First.
+// Selected returns the member that succeeded; ok is false if none did. Only a successful member
+// should be saved for choosing the next Pool.First.
 func (o Outcome) Selected() (member int, ok bool) {
 	if o.End != Done {
 		return 0, false
@@ -44,13 +45,17 @@ func (o Outcome) Selected() (member int, ok bool) {
 // ErrNoMembers is returned by Run for an empty pool.
 var ErrNoMembers = errors.New("the pool has no members")
 
-// Run tries one member after the other, until one succeeds or m forbids the next. try makes one
-// attempt and blocks as long as that takes; it also returns the word of an adapter, see Classify. Its
-// error says that the attempt could not be made at all, since something is set up wrong: it ends the
-// Run and is returned with the attempts before it. told hears of each attempt as it ends; nil:
-// nobody. The end of ctx is the user's interruption: what has not succeeded by then is not tried again.
+// Run tries the members of p in turn, until one succeeds, m forbids a failover or all have failed.
+//
+// try makes one attempt and blocks until it finishes. It returns the result and the reason that the
+// caller recognised in a failure; see [Classify]. An error from try means that the attempt could
+// not be started, because of a configuration problem. Run then returns that error together with the
+// earlier attempts.
+//
+// onAttempt, if not nil, is called after each attempt. Cancellation of ctx counts as an interrupt
+// by the user: no further attempt is started.
 func Run(ctx context.Context, p Pool, m Mode,
-	try func(member int) (Result, Reason, error), told func(Attempt),
+	try func(member int) (Result, Reason, error), onAttempt func(Attempt),
 ) (o Outcome, err error) {
 	if p.Size == 0 {
 		return o, ErrNoMembers
@@ -66,26 +71,26 @@ func Run(ctx context.Context, p Pool, m Mode,
 			o.End = RecoverableExhausted
 			return o, nil
 		}
-		result, word, err := try(member)
+		result, recognised, err := try(member)
 		if err != nil {
 			return o, err
 		}
 		result.Interrupted = result.Interrupted || ctx.Err() != nil
-		a := Attempt{member, Classify(result, word), result.Err}
+		a := Attempt{member, Classify(result, recognised), result.Err}
 		attempted = append(attempted, member)
 		o.Attempts = append(o.Attempts, a)
-		if told != nil {
-			told(a)
+		if onAttempt != nil {
+			onAttempt(a)
 		}
 		if !m.Next(a.Reason) {
-			o.End = ending(m, a.Reason)
+			o.End = endFor(m, a.Reason)
 			return o, nil
 		}
 	}
 }
 
-// ending is why no member is tried after an attempt that ended for r.
-func ending(m Mode, r Reason) End {
+// endFor returns the End of a run that stops in mode m after an attempt with reason r.
+func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:
 		return Done
