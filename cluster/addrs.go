@@ -9,13 +9,16 @@ import (
 	"strings"
 )
 
-// MaxAddrs is how many addresses a list may have. The rest is dropped, and said.
+// MaxAddrs is the maximum length of an address list. [ParseAddrs] drops further addresses and
+// reports each as an error.
 const MaxAddrs = 64
 
-// ParseAddrs makes a list of addresses, each host:port, of what a user wrote: elements may hold
-// several, separated by commas, with spaces around them. port is taken where none is written.
-// An IPv6 address without brackets is a host without a port. What cannot be used, comes twice, or
-// is beyond MaxAddrs, is in dropped, one error each, for the caller to report or to refuse.
+// ParseAddrs converts addresses written by a user to canonical host:port form. An element of list
+// may hold several addresses, separated by commas and optional spaces. port is the default port. An
+// IPv6 address without brackets is read as a host without a port.
+//
+// dropped has one error for each address that is invalid, is a duplicate or exceeds [MaxAddrs]. The
+// caller decides whether to log these errors or to reject the list.
 func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 	seen := map[string]bool{}
 	for _, element := range list {
@@ -42,12 +45,14 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 	return addrs, dropped
 }
 
-// Announced returns the address to dial for one that a server has named (a redirect, a slot map, a
-// Sentinel's answer), or "" when that is none: unknown hosts are announced as "?". from is the
-// address of the server that said it; it gives the host where only a port was announced. An IPv6
-// address needs no brackets here, since the port is never left out. translate, when not nil, is
-// asked for each host that was announced: servers behind NAT, or in containers, announce what their
-// clients cannot reach.
+// Announced converts addr, which a server announced in a redirect, slot map or Sentinel reply, to
+// an address to dial. It returns "" if addr is unusable, for example if its host is "?", which
+// servers announce for an unknown host. An IPv6 host needs no brackets, since addr always has a
+// port.
+//
+// from is the address of the announcing server, whose host is used if addr has only a port. In all
+// other cases translate, if not nil, maps the address: servers behind NAT or in containers announce
+// addresses that their clients cannot reach.
 func Announced(addr, from string, translate func(addr string) string) string {
 	if strings.HasPrefix(addr, ":") && !strings.HasPrefix(addr, "::") {
 		host, _, err := net.SplitHostPort(from)
@@ -66,8 +71,9 @@ func Announced(addr, from string, translate func(addr string) string) string {
 	return addr
 }
 
-// parseAddr returns the one way to write an address. Without a default port the last colon is in
-// front of the port, whatever the host is.
+// parseAddr returns s in canonical host:port form. port is the default port. If it is 0, s must
+// include a port, which follows the last colon even if the host is an IPv6 address without
+// brackets.
 func parseAddr(s string, port uint16) (string, error) {
 	host, digits := s, ""
 	bare := strings.HasSuffix(s, "]") || port != 0 && !strings.HasPrefix(s, "[") && isIP(s)
@@ -101,7 +107,8 @@ func isIP(s string) bool {
 	return err == nil
 }
 
-// isName says whether a resolver may be asked for s. It lets names pass that are not in ASCII.
+// isName reports whether s is a plausible host name to pass to a resolver. It accepts non-ASCII
+// names.
 func isName(s string) bool {
 	return s != "" && len(s) <= 255 && !strings.ContainsFunc(s, func(r rune) bool {
 		return r <= ' ' || r == 0x7f || r == '\uFFFD' || strings.ContainsRune(`:/\?#@%[]"'<>=&`, r)

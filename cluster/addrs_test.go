@@ -11,11 +11,11 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-func TestAListOfAddressesIsReadInAllItsSpellings(t *testing.T) {
+func TestParseAddrsNormalizesAndValidates(t *testing.T) {
 	for _, tc := range []struct {
 		list    []string
 		addrs   []string
-		dropped string // of all errors, what must be in them
+		dropped string // substring of the only expected error; "" if none is expected
 	}{
 		{nil, nil, ""},
 		{[]string{"", " , ,"}, nil, ""},
@@ -55,7 +55,7 @@ func TestAListOfAddressesIsReadInAllItsSpellings(t *testing.T) {
 	}
 }
 
-func TestAListThatIsTooLongIsCutAndSaysSo(t *testing.T) {
+func TestParseAddrsReportsExcessAddresses(t *testing.T) {
 	var list []string
 	for n := range cluster.MaxAddrs + 2 {
 		list = append(list, fmt.Sprintf("host%d", n))
@@ -66,8 +66,9 @@ func TestAListThatIsTooLongIsCutAndSaysSo(t *testing.T) {
 	require.ErrorContains(t, dropped[0], `address "host64": the list has 64 addresses already`)
 }
 
-// A client dialed "?", and an empty host, since a server that knows no address had announced them.
-func TestWhatAServerAnnouncesIsAnAddressOrNone(t *testing.T) {
+// Announced returns a dialable address or "", never the "?" or empty host that a server announces
+// when it does not know an address.
+func TestAnnouncedReturnsDialableAddress(t *testing.T) {
 	nat := func(addr string) string {
 		return map[string]string{"10.0.0.1:7": "example.com:17", "10.0.0.2:7": ""}[addr]
 	}
@@ -89,7 +90,7 @@ func TestWhatAServerAnnouncesIsAnAddressOrNone(t *testing.T) {
 		{"a", "a:1", nil, ""},
 		{"10.0.0.1:7", "a:1", nat, "example.com:17"},
 		{"10.0.0.2:7", "a:1", nat, ""},
-		{":7", "example.com:1", nat, "example.com:7"}, // that address was reached already
+		{":7", "example.com:1", nat, "example.com:7"}, // the host of from is not translated
 	} {
 		require.Equal(t, tc.want, cluster.Announced(tc.addr, tc.from, tc.translate), "%+v", tc)
 	}

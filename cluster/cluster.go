@@ -13,9 +13,10 @@ package cluster
 import "errors"
 
 var (
-	// ErrClusterNotReady says that servers answer and none of them is the primary, or that no server
-	// owns the slot: an election, a restart. It heals by asking again, and nothing was sent.
+	// ErrClusterNotReady means that servers respond but none is the primary, or that no server owns
+	// the slot, as during an election or a restart. The condition is temporary, and the command was
+	// not sent.
 	ErrClusterNotReady = errors.New("cluster not ready")
-	// ErrClosed is returned by a finder that was closed.
+	// ErrClosed is returned by [Masters], [Sentinel] and [Refresher] after Close.
 	ErrClosed = errors.New("cluster closed")
 )

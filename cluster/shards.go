@@ -8,17 +8,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Shards spreads keys over independent servers, each with its client C, by rendezvous hashing: every
-// name is weighed against the key, and the heaviest wins. So every process that uses the same names
-// finds the same server, and a name that is added or taken away moves only its own share of the
-// keys. It never changes, and is safe for concurrent use.
+// Shards distributes keys over independent servers by rendezvous hashing: each server name is
+// hashed with the key, and the highest result wins. C is the client type. All processes that use
+// the same names choose the same server, and adding or removing a name moves only that server's
+// share of the keys. Shards is immutable and safe for concurrent use.
 type Shards[C any] struct {
-	seeds   []uint64 // hashes of the names, in their order
+	seeds   []uint64 // hashes of the sorted server names; seeds[i] belongs to clients[i]
 	clients []C
 }
 
-// NewShards takes the client of each server by its name. The name decides which keys it gets: an
-// address that may change is a bad one.
+// NewShards returns a Shards for servers, which maps each server's name to its client. The name
+// determines which keys the server gets, so do not use an address that may change.
 func NewShards[C any](servers map[string]C) (*Shards[C], error) {
 	if len(servers) == 0 {
 		return nil, errors.New("cluster: Shards needs at least one server")
@@ -31,22 +31,23 @@ func NewShards[C any](servers map[string]C) (*Shards[C], error) {
 	return s, nil
 }
 
-// For returns the client of the server that has key. It allocates nothing.
+// For returns the client of the server that owns key. It does not allocate.
 func (s *Shards[C]) For(key []byte) C {
 	hash := xxhash.Sum64(key)
-	best, most := 0, uint64(0)
+	best, maxWeight := 0, uint64(0)
 	for i, seed := range s.seeds {
-		if w := mix(hash ^ seed); w > most {
-			best, most = i, w
+		if w := mix(hash ^ seed); w > maxWeight {
+			best, maxWeight = i, w
 		}
 	}
 	return s.clients[best]
 }
 
-// All returns the clients of all servers, in the order of their names.
+// All returns the clients of all servers, sorted by server name.
 func (s *Shards[C]) All() []C { return slices.Clone(s.clients) }
 
-// mix spreads every bit of x over all others: the finalizer of SplitMix64 (Steele, Lea, Flood 2014).
+// mix scrambles x so that every input bit affects every output bit. It is the finalizer of
+// SplitMix64 (Steele, Lea, Flood 2014).
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-func servers(t *testing.T, n int) *cluster.Shards[string] {
+func newTestShards(t *testing.T, n int) *cluster.Shards[string] {
 	names := map[string]string{}
 	for i := range n {
 		name := fmt.Sprintf("queue-%d", i)
@@ -21,10 +21,10 @@ func servers(t *testing.T, n int) *cluster.Shards[string] {
 	return s
 }
 
-func TestAServerThatIsAddedTakesItsShareAndMovesNothingElse(t *testing.T) {
+func TestShardsNewServerMovesOnlyItsShare(t *testing.T) {
 	const keys = 50_000
 	for _, n := range []int{1, 2, 3, 10} {
-		old, more := servers(t, n), servers(t, n+1)
+		old, more := newTestShards(t, n), newTestShards(t, n+1)
 		added := fmt.Sprintf("queue-%d", n)
 		share := map[string]int{}
 		for k := range keys {
@@ -41,9 +41,9 @@ func TestAServerThatIsAddedTakesItsShareAndMovesNothingElse(t *testing.T) {
 	}
 }
 
-// Other processes, and later versions, must find the same server.
-func TestTheServerOfAKeyIsTheSameInEveryVersion(t *testing.T) {
-	s := servers(t, 5)
+// A key must map to the same server in every process and every release.
+func TestShardsMappingIsStable(t *testing.T) {
+	s := newTestShards(t, 5)
 	var got []string
 	for _, key := range []string{"", "a", "b", "job:1", "job:2"} {
 		got = append(got, s.For([]byte(key)))
@@ -52,7 +52,7 @@ func TestTheServerOfAKeyIsTheSameInEveryVersion(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() { s.For([]byte("job:1")) }))
 }
 
-func TestShardsWithoutAServerAreRefused(t *testing.T) {
+func TestNewShardsRequiresServer(t *testing.T) {
 	_, err := cluster.NewShards(map[string]int{})
 	require.ErrorContains(t, err, "at least one server")
 }

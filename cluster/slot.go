@@ -5,9 +5,9 @@ import "bytes"
 // Slots is the number of hash slots of a Redis Cluster.
 const Slots = 16384
 
-// Slot returns the hash slot of key: CRC16 (XMODEM) modulo Slots, over the part between the first {
-// and the next } when that is not empty, else over all of it. Source: the Redis Cluster
-// specification, "Hash tags". It allocates nothing.
+// Slot returns the hash slot of key: its CRC16 (XMODEM) modulo [Slots]. If there is a non-empty
+// hash tag between the first "{" and the next "}", only the tag is hashed. Slot does not allocate.
+// See "Hash tags" in the Redis Cluster specification.
 func Slot(key []byte) uint16 {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
@@ -17,7 +17,7 @@ func Slot(key []byte) uint16 {
 	return crc16(key) % Slots
 }
 
-// crcTables[n][b] is the CRC of byte b with n zero bytes behind it.
+// crcTables[n][b] is the CRC of byte b followed by n zero bytes.
 var crcTables = func() (t [4][256]uint16) {
 	for b := range 256 {
 		crc := uint16(b) << 8
@@ -35,7 +35,8 @@ var crcTables = func() (t [4][256]uint16) {
 	return t
 }()
 
-// crc16 takes four bytes at a time: their look-ups do not wait for each other.
+// crc16 returns the CRC16 (XMODEM) of p. It processes four bytes per step, because the CPU can do
+// their four table lookups in parallel.
 func crc16(p []byte) (crc uint16) {
 	t := &crcTables
 	for ; len(p) >= 4; p = p[4:] {

@@ -10,8 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-// The wanted numbers are what CLUSTER KEYSLOT of redis-server 7.0.15 says.
-func TestTheSlotOfAKeyIsTheOneThatTheServerComputes(t *testing.T) {
+// The expected slots are the replies of redis-server 7.0.15 to CLUSTER KEYSLOT.
+func TestSlotMatchesRedisKeyslot(t *testing.T) {
 	for key, want := range map[string]uint16{
 		"":                     0,
 		"123456789":            12739,
@@ -28,7 +28,7 @@ func TestTheSlotOfAKeyIsTheOneThatTheServerComputes(t *testing.T) {
 	}
 }
 
-func TestTheSlotOfAnyKeyAgreesWithTheDefinitionBitByBit(t *testing.T) {
+func TestSlotMatchesBitwiseCRC(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		key := make([]byte, random.IntN(40))
@@ -52,7 +52,7 @@ func TestTheSlotOfAnyKeyAgreesWithTheDefinitionBitByBit(t *testing.T) {
 	}
 }
 
-func TestASlotCostsNoAllocation(t *testing.T) {
+func TestSlotDoesNotAllocate(t *testing.T) {
 	key := []byte("user:{1000}:profile")
 	require.Zero(t, testing.AllocsPerRun(100, func() { cluster.Slot(key) }))
 }
