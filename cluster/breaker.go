@@ -11,31 +11,32 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Breaker makes commands fail at once while there is no server, for front ends that have no time to
-// wait. Its Gate is fdengine.Options.Gate and the Breaker itself is Options.Observer, both of one
-// engine. The fields are set before that; all methods are safe for concurrent use.
+// Breaker is a circuit breaker that fails commands immediately while no server is available, for
+// front ends that cannot afford to wait. Use its Gate method as fdengine.Options.Gate and the
+// Breaker itself as the Observer of the same engine. Set the fields before creating the engine. All
+// methods are safe for concurrent use.
 //
-// It opens when dials have failed for After, and closes with the next connection that a handshake
-// took. The engine dials only for commands that wait, so while it is open one command passes each
-// Every. Nothing is expected of that one: whether it is answered, refused or cancelled, or panics,
-// the next one passes Every later.
+// The breaker opens once dials have failed for the duration After, and closes at the next
+// successful handshake. The engine dials only while commands are waiting, so an open breaker admits
+// one probe command per interval Every. The probe's outcome is irrelevant: the next probe is
+// admitted on schedule even if this one is refused, is canceled or panics.
 type Breaker struct {
-	After time.Duration     // since the first dial that failed; default 1 s
-	Every time.Duration     // default 1 s
-	Next  fdengine.Observer // is told every event too; may be nil
+	After time.Duration     // how long dials must fail before the breaker opens; default 1 s
+	Every time.Duration     // interval between probe commands while open; default 1 s
+	Next  fdengine.Observer // receives every event after the breaker; may be nil
 
 	open atomic.Bool
 	mu   struct {
 		sync.Mutex
-		since time.Time // of the first failure; zero = the last dial was good
-		err   error     // of the last one
-		pass  time.Time // when the next command passes
+		failingSince time.Time // first failed dial of the outage; zero if the last dial succeeded
+		err          error     // error of the most recent failed dial
+		nextProbe    time.Time // when the open breaker admits its next command
 	}
 }
 
-// Gate lets the command pass, or returns an error that matches fdengine.ErrUnavailable and what the
-// last dial said, which is ErrClusterNotReady during an election. The engine gives it the fate
-// NotSent.
+// Gate returns nil if the command may be queued. Otherwise the error matches both
+// fdengine.ErrUnavailable and the error of the last dial, which is ErrClusterNotReady during an
+// election. The engine reports a rejected command as NotSent.
 func (b *Breaker) Gate(context.Context, fdengine.Command) error {
 	if !b.open.Load() {
 		return nil
@@ -43,39 +44,40 @@ func (b *Breaker) Gate(context.Context, fdengine.Command) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	if b.mu.since.IsZero() || !now.Before(b.mu.pass) {
-		b.mu.pass = now.Add(b.every())
+	if b.mu.failingSince.IsZero() || !now.Before(b.mu.nextProbe) {
+		b.mu.nextProbe = now.Add(b.every())
 		return nil
 	}
-	return fmt.Errorf("%w for %v: %w", fdengine.ErrUnavailable, now.Sub(b.mu.since).Round(time.Millisecond), b.mu.err)
+	return fmt.Errorf("%w for %v: %w", fdengine.ErrUnavailable, now.Sub(b.mu.failingSince).Round(time.Millisecond), b.mu.err)
 }
 
-// Observe learns from the engine's dials, and tells Next.
+// Observe updates the breaker from the engine's connection events, and forwards every event to
+// b.Next.
 func (b *Breaker) Observe(e fdengine.Event) {
 	switch e.Kind {
 	case fdengine.EventSessionStart:
 		b.mu.Lock()
-		b.mu.since, b.mu.err = time.Time{}, nil
+		b.mu.failingSince, b.mu.err = time.Time{}, nil
 		b.open.Store(false)
 		b.mu.Unlock()
 	case fdengine.EventLeaseFailed:
-		b.failed(e.Err)
+		b.recordFailure(e.Err)
 	}
 	if b.Next != nil {
 		b.Next.Observe(e)
 	}
 }
 
-func (b *Breaker) failed(err error) {
+func (b *Breaker) recordFailure(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	if b.mu.since.IsZero() {
-		b.mu.since = now
+	if b.mu.failingSince.IsZero() {
+		b.mu.failingSince = now
 	}
 	b.mu.err = err
-	if !b.open.Load() && now.Sub(b.mu.since) >= cmp.Or(b.After, time.Second) {
-		b.mu.pass = now.Add(b.every())
+	if !b.open.Load() && now.Sub(b.mu.failingSince) >= cmp.Or(b.After, time.Second) {
+		b.mu.nextProbe = now.Add(b.every())
 		b.open.Store(true)
 	}
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-type counter struct{ events atomic.Int64 }
+type eventCounter struct{ events atomic.Int64 }
 
-func (c *counter) Observe(fdengine.Event) { c.events.Add(1) }
+func (c *eventCounter) Observe(fdengine.Event) { c.events.Add(1) }
 
-// frontEnd runs f in a bubble with an engine behind a Breaker, whose dials fail with *dial unless
-// that is nil, and a function that makes one call with a second to wait.
-func frontEnd(t *testing.T, f func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error)) {
+// withBreaker runs f in a synctest bubble with an engine that is guarded by a Breaker. While dial
+// holds an error, the engine's dials fail with it. call runs one command with a 1 s timeout.
+func withBreaker(t *testing.T, f func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error)) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Pointer[error]
 		network := &memnet.Network{}
@@ -38,11 +38,11 @@ func frontEnd(t *testing.T, f func(t *testing.T, dial *atomic.Pointer[error], ca
 			}
 			return network.Dial(ctx, "mem", "server")
 		})
-		next := &counter{}
+		next := &eventCounter{}
 		b := &cluster.Breaker{Next: next}
 		e, err := fdengine.New(fdengine.Options{Protocol: scripted.NewProtocol, Leaser: leaser, Gate: b.Gate, Observer: b})
 		require.NoError(t, err)
-		defer func() { // also when f failed, so that the bubble says why
+		defer func() { // also if f fails, so that a bubble deadlock does not hide the failure
 			_ = e.Close()
 			<-e.Done()
 			leaser.Close()
@@ -57,8 +57,8 @@ func frontEnd(t *testing.T, f func(t *testing.T, dial *atomic.Pointer[error], ca
 	})
 }
 
-func TestAFrontEndFailsFastInAnOutageAndRecovers(t *testing.T) {
-	frontEnd(t, func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error) {
+func TestBreakerFailsFastAndRecovers(t *testing.T) {
+	withBreaker(t, func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error) {
 		election := fmt.Errorf("%w: election", cluster.ErrClusterNotReady)
 		dial.Store(&election)
 		require.ErrorIs(t, call(&scripted.Cmd{Token: "early"}), context.DeadlineExceeded, "it waits, in vain")
@@ -81,16 +81,17 @@ func TestAFrontEndFailsFastInAnOutageAndRecovers(t *testing.T) {
 		dial.Store(nil)
 		time.Sleep(time.Second)
 		require.NoError(t, call(&scripted.Cmd{Token: "after"}))
-		synctest.Wait() // events are asynchronous: the reply can overtake the one that closes the breaker
+		// Events are asynchronous, so the reply can arrive before the breaker has closed.
+		synctest.Wait()
 		for range 100 {
 			require.NoError(t, call(&scripted.Cmd{Token: "after"}))
 		}
 	})
 }
 
-// A breaker elsewhere stayed open for good, since the one call that was to try never reported back.
-func TestACommandThatPassesAndPanicsDoesNotKeepTheBreakerOpen(t *testing.T) {
-	frontEnd(t, func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error) {
+// The breaker must not stay open because a probe command never reports an outcome.
+func TestBreakerRecoversAfterProbePanics(t *testing.T) {
+	withBreaker(t, func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error) {
 		refused := fmt.Errorf("connection refused")
 		dial.Store(&refused)
 		for range 4 {

@@ -9,37 +9,38 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Doer is what Equals needs of a client.
+// Doer is the client interface that [Equals] requires.
 type Doer interface {
 	Do(ctx context.Context, cmd fdengine.Command) error
 }
 
-// Equals are independent servers, each with its client C, of which any may run a command: several
-// beanstalkd with the same workers, several caches. The one that served last gets the next command.
-// Another one gets it only when that one has certainly not run it, and says that it takes no work now
-// or cannot be reached. It is safe for concurrent use.
+// Equals is a failover group of independent servers, any of which can run a command, such as
+// several beanstalkd servers with the same workers, or several caches. C is the client type. Each
+// command goes first to the server that succeeded last. It fails over only if that server certainly
+// did not run it, and is either unreachable or not accepting work. Equals is safe for concurrent
+// use.
 //
-// A server that cannot be reached is given up when its client does: after fdengine.Options.MaxOutage,
-// which is better short here, or at once for a command that is told to fail fast.
+// A server counts as unreachable when its client gives up: after fdengine.Options.MaxOutage, which
+// should therefore be short, or immediately for a FailFast command.
 type Equals[C Doer] struct {
-	clients []C
-	answer  func(error) policy.Reason
-	serving atomic.Int32
+	clients   []C
+	recognise func(error) policy.Reason
+	preferred atomic.Int32 // index in clients of the server that succeeded last
 }
 
-// NewEquals takes the clients in the order in which they are tried, and what their binding makes of a
-// server's answers: beanstalkd.Recognise or redis.Recognise.
-func NewEquals[C Doer](answer func(error) policy.Reason, clients ...C) (*Equals[C], error) {
+// NewEquals returns a failover group that tries clients in the given order. recognise classifies
+// the servers' error replies; pass beanstalkd.Recognise or redis.Recognise.
+func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
 		return nil, errors.New("cluster: Equals needs at least one server")
 	}
-	return &Equals[C]{clients: clients, answer: answer}, nil
+	return &Equals[C]{clients: clients, recognise: recognise}, nil
 }
 
-// Do runs cmd on one of the servers and returns the client of the last one that was tried, with its
-// error. With a nil error that is where the command ran, and where a job that it put is.
+// Do runs cmd on one of the servers. It returns the client and the error of the last attempt. If
+// err is nil, at is the client of the server that ran cmd, and that holds any job that cmd stored.
 func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err error) {
-	p := policy.Pool{Size: len(e.clients), First: int(e.serving.Load())}
+	p := policy.Pool{Size: len(e.clients), First: int(e.preferred.Load())}
 	var attempted []int
 	for {
 		i, ok := policy.PickNext(p, attempted)
@@ -49,21 +50,22 @@ func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err err
 		at = e.clients[i]
 		if err = at.Do(ctx, cmd); err == nil {
 			if i != p.First {
-				e.serving.Store(int32(i))
+				e.preferred.Store(int32(i))
 			}
 			return at, nil
 		}
-		if ctx.Err() != nil || !policy.SafeOnly.Next(Classify(cmd, err, e.answer)) {
+		if ctx.Err() != nil || !policy.SafeOnly.Next(Classify(cmd, err, e.recognise)) {
 			return at, err
 		}
 		attempted = append(attempted, i)
 	}
 }
 
-// Classify says why cmd, which may be nil when it ran no script, failed with err. What it calls
-// policy.FailoverSafe was certainly not run and may go to another server, whatever its class. answer is
-// that of NewEquals.
-func Classify(cmd fdengine.Command, err error, answer func(error) policy.Reason) policy.Reason {
+// Classify returns the reason why cmd failed with err. If the reason's kind is policy.FailoverSafe,
+// the command certainly did not run and may be sent to another server, even if it is not
+// idempotent. cmd may be nil unless it is opaque, as a script is. recognise classifies error
+// replies, as in [NewEquals].
+func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reason) policy.Reason {
 	r := policy.Result{Err: err}
 	if err == nil {
 		return policy.Classify(r, 0)
@@ -80,5 +82,5 @@ func Classify(cmd fdengine.Command, err error, answer func(error) policy.Reason)
 	default:
 		r.InDoubt = true
 	}
-	return policy.Classify(r, answer(err))
+	return policy.Classify(r, recognise(err))
 }

@@ -12,52 +12,53 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// equal is a server that ends each command with err, and counts them.
-type equal struct {
+// fakeClient returns err for every command, and counts the commands in got.
+type fakeClient struct {
 	err error
 	got int
 }
 
-func (e *equal) Do(context.Context, fdengine.Command) error {
+func (e *fakeClient) Do(context.Context, fdengine.Command) error {
 	e.got++
 	return e.err
 }
 
-// script is a command whose answer may be its own word.
-type script struct{ fdengine.Command }
+// opaqueCommand is a command, like a script, whose error reply does not prove that it had no
+// effect.
+type opaqueCommand struct{ fdengine.Command }
 
-func (script) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
+func (opaqueCommand) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
 
 var errFull, errOther = &fdengine.CallError{Fate: fdengine.Answered}, &fdengine.CallError{Fate: fdengine.Answered}
 
-func answer(err error) policy.Reason {
+func recogniseFull(err error) policy.Reason {
 	if err == errFull {
 		return policy.NotAccepting
 	}
 	return policy.Unclassified
 }
 
-func TestACommandGoesToAnotherServerOnlyWhenTheFirstHasCertainlyNotRunIt(t *testing.T) {
+func TestEqualsFailsOverOnlyIfNotExecuted(t *testing.T) {
 	for name, tc := range map[string]struct {
-		err   error
-		cmd   fdengine.Command
-		again bool
+		err       error
+		cmd       fdengine.Command
+		failsOver bool
 	}{
 		"full":                            {errFull, nil, true},
-		"full, a script says":             {errFull, script{}, false},
-		"another answer":                  {errOther, nil, false},
-		"cannot be reached":               {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}, script{}, true},
+		"full, reported by a script":      {errFull, opaqueCommand{}, false},
+		"another error reply":             {errOther, nil, false},
+		"cannot be reached":               {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}, opaqueCommand{}, true},
 		"closed":                          {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed}, nil, false},
 		"may have run":                    {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Class: fdengine.ErrUnavailable}, nil, false},
 		"may have run before it was full": {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: errFull}, nil, false},
 		"an error that proves nothing":    {errors.New("odd"), nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bad, good := &equal{err: tc.err}, new(equal)
-			e, err := cluster.NewEquals(answer, bad, good)
+			bad, good := &fakeClient{err: tc.err}, new(fakeClient)
+			e, err := cluster.NewEquals(recogniseFull, bad, good)
 			require.NoError(t, err)
 			at, err := e.Do(t.Context(), tc.cmd)
-			if !tc.again {
+			if !tc.failsOver {
 				require.Equal(t, tc.err, err)
 				require.Same(t, bad, at)
 				require.Zero(t, good.got)
@@ -75,23 +76,23 @@ func TestACommandGoesToAnotherServerOnlyWhenTheFirstHasCertainlyNotRunIt(t *test
 			require.Equal(t, []int{2, 3}, []int{bad.got, good.got}, "each is asked once")
 		})
 	}
-	_, err := cluster.NewEquals[*equal](answer)
+	_, err := cluster.NewEquals[*fakeClient](recogniseFull)
 	require.ErrorContains(t, err, "at least one server")
 }
 
-func TestNoOtherServerIsAskedOnceTheCallerHasLeft(t *testing.T) {
+func TestEqualsStopsAfterCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	bad, good := &equal{err: &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: ctx.Err()}}, new(equal)
-	e, err := cluster.NewEquals(answer, bad, good)
+	bad, good := &fakeClient{err: &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: ctx.Err()}}, new(fakeClient)
+	e, err := cluster.NewEquals(recogniseFull, bad, good)
 	require.NoError(t, err)
 	_, err = e.Do(ctx, nil)
 	require.ErrorIs(t, err, context.Canceled)
 	require.Zero(t, good.got)
 }
 
-func TestAServedCommandCostsEqualsNoAllocation(t *testing.T) {
-	e, err := cluster.NewEquals(answer, new(equal), new(equal))
+func TestEqualsSuccessDoesNotAllocate(t *testing.T) {
+	e, err := cluster.NewEquals(recogniseFull, new(fakeClient), new(fakeClient))
 	require.NoError(t, err)
 	ctx := t.Context()
 	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = e.Do(ctx, nil) }))

@@ -10,12 +10,12 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// herd lets clients lose their primary at one moment; the next one serves after election. Each asks
-// who is the primary, which takes a moment, and pauses, as an engine does. Time is simulated. herd
-// returns the most arrivals in 10 ms at the new primary once that serves, and the time in which 99 %
-// of the clients were back.
-func herd(clients int, election time.Duration, pause func(failures int) time.Duration) (peak int, back time.Duration) {
-	arrived := make([]time.Duration, clients) // since the new primary serves
+// simulateFailover models, in simulated time, clients that all lose their primary at once. The new
+// primary is available after election. Each client alternates between a 1 ms lookup and a backoff
+// of pause(failures), as an engine does. peak is the largest number of clients that reach the new
+// primary within 10 ms, and p99 is the time after the election by which 99% have reconnected.
+func simulateFailover(clients int, election time.Duration, pause func(failures int) time.Duration) (peak int, p99 time.Duration) {
+	arrived := make([]time.Duration, clients) // measured from the end of the election
 	for i := range arrived {
 		now := time.Duration(0)
 		for failures := 1; now < election; failures++ {
@@ -33,14 +33,14 @@ func herd(clients int, election time.Duration, pause func(failures int) time.Dur
 	return peak, arrived[clients*99/100]
 }
 
-func TestTenThousandClientsComeBackWithinASecondAndNotAllAtOnce(t *testing.T) {
+func TestBackoffPreventsThunderingHerd(t *testing.T) {
 	const clients = 10_000
 	for _, election := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second} {
-		peak, back := herd(clients, election, pool.Backoff{}.Pause)
+		peak, p99 := simulateFailover(clients, election, pool.Backoff{}.Pause)
 		require.LessOrEqual(t, peak, 300, "arrivals in 10 ms after an election of %v", election)
-		require.LessOrEqual(t, back, time.Second, "99 %% are back after an election of %v", election)
+		require.LessOrEqual(t, p99, time.Second, "99 %% are back after an election of %v", election)
 	}
-	inStep := func(failures int) time.Duration { return min(10*time.Millisecond<<min(failures, 10), time.Second) }
-	peak, _ := herd(clients, 300*time.Millisecond, inStep)
+	noJitter := func(failures int) time.Duration { return min(10*time.Millisecond<<min(failures, 10), time.Second) }
+	peak, _ := simulateFailover(clients, 300*time.Millisecond, noJitter)
 	require.Greater(t, peak, 300, "without jitter the same clients are a herd")
 }
