@@ -1,3 +1,3 @@
 package cluster
 
-var Best = best
+var Best = bestTopology

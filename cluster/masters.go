@@ -11,90 +11,97 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Role is what one server says about who is the primary.
+// Role is one server's report of its replication role and of the primary that it follows.
 type Role struct {
-	Primary bool   // it is the primary itself
-	Master  string // else the address of the one that it follows, as it announces it; "" = nobody
-	Term    uint64 // of that primary; 0 = these servers have none
+	Primary bool   // the server itself is the primary
+	Master  string // for a replica, the announced address of its primary; "" if it has none
+	Term    uint64 // election term of the primary; 0 if the servers do not use terms
 	// Lineage holds IDs of the server's process and replication history; any may be empty. A server
 	// that shares one with the last primary is preferred to a server that shares none.
 	Lineage [3]string
 	// LinkDown is set for a replica whose replication link to Master is not up.
 	LinkDown bool
-	// SyncPending is set for a primary that has accepted a replica and is preparing or sending its snapshot.
+	// SyncPending is set for a primary that has accepted a replica and is preparing or sending its
+	// snapshot.
 	SyncPending bool
 }
 
 // MastersOptions configure Masters. Addrs and Ask are required.
 type MastersOptions struct {
-	Addrs []string // as ParseAddrs returns them
-	// Ask returns what the server at addr says. It is called from several goroutines and must return
-	// soon after ctx ends.
+	Addrs []string // the servers to query, in the form that ParseAddrs returns
+	// Ask queries the server at addr for its role. It is called concurrently and must return
+	// promptly once ctx is done.
 	Ask func(ctx context.Context, addr string) (Role, error)
-	// Map translates addresses that clients cannot reach; see Announced. nil: none.
+	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
 	Map func(addr string) string
-	// Moved is called with the address of the primary when that is another one than before, before Find
-	// returns it: for pool.Pool.Moved. It must not wait for a Find. nil: nobody wants to know.
+	// Moved, if not nil, is called with the new address when the primary changes, before Find
+	// returns that address. It is meant for pool.Pool.Moved, and must not wait for a call of Find.
 	Moved func(addr string)
 }
 
-// Masters finds the primary among several servers. It asks all of them at once, when somebody needs
-// to know. The highest term is right; of equals the one that was found last, then the one with most
-// replicas, then the first of the list. A server that no one listed is found when a replica names it.
-// All methods are safe for concurrent use.
+// Masters finds the primary in a list of servers by querying all of them concurrently, on demand.
+// The primary with the highest term wins. Ties go to the previously found primary, then to the one
+// with the most replicas, then to the first in the list. If no listed server is the primary, an
+// unlisted one that a replica follows is used. All methods are safe for concurrent use.
 type Masters struct {
 	o       MastersOptions
-	rounds  rounds[string]
-	known   atomic.Pointer[string]
-	term    uint64    // of the known one; owned by the goroutine
-	lineage [3]string // likewise
+	poller  poller[string]
+	known   atomic.Pointer[string] // address of the last primary found; "" before the first
+	term    uint64                 // term of the last primary found; owned by the poller
+	lineage [3]string              // Role.Lineage of the last listed primary; owned by the poller
 }
 
-// NewMasters starts Masters, which asks nothing before the first Find.
+// NewMasters starts a Masters. It queries no server until the first call of Find or Refresh.
 func NewMasters(o MastersOptions) *Masters {
 	m := &Masters{o: o}
 	m.o.Addrs = slices.Clone(o.Addrs)
 	m.known.Store(new(string))
-	m.rounds.ask = m.ask
-	m.rounds.pace = func() (gap, jitter time.Duration) { return 20 * time.Millisecond, 0 }
-	m.rounds.start()
+	m.poller.poll = m.poll
+	m.poller.pace = func() (gap, jitter time.Duration) { return 20 * time.Millisecond, 0 }
+	m.poller.start()
 	return m
 }
 
-// Find is a pool.Options.Find. Errors: ctx.Err(); ErrClosed; ErrClusterNotReady when servers answer
-// and none is the primary; what came of asking, when none answers.
+// Find returns the address of the primary, and implements pool.Options.Find. It returns the cached
+// address if there is one and failed is false; otherwise it queries the servers.
+//
+// The error is ctx.Err(), ErrClosed, ErrClusterNotReady if servers respond but none is the primary,
+// or the errors of the queries if no server responds.
 func (m *Masters) Find(ctx context.Context, failed bool) (string, error) {
 	known := *m.known.Load()
 	if known != "" && !failed {
 		return known, nil
 	}
-	return m.rounds.wait(ctx, known == "")
+	return m.poller.wait(ctx, known == "")
 }
 
-// Refresh is a reason to ask: a primary that does not answer. It never blocks.
-func (m *Masters) Refresh() { m.rounds.soon() }
+// Refresh requests a background query of all servers, for example because the primary has stopped
+// responding. It never blocks.
+func (m *Masters) Refresh() { m.poller.trigger() }
 
-// Close ends the goroutine and every Find.
-func (m *Masters) Close() { m.rounds.cancel() }
+// Close stops the background goroutine and makes pending calls of Find return ErrClosed.
+func (m *Masters) Close() { m.poller.cancel() }
 
-// Done is closed when the goroutine has ended.
-func (m *Masters) Done() <-chan struct{} { return m.rounds.done }
+// Done returns a channel that is closed once the background goroutine has exited.
+func (m *Masters) Done() <-chan struct{} { return m.poller.done }
 
-// ask is one round.
-func (m *Masters) ask(ctx context.Context) (string, time.Duration, error) {
+// poll queries all servers once and records the primary, calling Moved if it has changed. It
+// returns the primary's address and a practically infinite interval, since Masters polls only on
+// demand.
+func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	const never = 1000 * time.Hour
 	all := askAll(ctx, m.o.Addrs, 2*time.Second, func(ctx context.Context, addr string) (Role, error) {
 		r, err := m.o.Ask(ctx, addr)
 		r.Master = Announced(r.Master, addr, m.o.Map)
 		return r, err
-	}, func(all []said[Role]) bool {
-		return slices.ContainsFunc(all, func(s said[Role]) bool {
-			return s.err == nil && s.answer.Primary && s.answer.Term >= m.term && (m.lineage == [3]string{} || m.continues(s))
+	}, func(all []result[Role]) bool {
+		return slices.ContainsFunc(all, func(s result[Role]) bool {
+			return s.err == nil && s.answer.Primary && s.answer.Term >= m.term && (m.lineage == [3]string{} || m.sharesLineage(s))
 		})
 	})
 	m.rejectForeign(all)
 	known := *m.known.Load()
-	addr, term := primary(m.o.Addrs, all, known, m.term)
+	addr, term := pickPrimary(m.o.Addrs, all, known, m.term)
 	if addr != "" {
 		if known != "" && known != addr && m.o.Moved != nil {
 			if err := panics.Isolate("Moved", func() error { m.o.Moved(addr); return nil }); err != nil {
@@ -108,23 +115,24 @@ func (m *Masters) ask(ctx context.Context) (string, time.Duration, error) {
 		}
 		return addr, never, nil
 	}
-	if found, why := answers(all); len(found) == 0 {
-		return "", never, why
+	if found, cause := splitResults(all); len(found) == 0 {
+		return "", never, cause
 	}
-	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimary(m.o.Addrs, all))
+	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimaryError(m.o.Addrs, all))
 }
 
-// primary is the decision: the address of the primary and its term; "" when there is none. all[i] is
-// what addrs[i] said.
-func primary(addrs []string, all []said[Role], known string, least uint64) (addr string, term uint64) {
-	support := map[string]int{known: len(all) + 1} // a lagging replica must not lead back to an old primary
+// pickPrimary returns the address and term of the primary, or "" if there is none. all[i] is the
+// result for addrs[i]. Terms below minTerm are ignored, and known, the previous primary, wins ties.
+func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
+	// Favor the known primary, so that a lagging replica cannot lead back to an older one.
+	support := map[string]int{known: len(all) + 1}
 	for _, s := range all {
 		if s.err == nil {
 			support[s.answer.Master]++
 		}
 	}
 	better := func(a string, t uint64) bool {
-		return t >= least && (addr == "" || t > term || t == term && support[a] > support[addr])
+		return t >= minTerm && (addr == "" || t > term || t == term && support[a] > support[addr])
 	}
 	for i, s := range all {
 		if s.err == nil && s.answer.Primary && better(addrs[i], s.answer.Term) {
@@ -135,7 +143,8 @@ func primary(addrs []string, all []said[Role], known string, least uint64) (addr
 		return addr, term
 	}
 	for _, s := range all {
-		named := s.answer.Master // of those that were asked themselves none is it
+		// No listed server qualifies, so consider unlisted servers that replicas follow.
+		named := s.answer.Master
 		if s.err == nil && named != "" && !slices.Contains(addrs, named) && better(named, s.answer.Term) {
 			addr, term = named, s.answer.Term
 		}
@@ -143,8 +152,9 @@ func primary(addrs []string, all []said[Role], known string, least uint64) (addr
 	return addr, term
 }
 
-// noPrimary says what each server is instead.
-func noPrimary(addrs []string, all []said[Role]) error {
+// noPrimaryError returns an error that explains, for each server, why it is not the primary. all[i]
+// is the result for addrs[i].
+func noPrimaryError(addrs []string, all []result[Role]) error {
 	var each []error
 	for i, s := range all {
 		switch {

@@ -15,70 +15,72 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// group is servers that say who they are: "a=master b=a c=?" is a primary, its replica and one that is
-// down. A number behind a colon is the term; "hang" is a server that was stopped.
-type group struct {
-	mu    sync.Mutex
-	words map[string]string
-	asked int
+// fakeServers simulates servers that report their roles. The states "a=master b=a c=?" describe
+// primary a, its replica b, and c, which refuses connections. A suffix such as ":7" sets the term.
+// A server in state "hang" never replies, "alone" is a replica without a primary, and "stranger"
+// fails with a permanent error.
+type fakeServers struct {
+	mu     sync.Mutex
+	states map[string]string
+	asked  int
 }
 
-func (g *group) set(words string) {
+func (g *fakeServers) set(states string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.words = map[string]string{}
-	for w := range strings.FieldsSeq(words) {
-		name, word, _ := strings.Cut(w, "=")
-		g.words[name+":1"] = word
+	g.states = map[string]string{}
+	for w := range strings.FieldsSeq(states) {
+		name, state, _ := strings.Cut(w, "=")
+		g.states[name+":1"] = state
 	}
 }
 
-func (g *group) ask(ctx context.Context, addr string) (cluster.Role, error) {
+func (g *fakeServers) ask(ctx context.Context, addr string) (cluster.Role, error) {
 	g.mu.Lock()
-	word, ok := g.words[addr]
+	state, ok := g.states[addr]
 	g.asked++
 	g.mu.Unlock()
-	word, digits, _ := strings.Cut(word, ":")
+	state, digits, _ := strings.Cut(state, ":")
 	term, _ := strconv.ParseUint(digits, 10, 64)
 	switch {
-	case !ok || word == "?":
+	case !ok || state == "?":
 		return cluster.Role{}, errRefused
-	case word == "hang":
+	case state == "hang":
 		<-ctx.Done()
 		return cluster.Role{}, ctx.Err()
-	case word == "stranger":
+	case state == "stranger":
 		return cluster.Role{}, pool.Permanent(errors.New("wrong password"))
-	case word == "master":
+	case state == "master":
 		return cluster.Role{Primary: true, Term: term}, nil
-	case word == "alone":
+	case state == "alone":
 		return cluster.Role{}, nil
 	}
-	return cluster.Role{Master: word + ":1", Term: term}, nil
+	return cluster.Role{Master: state + ":1", Term: term}, nil
 }
 
-// Each line is what the servers say, one state after the other, and whom Find returns then.
-func TestThePrimaryIsWhoSaysSoOfItselfInTheHighestTerm(t *testing.T) {
+// Each step of a script has the form "server states -> expected address or error of Find".
+func TestMastersPicksPrimaryWithHighestTerm(t *testing.T) {
 	for name, script := range map[string][]string{
-		"one of several":                       {"a=b b=master c=b -> b"},
-		"it dies, another one takes over":      {"a=master b=a c=a -> a", "a=? b=a c=a -> not ready", "a=? b=master c=a -> b"},
-		"the dead one is back, as a replica":   {"a=? b=master c=b -> b", "a=b b=master c=b -> b"},
-		"or still thinks it is a master":       {"a=? b=master c=b -> b", "a=master b=master c=b -> b"},
-		"who was stopped holds up nobody":      {"a=hang b=master c=b -> b"},
-		"a replica names one that is not here": {"a=x b=x c=? -> x"},
-		"but not one that was asked":           {"a=b b=a c=? -> not ready"},
-		"a lower term is over":                 {"a=master:7 b=a c=a -> a", "a=? b=master:8 c=a -> b", "a=master:7 b=? c=? -> not ready"},
-		"the higher of two":                    {"a=master:7 b=master:8 c=a:7 -> b"},
-		"nobody follows anybody":               {"a=alone b=alone c=alone -> not ready"},
-		"nobody answers":                       {"a=? b=? c=? -> connection refused"},
-		"one refuses us for good":              {"a=stranger b=? c=? -> connection refused"},
+		"one of several":                     {"a=b b=master c=b -> b"},
+		"failover after the primary dies":    {"a=master b=a c=a -> a", "a=? b=a c=a -> not ready", "a=? b=master c=a -> b"},
+		"old primary returns as a replica":   {"a=? b=master c=b -> b", "a=b b=master c=b -> b"},
+		"old primary returns as a primary":   {"a=? b=master c=b -> b", "a=master b=master c=b -> b"},
+		"a hung server does not block":       {"a=hang b=master c=b -> b"},
+		"replicas follow an unlisted server": {"a=x b=x c=? -> x"},
+		"replicas follow each other":         {"a=b b=a c=? -> not ready"},
+		"a lower term is stale":              {"a=master:7 b=a c=a -> a", "a=? b=master:8 c=a -> b", "a=master:7 b=? c=? -> not ready"},
+		"the higher term wins":               {"a=master:7 b=master:8 c=a:7 -> b"},
+		"replicas without a primary":         {"a=alone b=alone c=alone -> not ready"},
+		"no server answers":                  {"a=? b=? c=? -> connection refused"},
+		"only one error is permanent":        {"a=stranger b=? c=? -> connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := &group{}
+				g := &fakeServers{}
 				m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1", "c:1"}, Ask: g.ask})
 				for _, step := range script {
-					words, want, _ := strings.Cut(step, " -> ")
-					g.set(words)
+					states, want, _ := strings.Cut(step, " -> ")
+					g.set(states)
 					addr, err := m.Find(t.Context(), true)
 					if len(want) > 1 {
 						require.ErrorContains(t, err, want, step)
@@ -98,8 +100,8 @@ func TestThePrimaryIsWhoSaysSoOfItselfInTheHighestTerm(t *testing.T) {
 	}
 }
 
-func TestARefusalForGoodIsBelievedWhenAllSaySo(t *testing.T) {
-	g := &group{}
+func TestMastersErrorIsPermanentIfUnanimous(t *testing.T) {
+	g := &fakeServers{}
 	g.set("a=stranger b=stranger")
 	m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1"}, Ask: g.ask})
 	defer m.Close()
@@ -107,9 +109,10 @@ func TestARefusalForGoodIsBelievedWhenAllSaySo(t *testing.T) {
 	require.True(t, pool.IsPermanent(err), "%v", err)
 }
 
-// A thousand workers, each with a connection of its own, would else ask a thousand times.
-func TestNobodyIsAskedWhileThePrimaryServes(t *testing.T) {
-	g := &group{}
+// Find queries no server while the primary works. Otherwise every connection of every worker would
+// cost a round of queries.
+func TestMastersCachesPrimaryAddress(t *testing.T) {
+	g := &fakeServers{}
 	g.set("a=master b=a")
 	m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1"}, Ask: g.ask})
 	defer m.Close()

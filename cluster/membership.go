@@ -11,9 +11,10 @@ import (
 // An address does not identify a server: after a node dies, its address may be given to a node of
 // another deployment. The functions here keep such a node from overriding the known ones.
 
+// errForeign marks the answer of a server that belongs to a different deployment.
 var errForeign = fmt.Errorf("%w: the server belongs to another deployment", ErrClusterNotReady)
 
-// HasNode reports whether a master or replica has that ID.
+// HasNode reports whether t contains a master or replica with the given node ID.
 func (t Topology) HasNode(id string) bool {
 	return id != "" && slices.ContainsFunc(t.shards, func(s Shard) bool {
 		return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.ID == id })
@@ -36,16 +37,17 @@ func (t Topology) addrs() (addrs []string) {
 	return addrs
 }
 
-// replacement returns the topology of a cluster that has replaced old, after a round that asked the
-// seeds and the known nodes and found no member. all[i] is the answer of addrs[i].
+// replacement reports whether another cluster has replaced old, and returns its topology. Call it
+// after a round that queried the seeds and the known nodes and found no member of old. all[i] is
+// the result for addrs[i].
 //
-// It is adopted at once if it answers at a majority of the known addresses, or at a seed that was
-// no node's address while all known nodes refuse. Any other seed may be a single reused address, so
-// the known nodes get 30 s to come back.
-func (r *Refresher) replacement(old Topology, addrs []string, all []said[Topology]) (next Topology, ok bool) {
+// The other cluster is adopted immediately if it answers at a majority of the known node addresses,
+// or if it answers at a seed but at no known node address and no query timed out. In any other case
+// a seed may be just one reused address, so the known nodes get 30 s to come back.
+func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topology]) (next Topology, ok bool) {
 	known := old.addrs()
-	silent := slices.ContainsFunc(all, func(s said[Topology]) bool {
-		return errors.Is(s.err, errSilent) || errors.Is(s.err, context.DeadlineExceeded)
+	timedOut := slices.ContainsFunc(all, func(s result[Topology]) bool {
+		return errors.Is(s.err, errNoAnswer) || errors.Is(s.err, context.DeadlineExceeded)
 	})
 	for i, s := range all {
 		if !errors.Is(s.err, errForeign) || s.answer.covered == 0 {
@@ -58,21 +60,22 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []said[Topolog
 			}
 		}
 		seed := slices.Contains(r.o.Seeds, addrs[i])
-		if 2*votes > min(len(known), MaxAddrs) || seed && votes == 0 && !silent {
+		if 2*votes > min(len(known), MaxAddrs) || seed && votes == 0 && !timedOut {
 			return s.answer, true
 		}
 		if seed {
 			next, ok = s.answer, true
 		}
 	}
-	return next, r.foreign.believe(ok, 30*time.Second) && ok
+	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 
-// rejectForeign turns the answers of Sentinels of another deployment into errors. Such a Sentinel
-// names another master and none of our Sentinels. It counts only when none of ours answers, and it
-// and its like are a majority of the configured ones. all[i] is the answer of addrs[i].
-func (s *Sentinel) rejectForeign(addrs []string, all []said[Master]) {
-	found, _ := answers(all)
+// rejectForeign replaces the results of Sentinels of another deployment with errForeign, and
+// updates s.group. A Sentinel is foreign if it reports an unknown master and no Sentinel in
+// s.group. Foreign Sentinels are accepted, as a rebuilt deployment, only if no known Sentinel
+// answers and a majority of the configured addresses does. all[i] is the result for addrs[i].
+func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
+	found, _ := splitResults(all)
 	masters, group := s.masters, s.group
 	if len(masters) == 0 { // at the start the majority defines the deployment
 		votes := map[string]int{}
@@ -86,7 +89,7 @@ func (s *Sentinel) rejectForeign(addrs []string, all []said[Master]) {
 		return len(group) == 0 || slices.Contains(masters, m.Addr) ||
 			slices.ContainsFunc(m.Sentinels, func(addr string) bool { return slices.Contains(group, addr) })
 	}
-	configured, _ := answers(all[:len(s.o.Sentinels)])
+	configured, _ := splitResults(all[:len(s.o.Sentinels)])
 	rebuilt := !slices.ContainsFunc(found, ours) && 2*len(configured) > len(s.o.Sentinels)
 	var next []string
 	for i, a := range all {
@@ -103,35 +106,39 @@ func (s *Sentinel) rejectForeign(addrs []string, all []said[Master]) {
 	}
 }
 
-// continues reports whether s comes from the last known primary, or a server that has its data.
-func (m *Masters) continues(s said[Role]) bool {
+// sharesLineage reports whether s is an answer from the last known primary, or from a server that
+// shares its replication history.
+func (m *Masters) sharesLineage(s result[Role]) bool {
 	return s.err == nil && slices.ContainsFunc(s.answer.Lineage[:], func(id string) bool {
 		return id != "" && slices.Contains(m.lineage[:], id)
 	})
 }
 
-// rejectForeign turns the answers of unrelated servers into errors as long as a related one answers.
-// A server that a related replica synchronizes with is not foreign: that is how a restart looks.
-func (m *Masters) rejectForeign(all []said[Role]) {
-	if !slices.ContainsFunc(all, m.continues) {
+// rejectForeign replaces the results of unrelated servers with errForeign, as long as a related
+// server answers. A server is related if it shares a Lineage ID with the last primary. If there is
+// no related primary, a server that a related replica synchronizes with is accepted, because a
+// restarted primary looks the same. all[i] is the result for m.o.Addrs[i].
+func (m *Masters) rejectForeign(all []result[Role]) {
+	if !slices.ContainsFunc(all, m.sharesLineage) {
 		return
 	}
-	serving := slices.ContainsFunc(all, func(s said[Role]) bool { return m.continues(s) && s.answer.Primary })
-	// An operator who demotes the primary itself has chosen to leave it.
+	serving := slices.ContainsFunc(all, func(s result[Role]) bool { return m.sharesLineage(s) && s.answer.Primary })
+	// If the last primary answers but was demoted, the switch to another server is deliberate.
 	i := slices.Index(m.o.Addrs, *m.known.Load())
-	if !serving && i >= 0 && m.continues(all[i]) {
+	if !serving && i >= 0 && m.sharesLineage(all[i]) {
 		return
 	}
 	for i, s := range all {
-		followed := !serving && slices.ContainsFunc(all, func(r said[Role]) bool {
-			return m.continues(r) && r.answer.Master == m.o.Addrs[i] && (!r.answer.LinkDown || s.answer.SyncPending)
+		followed := !serving && slices.ContainsFunc(all, func(r result[Role]) bool {
+			return m.sharesLineage(r) && r.answer.Master == m.o.Addrs[i] && (!r.answer.LinkDown || s.answer.SyncPending)
 		})
-		if s.err == nil && s.answer.Lineage != [3]string{} && !m.continues(s) && !followed {
+		if s.err == nil && s.answer.Lineage != [3]string{} && !m.sharesLineage(s) && !followed {
 			all[i].err = fmt.Errorf("%s: %w", m.o.Addrs[i], errForeign)
 		}
 	}
-	// A replica may know the rejected server by an address that is not listed.
-	if slices.ContainsFunc(all, func(s said[Role]) bool { return errors.Is(s.err, errForeign) && !s.answer.SyncPending }) {
+	// A replica may refer to a rejected server by an unlisted address, so do not follow replicas
+	// whose link is down.
+	if slices.ContainsFunc(all, func(s result[Role]) bool { return errors.Is(s.err, errForeign) && !s.answer.SyncPending }) {
 		for i, s := range all {
 			if s.answer.LinkDown {
 				all[i].answer.Master = ""

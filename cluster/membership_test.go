@@ -12,20 +12,20 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-func TestANodeOfAnotherClusterDoesNotOverrideTheKnownNodes(t *testing.T) {
+func TestRefresherIgnoresForeignNode(t *testing.T) {
 	const foreign = "x=0-16383"
 	for name, tc := range map[string]struct {
 		views map[string]string
 		want  string
 	}{
-		"the others answer":       {map[string]string{"a:1": foreign, "a2:1": failed, "b:1": failed, "b2:1": failed}, "a2"},
-		"one other answers":       {map[string]string{"a:1": foreign, "s:1": foreign, "b2:1": failed}, "a2"},
+		"the others answer":       {map[string]string{"a:1": foreign, "a2:1": failoverView, "b:1": failoverView, "b2:1": failoverView}, "a2"},
+		"one other answers":       {map[string]string{"a:1": foreign, "s:1": foreign, "b2:1": failoverView}, "a2"},
 		"the others are down":     {map[string]string{"a:1": foreign}, "a"},
 		"the others are halted":   {map[string]string{"s:1": foreign, "a:1": foreign, "a2:1": "hang", "b:1": "hang", "b2:1": "hang"}, "a"},
-		"the cluster was rebuilt": {everywhere(foreign, ""), "x"},
+		"the cluster was rebuilt": {sameView(foreign, ""), "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
+			withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
 				n.set(tc.views)
 				for range 20 {
 					r.Refresh("a:1")
@@ -37,8 +37,9 @@ func TestANodeOfAnotherClusterDoesNotOverrideTheKnownNodes(t *testing.T) {
 	}
 }
 
-// Many deployments use the same master name, and their epochs are unrelated.
-func TestASentinelOfAnotherDeploymentDoesNotOverrideTheKnownOnes(t *testing.T) {
+// A Sentinel of another deployment is ignored even if its epoch is higher. Many deployments use the
+// same master name, and their epochs are unrelated.
+func TestSentinelIgnoresForeignDeployment(t *testing.T) {
 	for _, fromStart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			var reused, down atomic.Bool
@@ -67,11 +68,11 @@ func TestASentinelOfAnotherDeploymentDoesNotOverrideTheKnownOnes(t *testing.T) {
 	}
 }
 
-// The answer that covered most slots, or came first, won regardless of the other seeds.
-func TestTheSeedsOutvoteAForeignNodeAtTheStart(t *testing.T) {
+// The seeds' vote selects the cluster, even if a foreign node answers first and covers all slots.
+func TestSeedsOutvoteForeignNodeAtStartup(t *testing.T) {
 	for _, seeds := range [][]string{{"a:1", "b:1", "b2:1"}, {"a:1", "b:1"}, {"a:1", "d:1", "e:1", "f:1", "b:1", "b2:1"}} {
 		synctest.Test(t, func(t *testing.T) {
-			n := &nodes{views: map[string]string{"a:1": "x=0-16383", "b:1": whole, "b2:1": whole}}
+			n := &fakeNodes{views: map[string]string{"a:1": "x=0-16383", "b:1": fullView, "b2:1": fullView}}
 			r := cluster.NewRefresher(cluster.RefresherOptions{Seeds: seeds, Ask: func(ctx context.Context, addr string) (cluster.Topology, error) {
 				if addr != "a:1" {
 					time.Sleep(time.Second)

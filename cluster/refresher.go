@@ -14,49 +14,50 @@ import (
 
 // RefresherOptions configure a Refresher. Seeds and Ask are required.
 type RefresherOptions struct {
-	Seeds []string // addresses to begin with, and to come back to when no known node answers
-	// Ask returns the topology as the server at addr sees it, with the addresses that it announces.
-	// It is called from several goroutines and must return soon after ctx ends.
+	Seeds []string // initial addresses, queried again whenever no known node answers
+	// Ask queries the server at addr for its view of the topology, with the addresses as the server
+	// announces them. It is called concurrently and must return promptly once ctx is done.
 	Ask func(ctx context.Context, addr string) (Topology, error)
-	// Map translates addresses that clients cannot reach; see Announced. nil: none.
+	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
 	Map func(addr string) string
-	// Changed is called with each new topology before anybody else sees it, one call at a time. The
-	// answer is handed to those who Wait when it has returned: it must not wait for them. When it
-	// panics the old topology stays, and the new one is tried again.
+	// Changed, if not nil, is called with each new topology before Topology or Wait can return it.
+	// Calls never overlap. Wait blocks until Changed returns, so Changed must not wait for a call
+	// of Wait. If Changed panics, the old topology stays in use and the update is retried.
 	Changed func(old, next Topology)
 }
 
-// Refresher keeps the topology of a Redis Cluster up to date. One goroutine owns it, so that no slow
-// answer can replace a newer one. It asks when there is a reason, and every 30 s once it has begun:
-// the node that a redirect has named, and when that gives no complete answer, three others at
-// random. Rounds are at least 100 ms apart, longer in large clusters, and delayed at random.
+// Refresher keeps the topology of a Redis Cluster up to date. A single goroutine does all updates,
+// so a slow answer cannot replace a newer one. It polls on request and, after the first request,
+// every 30 s. Each round queries the target of the latest redirect, if any, and then three random
+// nodes unless that answer covers all slots. Rounds are at least 100 ms apart, more in large
+// clusters, with random jitter.
 //
-// An answer that covers fewer slots than the topology in use comes from a node that does not know
-// all of the cluster, so it is dropped, unless no better one has come for 10 s. An answer that has no
-// node in common with it comes from another cluster, and is dropped as long as a known node answers.
-// All methods are safe for concurrent use.
+// An answer that covers fewer slots than the current topology comes from a node with a partial
+// view, and is ignored unless no better one has arrived for 10 s. An answer that has no node in
+// common with the current topology comes from another cluster, and is ignored as long as a known
+// node answers. All methods are safe for concurrent use.
 type Refresher struct {
 	o      RefresherOptions
-	rounds rounds[Topology]
+	poller poller[Topology]
 
-	// Owned by the goroutine.
-	worse   doubt // about answers that cover fewer slots
-	foreign doubt // about a seed in another cluster
-	lost    bool  // no member answered in the last round: ask the seeds and all known nodes
+	// These fields are owned by the poller's goroutine.
+	lessCoverage debounce // delays accepting a topology that covers fewer slots
+	foreignSeed  debounce // delays adopting another cluster that answers at a seed
+	noMember     bool     // no member answered last round, so query the seeds and all known nodes
 
 	mu struct {
 		sync.Mutex
 		topology Topology
-		named    string // by the last redirect; "" once it was asked
+		redirect string // target address of the latest redirect; "" once a round has taken it
 	}
 }
 
-// NewRefresher starts a Refresher, which asks nothing before the first Refresh or Wait.
+// NewRefresher starts a Refresher. It queries no server until the first call of Refresh or Wait.
 func NewRefresher(o RefresherOptions) *Refresher {
 	r := &Refresher{o: o}
 	r.o.Seeds = slices.Clone(o.Seeds)
-	r.rounds.ask, r.rounds.pace = r.ask, r.pace
-	r.rounds.start()
+	r.poller.poll, r.poller.pace = r.poll, r.pace
+	r.poller.start()
 	return r
 }
 
@@ -67,96 +68,102 @@ func (r *Refresher) Topology() Topology {
 	return r.mu.topology
 }
 
-// Refresh is a reason to ask: a redirect, a dial that failed, a CLUSTERDOWN, an answer that does not
-// come. addr is the node that a redirect has named, as Announced returns it, else "". It never
-// blocks.
+// Refresh requests a background reload of the topology, for example after a redirect, a failed
+// dial, a CLUSTERDOWN error or an overdue reply. addr is the target of the redirect, as [Announced]
+// returns it, or "" if there was no redirect. Refresh never blocks.
 func (r *Refresher) Refresh(addr string) {
 	r.mu.Lock()
 	if addr != "" {
-		r.mu.named = addr
+		r.mu.redirect = addr
 	}
 	r.mu.Unlock()
-	r.rounds.soon()
+	r.poller.trigger()
 }
 
-// Wait returns the topology after a round of questions that began after the call, or after the one
-// under way while no topology is known. All who wait share it. Errors: ctx.Err(); ErrClosed; what the
-// servers said, when none gave an answer.
+// Wait requests a reload and returns the topology after a round of queries that started after the
+// call. While no topology is known, a round that is already in progress suffices. Concurrent
+// callers share a round. The error is ctx.Err(), ErrClosed, ErrClusterNotReady if no slot has a
+// master, a panic in Changed, or the errors of the queries if no server answered.
 func (r *Refresher) Wait(ctx context.Context) (Topology, error) {
-	return r.rounds.wait(ctx, r.Topology().covered == 0)
+	return r.poller.wait(ctx, r.Topology().covered == 0)
 }
 
-// Close ends the goroutine and all who Wait. It does not wait for a call of Changed: see Done.
-func (r *Refresher) Close() { r.rounds.cancel() }
+// Close stops the background goroutine and makes pending calls of Wait return ErrClosed. It does
+// not wait for a running Changed callback; use Done for that.
+func (r *Refresher) Close() { r.poller.cancel() }
 
-// Done is closed when Changed will not be called any more.
-func (r *Refresher) Done() <-chan struct{} { return r.rounds.done }
+// Done returns a channel that is closed after Close, once the last Changed callback has returned.
+func (r *Refresher) Done() <-chan struct{} { return r.poller.done }
 
-// pace: thousands of clients learn of a failover at the same moment, and the answer is the more work
-// the larger the cluster is.
+// pace returns the minimum gap between rounds and the maximum jitter. Both grow with the number of
+// nodes, because thousands of clients may notice a failover at once, and the query costs the
+// servers more in a larger cluster.
 func (r *Refresher) pace() (gap, jitter time.Duration) {
 	nodes := 0
 	for _, s := range r.Topology().shards {
 		nodes += len(s.Nodes)
 	}
 	if nodes == 0 {
-		return 20 * time.Millisecond, 0 // somebody waits for the first answer
+		return 20 * time.Millisecond, 0 // callers are blocked until the first topology loads
 	}
 	gap = min(max(100*time.Millisecond, time.Duration(nodes)*2*time.Millisecond), 5*time.Second)
 	return gap, gap
 }
 
-// ask is one round.
-func (r *Refresher) ask(ctx context.Context) (_ Topology, again time.Duration, err error) {
+// poll queries the cluster once and installs the best acceptable answer. It returns the topology in
+// use afterwards, and the interval until the next periodic round.
+func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duration, err error) {
 	r.mu.Lock()
-	old, named := r.mu.topology, r.mu.named
-	r.mu.named = ""
+	old, redirect := r.mu.topology, r.mu.redirect
+	r.mu.redirect = ""
 	r.mu.Unlock()
 
-	const soon = time.Second
-	var all []said[Topology]
+	const retryInterval = time.Second
+	var all []result[Topology]
 	var asked []string
-	if named != "" {
-		asked = []string{named}
+	if redirect != "" {
+		asked = []string{redirect}
 		all = r.askAll(ctx, old, asked, 500*time.Millisecond)
 	}
-	if !complete(all) {
-		others := r.others(old, named)
+	if !hasFullCoverage(all) {
+		others := r.pickNodes(old, redirect)
 		asked, all = append(asked, others...), append(all, r.askAll(ctx, old, others, 2*time.Second)...)
 	}
 	if old.covered == 0 {
 		rejectOutvoted(asked, all)
 	}
-	found, why := answers(all)
-	if len(found) == 0 && r.lost {
+	found, cause := splitResults(all)
+	if len(found) == 0 && r.noMember {
 		if next, ok := r.replacement(old, asked, all); ok {
 			found = []Topology{next}
 		}
 	} else {
-		r.foreign = doubt{}
+		r.foreignSeed = debounce{}
 	}
-	r.lost = len(found) == 0 || !old.related(found[0])
+	r.noMember = len(found) == 0 || !old.related(found[0])
 	if len(found) == 0 {
-		return old, soon, why
+		return old, retryInterval, cause
 	}
-	next := best(found, named != "" && all[0].err == nil)
+	next := bestTopology(found, redirect != "" && all[0].err == nil)
 	if next.covered == 0 {
-		return old, soon, fmt.Errorf("%w: no slot has a master", ErrClusterNotReady)
+		return old, retryInterval, fmt.Errorf("%w: no slot has a master", ErrClusterNotReady)
 	}
-	if !r.worse.believe(next.covered < old.covered, 10*time.Second) {
-		return old, soon, nil
+	if !r.lessCoverage.accept(next.covered < old.covered, 10*time.Second) {
+		return old, retryInterval, nil
 	}
 	if !reflect.DeepEqual(next.shards, old.shards) {
-		next = next.inherit(old)
-		if err := r.change(old, next); err != nil {
-			return old, soon, err
+		next = next.inheritSlots(old)
+		if err := r.install(old, next); err != nil {
+			return old, retryInterval, err
 		}
-		old, r.lost = next, false
+		old, r.noMember = next, false
 	}
 	return old, 30 * time.Second, nil
 }
 
-func (r *Refresher) change(old, next Topology) error {
+// install calls the Changed callback and then makes next the current topology. If the callback
+// panics, install returns the panic as an error and keeps old.
+func (r *Refresher) install(old, next Topology) error {
 	if r.o.Changed != nil {
 		if err := panics.Isolate("Changed", func() error { r.o.Changed(old, next); return nil }); err != nil {
 			return err
@@ -168,9 +175,10 @@ func (r *Refresher) change(old, next Topology) error {
 	return nil
 }
 
-// askAll asks addrs, and makes of the addresses that they announce those to dial. An answer that is
-// unrelated to old comes with errForeign.
-func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, limit time.Duration) []said[Topology] {
+// askAll queries addrs for their topologies, waiting at most for limit, and converts the announced
+// node addresses to dialable ones. The result for a topology that is unrelated to old has both the
+// answer and errForeign.
+func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, limit time.Duration) []result[Topology] {
 	return askAll(ctx, addrs, limit, func(ctx context.Context, addr string) (Topology, error) {
 		t, err := r.o.Ask(ctx, addr)
 		if err != nil {
@@ -187,31 +195,32 @@ func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, li
 			return t, errForeign
 		}
 		return t, nil
-	}, func(all []said[Topology]) bool {
-		return complete(all) && (old.covered > 0 || seedsAgree(addrs, all))
+	}, func(all []result[Topology]) bool {
+		return hasFullCoverage(all) && (old.covered > 0 || seedsAgree(addrs, all))
 	})
 }
 
-// complete says whether somebody knows a master for every slot.
-func complete(all []said[Topology]) bool {
-	return slices.ContainsFunc(all, func(s said[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
+// hasFullCoverage reports whether any successful result has a master for every slot.
+func hasFullCoverage(all []result[Topology]) bool {
+	return slices.ContainsFunc(all, func(s result[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// others picks the nodes to ask: three at random of the known nodes, or at first the seeds. After
-// a round without an answer it is all seeds and up to MaxAddrs known nodes.
-func (r *Refresher) others(t Topology, named string) []string {
+// pickNodes returns the addresses to query: three random nodes of t, or the seeds if t has no
+// addresses. If no member answered in the last round, it returns all seeds and up to MaxAddrs nodes
+// of t. redirect, which was already queried, is left out unless it is the only candidate.
+func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 	addrs, limit := t.addrs(), 3
 	if len(addrs) == 0 {
 		addrs, limit = slices.Clone(r.o.Seeds), MaxAddrs
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	if r.lost {
+	if r.noMember {
 		addrs = append(addrs[:min(MaxAddrs, len(addrs))], r.o.Seeds...)
 		slices.Sort(addrs)
 		addrs, limit = slices.Compact(addrs), len(addrs)
 	}
 	if len(addrs) > 1 {
-		addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == named })
+		addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == redirect })
 	}
 	return addrs[:min(limit, len(addrs))]
 }

@@ -16,15 +16,15 @@ import (
 
 var errRefused = errors.New("connection refused")
 
-// nodes are servers that answer with their view of the cluster. One without a view refuses
-// connections, one whose view is "hang" gives no answer.
-type nodes struct {
+// fakeNodes simulates cluster nodes. views maps each address to the topology that the node reports.
+// A node without a view refuses connections, and one whose view is "hang" never replies.
+type fakeNodes struct {
 	sync.Mutex
 	views map[string]string
 	asked []string
 }
 
-func (n *nodes) Ask(ctx context.Context, addr string) (cluster.Topology, error) {
+func (n *fakeNodes) Ask(ctx context.Context, addr string) (cluster.Topology, error) {
 	n.Lock()
 	view, ok := n.views[addr]
 	n.asked = append(n.asked, addr)
@@ -39,22 +39,23 @@ func (n *nodes) Ask(ctx context.Context, addr string) (cluster.Topology, error) 
 	return topology(view), nil
 }
 
-func (n *nodes) set(views map[string]string) {
+func (n *fakeNodes) set(views map[string]string) {
 	n.Lock()
 	defer n.Unlock()
 	n.views, n.asked = views, nil
 }
 
-func (n *nodes) seen() []string {
+func (n *fakeNodes) seen() []string {
 	n.Lock()
 	defer n.Unlock()
 	return n.asked
 }
 
-// refreshing runs f in a bubble, with a Refresher that has learned whole from its seed s:1.
-func refreshing(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T, n *nodes, r *cluster.Refresher)) {
+// withRefresher runs f in a synctest bubble, with a Refresher that has loaded fullView from its
+// seed s:1.
+func withRefresher(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T, n *fakeNodes, r *cluster.Refresher)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &nodes{views: map[string]string{"s:1": whole}}
+		n := &fakeNodes{views: map[string]string{"s:1": fullView}}
 		o.Seeds = []string{"s:1"}
 		if o.Ask == nil {
 			o.Ask = n.Ask
@@ -64,7 +65,7 @@ func refreshing(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T, n
 		require.Empty(t, n.seen(), "nothing is asked before there is a reason")
 		got, err := r.Wait(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, topology(whole), got)
+		require.Equal(t, topology(fullView), got)
 		time.Sleep(time.Second)
 		f(t, n, r)
 		r.Close()
@@ -74,21 +75,23 @@ func refreshing(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T, n
 	})
 }
 
-// everywhere is the same view on all nodes but the dead one.
-func everywhere(view, dead string) map[string]string {
+// sameView returns a map for fakeNodes in which nodes a, a2, b and b2 all report view, except that
+// the node at address dead is left out.
+func sameView(view, dead string) map[string]string {
 	views := map[string]string{"a:1": view, "a2:1": view, "b:1": view, "b2:1": view}
 	delete(views, dead)
 	return views
 }
 
-// A client went on dialing a dead master until its next reload, a minute later.
-func TestADialThatWaitsLearnsOfTheNewMasterAtOnce(t *testing.T) {
+// Wait reloads the topology promptly, so that a client does not keep dialing a dead master until
+// the next periodic reload.
+func TestRefresherWaitFindsNewMasterPromptly(t *testing.T) {
 	var order []string
 	o := cluster.RefresherOptions{Changed: func(old, next cluster.Topology) {
 		order = append(order, masters(old, 0)+" to "+masters(next, 0))
 	}}
-	refreshing(t, o, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		n.set(everywhere(failed, "a:1"))
+	withRefresher(t, o, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		n.set(sameView(failoverView, "a:1"))
 		began := time.Now()
 		var all sync.WaitGroup
 		for range 100 {
@@ -105,11 +108,12 @@ func TestADialThatWaitsLearnsOfTheNewMasterAtOnce(t *testing.T) {
 	})
 }
 
-// What a redirect had taught was undone by the stale answer of another node, again and again.
-func TestTheNodeThatARedirectNamedIsBelieved(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		views := everywhere(whole, "a:1")
-		views["a2:1"] = failed
+// A complete answer from the target of a redirect is used alone, so that stale answers from other
+// nodes cannot undo the redirect.
+func TestRefresherTrustsRedirectTarget(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		views := sameView(fullView, "a:1")
+		views["a2:1"] = failoverView
 		n.set(views)
 		r.Refresh("a2:1")
 		time.Sleep(time.Second)
@@ -118,9 +122,9 @@ func TestTheNodeThatARedirectNamedIsBelieved(t *testing.T) {
 	})
 }
 
-func TestANodeThatHangsDoesNotHoldUpTheOthers(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		views := everywhere(failed, "")
+func TestRefresherIsNotBlockedByHungNode(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		views := sameView(failoverView, "")
 		views["a:1"] = "hang"
 		n.set(views)
 		r.Refresh("a:1")
@@ -132,10 +136,11 @@ func TestANodeThatHangsDoesNotHoldUpTheOthers(t *testing.T) {
 	})
 }
 
-// Thousands of clients that asked every node for each redirect kept the servers busy with that.
-func TestManyReasonsAreFewQuestions(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		n.set(everywhere(whole, ""))
+// Many calls of Refresh cause only a few queries, so that redirects to thousands of clients do not
+// overload the servers.
+func TestRefresherCoalescesRequests(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		n.set(sameView(fullView, ""))
 		for range 1000 {
 			r.Refresh("")
 			time.Sleep(time.Millisecond)
@@ -144,29 +149,30 @@ func TestManyReasonsAreFewQuestions(t *testing.T) {
 		require.LessOrEqual(t, asked, 3*10)
 		require.GreaterOrEqual(t, asked, 3*4)
 		time.Sleep(time.Second)
-		n.set(everywhere(whole, ""))
+		n.set(sameView(fullView, ""))
 		time.Sleep(time.Minute)
 		require.Len(t, n.seen(), 3*2, "and without any reason every 30 s, or a little earlier")
 	})
 }
 
-// An incomplete slot map was accepted, and its slots had no server.
-func TestAnIncompleteAnswerIsBelievedOnlyWhenItStays(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		n.set(map[string]string{"a:1": partial, "a2:1": partial, "b:1": partial, "b2:1": partial})
+// A slot map that covers fewer slots is accepted only after 10 s, because it leaves slots without a
+// server.
+func TestRefresherDelaysIncompleteTopology(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		n.set(map[string]string{"a:1": partialView, "a2:1": partialView, "b:1": partialView, "b2:1": partialView})
 		got, err := r.Wait(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, topology(whole), got)
+		require.Equal(t, topology(fullView), got)
 		time.Sleep(9 * time.Second)
-		require.Equal(t, topology(whole), r.Topology())
+		require.Equal(t, topology(fullView), r.Topology())
 		time.Sleep(3 * time.Second)
 		require.Equal(t, 8192, r.Topology().Covered())
 	})
 }
 
-func TestASlotThatNobodyHoldsStaysWithItsLastShard(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
-		n.set(everywhere("a,a2=0-8190 b,b2=8192-16383", ""))
+func TestUnassignedSlotKeepsLastShard(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
+		n.set(sameView("a,a2=0-8190 b,b2=8192-16383", ""))
 		_, err := r.Wait(t.Context())
 		require.NoError(t, err)
 		time.Sleep(15 * time.Second)
@@ -175,8 +181,8 @@ func TestASlotThatNobodyHoldsStaysWithItsLastShard(t *testing.T) {
 	})
 }
 
-func TestWhenNoKnownNodeAnswersTheSeedsAreAskedAgain(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
+func TestRefresherFallsBackToSeeds(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
 		n.set(map[string]string{"s:1": "x=0-16383", "x:1": "x=0-16383"})
 		_, err := r.Wait(t.Context())
 		require.ErrorIs(t, err, errRefused)
@@ -186,7 +192,7 @@ func TestWhenNoKnownNodeAnswersTheSeedsAreAskedAgain(t *testing.T) {
 	})
 }
 
-func TestAddressesAreThoseThatClientsCanReach(t *testing.T) {
+func TestRefresherTranslatesAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := cluster.NewRefresher(cluster.RefresherOptions{
 			Seeds: []string{"outside:1"},
@@ -205,7 +211,7 @@ func TestAddressesAreThoseThatClientsCanReach(t *testing.T) {
 	})
 }
 
-func TestAPanicOfTheBindingLosesNothing(t *testing.T) {
+func TestRefresherRetriesAfterChangedPanics(t *testing.T) {
 	broken := false
 	o := cluster.RefresherOptions{Changed: func(_, next cluster.Topology) {
 		if broken {
@@ -213,19 +219,19 @@ func TestAPanicOfTheBindingLosesNothing(t *testing.T) {
 			runtime.Goexit()
 		}
 	}}
-	refreshing(t, o, func(t *testing.T, n *nodes, r *cluster.Refresher) {
+	withRefresher(t, o, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
 		broken = true
-		n.set(everywhere(failed, ""))
+		n.set(sameView(failoverView, ""))
 		_, err := r.Wait(t.Context())
 		require.ErrorContains(t, err, "panic in Changed")
-		require.Equal(t, topology(whole), r.Topology())
+		require.Equal(t, topology(fullView), r.Topology())
 		time.Sleep(2 * time.Second)
 		require.Equal(t, "a2", masters(r.Topology(), 0))
 	})
 }
 
-func TestCloseEndsWhoWaitsAlthoughServersHang(t *testing.T) {
-	refreshing(t, cluster.RefresherOptions{}, func(t *testing.T, n *nodes, r *cluster.Refresher) {
+func TestRefresherCloseUnblocksWait(t *testing.T) {
+	withRefresher(t, cluster.RefresherOptions{}, func(t *testing.T, n *fakeNodes, r *cluster.Refresher) {
 		n.set(map[string]string{"a:1": "hang", "a2:1": "hang", "b:1": "hang", "b2:1": "hang"})
 		time.AfterFunc(time.Second, r.Close)
 		began := time.Now()

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// Before the first topology no node ID is known, so the seeds vote on which cluster is meant.
-// Throughout this file all[i] is the answer of seeds[i].
+// Until the first topology is loaded no node ID is known, so the seed addresses vote on which
+// cluster is the intended one.
 
 // seedVotes counts the answers that describe the same cluster as t.
-func seedVotes(t Topology, all []said[Topology]) (votes int) {
+func seedVotes(t Topology, all []result[Topology]) (votes int) {
 	for _, s := range all {
 		if s.err == nil && t.related(s.answer) {
 			votes++
@@ -19,16 +19,18 @@ func seedVotes(t Topology, all []said[Topology]) (votes int) {
 	return votes
 }
 
-// seedsAgree reports whether there is a complete answer that the silent seeds will not outvote:
-// those that agree with it, or are silent and listed in it, are a majority.
-func seedsAgree(seeds []string, all []said[Topology]) bool {
-	return slices.ContainsFunc(all, func(s said[Topology]) bool {
+// seedsAgree reports whether some answer covers all slots and has a majority of the seeds, so that
+// there is no need to wait for the others. A seed counts toward the majority if it describes the
+// same cluster, or has not replied yet and is listed in that answer. all[i] is the result for
+// seeds[i].
+func seedsAgree(seeds []string, all []result[Topology]) bool {
+	return slices.ContainsFunc(all, func(s result[Topology]) bool {
 		if s.err != nil || s.answer.covered < Slots {
 			return false
 		}
 		votes, listed := seedVotes(s.answer, all), s.answer.addrs()
 		for i, other := range all {
-			if errors.Is(other.err, errSilent) && slices.Contains(listed, seeds[i]) {
+			if errors.Is(other.err, errNoAnswer) && slices.Contains(listed, seeds[i]) {
 				votes++
 			}
 		}
@@ -36,10 +38,12 @@ func seedsAgree(seeds []string, all []said[Topology]) bool {
 	})
 }
 
-// rejectOutvoted turns the answers of all clusters but one into errors. The one with most votes
-// wins, then the one that lists most seeds, then the larger one. A node without an address counts as
-// a seed, because a cluster drops the address of a node when a foreign one answers there.
-func rejectOutvoted(seeds []string, all []said[Topology]) {
+// rejectOutvoted picks one cluster among the seeds' answers, and replaces the results of all other
+// clusters with errForeign. all[i] is the result for seeds[i]. The cluster that most seeds describe
+// wins, then the one that lists the most seeds, then the one with the most nodes. A node without an
+// address counts as a listed seed, because a cluster drops a node's address when a foreign node
+// answers there.
+func rejectOutvoted(seeds []string, all []result[Topology]) {
 	var winner Topology
 	var highest []int
 	for _, s := range all {

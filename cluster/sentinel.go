@@ -12,83 +12,98 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Master is what one Sentinel says about the master of a name.
+// Master is one Sentinel's report on a monitored master.
 type Master struct {
-	Addr      string   // as the Sentinel announces it
-	Epoch     uint64   // config-epoch: of the failover that made it the master
-	Down      bool     // the Sentinels agree that it is (the flag o_down)
-	Sentinels []string // addresses of the others that it knows
+	Addr      string   // the master's address, as the Sentinel announces it
+	Epoch     uint64   // config-epoch of the failover that promoted the master
+	Down      bool     // the Sentinels agree that the master is down (flag o_down)
+	Sentinels []string // addresses of the other Sentinels that this Sentinel knows
 }
 
 // SentinelOptions configure a Sentinel. Sentinels and Ask are required.
 type SentinelOptions struct {
-	Sentinels []string // addresses of some at least; others that they name are asked too
-	// Ask returns what the Sentinel at addr says. It is called from several goroutines and must
-	// return soon after ctx ends. A Sentinel that knows no master yet is an error that matches
-	// ErrClusterNotReady; one that does not know the name is a pool.Permanent error, which is
-	// believed when all say so.
+	Sentinels []string // initial addresses; the Sentinels that these report are queried too
+	// Ask queries the Sentinel at addr for the master. It is called concurrently and must return
+	// promptly once ctx is done. If the Sentinel knows no master yet, the error must match
+	// ErrClusterNotReady. If it does not know the master's name, the error must be marked with
+	// pool.Permanent; Find fails permanently only if every Sentinel returns such an error.
 	Ask func(ctx context.Context, addr string) (Master, error)
-	// Listen waits until the Sentinel at addr tells of a failover, or its connection ends, and then
-	// returns nil: that is a reason to ask. An error says that the Sentinel does not let it listen. It
-	// must return soon after ctx ends. There is one call at a time. nil: nobody listens.
+	// Listen, if not nil, subscribes to the events of the Sentinel at addr. It blocks until a
+	// failover is announced or the connection is lost, and then returns nil, which triggers a query
+	// of all Sentinels. It returns an error if the Sentinel denies the subscription. It must return
+	// promptly once ctx is done. Calls never overlap.
 	Listen func(ctx context.Context, addr string) error
-	// Map translates addresses that clients cannot reach; see Announced. nil: none.
+	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
 	Map func(addr string) string
-	// Moved is called with the address of the master when that is another one than before, one call at
-	// a time, before Find returns it: for pool.Pool.Moved. It must not wait for a Find.
+	// Moved, if not nil, is called with the new address when the master changes, before Find
+	// returns that address. Calls never overlap. It is meant for pool.Pool.Moved, and must not wait
+	// for a call of Find.
 	Moved func(addr string)
-	// Role asks the data server at addr for its role, when epochs cannot decide: the Sentinels
-	// disagree within one epoch, or report a lower one. It is called like Ask. nil: nobody is asked.
+	// Role, if not nil, queries the data server at addr for its role. It is used when epochs cannot
+	// identify the master: the Sentinels disagree within one epoch, or report a lower epoch than
+	// before. It is called concurrently and must return promptly once ctx is done.
 	Role func(ctx context.Context, addr string) (Role, error)
 }
 
-// Sentinel finds the master that Redis Sentinels name. One goroutine asks all of them at once: for
-// each Find, for each event that Refresh reports, and every 10 s, since events get lost. Another one
-// listens to one Sentinel for events, which are a reason to ask and nothing else.
+// Sentinel finds the current master by querying Redis Sentinels. One goroutine queries all of them
+// concurrently: when Find has no usable cached address, on Refresh, and every 10 s because events
+// can be lost. A second goroutine subscribes to the events of one Sentinel. An event only triggers
+// a query; its content is not used.
 //
-// The highest epoch is right. An answer below the epoch that is known comes from a Sentinel that was
-// restarted or cut off. It leads back to an old master, whose writes get lost, so the known master
-// stays, unless most Sentinels have said so for a minute, or for 2 s during which the known master did
-// not serve: then they were rebuilt. All methods are safe for concurrent use.
+// The highest epoch wins. An epoch below the known one usually comes from a restarted or
+// partitioned Sentinel, and points to an old master that would lose writes. The known master is
+// therefore kept, unless a majority has reported a lower epoch for a minute, or for 2 s during
+// which the known master was unreachable or demoted. The Sentinels are then assumed to have been
+// rebuilt. A lower epoch is accepted immediately if all Sentinels answer and the master is
+// unchanged.
+//
+// All methods are safe for concurrent use.
 type Sentinel struct {
-	o      SentinelOptions
-	rounds rounds[[]string]
-	listen chan string   // cap 1: the next Sentinel to listen to
-	busy   atomic.Bool   // set by offer, cleared when hear can take another address
-	done   chan struct{} // closed when both goroutines have ended
+	o         SentinelOptions
+	poller    poller[[]string]
+	listen    chan string   // capacity 1; passes the next Sentinel address to listenLoop
+	listening atomic.Bool   // set by startListening, cleared when listenLoop is ready again
+	done      chan struct{} // closed once the poller and listenLoop have exited
 
-	// The rest is owned by the goroutine that asks.
-	learned map[string]bool        // named by others: whether it has answered the last time
-	masters []string               // believed, the likeliest first
-	known   atomic.Pointer[string] // the address that Find has returned last; "" once the master has moved
-	epoch   uint64                 // of them
-	lower   doubt
-	dead    doubt    // about a lower epoch while the known master does not serve
-	group   []string // the Sentinels of this deployment, as they name each other
+	// The fields below are owned by the poller's goroutine, except known, which Find also uses.
+
+	// learned holds the Sentinels that are not configured but were reported by other Sentinels. The
+	// value is true if that Sentinel answered in the last round.
+	learned map[string]bool
+	masters []string // accepted master addresses, the most likely first
+	// known is the address that Find returned last. It is reset to "" before Moved is called.
+	known      atomic.Pointer[string]
+	epoch      uint64   // configuration epoch of the accepted masters
+	lowerEpoch debounce // delays accepting a lower epoch that a majority reports
+	masterDead debounce // delays accepting a lower epoch while the known master is unavailable
+	group      []string // this deployment's Sentinel addresses, as they report each other
 }
 
-// NewSentinel starts a Sentinel, which asks nothing before the first Find or Refresh.
+// NewSentinel starts a Sentinel. It queries no server until the first call of Find or Refresh.
 func NewSentinel(o SentinelOptions) *Sentinel {
 	s := &Sentinel{o: o, listen: make(chan string, 1), done: make(chan struct{}), learned: map[string]bool{}}
 	s.o.Sentinels = slices.Clone(o.Sentinels)
 	s.known.Store(new(string))
-	s.rounds.ask = s.ask
-	s.rounds.pace = func() (gap, jitter time.Duration) { return 20 * time.Millisecond, 0 }
-	s.rounds.start()
-	go s.hear()
+	s.poller.poll = s.poll
+	s.poller.pace = func() (gap, jitter time.Duration) { return 20 * time.Millisecond, 0 }
+	s.poller.start()
+	go s.listenLoop()
 	return s
 }
 
-// Find is a pool.Options.Find: it asks all Sentinels and returns the master's address. Where they
-// disagree within one epoch it returns each that they name by turns, and the handshake says who is a
-// master. Errors: ctx.Err(); ErrClosed; ErrClusterNotReady during a failover; what the Sentinels
-// said, when none gave an answer.
+// Find returns the address of the master, and implements pool.Options.Find. It returns the cached
+// address if there is one and failed is false; otherwise it queries all Sentinels. If they disagree
+// within one epoch and the Role option is nil, successive queries return each candidate in turn,
+// and the caller's handshake must reject replicas.
+//
+// The error is ctx.Err(), ErrClosed, ErrClusterNotReady during a failover, or the errors of the
+// queries if no Sentinel answered.
 func (s *Sentinel) Find(ctx context.Context, failed bool) (string, error) {
 	known := *s.known.Load()
 	if known != "" && !failed {
 		return known, nil
 	}
-	found, err := s.rounds.wait(ctx, known == "")
+	found, err := s.poller.wait(ctx, known == "")
 	if err != nil {
 		return "", err
 	}
@@ -97,45 +112,51 @@ func (s *Sentinel) Find(ctx context.Context, failed bool) (string, error) {
 	return next, nil
 }
 
-// Refresh is a reason to ask: an event such as +switch-master, a refusal by a replica. What the event
-// says is of no use, since restarted Sentinels repeat old ones. It never blocks.
-func (s *Sentinel) Refresh() { s.rounds.soon() }
+// Refresh requests a background query of all Sentinels, for example after a +switch-master event or
+// after a replica refused a write. It takes no address, because restarted Sentinels repeat old
+// events. It never blocks.
+func (s *Sentinel) Refresh() { s.poller.trigger() }
 
-// Close ends the goroutines and every Find. It does not wait for a call of Moved: see Done.
-func (s *Sentinel) Close() { s.rounds.cancel() }
+// Close stops the background goroutines and makes pending calls of Find return ErrClosed. It does
+// not wait for a running Moved callback; use Done for that.
+func (s *Sentinel) Close() { s.poller.cancel() }
 
-// Done is closed when Moved will not be called any more, and Listen has returned.
+// Done returns a channel that is closed after Close, once the last Moved and Listen callbacks have
+// returned.
 func (s *Sentinel) Done() <-chan struct{} { return s.done }
 
-// hear listens to one Sentinel after the other, each of which has just answered a question. So it needs no
-// pauses of its own: after an event the next round comes soon, after a refusal to listen in 10 s.
-func (s *Sentinel) hear() {
-	defer func() { <-s.rounds.done; close(s.done) }()
+// listenLoop calls the Listen option for each address received on s.listen, and triggers a refresh
+// when Listen returns nil. It needs no backoff, because only a round of queries supplies the next
+// address, that of a Sentinel that has just answered. That round comes promptly after an event, and
+// within 10 s after a denied subscription.
+func (s *Sentinel) listenLoop() {
+	defer func() { <-s.poller.done; close(s.done) }()
 	for {
 		select {
 		case addr := <-s.listen:
-			if panics.Catch("Listen", func() error { return s.o.Listen(s.rounds.ctx, addr) }) != nil {
-				s.busy.Store(false)
+			if panics.Catch("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
+				s.listening.Store(false)
 				continue
 			}
-		case <-s.rounds.ctx.Done():
+		case <-s.poller.ctx.Done():
 			return
 		}
-		select { // many clients hear the same, and must not ask in step
+		select { // add jitter, because many clients receive the same event at once
 		case <-time.After(rand.N(250 * time.Millisecond)):
-			s.busy.Store(false)
+			s.listening.Store(false)
 			s.Refresh()
-		case <-s.rounds.ctx.Done():
+		case <-s.poller.ctx.Done():
 			return
 		}
 	}
 }
 
-// offer gives hear one of the Sentinels that have answered, if it listens to none.
-func (s *Sentinel) offer(addrs []string, all []said[Master]) {
+// startListening passes a random Sentinel that answered to listenLoop, unless listenLoop is busy or
+// the Listen option is nil. all[i] is the result for addrs[i].
+func (s *Sentinel) startListening(addrs []string, all []result[Master]) {
 	for _, i := range rand.Perm(len(all)) {
 		if all[i].err == nil && s.o.Listen != nil {
-			if !s.busy.Swap(true) {
+			if !s.listening.Swap(true) {
 				s.listen <- addrs[i]
 			}
 			return
@@ -143,67 +164,74 @@ func (s *Sentinel) offer(addrs []string, all []said[Master]) {
 	}
 }
 
-// ask is one round.
-func (s *Sentinel) ask(ctx context.Context) (_ []string, again time.Duration, err error) {
-	const soon = time.Second
+// poll queries all Sentinels once and updates the accepted master, calling Moved if it has changed.
+// It returns the candidate master addresses, the most likely first, and the interval until the next
+// periodic round.
+func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration, err error) {
+	const retryInterval = time.Second
 	addrs := slices.Clone(s.o.Sentinels)
-	voters := len(addrs) // those named by others count when they can be reached
+	voters := len(addrs) // learned Sentinels count only if they answered last round
 	for addr, answered := range s.learned {
 		addrs = append(addrs, addr)
 		if answered {
 			voters++
 		}
 	}
-	most := func(all []said[Master]) bool {
-		found, _ := answers(all)
+	hasMajority := func(all []result[Master]) bool {
+		found, _ := splitResults(all)
 		return 2*len(found) > voters
 	}
-	all := askAll(ctx, addrs, 2*time.Second, s.askOne, most)
+	all := askAll(ctx, addrs, 2*time.Second, s.askOne, hasMajority)
 	s.rejectForeign(addrs, all)
 	s.learn(addrs, all)
-	found, why := answers(all)
+	found, cause := splitResults(all)
 	if len(found) == 0 {
-		return nil, soon, why
+		return nil, retryInterval, cause
 	}
-	s.offer(addrs, all)
+	s.startListening(addrs, all)
 	masters, epoch, down := elect(found, s.masters)
-	lower, majority := epoch < s.epoch, most(all)
-	stayed := s.lower.believe(lower && majority, time.Minute)
-	gone := lower && majority && s.o.Role != nil && s.serving(ctx, s.masters) < 0
-	gone = s.dead.believe(gone, 2*time.Second) && gone
-	confirmed := len(found) >= voters && slices.Equal(masters, s.masters) // only the epoch was reset
-	if lower && !(majority && stayed) && !gone && !confirmed {
-		return s.masters, soon, nil
+	lower, majority := epoch < s.epoch, hasMajority(all)
+	persisted := s.lowerEpoch.accept(lower && majority, time.Minute)
+	gone := lower && majority && s.o.Role != nil && s.firstPrimary(ctx, s.masters) < 0
+	gone = s.masterDead.accept(gone, 2*time.Second) && gone
+	// If all Sentinels answer and the master is unchanged, only the epoch was reset.
+	confirmed := len(found) >= voters && slices.Equal(masters, s.masters)
+	if lower && !(majority && persisted) && !gone && !confirmed {
+		return s.masters, retryInterval, nil
 	}
-	again = 10 * time.Second
-	if len(masters) > 1 { // a failover is spreading, and the epochs may be unreadable
-		again = soon
+	interval = 10 * time.Second
+	if len(masters) > 1 { // a failover is propagating, and epochs may be unavailable
+		interval = retryInterval
 		if s.o.Role != nil {
-			i := max(s.serving(ctx, masters), 0)
+			i := max(s.firstPrimary(ctx, masters), 0)
 			masters, down = masters[i:i+1], down && i == 0
 		}
 	}
 	if len(s.masters) > 0 && s.masters[0] != masters[0] && s.o.Moved != nil {
-		s.known.Store(new(string)) // no dial may lead back: the old one serves for seconds more
+		// Clear the cache so that no dial reaches the old master, which accepts writes for some
+		// seconds after a failover.
+		s.known.Store(new(string))
 		if err := panics.Isolate("Moved", func() error { s.o.Moved(masters[0]); return nil }); err != nil {
-			return nil, soon, err
+			return nil, retryInterval, err
 		}
 	}
 	s.masters, s.epoch = masters, epoch
 	if down {
-		return nil, soon, fmt.Errorf("%w: Sentinels say that the master %s is down", ErrClusterNotReady, masters[0])
+		return nil, retryInterval, fmt.Errorf("%w: Sentinels say that the master %s is down", ErrClusterNotReady, masters[0])
 	}
-	return masters, again, nil
+	return masters, interval, nil
 }
 
-// serving returns the index of the first of addrs that reports to be a primary, or -1.
-func (s *Sentinel) serving(ctx context.Context, addrs []string) int {
-	primary := func(s said[Role]) bool { return s.err == nil && s.answer.Primary }
-	all := askAll(ctx, addrs, 2*time.Second, s.o.Role, func(all []said[Role]) bool { return primary(all[0]) })
+// firstPrimary queries the data servers at addrs for their roles. It returns the index of the first
+// that reports itself as a primary, or -1.
+func (s *Sentinel) firstPrimary(ctx context.Context, addrs []string) int {
+	primary := func(s result[Role]) bool { return s.err == nil && s.answer.Primary }
+	all := askAll(ctx, addrs, 2*time.Second, s.o.Role, func(all []result[Role]) bool { return primary(all[0]) })
 	return slices.IndexFunc(all, primary)
 }
 
-// askOne asks one Sentinel, and makes of the addresses that it announces those to dial.
+// askOne queries the Sentinel at addr, and converts the addresses that it announces to dialable
+// ones.
 func (s *Sentinel) askOne(ctx context.Context, addr string) (Master, error) {
 	m, err := s.o.Ask(ctx, addr)
 	if err != nil {
@@ -223,8 +251,10 @@ func (s *Sentinel) askOne(ctx context.Context, addr string) (Master, error) {
 	return m, nil
 }
 
-// learn remembers the Sentinels that the answers name, as long as any does.
-func (s *Sentinel) learn(addrs []string, all []said[Master]) {
+// learn replaces s.learned with the unconfigured Sentinels that the answers report, up to MaxAddrs.
+// If the answers report none, it keeps the old set and only updates which of them answered. all[i]
+// is the result for addrs[i].
+func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	learned := map[string]bool{}
 	for _, a := range all {
 		for _, other := range a.answer.Sentinels {
@@ -238,13 +268,14 @@ func (s *Sentinel) learn(addrs []string, all []said[Master]) {
 		s.learned = learned
 		return
 	}
-	for addr := range s.learned { // those that are gone must not count towards a majority
+	for addr := range s.learned { // unreachable Sentinels must not count as voters
 		s.learned[addr] = all[slices.Index(addrs, addr)].err == nil
 	}
 }
 
-// elect returns the masters that the answers of the highest epoch name: first whom most name, at a
-// tie the one that was believed before. down: all of them hold the first one for down.
+// elect returns the highest epoch in found and the masters reported for that epoch, sorted by
+// number of votes. A tie goes to before[0], the previously accepted master. down is true if every
+// Sentinel that voted for masters[0] considers it down. found must not be empty.
 func elect(found []Master, before []string) (masters []string, epoch uint64, down bool) {
 	for _, m := range found {
 		epoch = max(epoch, m.Epoch)

@@ -16,23 +16,23 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// sentinels answer with words such as "a 5", master a:1 of epoch 5, and "a 5 down". Others are
-// "hang", "unknown" (no such name) and "none" (no master yet). One without a word refuses
-// connections.
-type sentinels struct {
+// fakeSentinels simulates Sentinels with scripted replies. "a 5" reports master a:1 in epoch 5, and
+// "a 5 down" also flags it as down. The other replies are "hang", "unknown" (no such master name)
+// and "none" (no master yet). A Sentinel with an empty reply refuses connections.
+type fakeSentinels struct {
 	sync.Mutex
-	say   map[string]string
-	peers []string // what each names
-	asked int
+	replies map[string]string
+	peers   []string // addresses of the other Sentinels, included in every reply
+	asked   int
 }
 
-func (s *sentinels) Ask(ctx context.Context, addr string) (cluster.Master, error) {
+func (s *fakeSentinels) Ask(ctx context.Context, addr string) (cluster.Master, error) {
 	s.Lock()
-	word, peers := s.say[addr], s.peers
+	reply, peers := s.replies[addr], s.peers
 	s.asked++
 	s.Unlock()
-	m := cluster.Master{Sentinels: peers, Down: strings.HasSuffix(word, " down")}
-	switch word {
+	m := cluster.Master{Sentinels: peers, Down: strings.HasSuffix(reply, " down")}
+	switch reply {
 	case "":
 		return m, errRefused
 	case "hang":
@@ -43,26 +43,28 @@ func (s *sentinels) Ask(ctx context.Context, addr string) (cluster.Master, error
 	case "unknown":
 		return m, pool.Permanent(fmt.Errorf("no such master"))
 	}
-	_, err := fmt.Sscanf(word, "%s %d", &m.Addr, &m.Epoch)
+	_, err := fmt.Sscanf(reply, "%s %d", &m.Addr, &m.Epoch)
 	m.Addr += ":1"
 	return m, err
 }
 
-// all sets what the Sentinels s1:1, s2:1 and so on say, from now on.
-func (s *sentinels) all(words ...string) {
+// setReplies sets the replies of the Sentinels s1:1, s2:1 and so on, in that order.
+func (s *fakeSentinels) setReplies(replies ...string) {
 	s.Lock()
 	defer s.Unlock()
-	s.say = map[string]string{}
-	for i, w := range words {
-		s.say[fmt.Sprintf("s%d:1", i+1)] = w
+	s.replies = map[string]string{}
+	for i, w := range replies {
+		s.replies[fmt.Sprintf("s%d:1", i+1)] = w
 	}
 }
 
-// watching runs f in a bubble with three Sentinels that agree on a:1, epoch 5.
-func watching(t *testing.T, f func(t *testing.T, s *sentinels, find func() string, moved *atomic.Int64)) {
+// withSentinel runs f in a synctest bubble with three Sentinels that agree on master a:1 in epoch
+// 5. find forces a query and returns the address or the error text. moved counts the calls of
+// Moved.
+func withSentinel(t *testing.T, f func(t *testing.T, s *fakeSentinels, find func() string, moved *atomic.Int64)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sentinels{}
-		s.all("a 5", "a 5", "a 5")
+		s := &fakeSentinels{}
+		s.setReplies("a 5", "a 5", "a 5")
 		var moved atomic.Int64
 		finder := cluster.NewSentinel(cluster.SentinelOptions{
 			Sentinels: []string{"s1:1", "s2:1", "s3:1"}, Ask: s.Ask, Moved: func(string) { moved.Add(1) },
@@ -84,26 +86,26 @@ func watching(t *testing.T, f func(t *testing.T, s *sentinels, find func() strin
 	})
 }
 
-func TestTheHighestEpochNamesTheMaster(t *testing.T) {
-	for name, tc := range map[string]struct{ say, want string }{
-		"all agree":                              {"b 6,b 6,b 6", "b:1"},
-		"the others have not heard of it yet":    {"a 5 down,b 6,a 5 down", "b:1"},
-		"two are unreachable":                    {",b 6,", "b:1"},
-		"only one that was restarted answers":    {"old 4,,", "a:1"},
-		"most were cut off, one answers":         {"old 4,old 4,b 6", "b:1"},
-		"they disagree: most first":              {"b 5,c 5,c 5", "c:1"},
-		"they disagree: not the one that failed": {"b 5,a 5,", "b:1"},
-		"all hold it for down":                   {"a 5 down,a 5 down,", "cluster not ready: Sentinels say that the master a:1 is down"},
-		"one still reaches it":                   {"a 5 down,a 5 down,a 5", "a:1"},
-		"no master yet":                          {"none,none,none", "s1:1: cluster not ready\ns2:1: cluster not ready\ns3:1: cluster not ready"},
-		"an unknown address":                     {"? 6,? 6,", "s1:1: cluster not ready: the master's address is \"?:1\"\ns2:1: cluster not ready: the master's address is \"?:1\"\ns3:1: connection refused"},
-		"one does not know the name":             {"unknown,,", "s2:1: connection refused\ns3:1: connection refused"},
-		"nobody knows the name: it is wrong":     {"unknown,unknown,unknown", "s1:1: no such master\ns2:1: no such master\ns3:1: no such master"},
-		"one hangs, the others are most of them": {"hang,b 6,b 6", "b:1"},
+func TestSentinelPicksHighestEpoch(t *testing.T) {
+	for name, tc := range map[string]struct{ replies, want string }{
+		"all agree":                            {"b 6,b 6,b 6", "b:1"},
+		"only one knows of the failover":       {"a 5 down,b 6,a 5 down", "b:1"},
+		"two are unreachable":                  {",b 6,", "b:1"},
+		"only one that was restarted answers":  {"old 4,,", "a:1"},
+		"a partitioned majority is stale":      {"old 4,old 4,b 6", "b:1"},
+		"disagreement: the majority first":     {"b 5,c 5,c 5", "c:1"},
+		"disagreement: skip the failed master": {"b 5,a 5,", "b:1"},
+		"all report the master down":           {"a 5 down,a 5 down,", "cluster not ready: Sentinels say that the master a:1 is down"},
+		"one still reaches the master":         {"a 5 down,a 5 down,a 5", "a:1"},
+		"no master yet":                        {"none,none,none", "s1:1: cluster not ready\ns2:1: cluster not ready\ns3:1: cluster not ready"},
+		"an unknown address":                   {"? 6,? 6,", "s1:1: cluster not ready: the master's address is \"?:1\"\ns2:1: cluster not ready: the master's address is \"?:1\"\ns3:1: connection refused"},
+		"one does not know the name":           {"unknown,,", "s2:1: connection refused\ns3:1: connection refused"},
+		"no Sentinel knows the name":           {"unknown,unknown,unknown", "s1:1: no such master\ns2:1: no such master\ns3:1: no such master"},
+		"one hangs, a majority answers":        {"hang,b 6,b 6", "b:1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			watching(t, func(t *testing.T, s *sentinels, find func() string, _ *atomic.Int64) {
-				s.all(strings.Split(tc.say, ",")...)
+			withSentinel(t, func(t *testing.T, s *fakeSentinels, find func() string, _ *atomic.Int64) {
+				s.setReplies(strings.Split(tc.replies, ",")...)
 				began := time.Now()
 				require.Equal(t, tc.want, find())
 				require.Less(t, time.Since(began), 250*time.Millisecond)
@@ -112,11 +114,11 @@ func TestTheHighestEpochNamesTheMaster(t *testing.T) {
 	}
 }
 
-// A client that missed one +switch-master wrote to a replica until it was restarted.
-func TestAFailoverWithoutAnEventIsNoticed(t *testing.T) {
-	watching(t, func(t *testing.T, s *sentinels, _ func() string, moved *atomic.Int64) {
+// The periodic poll detects a failover even if the +switch-master event was lost.
+func TestSentinelPollDetectsMissedFailover(t *testing.T) {
+	withSentinel(t, func(t *testing.T, s *fakeSentinels, _ func() string, moved *atomic.Int64) {
 		time.Sleep(time.Minute)
-		s.all("b 6", "b 6", "b 6")
+		s.setReplies("b 6", "b 6", "b 6")
 		require.Zero(t, moved.Load())
 		time.Sleep(11 * time.Second)
 		require.EqualValues(t, 1, moved.Load())
@@ -125,11 +127,12 @@ func TestAFailoverWithoutAnEventIsNoticed(t *testing.T) {
 	})
 }
 
-// After a planned failover the old master takes writes for seconds more, and all of them are lost.
-func TestAnEventIsAReasonToAskAndARefusalToTellOfThemIsNone(t *testing.T) {
+// An event triggers a prompt refresh, because after a planned failover the old master accepts
+// writes for some seconds and loses them. A denied subscription triggers no refresh.
+func TestSentinelEventTriggersRefresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sentinels{}
-		s.all("a 5", "a 5", "")
+		s := &fakeSentinels{}
+		s.setReplies("a 5", "a 5", "")
 		var moved, listened atomic.Int64
 		events := make(chan error)
 		finder := cluster.NewSentinel(cluster.SentinelOptions{
@@ -151,7 +154,7 @@ func TestAnEventIsAReasonToAskAndARefusalToTellOfThemIsNone(t *testing.T) {
 		_, err := finder.Find(t.Context(), false)
 		require.NoError(t, err)
 		time.Sleep(time.Second)
-		s.all("b 6", "a 5", "")
+		s.setReplies("b 6", "a 5", "")
 		events <- nil
 		time.Sleep(400 * time.Millisecond)
 		require.EqualValues(t, 1, moved.Load())
@@ -173,14 +176,15 @@ func TestAnEventIsAReasonToAskAndARefusalToTellOfThemIsNone(t *testing.T) {
 	})
 }
 
-// Restarted Sentinels led clients back to an old master, which took hundreds of writes that were
-// lost. But when all were set up anew, with epochs from 0, clients must not refuse them for ever.
-func TestALowerEpochIsBelievedOnlyWhenMostSaySoForLong(t *testing.T) {
-	watching(t, func(t *testing.T, s *sentinels, find func() string, moved *atomic.Int64) {
-		s.all("old 1", "", "")
+// A lower epoch is accepted only after a majority has reported it for a minute. A restarted
+// Sentinel must not lead clients to an old master, which would lose their writes, but Sentinels
+// that were rebuilt from epoch 0 must be accepted eventually.
+func TestSentinelDelaysLowerEpoch(t *testing.T) {
+	withSentinel(t, func(t *testing.T, s *fakeSentinels, find func() string, moved *atomic.Int64) {
+		s.setReplies("old 1", "", "")
 		time.Sleep(time.Hour)
 		require.Equal(t, "a:1", find())
-		s.all("b 0", "b 0", "b 0")
+		s.setReplies("b 0", "b 0", "b 0")
 		time.Sleep(50 * time.Second)
 		require.Equal(t, "a:1", find())
 		require.Zero(t, moved.Load())
@@ -190,16 +194,16 @@ func TestALowerEpochIsBelievedOnlyWhenMostSaySoForLong(t *testing.T) {
 	})
 }
 
-func TestSentinelsThatOthersNameAreAskedToo(t *testing.T) {
-	watching(t, func(t *testing.T, s *sentinels, find func() string, _ *atomic.Int64) {
+func TestSentinelQueriesDiscoveredPeers(t *testing.T) {
+	withSentinel(t, func(t *testing.T, s *fakeSentinels, find func() string, _ *atomic.Int64) {
 		s.peers = []string{"s2:1", "s3:1", "s4:1", "s5:1", "?:1", "unreachable:1"}
-		s.all("a 5", "a 5", "a 5", "a 5", "a 5")
+		s.setReplies("a 5", "a 5", "a 5", "a 5", "a 5")
 		find()
 		find()
-		s.all("", "", "", "b 6", "b 6")
+		s.setReplies("", "", "", "b 6", "b 6")
 		require.Equal(t, "b:1", find())
 		s.Lock()
-		s.say["s1:1"], s.say["unreachable:1"] = "b 6", "hang"
+		s.replies["s1:1"], s.replies["unreachable:1"] = "b 6", "hang"
 		s.Unlock()
 		find()
 		began := time.Now()
@@ -208,14 +212,14 @@ func TestSentinelsThatOthersNameAreAskedToo(t *testing.T) {
 	})
 }
 
-func TestAWrongNameIsPermanentOnlyWhenAllSentinelsSaySo(t *testing.T) {
-	for say, permanent := range map[string]bool{"unknown": true, "": false, "none": false} {
-		s := &sentinels{}
-		s.all("unknown", say)
+func TestSentinelErrorIsPermanentIfUnanimous(t *testing.T) {
+	for reply, permanent := range map[string]bool{"unknown": true, "": false, "none": false} {
+		s := &fakeSentinels{}
+		s.setReplies("unknown", reply)
 		finder := cluster.NewSentinel(cluster.SentinelOptions{Sentinels: []string{"s1:1", "s2:1"}, Ask: s.Ask})
 		_, err := finder.Find(t.Context(), true)
 		require.Error(t, err)
-		require.Equal(t, permanent, pool.IsPermanent(err), "%q", say)
+		require.Equal(t, permanent, pool.IsPermanent(err), "%q", reply)
 		finder.Close()
 		<-finder.Done()
 	}

@@ -7,10 +7,11 @@ import (
 
 // Node is one server of a shard.
 type Node struct {
-	ID   string // as the cluster names it; "" = the address is the name
-	Addr string // "" = none is known at which it can be reached
+	ID   string // cluster node ID; if empty, Addr identifies the node
+	Addr string // address to dial; empty if no reachable address is known
 }
 
+// name returns the node's identity: its ID, or its address if it has no ID.
 func (n Node) name() string {
 	if n.ID != "" {
 		return n.ID
@@ -18,17 +19,17 @@ func (n Node) name() string {
 	return n.Addr
 }
 
-// Range is a range of slots, both ends included.
+// Range is an inclusive range of hash slots.
 type Range struct{ First, Last uint16 }
 
-// Shard is a master with its replicas, and the slots that they hold.
+// Shard is a master, its replicas and the hash slots that they serve.
 type Shard struct {
-	Nodes []Node // the master is the first
+	Nodes []Node // the master, followed by its replicas
 	Slots []Range
 }
 
-// Addrs returns the addresses of the shard, the master's first as far as it is known. They are what
-// Masters.Set takes.
+// Addrs returns the addresses of the shard's nodes, the master's first. Nodes without a known
+// address are left out, even the master.
 func (s Shard) Addrs() []string {
 	var addrs []string
 	for _, n := range s.Nodes {
@@ -39,27 +40,29 @@ func (s Shard) Addrs() []string {
 	return addrs
 }
 
-func (s Shard) first() int {
+// firstSlot returns the start of the shard's first slot range, or Slots if it has no range.
+func (s Shard) firstSlot() int {
 	if len(s.Slots) == 0 {
 		return Slots
 	}
 	return int(s.Slots[0].First)
 }
 
-// Topology says which shard holds which slots. It never changes: a new one replaces it. The zero
-// value knows nothing.
+// Topology maps the hash slots of a cluster to shards. It is immutable. The zero value has no
+// shards.
 type Topology struct {
 	shards  []Shard
-	owners  []uint16 // for each slot 1 + the index of its shard; 0 = nobody's
-	covered int
+	owners  []uint16 // indexed by slot: 1 + the owner's index in shards, or 0 if unassigned
+	covered int      // number of slots whose master has an address
 }
 
-// NewTopology makes a topology of the rows of a server's answer, in any order. Rows of the same
-// master are one shard. Of a slot that two claim the lower range decides; slots that do not exist,
-// and nodes without ID and address, are left out. It keeps nothing of rows.
+// NewTopology builds a topology from the rows of a server's slot map, given in any order. Rows with
+// the same master are merged into one shard. If two rows claim a slot, the row whose first range
+// starts lower wins. Slots that are out of range and nodes with neither ID nor address are ignored.
+// The result shares no memory with rows.
 func NewTopology(rows []Shard) Topology {
 	rows = slices.Clone(rows)
-	slices.SortStableFunc(rows, func(a, b Shard) int { return a.first() - b.first() })
+	slices.SortStableFunc(rows, func(a, b Shard) int { return a.firstSlot() - b.firstSlot() })
 	t := Topology{owners: make([]uint16, Slots)}
 	index := map[string]int{}
 	for _, row := range rows {
@@ -90,14 +93,15 @@ func NewTopology(rows []Shard) Topology {
 	return t
 }
 
-// Shards returns all shards. They belong to the topology: do not change them.
+// Shards returns all shards. The caller must not modify them.
 func (t Topology) Shards() []Shard { return t.shards }
 
-// Covered returns how many slots have a master with an address. Complete is Slots.
+// Covered returns the number of slots whose master has an address. It equals [Slots] for a complete
+// topology.
 func (t Topology) Covered() int { return t.covered }
 
-// Shard returns the index in Shards of the one that holds slot, or -1. A Refresher's topology names
-// for a slot that nobody holds the shard that held it last.
+// Shard returns the index in t.Shards() of the shard that owns slot, or -1. In a topology from a
+// [Refresher], a slot that has become unassigned stays with the shard that owned it last.
 func (t Topology) Shard(slot uint16) int {
 	if int(slot) >= len(t.owners) {
 		return -1
@@ -105,14 +109,17 @@ func (t Topology) Shard(slot uint16) int {
 	return int(t.owners[slot]) - 1
 }
 
-// Continue says which shard of old each shard of next continues, so that it takes over its role,
-// with the engine and all that waits there: from[i] is the index in old, or -1 for a new role. gone
-// lists the shards of old that none continues. A shard is the same one as long as any of its nodes
-// is in it. Where several would do, the one with the same master comes first, then the one whose
-// replica is the master now. Servers do not name a replica that has got nothing yet, so a shard of
-// strangers continues the one of which it has most slots. Each is continued once at most.
+// Continue matches each shard of next with the shard of old that it succeeds, so that the caller
+// can keep that shard's engine and queued commands. from[i] is the index in old of the predecessor
+// of shard i of next, or -1 for a new shard. gone lists the shards of old that have no successor.
+// Each old shard has at most one successor.
+//
+// Two shards match if they have a node in common. If several do, a shard with the same master is
+// preferred, then one whose master was a replica in the old shard. Servers do not list a replica
+// that has received no data yet, so a shard that remains unmatched succeeds the unmatched old shard
+// from which it took the most slots.
 func Continue(old, next Topology) (from, gone []int) {
-	at := map[string]int{} // node: shard of old
+	at := map[string]int{} // node name to the index of its shard in old
 	for i, s := range old.shards {
 		for _, n := range s.Nodes {
 			at[n.name()] = i
@@ -142,7 +149,7 @@ func Continue(old, next Topology) (from, gone []int) {
 		if from[i] >= 0 {
 			continue
 		}
-		had, most := make([]int, len(old.shards)+1), 0 // slots, by 1 + the index in old
+		had, most := make([]int, len(old.shards)+1), 0 // slot counts, indexed by 1 + index in old
 		for _, r := range s.Slots {
 			for slot := int(r.First); slot <= int(r.Last); slot++ {
 				if was := old.Shard(uint16(slot)) + 1; was > 0 && !taken[was-1] {
@@ -164,27 +171,28 @@ func Continue(old, next Topology) (from, gone []int) {
 	return from, gone
 }
 
-// inherit gives the slots that nobody holds to the shard that continues their last holder.
-func (t Topology) inherit(old Topology) Topology {
+// inheritSlots assigns each unassigned slot of t to the successor of the shard that owned it in
+// old. It modifies t's slot table in place, so call it before t is shared.
+func (t Topology) inheritSlots(old Topology) Topology {
 	from, _ := Continue(old, t)
-	heir := make([]uint16, len(old.shards)+1)
+	successor := make([]uint16, len(old.shards)+1)
 	for i, was := range from {
-		heir[was+1] = uint16(i + 1)
+		successor[was+1] = uint16(i + 1)
 	}
-	heir[0] = 0 // of those that nobody held before either
+	successor[0] = 0 // slots that were unassigned in old stay unassigned
 	for slot, owner := range old.owners {
 		if t.owners[slot] == 0 {
-			t.owners[slot] = heir[owner]
+			t.owners[slot] = successor[owner]
 		}
 	}
 	return t
 }
 
-// best picks the answer to believe of several: the one that covers most slots; at a tie the one of
-// the node that a redirect has named, which is the first then, since it holds the slot and knows;
-// else the one that most others agree with, since a node that is cut off keeps telling the old
-// masters; else the first.
-func best(answers []Topology, named bool) Topology {
+// bestTopology returns the answer that covers the most slots. If redirected is set, answers[0]
+// comes from the target of a redirect, which owns the slot and is up to date, so it wins ties.
+// Other ties go to the answer that most others agree with, because a partitioned node keeps
+// reporting the old masters, and then to the earliest answer.
+func bestTopology(answers []Topology, redirected bool) Topology {
 	var chosen Topology
 	votes := -1
 	for i, a := range answers {
@@ -194,7 +202,7 @@ func best(answers []Topology, named bool) Topology {
 				agree++
 			}
 		}
-		if named && i == 0 {
+		if redirected && i == 0 {
 			agree = len(answers) + 1
 		}
 		if a.covered > chosen.covered || a.covered == chosen.covered && agree > votes {
@@ -204,6 +212,7 @@ func best(answers []Topology, named bool) Topology {
 	return chosen
 }
 
+// sameMasters reports whether t and other assign every slot to the same master.
 func (t Topology) sameMasters(other Topology) bool {
 	for slot := range uint16(Slots) {
 		a, b := t.Shard(slot), other.Shard(slot)

@@ -10,8 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-// topology reads rows such as "a,a2=0-99,200": node a is the master of these slots, a2 its replica.
-// The address of a is "a:1"; a node that is written a! has none.
+// topology parses space-separated rows such as "a,a2=0-99,200", in which master a and its replica
+// a2 serve slots 0 to 99 and 200. Node a gets the address "a:1"; written as "a!", it gets none.
 func topology(rows string) cluster.Topology {
 	var shards []cluster.Shard
 	for row := range strings.FieldsSeq(rows) {
@@ -37,12 +37,13 @@ func topology(rows string) cluster.Topology {
 }
 
 const (
-	whole   = "a,a2=0-8191 b,b2=8192-16383"
-	failed  = "a2,a=0-8191 b,b2=8192-16383" // over: a2 is the master now
-	partial = "a,a2=0-8191"
+	fullView     = "a,a2=0-8191 b,b2=8192-16383"
+	failoverView = "a2,a=0-8191 b,b2=8192-16383" // fullView after a failover from a to a2
+	partialView  = "a,a2=0-8191"
 )
 
-// masters names who holds the given slots, "-" for nobody.
+// masters returns the space-separated IDs of the masters that own slots, with "-" for an unassigned
+// slot.
 func masters(t cluster.Topology, slots ...uint16) string {
 	var names []string
 	for _, slot := range slots {
@@ -55,20 +56,20 @@ func masters(t cluster.Topology, slots ...uint16) string {
 	return strings.Join(names, " ")
 }
 
-func TestATopologyKnowsTheShardOfEachSlot(t *testing.T) {
+func TestTopologyMapsSlotsToShards(t *testing.T) {
 	for _, tc := range []struct {
 		rows    string
 		shards  int
 		covered int
-		owners  string // of 0, 99, 100, 16383
+		owners  string // masters of slots 0, 99, 100 and 16383
 	}{
 		{"", 0, 0, "- - - -"},
-		{whole, 2, 16384, "a a a b"},
+		{fullView, 2, 16384, "a a a b"},
 		{"b=100-16383 a=0-99", 2, 16384, "a a b b"},
 		{"a=0-99 b=100-200 a=201-16383", 2, 16384, "a a b a"},
 		{"a=0-99 b=99-100", 2, 101, "a a b -"},
 		{"a=5-4 a=100-65535", 1, 16284, "- - a a"},
-		{"a!,a2=0-99 b=100", 2, 1, "a a b -"}, // a replica may tell more, but it is no cover
+		{"a!,a2=0-99 b=100", 2, 1, "a a b -"}, // a master without an address covers no slots
 	} {
 		got := topology(tc.rows)
 		require.Len(t, got.Shards(), tc.shards, tc.rows)
@@ -81,28 +82,28 @@ func TestATopologyKnowsTheShardOfEachSlot(t *testing.T) {
 	require.Equal(t, topology("a,a2,a3=0-9 b=10"), topology("b=10 a,a3,a2=0-9"), "servers list in any order")
 }
 
-func TestAShardContinuesARoleAsLongAsAnyOfItsNodesIsKnownThere(t *testing.T) {
+func TestContinueMatchesOldAndNewShards(t *testing.T) {
 	for name, tc := range map[string]struct {
 		old, next string
 		from      []int
 		gone      []int
 	}{
-		"the first topology":             {"", whole, []int{-1, -1}, nil},
-		"nothing has changed":            {whole, whole, []int{0, 1}, nil},
-		"a failover":                     {whole, failed, []int{0, 1}, nil},
-		"the dead master is forgotten":   {whole, "a2=0-8191 b=8192-16383", []int{0, 1}, nil},
-		"the shards change places":       {whole, "b=0-99 a=100-16383", []int{1, 0}, nil},
-		"a new shard":                    {whole, "a=0-99 c=100-199 b=200-16383", []int{0, -1, 1}, nil},
-		"a shard gives all its slots":    {whole, "a=0-16383", []int{0}, []int{1}},
-		"its replica went along":         {whole, "a,a2,b2=0-16383", []int{0}, []int{1}},
-		"a replica moves elsewhere":      {"a,a2,a3=0-99 b=100", "a,a2=0-99 b,a3=100", []int{0, 1}, nil},
-		"and is promoted there":          {"a,a2,a3=0-99 b=100", "a,a2=0-99 a3,b=100", []int{0, 1}, nil},
-		"two continue one":               {"a,a2=0-99", "a=0-9 a2=10-99", []int{0, -1}, nil},
-		"whichever is the first of them": {"a,a2=0-99", "a2=0-9 a=10-99", []int{-1, 0}, nil},
-		"only the address is new":        {"a!=0-99", "a=0-99", []int{0}, nil},
-		"strangers take over":            {whole, "x=0-8191 b=8192-16383", []int{0, 1}, nil},
-		"another cluster":                {whole, "x=0-99 y=100-16383", []int{0, 1}, nil},
-		"with fewer shards":              {whole, "x=0-16383", []int{0}, []int{1}},
+		"the first topology":              {"", fullView, []int{-1, -1}, nil},
+		"nothing has changed":             {fullView, fullView, []int{0, 1}, nil},
+		"a failover":                      {fullView, failoverView, []int{0, 1}, nil},
+		"the dead master is forgotten":    {fullView, "a2=0-8191 b=8192-16383", []int{0, 1}, nil},
+		"the shards change places":        {fullView, "b=0-99 a=100-16383", []int{1, 0}, nil},
+		"a new shard":                     {fullView, "a=0-99 c=100-199 b=200-16383", []int{0, -1, 1}, nil},
+		"a shard loses all its slots":     {fullView, "a=0-16383", []int{0}, []int{1}},
+		"a removed shard's replica moves": {fullView, "a,a2,b2=0-16383", []int{0}, []int{1}},
+		"a replica moves elsewhere":       {"a,a2,a3=0-99 b=100", "a,a2=0-99 b,a3=100", []int{0, 1}, nil},
+		"a moved replica is promoted":     {"a,a2,a3=0-99 b=100", "a,a2=0-99 a3,b=100", []int{0, 1}, nil},
+		"a shard splits":                  {"a,a2=0-99", "a=0-9 a2=10-99", []int{0, -1}, nil},
+		"a shard splits, replica first":   {"a,a2=0-99", "a2=0-9 a=10-99", []int{-1, 0}, nil},
+		"only the address is new":         {"a!=0-99", "a=0-99", []int{0}, nil},
+		"unknown nodes take over":         {fullView, "x=0-8191 b=8192-16383", []int{0, 1}, nil},
+		"another cluster":                 {fullView, "x=0-99 y=100-16383", []int{0, 1}, nil},
+		"another cluster, fewer shards":   {fullView, "x=0-16383", []int{0}, []int{1}},
 	} {
 		from, gone := cluster.Continue(topology(tc.old), topology(tc.next))
 		require.Equal(t, tc.from, from, name)
@@ -110,24 +111,24 @@ func TestAShardContinuesARoleAsLongAsAnyOfItsNodesIsKnownThere(t *testing.T) {
 	}
 }
 
-func TestOfSeveralAnswersTheMostCompleteIsBelieved(t *testing.T) {
+func TestBestTopologyPrefersMostSlots(t *testing.T) {
 	for name, tc := range map[string]struct {
-		answers []string
-		named   bool
-		want    int
+		answers    []string
+		redirected bool
+		want       int
 	}{
-		"one":                                 {[]string{partial}, false, 0},
-		"most slots":                          {[]string{partial, whole, ""}, false, 1},
-		"most slots, whoever was named":       {[]string{partial, whole}, true, 1},
-		"a tie: the named node":               {[]string{failed, whole, whole}, true, 0},
-		"a tie: what most say":                {[]string{whole, failed, failed}, false, 1},
-		"a tie of all":                        {[]string{failed, whole}, false, 0},
-		"a node that is cut off with another": {[]string{partial, partial, failed}, false, 2},
+		"one":                            {[]string{partialView}, false, 0},
+		"most slots":                     {[]string{partialView, fullView, ""}, false, 1},
+		"most slots, despite a redirect": {[]string{partialView, fullView}, true, 1},
+		"a tie: the redirect target":     {[]string{failoverView, fullView, fullView}, true, 0},
+		"a tie: the majority":            {[]string{fullView, failoverView, failoverView}, false, 1},
+		"a tie of all":                   {[]string{failoverView, fullView}, false, 0},
+		"two partitioned nodes agree":    {[]string{partialView, partialView, failoverView}, false, 2},
 	} {
 		var answers []cluster.Topology
 		for _, rows := range tc.answers {
 			answers = append(answers, topology(rows))
 		}
-		require.Equal(t, answers[tc.want], cluster.Best(answers, tc.named), name)
+		require.Equal(t, answers[tc.want], cluster.Best(answers, tc.redirected), name)
 	}
 }
