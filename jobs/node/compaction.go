@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
@@ -14,6 +15,7 @@ const (
 	idleGarbage    = 256 << 10 // is worth a snapshot on an idle node, or a nearly full one
 	idleBytes      = 16 << 10  // of entries in an upkeepInterval, below which a node is idle
 	upkeepInterval = time.Second
+	minRepack      = 64 << 20 // bytes that one repack may copy; an eighth of a larger state
 
 	// Entries before the snapshot spare a lagging follower a transfer.
 	minTrailing = 4 << 20
@@ -48,14 +50,17 @@ func (m *machine) due() bool {
 // compact takes snapshots, truncates the log and reclaims disk space.
 func (n *Node) compact() {
 	var retry time.Time
+	unsaved := false // a repack waits for a snapshot
 	for checked, logged := time.Now(), int64(0); pause(n.ctx, tickInterval); {
 		g, periodic := n.machine.growth(), time.Since(checked) >= upkeepInterval
 		spare, _ := n.headroom()
 		eager := g.garbage > spare/4 || periodic && g.logged-logged < idleBytes
-		if time.Now().After(retry) && (n.machine.due() || eager && g.garbage > max(idleGarbage, g.cost/4)) {
+		if time.Now().After(retry) && (unsaved || n.machine.due() || eager && g.garbage > max(idleGarbage, g.cost/4)) {
+			before := n.store.Snapshot().ID
 			if !n.save() {
 				retry = time.Now().Add(retryInterval)
 			}
+			unsaved = unsaved && n.store.Snapshot().ID == before
 		} else if !periodic {
 			continue
 		}
@@ -68,7 +73,36 @@ func (n *Node) compact() {
 			}
 		}
 		_ = n.store.Reclaim()
+		unsaved = n.repack() || unsaved
 	}
+}
+
+// repack moves the survivors out of mostly dead chunks, and reports whether there were any. The
+// next snapshot frees those chunks.
+func (n *Node) repack() bool {
+	_, free := n.headroom()
+	moves, _ := n.store.Repack(n.ctx, min(max(minRepack, n.machine.growth().live/8), free/4))
+	if moves == nil {
+		return false
+	}
+	for after, more := uint64(0), true; more; {
+		after, more = n.machine.relocate(moves, after)
+	}
+	return true
+}
+
+// relocate applies the moves to some jobs, unless a received snapshot has replaced the state. The
+// store accepts no snapshot of the state between the first step and the last.
+func (m *machine) relocate(moves *store.Moves, after uint64) (next uint64, more bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lineage != moves.From {
+		return 0, false
+	}
+	if next = m.state.Relocate(after, moves.Apply); next == 0 {
+		m.lineage = moves.To
+	}
+	return next, next != 0
 }
 
 func (n *Node) save() (ok bool) {
@@ -88,7 +122,7 @@ func (n *Node) oldestNeeded() uint64 {
 	// A nearly full node keeps a little too: a follower may have no room for a transfer.
 	trailing := min(minTrailing+size, maxTrailing, max(spare/4, min(minTrailing, free/16)))
 	catchUp := min(maxCatchUp+size, free/2)
-	keep, last := n.store.TrailingFrom(trailing), n.raft.Load().LastIndex()
+	keep, last := max(n.store.TrailingFrom(trailing), n.store.TrailingWasteFrom(minTrailing+size/8)), n.raft.Load().LastIndex()
 	for _, f := range n.Followers() {
 		if match := last - min(last, f.Lag); f.Reachable && match < keep {
 			keep = min(keep, max(match, n.store.TrailingFrom(catchUp)))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs/internal/bytesize"
 	"github.com/fdengine/fullduplex/jobs/internal/memlimit"
+	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
@@ -17,7 +18,7 @@ import (
 type Limits struct {
 	MaxJobs    int64 // waiting, delayed and running jobs; default 10,000,000
 	MaxRecords int64 // all jobs, including retained ones that have ended; default: what fits in memory
-	MaxBytes   int64 // of the payloads of unfinished and failed jobs; default half of the file system
+	MaxBytes   int64 // of the payloads of unfinished and failed jobs; default at most 45% of the file system
 	MinFree    int64 // bytes left on the file system; default a tenth of it, within 64 MiB to 1 GiB
 }
 
@@ -39,7 +40,10 @@ func (l Limits) withDefaults(disk, memory int64) Limits {
 		l.MaxRecords = cmp.Or(l.MaxRecords, max(minRecords, (memory-baseMemory)/recordMemory))
 	}
 	l.MaxRecords = cmp.Or(l.MaxRecords, defaultMaxJobs)
-	l.MaxBytes = cmp.Or(l.MaxBytes, disk/2, -1)
+	// A snapshot transfer stores a second copy. The margin is for the job records, the write-ahead
+	// files and the blocks that the file system keeps for itself.
+	margin := max(disk/10, min(disk/4, 2*store.WorkingSpace))
+	l.MaxBytes = cmp.Or(l.MaxBytes, (disk-margin)/2, -1)
 	l.MinFree = cmp.Or(l.MinFree, min(max(disk/10, 64<<20), 1<<30, disk/2), -1)
 	return l
 }

@@ -18,9 +18,9 @@ func TestDefaultLimitsFollowTheMachine(t *testing.T) {
 		want         Limits
 	}{
 		{0, memlimit.Unknown, Limits{1e7, 1e7, -1, -1}},
-		{100 << 20, 100 << 20, Limits{1e7, 10_000, 50 << 20, 50 << 20}},
-		{256 << 20, 300 << 20, Limits{1e7, 163_840, 128 << 20, 64 << 20}},
-		{1 << 40, 1200 << 20, Limits{1e7, 1_638_400, 512 << 30, 1 << 30}},
+		{100 << 20, 100 << 20, Limits{1e7, 10_000, 75 << 19, 50 << 20}},
+		{256 << 20, 300 << 20, Limits{1e7, 163_840, 96 << 20, 64 << 20}},
+		{1000 << 30, 1200 << 20, Limits{1e7, 1_638_400, 450 << 30, 1 << 30}},
 	} {
 		require.Equal(t, c.want, Limits{}.withDefaults(c.disk, c.memory))
 		explicit := Limits{1, -1, 3, -1}

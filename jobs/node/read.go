@@ -47,13 +47,25 @@ func (n *Node) promptReads() {
 // node. f must neither change nor keep anything of it. An error is a *wire.Refusal; f was not
 // called, or its result must be discarded because a payload was unreadable.
 func (r Reading) Do(f func(*queue.State)) error {
+	return r.DoThen(func(s *queue.State) func() {
+		f(s)
+		return func() {}
+	})
+}
+
+// DoThen is Do with a second step, which f returns. That runs while entries are applied again, and
+// may still load the payloads and outputs that the state had.
+func (r Reading) DoThen(f func(*queue.State) (then func())) error {
 	if r.err != nil {
 		return r.err
 	}
 	if !r.n.transport.AwaitQuorum(r.n.id(), r.term, r.began) {
 		return r.n.Refusal()
 	}
-	if r.n.View(f); r.n.store.Err() != nil {
+	defer r.n.store.Hold()()
+	var then func()
+	r.n.View(func(s *queue.State) { then = f(s) })
+	if then(); r.n.store.Err() != nil {
 		return r.n.Refusal()
 	}
 	return nil

@@ -2,12 +2,13 @@ package queue
 
 import (
 	"cmp"
-	"sort"
+	"math"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// bulk runs one step of a bulk retry or cancel.
+// bulk runs one step of a bulk retry or cancel. It visits only the matches, but every replica must
+// end the step at the same job: after bulkChanges changes, or after bulkVisits jobs of any kind.
 func (s *State) bulk(q wire.Bulk) wire.Progress {
 	change := s.retry
 	if q.Cancel {
@@ -15,26 +16,26 @@ func (s *State) bulk(q wire.Bulk) wire.Progress {
 	} else {
 		q.State = wire.Failed
 	}
-	p, visited := wire.Progress{Last: cmp.Or(q.Last, s.last)}, 0
-	from := sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > q.After })
-	for _, j := range s.jobs[from:] {
-		switch {
-		case j.index > p.Last:
-			return p
-		case j.state == forgotten: // must not count: a replica restored from a snapshot lacks it
-			continue
-		case p.Changed == bulkChanges || visited == bulkVisits:
-			p.Next = j.index - 1
-			return p
+	const none = math.MaxUint64
+	first, second := s.selected(q.Queue, q.State), new(indexSet)
+	if q.State == "" {
+		first, second = s.matching(q.Queue, waiting), s.matching(q.Queue, running)
+	}
+	p, all := wire.Progress{Last: cmp.Or(q.Last, s.last)}, &s.byState[anyState]
+	stop := cmp.Or(all.skip(q.After, bulkVisits), none) // the first job of the next step
+	for at, rest := q.After, s.jobs; ; {
+		if at = min(cmp.Or(first.next(at), none), cmp.Or(second.next(at), none)); at >= stop || at > p.Last {
+			break
 		}
-		visited++
-		if j.matches(q.Filter) && change(j.id) == nil {
-			p.Changed++
+		if rest = seek(rest, at); change(rest[0].id) != nil {
+			continue
+		}
+		if p.Changed++; p.Changed == bulkChanges {
+			stop = cmp.Or(all.next(at), none)
 		}
 	}
+	if stop != none && stop <= p.Last {
+		p.Next = stop - 1
+	}
 	return p
-}
-
-func (j *job) matches(f wire.Filter) bool {
-	return (f.Queue == "" || f.Queue == j.queue.Name) && (f.State == names[j.state] || f.State == "" && !j.hasEnded())
 }

@@ -91,6 +91,9 @@ func (c *controls) retention(of state) int64 {
 func (s *State) retain(r wire.Retention) {
 	old := s.controls
 	s.keepEnded, s.keepFailed = cmp.Or(r.Done.Milliseconds(), s.keepEnded), cmp.Or(r.Failed.Milliseconds(), s.keepFailed)
+	if s.keepEnded == old.keepEnded && s.keepFailed == old.keepFailed {
+		return
+	}
 	s.timers.update(func(j *job) {
 		if j.hasEnded() {
 			j.at += s.retention(j.state) - old.retention(j.state)

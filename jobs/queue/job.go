@@ -124,10 +124,18 @@ func moment(ms int64) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// become changes the state and the counts that belong to it.
-func (j *job) become(to state) {
-	j.queue.count(j.state, -1)
-	j.queue.count(to, 1)
+// become changes a job's state, and the counts and indexes that follow from it.
+func (s *State) become(j *job, to state) {
+	if j.state == to {
+		return
+	}
+	q := j.queue
+	s.unfinished -= q.Waiting + q.Running
+	q.count(j.state, -1)
+	q.count(to, 1)
+	s.unfinished += q.Waiting + q.Running
+	s.byState.change(j.index, j.state, to)
+	q.byState.change(j.index, j.state, to)
 	j.state = to
 }
 
@@ -135,6 +143,7 @@ func (j *job) become(to state) {
 type queue struct {
 	wire.Queue // Waiting counts the delayed ones, too
 	ready      line
+	byState    stateIndex
 	jobs       int
 	served     uint64 // the token of its latest lease; 0 before version 3
 }

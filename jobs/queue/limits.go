@@ -8,14 +8,8 @@ type Usage struct {
 	PayloadBytes int64 // of unfinished and failed jobs
 }
 
-// Usage sums up the queues. It visits no job.
-func (s *State) Usage() Usage {
-	u := Usage{PayloadBytes: s.bytes[payload]}
-	for _, q := range s.queues {
-		u.Unfinished += q.Waiting + q.Running
-	}
-	return u
-}
+// Usage takes constant time.
+func (s *State) Usage() Usage { return Usage{Unfinished: s.unfinished, PayloadBytes: s.bytes[payload]} }
 
 // CheckSubmit returns the refusal that q would get, or nil if it would create a job.
 func (s *State) CheckSubmit(q wire.Submit) error { return s.checkSubmit(&q, hash(&q.Job)) }

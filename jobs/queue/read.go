@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 	"strings"
@@ -10,24 +11,18 @@ import (
 )
 
 // Get returns the job, or nil. Its payload and output are the State's: read only.
-func (s *State) Get(id string) *wire.Record {
-	if j := s.find(id); j != nil {
-		r := s.read(j, true)
-		return &r
-	}
-	return nil
-}
+func (s *State) Get(id string) *wire.Record { return s.BeginGet(id)() }
 
-// read returns a job's record. Unless it is full, it has no payload and only the end of the output.
-func (s *State) read(j *job, full bool) wire.Record {
-	r, skip := j.record(j.queue.Name), 0
-	if full {
-		r.Payload, _ = j.load(s.storage, nil, payload, 0) // see Storage for the errors
-	} else {
-		skip = max(0, j.size(output)-wire.ListOutput)
+// BeginGet is [State.Get] in two steps. The second one loads from the [Storage] and does not use the
+// State, which may change meanwhile. The caller must keep the Storage from reclaiming until then.
+func (s *State) BeginGet(id string) (finish func() *wire.Record) {
+	j := s.find(id)
+	if j == nil {
+		return func() *wire.Record { return nil }
 	}
-	r.Output, _ = j.load(s.storage, nil, output, skip)
-	return r
+	r := &reading{storage: s.storage}
+	r.add(j, true)
+	return func() *wire.Record { return &r.load()[0] }
 }
 
 // Len returns the number of jobs, including ended ones that are still retained.
@@ -39,29 +34,43 @@ func (s *State) Time() time.Time { return moment(s.now) }
 // Size is about how many bytes a Snapshot writes, payloads and outputs aside.
 func (s *State) Size() int { return 200 * s.len() }
 
-// maxLook is how many jobs one List looks at.
-const maxLook = 100_000
+// List returns a page, as wire describes it. It visits only the jobs that it returns.
+func (s *State) List(q wire.List) wire.Page { return s.BeginList(q)() }
 
-// List returns a page, as wire describes it.
-func (s *State) List(q wire.List) (p wire.Page) {
-	if q.Count == 0 {
-		q.Count = 100
-	}
-	from := sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > q.After })
-	size := 0
-	for i, j := range s.jobs[from:] {
-		if len(p.Jobs) == q.Count || i == maxLook || size > maxLeased {
-			p.Next = s.jobs[from+i-1].index
+// BeginList is [State.List] in two steps, like [State.BeginGet].
+func (s *State) BeginList(q wire.List) (finish func() wire.Page) {
+	r, matches, count := &reading{storage: s.storage}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
+	var next uint64
+	for at, rest := matches.next(q.After), s.jobs; at != 0; at = matches.next(at) {
+		if len(r.records) == count || r.size > maxLeased {
+			next = rest[0].index
 			break
 		}
-		if j.state == forgotten || q.Queue != "" && j.queue.Name != q.Queue || q.State != "" && names[j.state] != q.State {
-			continue
+		if len(r.records) == cap(r.records) { // a page tends to be tiny or full
+			r.records = slices.Grow(r.records, min(count-len(r.records), 1+32*len(r.records)))
 		}
-		r := s.read(j, q.Full)
-		size += len(r.Payload) + len(r.Output)
-		p.Jobs = append(p.Jobs, r)
+		rest = seek(rest, at)
+		r.add(rest[0], q.Full)
 	}
-	return p
+	return func() wire.Page { return wire.Page{Jobs: r.load(), Next: next} }
+}
+
+// selected is matching for the name of a state. An unknown one matches nothing.
+func (s *State) selected(queue string, name wire.State) *indexSet {
+	if is := slices.Index(names[:], name); is >= 0 {
+		return s.matching(queue, state(is))
+	}
+	return new(indexSet)
+}
+
+// seek returns jobs from the one with that index on, in time logarithmic in its position.
+func seek(jobs []*job, index uint64) []*job {
+	end := 1
+	for end < len(jobs) && jobs[end].index < index {
+		end *= 2
+	}
+	jobs = jobs[end/2:]
+	return jobs[sort.Search(min(end-end/2, len(jobs)), func(i int) bool { return jobs[i].index >= index }):]
 }
 
 // Last is the highest index given so far.
@@ -71,7 +80,10 @@ func (s *State) Last() uint64 { return s.last }
 func (s *State) Ready(name string) bool { return s.readyQueue(name) != nil }
 
 // Queues returns the queues that have jobs or are paused, by name.
-func (s *State) Queues() []wire.Queue {
+func (s *State) Queues() []wire.Queue { return s.BeginQueues()() }
+
+// BeginQueues is [State.Queues] in two steps. The second one sorts, and does not use the State.
+func (s *State) BeginQueues() (finish func() []wire.Queue) {
 	all := make([]wire.Queue, 0, len(s.queues))
 	for _, q := range s.queues {
 		w := q.Queue
@@ -86,6 +98,8 @@ func (s *State) Queues() []wire.Queue {
 			all = append(all, wire.Queue{Name: name})
 		}
 	}
-	slices.SortFunc(all, func(a, b wire.Queue) int { return strings.Compare(a.Name, b.Name) })
-	return all
+	return func() []wire.Queue {
+		slices.SortFunc(all, func(a, b wire.Queue) int { return strings.Compare(a.Name, b.Name) })
+		return all
+	}
 }

@@ -106,7 +106,7 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 // restore adds a job of a snapshot.
 func (s *State) restore(j *job, queue string, is state, ready bool) {
 	s.add(j, queue)
-	j.become(is)
+	s.become(j, is)
 	for which := range s.bytes {
 		s.bytes[which] += int64(j.size(which))
 	}

@@ -24,6 +24,9 @@ type State struct {
 	timers line // jobs to which something happens at a time
 	events []wire.Event
 
+	byState    stateIndex
+	unfinished int // waiting and running jobs
+
 	storage Storage  // nil = payloads and outputs are in memory
 	bytes   [2]int64 // of all payloads, and of all outputs
 
@@ -164,7 +167,7 @@ func (s *State) pass() {
 
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
-	j.become(waiting)
+	s.become(j, waiting)
 	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
@@ -174,7 +177,7 @@ func (s *State) ready(j *job) {
 
 // timer gives the job a state that ends at a time.
 func (s *State) timer(j *job, to state, at int64) {
-	j.become(to)
+	s.become(j, to)
 	j.at = at
 	s.move(j, timerLine)
 }
@@ -200,7 +203,7 @@ func (s *State) forget(j *job) {
 	s.detach(j)
 	s.setValue(j, payload, nil)
 	s.setValue(j, output, nil)
-	j.become(forgotten)
+	s.become(j, forgotten)
 	s.move(j, noLine)
 	if j.queue.jobs--; j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)

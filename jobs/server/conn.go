@@ -177,15 +177,3 @@ func (c *conn) write() {
 		}
 	}
 }
-
-// tell pushes an event if the member wants it. It never waits.
-func (c *conn) tell(e *wire.Event) {
-	if !c.wants(e) {
-		return
-	}
-	select {
-	case c.pushes <- wire.AppendEvent(nil, e):
-	default:
-		c.missed.Store(true)
-	}
-}

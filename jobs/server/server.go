@@ -9,6 +9,7 @@ package server
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -25,7 +26,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/node"
-	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // Options of a Server. Dir and Addr are required.
@@ -59,11 +59,12 @@ type Server struct {
 	wg       sync.WaitGroup
 	mu       struct {
 		sync.Mutex
-		conns   map[net.Conn]*conn // nil while it is not known who it is, and for other nodes
-		members map[string]*conn
-		waiting map[string][]chan struct{} // by queue, who came first is woken first
-		leases  map[string]chan struct{}   // by request id; closed when a retry supersedes the waiting LEASE
-		changed chan struct{}              // closed when a term ends
+		conns       map[net.Conn]*conn // nil while it is not known who it is, and for other nodes
+		members     map[*conn]struct{}
+		subscribers map[topic]map[*conn]struct{}
+		waiting     map[string]*list.List    // by queue, of *waiter, oldest first
+		leases      map[string]chan struct{} // by request id; closed when a retry supersedes the waiting LEASE
+		changed     chan struct{}            // closed when a term ends
 	}
 }
 
@@ -93,8 +94,9 @@ func Start(o Options) (*Server, error) {
 		l = tls.NewListener(l, o.TLS)
 	}
 	s := &Server{o: o, listener: l}
-	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[string]*conn{}
-	s.mu.waiting, s.mu.changed = map[string][]chan struct{}{}, make(chan struct{})
+	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
+	s.mu.subscribers = map[topic]map[*conn]struct{}{}
+	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})
 	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
@@ -231,19 +233,4 @@ func (s *Server) Close() error {
 		<-done
 	}
 	return err
-}
-
-// happened tells who waits for work and who joined. It is called by the node, for every entry.
-func (s *Server) happened(events []wire.Event) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range events {
-		e := &events[i]
-		if e.Kind == wire.Work {
-			s.wakeLocked(e.Queue)
-		}
-		for _, c := range s.mu.members {
-			c.tell(e)
-		}
-	}
 }

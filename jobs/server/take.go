@@ -1,10 +1,6 @@
 package server
 
 import (
-	"slices"
-	"strings"
-	"time"
-
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -145,80 +141,28 @@ type read struct {
 	q    wire.Request
 }
 
+// append only selects while it holds the state. Loading and encoding come after, and delay no write.
 func (r read) append(dst []byte) []byte {
 	start := len(dst)
-	err := r.Do(func(s *queue.State) {
+	err := r.DoThen(func(s *queue.State) func() {
 		switch q := r.q.(type) {
 		case wire.Get:
-			dst = wire.AppendJob(dst, s.Get(q.ID))
+			job := s.BeginGet(q.ID)
+			return func() { dst = wire.AppendJob(dst, job()) }
 		case wire.List:
-			dst = wire.AppendPage(dst, s.List(q))
-		case wire.GetStats:
-			dst = wire.AppendStats(dst, &wire.Stats{
-				Node: r.s.o.Addr, Term: r.term, Nodes: r.s.node.Nodes(), Queues: s.Queues(), Members: r.s.members(), Last: s.Last(),
-				Version: s.Version(), Paused: s.Paused(), Retention: s.Retention(),
-			})
+			page := s.BeginList(q)
+			return func() { dst = wire.AppendPage(dst, page()) }
+		}
+		queues, stats := s.BeginQueues(), wire.Stats{
+			Node: r.s.o.Addr, Term: r.term, Last: s.Last(), Version: s.Version(), Paused: s.Paused(), Retention: s.Retention(),
+		}
+		return func() {
+			stats.Nodes, stats.Queues, stats.Members = r.s.node.Nodes(), queues(), r.s.members()
+			dst = wire.AppendStats(dst, &stats)
 		}
 	})
 	if err != nil {
 		return wire.AppendError(dst[:start], err)
 	}
 	return dst
-}
-
-// join makes the connection the member of that name.
-func (c *conn) join(m wire.Member) {
-	now := time.Now()
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
-	c.unjoinLocked()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.member = &wire.Joined{Member: m, Addr: c.RemoteAddr().String(), Since: now, Seen: now}
-	c.s.mu.members[m.Name] = c
-}
-
-// unjoinLocked needs the server's lock.
-func (c *conn) unjoinLocked() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if m := c.mu.member; m != nil && c.s.mu.members[m.Name] == c {
-		delete(c.s.mu.members, m.Name)
-	}
-	c.mu.member = nil
-}
-
-// heard reports whether the connection is a member, and notes the time.
-func (c *conn) heard() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.member != nil {
-		c.mu.member.Seen = time.Now()
-	}
-	return c.mu.member != nil
-}
-
-func (c *conn) wants(e *wire.Event) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.member == nil {
-		return false
-	}
-	if e.Kind == wire.Work {
-		return slices.Contains(c.mu.member.Work, e.Queue)
-	}
-	return slices.Contains(c.mu.member.Ends, e.Queue)
-}
-
-// members returns who joined, by name.
-func (s *Server) members() (all []wire.Joined) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.mu.members {
-		c.mu.Lock()
-		all = append(all, *c.mu.member)
-		c.mu.Unlock()
-	}
-	slices.SortFunc(all, func(a, b wire.Joined) int { return strings.Compare(a.Name, b.Name) })
-	return all
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"container/list"
 	"slices"
 	"time"
 
@@ -9,21 +10,45 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// wakeLocked wakes the first who waits for work of that queue. Whoever got work wakes the next one,
-// so that a job does not wake a thousand workers.
+// waiter is a LEASE that waits for work in some queues.
+type waiter struct {
+	woken  chan struct{}
+	places map[string]*list.Element // in the lists of the queues; guarded by the server's lock
+}
+
+func (s *Server) enterLocked(queues []string) *waiter {
+	w := &waiter{make(chan struct{}, 1), make(map[string]*list.Element, len(queues))}
+	for _, name := range queues {
+		if s.mu.waiting[name] == nil {
+			s.mu.waiting[name] = list.New()
+		}
+		if w.places[name] == nil {
+			w.places[name] = s.mu.waiting[name].PushBack(w)
+		}
+	}
+	return w
+}
+
+// wakeLocked wakes the oldest waiter of a queue. A waiter that leaves wakes the next one if there is
+// more work, so that a job does not wake a thousand workers.
 func (s *Server) wakeLocked(name string) {
-	if all := s.mu.waiting[name]; len(all) > 0 {
+	if all := s.mu.waiting[name]; all != nil {
+		w := all.Front().Value.(*waiter)
 		select {
-		case all[0] <- struct{}{}:
+		case w.woken <- struct{}{}:
 		default: // another of its queues has woken it
 		}
-		s.leaveLocked(name, all[0])
+		s.leaveLocked(name, w)
 	}
 }
 
-func (s *Server) leaveLocked(name string, me chan struct{}) {
-	all := slices.DeleteFunc(s.mu.waiting[name], func(w chan struct{}) bool { return w == me })
-	if s.mu.waiting[name] = all; len(all) == 0 {
+func (s *Server) leaveLocked(name string, w *waiter) {
+	place, all := w.places[name], s.mu.waiting[name]
+	if place == nil {
+		return
+	}
+	delete(w.places, name)
+	if all.Remove(place); all.Len() == 0 {
 		delete(s.mu.waiting, name)
 	}
 }
@@ -44,18 +69,14 @@ func (l lease) append(dst []byte) []byte {
 	timeout := time.NewTimer(l.q.Wait)
 	defer timeout.Stop()
 	for last := l.q.Wait == 0; ; {
-		woken := make(chan struct{}, 1)
 		s.mu.Lock()
-		changed := s.mu.changed
-		for _, name := range l.queues() {
-			s.mu.waiting[name] = append(s.mu.waiting[name], woken)
-		}
+		changed, me := s.mu.changed, s.enterLocked(l.queues())
 		s.mu.Unlock()
 
 		got, err := l.try()
 		if none := err == nil && len(got) == 0; none && !last {
 			select {
-			case <-woken:
+			case <-me.woken:
 			case <-changed:
 			case <-timeout.C:
 				last = true
@@ -68,7 +89,7 @@ func (l lease) append(dst []byte) []byte {
 		} else if none {
 			got = wire.AppendJobs(nil, nil)
 		}
-		l.leave(woken)
+		l.leave(me)
 		if err != nil {
 			l.c.note(err)
 			return wire.AppendError(dst, err)
@@ -132,7 +153,7 @@ func (l lease) try() (got []byte, err error) {
 
 // leave wakes the next waiter of each queue that has more work. It holds the state meanwhile, so
 // that no wakeup goes to a waiter that is leaving.
-func (l lease) leave(me chan struct{}) {
+func (l lease) leave(me *waiter) {
 	s := l.c.s
 	s.node.View(func(state *queue.State) {
 		s.mu.Lock()

@@ -20,7 +20,7 @@ func (l *limitFlags) all() []limitFlag {
 	return []limitFlag{
 		{"max-jobs", &l.MaxJobs, parseCount, "refuse new jobs while `N` are waiting, delayed or running (default 10000000)"},
 		{"max-records", &l.MaxRecords, parseCount, "refuse new jobs while `N` are stored, including ended ones (default: what fits in memory)"},
-		{"max-bytes", &l.MaxBytes, bytesize.Parse, "refuse new jobs beyond this `SIZE` of payloads, such as 20GiB (default: half of the file system)"},
+		{"max-bytes", &l.MaxBytes, bytesize.Parse, "refuse new jobs beyond this `SIZE` of payloads, such as 20GiB (default: up to 45% of the file system)"},
 		{"min-free", &l.MinFree, bytesize.Parse, "refuse new jobs below this `SIZE` of free disk (default: a tenth of the file system, 64MiB to 1GiB)"},
 	}
 }

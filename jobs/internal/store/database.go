@@ -36,8 +36,9 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 		CacheSize:             4 * memTableSize, // memtables count against it
 		L0StopWritesThreshold: 1000, MaxOpenFiles: 256, MaxManifestFileSize: 1 << 20,
 		EventListener: &pebble.EventListener{
-			DataCorruption:  func(i pebble.DataCorruptionInfo) { _ = s.fail(damaged(i.Path, i.Details)) },
-			BackgroundError: s.backgroundError,
+			DataCorruption:       func(i pebble.DataCorruptionInfo) { _ = s.fail(damaged(i.Path, i.Details)) },
+			BackgroundError:      s.backgroundError,
+			BlobFileRewriteBegin: s.beginRewrite, BlobFileRewriteEnd: s.endRewrite,
 		},
 	}
 	// Only the head makes a flushed table overlap an older one, so one level below L0 is enough. The
@@ -49,9 +50,11 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 	// Values are flushed to blob files, so that compactions rewrite only keys. Keys ascend, so blob
 	// files do not overlap, and the only reason to rewrite one is garbage.
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
-		return pebble.ValueSeparationPolicy{
-			Enabled: true, MinimumSize: 64, MaxBlobReferenceDepth: 1 << 20, TargetGarbageRatio: 0.25,
+		p := pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 64, MaxBlobReferenceDepth: 1 << 20, TargetGarbageRatio: 0.25}
+		if s.Err() != nil {
+			p.TargetGarbageRatio = 1 // no rewrites: Pebble would retry a failed one without a pause
 		}
+		return p
 	}
 	return o
 }
@@ -90,7 +93,7 @@ func (s *Store) closeDatabase() (err error) {
 	s.db.Lock()
 	defer s.db.Unlock()
 	if s.db.DB != nil {
-		err, s.db.DB = s.db.Close(), nil
+		err, s.db.DB = catch(s.db.Close), nil
 	}
 	return err
 }

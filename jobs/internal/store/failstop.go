@@ -34,15 +34,19 @@ func (fs failStopFS) change(f func() error) error {
 }
 
 func (fs failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if !strings.HasSuffix(name, ".blob") {
+		return fs.FS.Open(name, opts...)
+	}
 	// Pebble panics, possibly in the background, when it finds a blob file missing or its footer
 	// damaged. It handles any other error.
-	if strings.HasSuffix(name, ".blob") {
-		if err := checkBlobFile(fs.FS, name); err != nil {
-			return nil, errors.New(fs.s.fail(damaged(name, err)).Error())
-		}
-		opts = nil // they disable readahead, but payloads are mostly read in order
+	if err := checkBlobFile(fs.FS, name); err != nil {
+		return nil, errors.New(fs.s.fail(damaged(name, err)).Error())
 	}
-	return fs.FS.Open(name, opts...)
+	f, err := fs.FS.Open(name) // opts disable readahead, but payloads are mostly read in order
+	if err != nil {
+		return nil, err
+	}
+	return fs.s.newBlobFile(f, name), nil
 }
 
 func checkBlobFile(fs vfs.FS, name string) error {
@@ -67,6 +71,11 @@ func (fs failStopFS) OpenDir(name string) (vfs.File, error) {
 }
 
 func (fs failStopFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if c == rewriteOutput {
+		if err := fs.s.loadRewriteInput(); err != nil {
+			return nil, err
+		}
+	}
 	return fs.create(name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
 }
 

@@ -10,23 +10,32 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
+// liveSpan is a span with the amount of it that is in use.
+type liveSpan struct {
+	span
+	values, bytes uint32
+}
+
+// allowance is the space that the span may occupy without waste.
+func (p liveSpan) allowance() int64 { return int64(p.bytes) + valueOverhead*int64(p.values) }
+
 // liveSpans returns the chunks that a snapshot refers to, sorted and disjoint.
-func liveSpans(c *queue.Snapshot) []span {
-	var all []span
+func liveSpans(c *queue.Snapshot) []liveSpan {
+	var all []liveSpan
 	for ref := range c.Refs() {
-		all = appendSpan(all, spanOf(ref))
+		all = appendSpan(all, liveSpan{spanOf(ref), 1, ref.Size})
 	}
-	slices.SortFunc(all, func(a, b span) int { return a.from().compare(b.from()) })
-	var merged []span
+	slices.SortFunc(all, func(a, b liveSpan) int { return a.from().compare(b.from()) })
+	var merged []liveSpan
 	for _, p := range all {
 		merged = appendSpan(merged, p)
 	}
 	return merged
 }
 
-func appendSpan(all []span, p span) []span {
+func appendSpan(all []liveSpan, p liveSpan) []liveSpan {
 	if n := len(all) - 1; n >= 0 && all[n].segment == p.segment && all[n].first <= p.first && p.first <= all[n].end {
-		all[n].end = max(all[n].end, p.end)
+		all[n].end, all[n].values, all[n].bytes = max(all[n].end, p.end), all[n].values+p.values, all[n].bytes+p.bytes
 		return all
 	}
 	return append(all, p)
@@ -62,6 +71,36 @@ func (p *pins) end() uint64 {
 	return slices.Max(p.ends)
 }
 
+// holds counts the short readers that began since the latest collection.
+type holds struct {
+	sync.Mutex
+	readers *sync.WaitGroup // nil if there were none
+}
+
+// Hold is [Store.Pin] for a short read: a collection waits for it, where it would give way to a pin.
+// Overlapping reads therefore cannot keep space from being reclaimed. Hold never waits.
+func (s *Store) Hold() (release func()) {
+	h := &s.holds
+	h.Lock()
+	defer h.Unlock()
+	if h.readers == nil {
+		h.readers = new(sync.WaitGroup)
+	}
+	h.readers.Add(1)
+	return h.readers.Done
+}
+
+// wait returns when the readers that began before it have finished.
+func (h *holds) wait() {
+	h.Lock()
+	earlier := h.readers
+	h.readers = nil
+	h.Unlock()
+	if earlier != nil {
+		earlier.Wait()
+	}
+}
+
 // horizon is the input of a collection.
 type horizon struct {
 	snapshot string
@@ -87,10 +126,11 @@ func (s *Store) Reclaim() error {
 	if !due {
 		return nil
 	}
+	s.holds.wait()
 	if h.pinned != 0 {
 		return s.sweep(entryBase+h.pinned, entryBase+h.index, live)
 	}
-	if err := s.sweep(1, uint64(m.Imported)+1, live); err != nil {
+	if err := s.sweep(1, s.imports.end(m), live); err != nil {
 		return err
 	}
 	if err := s.sweep(entryBase, entryBase+h.index, live); err != nil || previous != (horizon{}) {
@@ -100,7 +140,7 @@ func (s *Store) Reclaim() error {
 }
 
 // sweep deletes the chunks of the segments [first, end) that are not live.
-func (s *Store) sweep(first, end uint64, live []span) error {
+func (s *Store) sweep(first, end uint64, live []liveSpan) error {
 	type run struct{ from, to address }
 	var dead []run
 	err := s.scan(address{first, 0}.key(), address{end, 0}.key(), func(it *pebble.Iterator) error {

@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// A segment is a log entry, or payloads and outputs from an imported snapshot. It is stored in
-// chunks, so that one job can be read, or outlive its neighbors, without the rest.
+// A segment is a log entry, or payloads and outputs from an imported snapshot or a repack. It is
+// stored in chunks, so that one job can be read, or outlive its neighbors, without the rest.
 const (
 	chunkSize = 4 << 10
 	entryBase = 1 << 40 // plus its index is the segment of an entry; imports count from 1

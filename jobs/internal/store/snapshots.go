@@ -29,7 +29,7 @@ type Lineage uint64
 // snapshotState belongs to the snapshot in the manifest. Its lock is held while that is replaced.
 type snapshotState struct {
 	sync.Mutex
-	live      []span
+	live      []liveSpan
 	state     *queue.State // until TakeState
 	reclaimed horizon
 }

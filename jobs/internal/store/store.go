@@ -9,7 +9,8 @@
 //
 // A payload is stored once, inside the entry that submitted it, and the snapshot refers to it there.
 // Truncating the log deletes nothing: [Store.Reclaim] deletes what neither the log nor the snapshot
-// needs. A snapshot that leaves the node is expanded with its payloads on the fly.
+// needs. [Store.Repack] copies the payloads that keep much else from being deleted.
+// A snapshot that leaves the node is expanded with its payloads on the fly.
 //
 // Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them.
 package store
@@ -68,10 +69,12 @@ type Store struct {
 	failure   atomic.Pointer[error]
 	memTable  int64 // the size of a write buffer
 	lastChunk atomic.Pointer[chunk]
+	rewrite   atomic.Pointer[rewriteInput]
 	voteTerm  atomic.Uint64 // of a vote whose candidate is not set yet
 	pending   operations
 
 	// The locks, in their order.
+	imports  imports
 	snapshot snapshotState
 	writer   writer
 	log      entryIndex
@@ -80,6 +83,7 @@ type Store struct {
 		*pebble.DB   // nil while closed
 	}
 	pins    pins
+	holds   holds
 	reserve reserve
 }
 

@@ -90,6 +90,7 @@ func (k *sink) ID() string { return k.meta.ID }
 
 func (k *sink) Write(b []byte) (int, error) {
 	if k.pipe == nil {
+		k.s.imports.lock() // until finish
 		var r *io.PipeReader
 		r, k.pipe = io.Pipe()
 		k.wg.Go(func() {
@@ -116,6 +117,7 @@ func (k *sink) finish(err error) error {
 	if k.closed = true; k.pipe == nil {
 		return io.ErrUnexpectedEOF
 	}
+	defer k.s.imports.Unlock()
 	k.pipe.CloseWithError(err)
 	k.wg.Wait()
 	if err = cmp.Or(err, k.err); err == nil {

@@ -73,8 +73,8 @@ func (s *Store) verifyChunks(h head) error {
 			if h.Log.First != 0 && p.segment >= entryBase+h.Log.First {
 				break
 			}
-			if complete, err := visit(it, p, func(chunk) {}); !complete {
-				return cmp.Or(err, missingPayload(p))
+			if complete, err := visit(it, p.span, func(chunk) {}); !complete {
+				return cmp.Or(err, missingPayload(p.span))
 			}
 		}
 		var buf []byte

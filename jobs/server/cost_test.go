@@ -1,0 +1,106 @@
+package server
+
+import (
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Ending a job does not touch a member that has not subscribed to it: here that would block.
+func TestEventsVisitOnlySubscribers(t *testing.T) {
+	s := start(t, Options{})
+	c, idle := primary(t, s), dial(t, s)
+	require.NoError(t, wire.ReadOK(idle.do(wire.Join{Member: wire.Member{Name: "idle", Ends: []string{"other"}}})))
+	s.mu.Lock()
+	for member := range s.mu.members {
+		member.mu.Lock()
+		defer member.mu.Unlock()
+	}
+	s.mu.Unlock()
+	c.do(work("a"))
+	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
+}
+
+func TestMembersMayShareAName(t *testing.T) {
+	s := start(t, Options{})
+	c, members := primary(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
+	for _, m := range members {
+		require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "web", Ends: []string{"q", "q"}}})))
+	}
+	require.NoError(t, members[2].Close())
+	require.Eventually(t, func() bool {
+		stats, err := wire.ReadStats(c.do(wire.GetStats{}))
+		return err == nil && len(stats.Members) == 2
+	}, 20*time.Second, 10*time.Millisecond)
+	for _, id := range []string{"a", "b"} {
+		c.do(work(id))
+		c.do(wire.Cancel{ID: id})
+		for _, m := range members[:2] {
+			e, err := wire.ReadEvent(m.next())
+			require.NoError(t, err)
+			require.Equal(t, id, e.ID)
+		}
+	}
+}
+
+func TestASlowReadDelaysNoSubmit(t *testing.T) {
+	s := start(t, Options{})
+	c := primary(t, s)
+	c.do(work("a"))
+	require.NoError(t, s.node.Read(s.node.Term()).DoThen(func(state *queue.State) func() {
+		job := state.BeginGet("a")
+		return func() {
+			require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
+			_, err := wire.ReadIndex(c.do(work("b")))
+			require.NoError(t, err)
+			require.Equal(t, work("a").Payload, job().Payload)
+		}
+	}))
+}
+
+// Scattered survivors do not keep their neighbors' space: a node needs twice its payloads, and 4 MiB of log.
+func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 40 MB")
+	}
+	t.Parallel()
+	const count, size = 40_000, 1000
+	dir := t.TempDir()
+	c := primary(t, start(t, Options{Dir: dir}))
+	require.NoError(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
+	payload := func(id int) []byte { return fmt.Appendf(nil, "%*d", size, id) }
+	for first := 0; first < count; first += 100 {
+		var requests []wire.Request
+		for id := first; id < first+100; id++ {
+			if requests = append(requests, wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: "q", Payload: payload(id)}}); id%10 != 0 {
+				requests = append(requests, wire.Cancel{ID: fmt.Sprint(id)})
+			}
+		}
+		c.send(requests...)
+		for range requests {
+			c.next()
+		}
+	}
+	require.Eventually(t, func() bool {
+		var used int64
+		_ = filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
+			if ext := filepath.Ext(name); err == nil && (ext == ".blob" || ext == ".sst") {
+				used += info.Size()
+			}
+			return nil
+		})
+		return used < 2*count/10*size+6<<20
+	}, time.Minute, 50*time.Millisecond)
+	for id := 0; id < count; id += 10 * 37 {
+		j, err := wire.ReadJob(c.do(wire.Get{ID: fmt.Sprint(id)}))
+		require.NoError(t, err)
+		require.Equal(t, payload(id), j.Payload)
+	}
+}
