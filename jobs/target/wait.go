@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
@@ -70,8 +72,28 @@ func WaitAlso(ctx context.Context, t Target, earlier iter.Seq2[submit.Job, error
 	return len(ids), errors.Join(err, unidentified)
 }
 
-// watch moves the jobs that exist from ids to t.unended. It lists from the start, since an id may
-// be older than the first run.
+// lookups is how many requests of a wait are in flight.
+const lookups = 64
+
+// inParallel calls f for 0 to n-1, until one call fails.
+func inParallel(n int, f func(i int) error) error {
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	errs := make([]error, min(n, lookups))
+	for w := range errs {
+		wg.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+				if errs[w] = f(i); errs[w] != nil {
+					next.Store(int64(n))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// watch moves the jobs that exist from ids to t.unended.
 func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error) {
 	if len(ids) == 0 {
 		return nil
@@ -81,56 +103,120 @@ func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	for j, err := range c.All(ctx, wire.List{Count: wire.MaxCount}) {
-		if err != nil {
+	var mu sync.Mutex
+	all := slices.Collect(maps.Keys(ids))
+	return inParallel(len(all), func(i int) error {
+		j, err := c.Get(ctx, all[i])
+		if err != nil && !errors.Is(err, jobs.ErrInvalid) { // no job has an invalid id
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
-		if ids[j.ID] {
+		if j != nil {
 			t.unended.add(j.Index)
+			mu.Lock()
+			defer mu.Unlock()
+			delete(ids, all[i])
 		}
-		if delete(ids, j.ID); len(ids) == 0 {
-			break
+		return nil
+	})
+}
+
+const (
+	fullPassInterval = time.Minute // far below the shortest retention, after which a result is gone
+	lastPassTimeout  = time.Second // for the counts of an interrupted wait
+	maxBatch         = 1 << 15     // jobs
+)
+
+// Wait implements Waiter. It cannot return before the oldest open job has ended, so it mostly polls
+// that one alone, and its cost is linear in the jobs of the run.
+func (t *controller) Wait(ctx context.Context) (_ Ends, err error) {
+	c, err := jobs.New(t.options)
+	if err != nil {
+		return Ends{}, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	w := &waiting{client: c, open: slices.Sorted(maps.Keys(t.unended.all))}
+	for pause, fullAt := 50*time.Millisecond, time.Now(); ctx.Err() == nil; pause = min(2*pause, time.Second) {
+		full := time.Since(fullAt) > fullPassInterval
+		if full {
+			fullAt = time.Now()
 		}
+		if err := w.pass(ctx, full); err != nil && ctx.Err() == nil {
+			return w.ends, fmt.Errorf("%s: %w", t.name, err)
+		}
+		if len(w.open) == 0 {
+			return w.ends, nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPassTimeout)
+	defer cancel()
+	if _ = w.pass(last, true); len(w.open) == 0 {
+		return w.ends, nil
+	}
+	return w.ends, fmt.Errorf("%d jobs have not ended: %w", len(w.open), ctx.Err())
+}
+
+// waiting is the progress of a Wait.
+type waiting struct {
+	client *jobs.Client
+	open   []uint64 // ascending indexes of the jobs that were not seen to end
+	ends   Ends
+}
+
+// pass looks at the open jobs in batches that double in size. Unless it is full, it stops after
+// the first batch with an unfinished job.
+func (w *waiting) pass(ctx context.Context, full bool) error {
+	for from, size := 0, 1; from < len(w.open) && (full || from == 0); size = min(2*size, maxBatch) {
+		batch := w.open[from:min(from+size, len(w.open))]
+		states, err := w.states(ctx, batch)
+		if err != nil {
+			return err
+		}
+		var left []uint64
+		for i, state := range states {
+			switch state {
+			case "": // it has ended long ago
+			case wire.Done:
+				w.ends.Done++
+			case wire.Failed:
+				w.ends.Failed++
+			case wire.Canceled:
+				w.ends.Canceled++
+			default:
+				left = append(left, batch[i])
+			}
+		}
+		ended := len(batch) - len(left)
+		copy(batch[ended:], left)
+		copy(w.open[ended:], w.open[:from])
+		w.open, from = w.open[ended:], from+len(left)
 	}
 	return nil
 }
 
-// Wait implements Waiter. It looks at the jobs from the first one on that has not ended.
-func (t *controller) Wait(ctx context.Context) (ends Ends, err error) {
-	c, err := jobs.New(t.options)
-	if err != nil {
-		return ends, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	open := t.unended.all
-	for pause := 50 * time.Millisecond; len(open) > 0; pause = min(2*pause, time.Second) {
-		first := slices.Min(slices.Collect(maps.Keys(open)))
-		left := map[uint64]struct{}{} // a job that is not listed has ended long ago
-		for j, err := range c.All(ctx, wire.List{After: first - 1, Count: wire.MaxCount}) {
-			if err != nil {
-				return ends, fmt.Errorf("%s: %w", t.name, err)
-			}
-			if _, ours := open[j.Index]; !ours {
-				continue
-			}
-			switch j.State {
-			case wire.Done:
-				ends.Done++
-			case wire.Failed:
-				ends.Failed++
-			case wire.Canceled:
-				ends.Canceled++
-			default:
-				left[j.Index] = struct{}{}
-			}
-		}
-		if open = left; len(open) > 0 {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-				return ends, fmt.Errorf("%d jobs have not ended: %w", len(open), ctx.Err())
-			}
+// states returns the state of each job, or "" if the server no longer has it. One page covers jobs
+// whose indexes are close, so that it lists few jobs of others.
+func (w *waiting) states(ctx context.Context, indexes []uint64) ([]wire.State, error) {
+	const spread = 4 // indexes per job of ours
+	starts := []int{0}
+	for i, index := range indexes {
+		if start := starts[len(starts)-1]; index-indexes[start] >= uint64(min(spread*(i-start+1), wire.MaxCount)) {
+			starts = append(starts, i)
 		}
 	}
-	return ends, nil
+	starts = append(starts, len(indexes))
+	states := make([]wire.State, len(indexes))
+	return states, inParallel(len(starts)-1, func(page int) error {
+		ours := indexes[starts[page]:starts[page+1]]
+		p, err := w.client.List(ctx, wire.List{After: ours[0] - 1, Count: int(ours[len(ours)-1]-ours[0]) + 1})
+		for _, j := range p.Jobs {
+			if i, found := slices.BinarySearch(ours, j.Index); found {
+				states[starts[page]+i] = j.State
+			}
+		}
+		return err
+	})
 }
