@@ -109,8 +109,8 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 	return do(ctx, c, wire.Get{ID: id}, wire.ReadJob)
 }
 
-// List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. However
-// many other jobs lie between the matches, only the last page is short, unless q.Full is set.
+// List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. Only the
+// last page is short, unless q.Full is set.
 // An unknown q.State is an error.
 func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 	if s := q.State; s != "" && s != Waiting && s != Running && !s.HasEnded() {

@@ -11,7 +11,7 @@ import (
 )
 
 // Lease returns jobs to work on. It is retried under a request id, so a lost reply spends no try. It
-// holds back everything else on the connection while it waits: a Worker has a Client for that alone.
+// waits in steps of a second, each of which holds back the Client's other requests: see [Client.Dedicated].
 // If ctx ends first, jobs may have been leased; each then loses a try when its lease expires.
 func (c *Client) Lease(ctx context.Context, q Lease) ([]Record, error) {
 	return c.LeaseWith(ctx, q, LeaseOptions{})
@@ -33,6 +33,23 @@ func (c *Client) LeaseWith(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 	if o.RequestID == "" {
 		o.RequestID = rand.Text()
 	}
+	if q.Wait > wire.MaxWait { // for the server to refuse
+		return c.leaseOnce(ctx, q, o)
+	}
+	// One long wait could not be told from a dead connection.
+	for end, left := time.Now().Add(q.Wait), q.Wait; ; {
+		q.Wait = min(left, c.o.leaseStep())
+		began := time.Now()
+		leased, err := c.leaseOnce(ctx, q, o)
+		superseded := time.Since(began) < q.Wait*9/10 // by another call with the same request id
+		if err != nil || len(leased) > 0 || q.Wait == left || superseded || !time.Now().Before(end) {
+			return leased, err
+		}
+		left = max(0, time.Until(end)).Truncate(time.Millisecond) + time.Millisecond
+	}
+}
+
+func (c *Client) leaseOnce(ctx context.Context, q Lease, o LeaseOptions) ([]Record, error) {
 	once := wire.LeaseOnce{Lease: q, ID: o.RequestID, Confirm: o.Confirm}
 	if len(o.Queues) > 0 || o.Timeout != 0 {
 		return do(ctx, c, wire.LeaseNext{LeaseOnce: once, Queues: o.Queues, Timeout: o.Timeout}, wire.ReadJobs)

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,7 +25,8 @@ type Options struct {
 	Addrs  []string    // host:port of all nodes
 	Secret string      `json:"-"` // the cluster's shared secret; empty = none
 	TLS    *tls.Config // nil = plain TCP
-	// MaxOutage is how long a call waits for a reachable leader; default 30 s, negative = no limit.
+	// MaxOutage is how long a call waits for a reachable leader; default 30 s, but 5 s until a node
+	// was first reached; negative = no limit.
 	MaxOutage time.Duration
 	// FailFast fails calls with [fdengine.ErrUnavailable] during a known outage instead of waiting.
 	FailFast bool
@@ -33,7 +35,18 @@ type Options struct {
 	// OnEvent receives the events that Member subscribes to, and a [wire.Gap] when some may have been
 	// missed, including on each new connection. Calls are serialized and must not block.
 	OnEvent func(wire.Event)
-	Logger  *pool.Logger // logs outages; nil = silent
+	Logger  *pool.Logger // logs outages and panics; nil = silent
+
+	// Budget is how often a request that may have run is sent again, after a lost connection or an
+	// UNCERTAIN reply; default 100, negative = never. Attempts that find no leader do not count:
+	// MaxOutage limits those.
+	Budget int
+	// BackoffMin and BackoffMax bound the pause after a failed attempt, which doubles from one to the
+	// other and has full jitter; default 10 ms and 500 ms.
+	BackoffMin, BackoffMax time.Duration
+	// ReadTimeout is how long a reply may take before the connection counts as lost; default 3 s,
+	// negative = no limit. Raise it if the link cannot carry a page of 5 MiB in that time.
+	ReadTimeout time.Duration
 
 	wait time.Duration // for which the server may hold an answer back
 
@@ -52,6 +65,8 @@ func (o Options) Validate() error {
 		faults = append(faults, fmt.Errorf("Member has a name of %d bytes and an info of %d: want 1 to %d and at most %d",
 			len(m.Name), len(m.Info), wire.MaxID, wire.MaxInfo))
 	}
+	tuning := o.engine(new(pool.Pool))
+	faults = append(faults, tuning.Validate())
 	if err := errors.Join(faults...); err != nil {
 		return fmt.Errorf("jobs: %w", err)
 	}
@@ -69,10 +84,26 @@ func (o *Options) engine(p *pool.Pool) fdengine.Options {
 	return fdengine.Options{
 		Protocol: newProtocol, Leaser: p, OnPush: o.push, Logger: o.Logger,
 		Ping:        o.ping,
-		ReadTimeout: o.wait + 3*time.Second,
-		MaxOutage:   o.MaxOutage, Budget: budget,
+		ReadTimeout: o.readTimeout(),
+		MaxOutage:   o.MaxOutage, Budget: cmp.Or(o.Budget, budget), BackoffMin: o.BackoffMin, BackoffMax: o.BackoffMax,
 		MaxRequest: wire.MaxPayload + 4<<10, QueueBytes: math.MaxInt32,
 	}
+}
+
+func (o *Options) readTimeout() time.Duration {
+	if o.ReadTimeout < 0 {
+		return o.ReadTimeout
+	}
+	timeout := cmp.Or(o.ReadTimeout, 3*time.Second)
+	return max(timeout, timeout+o.wait) // the sum may overflow
+}
+
+// leaseStep is the longest wait of one LEASE. It leaves the reply time to arrive.
+func (o *Options) leaseStep() time.Duration {
+	if o.wait > 0 || o.ReadTimeout <= 0 {
+		return idle
+	}
+	return min(idle, max(o.ReadTimeout/3, time.Millisecond))
 }
 
 func (o *Options) ping() fdengine.Command {

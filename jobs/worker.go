@@ -19,10 +19,11 @@ import (
 // than Lease, its jobs that have tries left run again, so Handle should be idempotent. Options,
 // Handle, and Queue or Queues are required.
 type Worker struct {
-	Options Options // Member, MaxOutage and FailFast are ignored
+	Options Options // Member, MaxOutage, FailFast and Budget are ignored
 	Queue   string
 	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
-	// job. After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
+	// job. Options.Logger gets the stack of a panic.
+	// After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
 	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost or the run times out.
 	Handle func(ctx context.Context, j *Record) (output []byte, err error)
 
@@ -60,7 +61,7 @@ func (w Worker) withDefaults() Worker {
 	w.Grace = cmp.Or(w.Grace, defaultGrace)
 	w.Parallel = cmp.Or(w.Parallel, 1)
 	w.Lease = cmp.Or(w.Lease, 30*time.Second)
-	w.Options.Member, w.Options.MaxOutage, w.Options.FailFast = nil, -1, false
+	w.Options.Member, w.Options.MaxOutage, w.Options.FailFast, w.Options.Budget = nil, -1, false, 0
 	return w
 }
 

@@ -98,6 +98,9 @@ func (r *runner) renew(ctx context.Context, j *Record) error {
 
 func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	o.err = panics.Isolate("Handle", func() (err error) { o.output, err = r.Handle(ctx, j); return err })
+	if p, ok := errors.AsType[*panics.Error](o.err); ok {
+		r.Options.Logger.Log(slog.LevelError, "a handler panicked", "job", j.ID, "queue", j.Queue, "err", p, "stack", string(p.Stack))
+	}
 	return o
 }
 
