@@ -123,6 +123,7 @@ func (c *nodes) list() (jobs []wire.Record) {
 		require.NoError(c.t, err)
 		jobs = nil
 		for q := (wire.List{Count: wire.MaxCount}); ; {
+			_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // for a page: there may be thousands
 			frame, err := conn.do(q)
 			if err != nil {
 				break // another primary: from the beginning
