@@ -19,6 +19,8 @@ import (
 // defaultPort is where a node listens when no port is given.
 const defaultPort = 9991
 
+var defaultAddr = fmt.Sprintf("127.0.0.1:%d", defaultPort)
+
 // flags are the options of a node.
 type flags struct {
 	dir                   string
@@ -35,7 +37,7 @@ type flags struct {
 
 func (f *flags) add(c *cobra.Command) {
 	fs := c.Flags()
-	fs.StringVar(&f.addr, "addr", fmt.Sprintf("127.0.0.1:%d", defaultPort), "`HOST:PORT` of this node when --peers is not given")
+	fs.StringVar(&f.addr, "addr", defaultAddr, "`HOST:PORT` of this node when --peers is not given")
 	fs.StringVar(&f.listen, "listen", "", "`HOST:PORT` to bind, if different from the address advertised by --addr or --peers")
 	fs.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of all nodes, separated by commas; use the same list on every node")
 	fs.IntVar(&f.id, "id", 0, "position of this node in --peers, starting at 1")
@@ -72,7 +74,9 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	case len(f.peers) > 0 && (f.id < 1 || f.id > len(o.Peers)):
 		bad("--id is %d: want 1 to %d, the position of this node in --peers", f.id, len(o.Peers))
 	case len(f.peers) > 0:
-		o.Addr = o.Peers[f.id-1]
+		if o.Addr = o.Peers[f.id-1]; f.addr != o.Addr && f.addr != defaultAddr {
+			o.Log.Warn("--addr is ignored, because --peers has this node's address; --listen sets another one to bind", "addr", o.Addr)
+		}
 	}
 	if f.secret != "" {
 		if o.Secret, err = jobs.ReadSecret(f.secret); err != nil {

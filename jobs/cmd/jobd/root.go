@@ -20,7 +20,7 @@ func run(args []string, s std) int {
 		Short:         "A replicated job queue server",
 		Long:          rootHelp,
 		Version:       version.String(),
-		Args:          func(c *cobra.Command, args []string) error { return incurable.Mark(cobra.ExactArgs(1)(c, args)) },
+		Args:          func(c *cobra.Command, args []string) error { return usageError(c, cobra.ExactArgs(1)(c, args)) },
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -38,7 +38,7 @@ func run(args []string, s std) int {
 		root.AddCommand(controlCommands(args, s)...)
 	}
 	usage.OnBadArgs(root)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return incurable.Mark(err) })
+	root.SetFlagErrorFunc(usageError)
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)

@@ -24,6 +24,7 @@ func serve(ctx context.Context, f *flags, s std) error {
 	if err != nil {
 		return err
 	}
+	f.announce(s.err)
 	limitMemory()
 	node, err := server.Start(o)
 	if err != nil {

@@ -44,6 +44,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 	if err != nil {
 		return err
 	}
+	f.announce(s.err)
 	var peers []string
 	for i := range f.nodes {
 		peers = append(peers, net.JoinHostPort(host, strconv.Itoa(port+i)))

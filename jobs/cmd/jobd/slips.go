@@ -1,0 +1,100 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+)
+
+// guesses lists commands, each with the words that an operator may type in its place.
+var guesses = []struct{ command, words string }{
+	{"jobd member list", "status state health healthz ready ping check info cluster leader member members nodes peers"},
+	{"jobd member remove ADDRESS", "remove leave"},
+	{"jobd queue list", "queue queues stats top"},
+	{"jobd queue pause QUEUE", "pause"},
+	{"jobd queue resume QUEUE", "resume unpause"},
+	{"jobd job list", "job jobs list ls ps"},
+	{"jobd job submit PAYLOAD", "submit enqueue add put push"},
+	{"jobd job get ID", "get show inspect"},
+	{"jobd job retry ID", "retry requeue"},
+	{"jobd job cancel ID", "cancel delete rm purge"},
+	{"jobd retention get", "retention"},
+	{"jobd work -- COMMAND", "work worker workers"},
+	{"jobd schedule FILE", "schedule scheduler cron crontab"},
+	{"jobd api", "api http web ui dashboard"},
+	{"jobd backup FILE", "backup snapshot dump export"},
+	{"jobd recover DIR", "recover repair"},
+	{"jobd --restore FILE DIR", "restore import"},
+	{"jobd --version", "version"},
+	{"jobd --help", "help usage"},
+	{"jobd DIR", "start run serve server init"},
+	{"kill PID", "stop shutdown"},
+	{"kill -HUP PID", "reload"},
+	{"systemctl restart jobd", "restart"},
+}
+
+// guessCommand returns the command that word probably stands for, or "". A path stands for none.
+func guessCommand(word string) string {
+	if word != filepath.Base(word) {
+		return ""
+	}
+	word = strings.ToLower(word)
+	for _, matches := range []func(known string) bool{
+		func(known string) bool { return known == word },
+		func(known string) bool { return len(known) > 3 && len(word) > 3 && oneEditApart(known, word) },
+	} {
+		for _, g := range guesses {
+			if slices.ContainsFunc(strings.Fields(g.words), matches) {
+				return g.command
+			}
+		}
+	}
+	return ""
+}
+
+// oneEditApart allows for one wrong, missing or extra letter, or two swapped ones.
+func oneEditApart(a, b string) bool {
+	for a != "" && b != "" && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	if a == "" || b == "" {
+		return len(a)+len(b) == 1
+	}
+	return a[1:] == b[1:] || a[1:] == b || a == b[1:] || len(a) > 1 && b == a[1:2]+a[:1]+a[2:]
+}
+
+// announce warns of a new cluster without peers, and of a directory that looks like a command.
+// Any word is a valid directory, so neither can be an error.
+func (f *flags) announce(to io.Writer) {
+	_, err := os.Stat(filepath.Join(f.dir, "snapshots"))
+	founds := len(f.peers) == 0 && f.restore == "" && f.nodes <= 0 && !isNodeDir(f.dir) && err != nil
+	guess := guessCommand(f.dir)
+	if founds {
+		path, _ := filepath.Abs(f.dir)
+		fmt.Fprintf(to, "\njobd: FOUNDING A NEW CLUSTER in %s, which holds no jobd data.\n", text.Terminal(path))
+		fmt.Fprintln(to, "      To join an existing cluster instead, stop this node, empty the directory and use --peers.")
+	}
+	if guess != "" && len(f.peers) == 0 {
+		fmt.Fprintf(to, "jobd: %q is not a command, so it is the data directory. Did you mean \"%s\"?\n", f.dir, guess)
+		fmt.Fprintf(to, "      Stop this node with Ctrl-C. If you meant the directory, write ./%s.\n", text.Terminal(f.dir))
+	}
+	if founds {
+		fmt.Fprintln(to)
+	}
+}
+
+// usageError adds a guess to an error in the command line of a node.
+func usageError(c *cobra.Command, err error) error {
+	if guess := guessCommand(c.Flags().Arg(0)); err != nil && guess != "" && !c.HasParent() {
+		err = fmt.Errorf("%w\n%q is not a command; try \"%s\"", err, c.Flags().Arg(0), guess)
+	}
+	return incurable.Mark(err)
+}

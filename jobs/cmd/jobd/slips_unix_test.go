@@ -1,0 +1,43 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestGuessCommand(t *testing.T) {
+	for word, want := range map[string]string{
+		"status": "jobd member list", "Members": "jobd member list", "stauts": "jobd member list", "queue": "jobd queue list",
+		"bakup": "jobd backup FILE", "wrok": "jobd work -- COMMAND", "version": "jobd --version",
+		"data": "", "data1": "", "./status": "", "/var/lib/jobs": "", "": "",
+	} {
+		require.Equal(t, want, guessCommand(word), word)
+	}
+}
+
+// Any word starts a node, with a warning if that founds a cluster.
+func TestAWordFoundsAClusterLoudly(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, founds := range []bool{true, false} {
+		d := newDaemon(t, "--addr", "127.0.0.1:0", "status")
+		d.Dir = dir
+		d.start(t).awaitLog(t, "jobd serves at")
+		require.Equal(t, founds, strings.Contains(d.log.String(), "FOUNDING A NEW CLUSTER"), "%s", &d.log)
+		require.Contains(t, d.log.String(), `Did you mean "jobd member list"?`)
+		require.NoError(t, d.Process.Kill())
+		<-d.exited
+	}
+}
+
+func TestUsageErrorsNameTheLikelyCommand(t *testing.T) {
+	for line, want := range map[string]string{"status --to jobd://127.0.0.1:1": "jobd member list", "cancel a": "jobd job cancel ID"} {
+		var out lockedBuffer
+		require.Equal(t, exitFailed, run(strings.Fields(line), std{&out, &out}))
+		require.Contains(t, out.String(), want)
+	}
+}
