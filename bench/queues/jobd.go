@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -14,13 +13,13 @@ import (
 
 // jobd runs with its default flags.
 type jobd struct {
-	bin    string
+	binary string
 	addrs  []string
 	client *jobs.Client
 }
 
 func (s *jobd) nodeCommand(i int, dir string) ([]string, error) {
-	return []string{filepath.Join(s.bin, "jobd"), "--id", strconv.Itoa(i + 1), "--peers", strings.Join(s.addrs, ","), dir}, nil
+	return []string{s.binary, "--id", strconv.Itoa(i + 1), "--peers", strings.Join(s.addrs, ","), dir}, nil
 }
 
 func (s *jobd) connect(ctx context.Context) (err error) {

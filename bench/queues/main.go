@@ -1,11 +1,13 @@
 // Command queues benchmarks three jobd nodes against three NATS JetStream nodes that sync each
-// write. Run it with make peers-jobs. It needs Linux, and keeps the data in TMPDIR.
+// write, and optionally against another build of jobd. Run it with make peers-jobs.
+// It needs Linux, and keeps the data in TMPDIR.
 //
 // The report goes to standard output as Markdown, and progress to standard error. A lost or
 // corrupt job is an error; a missed target is only reported.
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,16 +27,18 @@ import (
 
 const (
 	jobdName      = "jobd"
+	baselineName  = "baseline"
 	jetStreamName = "jetstream"
 	natsVersion   = "v2.15.3"
 )
 
 var (
-	sizes  = flag.String("sizes", "100000,1000000", "backlogs, separated by commas")
-	rounds = flag.Int("rounds", 0, "rounds per backlog (default 3, and 1 above 100000 jobs)")
-	sample = flag.Int("sample", 30_000, "most jobs for the waiting submitters, and for the workers")
-	only   = flag.String("only", "", "run one `system`: jobd or jetstream")
-	child  = flag.Int("trial", 0, "internal: measure -only once at this `backlog` and print JSON")
+	sizes    = flag.String("sizes", "100000,1000000", "backlogs, separated by commas")
+	rounds   = flag.Int("rounds", 3, "rounds per backlog")
+	sample   = flag.Int("sample", 30_000, "most jobs for the waiting submitters, and for the workers")
+	only     = flag.String("only", "", "run only these `systems`, separated by commas: jobd, baseline, jetstream")
+	baseline = flag.String("baseline", "", "also run another jobd: the path of a `binary`, or a commit to build")
+	child    = flag.Int("trial", 0, "internal: measure -only once at this `backlog` and print JSON")
 )
 
 func main() {
@@ -72,13 +76,19 @@ func run(ctx context.Context) error {
 			return fmt.Errorf("building nats-server: %w", err)
 		}
 	}
+	if slices.Contains(systems, baselineName) {
+		if *baseline, err = baselineBinary(ctx, *baseline, filepath.Dir(self)); err != nil {
+			return fmt.Errorf("-baseline: %w", err)
+		}
+	}
 	printMethod(os.Stdout, *sample)
 	for _, backlog := range backlogs {
 		results := map[string][]result{}
-		for range roundsAt(backlog) {
+		for range cmp.Or(*rounds, 3) {
 			for _, name := range systems {
 				var r result
-				out, err := command(ctx, self, "-only", name, "-trial", strconv.Itoa(backlog), "-sample", strconv.Itoa(*sample)).Output()
+				out, err := command(ctx, self, "-only", name, "-trial", strconv.Itoa(backlog), "-sample", strconv.Itoa(*sample),
+					"-baseline", *baseline).Output()
 				if err == nil {
 					err = json.Unmarshal(out, &r)
 				}
@@ -88,9 +98,14 @@ func run(ctx context.Context) error {
 				log.Printf("%s at %d jobs: %+.4v", name, backlog, r)
 				results[name] = append(results[name], r)
 			}
-			slices.Reverse(systems)
+			systems = append(systems[1:], systems[0]) // each system runs first in turn
 		}
-		printTable(os.Stdout, backlog, results[jobdName], results[jetStreamName])
+		if len(results[baselineName]) == 0 || len(results[jetStreamName]) > 0 {
+			printTable(os.Stdout, backlog, results[jobdName], results[jetStreamName])
+		}
+		if len(results[baselineName]) > 0 {
+			printBaseline(os.Stdout, backlog, results[jobdName], results[baselineName])
+		}
 	}
 	return nil
 }
@@ -99,10 +114,15 @@ func plan() (systems []string, backlogs []int, err error) {
 	if flag.NArg() > 0 || *rounds < 0 || *sample < 1 {
 		return nil, nil, errors.New("want only flags, and a positive -rounds and -sample")
 	}
-	if systems = []string{jobdName, jetStreamName}; slices.Contains(systems, *only) {
-		systems = []string{*only}
-	} else if *only != "" {
-		return nil, nil, fmt.Errorf("-only is %q: want one of %v", *only, systems)
+	if systems = []string{jobdName, jetStreamName}; *baseline != "" {
+		systems = slices.Insert(systems, 1, baselineName)
+	}
+	if *only != "" {
+		chosen := strings.Split(*only, ",")
+		if slices.ContainsFunc(chosen, func(name string) bool { return !slices.Contains(systems, name) }) {
+			return nil, nil, fmt.Errorf("-only is %q: want some of %v; baseline needs -baseline", *only, systems)
+		}
+		systems = slices.DeleteFunc(systems, func(name string) bool { return !slices.Contains(chosen, name) })
 	}
 	for text := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(text)
@@ -112,16 +132,6 @@ func plan() (systems []string, backlogs []int, err error) {
 		backlogs = append(backlogs, n)
 	}
 	return systems, backlogs, nil
-}
-
-func roundsAt(backlog int) int {
-	switch {
-	case *rounds > 0:
-		return *rounds
-	case backlog > 100_000:
-		return 1
-	}
-	return 3
 }
 
 // command returns a command that may clean up when ctx ends.

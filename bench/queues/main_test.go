@@ -22,6 +22,12 @@ func TestTheLedgerFindsMissingAndCorruptJobs(t *testing.T) {
 	require.ErrorContains(t, l.verdict(), "2 corrupt")
 }
 
+func TestBaselineTableHasTheRangeOfRatios(t *testing.T) {
+	var b strings.Builder
+	printBaseline(&b, 1, []result{{Waiting: 2}, {Waiting: 4}, {Waiting: 12}}, []result{{Waiting: 1}, {Waiting: 8}, {Waiting: 12}})
+	require.Contains(t, b.String(), "| 4.0 | 8.0 | 1.00 | 0.50 | 2.00 |")
+}
+
 func TestVerdictsUseRatiosWithinARound(t *testing.T) {
 	var b strings.Builder
 	ours := []result{{Waiting: 2, PeakMB: 801}, {Waiting: 4, PeakMB: 801}, {Waiting: 12}}

@@ -57,6 +57,24 @@ func printTable(to io.Writer, backlog int, ours, theirs []result) {
 	}
 }
 
+// printBaseline adds the range of the ratios, which shows whether a difference exceeds the noise.
+func printBaseline(to io.Writer, backlog int, ours, base []result) {
+	fmt.Fprintf(to, "\n## Backlog: %d jobs, rounds: %d, against the baseline\n\n", backlog, len(base))
+	fmt.Fprintln(to, "| | jobd | baseline | ratio | lowest | highest |\n|---|---:|---:|---:|---:|---:|")
+	for _, r := range rows {
+		own := median(len(ours), func(i int) float64 { return r.value(ours[i]) })
+		other := median(len(base), func(i int) float64 { return r.value(base[i]) })
+		var ratios []float64
+		low, high := math.NaN(), math.NaN()
+		for i := range ours {
+			ratios = append(ratios, r.value(ours[i])/r.value(base[i]))
+			low, high = slices.Min(ratios), slices.Max(ratios)
+		}
+		ratio := median(len(ratios), func(i int) float64 { return ratios[i] })
+		fmt.Fprintf(to, "| %s | %s | %s | %s | %s | %s |\n", r.name, cell(own, 1), cell(other, 1), cell(ratio, 2), cell(low, 2), cell(high, 2))
+	}
+}
+
 // median returns NaN if there are no values.
 func median(count int, value func(i int) float64) float64 {
 	if count == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,8 +47,11 @@ func trial(ctx context.Context, name, bin string, backlog, sample int) (result, 
 	if err != nil {
 		return result{}, err
 	}
-	c := &cluster{system: &jobd{bin: bin, addrs: addrs[:nodeCount]}}
-	if name == jetStreamName {
+	c := &cluster{system: &jobd{binary: filepath.Join(bin, "jobd"), addrs: addrs[:nodeCount]}}
+	switch name {
+	case baselineName:
+		c.system = &jobd{binary: *baseline, addrs: addrs[:nodeCount]}
+	case jetStreamName:
 		c.system = &jetStream{bin: bin, addrs: addrs[:nodeCount], routes: addrs[nodeCount:]}
 	}
 	if c.dir, err = os.MkdirTemp("", "queues-"); err != nil {
