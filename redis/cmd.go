@@ -23,19 +23,21 @@ import (
 type Cmd struct {
 	// These are two cache lines of 64 bytes, and no more, since programs make a Cmd for each command. The
 	// answer, which goes back and forth between the submitter's CPU and the reader's, is a third one.
-	args    args
-	class   carry.Class
-	chosen  bool // class was set by WithClass
-	looked  bool // entry holds what the table says
-	fast    bool // FailFast was called
-	split   bool // a cluster may split it by slot
-	part    bool // it is several keys of a split command
-	budget  int16
-	entry   *entry // valid after look
-	timeout time.Duration
+	args   args
+	class  carry.Class
+	chosen bool // class was set by WithClass
+	looked bool // entry holds what the table says
+	fast   bool // FailFast was called
+	split  bool // a cluster may split it by slot
+	part   bool // it is several keys of a split command
+	budget int16
 
+	// The reader needs only these and args.more, so they share the first cache line.
 	*answer              // nil: there was none yet
 	cached  *cachedReply // what Client.Cached has given in place of an answer; else nil
+
+	entry   *entry // valid after look
+	timeout time.Duration
 	inline  [48]byte
 }
 

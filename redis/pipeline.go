@@ -23,6 +23,7 @@ type Pipeline struct {
 
 // pipelineBatch is the pooled state of a pipeline between its first command and Exec.
 type pipelineBatch struct {
+	calls   callBlocks
 	cmds    []*Cmd
 	errs    []error
 	invalid error // of the first command with a rejected argument
@@ -69,9 +70,6 @@ func enqueue[T any](p *Pipeline, call *typedCall, decode func(*decoder) T) *Resu
 }
 
 func (p *Pipeline) add(call *typedCall) *pipelineBatch {
-	if p.batch == nil {
-		p.batch = pipelineBatches.Get().(*pipelineBatch)
-	}
 	b := p.batch
 	if err := call.seal(&p.target.settings); err != nil || call.noop {
 		if b.unsent++; b.invalid == nil {
@@ -95,7 +93,7 @@ func (p *Pipeline) Discard() {
 	if b := p.batch; b != nil {
 		p.batch = nil
 		for _, cmd := range b.cmds {
-			cmd.call.release()
+			cmd.call.reset()
 		}
 		b.release()
 	}
@@ -135,7 +133,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 			first = err
 		}
 		b.results.bytes += call.replySize()
-		call.release()
+		call.reset()
 	}
 	if first != nil && !p.atomic {
 		first = fdengine.BatchError(append([]error{first}, b.errs...)...)
@@ -169,12 +167,13 @@ func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*
 }
 
 func (b *pipelineBatch) release() {
-	if len(b.cmds) > maxPooledBatch {
+	if len(b.cmds) > maxPooledBatch || len(b.cmds) != b.calls.used { // they differ if an encoder panicked
 		return
 	}
 	clear(b.cmds)
 	clear(b.errs)
 	b.results.trim()
-	*b = pipelineBatch{cmds: b.cmds[:0], errs: b.errs[:0], results: b.results}
+	b.calls.rewind()
+	*b = pipelineBatch{calls: b.calls, cmds: b.cmds[:0], errs: b.errs[:0], results: b.results}
 	pipelineBatches.Put(b)
 }

@@ -13,7 +13,7 @@ var opAny = &opcode{entry: &entry{word: "Pipeline.Do"}}
 // Do queues a command that has no typed method, such as that of a module. Its arguments and result
 // are like those of [Client.Eval].
 func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
-	call := opAny.beginDeferred(keepFrame).str(name).scalars(args)
+	call := opAny.beginIn(p, keepFrame).str(name).scalars(args)
 	call.cmd.entry, _ = lookup(&call.cmd.args)
 	return enqueue(p, call, (*decoder).reply)
 }

@@ -21,7 +21,7 @@ func (c *commands) GetBit(ctx context.Context, key string, offset int64) (int64,
 
 // GetBit queues [Client.GetBit].
 func (p *Pipeline) GetBit(key string, offset int64) *Result[int64] {
-	return enqueue(p, opGETBIT.beginDeferred(keepFrame).str(key).int(offset), (*decoder).int)
+	return enqueue(p, opGETBIT.beginIn(p, keepFrame).str(key).int(offset), (*decoder).int)
 }
 
 // SetBit writes one bit and returns its previous value.
@@ -31,7 +31,7 @@ func (c *commands) SetBit(ctx context.Context, key string, offset, bit int64) (i
 
 // SetBit queues [Client.SetBit].
 func (p *Pipeline) SetBit(key string, offset, bit int64) *Result[int64] {
-	return enqueue(p, opSETBIT.beginDeferred(keepFrame).str(key).int(offset).int(bit), (*decoder).int)
+	return enqueue(p, opSETBIT.beginIn(p, keepFrame).str(key).int(offset).int(bit), (*decoder).int)
 }
 
 // BitCount returns how many bits are 1.
@@ -41,7 +41,7 @@ func (c *commands) BitCount(ctx context.Context, key string) (int64, error) {
 
 // BitCount queues [Client.BitCount].
 func (p *Pipeline) BitCount(key string) *Result[int64] {
-	return enqueue(p, opBITCOUNT.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opBITCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // BitCountSpan is like BitCount from start through end.
@@ -51,7 +51,7 @@ func (c *commands) BitCountSpan(ctx context.Context, key string, start, end int6
 
 // BitCountSpan queues [Client.BitCountSpan].
 func (p *Pipeline) BitCountSpan(key string, start, end int64, unit BitUnit) *Result[int64] {
-	return enqueue(p, opBITCOUNT.beginDeferred(keepFrame).str(key).int(start).int(end).bitUnit(unit), (*decoder).int)
+	return enqueue(p, opBITCOUNT.beginIn(p, keepFrame).str(key).int(start).int(end).bitUnit(unit), (*decoder).int)
 }
 
 // BitPos returns the offset of the first bit with that value, or -1. Up to two byte offsets limit
@@ -62,7 +62,7 @@ func (c *commands) BitPos(ctx context.Context, key string, bit int64, startAndEn
 
 // BitPos queues [Client.BitPos].
 func (p *Pipeline) BitPos(key string, bit int64, startAndEnd ...int64) *Result[int64] {
-	return enqueue(p, opBITPOS.beginDeferred(keepFrame).str(key).int(bit).ints(startAndEnd), (*decoder).int)
+	return enqueue(p, opBITPOS.beginIn(p, keepFrame).str(key).int(bit).ints(startAndEnd), (*decoder).int)
 }
 
 // BitPosSpan is like BitPos with a choice of unit.
@@ -72,7 +72,7 @@ func (c *commands) BitPosSpan(ctx context.Context, key string, bit, start, end i
 
 // BitPosSpan queues [Client.BitPosSpan].
 func (p *Pipeline) BitPosSpan(key string, bit, start, end int64, unit BitUnit) *Result[int64] {
-	return enqueue(p, opBITPOS.beginDeferred(keepFrame).str(key).int(bit).int(start).int(end).bitUnit(unit), (*decoder).int)
+	return enqueue(p, opBITPOS.beginIn(p, keepFrame).str(key).int(bit).int(start).int(end).bitUnit(unit), (*decoder).int)
 }
 
 // BitOpAnd writes the bits that are set in all keys to dest and returns its size in bytes.
@@ -82,7 +82,7 @@ func (c *commands) BitOpAnd(ctx context.Context, dest string, keys ...string) (i
 
 // BitOpAnd queues [Client.BitOpAnd].
 func (p *Pipeline) BitOpAnd(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("AND").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("AND").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpOr is like BitOpAnd for the bits set in any key.
@@ -92,7 +92,7 @@ func (c *commands) BitOpOr(ctx context.Context, dest string, keys ...string) (in
 
 // BitOpOr queues [Client.BitOpOr].
 func (p *Pipeline) BitOpOr(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("OR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("OR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpXor is like BitOpAnd for the bits set in an odd number of keys.
@@ -102,7 +102,7 @@ func (c *commands) BitOpXor(ctx context.Context, dest string, keys ...string) (i
 
 // BitOpXor queues [Client.BitOpXor].
 func (p *Pipeline) BitOpXor(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("XOR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("XOR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpNot is like BitOpAnd for the bits not set in key.
@@ -112,7 +112,7 @@ func (c *commands) BitOpNot(ctx context.Context, dest, key string) (int64, error
 
 // BitOpNot queues [Client.BitOpNot].
 func (p *Pipeline) BitOpNot(dest, key string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("NOT").str(dest).str(key), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("NOT").str(dest).str(key), (*decoder).int)
 }
 
 // BitOpDiff is like BitOpAnd for the bits set only in the first key. It needs Redis 8.2.
@@ -122,7 +122,7 @@ func (c *commands) BitOpDiff(ctx context.Context, dest string, keys ...string) (
 
 // BitOpDiff queues [Client.BitOpDiff].
 func (p *Pipeline) BitOpDiff(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("DIFF").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("DIFF").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpDiff1 is like BitOpAnd for the bits set in some key, but not the first. It needs Redis 8.2.
@@ -132,7 +132,7 @@ func (c *commands) BitOpDiff1(ctx context.Context, dest string, keys ...string) 
 
 // BitOpDiff1 queues [Client.BitOpDiff1].
 func (p *Pipeline) BitOpDiff1(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("DIFF1").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("DIFF1").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpAndOr is like BitOpAnd for the bits set in the first key and another. It needs Redis 8.2.
@@ -142,7 +142,7 @@ func (c *commands) BitOpAndOr(ctx context.Context, dest string, keys ...string) 
 
 // BitOpAndOr queues [Client.BitOpAndOr].
 func (p *Pipeline) BitOpAndOr(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("ANDOR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("ANDOR").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitOpOne is like BitOpAnd for the bits set in exactly one key. It needs Redis 8.2.
@@ -152,7 +152,7 @@ func (c *commands) BitOpOne(ctx context.Context, dest string, keys ...string) (i
 
 // BitOpOne queues [Client.BitOpOne].
 func (p *Pipeline) BitOpOne(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opBITOP.beginDeferred(keepFrame).str("ONE").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("ONE").str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // BitField reads and writes packed integers. It returns one element per operation, which is not
@@ -163,7 +163,7 @@ func (c *commands) BitField(ctx context.Context, key string, ops ...BitFieldOp) 
 
 // BitField queues [Client.BitField].
 func (p *Pipeline) BitField(key string, ops ...BitFieldOp) *Result[[]Optional[int64]] {
-	return enqueue(p, opBITFIELD.beginDeferred(keepFrame).str(key).skipEmpty(len(ops)).bitFieldOps(ops), (*decoder).optInts)
+	return enqueue(p, opBITFIELD.beginIn(p, keepFrame).str(key).skipEmpty(len(ops)).bitFieldOps(ops), (*decoder).optInts)
 }
 
 // BitFieldRO is like BitField for [BitGet] only.
@@ -173,5 +173,5 @@ func (c *commands) BitFieldRO(ctx context.Context, key string, ops ...BitFieldOp
 
 // BitFieldRO queues [Client.BitFieldRO].
 func (p *Pipeline) BitFieldRO(key string, ops ...BitFieldOp) *Result[[]int64] {
-	return enqueue(p, opBITFIELDRO.beginDeferred(keepFrame).str(key).skipEmpty(len(ops)).bitFieldOps(ops), (*decoder).ints)
+	return enqueue(p, opBITFIELDRO.beginIn(p, keepFrame).str(key).skipEmpty(len(ops)).bitFieldOps(ops), (*decoder).ints)
 }

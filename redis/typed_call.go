@@ -29,7 +29,7 @@ func newOpcode(name string) *opcode {
 // typedCall is a pooled Cmd with the memory that it needs. Users never hold one, and the engine is
 // done with a command when Do returns, so it can be recycled even after a cancellation.
 //
-// A call moves between CPUs, so the fields are ordered by how many commands write them, and release
+// A call moves between CPUs, so the fields are ordered by how many commands write them, and reset
 // leaves alone those that are still zero.
 type typedCall struct {
 	cmd    Cmd
@@ -67,12 +67,16 @@ const (
 var (
 	typedCalls = sync.Pool{New: func() any {
 		c := new(typedCall)
-		c.cmd.answer, c.answer.call, c.cmd.args.enc = &c.answer, c, c.cmd.inline[:0]
-		c.more.large = c.firstLarge[:0]
+		c.init()
 		return c
 	}}
 	requestBuffers, replyBuffers bytebufferpool.Pool
 )
+
+func (c *typedCall) init() {
+	c.cmd.answer, c.answer.call, c.cmd.args.enc = &c.answer, c, c.cmd.inline[:0]
+	c.more.large = c.firstLarge[:0]
+}
 
 // spill replaces a call's small buffer with a shared one until the call is released.
 type spill struct {
@@ -110,22 +114,57 @@ func (s *spill) restore(to *bytebufferpool.Pool, b []byte) []byte {
 //
 //go:noinline
 func (op *opcode) begin(direct directForm) *typedCall {
-	c := typedCalls.Get().(*typedCall)
+	return op.start(typedCalls.Get().(*typedCall), direct, false)
+}
+
+func (op *opcode) start(c *typedCall, direct directForm, deferred bool) *typedCall {
 	a := &c.cmd.args
 	a.enc = append(a.enc, op.head...)
 	a.n, a.worded = op.words, true
 	c.cmd.entry, c.cmd.looked = op.entry, true
-	c.direct, c.noop, c.deferred = direct, false, false
+	c.direct, c.noop, c.deferred = direct, false, deferred
 	return c
 }
 
-// beginDeferred starts a call for a pipeline.
+// beginIn starts a call in the memory of a pipeline.
 //
 //go:noinline
-func (op *opcode) beginDeferred(direct directForm) *typedCall {
-	c := op.begin(direct)
-	c.deferred = true
+func (op *opcode) beginIn(p *Pipeline, direct directForm) *typedCall {
+	if p.batch == nil {
+		p.batch = pipelineBatches.Get().(*pipelineBatch)
+	}
+	return op.start(p.batch.calls.next(), direct, true)
+}
+
+// callBlocks holds the calls of a pipeline side by side, so that each pass over them reads memory in
+// order.
+type callBlocks struct {
+	blocks []*[callsPerBlock]typedCall
+	used   int
+}
+
+const callsPerBlock = 16
+
+func (b *callBlocks) next() *typedCall {
+	if b.used == len(b.blocks)*callsPerBlock {
+		block := new([callsPerBlock]typedCall)
+		for i := range block {
+			block[i].init()
+		}
+		b.blocks = append(b.blocks, block)
+	}
+	c := &b.blocks[b.used/callsPerBlock][b.used%callsPerBlock]
+	b.used++
 	return c
+}
+
+// rewind makes the calls, which must have been reset, available again. Each time it frees a part of
+// the unused blocks, so that small pipelines do not pin the memory of a large one.
+func (b *callBlocks) rewind() {
+	unused := len(b.blocks) - (b.used+callsPerBlock-1)/callsPerBlock
+	keep := len(b.blocks) - unused/16
+	clear(b.blocks[keep:])
+	b.blocks, b.used = b.blocks[:keep], 0
 }
 
 // seal completes the command, or returns why it cannot be sent.
@@ -168,8 +207,14 @@ func (c *typedCall) replySize() int {
 	return len(c.decoder.readyText) + len(c.decoder.readyBytes)
 }
 
-// release recycles the call without any reference to the caller's data or a large buffer.
+// release recycles a call from begin.
 func (c *typedCall) release() {
+	c.reset()
+	typedCalls.Put(c)
+}
+
+// reset drops every reference to the caller's data or a large buffer.
+func (c *typedCall) reset() {
 	if c.cmd.args.more != nil {
 		clear(c.more.large)
 		c.more.large, c.more.bad, c.more.waited = c.more.large[:0], nil, 0
@@ -188,7 +233,6 @@ func (c *typedCall) release() {
 	a.answered, a.copied, a.err = false, false, nil
 	c.decoder.ready, c.decoder.readyText = false, ""
 	c.spilled, c.decoded, c.invalid, c.result = false, false, nil, nil
-	typedCalls.Put(c)
 }
 
 // typed reports whether a typed method or pipeline made the command.

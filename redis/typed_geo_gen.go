@@ -24,7 +24,7 @@ func (c *commands) GeoAdd(ctx context.Context, key string, locations ...GeoLocat
 
 // GeoAdd queues [Client.GeoAdd].
 func (p *Pipeline) GeoAdd(key string, locations ...GeoLocation) *Result[int64] {
-	return enqueue(p, opGEOADD.beginDeferred(keepFrame).str(key).skipEmpty(len(locations)).locations(locations), (*decoder).int)
+	return enqueue(p, opGEOADD.beginIn(p, keepFrame).str(key).skipEmpty(len(locations)).locations(locations), (*decoder).int)
 }
 
 // GeoAddArgs is like GeoAdd with conditions.
@@ -34,7 +34,7 @@ func (c *commands) GeoAddArgs(ctx context.Context, key string, a GeoAddArgs, loc
 
 // GeoAddArgs queues [Client.GeoAddArgs].
 func (p *Pipeline) GeoAddArgs(key string, a GeoAddArgs, locations ...GeoLocation) *Result[int64] {
-	return enqueue(p, opGEOADD.beginDeferred(keepFrame).str(key).geoAddArgs(a).skipEmpty(len(locations)).locations(locations), (*decoder).int)
+	return enqueue(p, opGEOADD.beginIn(p, keepFrame).str(key).geoAddArgs(a).skipEmpty(len(locations)).locations(locations), (*decoder).int)
 }
 
 // GeoPos returns one position per member, which is not Valid if the member is missing.
@@ -44,7 +44,7 @@ func (c *commands) GeoPos(ctx context.Context, key string, members ...string) ([
 
 // GeoPos queues [Client.GeoPos].
 func (p *Pipeline) GeoPos(key string, members ...string) *Result[[]Optional[GeoPos]] {
-	return enqueue(p, opGEOPOS.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optPositions)
+	return enqueue(p, opGEOPOS.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optPositions)
 }
 
 // GeoHash is like GeoPos, but returns geohash strings.
@@ -54,7 +54,7 @@ func (c *commands) GeoHash(ctx context.Context, key string, members ...string) (
 
 // GeoHash queues [Client.GeoHash].
 func (p *Pipeline) GeoHash(key string, members ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opGEOHASH.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optTexts)
+	return enqueue(p, opGEOHASH.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optTexts)
 }
 
 // GeoDist returns how far apart two members are, or Nil if one is missing.
@@ -64,7 +64,7 @@ func (c *commands) GeoDist(ctx context.Context, key, member1, member2 string, un
 
 // GeoDist queues [Client.GeoDist].
 func (p *Pipeline) GeoDist(key, member1, member2 string, unit GeoUnit) *Result[float64] {
-	return enqueue(p, opGEODIST.beginDeferred(keepFrame).str(key).str(member1).str(member2).geoUnit(unit), (*decoder).float)
+	return enqueue(p, opGEODIST.beginIn(p, keepFrame).str(key).str(member1).str(member2).geoUnit(unit), (*decoder).float)
 }
 
 // GeoSearch lists the members in an area.
@@ -74,7 +74,7 @@ func (c *commands) GeoSearch(ctx context.Context, key string, q GeoSearchQuery) 
 
 // GeoSearch queues [Client.GeoSearch].
 func (p *Pipeline) GeoSearch(key string, q GeoSearchQuery) *Result[[]string] {
-	return enqueue(p, opGEOSEARCH.beginDeferred(keepFrame).str(key).geoSearchQuery(q), (*decoder).texts)
+	return enqueue(p, opGEOSEARCH.beginIn(p, keepFrame).str(key).geoSearchQuery(q), (*decoder).texts)
 }
 
 // GeoSearchLocation is like GeoSearch and includes positions and distances.
@@ -84,7 +84,7 @@ func (c *commands) GeoSearchLocation(ctx context.Context, key string, q GeoSearc
 
 // GeoSearchLocation queues [Client.GeoSearchLocation].
 func (p *Pipeline) GeoSearchLocation(key string, q GeoSearchQuery) *Result[[]GeoLocation] {
-	return enqueue(p, opGEOSEARCH.beginDeferred(keepFrame).str(key).geoSearchQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
+	return enqueue(p, opGEOSEARCH.beginIn(p, keepFrame).str(key).geoSearchQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
 }
 
 // GeoSearchStore writes the result of GeoSearch to dest and returns its size.
@@ -94,7 +94,7 @@ func (c *commands) GeoSearchStore(ctx context.Context, key, dest string, q GeoSe
 
 // GeoSearchStore queues [Client.GeoSearchStore].
 func (p *Pipeline) GeoSearchStore(key, dest string, q GeoSearchQuery) *Result[int64] {
-	return enqueue(p, opGEOSEARCHSTORE.beginDeferred(keepFrame).str(dest).str(key).geoSearchQuery(q), (*decoder).int)
+	return enqueue(p, opGEOSEARCHSTORE.beginIn(p, keepFrame).str(dest).str(key).geoSearchQuery(q), (*decoder).int)
 }
 
 // GeoSearchStoreDist is like GeoSearchStore, but the scores in dest are distances.
@@ -104,7 +104,7 @@ func (c *commands) GeoSearchStoreDist(ctx context.Context, key, dest string, q G
 
 // GeoSearchStoreDist queues [Client.GeoSearchStoreDist].
 func (p *Pipeline) GeoSearchStoreDist(key, dest string, q GeoSearchQuery) *Result[int64] {
-	return enqueue(p, opGEOSEARCHSTORE.beginDeferred(keepFrame).str(dest).str(key).geoSearchQuery(q).str("STOREDIST"), (*decoder).int)
+	return enqueue(p, opGEOSEARCHSTORE.beginIn(p, keepFrame).str(dest).str(key).geoSearchQuery(q).str("STOREDIST"), (*decoder).int)
 }
 
 // GeoRadius is an older form of GeoSearchLocation for a circle around a position.
@@ -114,7 +114,7 @@ func (c *commands) GeoRadius(ctx context.Context, key string, longitude, latitud
 
 // GeoRadius queues [Client.GeoRadius].
 func (p *Pipeline) GeoRadius(key string, longitude, latitude float64, q GeoRadiusQuery) *Result[[]GeoLocation] {
-	return enqueue(p, opGEORADIUSRO.beginDeferred(keepFrame).str(key).float(longitude).float(latitude).geoRadiusQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
+	return enqueue(p, opGEORADIUSRO.beginIn(p, keepFrame).str(key).float(longitude).float(latitude).geoRadiusQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
 }
 
 // GeoRadiusStore writes the result of GeoRadius to dest and returns its size.
@@ -124,7 +124,7 @@ func (c *commands) GeoRadiusStore(ctx context.Context, key, dest string, longitu
 
 // GeoRadiusStore queues [Client.GeoRadiusStore].
 func (p *Pipeline) GeoRadiusStore(key, dest string, longitude, latitude float64, q GeoRadiusQuery) *Result[int64] {
-	return enqueue(p, opGEORADIUS.beginDeferred(keepFrame).str(key).float(longitude).float(latitude).geoRadiusQuery(q).str("STORE").str(dest), (*decoder).int)
+	return enqueue(p, opGEORADIUS.beginIn(p, keepFrame).str(key).float(longitude).float(latitude).geoRadiusQuery(q).str("STORE").str(dest), (*decoder).int)
 }
 
 // GeoRadiusByMember is like GeoRadius around a member.
@@ -134,7 +134,7 @@ func (c *commands) GeoRadiusByMember(ctx context.Context, key, member string, q 
 
 // GeoRadiusByMember queues [Client.GeoRadiusByMember].
 func (p *Pipeline) GeoRadiusByMember(key, member string, q GeoRadiusQuery) *Result[[]GeoLocation] {
-	return enqueue(p, opGEORADIUSBYMEMBERRO.beginDeferred(keepFrame).str(key).str(member).geoRadiusQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
+	return enqueue(p, opGEORADIUSBYMEMBERRO.beginIn(p, keepFrame).str(key).str(member).geoRadiusQuery(q).str("WITHDIST").str("WITHHASH").str("WITHCOORD"), (*decoder).locations)
 }
 
 // GeoRadiusByMemberStore is like GeoRadiusStore around a member.
@@ -144,5 +144,5 @@ func (c *commands) GeoRadiusByMemberStore(ctx context.Context, key, dest, member
 
 // GeoRadiusByMemberStore queues [Client.GeoRadiusByMemberStore].
 func (p *Pipeline) GeoRadiusByMemberStore(key, dest, member string, q GeoRadiusQuery) *Result[int64] {
-	return enqueue(p, opGEORADIUSBYMEMBER.beginDeferred(keepFrame).str(key).str(member).geoRadiusQuery(q).str("STORE").str(dest), (*decoder).int)
+	return enqueue(p, opGEORADIUSBYMEMBER.beginIn(p, keepFrame).str(key).str(member).geoRadiusQuery(q).str("STORE").str(dest), (*decoder).int)
 }

@@ -42,7 +42,7 @@ func (c *commands) HGet(ctx context.Context, key, field string) (string, error) 
 
 // HGet queues [Client.HGet].
 func (p *Pipeline) HGet(key, field string) *Result[string] {
-	return enqueue(p, opHGET.beginDeferred(directText).str(key).str(field), (*decoder).text)
+	return enqueue(p, opHGET.beginIn(p, directText).str(key).str(field), (*decoder).text)
 }
 
 // HGetBytes is [Client.HGet] for []byte values.
@@ -52,7 +52,7 @@ func (c *commands) HGetBytes(ctx context.Context, key, field string) ([]byte, er
 
 // HGetBytes queues [Client.HGetBytes].
 func (p *Pipeline) HGetBytes(key, field string) *Result[[]byte] {
-	return enqueue(p, opHGET.beginDeferred(directBytes).str(key).str(field), (*decoder).textBytes)
+	return enqueue(p, opHGET.beginIn(p, directBytes).str(key).str(field), (*decoder).textBytes)
 }
 
 // HMGet returns one element per field, which is not Valid if the field is missing.
@@ -62,7 +62,7 @@ func (c *commands) HMGet(ctx context.Context, key string, fields ...string) ([]O
 
 // HMGet queues [Client.HMGet].
 func (p *Pipeline) HMGet(key string, fields ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opHMGET.beginDeferred(keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTexts)
+	return enqueue(p, opHMGET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTexts)
 }
 
 // HMGetBytes is [Client.HMGet] for []byte values.
@@ -72,7 +72,7 @@ func (c *commands) HMGetBytes(ctx context.Context, key string, fields ...string)
 
 // HMGetBytes queues [Client.HMGetBytes].
 func (p *Pipeline) HMGetBytes(key string, fields ...string) *Result[[]Optional[[]byte]] {
-	return enqueue(p, opHMGET.beginDeferred(keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTextsBytes)
+	return enqueue(p, opHMGET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTextsBytes)
 }
 
 // HGetAll returns a whole hash, which is empty if the key is missing. See also [Struct].
@@ -82,7 +82,7 @@ func (c *commands) HGetAll(ctx context.Context, key string) (map[string]string, 
 
 // HGetAll queues [Client.HGetAll].
 func (p *Pipeline) HGetAll(key string) *Result[map[string]string] {
-	return enqueue(p, opHGETALL.beginDeferred(keepFrame).str(key), (*decoder).textMap)
+	return enqueue(p, opHGETALL.beginIn(p, keepFrame).str(key), (*decoder).textMap)
 }
 
 // HGetAllBytes is [Client.HGetAll] for []byte values.
@@ -92,7 +92,7 @@ func (c *commands) HGetAllBytes(ctx context.Context, key string) (map[string][]b
 
 // HGetAllBytes queues [Client.HGetAllBytes].
 func (p *Pipeline) HGetAllBytes(key string) *Result[map[string][]byte] {
-	return enqueue(p, opHGETALL.beginDeferred(keepFrame).str(key), (*decoder).textMapBytes)
+	return enqueue(p, opHGETALL.beginIn(p, keepFrame).str(key), (*decoder).textMapBytes)
 }
 
 // HSet stores fields and returns how many are new.
@@ -102,7 +102,7 @@ func (c *commands) HSet(ctx context.Context, key string, fieldsAndValues ...stri
 
 // HSet queues [Client.HSet].
 func (p *Pipeline) HSet(key string, fieldsAndValues ...string) *Result[int64] {
-	return enqueue(p, opHSET.beginDeferred(keepFrame).str(key).skipEmpty(len(fieldsAndValues)).alternating(fieldsAndValues), (*decoder).int)
+	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).skipEmpty(len(fieldsAndValues)).alternating(fieldsAndValues), (*decoder).int)
 }
 
 // HSetBytes is like HSet for one []byte value.
@@ -112,7 +112,7 @@ func (c *commands) HSetBytes(ctx context.Context, key, field string, value []byt
 
 // HSetBytes queues [Client.HSetBytes].
 func (p *Pipeline) HSetBytes(key, field string, value []byte) *Result[int64] {
-	return enqueue(p, opHSET.beginDeferred(keepFrame).str(key).str(field).valueBytes(value), (*decoder).int)
+	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).str(field).valueBytes(value), (*decoder).int)
 }
 
 // HSetMap is like HSet for a map.
@@ -122,7 +122,7 @@ func (c *commands) HSetMap(ctx context.Context, key string, fields map[string]st
 
 // HSetMap queues [Client.HSetMap].
 func (p *Pipeline) HSetMap(key string, fields map[string]string) *Result[int64] {
-	return enqueue(p, opHSET.beginDeferred(keepFrame).str(key).skipEmpty(len(fields)).pairs(fields), (*decoder).int)
+	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).pairs(fields), (*decoder).int)
 }
 
 // HSetMapBytes is [Client.HSetMap] for []byte values.
@@ -132,7 +132,7 @@ func (c *commands) HSetMapBytes(ctx context.Context, key string, fields map[stri
 
 // HSetMapBytes queues [Client.HSetMapBytes].
 func (p *Pipeline) HSetMapBytes(key string, fields map[string][]byte) *Result[int64] {
-	return enqueue(p, opHSET.beginDeferred(keepFrame).str(key).skipEmpty(len(fields)).pairsBytes(fields), (*decoder).int)
+	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).pairsBytes(fields), (*decoder).int)
 }
 
 // HMSet is like HSet without the count, which makes it idempotent.
@@ -142,7 +142,7 @@ func (c *commands) HMSet(ctx context.Context, key string, fieldsAndValues ...str
 
 // HMSet queues [Client.HMSet].
 func (p *Pipeline) HMSet(key string, fieldsAndValues ...string) *Status {
-	return enqueue(p, opHMSET.beginDeferred(keepFrame).str(key).skipEmpty(len(fieldsAndValues)).alternating(fieldsAndValues), (*decoder).status)
+	return enqueue(p, opHMSET.beginIn(p, keepFrame).str(key).skipEmpty(len(fieldsAndValues)).alternating(fieldsAndValues), (*decoder).status)
 }
 
 // HSetNX stores a field unless it exists, and reports whether it did.
@@ -152,7 +152,7 @@ func (c *commands) HSetNX(ctx context.Context, key, field string, value string) 
 
 // HSetNX queues [Client.HSetNX].
 func (p *Pipeline) HSetNX(key, field string, value string) *Result[bool] {
-	return enqueue(p, opHSETNX.beginDeferred(keepFrame).str(key).str(field).value(value), (*decoder).bool)
+	return enqueue(p, opHSETNX.beginIn(p, keepFrame).str(key).str(field).value(value), (*decoder).bool)
 }
 
 // HSetNXBytes is [Client.HSetNX] for []byte values.
@@ -162,7 +162,7 @@ func (c *commands) HSetNXBytes(ctx context.Context, key, field string, value []b
 
 // HSetNXBytes queues [Client.HSetNXBytes].
 func (p *Pipeline) HSetNXBytes(key, field string, value []byte) *Result[bool] {
-	return enqueue(p, opHSETNX.beginDeferred(keepFrame).str(key).str(field).valueBytes(value), (*decoder).bool)
+	return enqueue(p, opHSETNX.beginIn(p, keepFrame).str(key).str(field).valueBytes(value), (*decoder).bool)
 }
 
 // HDel deletes fields and returns how many existed.
@@ -172,7 +172,7 @@ func (c *commands) HDel(ctx context.Context, key string, fields ...string) (int6
 
 // HDel queues [Client.HDel].
 func (p *Pipeline) HDel(key string, fields ...string) *Result[int64] {
-	return enqueue(p, opHDEL.beginDeferred(keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).int)
+	return enqueue(p, opHDEL.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).int)
 }
 
 // HExists reports whether a hash has a field.
@@ -182,7 +182,7 @@ func (c *commands) HExists(ctx context.Context, key, field string) (bool, error)
 
 // HExists queues [Client.HExists].
 func (p *Pipeline) HExists(key, field string) *Result[bool] {
-	return enqueue(p, opHEXISTS.beginDeferred(keepFrame).str(key).str(field), (*decoder).bool)
+	return enqueue(p, opHEXISTS.beginIn(p, keepFrame).str(key).str(field), (*decoder).bool)
 }
 
 // HIncrBy adds n to a field and returns the new value.
@@ -192,7 +192,7 @@ func (c *commands) HIncrBy(ctx context.Context, key, field string, n int64) (int
 
 // HIncrBy queues [Client.HIncrBy].
 func (p *Pipeline) HIncrBy(key, field string, n int64) *Result[int64] {
-	return enqueue(p, opHINCRBY.beginDeferred(keepFrame).str(key).str(field).int(n), (*decoder).int)
+	return enqueue(p, opHINCRBY.beginIn(p, keepFrame).str(key).str(field).int(n), (*decoder).int)
 }
 
 // HIncrByFloat is like HIncrBy for a floating-point value.
@@ -202,7 +202,7 @@ func (c *commands) HIncrByFloat(ctx context.Context, key, field string, n float6
 
 // HIncrByFloat queues [Client.HIncrByFloat].
 func (p *Pipeline) HIncrByFloat(key, field string, n float64) *Result[float64] {
-	return enqueue(p, opHINCRBYFLOAT.beginDeferred(keepFrame).str(key).str(field).float(n), (*decoder).float)
+	return enqueue(p, opHINCRBYFLOAT.beginIn(p, keepFrame).str(key).str(field).float(n), (*decoder).float)
 }
 
 // HKeys lists the field names of a hash.
@@ -212,7 +212,7 @@ func (c *commands) HKeys(ctx context.Context, key string) ([]string, error) {
 
 // HKeys queues [Client.HKeys].
 func (p *Pipeline) HKeys(key string) *Result[[]string] {
-	return enqueue(p, opHKEYS.beginDeferred(keepFrame).str(key), (*decoder).texts)
+	return enqueue(p, opHKEYS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
 // HVals lists the values of a hash.
@@ -222,7 +222,7 @@ func (c *commands) HVals(ctx context.Context, key string) ([]string, error) {
 
 // HVals queues [Client.HVals].
 func (p *Pipeline) HVals(key string) *Result[[]string] {
-	return enqueue(p, opHVALS.beginDeferred(keepFrame).str(key), (*decoder).texts)
+	return enqueue(p, opHVALS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
 // HLen counts the fields of a hash.
@@ -232,7 +232,7 @@ func (c *commands) HLen(ctx context.Context, key string) (int64, error) {
 
 // HLen queues [Client.HLen].
 func (p *Pipeline) HLen(key string) *Result[int64] {
-	return enqueue(p, opHLEN.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opHLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // HStrLen returns the size of a field's value in bytes, or 0.
@@ -242,7 +242,7 @@ func (c *commands) HStrLen(ctx context.Context, key, field string) (int64, error
 
 // HStrLen queues [Client.HStrLen].
 func (p *Pipeline) HStrLen(key, field string) *Result[int64] {
-	return enqueue(p, opHSTRLEN.beginDeferred(keepFrame).str(key).str(field), (*decoder).int)
+	return enqueue(p, opHSTRLEN.beginIn(p, keepFrame).str(key).str(field), (*decoder).int)
 }
 
 // HRandField samples up to count distinct field names. A negative count allows repeats.
@@ -252,7 +252,7 @@ func (c *commands) HRandField(ctx context.Context, key string, count int64) ([]s
 
 // HRandField queues [Client.HRandField].
 func (p *Pipeline) HRandField(key string, count int64) *Result[[]string] {
-	return enqueue(p, opHRANDFIELD.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opHRANDFIELD.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // HRandFieldWithValues is like HRandField and includes the values.
@@ -262,7 +262,7 @@ func (c *commands) HRandFieldWithValues(ctx context.Context, key string, count i
 
 // HRandFieldWithValues queues [Client.HRandFieldWithValues].
 func (p *Pipeline) HRandFieldWithValues(key string, count int64) *Result[[]KeyValue] {
-	return enqueue(p, opHRANDFIELD.beginDeferred(keepFrame).str(key).int(count).str("WITHVALUES"), (*decoder).keyValueList)
+	return enqueue(p, opHRANDFIELD.beginIn(p, keepFrame).str(key).int(count).str("WITHVALUES"), (*decoder).keyValueList)
 }
 
 // HScan is like Scan for the fields of a hash. See also HScanIter.
@@ -283,7 +283,7 @@ func (c *commands) HExpire(ctx context.Context, key string, ttl time.Duration, f
 
 // HExpire queues [Client.HExpire].
 func (p *Pipeline) HExpire(key string, ttl time.Duration, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HExpireWithArgs is like HExpire, and returns 0 for a field that fails the condition.
@@ -293,7 +293,7 @@ func (c *commands) HExpireWithArgs(ctx context.Context, key string, ttl time.Dur
 
 // HExpireWithArgs queues [Client.HExpireWithArgs].
 func (p *Pipeline) HExpireWithArgs(key string, ttl time.Duration, a HExpireArgs, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).hExpireArgs(a).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).hExpireArgs(a).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HPExpire is the same as HExpire.
@@ -303,7 +303,7 @@ func (c *commands) HPExpire(ctx context.Context, key string, ttl time.Duration, 
 
 // HPExpire queues [Client.HPExpire].
 func (p *Pipeline) HPExpire(key string, ttl time.Duration, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HExpireAt is like HExpire for a point in time. A past time deletes the fields, and returns 2 for
@@ -314,7 +314,7 @@ func (c *commands) HExpireAt(ctx context.Context, key string, at time.Time, fiel
 
 // HExpireAt queues [Client.HExpireAt].
 func (p *Pipeline) HExpireAt(key string, at time.Time, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HExpireAtWithArgs is like HExpireAt, and returns 0 for a field that fails the condition.
@@ -324,7 +324,7 @@ func (c *commands) HExpireAtWithArgs(ctx context.Context, key string, at time.Ti
 
 // HExpireAtWithArgs queues [Client.HExpireAtWithArgs].
 func (p *Pipeline) HExpireAtWithArgs(key string, at time.Time, a HExpireArgs, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at).hExpireArgs(a).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at).hExpireArgs(a).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HPExpireAt is the same as HExpireAt.
@@ -334,7 +334,7 @@ func (c *commands) HPExpireAt(ctx context.Context, key string, at time.Time, fie
 
 // HPExpireAt queues [Client.HPExpireAt].
 func (p *Pipeline) HPExpireAt(key string, at time.Time, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HPersist undoes HExpire. For each field it returns 1, -1 if it had no expiry, or -2 if it is
@@ -345,7 +345,7 @@ func (c *commands) HPersist(ctx context.Context, key string, fields ...string) (
 
 // HPersist queues [Client.HPersist].
 func (p *Pipeline) HPersist(key string, fields ...string) *Result[[]int64] {
-	return enqueue(p, opHPERSIST.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
+	return enqueue(p, opHPERSIST.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
 // HTTL is like TTL for each field. A missing field is not Valid.
@@ -355,7 +355,7 @@ func (c *commands) HTTL(ctx context.Context, key string, fields ...string) ([]Op
 
 // HTTL queues [Client.HTTL].
 func (p *Pipeline) HTTL(key string, fields ...string) *Result[[]Optional[time.Duration]] {
-	return enqueue(p, opHTTL.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldSeconds)
+	return enqueue(p, opHTTL.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldSeconds)
 }
 
 // HPTTL is like HTTL, to the millisecond.
@@ -365,7 +365,7 @@ func (c *commands) HPTTL(ctx context.Context, key string, fields ...string) ([]O
 
 // HPTTL queues [Client.HPTTL].
 func (p *Pipeline) HPTTL(key string, fields ...string) *Result[[]Optional[time.Duration]] {
-	return enqueue(p, opHPTTL.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldMillis)
+	return enqueue(p, opHPTTL.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldMillis)
 }
 
 // HExpireTime is like ExpireTime for each field. A missing field is not Valid.
@@ -375,7 +375,7 @@ func (c *commands) HExpireTime(ctx context.Context, key string, fields ...string
 
 // HExpireTime queues [Client.HExpireTime].
 func (p *Pipeline) HExpireTime(key string, fields ...string) *Result[[]Optional[time.Time]] {
-	return enqueue(p, opHPEXPIRETIME.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldInstants)
+	return enqueue(p, opHPEXPIRETIME.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldInstants)
 }
 
 // HPExpireTime is the same as HExpireTime.
@@ -385,7 +385,7 @@ func (c *commands) HPExpireTime(ctx context.Context, key string, fields ...strin
 
 // HPExpireTime queues [Client.HPExpireTime].
 func (p *Pipeline) HPExpireTime(key string, fields ...string) *Result[[]Optional[time.Time]] {
-	return enqueue(p, opHPEXPIRETIME.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldInstants)
+	return enqueue(p, opHPEXPIRETIME.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldInstants)
 }
 
 // HGetDel is like HMGet and also deletes the fields. It needs Redis 8.0 or Valkey 9.1.
@@ -395,7 +395,7 @@ func (c *commands) HGetDel(ctx context.Context, key string, fields ...string) ([
 
 // HGetDel queues [Client.HGetDel].
 func (p *Pipeline) HGetDel(key string, fields ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opHGETDEL.beginDeferred(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).optTexts)
+	return enqueue(p, opHGETDEL.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).optTexts)
 }
 
 // HGetEX is like HMGet and sets the fields' expiry like GetEx. It needs Redis 8.0 or Valkey 9.0.
@@ -405,7 +405,7 @@ func (c *commands) HGetEX(ctx context.Context, key string, ttl time.Duration, fi
 
 // HGetEX queues [Client.HGetEX].
 func (p *Pipeline) HGetEX(key string, ttl time.Duration, fields ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opHGETEX.beginDeferred(keepFrame).str(key).pxOrPersist(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).optTexts)
+	return enqueue(p, opHGETEX.beginIn(p, keepFrame).str(key).pxOrPersist(ttl).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).optTexts)
 }
 
 // HSetEX stores fields with a condition or expiry and reports whether it did. It needs Redis 8.0 or
@@ -416,5 +416,5 @@ func (c *commands) HSetEX(ctx context.Context, key string, a HSetEXArgs, fieldsA
 
 // HSetEX queues [Client.HSetEX].
 func (p *Pipeline) HSetEX(key string, a HSetEXArgs, fieldsAndValues ...string) *Result[bool] {
-	return enqueue(p, opHSETEX.beginDeferred(keepFrame).str(key).hSetEXArgs(a).str("FIELDS").nonEmpty(len(fieldsAndValues)).countedPairs(fieldsAndValues), (*decoder).bool)
+	return enqueue(p, opHSETEX.beginIn(p, keepFrame).str(key).hSetEXArgs(a).str("FIELDS").nonEmpty(len(fieldsAndValues)).countedPairs(fieldsAndValues), (*decoder).bool)
 }

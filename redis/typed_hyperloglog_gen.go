@@ -17,7 +17,7 @@ func (c *commands) PFAdd(ctx context.Context, key string, elements ...string) (b
 
 // PFAdd queues [Client.PFAdd].
 func (p *Pipeline) PFAdd(key string, elements ...string) *Result[bool] {
-	return enqueue(p, opPFADD.beginDeferred(keepFrame).str(key).values(elements), (*decoder).bool)
+	return enqueue(p, opPFADD.beginIn(p, keepFrame).str(key).values(elements), (*decoder).bool)
 }
 
 // PFAddBytes is [Client.PFAdd] for []byte values.
@@ -27,7 +27,7 @@ func (c *commands) PFAddBytes(ctx context.Context, key string, elements ...[]byt
 
 // PFAddBytes queues [Client.PFAddBytes].
 func (p *Pipeline) PFAddBytes(key string, elements ...[]byte) *Result[bool] {
-	return enqueue(p, opPFADD.beginDeferred(keepFrame).str(key).valuesBytes(elements), (*decoder).bool)
+	return enqueue(p, opPFADD.beginIn(p, keepFrame).str(key).valuesBytes(elements), (*decoder).bool)
 }
 
 // PFCount estimates how many distinct elements the keys have recorded together.
@@ -37,7 +37,7 @@ func (c *commands) PFCount(ctx context.Context, keys ...string) (int64, error) {
 
 // PFCount queues [Client.PFCount].
 func (p *Pipeline) PFCount(keys ...string) *Result[int64] {
-	return enqueue(p, opPFCOUNT.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opPFCOUNT.beginIn(p, keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // PFMerge records in dest all that the keys have recorded.
@@ -47,5 +47,5 @@ func (c *commands) PFMerge(ctx context.Context, dest string, keys ...string) err
 
 // PFMerge queues [Client.PFMerge].
 func (p *Pipeline) PFMerge(dest string, keys ...string) *Status {
-	return enqueue(p, opPFMERGE.beginDeferred(keepFrame).str(dest).strs(keys), (*decoder).status)
+	return enqueue(p, opPFMERGE.beginIn(p, keepFrame).str(dest).strs(keys), (*decoder).status)
 }

@@ -45,7 +45,7 @@ func (c *commands) Del(ctx context.Context, keys ...string) (int64, error) {
 
 // Del queues [Client.Del].
 func (p *Pipeline) Del(keys ...string) *Result[int64] {
-	return enqueue(p, opDEL.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
+	return enqueue(p, opDEL.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Unlink is like Del, but the server frees the memory in the background.
@@ -55,7 +55,7 @@ func (c *commands) Unlink(ctx context.Context, keys ...string) (int64, error) {
 
 // Unlink queues [Client.Unlink].
 func (p *Pipeline) Unlink(keys ...string) *Result[int64] {
-	return enqueue(p, opUNLINK.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
+	return enqueue(p, opUNLINK.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Exists returns how many of the keys exist, counting repeats. In a cluster they may be in
@@ -66,7 +66,7 @@ func (c *commands) Exists(ctx context.Context, keys ...string) (int64, error) {
 
 // Exists queues [Client.Exists].
 func (p *Pipeline) Exists(keys ...string) *Result[int64] {
-	return enqueue(p, opEXISTS.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
+	return enqueue(p, opEXISTS.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).int)
 }
 
 // Touch marks keys as recently used and returns how many exist.
@@ -76,7 +76,7 @@ func (c *commands) Touch(ctx context.Context, keys ...string) (int64, error) {
 
 // Touch queues [Client.Touch].
 func (p *Pipeline) Touch(keys ...string) *Result[int64] {
-	return enqueue(p, opTOUCH.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opTOUCH.beginIn(p, keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // Type returns the data type of a key, such as "hash", or "none" if it is missing.
@@ -86,7 +86,7 @@ func (c *commands) Type(ctx context.Context, key string) (string, error) {
 
 // Type queues [Client.Type].
 func (p *Pipeline) Type(key string) *Result[string] {
-	return enqueue(p, opTYPE.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opTYPE.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // Keys returns all keys that match a glob pattern. It stalls a large server; prefer ScanIter.
@@ -96,7 +96,7 @@ func (c *commands) Keys(ctx context.Context, pattern string) ([]string, error) {
 
 // Keys queues [Client.Keys].
 func (p *Pipeline) Keys(pattern string) *Result[[]string] {
-	return enqueue(p, opKEYS.beginDeferred(keepFrame).str(pattern), (*decoder).texts)
+	return enqueue(p, opKEYS.beginIn(p, keepFrame).str(pattern), (*decoder).texts)
 }
 
 // Scan returns one page of keys, starting at cursor 0. See [ScanArgs] for match and count, and
@@ -112,7 +112,7 @@ func (c *commands) RandomKey(ctx context.Context) (string, error) {
 
 // RandomKey queues [Client.RandomKey].
 func (p *Pipeline) RandomKey() *Result[string] {
-	return enqueue(p, opRANDOMKEY.beginDeferred(directText), (*decoder).text)
+	return enqueue(p, opRANDOMKEY.beginIn(p, directText), (*decoder).text)
 }
 
 // DBSize counts the keys of the database, on all shards of a cluster.
@@ -122,7 +122,7 @@ func (c *commands) DBSize(ctx context.Context) (int64, error) {
 
 // DBSize queues [Client.DBSize].
 func (p *Pipeline) DBSize() *Result[int64] {
-	return enqueue(p, opDBSIZE.beginDeferred(keepFrame), (*decoder).int)
+	return enqueue(p, opDBSIZE.beginIn(p, keepFrame), (*decoder).int)
 }
 
 // Rename moves a value to newKey, overwriting it. A missing key is an error.
@@ -132,7 +132,7 @@ func (c *commands) Rename(ctx context.Context, key, newKey string) error {
 
 // Rename queues [Client.Rename].
 func (p *Pipeline) Rename(key, newKey string) *Status {
-	return enqueue(p, opRENAME.beginDeferred(keepFrame).str(key).str(newKey), (*decoder).status)
+	return enqueue(p, opRENAME.beginIn(p, keepFrame).str(key).str(newKey), (*decoder).status)
 }
 
 // RenameNX is like Rename, but returns false if newKey exists.
@@ -142,7 +142,7 @@ func (c *commands) RenameNX(ctx context.Context, key, newKey string) (bool, erro
 
 // RenameNX queues [Client.RenameNX].
 func (p *Pipeline) RenameNX(key, newKey string) *Result[bool] {
-	return enqueue(p, opRENAMENX.beginDeferred(keepFrame).str(key).str(newKey), (*decoder).bool)
+	return enqueue(p, opRENAMENX.beginIn(p, keepFrame).str(key).str(newKey), (*decoder).bool)
 }
 
 // Copy duplicates a value and reports whether it did.
@@ -152,7 +152,7 @@ func (c *commands) Copy(ctx context.Context, source, dest string, a CopyArgs) (b
 
 // Copy queues [Client.Copy].
 func (p *Pipeline) Copy(source, dest string, a CopyArgs) *Result[bool] {
-	return enqueue(p, opCOPY.beginDeferred(keepFrame).str(source).str(dest).copyArgs(a), (*decoder).bool)
+	return enqueue(p, opCOPY.beginIn(p, keepFrame).str(source).str(dest).copyArgs(a), (*decoder).bool)
 }
 
 // Move transfers a key to another database. It returns false if the key is missing here or exists
@@ -163,7 +163,7 @@ func (c *commands) Move(ctx context.Context, key string, db int64) (bool, error)
 
 // Move queues [Client.Move].
 func (p *Pipeline) Move(key string, db int64) *Result[bool] {
-	return enqueue(p, opMOVE.beginDeferred(keepFrame).str(key).int(db), (*decoder).bool)
+	return enqueue(p, opMOVE.beginIn(p, keepFrame).str(key).int(db), (*decoder).bool)
 }
 
 // Migrate transfers keys to another server. It returns false if none of them exists.
@@ -173,7 +173,7 @@ func (c *commands) Migrate(ctx context.Context, a MigrateArgs) (bool, error) {
 
 // Migrate queues [Client.Migrate].
 func (p *Pipeline) Migrate(a MigrateArgs) *Result[bool] {
-	return enqueue(p, opMIGRATE.beginDeferred(keepFrame).migrateArgs(a), (*decoder).migrated)
+	return enqueue(p, opMIGRATE.beginIn(p, keepFrame).migrateArgs(a), (*decoder).migrated)
 }
 
 // Dump serializes a value for Restore. It returns Nil if the key is missing.
@@ -183,7 +183,7 @@ func (c *commands) Dump(ctx context.Context, key string) (string, error) {
 
 // Dump queues [Client.Dump].
 func (p *Pipeline) Dump(key string) *Result[string] {
-	return enqueue(p, opDUMP.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opDUMP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // DumpBytes is [Client.Dump] for []byte values.
@@ -193,7 +193,7 @@ func (c *commands) DumpBytes(ctx context.Context, key string) ([]byte, error) {
 
 // DumpBytes queues [Client.DumpBytes].
 func (p *Pipeline) DumpBytes(key string) *Result[[]byte] {
-	return enqueue(p, opDUMP.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+	return enqueue(p, opDUMP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
 // Restore creates a key from the result of Dump. ttl is positive or [Forever]. An existing key is
@@ -204,7 +204,7 @@ func (c *commands) Restore(ctx context.Context, key string, ttl time.Duration, d
 
 // Restore queues [Client.Restore].
 func (p *Pipeline) Restore(key string, ttl time.Duration, dump string) *Status {
-	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).value(dump), (*decoder).status)
+	return enqueue(p, opRESTORE.beginIn(p, keepFrame).str(key).ttlOrZero(ttl).value(dump), (*decoder).status)
 }
 
 // RestoreBytes is [Client.Restore] for []byte values.
@@ -214,7 +214,7 @@ func (c *commands) RestoreBytes(ctx context.Context, key string, ttl time.Durati
 
 // RestoreBytes queues [Client.RestoreBytes].
 func (p *Pipeline) RestoreBytes(key string, ttl time.Duration, dump []byte) *Status {
-	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).valueBytes(dump), (*decoder).status)
+	return enqueue(p, opRESTORE.beginIn(p, keepFrame).str(key).ttlOrZero(ttl).valueBytes(dump), (*decoder).status)
 }
 
 // RestoreReplace is like Restore, but overwrites an existing key.
@@ -224,7 +224,7 @@ func (c *commands) RestoreReplace(ctx context.Context, key string, ttl time.Dura
 
 // RestoreReplace queues [Client.RestoreReplace].
 func (p *Pipeline) RestoreReplace(key string, ttl time.Duration, dump string) *Status {
-	return enqueue(p, opRESTORE.beginDeferred(keepFrame).str(key).ttlOrZero(ttl).value(dump).str("REPLACE"), (*decoder).status)
+	return enqueue(p, opRESTORE.beginIn(p, keepFrame).str(key).ttlOrZero(ttl).value(dump).str("REPLACE"), (*decoder).status)
 }
 
 // Expire sets a positive time to live, rounded up to a millisecond. It returns false if the key is
@@ -235,7 +235,7 @@ func (c *commands) Expire(ctx context.Context, key string, ttl time.Duration) (b
 
 // Expire queues [Client.Expire].
 func (p *Pipeline) Expire(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl), (*decoder).bool)
 }
 
 // ExpireNX is like Expire, but only for a key without an expiry. It needs Redis 7.0.
@@ -245,7 +245,7 @@ func (c *commands) ExpireNX(ctx context.Context, key string, ttl time.Duration) 
 
 // ExpireNX queues [Client.ExpireNX].
 func (p *Pipeline) ExpireNX(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("NX"), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("NX"), (*decoder).bool)
 }
 
 // ExpireXX is like Expire, but only for a key with an expiry. It needs Redis 7.0.
@@ -255,7 +255,7 @@ func (c *commands) ExpireXX(ctx context.Context, key string, ttl time.Duration) 
 
 // ExpireXX queues [Client.ExpireXX].
 func (p *Pipeline) ExpireXX(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
 }
 
 // ExpireGT is like Expire, but only extends the key's life. It needs Redis 7.0.
@@ -265,7 +265,7 @@ func (c *commands) ExpireGT(ctx context.Context, key string, ttl time.Duration) 
 
 // ExpireGT queues [Client.ExpireGT].
 func (p *Pipeline) ExpireGT(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
 }
 
 // ExpireLT is like Expire, but only shortens the key's life. It needs Redis 7.0.
@@ -275,7 +275,7 @@ func (c *commands) ExpireLT(ctx context.Context, key string, ttl time.Duration) 
 
 // ExpireLT queues [Client.ExpireLT].
 func (p *Pipeline) ExpireLT(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
 }
 
 // PExpire is the same as Expire.
@@ -285,7 +285,7 @@ func (c *commands) PExpire(ctx context.Context, key string, ttl time.Duration) (
 
 // PExpire queues [Client.PExpire].
 func (p *Pipeline) PExpire(key string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opPEXPIRE.beginDeferred(keepFrame).str(key).ttl(ttl), (*decoder).bool)
+	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl), (*decoder).bool)
 }
 
 // ExpireAt is like Expire for a point in time. A past time deletes the key; the zero time is
@@ -296,7 +296,7 @@ func (c *commands) ExpireAt(ctx context.Context, key string, at time.Time) (bool
 
 // ExpireAt queues [Client.ExpireAt].
 func (p *Pipeline) ExpireAt(key string, at time.Time) *Result[bool] {
-	return enqueue(p, opPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at), (*decoder).bool)
+	return enqueue(p, opPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at), (*decoder).bool)
 }
 
 // PExpireAt is the same as ExpireAt.
@@ -306,7 +306,7 @@ func (c *commands) PExpireAt(ctx context.Context, key string, at time.Time) (boo
 
 // PExpireAt queues [Client.PExpireAt].
 func (p *Pipeline) PExpireAt(key string, at time.Time) *Result[bool] {
-	return enqueue(p, opPEXPIREAT.beginDeferred(keepFrame).str(key).instant(at), (*decoder).bool)
+	return enqueue(p, opPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at), (*decoder).bool)
 }
 
 // Persist removes the expiry of a key and reports whether it had one.
@@ -316,7 +316,7 @@ func (c *commands) Persist(ctx context.Context, key string) (bool, error) {
 
 // Persist queues [Client.Persist].
 func (p *Pipeline) Persist(key string) *Result[bool] {
-	return enqueue(p, opPERSIST.beginDeferred(keepFrame).str(key), (*decoder).bool)
+	return enqueue(p, opPERSIST.beginIn(p, keepFrame).str(key), (*decoder).bool)
 }
 
 // TTL returns the remaining time to live in whole seconds, [Forever] without an expiry, or Nil if
@@ -327,7 +327,7 @@ func (c *commands) TTL(ctx context.Context, key string) (time.Duration, error) {
 
 // TTL queues [Client.TTL].
 func (p *Pipeline) TTL(key string) *Result[time.Duration] {
-	return enqueue(p, opTTL.beginDeferred(keepFrame).str(key), (*decoder).seconds)
+	return enqueue(p, opTTL.beginIn(p, keepFrame).str(key), (*decoder).seconds)
 }
 
 // PTTL is like TTL, to the millisecond.
@@ -337,7 +337,7 @@ func (c *commands) PTTL(ctx context.Context, key string) (time.Duration, error) 
 
 // PTTL queues [Client.PTTL].
 func (p *Pipeline) PTTL(key string) *Result[time.Duration] {
-	return enqueue(p, opPTTL.beginDeferred(keepFrame).str(key), (*decoder).millis)
+	return enqueue(p, opPTTL.beginIn(p, keepFrame).str(key), (*decoder).millis)
 }
 
 // ExpireTime returns when a key expires, the zero time if it does not, or Nil if it is missing. It
@@ -348,7 +348,7 @@ func (c *commands) ExpireTime(ctx context.Context, key string) (time.Time, error
 
 // ExpireTime queues [Client.ExpireTime].
 func (p *Pipeline) ExpireTime(key string) *Result[time.Time] {
-	return enqueue(p, opPEXPIRETIME.beginDeferred(keepFrame).str(key), (*decoder).instant)
+	return enqueue(p, opPEXPIRETIME.beginIn(p, keepFrame).str(key), (*decoder).instant)
 }
 
 // PExpireTime is the same as ExpireTime.
@@ -358,7 +358,7 @@ func (c *commands) PExpireTime(ctx context.Context, key string) (time.Time, erro
 
 // PExpireTime queues [Client.PExpireTime].
 func (p *Pipeline) PExpireTime(key string) *Result[time.Time] {
-	return enqueue(p, opPEXPIRETIME.beginDeferred(keepFrame).str(key), (*decoder).instant)
+	return enqueue(p, opPEXPIRETIME.beginIn(p, keepFrame).str(key), (*decoder).instant)
 }
 
 // ObjectEncoding names the server's representation of a value, or returns Nil.
@@ -368,7 +368,7 @@ func (c *commands) ObjectEncoding(ctx context.Context, key string) (string, erro
 
 // ObjectEncoding queues [Client.ObjectEncoding].
 func (p *Pipeline) ObjectEncoding(key string) *Result[string] {
-	return enqueue(p, opOBJECTENCODING.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opOBJECTENCODING.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // ObjectFreq returns the access counter that an LFU eviction policy keeps for a key, or Nil.
@@ -378,7 +378,7 @@ func (c *commands) ObjectFreq(ctx context.Context, key string) (int64, error) {
 
 // ObjectFreq queues [Client.ObjectFreq].
 func (p *Pipeline) ObjectFreq(key string) *Result[int64] {
-	return enqueue(p, opOBJECTFREQ.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opOBJECTFREQ.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // ObjectIdleTime returns how long a key has been unused, or Nil.
@@ -388,7 +388,7 @@ func (c *commands) ObjectIdleTime(ctx context.Context, key string) (time.Duratio
 
 // ObjectIdleTime queues [Client.ObjectIdleTime].
 func (p *Pipeline) ObjectIdleTime(key string) *Result[time.Duration] {
-	return enqueue(p, opOBJECTIDLETIME.beginDeferred(keepFrame).str(key), (*decoder).seconds)
+	return enqueue(p, opOBJECTIDLETIME.beginIn(p, keepFrame).str(key), (*decoder).seconds)
 }
 
 // ObjectRefCount returns how many references the server holds to a value, or Nil.
@@ -398,7 +398,7 @@ func (c *commands) ObjectRefCount(ctx context.Context, key string) (int64, error
 
 // ObjectRefCount queues [Client.ObjectRefCount].
 func (p *Pipeline) ObjectRefCount(key string) *Result[int64] {
-	return enqueue(p, opOBJECTREFCOUNT.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opOBJECTREFCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // Sort returns a list, set or sorted set in order. An element is not Valid if a Get pattern finds
@@ -409,7 +409,7 @@ func (c *commands) Sort(ctx context.Context, key string, a SortArgs) ([]Optional
 
 // Sort queues [Client.Sort].
 func (p *Pipeline) Sort(key string, a SortArgs) *Result[[]Optional[string]] {
-	return enqueue(p, opSORT.beginDeferred(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+	return enqueue(p, opSORT.beginIn(p, keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
 }
 
 // SortRO is the read-only form of Sort, which is retried. It needs Redis 7.0.
@@ -419,7 +419,7 @@ func (c *commands) SortRO(ctx context.Context, key string, a SortArgs) ([]Option
 
 // SortRO queues [Client.SortRO].
 func (p *Pipeline) SortRO(key string, a SortArgs) *Result[[]Optional[string]] {
-	return enqueue(p, opSORTRO.beginDeferred(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
+	return enqueue(p, opSORTRO.beginIn(p, keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
 }
 
 // SortStore writes the result of Sort to the list dest and returns its length.
@@ -429,5 +429,5 @@ func (c *commands) SortStore(ctx context.Context, key, dest string, a SortArgs) 
 
 // SortStore queues [Client.SortStore].
 func (p *Pipeline) SortStore(key, dest string, a SortArgs) *Result[int64] {
-	return enqueue(p, opSORT.beginDeferred(keepFrame).str(key).sortArgs(a).str("STORE").str(dest), (*decoder).int)
+	return enqueue(p, opSORT.beginIn(p, keepFrame).str(key).sortArgs(a).str("STORE").str(dest), (*decoder).int)
 }

@@ -39,7 +39,7 @@ func (c *commands) LPush(ctx context.Context, key string, values ...string) (int
 
 // LPush queues [Client.LPush].
 func (p *Pipeline) LPush(key string, values ...string) *Result[int64] {
-	return enqueue(p, opLPUSH.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
+	return enqueue(p, opLPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
 // LPushBytes is [Client.LPush] for []byte values.
@@ -49,7 +49,7 @@ func (c *commands) LPushBytes(ctx context.Context, key string, values ...[]byte)
 
 // LPushBytes queues [Client.LPushBytes].
 func (p *Pipeline) LPushBytes(key string, values ...[]byte) *Result[int64] {
-	return enqueue(p, opLPUSH.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
+	return enqueue(p, opLPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
 }
 
 // RPush adds values at the tail of a list and returns its length.
@@ -59,7 +59,7 @@ func (c *commands) RPush(ctx context.Context, key string, values ...string) (int
 
 // RPush queues [Client.RPush].
 func (p *Pipeline) RPush(key string, values ...string) *Result[int64] {
-	return enqueue(p, opRPUSH.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
+	return enqueue(p, opRPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
 // RPushBytes is [Client.RPush] for []byte values.
@@ -69,7 +69,7 @@ func (c *commands) RPushBytes(ctx context.Context, key string, values ...[]byte)
 
 // RPushBytes queues [Client.RPushBytes].
 func (p *Pipeline) RPushBytes(key string, values ...[]byte) *Result[int64] {
-	return enqueue(p, opRPUSH.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
+	return enqueue(p, opRPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
 }
 
 // LPushX is like LPush, but returns 0 instead of creating the list.
@@ -79,7 +79,7 @@ func (c *commands) LPushX(ctx context.Context, key string, values ...string) (in
 
 // LPushX queues [Client.LPushX].
 func (p *Pipeline) LPushX(key string, values ...string) *Result[int64] {
-	return enqueue(p, opLPUSHX.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
+	return enqueue(p, opLPUSHX.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
 // RPushX is like RPush, but returns 0 instead of creating the list.
@@ -89,7 +89,7 @@ func (c *commands) RPushX(ctx context.Context, key string, values ...string) (in
 
 // RPushX queues [Client.RPushX].
 func (p *Pipeline) RPushX(key string, values ...string) *Result[int64] {
-	return enqueue(p, opRPUSHX.beginDeferred(keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
+	return enqueue(p, opRPUSHX.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
 // LPop takes the head of a list, or returns Nil.
@@ -99,7 +99,7 @@ func (c *commands) LPop(ctx context.Context, key string) (string, error) {
 
 // LPop queues [Client.LPop].
 func (p *Pipeline) LPop(key string) *Result[string] {
-	return enqueue(p, opLPOP.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opLPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // LPopBytes is [Client.LPop] for []byte values.
@@ -109,7 +109,7 @@ func (c *commands) LPopBytes(ctx context.Context, key string) ([]byte, error) {
 
 // LPopBytes queues [Client.LPopBytes].
 func (p *Pipeline) LPopBytes(key string) *Result[[]byte] {
-	return enqueue(p, opLPOP.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+	return enqueue(p, opLPOP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
 // RPop takes the tail of a list, or returns Nil.
@@ -119,7 +119,7 @@ func (c *commands) RPop(ctx context.Context, key string) (string, error) {
 
 // RPop queues [Client.RPop].
 func (p *Pipeline) RPop(key string) *Result[string] {
-	return enqueue(p, opRPOP.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opRPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // RPopBytes is [Client.RPop] for []byte values.
@@ -129,7 +129,7 @@ func (c *commands) RPopBytes(ctx context.Context, key string) ([]byte, error) {
 
 // RPopBytes queues [Client.RPopBytes].
 func (p *Pipeline) RPopBytes(key string) *Result[[]byte] {
-	return enqueue(p, opRPOP.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+	return enqueue(p, opRPOP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
 // LPopCount is like LPop for up to count elements.
@@ -139,7 +139,7 @@ func (c *commands) LPopCount(ctx context.Context, key string, count int64) ([]st
 
 // LPopCount queues [Client.LPopCount].
 func (p *Pipeline) LPopCount(key string, count int64) *Result[[]string] {
-	return enqueue(p, opLPOP.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opLPOP.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // RPopCount is like RPop for up to count elements.
@@ -149,7 +149,7 @@ func (c *commands) RPopCount(ctx context.Context, key string, count int64) ([]st
 
 // RPopCount queues [Client.RPopCount].
 func (p *Pipeline) RPopCount(key string, count int64) *Result[[]string] {
-	return enqueue(p, opRPOP.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opRPOP.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // LMPop takes up to count elements from the first list that has any, or returns Nil. It needs Redis
@@ -160,7 +160,7 @@ func (c *commands) LMPop(ctx context.Context, from Side, count int64, keys ...st
 
 // LMPop queues [Client.LMPop].
 func (p *Pipeline) LMPop(from Side, count int64, keys ...string) *Result[KeyValues] {
-	return enqueue(p, opLMPOP.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).side(from).str("COUNT").int(count), (*decoder).keyValues)
+	return enqueue(p, opLMPOP.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).side(from).str("COUNT").int(count), (*decoder).keyValues)
 }
 
 // LMove transfers one element between lists atomically and returns it, or Nil.
@@ -170,7 +170,7 @@ func (c *commands) LMove(ctx context.Context, source, dest string, from, to Side
 
 // LMove queues [Client.LMove].
 func (p *Pipeline) LMove(source, dest string, from, to Side) *Result[string] {
-	return enqueue(p, opLMOVE.beginDeferred(directText).str(source).str(dest).side(from).side(to), (*decoder).text)
+	return enqueue(p, opLMOVE.beginIn(p, directText).str(source).str(dest).side(from).side(to), (*decoder).text)
 }
 
 // LMoveBytes is [Client.LMove] for []byte values.
@@ -180,7 +180,7 @@ func (c *commands) LMoveBytes(ctx context.Context, source, dest string, from, to
 
 // LMoveBytes queues [Client.LMoveBytes].
 func (p *Pipeline) LMoveBytes(source, dest string, from, to Side) *Result[[]byte] {
-	return enqueue(p, opLMOVE.beginDeferred(directBytes).str(source).str(dest).side(from).side(to), (*decoder).textBytes)
+	return enqueue(p, opLMOVE.beginIn(p, directBytes).str(source).str(dest).side(from).side(to), (*decoder).textBytes)
 }
 
 // RPopLPush is LMove from Right to Left.
@@ -190,7 +190,7 @@ func (c *commands) RPopLPush(ctx context.Context, source, dest string) (string, 
 
 // RPopLPush queues [Client.RPopLPush].
 func (p *Pipeline) RPopLPush(source, dest string) *Result[string] {
-	return enqueue(p, opRPOPLPUSH.beginDeferred(directText).str(source).str(dest), (*decoder).text)
+	return enqueue(p, opRPOPLPUSH.beginIn(p, directText).str(source).str(dest), (*decoder).text)
 }
 
 // LIndex returns one element, or Nil. Index 0 is the head and -1 the tail.
@@ -200,7 +200,7 @@ func (c *commands) LIndex(ctx context.Context, key string, index int64) (string,
 
 // LIndex queues [Client.LIndex].
 func (p *Pipeline) LIndex(key string, index int64) *Result[string] {
-	return enqueue(p, opLINDEX.beginDeferred(directText).str(key).int(index), (*decoder).text)
+	return enqueue(p, opLINDEX.beginIn(p, directText).str(key).int(index), (*decoder).text)
 }
 
 // LIndexBytes is [Client.LIndex] for []byte values.
@@ -210,7 +210,7 @@ func (c *commands) LIndexBytes(ctx context.Context, key string, index int64) ([]
 
 // LIndexBytes queues [Client.LIndexBytes].
 func (p *Pipeline) LIndexBytes(key string, index int64) *Result[[]byte] {
-	return enqueue(p, opLINDEX.beginDeferred(directBytes).str(key).int(index), (*decoder).textBytes)
+	return enqueue(p, opLINDEX.beginIn(p, directBytes).str(key).int(index), (*decoder).textBytes)
 }
 
 // LRange returns the elements from index start through stop.
@@ -220,7 +220,7 @@ func (c *commands) LRange(ctx context.Context, key string, start, stop int64) ([
 
 // LRange queues [Client.LRange].
 func (p *Pipeline) LRange(key string, start, stop int64) *Result[[]string] {
-	return enqueue(p, opLRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).texts)
+	return enqueue(p, opLRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).texts)
 }
 
 // LRangeBytes is [Client.LRange] for []byte values.
@@ -230,7 +230,7 @@ func (c *commands) LRangeBytes(ctx context.Context, key string, start, stop int6
 
 // LRangeBytes queues [Client.LRangeBytes].
 func (p *Pipeline) LRangeBytes(key string, start, stop int64) *Result[[][]byte] {
-	return enqueue(p, opLRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).textsBytes)
+	return enqueue(p, opLRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).textsBytes)
 }
 
 // LLen counts the elements of a list.
@@ -240,7 +240,7 @@ func (c *commands) LLen(ctx context.Context, key string) (int64, error) {
 
 // LLen queues [Client.LLen].
 func (p *Pipeline) LLen(key string) *Result[int64] {
-	return enqueue(p, opLLEN.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opLLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // LPos returns the index of a value, or Nil.
@@ -250,7 +250,7 @@ func (c *commands) LPos(ctx context.Context, key, value string, a LPosArgs) (int
 
 // LPos queues [Client.LPos].
 func (p *Pipeline) LPos(key, value string, a LPosArgs) *Result[int64] {
-	return enqueue(p, opLPOS.beginDeferred(keepFrame).str(key).str(value).lPosArgs(a), (*decoder).int)
+	return enqueue(p, opLPOS.beginIn(p, keepFrame).str(key).str(value).lPosArgs(a), (*decoder).int)
 }
 
 // LPosCount returns up to count indexes of a value; 0 means all.
@@ -260,7 +260,7 @@ func (c *commands) LPosCount(ctx context.Context, key, value string, count int64
 
 // LPosCount queues [Client.LPosCount].
 func (p *Pipeline) LPosCount(key, value string, count int64, a LPosArgs) *Result[[]int64] {
-	return enqueue(p, opLPOS.beginDeferred(keepFrame).str(key).str(value).str("COUNT").int(count).lPosArgs(a), (*decoder).ints)
+	return enqueue(p, opLPOS.beginIn(p, keepFrame).str(key).str(value).str("COUNT").int(count).lPosArgs(a), (*decoder).ints)
 }
 
 // LInsertBefore adds a value before the first pivot. It returns the new length, -1 without a pivot,
@@ -271,7 +271,7 @@ func (c *commands) LInsertBefore(ctx context.Context, key, pivot string, value s
 
 // LInsertBefore queues [Client.LInsertBefore].
 func (p *Pipeline) LInsertBefore(key, pivot string, value string) *Result[int64] {
-	return enqueue(p, opLINSERT.beginDeferred(keepFrame).str(key).str("BEFORE").str(pivot).value(value), (*decoder).int)
+	return enqueue(p, opLINSERT.beginIn(p, keepFrame).str(key).str("BEFORE").str(pivot).value(value), (*decoder).int)
 }
 
 // LInsertAfter is like LInsertBefore, but adds the value after the pivot.
@@ -281,7 +281,7 @@ func (c *commands) LInsertAfter(ctx context.Context, key, pivot string, value st
 
 // LInsertAfter queues [Client.LInsertAfter].
 func (p *Pipeline) LInsertAfter(key, pivot string, value string) *Result[int64] {
-	return enqueue(p, opLINSERT.beginDeferred(keepFrame).str(key).str("AFTER").str(pivot).value(value), (*decoder).int)
+	return enqueue(p, opLINSERT.beginIn(p, keepFrame).str(key).str("AFTER").str(pivot).value(value), (*decoder).int)
 }
 
 // LSet overwrites an existing element.
@@ -291,7 +291,7 @@ func (c *commands) LSet(ctx context.Context, key string, index int64, value stri
 
 // LSet queues [Client.LSet].
 func (p *Pipeline) LSet(key string, index int64, value string) *Status {
-	return enqueue(p, opLSET.beginDeferred(keepFrame).str(key).int(index).value(value), (*decoder).status)
+	return enqueue(p, opLSET.beginIn(p, keepFrame).str(key).int(index).value(value), (*decoder).status)
 }
 
 // LSetBytes is [Client.LSet] for []byte values.
@@ -301,7 +301,7 @@ func (c *commands) LSetBytes(ctx context.Context, key string, index int64, value
 
 // LSetBytes queues [Client.LSetBytes].
 func (p *Pipeline) LSetBytes(key string, index int64, value []byte) *Status {
-	return enqueue(p, opLSET.beginDeferred(keepFrame).str(key).int(index).valueBytes(value), (*decoder).status)
+	return enqueue(p, opLSET.beginIn(p, keepFrame).str(key).int(index).valueBytes(value), (*decoder).status)
 }
 
 // LRem deletes up to count occurrences of a value and returns how many. A negative count starts at
@@ -312,7 +312,7 @@ func (c *commands) LRem(ctx context.Context, key string, count int64, value stri
 
 // LRem queues [Client.LRem].
 func (p *Pipeline) LRem(key string, count int64, value string) *Result[int64] {
-	return enqueue(p, opLREM.beginDeferred(keepFrame).str(key).int(count).value(value), (*decoder).int)
+	return enqueue(p, opLREM.beginIn(p, keepFrame).str(key).int(count).value(value), (*decoder).int)
 }
 
 // LRemBytes is [Client.LRem] for []byte values.
@@ -322,7 +322,7 @@ func (c *commands) LRemBytes(ctx context.Context, key string, count int64, value
 
 // LRemBytes queues [Client.LRemBytes].
 func (p *Pipeline) LRemBytes(key string, count int64, value []byte) *Result[int64] {
-	return enqueue(p, opLREM.beginDeferred(keepFrame).str(key).int(count).valueBytes(value), (*decoder).int)
+	return enqueue(p, opLREM.beginIn(p, keepFrame).str(key).int(count).valueBytes(value), (*decoder).int)
 }
 
 // LTrim keeps only the elements from index start through stop.
@@ -332,7 +332,7 @@ func (c *commands) LTrim(ctx context.Context, key string, start, stop int64) err
 
 // LTrim queues [Client.LTrim].
 func (p *Pipeline) LTrim(key string, start, stop int64) *Status {
-	return enqueue(p, opLTRIM.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).status)
+	return enqueue(p, opLTRIM.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).status)
 }
 
 // BLPop takes the head of the first list that has one. It waits on a dedicated connection, like

@@ -16,7 +16,7 @@ func (c *commands) Publish(ctx context.Context, channel string, message string) 
 
 // Publish queues [Client.Publish].
 func (p *Pipeline) Publish(channel string, message string) *Result[int64] {
-	return enqueue(p, opPUBLISH.beginDeferred(keepFrame).str(channel).value(message), (*decoder).int)
+	return enqueue(p, opPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
 // PublishBytes is [Client.Publish] for []byte values.
@@ -26,7 +26,7 @@ func (c *commands) PublishBytes(ctx context.Context, channel string, message []b
 
 // PublishBytes queues [Client.PublishBytes].
 func (p *Pipeline) PublishBytes(channel string, message []byte) *Result[int64] {
-	return enqueue(p, opPUBLISH.beginDeferred(keepFrame).str(channel).valueBytes(message), (*decoder).int)
+	return enqueue(p, opPUBLISH.beginIn(p, keepFrame).str(channel).valueBytes(message), (*decoder).int)
 }
 
 // SPublish is like Publish for a sharded channel. It needs Redis 7.0.
@@ -36,7 +36,7 @@ func (c *commands) SPublish(ctx context.Context, channel string, message string)
 
 // SPublish queues [Client.SPublish].
 func (p *Pipeline) SPublish(channel string, message string) *Result[int64] {
-	return enqueue(p, opSPUBLISH.beginDeferred(keepFrame).str(channel).value(message), (*decoder).int)
+	return enqueue(p, opSPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
 // SPublishBytes is [Client.SPublish] for []byte values.
@@ -46,5 +46,5 @@ func (c *commands) SPublishBytes(ctx context.Context, channel string, message []
 
 // SPublishBytes queues [Client.SPublishBytes].
 func (p *Pipeline) SPublishBytes(channel string, message []byte) *Result[int64] {
-	return enqueue(p, opSPUBLISH.beginDeferred(keepFrame).str(channel).valueBytes(message), (*decoder).int)
+	return enqueue(p, opSPUBLISH.beginIn(p, keepFrame).str(channel).valueBytes(message), (*decoder).int)
 }

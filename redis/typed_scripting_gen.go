@@ -34,7 +34,7 @@ func (c *commands) Eval(ctx context.Context, script string, keys []string, args 
 
 // Eval queues [Client.Eval].
 func (p *Pipeline) Eval(script string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opEVAL.beginDeferred(keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opEVAL.beginIn(p, keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // EvalRO is like Eval for a script that only reads, and is retried. It needs Redis 7.0.
@@ -44,7 +44,7 @@ func (c *commands) EvalRO(ctx context.Context, script string, keys []string, arg
 
 // EvalRO queues [Client.EvalRO].
 func (p *Pipeline) EvalRO(script string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opEVALRO.beginDeferred(keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opEVALRO.beginIn(p, keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // EvalSha is like Eval for a script that ScriptLoad has cached.
@@ -54,7 +54,7 @@ func (c *commands) EvalSha(ctx context.Context, digest string, keys []string, ar
 
 // EvalSha queues [Client.EvalSha].
 func (p *Pipeline) EvalSha(digest string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opEVALSHA.beginDeferred(keepFrame).str(digest).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opEVALSHA.beginIn(p, keepFrame).str(digest).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // EvalShaRO is like EvalRO for a script that ScriptLoad has cached.
@@ -64,7 +64,7 @@ func (c *commands) EvalShaRO(ctx context.Context, digest string, keys []string, 
 
 // EvalShaRO queues [Client.EvalShaRO].
 func (p *Pipeline) EvalShaRO(digest string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opEVALSHARO.beginDeferred(keepFrame).str(digest).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opEVALSHARO.beginIn(p, keepFrame).str(digest).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // ScriptLoad caches a script on the server and returns its digest.
@@ -74,7 +74,7 @@ func (c *commands) ScriptLoad(ctx context.Context, script string) (string, error
 
 // ScriptLoad queues [Client.ScriptLoad].
 func (p *Pipeline) ScriptLoad(script string) *Result[string] {
-	return enqueue(p, opSCRIPTLOAD.beginDeferred(directText).str(script), (*decoder).text)
+	return enqueue(p, opSCRIPTLOAD.beginIn(p, directText).str(script), (*decoder).text)
 }
 
 // ScriptExists reports for each digest whether its script is cached.
@@ -84,7 +84,7 @@ func (c *commands) ScriptExists(ctx context.Context, digests ...string) ([]bool,
 
 // ScriptExists queues [Client.ScriptExists].
 func (p *Pipeline) ScriptExists(digests ...string) *Result[[]bool] {
-	return enqueue(p, opSCRIPTEXISTS.beginDeferred(keepFrame).skipEmpty(len(digests)).strs(digests), (*decoder).bools)
+	return enqueue(p, opSCRIPTEXISTS.beginIn(p, keepFrame).skipEmpty(len(digests)).strs(digests), (*decoder).bools)
 }
 
 // ScriptShow returns the source of a cached script. It needs Valkey 8.0.
@@ -94,7 +94,7 @@ func (c *commands) ScriptShow(ctx context.Context, digest string) (string, error
 
 // ScriptShow queues [Client.ScriptShow].
 func (p *Pipeline) ScriptShow(digest string) *Result[string] {
-	return enqueue(p, opSCRIPTSHOW.beginDeferred(directText).str(digest), (*decoder).text)
+	return enqueue(p, opSCRIPTSHOW.beginIn(p, directText).str(digest), (*decoder).text)
 }
 
 // ScriptFlush empties the script cache.
@@ -104,7 +104,7 @@ func (c *commands) ScriptFlush(ctx context.Context) error {
 
 // ScriptFlush queues [Client.ScriptFlush].
 func (p *Pipeline) ScriptFlush() *Status {
-	return enqueue(p, opSCRIPTFLUSH.beginDeferred(keepFrame), (*decoder).status)
+	return enqueue(p, opSCRIPTFLUSH.beginIn(p, keepFrame), (*decoder).status)
 }
 
 // ScriptKill stops a running script that has not written yet. Use another client than the one that
@@ -115,7 +115,7 @@ func (c *commands) ScriptKill(ctx context.Context) error {
 
 // ScriptKill queues [Client.ScriptKill].
 func (p *Pipeline) ScriptKill() *Status {
-	return enqueue(p, opSCRIPTKILL.beginDeferred(keepFrame), (*decoder).status)
+	return enqueue(p, opSCRIPTKILL.beginIn(p, keepFrame), (*decoder).status)
 }
 
 // FCall is like Eval for a function of a loaded library. Functions need Redis 7.0.
@@ -125,7 +125,7 @@ func (c *commands) FCall(ctx context.Context, function string, keys []string, ar
 
 // FCall queues [Client.FCall].
 func (p *Pipeline) FCall(function string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opFCALL.beginDeferred(keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opFCALL.beginIn(p, keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // FCallRO is like FCall for a function with the no-writes flag, and is retried.
@@ -135,7 +135,7 @@ func (c *commands) FCallRO(ctx context.Context, function string, keys []string, 
 
 // FCallRO queues [Client.FCallRO].
 func (p *Pipeline) FCallRO(function string, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, opFCALLRO.beginDeferred(keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
+	return enqueue(p, opFCALLRO.beginIn(p, keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
 // FunctionLoad installs a new library and returns its name.
@@ -145,7 +145,7 @@ func (c *commands) FunctionLoad(ctx context.Context, code string) (string, error
 
 // FunctionLoad queues [Client.FunctionLoad].
 func (p *Pipeline) FunctionLoad(code string) *Result[string] {
-	return enqueue(p, opFUNCTIONLOAD.beginDeferred(directText).str(code), (*decoder).text)
+	return enqueue(p, opFUNCTIONLOAD.beginIn(p, directText).str(code), (*decoder).text)
 }
 
 // FunctionLoadReplace is like FunctionLoad, but overwrites a library of the same name.
@@ -155,7 +155,7 @@ func (c *commands) FunctionLoadReplace(ctx context.Context, code string) (string
 
 // FunctionLoadReplace queues [Client.FunctionLoadReplace].
 func (p *Pipeline) FunctionLoadReplace(code string) *Result[string] {
-	return enqueue(p, opFUNCTIONLOAD.beginDeferred(directText).str("REPLACE").str(code), (*decoder).text)
+	return enqueue(p, opFUNCTIONLOAD.beginIn(p, directText).str("REPLACE").str(code), (*decoder).text)
 }
 
 // FunctionDelete uninstalls a library.
@@ -165,7 +165,7 @@ func (c *commands) FunctionDelete(ctx context.Context, library string) error {
 
 // FunctionDelete queues [Client.FunctionDelete].
 func (p *Pipeline) FunctionDelete(library string) *Status {
-	return enqueue(p, opFUNCTIONDELETE.beginDeferred(keepFrame).str(library), (*decoder).status)
+	return enqueue(p, opFUNCTIONDELETE.beginIn(p, keepFrame).str(library), (*decoder).status)
 }
 
 // FunctionFlush uninstalls all libraries.
@@ -175,7 +175,7 @@ func (c *commands) FunctionFlush(ctx context.Context) error {
 
 // FunctionFlush queues [Client.FunctionFlush].
 func (p *Pipeline) FunctionFlush() *Status {
-	return enqueue(p, opFUNCTIONFLUSH.beginDeferred(keepFrame), (*decoder).status)
+	return enqueue(p, opFUNCTIONFLUSH.beginIn(p, keepFrame), (*decoder).status)
 }
 
 // FunctionKill is like ScriptKill for a function.
@@ -185,7 +185,7 @@ func (c *commands) FunctionKill(ctx context.Context) error {
 
 // FunctionKill queues [Client.FunctionKill].
 func (p *Pipeline) FunctionKill() *Status {
-	return enqueue(p, opFUNCTIONKILL.beginDeferred(keepFrame), (*decoder).status)
+	return enqueue(p, opFUNCTIONKILL.beginIn(p, keepFrame), (*decoder).status)
 }
 
 // FunctionList describes the installed libraries.
@@ -195,7 +195,7 @@ func (c *commands) FunctionList(ctx context.Context, q FunctionListQuery) ([]Lib
 
 // FunctionList queues [Client.FunctionList].
 func (p *Pipeline) FunctionList(q FunctionListQuery) *Result[[]Library] {
-	return enqueue(p, opFUNCTIONLIST.beginDeferred(keepFrame).functionListQuery(q), (*decoder).libraries)
+	return enqueue(p, opFUNCTIONLIST.beginIn(p, keepFrame).functionListQuery(q), (*decoder).libraries)
 }
 
 // FunctionDump serializes all libraries for FunctionRestore.
@@ -205,7 +205,7 @@ func (c *commands) FunctionDump(ctx context.Context) (string, error) {
 
 // FunctionDump queues [Client.FunctionDump].
 func (p *Pipeline) FunctionDump() *Result[string] {
-	return enqueue(p, opFUNCTIONDUMP.beginDeferred(directText), (*decoder).text)
+	return enqueue(p, opFUNCTIONDUMP.beginIn(p, directText), (*decoder).text)
 }
 
 // FunctionRestore installs the libraries of a dump. An existing name is an error.
@@ -215,7 +215,7 @@ func (c *commands) FunctionRestore(ctx context.Context, dump string) error {
 
 // FunctionRestore queues [Client.FunctionRestore].
 func (p *Pipeline) FunctionRestore(dump string) *Status {
-	return enqueue(p, opFUNCTIONRESTORE.beginDeferred(keepFrame).str(dump), (*decoder).status)
+	return enqueue(p, opFUNCTIONRESTORE.beginIn(p, keepFrame).str(dump), (*decoder).status)
 }
 
 // FunctionRestoreReplace is like FunctionRestore, but overwrites libraries of the same name.
@@ -225,7 +225,7 @@ func (c *commands) FunctionRestoreReplace(ctx context.Context, dump string) erro
 
 // FunctionRestoreReplace queues [Client.FunctionRestoreReplace].
 func (p *Pipeline) FunctionRestoreReplace(dump string) *Status {
-	return enqueue(p, opFUNCTIONRESTORE.beginDeferred(keepFrame).str(dump).str("REPLACE"), (*decoder).status)
+	return enqueue(p, opFUNCTIONRESTORE.beginIn(p, keepFrame).str(dump).str("REPLACE"), (*decoder).status)
 }
 
 // FunctionStats describes one server's engines and its running function. In a cluster call it on
@@ -236,5 +236,5 @@ func (c *commands) FunctionStats(ctx context.Context) (FunctionStats, error) {
 
 // FunctionStats queues [Client.FunctionStats].
 func (p *Pipeline) FunctionStats() *Result[FunctionStats] {
-	return enqueue(p, opFUNCTIONSTATS.beginDeferred(keepFrame), (*decoder).functionStats)
+	return enqueue(p, opFUNCTIONSTATS.beginIn(p, keepFrame), (*decoder).functionStats)
 }

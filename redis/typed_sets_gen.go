@@ -31,7 +31,7 @@ func (c *commands) SAdd(ctx context.Context, key string, members ...string) (int
 
 // SAdd queues [Client.SAdd].
 func (p *Pipeline) SAdd(key string, members ...string) *Result[int64] {
-	return enqueue(p, opSADD.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
+	return enqueue(p, opSADD.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
 }
 
 // SAddBytes is [Client.SAdd] for []byte values.
@@ -41,7 +41,7 @@ func (c *commands) SAddBytes(ctx context.Context, key string, members ...[]byte)
 
 // SAddBytes queues [Client.SAddBytes].
 func (p *Pipeline) SAddBytes(key string, members ...[]byte) *Result[int64] {
-	return enqueue(p, opSADD.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
+	return enqueue(p, opSADD.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
 }
 
 // SRem deletes members and returns how many existed.
@@ -51,7 +51,7 @@ func (c *commands) SRem(ctx context.Context, key string, members ...string) (int
 
 // SRem queues [Client.SRem].
 func (p *Pipeline) SRem(key string, members ...string) *Result[int64] {
-	return enqueue(p, opSREM.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
+	return enqueue(p, opSREM.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
 }
 
 // SRemBytes is [Client.SRem] for []byte values.
@@ -61,7 +61,7 @@ func (c *commands) SRemBytes(ctx context.Context, key string, members ...[]byte)
 
 // SRemBytes queues [Client.SRemBytes].
 func (p *Pipeline) SRemBytes(key string, members ...[]byte) *Result[int64] {
-	return enqueue(p, opSREM.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
+	return enqueue(p, opSREM.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
 }
 
 // SCard counts the members of a set.
@@ -71,7 +71,7 @@ func (c *commands) SCard(ctx context.Context, key string) (int64, error) {
 
 // SCard queues [Client.SCard].
 func (p *Pipeline) SCard(key string) *Result[int64] {
-	return enqueue(p, opSCARD.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opSCARD.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // SMembers lists a whole set, in no particular order.
@@ -81,7 +81,7 @@ func (c *commands) SMembers(ctx context.Context, key string) ([]string, error) {
 
 // SMembers queues [Client.SMembers].
 func (p *Pipeline) SMembers(key string) *Result[[]string] {
-	return enqueue(p, opSMEMBERS.beginDeferred(keepFrame).str(key), (*decoder).texts)
+	return enqueue(p, opSMEMBERS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
 // SMembersBytes is [Client.SMembers] for []byte values.
@@ -91,7 +91,7 @@ func (c *commands) SMembersBytes(ctx context.Context, key string) ([][]byte, err
 
 // SMembersBytes queues [Client.SMembersBytes].
 func (p *Pipeline) SMembersBytes(key string) *Result[[][]byte] {
-	return enqueue(p, opSMEMBERS.beginDeferred(keepFrame).str(key), (*decoder).textsBytes)
+	return enqueue(p, opSMEMBERS.beginIn(p, keepFrame).str(key), (*decoder).textsBytes)
 }
 
 // SIsMember reports whether a set contains a member.
@@ -101,7 +101,7 @@ func (c *commands) SIsMember(ctx context.Context, key, member string) (bool, err
 
 // SIsMember queues [Client.SIsMember].
 func (p *Pipeline) SIsMember(key, member string) *Result[bool] {
-	return enqueue(p, opSISMEMBER.beginDeferred(keepFrame).str(key).str(member), (*decoder).bool)
+	return enqueue(p, opSISMEMBER.beginIn(p, keepFrame).str(key).str(member), (*decoder).bool)
 }
 
 // SMIsMember is like SIsMember for each member.
@@ -111,7 +111,7 @@ func (c *commands) SMIsMember(ctx context.Context, key string, members ...string
 
 // SMIsMember queues [Client.SMIsMember].
 func (p *Pipeline) SMIsMember(key string, members ...string) *Result[[]bool] {
-	return enqueue(p, opSMISMEMBER.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).bools)
+	return enqueue(p, opSMISMEMBER.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).bools)
 }
 
 // SMove transfers a member between sets. It returns false if source lacks it.
@@ -121,7 +121,7 @@ func (c *commands) SMove(ctx context.Context, source, dest, member string) (bool
 
 // SMove queues [Client.SMove].
 func (p *Pipeline) SMove(source, dest, member string) *Result[bool] {
-	return enqueue(p, opSMOVE.beginDeferred(keepFrame).str(source).str(dest).str(member), (*decoder).bool)
+	return enqueue(p, opSMOVE.beginIn(p, keepFrame).str(source).str(dest).str(member), (*decoder).bool)
 }
 
 // SPop takes a random member, or returns Nil.
@@ -131,7 +131,7 @@ func (c *commands) SPop(ctx context.Context, key string) (string, error) {
 
 // SPop queues [Client.SPop].
 func (p *Pipeline) SPop(key string) *Result[string] {
-	return enqueue(p, opSPOP.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opSPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // SPopN takes up to count random members.
@@ -141,7 +141,7 @@ func (c *commands) SPopN(ctx context.Context, key string, count int64) ([]string
 
 // SPopN queues [Client.SPopN].
 func (p *Pipeline) SPopN(key string, count int64) *Result[[]string] {
-	return enqueue(p, opSPOP.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opSPOP.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // SRandMember samples one member, or returns Nil.
@@ -151,7 +151,7 @@ func (c *commands) SRandMember(ctx context.Context, key string) (string, error) 
 
 // SRandMember queues [Client.SRandMember].
 func (p *Pipeline) SRandMember(key string) *Result[string] {
-	return enqueue(p, opSRANDMEMBER.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opSRANDMEMBER.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // SRandMemberN samples up to count distinct members. A negative count allows repeats.
@@ -161,7 +161,7 @@ func (c *commands) SRandMemberN(ctx context.Context, key string, count int64) ([
 
 // SRandMemberN queues [Client.SRandMemberN].
 func (p *Pipeline) SRandMemberN(key string, count int64) *Result[[]string] {
-	return enqueue(p, opSRANDMEMBER.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opSRANDMEMBER.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // SDiff lists the members that only the first set has.
@@ -171,7 +171,7 @@ func (c *commands) SDiff(ctx context.Context, keys ...string) ([]string, error) 
 
 // SDiff queues [Client.SDiff].
 func (p *Pipeline) SDiff(keys ...string) *Result[[]string] {
-	return enqueue(p, opSDIFF.beginDeferred(keepFrame).nonEmpty(len(keys)).strs(keys), (*decoder).texts)
+	return enqueue(p, opSDIFF.beginIn(p, keepFrame).nonEmpty(len(keys)).strs(keys), (*decoder).texts)
 }
 
 // SDiffStore writes the result of SDiff to dest and returns its size.
@@ -181,7 +181,7 @@ func (c *commands) SDiffStore(ctx context.Context, dest string, keys ...string) 
 
 // SDiffStore queues [Client.SDiffStore].
 func (p *Pipeline) SDiffStore(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opSDIFFSTORE.beginDeferred(keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opSDIFFSTORE.beginIn(p, keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // SInter lists the members that all sets have.
@@ -191,7 +191,7 @@ func (c *commands) SInter(ctx context.Context, keys ...string) ([]string, error)
 
 // SInter queues [Client.SInter].
 func (p *Pipeline) SInter(keys ...string) *Result[[]string] {
-	return enqueue(p, opSINTER.beginDeferred(keepFrame).nonEmpty(len(keys)).strs(keys), (*decoder).texts)
+	return enqueue(p, opSINTER.beginIn(p, keepFrame).nonEmpty(len(keys)).strs(keys), (*decoder).texts)
 }
 
 // SInterCard counts the result of SInter, stopping at limit unless that is 0. It needs Redis 7.0.
@@ -201,7 +201,7 @@ func (c *commands) SInterCard(ctx context.Context, limit int64, keys ...string) 
 
 // SInterCard queues [Client.SInterCard].
 func (p *Pipeline) SInterCard(limit int64, keys ...string) *Result[int64] {
-	return enqueue(p, opSINTERCARD.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("LIMIT").int(limit), (*decoder).int)
+	return enqueue(p, opSINTERCARD.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("LIMIT").int(limit), (*decoder).int)
 }
 
 // SInterStore writes the result of SInter to dest and returns its size.
@@ -211,7 +211,7 @@ func (c *commands) SInterStore(ctx context.Context, dest string, keys ...string)
 
 // SInterStore queues [Client.SInterStore].
 func (p *Pipeline) SInterStore(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opSINTERSTORE.beginDeferred(keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opSINTERSTORE.beginIn(p, keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // SUnion lists the members that any of the sets has.
@@ -221,7 +221,7 @@ func (c *commands) SUnion(ctx context.Context, keys ...string) ([]string, error)
 
 // SUnion queues [Client.SUnion].
 func (p *Pipeline) SUnion(keys ...string) *Result[[]string] {
-	return enqueue(p, opSUNION.beginDeferred(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).texts)
+	return enqueue(p, opSUNION.beginIn(p, keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).texts)
 }
 
 // SUnionStore writes the result of SUnion to dest and returns its size.
@@ -231,7 +231,7 @@ func (c *commands) SUnionStore(ctx context.Context, dest string, keys ...string)
 
 // SUnionStore queues [Client.SUnionStore].
 func (p *Pipeline) SUnionStore(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opSUNIONSTORE.beginDeferred(keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opSUNIONSTORE.beginIn(p, keepFrame).str(dest).nonEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
 // SScan is like Scan for the members of a set. See also SScanIter.

@@ -52,7 +52,7 @@ func (c *commands) ZAdd(ctx context.Context, key string, members ...Z) (int64, e
 
 // ZAdd queues [Client.ZAdd].
 func (p *Pipeline) ZAdd(key string, members ...Z) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).scored(members), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).scored(members), (*decoder).int)
 }
 
 // ZAddNX is like ZAdd, but leaves existing members unchanged.
@@ -62,7 +62,7 @@ func (c *commands) ZAddNX(ctx context.Context, key string, members ...Z) (int64,
 
 // ZAddNX queues [Client.ZAddNX].
 func (p *Pipeline) ZAddNX(key string, members ...Z) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).str("NX").skipEmpty(len(members)).scored(members), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).str("NX").skipEmpty(len(members)).scored(members), (*decoder).int)
 }
 
 // ZAddXX is like ZAdd, but only updates existing members.
@@ -72,7 +72,7 @@ func (c *commands) ZAddXX(ctx context.Context, key string, members ...Z) (int64,
 
 // ZAddXX queues [Client.ZAddXX].
 func (p *Pipeline) ZAddXX(key string, members ...Z) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).str("XX").skipEmpty(len(members)).scored(members), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).str("XX").skipEmpty(len(members)).scored(members), (*decoder).int)
 }
 
 // ZAddGT is like ZAdd, but never lowers a score.
@@ -82,7 +82,7 @@ func (c *commands) ZAddGT(ctx context.Context, key string, members ...Z) (int64,
 
 // ZAddGT queues [Client.ZAddGT].
 func (p *Pipeline) ZAddGT(key string, members ...Z) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).str("GT").skipEmpty(len(members)).scored(members), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).str("GT").skipEmpty(len(members)).scored(members), (*decoder).int)
 }
 
 // ZAddLT is like ZAdd, but never raises a score.
@@ -92,7 +92,7 @@ func (c *commands) ZAddLT(ctx context.Context, key string, members ...Z) (int64,
 
 // ZAddLT queues [Client.ZAddLT].
 func (p *Pipeline) ZAddLT(key string, members ...Z) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).str("LT").skipEmpty(len(members)).scored(members), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).str("LT").skipEmpty(len(members)).scored(members), (*decoder).int)
 }
 
 // ZAddArgs is like ZAdd with any combination of conditions.
@@ -102,7 +102,7 @@ func (c *commands) ZAddArgs(ctx context.Context, key string, a ZAddArgs) (int64,
 
 // ZAddArgs queues [Client.ZAddArgs].
 func (p *Pipeline) ZAddArgs(key string, a ZAddArgs) *Result[int64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).zAddArgs(a), (*decoder).int)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).zAddArgs(a), (*decoder).int)
 }
 
 // ZAddArgsIncr adds to the score of one member and returns the sum, or Nil if a condition fails.
@@ -112,7 +112,7 @@ func (c *commands) ZAddArgsIncr(ctx context.Context, key string, a ZAddArgs) (fl
 
 // ZAddArgsIncr queues [Client.ZAddArgsIncr].
 func (p *Pipeline) ZAddArgsIncr(key string, a ZAddArgs) *Result[float64] {
-	return enqueue(p, opZADD.beginDeferred(keepFrame).str(key).zAddIncr(a), (*decoder).float)
+	return enqueue(p, opZADD.beginIn(p, keepFrame).str(key).zAddIncr(a), (*decoder).float)
 }
 
 // ZIncrBy adds n to a score and returns the sum. A missing member counts as 0.
@@ -122,7 +122,7 @@ func (c *commands) ZIncrBy(ctx context.Context, key string, n float64, member st
 
 // ZIncrBy queues [Client.ZIncrBy].
 func (p *Pipeline) ZIncrBy(key string, n float64, member string) *Result[float64] {
-	return enqueue(p, opZINCRBY.beginDeferred(keepFrame).str(key).float(n).str(member), (*decoder).float)
+	return enqueue(p, opZINCRBY.beginIn(p, keepFrame).str(key).float(n).str(member), (*decoder).float)
 }
 
 // ZRem deletes members and returns how many existed.
@@ -132,7 +132,7 @@ func (c *commands) ZRem(ctx context.Context, key string, members ...string) (int
 
 // ZRem queues [Client.ZRem].
 func (p *Pipeline) ZRem(key string, members ...string) *Result[int64] {
-	return enqueue(p, opZREM.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).int)
+	return enqueue(p, opZREM.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).int)
 }
 
 // ZRemRangeByRank deletes the members that ZRange selects and returns how many.
@@ -142,7 +142,7 @@ func (c *commands) ZRemRangeByRank(ctx context.Context, key string, start, stop 
 
 // ZRemRangeByRank queues [Client.ZRemRangeByRank].
 func (p *Pipeline) ZRemRangeByRank(key string, start, stop int64) *Result[int64] {
-	return enqueue(p, opZREMRANGEBYRANK.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).int)
+	return enqueue(p, opZREMRANGEBYRANK.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).int)
 }
 
 // ZRemRangeByScore deletes the members that ZCount selects and returns how many.
@@ -152,7 +152,7 @@ func (c *commands) ZRemRangeByScore(ctx context.Context, key, min, max string) (
 
 // ZRemRangeByScore queues [Client.ZRemRangeByScore].
 func (p *Pipeline) ZRemRangeByScore(key, min, max string) *Result[int64] {
-	return enqueue(p, opZREMRANGEBYSCORE.beginDeferred(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
+	return enqueue(p, opZREMRANGEBYSCORE.beginIn(p, keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
 
 // ZRemRangeByLex deletes the members that ZLexCount selects and returns how many.
@@ -162,7 +162,7 @@ func (c *commands) ZRemRangeByLex(ctx context.Context, key, min, max string) (in
 
 // ZRemRangeByLex queues [Client.ZRemRangeByLex].
 func (p *Pipeline) ZRemRangeByLex(key, min, max string) *Result[int64] {
-	return enqueue(p, opZREMRANGEBYLEX.beginDeferred(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
+	return enqueue(p, opZREMRANGEBYLEX.beginIn(p, keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
 
 // ZCard counts the members of a sorted set.
@@ -172,7 +172,7 @@ func (c *commands) ZCard(ctx context.Context, key string) (int64, error) {
 
 // ZCard queues [Client.ZCard].
 func (p *Pipeline) ZCard(key string) *Result[int64] {
-	return enqueue(p, opZCARD.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opZCARD.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // ZCount counts the members between two score bounds; see [ZRangeBy].
@@ -182,7 +182,7 @@ func (c *commands) ZCount(ctx context.Context, key, min, max string) (int64, err
 
 // ZCount queues [Client.ZCount].
 func (p *Pipeline) ZCount(key, min, max string) *Result[int64] {
-	return enqueue(p, opZCOUNT.beginDeferred(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
+	return enqueue(p, opZCOUNT.beginIn(p, keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
 
 // ZLexCount counts the members between two lexical bounds; see [ZRangeBy].
@@ -192,7 +192,7 @@ func (c *commands) ZLexCount(ctx context.Context, key, min, max string) (int64, 
 
 // ZLexCount queues [Client.ZLexCount].
 func (p *Pipeline) ZLexCount(key, min, max string) *Result[int64] {
-	return enqueue(p, opZLEXCOUNT.beginDeferred(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
+	return enqueue(p, opZLEXCOUNT.beginIn(p, keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
 
 // ZScore returns a member's score, or Nil.
@@ -202,7 +202,7 @@ func (c *commands) ZScore(ctx context.Context, key, member string) (float64, err
 
 // ZScore queues [Client.ZScore].
 func (p *Pipeline) ZScore(key, member string) *Result[float64] {
-	return enqueue(p, opZSCORE.beginDeferred(keepFrame).str(key).str(member), (*decoder).float)
+	return enqueue(p, opZSCORE.beginIn(p, keepFrame).str(key).str(member), (*decoder).float)
 }
 
 // ZMScore returns one score per member, which is not Valid if the member is missing.
@@ -212,7 +212,7 @@ func (c *commands) ZMScore(ctx context.Context, key string, members ...string) (
 
 // ZMScore queues [Client.ZMScore].
 func (p *Pipeline) ZMScore(key string, members ...string) *Result[[]Optional[float64]] {
-	return enqueue(p, opZMSCORE.beginDeferred(keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optFloats)
+	return enqueue(p, opZMSCORE.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optFloats)
 }
 
 // ZRank returns a member's position, where 0 has the lowest score, or Nil.
@@ -222,7 +222,7 @@ func (c *commands) ZRank(ctx context.Context, key, member string) (int64, error)
 
 // ZRank queues [Client.ZRank].
 func (p *Pipeline) ZRank(key, member string) *Result[int64] {
-	return enqueue(p, opZRANK.beginDeferred(keepFrame).str(key).str(member), (*decoder).int)
+	return enqueue(p, opZRANK.beginIn(p, keepFrame).str(key).str(member), (*decoder).int)
 }
 
 // ZRevRank returns a member's position, where 0 has the highest score, or Nil.
@@ -232,7 +232,7 @@ func (c *commands) ZRevRank(ctx context.Context, key, member string) (int64, err
 
 // ZRevRank queues [Client.ZRevRank].
 func (p *Pipeline) ZRevRank(key, member string) *Result[int64] {
-	return enqueue(p, opZREVRANK.beginDeferred(keepFrame).str(key).str(member), (*decoder).int)
+	return enqueue(p, opZREVRANK.beginIn(p, keepFrame).str(key).str(member), (*decoder).int)
 }
 
 // ZRankWithScore is like ZRank and includes the score. It needs Redis 7.2.
@@ -242,7 +242,7 @@ func (c *commands) ZRankWithScore(ctx context.Context, key, member string) (Rank
 
 // ZRankWithScore queues [Client.ZRankWithScore].
 func (p *Pipeline) ZRankWithScore(key, member string) *Result[RankScore] {
-	return enqueue(p, opZRANK.beginDeferred(keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
+	return enqueue(p, opZRANK.beginIn(p, keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
 }
 
 // ZRevRankWithScore is like ZRevRank and includes the score. It needs Redis 7.2.
@@ -252,7 +252,7 @@ func (c *commands) ZRevRankWithScore(ctx context.Context, key, member string) (R
 
 // ZRevRankWithScore queues [Client.ZRevRankWithScore].
 func (p *Pipeline) ZRevRankWithScore(key, member string) *Result[RankScore] {
-	return enqueue(p, opZREVRANK.beginDeferred(keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
+	return enqueue(p, opZREVRANK.beginIn(p, keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
 }
 
 // ZRange lists the members from rank start through stop, lowest score first. Rank -1 is the last.
@@ -262,7 +262,7 @@ func (c *commands) ZRange(ctx context.Context, key string, start, stop int64) ([
 
 // ZRange queues [Client.ZRange].
 func (p *Pipeline) ZRange(key string, start, stop int64) *Result[[]string] {
-	return enqueue(p, opZRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).texts)
+	return enqueue(p, opZRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).texts)
 }
 
 // ZRangeWithScores is like ZRange and includes the scores.
@@ -272,7 +272,7 @@ func (c *commands) ZRangeWithScores(ctx context.Context, key string, start, stop
 
 // ZRangeWithScores queues [Client.ZRangeWithScores].
 func (p *Pipeline) ZRangeWithScores(key string, start, stop int64) *Result[[]Z] {
-	return enqueue(p, opZRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZRevRange is like ZRange, highest score first.
@@ -282,7 +282,7 @@ func (c *commands) ZRevRange(ctx context.Context, key string, start, stop int64)
 
 // ZRevRange queues [Client.ZRevRange].
 func (p *Pipeline) ZRevRange(key string, start, stop int64) *Result[[]string] {
-	return enqueue(p, opZREVRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop), (*decoder).texts)
+	return enqueue(p, opZREVRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).texts)
 }
 
 // ZRevRangeWithScores is like ZRevRange and includes the scores.
@@ -292,7 +292,7 @@ func (c *commands) ZRevRangeWithScores(ctx context.Context, key string, start, s
 
 // ZRevRangeWithScores queues [Client.ZRevRangeWithScores].
 func (p *Pipeline) ZRevRangeWithScores(key string, start, stop int64) *Result[[]Z] {
-	return enqueue(p, opZREVRANGE.beginDeferred(keepFrame).str(key).int(start).int(stop).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZREVRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZRangeByScore lists the members between two score bounds, lowest first.
@@ -302,7 +302,7 @@ func (c *commands) ZRangeByScore(ctx context.Context, key string, by ZRangeBy) (
 
 // ZRangeByScore queues [Client.ZRangeByScore].
 func (p *Pipeline) ZRangeByScore(key string, by ZRangeBy) *Result[[]string] {
-	return enqueue(p, opZRANGEBYSCORE.beginDeferred(keepFrame).str(key).zRangeBy(by), (*decoder).texts)
+	return enqueue(p, opZRANGEBYSCORE.beginIn(p, keepFrame).str(key).zRangeBy(by), (*decoder).texts)
 }
 
 // ZRangeByScoreWithScores is like ZRangeByScore and includes the scores.
@@ -312,7 +312,7 @@ func (c *commands) ZRangeByScoreWithScores(ctx context.Context, key string, by Z
 
 // ZRangeByScoreWithScores queues [Client.ZRangeByScoreWithScores].
 func (p *Pipeline) ZRangeByScoreWithScores(key string, by ZRangeBy) *Result[[]Z] {
-	return enqueue(p, opZRANGEBYSCORE.beginDeferred(keepFrame).str(key).zRangeBy(by).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZRANGEBYSCORE.beginIn(p, keepFrame).str(key).zRangeBy(by).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZRevRangeByScore is like ZRangeByScore, highest first.
@@ -322,7 +322,7 @@ func (c *commands) ZRevRangeByScore(ctx context.Context, key string, by ZRangeBy
 
 // ZRevRangeByScore queues [Client.ZRevRangeByScore].
 func (p *Pipeline) ZRevRangeByScore(key string, by ZRangeBy) *Result[[]string] {
-	return enqueue(p, opZREVRANGEBYSCORE.beginDeferred(keepFrame).str(key).zRevRangeBy(by), (*decoder).texts)
+	return enqueue(p, opZREVRANGEBYSCORE.beginIn(p, keepFrame).str(key).zRevRangeBy(by), (*decoder).texts)
 }
 
 // ZRevRangeByScoreWithScores is like ZRevRangeByScore and includes the scores.
@@ -332,7 +332,7 @@ func (c *commands) ZRevRangeByScoreWithScores(ctx context.Context, key string, b
 
 // ZRevRangeByScoreWithScores queues [Client.ZRevRangeByScoreWithScores].
 func (p *Pipeline) ZRevRangeByScoreWithScores(key string, by ZRangeBy) *Result[[]Z] {
-	return enqueue(p, opZREVRANGEBYSCORE.beginDeferred(keepFrame).str(key).zRevRangeBy(by).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZREVRANGEBYSCORE.beginIn(p, keepFrame).str(key).zRevRangeBy(by).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZRangeByLex lists the members between two lexical bounds. All scores must be equal.
@@ -342,7 +342,7 @@ func (c *commands) ZRangeByLex(ctx context.Context, key string, by ZRangeBy) ([]
 
 // ZRangeByLex queues [Client.ZRangeByLex].
 func (p *Pipeline) ZRangeByLex(key string, by ZRangeBy) *Result[[]string] {
-	return enqueue(p, opZRANGEBYLEX.beginDeferred(keepFrame).str(key).zRangeBy(by), (*decoder).texts)
+	return enqueue(p, opZRANGEBYLEX.beginIn(p, keepFrame).str(key).zRangeBy(by), (*decoder).texts)
 }
 
 // ZRevRangeByLex is like ZRangeByLex in descending order.
@@ -352,7 +352,7 @@ func (c *commands) ZRevRangeByLex(ctx context.Context, key string, by ZRangeBy) 
 
 // ZRevRangeByLex queues [Client.ZRevRangeByLex].
 func (p *Pipeline) ZRevRangeByLex(key string, by ZRangeBy) *Result[[]string] {
-	return enqueue(p, opZREVRANGEBYLEX.beginDeferred(keepFrame).str(key).zRevRangeBy(by), (*decoder).texts)
+	return enqueue(p, opZREVRANGEBYLEX.beginIn(p, keepFrame).str(key).zRevRangeBy(by), (*decoder).texts)
 }
 
 // ZRangeArgs lists the members in a range of any kind.
@@ -362,7 +362,7 @@ func (c *commands) ZRangeArgs(ctx context.Context, a ZRangeArgs) ([]string, erro
 
 // ZRangeArgs queues [Client.ZRangeArgs].
 func (p *Pipeline) ZRangeArgs(a ZRangeArgs) *Result[[]string] {
-	return enqueue(p, opZRANGE.beginDeferred(keepFrame).zRangeArgs(a), (*decoder).texts)
+	return enqueue(p, opZRANGE.beginIn(p, keepFrame).zRangeArgs(a), (*decoder).texts)
 }
 
 // ZRangeArgsWithScores is like ZRangeArgs and includes the scores.
@@ -372,7 +372,7 @@ func (c *commands) ZRangeArgsWithScores(ctx context.Context, a ZRangeArgs) ([]Z,
 
 // ZRangeArgsWithScores queues [Client.ZRangeArgsWithScores].
 func (p *Pipeline) ZRangeArgsWithScores(a ZRangeArgs) *Result[[]Z] {
-	return enqueue(p, opZRANGE.beginDeferred(keepFrame).zRangeArgs(a).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZRANGE.beginIn(p, keepFrame).zRangeArgs(a).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZRangeStore writes the result of ZRangeArgs to dest and returns its size.
@@ -382,7 +382,7 @@ func (c *commands) ZRangeStore(ctx context.Context, dest string, a ZRangeArgs) (
 
 // ZRangeStore queues [Client.ZRangeStore].
 func (p *Pipeline) ZRangeStore(dest string, a ZRangeArgs) *Result[int64] {
-	return enqueue(p, opZRANGESTORE.beginDeferred(keepFrame).str(dest).zRangeArgs(a), (*decoder).int)
+	return enqueue(p, opZRANGESTORE.beginIn(p, keepFrame).str(dest).zRangeArgs(a), (*decoder).int)
 }
 
 // ZRandMember samples up to count distinct members. A negative count allows repeats.
@@ -392,7 +392,7 @@ func (c *commands) ZRandMember(ctx context.Context, key string, count int64) ([]
 
 // ZRandMember queues [Client.ZRandMember].
 func (p *Pipeline) ZRandMember(key string, count int64) *Result[[]string] {
-	return enqueue(p, opZRANDMEMBER.beginDeferred(keepFrame).str(key).int(count), (*decoder).texts)
+	return enqueue(p, opZRANDMEMBER.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
 // ZRandMemberWithScores is like ZRandMember and includes the scores.
@@ -402,7 +402,7 @@ func (c *commands) ZRandMemberWithScores(ctx context.Context, key string, count 
 
 // ZRandMemberWithScores queues [Client.ZRandMemberWithScores].
 func (p *Pipeline) ZRandMemberWithScores(key string, count int64) *Result[[]Z] {
-	return enqueue(p, opZRANDMEMBER.beginDeferred(keepFrame).str(key).int(count).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZRANDMEMBER.beginIn(p, keepFrame).str(key).int(count).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZPopMin takes up to count members, lowest score first.
@@ -412,7 +412,7 @@ func (c *commands) ZPopMin(ctx context.Context, key string, count int64) ([]Z, e
 
 // ZPopMin queues [Client.ZPopMin].
 func (p *Pipeline) ZPopMin(key string, count int64) *Result[[]Z] {
-	return enqueue(p, opZPOPMIN.beginDeferred(keepFrame).str(key).int(count), (*decoder).scoredList)
+	return enqueue(p, opZPOPMIN.beginIn(p, keepFrame).str(key).int(count), (*decoder).scoredList)
 }
 
 // ZPopMax takes up to count members, highest score first.
@@ -422,7 +422,7 @@ func (c *commands) ZPopMax(ctx context.Context, key string, count int64) ([]Z, e
 
 // ZPopMax queues [Client.ZPopMax].
 func (p *Pipeline) ZPopMax(key string, count int64) *Result[[]Z] {
-	return enqueue(p, opZPOPMAX.beginDeferred(keepFrame).str(key).int(count), (*decoder).scoredList)
+	return enqueue(p, opZPOPMAX.beginIn(p, keepFrame).str(key).int(count), (*decoder).scoredList)
 }
 
 // ZMPop takes up to count members from the first sorted set that has any, or returns Nil. It needs
@@ -433,7 +433,7 @@ func (c *commands) ZMPop(ctx context.Context, from Extreme, count int64, keys ..
 
 // ZMPop queues [Client.ZMPop].
 func (p *Pipeline) ZMPop(from Extreme, count int64, keys ...string) *Result[KeyMembers] {
-	return enqueue(p, opZMPOP.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).extreme(from).str("COUNT").int(count), (*decoder).keyMembers)
+	return enqueue(p, opZMPOP.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).extreme(from).str("COUNT").int(count), (*decoder).keyMembers)
 }
 
 // BZPopMin takes the lowest member of the first sorted set that has one. It waits like
@@ -459,7 +459,7 @@ func (c *commands) ZDiff(ctx context.Context, keys ...string) ([]string, error) 
 
 // ZDiff queues [Client.ZDiff].
 func (p *Pipeline) ZDiff(keys ...string) *Result[[]string] {
-	return enqueue(p, opZDIFF.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys), (*decoder).texts)
+	return enqueue(p, opZDIFF.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys), (*decoder).texts)
 }
 
 // ZDiffWithScores is like ZDiff and includes the scores.
@@ -469,7 +469,7 @@ func (c *commands) ZDiffWithScores(ctx context.Context, keys ...string) ([]Z, er
 
 // ZDiffWithScores queues [Client.ZDiffWithScores].
 func (p *Pipeline) ZDiffWithScores(keys ...string) *Result[[]Z] {
-	return enqueue(p, opZDIFF.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZDIFF.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZDiffStore writes the result of ZDiff to dest and returns its size.
@@ -479,7 +479,7 @@ func (c *commands) ZDiffStore(ctx context.Context, dest string, keys ...string) 
 
 // ZDiffStore queues [Client.ZDiffStore].
 func (p *Pipeline) ZDiffStore(dest string, keys ...string) *Result[int64] {
-	return enqueue(p, opZDIFFSTORE.beginDeferred(keepFrame).str(dest).nonEmpty(len(keys)).count(len(keys)).strs(keys), (*decoder).int)
+	return enqueue(p, opZDIFFSTORE.beginIn(p, keepFrame).str(dest).nonEmpty(len(keys)).count(len(keys)).strs(keys), (*decoder).int)
 }
 
 // ZInter lists the members that all sorted sets have, by combined score.
@@ -489,7 +489,7 @@ func (c *commands) ZInter(ctx context.Context, a ZStore) ([]string, error) {
 
 // ZInter queues [Client.ZInter].
 func (p *Pipeline) ZInter(a ZStore) *Result[[]string] {
-	return enqueue(p, opZINTER.beginDeferred(keepFrame).zStore(a), (*decoder).texts)
+	return enqueue(p, opZINTER.beginIn(p, keepFrame).zStore(a), (*decoder).texts)
 }
 
 // ZInterWithScores is like ZInter and includes the scores.
@@ -499,7 +499,7 @@ func (c *commands) ZInterWithScores(ctx context.Context, a ZStore) ([]Z, error) 
 
 // ZInterWithScores queues [Client.ZInterWithScores].
 func (p *Pipeline) ZInterWithScores(a ZStore) *Result[[]Z] {
-	return enqueue(p, opZINTER.beginDeferred(keepFrame).zStore(a).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZINTER.beginIn(p, keepFrame).zStore(a).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZInterCard counts the result of ZInter, stopping at limit unless that is 0. It needs Redis 7.0.
@@ -509,7 +509,7 @@ func (c *commands) ZInterCard(ctx context.Context, limit int64, keys ...string) 
 
 // ZInterCard queues [Client.ZInterCard].
 func (p *Pipeline) ZInterCard(limit int64, keys ...string) *Result[int64] {
-	return enqueue(p, opZINTERCARD.beginDeferred(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("LIMIT").int(limit), (*decoder).int)
+	return enqueue(p, opZINTERCARD.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).str("LIMIT").int(limit), (*decoder).int)
 }
 
 // ZInterStore writes the result of ZInter to dest and returns its size.
@@ -519,7 +519,7 @@ func (c *commands) ZInterStore(ctx context.Context, dest string, a ZStore) (int6
 
 // ZInterStore queues [Client.ZInterStore].
 func (p *Pipeline) ZInterStore(dest string, a ZStore) *Result[int64] {
-	return enqueue(p, opZINTERSTORE.beginDeferred(keepFrame).str(dest).zStore(a), (*decoder).int)
+	return enqueue(p, opZINTERSTORE.beginIn(p, keepFrame).str(dest).zStore(a), (*decoder).int)
 }
 
 // ZUnion lists the members that any of the sorted sets has, by combined score.
@@ -529,7 +529,7 @@ func (c *commands) ZUnion(ctx context.Context, a ZStore) ([]string, error) {
 
 // ZUnion queues [Client.ZUnion].
 func (p *Pipeline) ZUnion(a ZStore) *Result[[]string] {
-	return enqueue(p, opZUNION.beginDeferred(keepFrame).zStore(a), (*decoder).texts)
+	return enqueue(p, opZUNION.beginIn(p, keepFrame).zStore(a), (*decoder).texts)
 }
 
 // ZUnionWithScores is like ZUnion and includes the scores.
@@ -539,7 +539,7 @@ func (c *commands) ZUnionWithScores(ctx context.Context, a ZStore) ([]Z, error) 
 
 // ZUnionWithScores queues [Client.ZUnionWithScores].
 func (p *Pipeline) ZUnionWithScores(a ZStore) *Result[[]Z] {
-	return enqueue(p, opZUNION.beginDeferred(keepFrame).zStore(a).str("WITHSCORES"), (*decoder).scoredList)
+	return enqueue(p, opZUNION.beginIn(p, keepFrame).zStore(a).str("WITHSCORES"), (*decoder).scoredList)
 }
 
 // ZUnionStore writes the result of ZUnion to dest and returns its size.
@@ -549,7 +549,7 @@ func (c *commands) ZUnionStore(ctx context.Context, dest string, a ZStore) (int6
 
 // ZUnionStore queues [Client.ZUnionStore].
 func (p *Pipeline) ZUnionStore(dest string, a ZStore) *Result[int64] {
-	return enqueue(p, opZUNIONSTORE.beginDeferred(keepFrame).str(dest).zStore(a), (*decoder).int)
+	return enqueue(p, opZUNIONSTORE.beginIn(p, keepFrame).str(dest).zStore(a), (*decoder).int)
 }
 
 // ZScan is like Scan for the members of a sorted set. See also ZScanIter.

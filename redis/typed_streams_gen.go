@@ -40,7 +40,7 @@ func (c *commands) XAdd(ctx context.Context, a XAddArgs) (string, error) {
 
 // XAdd queues [Client.XAdd].
 func (p *Pipeline) XAdd(a XAddArgs) *Result[string] {
-	return enqueue(p, opXADD.beginDeferred(directText).xAddArgs(a), (*decoder).text)
+	return enqueue(p, opXADD.beginIn(p, directText).xAddArgs(a), (*decoder).text)
 }
 
 // XAddBytes is like XAdd with one more field, whose value is a []byte.
@@ -50,7 +50,7 @@ func (c *commands) XAddBytes(ctx context.Context, a XAddArgs, field string, valu
 
 // XAddBytes queues [Client.XAddBytes].
 func (p *Pipeline) XAddBytes(a XAddArgs, field string, value []byte) *Result[string] {
-	return enqueue(p, opXADD.beginDeferred(directText).xAddArgs(a).str(field).valueBytes(value), (*decoder).text)
+	return enqueue(p, opXADD.beginIn(p, directText).xAddArgs(a).str(field).valueBytes(value), (*decoder).text)
 }
 
 // XLen counts the entries of a stream.
@@ -60,7 +60,7 @@ func (c *commands) XLen(ctx context.Context, stream string) (int64, error) {
 
 // XLen queues [Client.XLen].
 func (p *Pipeline) XLen(stream string) *Result[int64] {
-	return enqueue(p, opXLEN.beginDeferred(keepFrame).str(stream), (*decoder).int)
+	return enqueue(p, opXLEN.beginIn(p, keepFrame).str(stream), (*decoder).int)
 }
 
 // XRange lists the entries from ID start through stop. "-" and "+" are the two ends.
@@ -70,7 +70,7 @@ func (c *commands) XRange(ctx context.Context, stream, start, stop string) ([]St
 
 // XRange queues [Client.XRange].
 func (p *Pipeline) XRange(stream, start, stop string) *Result[[]StreamEntry] {
-	return enqueue(p, opXRANGE.beginDeferred(keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
+	return enqueue(p, opXRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
 }
 
 // XRangeN is like XRange for up to count entries.
@@ -80,7 +80,7 @@ func (c *commands) XRangeN(ctx context.Context, stream, start, stop string, coun
 
 // XRangeN queues [Client.XRangeN].
 func (p *Pipeline) XRangeN(stream, start, stop string, count int64) *Result[[]StreamEntry] {
-	return enqueue(p, opXRANGE.beginDeferred(keepFrame).str(stream).str(start).str(stop).str("COUNT").int(count), (*decoder).entries)
+	return enqueue(p, opXRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop).str("COUNT").int(count), (*decoder).entries)
 }
 
 // XRevRange is like XRange, newest first: start is the higher ID.
@@ -90,7 +90,7 @@ func (c *commands) XRevRange(ctx context.Context, stream, start, stop string) ([
 
 // XRevRange queues [Client.XRevRange].
 func (p *Pipeline) XRevRange(stream, start, stop string) *Result[[]StreamEntry] {
-	return enqueue(p, opXREVRANGE.beginDeferred(keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
+	return enqueue(p, opXREVRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
 }
 
 // XRevRangeN is like XRevRange for up to count entries.
@@ -100,7 +100,7 @@ func (c *commands) XRevRangeN(ctx context.Context, stream, start, stop string, c
 
 // XRevRangeN queues [Client.XRevRangeN].
 func (p *Pipeline) XRevRangeN(stream, start, stop string, count int64) *Result[[]StreamEntry] {
-	return enqueue(p, opXREVRANGE.beginDeferred(keepFrame).str(stream).str(start).str(stop).str("COUNT").int(count), (*decoder).entries)
+	return enqueue(p, opXREVRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop).str("COUNT").int(count), (*decoder).entries)
 }
 
 // XRead returns the entries after the given IDs, or Nil if there are none.
@@ -110,7 +110,7 @@ func (c *commands) XRead(ctx context.Context, a XReadArgs) ([]XStream, error) {
 
 // XRead queues [Client.XRead].
 func (p *Pipeline) XRead(a XReadArgs) *Result[[]XStream] {
-	return enqueue(p, opXREAD.beginDeferred(keepFrame).xReadArgs(a), (*decoder).xStreams)
+	return enqueue(p, opXREAD.beginIn(p, keepFrame).xReadArgs(a), (*decoder).xStreams)
 }
 
 // XReadGroup is like XRead for a consumer of a group. See also [StreamConsumer].
@@ -120,7 +120,7 @@ func (c *commands) XReadGroup(ctx context.Context, a XReadGroupArgs) ([]XStream,
 
 // XReadGroup queues [Client.XReadGroup].
 func (p *Pipeline) XReadGroup(a XReadGroupArgs) *Result[[]XStream] {
-	return enqueue(p, opXREADGROUP.beginDeferred(keepFrame).xReadGroupArgs(a), (*decoder).xStreams)
+	return enqueue(p, opXREADGROUP.beginIn(p, keepFrame).xReadGroupArgs(a), (*decoder).xStreams)
 }
 
 // XAck acknowledges entries and returns how many were pending.
@@ -130,7 +130,7 @@ func (c *commands) XAck(ctx context.Context, stream, group string, ids ...string
 
 // XAck queues [Client.XAck].
 func (p *Pipeline) XAck(stream, group string, ids ...string) *Result[int64] {
-	return enqueue(p, opXACK.beginDeferred(keepFrame).str(stream).str(group).skipEmpty(len(ids)).strs(ids), (*decoder).int)
+	return enqueue(p, opXACK.beginIn(p, keepFrame).str(stream).str(group).skipEmpty(len(ids)).strs(ids), (*decoder).int)
 }
 
 // XNack releases pending entries for other consumers to claim and returns how many. It needs Redis
@@ -141,7 +141,7 @@ func (c *commands) XNack(ctx context.Context, a XNackArgs) (int64, error) {
 
 // XNack queues [Client.XNack].
 func (p *Pipeline) XNack(a XNackArgs) *Result[int64] {
-	return enqueue(p, opXNACK.beginDeferred(keepFrame).xNackArgs(a), (*decoder).int)
+	return enqueue(p, opXNACK.beginIn(p, keepFrame).xNackArgs(a), (*decoder).int)
 }
 
 // XDel deletes entries and returns how many existed.
@@ -151,7 +151,7 @@ func (c *commands) XDel(ctx context.Context, stream string, ids ...string) (int6
 
 // XDel queues [Client.XDel].
 func (p *Pipeline) XDel(stream string, ids ...string) *Result[int64] {
-	return enqueue(p, opXDEL.beginDeferred(keepFrame).str(stream).skipEmpty(len(ids)).strs(ids), (*decoder).int)
+	return enqueue(p, opXDEL.beginIn(p, keepFrame).str(stream).skipEmpty(len(ids)).strs(ids), (*decoder).int)
 }
 
 // XDelEx deletes entries. For each it returns 1, -1 if it is missing, or 2 if [AckedOnly] kept it.
@@ -162,7 +162,7 @@ func (c *commands) XDelEx(ctx context.Context, stream string, mode RefMode, ids 
 
 // XDelEx queues [Client.XDelEx].
 func (p *Pipeline) XDelEx(stream string, mode RefMode, ids ...string) *Result[[]int64] {
-	return enqueue(p, opXDELEX.beginDeferred(keepFrame).str(stream).refMode(mode).str("IDS").skipEmpty(len(ids)).count(len(ids)).strs(ids), (*decoder).ints)
+	return enqueue(p, opXDELEX.beginIn(p, keepFrame).str(stream).refMode(mode).str("IDS").skipEmpty(len(ids)).count(len(ids)).strs(ids), (*decoder).ints)
 }
 
 // XAckDel combines XAck and XDelEx.
@@ -172,7 +172,7 @@ func (c *commands) XAckDel(ctx context.Context, stream, group string, mode RefMo
 
 // XAckDel queues [Client.XAckDel].
 func (p *Pipeline) XAckDel(stream, group string, mode RefMode, ids ...string) *Result[[]int64] {
-	return enqueue(p, opXACKDEL.beginDeferred(keepFrame).str(stream).str(group).refMode(mode).str("IDS").skipEmpty(len(ids)).count(len(ids)).strs(ids), (*decoder).ints)
+	return enqueue(p, opXACKDEL.beginIn(p, keepFrame).str(stream).str(group).refMode(mode).str("IDS").skipEmpty(len(ids)).count(len(ids)).strs(ids), (*decoder).ints)
 }
 
 // XTrim deletes old entries and returns how many.
@@ -182,7 +182,7 @@ func (c *commands) XTrim(ctx context.Context, stream string, a XTrimArgs) (int64
 
 // XTrim queues [Client.XTrim].
 func (p *Pipeline) XTrim(stream string, a XTrimArgs) *Result[int64] {
-	return enqueue(p, opXTRIM.beginDeferred(keepFrame).str(stream).xTrimArgs(a), (*decoder).int)
+	return enqueue(p, opXTRIM.beginIn(p, keepFrame).str(stream).xTrimArgs(a), (*decoder).int)
 }
 
 // XTrimMaxLen keeps the newest maxLen entries and returns how many it deleted.
@@ -192,7 +192,7 @@ func (c *commands) XTrimMaxLen(ctx context.Context, stream string, maxLen int64)
 
 // XTrimMaxLen queues [Client.XTrimMaxLen].
 func (p *Pipeline) XTrimMaxLen(stream string, maxLen int64) *Result[int64] {
-	return enqueue(p, opXTRIM.beginDeferred(keepFrame).str(stream).str("MAXLEN").int(maxLen), (*decoder).int)
+	return enqueue(p, opXTRIM.beginIn(p, keepFrame).str(stream).str("MAXLEN").int(maxLen), (*decoder).int)
 }
 
 // XTrimMinID deletes the entries before minID and returns how many.
@@ -202,7 +202,7 @@ func (c *commands) XTrimMinID(ctx context.Context, stream, minID string) (int64,
 
 // XTrimMinID queues [Client.XTrimMinID].
 func (p *Pipeline) XTrimMinID(stream, minID string) *Result[int64] {
-	return enqueue(p, opXTRIM.beginDeferred(keepFrame).str(stream).str("MINID").str(minID), (*decoder).int)
+	return enqueue(p, opXTRIM.beginIn(p, keepFrame).str(stream).str("MINID").str(minID), (*decoder).int)
 }
 
 // XPending summarizes a group's unacknowledged entries.
@@ -212,7 +212,7 @@ func (c *commands) XPending(ctx context.Context, stream, group string) (XPending
 
 // XPending queues [Client.XPending].
 func (p *Pipeline) XPending(stream, group string) *Result[XPending] {
-	return enqueue(p, opXPENDING.beginDeferred(keepFrame).str(stream).str(group), (*decoder).xPending)
+	return enqueue(p, opXPENDING.beginIn(p, keepFrame).str(stream).str(group), (*decoder).xPending)
 }
 
 // XPendingExt lists a group's unacknowledged entries.
@@ -222,7 +222,7 @@ func (c *commands) XPendingExt(ctx context.Context, a XPendingExtArgs) ([]XPendi
 
 // XPendingExt queues [Client.XPendingExt].
 func (p *Pipeline) XPendingExt(a XPendingExtArgs) *Result[[]XPendingExt] {
-	return enqueue(p, opXPENDING.beginDeferred(keepFrame).xPendingExtArgs(a), (*decoder).xPendingExt)
+	return enqueue(p, opXPENDING.beginIn(p, keepFrame).xPendingExtArgs(a), (*decoder).xPendingExt)
 }
 
 // XClaim assigns pending entries to a consumer and returns those that it assigned.
@@ -232,7 +232,7 @@ func (c *commands) XClaim(ctx context.Context, a XClaimArgs) ([]StreamEntry, err
 
 // XClaim queues [Client.XClaim].
 func (p *Pipeline) XClaim(a XClaimArgs) *Result[[]StreamEntry] {
-	return enqueue(p, opXCLAIM.beginDeferred(keepFrame).xClaimArgs(a), (*decoder).entries)
+	return enqueue(p, opXCLAIM.beginIn(p, keepFrame).xClaimArgs(a), (*decoder).entries)
 }
 
 // XClaimJustID is like XClaim, but returns only IDs and does not count a delivery.
@@ -242,7 +242,7 @@ func (c *commands) XClaimJustID(ctx context.Context, a XClaimArgs) ([]string, er
 
 // XClaimJustID queues [Client.XClaimJustID].
 func (p *Pipeline) XClaimJustID(a XClaimArgs) *Result[[]string] {
-	return enqueue(p, opXCLAIM.beginDeferred(keepFrame).xClaimArgs(a).str("JUSTID"), (*decoder).texts)
+	return enqueue(p, opXCLAIM.beginIn(p, keepFrame).xClaimArgs(a).str("JUSTID"), (*decoder).texts)
 }
 
 // XAutoClaim is like XClaim for one page of a group's pending entries.
@@ -252,7 +252,7 @@ func (c *commands) XAutoClaim(ctx context.Context, a XAutoClaimArgs) (XClaimed, 
 
 // XAutoClaim queues [Client.XAutoClaim].
 func (p *Pipeline) XAutoClaim(a XAutoClaimArgs) *Result[XClaimed] {
-	return enqueue(p, opXAUTOCLAIM.beginDeferred(keepFrame).xAutoClaimArgs(a), (*decoder).xClaimed)
+	return enqueue(p, opXAUTOCLAIM.beginIn(p, keepFrame).xAutoClaimArgs(a), (*decoder).xClaimed)
 }
 
 // XAutoClaimJustID is like XAutoClaim, but returns no fields and does not count a delivery.
@@ -262,7 +262,7 @@ func (c *commands) XAutoClaimJustID(ctx context.Context, a XAutoClaimArgs) (XCla
 
 // XAutoClaimJustID queues [Client.XAutoClaimJustID].
 func (p *Pipeline) XAutoClaimJustID(a XAutoClaimArgs) *Result[XClaimed] {
-	return enqueue(p, opXAUTOCLAIM.beginDeferred(keepFrame).xAutoClaimArgs(a).str("JUSTID"), (*decoder).xClaimed)
+	return enqueue(p, opXAUTOCLAIM.beginIn(p, keepFrame).xAutoClaimArgs(a).str("JUSTID"), (*decoder).xClaimed)
 }
 
 // XGroupCreate adds a consumer group that reads after ID start; "$" is the current end.
@@ -272,7 +272,7 @@ func (c *commands) XGroupCreate(ctx context.Context, stream, group, start string
 
 // XGroupCreate queues [Client.XGroupCreate].
 func (p *Pipeline) XGroupCreate(stream, group, start string) *Status {
-	return enqueue(p, opXGROUPCREATE.beginDeferred(keepFrame).str(stream).str(group).str(start), (*decoder).status)
+	return enqueue(p, opXGROUPCREATE.beginIn(p, keepFrame).str(stream).str(group).str(start), (*decoder).status)
 }
 
 // XGroupCreateMkStream is like XGroupCreate and creates a missing stream.
@@ -282,7 +282,7 @@ func (c *commands) XGroupCreateMkStream(ctx context.Context, stream, group, star
 
 // XGroupCreateMkStream queues [Client.XGroupCreateMkStream].
 func (p *Pipeline) XGroupCreateMkStream(stream, group, start string) *Status {
-	return enqueue(p, opXGROUPCREATE.beginDeferred(keepFrame).str(stream).str(group).str(start).str("MKSTREAM"), (*decoder).status)
+	return enqueue(p, opXGROUPCREATE.beginIn(p, keepFrame).str(stream).str(group).str(start).str("MKSTREAM"), (*decoder).status)
 }
 
 // XGroupSetID makes a group continue after ID start.
@@ -292,7 +292,7 @@ func (c *commands) XGroupSetID(ctx context.Context, stream, group, start string)
 
 // XGroupSetID queues [Client.XGroupSetID].
 func (p *Pipeline) XGroupSetID(stream, group, start string) *Status {
-	return enqueue(p, opXGROUPSETID.beginDeferred(keepFrame).str(stream).str(group).str(start), (*decoder).status)
+	return enqueue(p, opXGROUPSETID.beginIn(p, keepFrame).str(stream).str(group).str(start), (*decoder).status)
 }
 
 // XGroupDestroy deletes a group and reports whether it existed.
@@ -302,7 +302,7 @@ func (c *commands) XGroupDestroy(ctx context.Context, stream, group string) (boo
 
 // XGroupDestroy queues [Client.XGroupDestroy].
 func (p *Pipeline) XGroupDestroy(stream, group string) *Result[bool] {
-	return enqueue(p, opXGROUPDESTROY.beginDeferred(keepFrame).str(stream).str(group), (*decoder).bool)
+	return enqueue(p, opXGROUPDESTROY.beginIn(p, keepFrame).str(stream).str(group), (*decoder).bool)
 }
 
 // XGroupCreateConsumer adds a consumer and reports whether it is new.
@@ -312,7 +312,7 @@ func (c *commands) XGroupCreateConsumer(ctx context.Context, stream, group, cons
 
 // XGroupCreateConsumer queues [Client.XGroupCreateConsumer].
 func (p *Pipeline) XGroupCreateConsumer(stream, group, consumer string) *Result[bool] {
-	return enqueue(p, opXGROUPCREATECONSUMER.beginDeferred(keepFrame).str(stream).str(group).str(consumer), (*decoder).bool)
+	return enqueue(p, opXGROUPCREATECONSUMER.beginIn(p, keepFrame).str(stream).str(group).str(consumer), (*decoder).bool)
 }
 
 // XGroupDelConsumer deletes a consumer and returns how many pending entries were dropped with it.
@@ -322,7 +322,7 @@ func (c *commands) XGroupDelConsumer(ctx context.Context, stream, group, consume
 
 // XGroupDelConsumer queues [Client.XGroupDelConsumer].
 func (p *Pipeline) XGroupDelConsumer(stream, group, consumer string) *Result[int64] {
-	return enqueue(p, opXGROUPDELCONSUMER.beginDeferred(keepFrame).str(stream).str(group).str(consumer), (*decoder).int)
+	return enqueue(p, opXGROUPDELCONSUMER.beginIn(p, keepFrame).str(stream).str(group).str(consumer), (*decoder).int)
 }
 
 // XInfoStream describes a stream. A missing stream is an error.
@@ -332,7 +332,7 @@ func (c *commands) XInfoStream(ctx context.Context, stream string) (XInfoStream,
 
 // XInfoStream queues [Client.XInfoStream].
 func (p *Pipeline) XInfoStream(stream string) *Result[XInfoStream] {
-	return enqueue(p, opXINFOSTREAM.beginDeferred(keepFrame).str(stream), (*decoder).xInfoStream)
+	return enqueue(p, opXINFOSTREAM.beginIn(p, keepFrame).str(stream), (*decoder).xInfoStream)
 }
 
 // XInfoGroups describes each group of a stream.
@@ -342,7 +342,7 @@ func (c *commands) XInfoGroups(ctx context.Context, stream string) ([]XInfoGroup
 
 // XInfoGroups queues [Client.XInfoGroups].
 func (p *Pipeline) XInfoGroups(stream string) *Result[[]XInfoGroup] {
-	return enqueue(p, opXINFOGROUPS.beginDeferred(keepFrame).str(stream), (*decoder).xInfoGroups)
+	return enqueue(p, opXINFOGROUPS.beginIn(p, keepFrame).str(stream), (*decoder).xInfoGroups)
 }
 
 // XInfoConsumers describes each consumer of a group.
@@ -352,7 +352,7 @@ func (c *commands) XInfoConsumers(ctx context.Context, stream, group string) ([]
 
 // XInfoConsumers queues [Client.XInfoConsumers].
 func (p *Pipeline) XInfoConsumers(stream, group string) *Result[[]XInfoConsumer] {
-	return enqueue(p, opXINFOCONSUMERS.beginDeferred(keepFrame).str(stream).str(group), (*decoder).xInfoConsumers)
+	return enqueue(p, opXINFOCONSUMERS.beginIn(p, keepFrame).str(stream).str(group), (*decoder).xInfoConsumers)
 }
 
 // XSetID sets the ID that new entries must exceed.
@@ -362,7 +362,7 @@ func (c *commands) XSetID(ctx context.Context, stream, lastID string) error {
 
 // XSetID queues [Client.XSetID].
 func (p *Pipeline) XSetID(stream, lastID string) *Status {
-	return enqueue(p, opXSETID.beginDeferred(keepFrame).str(stream).str(lastID), (*decoder).status)
+	return enqueue(p, opXSETID.beginIn(p, keepFrame).str(stream).str(lastID), (*decoder).status)
 }
 
 // XCfgSet configures the deduplication of XAdd. It needs Redis 8.6.
@@ -372,7 +372,7 @@ func (c *commands) XCfgSet(ctx context.Context, a XCfgSetArgs) error {
 
 // XCfgSet queues [Client.XCfgSet].
 func (p *Pipeline) XCfgSet(a XCfgSetArgs) *Status {
-	return enqueue(p, opXCFGSET.beginDeferred(keepFrame).xCfgSetArgs(a), (*decoder).status)
+	return enqueue(p, opXCFGSET.beginIn(p, keepFrame).xCfgSetArgs(a), (*decoder).status)
 }
 
 // XIdmpRecord registers an existing entry for deduplication. Redis 8.6.2 added it for its own use.
@@ -382,5 +382,5 @@ func (c *commands) XIdmpRecord(ctx context.Context, stream, producerID, idempote
 
 // XIdmpRecord queues [Client.XIdmpRecord].
 func (p *Pipeline) XIdmpRecord(stream, producerID, idempotentID, id string) *Status {
-	return enqueue(p, opXIDMPRECORD.beginDeferred(keepFrame).str(stream).str(producerID).str(idempotentID).str(id), (*decoder).status)
+	return enqueue(p, opXIDMPRECORD.beginIn(p, keepFrame).str(stream).str(producerID).str(idempotentID).str(id), (*decoder).status)
 }

@@ -41,7 +41,7 @@ func (c *commands) Get(ctx context.Context, key string) (string, error) {
 
 // Get queues [Client.Get].
 func (p *Pipeline) Get(key string) *Result[string] {
-	return enqueue(p, opGET.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opGET.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // GetBytes is [Client.Get] for []byte values.
@@ -51,7 +51,7 @@ func (c *commands) GetBytes(ctx context.Context, key string) ([]byte, error) {
 
 // GetBytes queues [Client.GetBytes].
 func (p *Pipeline) GetBytes(key string) *Result[[]byte] {
-	return enqueue(p, opGET.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+	return enqueue(p, opGET.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
 // GetDel is like Get and also deletes the key.
@@ -61,7 +61,7 @@ func (c *commands) GetDel(ctx context.Context, key string) (string, error) {
 
 // GetDel queues [Client.GetDel].
 func (p *Pipeline) GetDel(key string) *Result[string] {
-	return enqueue(p, opGETDEL.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opGETDEL.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // GetDelBytes is [Client.GetDel] for []byte values.
@@ -71,7 +71,7 @@ func (c *commands) GetDelBytes(ctx context.Context, key string) ([]byte, error) 
 
 // GetDelBytes queues [Client.GetDelBytes].
 func (p *Pipeline) GetDelBytes(key string) *Result[[]byte] {
-	return enqueue(p, opGETDEL.beginDeferred(directBytes).str(key), (*decoder).textBytes)
+	return enqueue(p, opGETDEL.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
 // GetEx is like Get and also sets a positive time to live. [Forever] removes the expiry.
@@ -81,7 +81,7 @@ func (c *commands) GetEx(ctx context.Context, key string, ttl time.Duration) (st
 
 // GetEx queues [Client.GetEx].
 func (p *Pipeline) GetEx(key string, ttl time.Duration) *Result[string] {
-	return enqueue(p, opGETEX.beginDeferred(directText).str(key).pxOrPersist(ttl), (*decoder).text)
+	return enqueue(p, opGETEX.beginIn(p, directText).str(key).pxOrPersist(ttl), (*decoder).text)
 }
 
 // GetExBytes is [Client.GetEx] for []byte values.
@@ -91,7 +91,7 @@ func (c *commands) GetExBytes(ctx context.Context, key string, ttl time.Duration
 
 // GetExBytes queues [Client.GetExBytes].
 func (p *Pipeline) GetExBytes(key string, ttl time.Duration) *Result[[]byte] {
-	return enqueue(p, opGETEX.beginDeferred(directBytes).str(key).pxOrPersist(ttl), (*decoder).textBytes)
+	return enqueue(p, opGETEX.beginIn(p, directBytes).str(key).pxOrPersist(ttl), (*decoder).textBytes)
 }
 
 // GetSet stores a value and returns the previous one, or Nil.
@@ -101,7 +101,7 @@ func (c *commands) GetSet(ctx context.Context, key string, value string) (string
 
 // GetSet queues [Client.GetSet].
 func (p *Pipeline) GetSet(key string, value string) *Result[string] {
-	return enqueue(p, opGETSET.beginDeferred(directText).str(key).value(value), (*decoder).text)
+	return enqueue(p, opGETSET.beginIn(p, directText).str(key).value(value), (*decoder).text)
 }
 
 // GetRange returns the bytes from start through end. Negative offsets count from the end.
@@ -111,7 +111,7 @@ func (c *commands) GetRange(ctx context.Context, key string, start, end int64) (
 
 // GetRange queues [Client.GetRange].
 func (p *Pipeline) GetRange(key string, start, end int64) *Result[string] {
-	return enqueue(p, opGETRANGE.beginDeferred(directText).str(key).int(start).int(end), (*decoder).text)
+	return enqueue(p, opGETRANGE.beginIn(p, directText).str(key).int(start).int(end), (*decoder).text)
 }
 
 // GetRangeBytes is [Client.GetRange] for []byte values.
@@ -121,7 +121,7 @@ func (c *commands) GetRangeBytes(ctx context.Context, key string, start, end int
 
 // GetRangeBytes queues [Client.GetRangeBytes].
 func (p *Pipeline) GetRangeBytes(key string, start, end int64) *Result[[]byte] {
-	return enqueue(p, opGETRANGE.beginDeferred(directBytes).str(key).int(start).int(end), (*decoder).textBytes)
+	return enqueue(p, opGETRANGE.beginIn(p, directBytes).str(key).int(start).int(end), (*decoder).textBytes)
 }
 
 // Substr is an older name for GetRange.
@@ -131,7 +131,7 @@ func (c *commands) Substr(ctx context.Context, key string, start, end int64) (st
 
 // Substr queues [Client.Substr].
 func (p *Pipeline) Substr(key string, start, end int64) *Result[string] {
-	return enqueue(p, opSUBSTR.beginDeferred(directText).str(key).int(start).int(end), (*decoder).text)
+	return enqueue(p, opSUBSTR.beginIn(p, directText).str(key).int(start).int(end), (*decoder).text)
 }
 
 // Set stores a value without an expiry. See also SetEx, SetNX and SetArgs.
@@ -141,7 +141,7 @@ func (c *commands) Set(ctx context.Context, key string, value string) error {
 
 // Set queues [Client.Set].
 func (p *Pipeline) Set(key string, value string) *Status {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value), (*decoder).status)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value), (*decoder).status)
 }
 
 // SetBytes is [Client.Set] for []byte values.
@@ -151,7 +151,7 @@ func (c *commands) SetBytes(ctx context.Context, key string, value []byte) error
 
 // SetBytes queues [Client.SetBytes].
 func (p *Pipeline) SetBytes(key string, value []byte) *Status {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value), (*decoder).status)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).valueBytes(value), (*decoder).status)
 }
 
 // SetEx stores a value for ttl, which is positive or [Forever] and is rounded up to a millisecond.
@@ -161,7 +161,7 @@ func (c *commands) SetEx(ctx context.Context, key string, value string, ttl time
 
 // SetEx queues [Client.SetEx].
 func (p *Pipeline) SetEx(key string, value string, ttl time.Duration) *Status {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).px(ttl), (*decoder).status)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).px(ttl), (*decoder).status)
 }
 
 // SetExBytes is [Client.SetEx] for []byte values.
@@ -171,7 +171,7 @@ func (c *commands) SetExBytes(ctx context.Context, key string, value []byte, ttl
 
 // SetExBytes queues [Client.SetExBytes].
 func (p *Pipeline) SetExBytes(key string, value []byte, ttl time.Duration) *Status {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).px(ttl), (*decoder).status)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).valueBytes(value).px(ttl), (*decoder).status)
 }
 
 // PSetEx is the same as SetEx.
@@ -181,7 +181,7 @@ func (c *commands) PSetEx(ctx context.Context, key string, value string, ttl tim
 
 // PSetEx queues [Client.PSetEx].
 func (p *Pipeline) PSetEx(key string, value string, ttl time.Duration) *Status {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).px(ttl), (*decoder).status)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).px(ttl), (*decoder).status)
 }
 
 // SetNX is like SetEx, but stores nothing and returns false if the key exists.
@@ -191,7 +191,7 @@ func (c *commands) SetNX(ctx context.Context, key string, value string, ttl time
 
 // SetNX queues [Client.SetNX].
 func (p *Pipeline) SetNX(key string, value string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).str("NX").px(ttl), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).str("NX").px(ttl), (*decoder).bool)
 }
 
 // SetNXBytes is [Client.SetNX] for []byte values.
@@ -201,7 +201,7 @@ func (c *commands) SetNXBytes(ctx context.Context, key string, value []byte, ttl
 
 // SetNXBytes queues [Client.SetNXBytes].
 func (p *Pipeline) SetNXBytes(key string, value []byte, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).str("NX").px(ttl), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).valueBytes(value).str("NX").px(ttl), (*decoder).bool)
 }
 
 // SetXX is like SetEx, but stores nothing and returns false if the key is missing.
@@ -211,7 +211,7 @@ func (c *commands) SetXX(ctx context.Context, key string, value string, ttl time
 
 // SetXX queues [Client.SetXX].
 func (p *Pipeline) SetXX(key string, value string, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).str("XX").px(ttl), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).str("XX").px(ttl), (*decoder).bool)
 }
 
 // SetXXBytes is [Client.SetXX] for []byte values.
@@ -221,7 +221,7 @@ func (c *commands) SetXXBytes(ctx context.Context, key string, value []byte, ttl
 
 // SetXXBytes queues [Client.SetXXBytes].
 func (p *Pipeline) SetXXBytes(key string, value []byte, ttl time.Duration) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).str("XX").px(ttl), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).valueBytes(value).str("XX").px(ttl), (*decoder).bool)
 }
 
 // SetArgs stores a value with a condition or expiry and reports whether it did.
@@ -231,7 +231,7 @@ func (c *commands) SetArgs(ctx context.Context, key string, value string, a SetA
 
 // SetArgs queues [Client.SetArgs].
 func (p *Pipeline) SetArgs(key string, value string, a SetArgs) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).value(value).setArgs(a), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).setArgs(a), (*decoder).bool)
 }
 
 // SetArgsBytes is [Client.SetArgs] for []byte values.
@@ -241,7 +241,7 @@ func (c *commands) SetArgsBytes(ctx context.Context, key string, value []byte, a
 
 // SetArgsBytes queues [Client.SetArgsBytes].
 func (p *Pipeline) SetArgsBytes(key string, value []byte, a SetArgs) *Result[bool] {
-	return enqueue(p, opSET.beginDeferred(keepFrame).str(key).valueBytes(value).setArgs(a), (*decoder).bool)
+	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).valueBytes(value).setArgs(a), (*decoder).bool)
 }
 
 // SetArgsGet is like SetArgs, but returns the previous value, or Nil.
@@ -251,7 +251,7 @@ func (c *commands) SetArgsGet(ctx context.Context, key string, value string, a S
 
 // SetArgsGet queues [Client.SetArgsGet].
 func (p *Pipeline) SetArgsGet(key string, value string, a SetArgs) *Result[string] {
-	return enqueue(p, opSET.beginDeferred(directText).str(key).value(value).setArgs(a).str("GET"), (*decoder).text)
+	return enqueue(p, opSET.beginIn(p, directText).str(key).value(value).setArgs(a).str("GET"), (*decoder).text)
 }
 
 // SetRange overwrites bytes from offset on and returns the new length.
@@ -261,7 +261,7 @@ func (c *commands) SetRange(ctx context.Context, key string, offset int64, value
 
 // SetRange queues [Client.SetRange].
 func (p *Pipeline) SetRange(key string, offset int64, value string) *Result[int64] {
-	return enqueue(p, opSETRANGE.beginDeferred(keepFrame).str(key).int(offset).value(value), (*decoder).int)
+	return enqueue(p, opSETRANGE.beginIn(p, keepFrame).str(key).int(offset).value(value), (*decoder).int)
 }
 
 // SetRangeBytes is [Client.SetRange] for []byte values.
@@ -271,7 +271,7 @@ func (c *commands) SetRangeBytes(ctx context.Context, key string, offset int64, 
 
 // SetRangeBytes queues [Client.SetRangeBytes].
 func (p *Pipeline) SetRangeBytes(key string, offset int64, value []byte) *Result[int64] {
-	return enqueue(p, opSETRANGE.beginDeferred(keepFrame).str(key).int(offset).valueBytes(value), (*decoder).int)
+	return enqueue(p, opSETRANGE.beginIn(p, keepFrame).str(key).int(offset).valueBytes(value), (*decoder).int)
 }
 
 // Append extends a value and returns the new length.
@@ -281,7 +281,7 @@ func (c *commands) Append(ctx context.Context, key string, value string) (int64,
 
 // Append queues [Client.Append].
 func (p *Pipeline) Append(key string, value string) *Result[int64] {
-	return enqueue(p, opAPPEND.beginDeferred(keepFrame).str(key).value(value), (*decoder).int)
+	return enqueue(p, opAPPEND.beginIn(p, keepFrame).str(key).value(value), (*decoder).int)
 }
 
 // AppendBytes is [Client.Append] for []byte values.
@@ -291,7 +291,7 @@ func (c *commands) AppendBytes(ctx context.Context, key string, value []byte) (i
 
 // AppendBytes queues [Client.AppendBytes].
 func (p *Pipeline) AppendBytes(key string, value []byte) *Result[int64] {
-	return enqueue(p, opAPPEND.beginDeferred(keepFrame).str(key).valueBytes(value), (*decoder).int)
+	return enqueue(p, opAPPEND.beginIn(p, keepFrame).str(key).valueBytes(value), (*decoder).int)
 }
 
 // StrLen returns the size of a value in bytes, or 0 if the key is missing.
@@ -301,7 +301,7 @@ func (c *commands) StrLen(ctx context.Context, key string) (int64, error) {
 
 // StrLen queues [Client.StrLen].
 func (p *Pipeline) StrLen(key string) *Result[int64] {
-	return enqueue(p, opSTRLEN.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opSTRLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // MGet returns one element per key, which is not Valid if the key is missing or holds no string. In
@@ -312,7 +312,7 @@ func (c *commands) MGet(ctx context.Context, keys ...string) ([]Optional[string]
 
 // MGet queues [Client.MGet].
 func (p *Pipeline) MGet(keys ...string) *Result[[]Optional[string]] {
-	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
+	return enqueue(p, opMGET.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
 }
 
 // MGetBytes is [Client.MGet] for []byte values.
@@ -322,7 +322,7 @@ func (c *commands) MGetBytes(ctx context.Context, keys ...string) ([]Optional[[]
 
 // MGetBytes queues [Client.MGetBytes].
 func (p *Pipeline) MGetBytes(keys ...string) *Result[[]Optional[[]byte]] {
-	return enqueue(p, opMGET.beginDeferred(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
+	return enqueue(p, opMGET.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
 }
 
 // MSet stores several values atomically. In a cluster the keys must share a slot.
@@ -332,7 +332,7 @@ func (c *commands) MSet(ctx context.Context, keysAndValues ...string) error {
 
 // MSet queues [Client.MSet].
 func (p *Pipeline) MSet(keysAndValues ...string) *Status {
-	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).status)
+	return enqueue(p, opMSET.beginIn(p, keepFrame).skipEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).status)
 }
 
 // MSetMap is like MSet for a map.
@@ -342,7 +342,7 @@ func (c *commands) MSetMap(ctx context.Context, values map[string]string) error 
 
 // MSetMap queues [Client.MSetMap].
 func (p *Pipeline) MSetMap(values map[string]string) *Status {
-	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(values)).pairs(values), (*decoder).status)
+	return enqueue(p, opMSET.beginIn(p, keepFrame).skipEmpty(len(values)).pairs(values), (*decoder).status)
 }
 
 // MSetMapBytes is [Client.MSetMap] for []byte values.
@@ -352,7 +352,7 @@ func (c *commands) MSetMapBytes(ctx context.Context, values map[string][]byte) e
 
 // MSetMapBytes queues [Client.MSetMapBytes].
 func (p *Pipeline) MSetMapBytes(values map[string][]byte) *Status {
-	return enqueue(p, opMSET.beginDeferred(keepFrame).skipEmpty(len(values)).pairsBytes(values), (*decoder).status)
+	return enqueue(p, opMSET.beginIn(p, keepFrame).skipEmpty(len(values)).pairsBytes(values), (*decoder).status)
 }
 
 // MSetNX is like MSet, but stores nothing and returns false if any key exists.
@@ -362,7 +362,7 @@ func (c *commands) MSetNX(ctx context.Context, keysAndValues ...string) (bool, e
 
 // MSetNX queues [Client.MSetNX].
 func (p *Pipeline) MSetNX(keysAndValues ...string) *Result[bool] {
-	return enqueue(p, opMSETNX.beginDeferred(keepFrame).nonEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).bool)
+	return enqueue(p, opMSETNX.beginIn(p, keepFrame).nonEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).bool)
 }
 
 // MSetEX is like MSet with an expiry and NX or XX, and reports whether it stored. It needs Redis
@@ -373,7 +373,7 @@ func (c *commands) MSetEX(ctx context.Context, a SetArgs, keysAndValues ...strin
 
 // MSetEX queues [Client.MSetEX].
 func (p *Pipeline) MSetEX(a SetArgs, keysAndValues ...string) *Result[bool] {
-	return enqueue(p, opMSETEX.beginDeferred(keepFrame).nonEmpty(len(keysAndValues)).countedPairs(keysAndValues).setArgs(a), (*decoder).bool)
+	return enqueue(p, opMSETEX.beginIn(p, keepFrame).nonEmpty(len(keysAndValues)).countedPairs(keysAndValues).setArgs(a), (*decoder).bool)
 }
 
 // Incr adds one to a counter and returns the new value. A missing key counts as 0.
@@ -383,7 +383,7 @@ func (c *commands) Incr(ctx context.Context, key string) (int64, error) {
 
 // Incr queues [Client.Incr].
 func (p *Pipeline) Incr(key string) *Result[int64] {
-	return enqueue(p, opINCR.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opINCR.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // IncrBy is like Incr, but adds n.
@@ -393,7 +393,7 @@ func (c *commands) IncrBy(ctx context.Context, key string, n int64) (int64, erro
 
 // IncrBy queues [Client.IncrBy].
 func (p *Pipeline) IncrBy(key string, n int64) *Result[int64] {
-	return enqueue(p, opINCRBY.beginDeferred(keepFrame).str(key).int(n), (*decoder).int)
+	return enqueue(p, opINCRBY.beginIn(p, keepFrame).str(key).int(n), (*decoder).int)
 }
 
 // IncrByFloat is like IncrBy for a floating-point counter.
@@ -403,7 +403,7 @@ func (c *commands) IncrByFloat(ctx context.Context, key string, n float64) (floa
 
 // IncrByFloat queues [Client.IncrByFloat].
 func (p *Pipeline) IncrByFloat(key string, n float64) *Result[float64] {
-	return enqueue(p, opINCRBYFLOAT.beginDeferred(keepFrame).str(key).float(n), (*decoder).float)
+	return enqueue(p, opINCRBYFLOAT.beginIn(p, keepFrame).str(key).float(n), (*decoder).float)
 }
 
 // Decr is like Incr, but subtracts one.
@@ -413,7 +413,7 @@ func (c *commands) Decr(ctx context.Context, key string) (int64, error) {
 
 // Decr queues [Client.Decr].
 func (p *Pipeline) Decr(key string) *Result[int64] {
-	return enqueue(p, opDECR.beginDeferred(keepFrame).str(key), (*decoder).int)
+	return enqueue(p, opDECR.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
 // DecrBy is like Incr, but subtracts n.
@@ -423,7 +423,7 @@ func (c *commands) DecrBy(ctx context.Context, key string, n int64) (int64, erro
 
 // DecrBy queues [Client.DecrBy].
 func (p *Pipeline) DecrBy(key string, n int64) *Result[int64] {
-	return enqueue(p, opDECRBY.beginDeferred(keepFrame).str(key).int(n), (*decoder).int)
+	return enqueue(p, opDECRBY.beginIn(p, keepFrame).str(key).int(n), (*decoder).int)
 }
 
 // IncrEXInt is like IncrBy with bounds and an expiry. It needs Redis 8.8.
@@ -433,7 +433,7 @@ func (c *commands) IncrEXInt(ctx context.Context, key string, n int64, a IncrEXA
 
 // IncrEXInt queues [Client.IncrEXInt].
 func (p *Pipeline) IncrEXInt(key string, n int64, a IncrEXArgs[int64]) *Result[Increment[int64]] {
-	return enqueue(p, opINCREX.beginDeferred(keepFrame).str(key).str("BYINT").int(n).incrEXInt(a), (*decoder).incrementInt)
+	return enqueue(p, opINCREX.beginIn(p, keepFrame).str(key).str("BYINT").int(n).incrEXInt(a), (*decoder).incrementInt)
 }
 
 // IncrEXFloat is like IncrEXInt for a floating-point counter.
@@ -443,7 +443,7 @@ func (c *commands) IncrEXFloat(ctx context.Context, key string, n float64, a Inc
 
 // IncrEXFloat queues [Client.IncrEXFloat].
 func (p *Pipeline) IncrEXFloat(key string, n float64, a IncrEXArgs[float64]) *Result[Increment[float64]] {
-	return enqueue(p, opINCREX.beginDeferred(keepFrame).str(key).str("BYFLOAT").float(n).incrEXFloat(a), (*decoder).incrementFloat)
+	return enqueue(p, opINCREX.beginIn(p, keepFrame).str(key).str("BYFLOAT").float(n).incrEXFloat(a), (*decoder).incrementFloat)
 }
 
 // DelExArgs deletes a key if its value meets a condition, and reports whether it did. It needs
@@ -454,7 +454,7 @@ func (c *commands) DelExArgs(ctx context.Context, key string, a DelExArgs) (bool
 
 // DelExArgs queues [Client.DelExArgs].
 func (p *Pipeline) DelExArgs(key string, a DelExArgs) *Result[bool] {
-	return enqueue(p, opDELEX.beginDeferred(keepFrame).str(key).delExArgs(a), (*decoder).bool)
+	return enqueue(p, opDELEX.beginIn(p, keepFrame).str(key).delExArgs(a), (*decoder).bool)
 }
 
 // DelIfEq deletes a key if it holds value, and reports whether it did. It needs Valkey 9.0.
@@ -464,7 +464,7 @@ func (c *commands) DelIfEq(ctx context.Context, key, value string) (bool, error)
 
 // DelIfEq queues [Client.DelIfEq].
 func (p *Pipeline) DelIfEq(key, value string) *Result[bool] {
-	return enqueue(p, opDELIFEQ.beginDeferred(keepFrame).str(key).str(value), (*decoder).bool)
+	return enqueue(p, opDELIFEQ.beginIn(p, keepFrame).str(key).str(value), (*decoder).bool)
 }
 
 // Digest returns the hash of a value for [IfDigestEq], or Nil. It needs Redis 8.4.
@@ -474,7 +474,7 @@ func (c *commands) Digest(ctx context.Context, key string) (string, error) {
 
 // Digest queues [Client.Digest].
 func (p *Pipeline) Digest(key string) *Result[string] {
-	return enqueue(p, opDIGEST.beginDeferred(directText).str(key), (*decoder).text)
+	return enqueue(p, opDIGEST.beginIn(p, directText).str(key), (*decoder).text)
 }
 
 // LCS returns the longest common subsequence of two values. It needs Redis 7.0.
@@ -484,7 +484,7 @@ func (c *commands) LCS(ctx context.Context, key1, key2 string) (string, error) {
 
 // LCS queues [Client.LCS].
 func (p *Pipeline) LCS(key1, key2 string) *Result[string] {
-	return enqueue(p, opLCS.beginDeferred(directText).str(key1).str(key2), (*decoder).text)
+	return enqueue(p, opLCS.beginIn(p, directText).str(key1).str(key2), (*decoder).text)
 }
 
 // LCSLen returns only the length of the result of LCS.
@@ -494,7 +494,7 @@ func (c *commands) LCSLen(ctx context.Context, key1, key2 string) (int64, error)
 
 // LCSLen queues [Client.LCSLen].
 func (p *Pipeline) LCSLen(key1, key2 string) *Result[int64] {
-	return enqueue(p, opLCS.beginDeferred(keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
+	return enqueue(p, opLCS.beginIn(p, keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
 }
 
 // LCSIdx locates the runs of the result of LCS that have at least minMatchLen bytes.
@@ -504,5 +504,5 @@ func (c *commands) LCSIdx(ctx context.Context, key1, key2 string, minMatchLen in
 
 // LCSIdx queues [Client.LCSIdx].
 func (p *Pipeline) LCSIdx(key1, key2 string, minMatchLen int64) *Result[LCSMatch] {
-	return enqueue(p, opLCS.beginDeferred(keepFrame).str(key1).str(key2).str("IDX").str("MINMATCHLEN").int(minMatchLen), (*decoder).lcsMatch)
+	return enqueue(p, opLCS.beginIn(p, keepFrame).str(key1).str(key2).str("IDX").str("MINMATCHLEN").int(minMatchLen), (*decoder).lcsMatch)
 }

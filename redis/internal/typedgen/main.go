@@ -85,7 +85,7 @@ func render(methods []method) []byte {
 		}
 		if m.pipelined {
 			fmt.Fprintf(&body, "\n// %[1]s queues [Client.%[1]s].\nfunc (p *Pipeline) %[1]s(%s) *%s {\n", m.name, m.params, result)
-			fmt.Fprintf(&body, "return enqueue(p, %s.beginDeferred%s, (*decoder).%s)\n}\n", op, m.encode, m.decoder)
+			fmt.Fprintf(&body, "return enqueue(p, %s.beginIn(p, %s, (*decoder).%s)\n}\n", op, strings.TrimPrefix(m.encode, "("), m.decoder)
 		}
 	}
 	imports := `"context"`
