@@ -61,6 +61,8 @@ type Engine struct {
 		sweepAt  int64 // when the timer fires; 0 = it does not
 		spare    [][]*call
 
+		deadlines bool // a call with a deadline was submitted at some time, so sweeps look for expired calls
+
 		quiet      chan struct{} // closed when nothing is owed; made by the first Flush that waits for that
 		gaps       bool          // Streams broke in this change
 		suspicious bool          // a connection died with something unanswered: the next one goes on trial

@@ -170,9 +170,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		} else {
 			e.comeBackLocked(e.mu.returned, c)
 		}
-		if c.settleBy != 0 {
-			e.sweepByLocked(c.settleBy)
-		}
+		e.watchDeadlineLocked(c)
 		c.state.Store(queued)
 		signal(c.ready)
 		e.watchReaderLocked()

@@ -196,9 +196,7 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 		return notSent(ErrQueueFull, nil)
 	}
 	e.watchReaderLocked()
-	if c.settleBy != 0 {
-		e.sweepByLocked(c.settleBy)
-	}
+	e.watchDeadlineLocked(c)
 	return nil
 }
 

@@ -34,6 +34,14 @@ func (e *Engine) sweepByLocked(at int64) {
 	}
 }
 
+// watchDeadlineLocked schedules the sweeper for the deadline of c, if it has one.
+func (e *Engine) watchDeadlineLocked(c *call) {
+	if c.settleBy != 0 {
+		e.mu.deadlines = true
+		e.sweepByLocked(c.settleBy)
+	}
+}
+
 // sweep is the sweeper's goroutine.
 func (e *Engine) sweep() {
 	for {
@@ -128,6 +136,9 @@ func (s *session) lookLocked(by func(int64) bool) (late error, ping bool) {
 
 // expireLocked ends what was to have its outcome by now.
 func (e *Engine) expireLocked(by func(int64) bool) {
+	if !e.mu.deadlines {
+		return
+	}
 	late := func(c *call) bool { return c.settleBy != 0 && by(c.settleBy) }
 	e.endUnsentLocked(ErrTimeout, context.DeadlineExceeded, late)
 	if s := e.mu.sess; s != nil {
