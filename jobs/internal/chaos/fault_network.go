@@ -43,6 +43,38 @@ func (r *run) breakLink(ctx context.Context, f fault) error {
 	})
 }
 
+// peersOf selects the connections between a node and the others.
+func peersOf(n *jobdtest.Node) jobdtest.Filter {
+	return func(flow jobdtest.Flow) bool { return flow.Peer && (flow.Target == n || flow.Dialer() == n) }
+}
+
+// thinLinks slows a node's links to between 0.4 and 8 Mbit/s. The load needs about 6.
+func (r *run) thinLinks(ctx context.Context, f fault) error {
+	n, rate := r.targets(ctx, f)[0], 50_000+f.rand.IntN(950_000)
+	r.log.Printf("%s: %s bytes/s=%d", f.name, n, rate)
+	defer r.cluster.Network.Throttle(peersOf(n), rate)()
+	jobdtest.Sleep(ctx, 2*f.duration)
+	return ctx.Err()
+}
+
+// loseLargePackets stalls a node's replication, while its heartbeats and votes pass.
+func (r *run) loseLargePackets(ctx context.Context, f fault) error {
+	n := r.targets(ctx, f)[0]
+	r.log.Printf("%s: %s", f.name, n)
+	defer r.cluster.Network.HoldLarge(peersOf(n))()
+	jobdtest.Sleep(ctx, 2*f.duration)
+	return ctx.Err()
+}
+
+// renewCertificates also cuts the connections, so that new handshakes use the new files. The rig's
+// health checks accept only the latest certificate.
+func (r *run) renewCertificates(_ context.Context, f fault) error {
+	r.log.Printf("%s: all nodes", f.name)
+	err := r.cluster.Authority.Renew()
+	r.cluster.Network.Cut(func(jobdtest.Flow) bool { return true })
+	return err
+}
+
 // dropReplies lets client requests execute and discards their replies, on about half of the
 // connections. A worker may thus receive a job and then lose the reply to its RENEW or DONE.
 func (r *run) dropReplies(ctx context.Context, f fault) error {

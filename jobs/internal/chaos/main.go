@@ -1,7 +1,8 @@
 // Command chaos runs a seeded schedule of overlapping faults against real jobd processes under load,
-// and checks that every acknowledged job exists once and is run. See docs/TESTING.md.
+// and checks that every acknowledged job exists once and is run, and that a healthy majority serves.
+// See docs/TESTING.md.
 //
-//	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease] [-v]
+//	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease|vote|progress] [-v]
 //
 // The last line of output is the summary. After a failure the exit code is 1 and the logs and data
 // directories are kept.
@@ -38,7 +39,7 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1e6), "seed of the schedule; random if omitted")
 	flag.IntVar(&o.faults, "faults", 200, "minimum number of faults")
 	flag.DurationVar(&o.gap, "gap", time.Second, "mean time between faults; a fault lasts up to four times as long")
-	flag.StringVar(&o.revert, "revert", "", "build jobd without a `fix`, identity or lease; the run should then fail")
+	flag.StringVar(&o.revert, "revert", "", "build jobd without a `fix`: identity, lease, vote or progress; the run should then fail")
 	flag.BoolVar(&o.verbose, "v", false, "print every fault")
 	flag.Parse()
 	if flag.NArg() > 0 || o.faults < 1 || o.gap <= 0 {

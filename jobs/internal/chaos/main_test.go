@@ -20,21 +20,24 @@ func TestAShortRunLosesNothing(t *testing.T) {
 	if err := jobdtest.Supported(); err != nil {
 		t.Skip(err)
 	}
+	if testing.Short() {
+		t.Skip("takes about a minute")
+	}
 	var out strings.Builder
-	o := options{seed: 1, faults: 30, gap: 500 * time.Millisecond, verbose: true}
+	o := options{seed: 1, faults: 40, gap: 500 * time.Millisecond, verbose: true}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
-	require.Regexp(t, `\nchaos: seed=1 faults=3\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())
+	require.Regexp(t, `\nchaos: seed=1 faults=4\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())
 }
 
 func TestTheRevertsStillApplyAndCompile(t *testing.T) {
-	for _, name := range []string{"identity", "lease"} {
+	for name := range reverts {
 		files, err := overlay(name)
 		require.NoError(t, err)
 		_, err = jobdtest.Build(t.TempDir(), files)
 		require.NoError(t, err)
 	}
 	_, err := overlay("unknown")
-	require.ErrorContains(t, err, "want identity or lease")
+	require.ErrorContains(t, err, "want identity, lease, vote or progress")
 }
 
 func TestTheSeedDeterminesTheSchedule(t *testing.T) {
@@ -57,7 +60,7 @@ func TestEveryScheduleHasEnoughFaultsAndEveryKind(t *testing.T) {
 			counts[f.name]++
 		}
 		require.Equal(t, minMembers, counts[upgrade.name])
-		for _, k := range slices.Concat(basicKinds, version2Kinds, []kind{staleMajority, killAll}) {
+		for _, k := range slices.Concat(basicKinds, version2Kinds, lastingKinds, []kind{staleMajority, killAll, cutElection(0)}) {
 			require.Positive(t, counts[k.name], k.name)
 		}
 	}

@@ -25,23 +25,31 @@ var reverts = map[string][]patch{
 			}`},
 		{"node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
 	},
+	// A vote's term and candidate are separate commits, and a stored vote is repeated.
+	"vote": {
+		{"internal/store/manifest.go", "if string(key) == voteTermKey {", "if false {"},
+		{"node/vote.go", "&& !s.voted {", "&& false {"},
+	},
+	// A leader without progress keeps its role.
+	"progress": {{"node/stall.go", "n.resign(term, stall)", ""}},
 	// The server ignores the ID and CONFIRM options of LEASE.
 	"lease": {{"queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false
 		if g := s.grants[q.ID]; g != nil {`}},
 }
 
-// overlay returns the sources that differ from the product's: the clock, and the named revert if any.
+// overlay returns the sources that differ from the product's: the clock, the disk, and the named
+// revert if any.
 func overlay(revert string) (jobdtest.Overlay, error) {
 	patches, known := reverts[revert]
 	if !known && revert != "" {
-		return nil, fmt.Errorf("-revert is %q: want identity or lease", revert)
+		return nil, fmt.Errorf("-revert is %q: want identity, lease, vote or progress", revert)
 	}
 	module, err := jobdtest.ModuleDir()
 	if err != nil {
 		return nil, err
 	}
-	files := jobdtest.Overlay{"node/clock.go": clockSource}
-	for _, p := range patches {
+	files := jobdtest.Overlay{"node/clock.go": clockSource, "internal/store/chaos.go": diskSource}
+	for _, p := range append([]patch{diskPatch}, patches...) {
 		if files[p.file] == "" {
 			source, err := os.ReadFile(filepath.Join(module, p.file))
 			if err != nil {
@@ -50,7 +58,7 @@ func overlay(revert string) (jobdtest.Overlay, error) {
 			files[p.file] = string(source)
 		}
 		if count := strings.Count(files[p.file], p.old); count != 1 {
-			return nil, fmt.Errorf("-revert %s: %s contains %q %d times, want once", revert, p.file, p.old, count)
+			return nil, fmt.Errorf("cannot patch %s: it contains %q %d times, want once", p.file, p.old, count)
 		}
 		files[p.file] = strings.Replace(files[p.file], p.old, p.new, 1)
 	}

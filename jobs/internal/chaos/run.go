@@ -29,7 +29,8 @@ type run struct {
 	load    *load
 	workers *workers
 
-	injected atomic.Int64
+	injected      atomic.Int64
+	slowestResume time.Duration // of requireService, whose calls never overlap
 
 	// degraded admits one disk fault or membership change at a time, so that a majority of the
 	// voters always keeps its data. It is taken before a node is claimed.
@@ -51,7 +52,7 @@ func (r *run) execute(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.cluster, err = jobdtest.NewCluster(r.dir, current, maxMembers); err != nil {
+	if r.cluster, err = jobdtest.NewTLSCluster(r.dir, current, maxMembers); err != nil {
 		return err
 	}
 	defer r.cluster.Close()
@@ -111,6 +112,9 @@ func (r *run) playAll(ctx context.Context, rounds []round) error {
 		if err := r.play(ctx, faults); err != nil {
 			return err
 		}
+		if err := r.requireService(ctx); err != nil {
+			return err
+		}
 		if err := r.audit(ctx); err != nil {
 			return err
 		}
@@ -122,8 +126,9 @@ func (r *run) playAll(ctx context.Context, rounds []round) error {
 			return fmt.Errorf("the healed cluster did not recover: %w", err)
 		}
 		r.load.oneTry.Store(true)
-		fmt.Fprintf(r.out, "round %d of %d after %v: faults=%d acked=%d members=%d\n",
-			i+1, len(rounds), time.Since(began).Round(time.Second), r.injected.Load(), v.acked, len(r.roster.members()))
+		fmt.Fprintf(r.out, "round %d of %d after %v: faults=%d acked=%d members=%d slowest_resume=%v\n",
+			i+1, len(rounds), time.Since(began).Round(time.Second), r.injected.Load(), v.acked, len(r.roster.members()),
+			r.slowestResume.Round(100*time.Millisecond))
 	}
 	return nil
 }

@@ -33,6 +33,12 @@ var (
 		{"terminate", (*run).terminateNode},
 		{"wipe disk", (*run).wipeDisk},
 		{"damage disk", (*run).damageDisk},
+		{"stall syncs", (*run).stallSyncs},
+		{"fail a sync", (*run).failSync},
+		{"power cut", (*run).cutPower},
+		{"thin links", (*run).thinLinks},
+		{"lose large packets", (*run).loseLargePackets},
+		{"renew certificates", (*run).renewCertificates},
 		{"change membership", (*run).changeMembership},
 		{"change membership", (*run).changeMembership},
 		{"skew clock", (*run).skewClock},
@@ -42,6 +48,9 @@ var (
 	staleMajority = kind{"stale majority", (*run).staleMajority}
 	killAll       = kind{"kill all", (*run).killAll}
 )
+
+// electionSyncs is what a candidate would need to store its term, and its vote in two steps.
+const electionSyncs = 3
 
 // fault is a scheduled fault.
 type fault struct {
@@ -79,6 +88,13 @@ func schedule(o options, mixed bool) (rounds []round) {
 	if mixed {
 		one := []kind{upgrade}
 		add(slices.Concat(one, shuffled(slices.Repeat(basicKinds, 1+o.faults/200), one), one)...)
+	}
+	// These come while the cluster has three members. A short run cuts only the election's last sync.
+	for i := range min(electionSyncs, 1+o.faults/100) {
+		add(cutElection(electionSyncs - 1 - i))
+	}
+	for _, k := range lastingKinds {
+		add(k)
 	}
 	for i := 0; i == 0 || count < o.faults; i++ {
 		if i%4 == 0 { // these two need the whole cluster

@@ -1,5 +1,6 @@
 // Package jobdtest runs jobd clusters as real processes behind loopback relays. It uses only what an
-// operator has: the command line, signals, HTTP and the client. It needs Linux.
+// operator has: the command line, signals, HTTP and the client. Only [Node.Campaign] speaks for
+// another node. It needs Linux.
 //
 // Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command shares the rig.
 package jobdtest
@@ -9,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/url"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -21,18 +23,33 @@ import (
 
 // Cluster is a fixed set of machines, any of which may be members.
 type Cluster struct {
-	Nodes   []*Node
-	Network Network
-	Client  *jobs.Client // knows every node and waits out any outage
-	Binary  string       // jobd, for operator commands
+	Nodes     []*Node
+	Network   Network
+	Client    *jobs.Client // knows every node and waits out any outage
+	Binary    string       // jobd, for operator commands
+	Authority *Authority   // nil without TLS
 
-	ctx    context.Context // bounds the relayed connections
-	cancel context.CancelFunc
+	options jobs.Options
+	ctx     context.Context // bounds the relayed connections
+	cancel  context.CancelFunc
 }
 
 // NewCluster prepares size nodes, with their data and logs below dir. It starts none of them.
-func NewCluster(dir, binary string, size int) (c *Cluster, err error) {
-	c = &Cluster{Binary: binary}
+func NewCluster(dir, binary string, size int) (*Cluster, error) {
+	return newCluster(dir, binary, size, nil)
+}
+
+// NewTLSCluster is [NewCluster] with TLS on all connections.
+func NewTLSCluster(dir, binary string, size int) (*Cluster, error) {
+	a, err := newAuthority(dir)
+	if err != nil {
+		return nil, err
+	}
+	return newCluster(dir, binary, size, a)
+}
+
+func newCluster(dir, binary string, size int, a *Authority) (c *Cluster, err error) {
+	c = &Cluster{Binary: binary, Authority: a}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for i := range size {
 		l, err := net.Listen("tcp", reserveHost+":0")
@@ -47,7 +64,11 @@ func NewCluster(dir, binary string, size int) (c *Cluster, err error) {
 		})
 	}
 	c.Network.nodes = c.Nodes
-	if c.Client, err = jobs.New(c.Options()); err != nil {
+	if c.options, err = jobs.ParseURL(c.URL()); err == nil {
+		c.options.Addrs, c.options.MaxOutage = Addrs(c.Nodes), -1
+		c.Client, err = jobs.New(c.options)
+	}
+	if err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -83,10 +104,16 @@ func Without(nodes []*Node, n *Node) []*Node {
 }
 
 // URL returns the argument for --to.
-func (c *Cluster) URL() string { return "jobd://" + strings.Join(Addrs(c.Nodes), ",") }
+func (c *Cluster) URL() string {
+	hosts := strings.Join(Addrs(c.Nodes), ",")
+	if c.Authority == nil {
+		return "jobd://" + hosts
+	}
+	return "jobds://" + hosts + "?tls-ca=" + url.QueryEscape(c.Authority.caFile)
+}
 
 // Options returns the options of [Cluster.Client].
-func (c *Cluster) Options() jobs.Options { return jobs.Options{Addrs: Addrs(c.Nodes), MaxOutage: -1} }
+func (c *Cluster) Options() jobs.Options { return c.options }
 
 // Command runs jobd and returns its standard output. If it fails, the error wraps an
 // [exec.ExitError] and includes the standard error.

@@ -61,7 +61,7 @@ func (n *Node) Launch(ctx context.Context, peers []*Node, flags ...string) error
 	args := slices.Concat(n.Wrapper, []string{
 		n.Binary, "--peers", strings.Join(Addrs(peers), ","), "--id", strconv.Itoa(slices.Index(peers, n) + 1),
 		"--listen", n.listen, "--failover", Failover.String(),
-	}, flags, []string{n.Dir})
+	}, n.cluster.Authority.flags(), flags, []string{n.Dir})
 	p, err := Start(exec.Command(args[0], args[1:]...), n.Dir+".log")
 	if err != nil {
 		return errors.Join(err, relay.Close())
@@ -131,8 +131,12 @@ func (n *Node) Wipe() error {
 
 // Get fetches an HTTP path, bypassing the relay. Any status other than 200 is an error.
 func (n *Node) Get(path string) (string, error) {
-	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + n.listen + path)
+	scheme, config := "http://", n.cluster.Authority.TLS()
+	if config != nil {
+		scheme = "https://"
+	}
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: config}}
+	resp, err := client.Get(scheme + n.listen + path)
 	if err != nil {
 		return "", err
 	}

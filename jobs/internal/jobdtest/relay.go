@@ -29,9 +29,21 @@ type Network struct {
 	nodes  []*Node
 	wg     sync.WaitGroup
 	serial atomic.Uint64
-	holds  sync.Map // set of *Filter
+	rules  sync.Map // set of *rule
 	links  sync.Map // set of *link
 }
+
+// rule impairs the flows that it matches.
+type rule struct {
+	match Filter
+	rate  int // bytes per second; 0 = data is held
+	above int // the most bytes at once that pass a hold; negative = not even the end of stream
+}
+
+// largePacket is more than a TLS handshake or a heartbeat sends at once.
+const largePacket = 4 << 10
+
+const tlsHandshake = 0x16 // the first byte of a TLS connection
 
 // link is a relayed connection.
 type link struct {
@@ -41,9 +53,21 @@ type link struct {
 
 // Hold stalls matching flows, present and future, until release is called. As with TCP across a
 // partition, data and end of stream arrive late unless the connection is cut first.
-func (w *Network) Hold(match Filter) (release func()) {
-	w.holds.Store(&match, nil)
-	return func() { w.holds.Delete(&match) }
+func (w *Network) Hold(match Filter) (release func()) { return w.add(&rule{match: match, above: -1}) }
+
+// HoldLarge is [Network.Hold] from a flow's first large write on, as on a path with a wrong MTU.
+func (w *Network) HoldLarge(match Filter) (release func()) {
+	return w.add(&rule{match: match, above: largePacket})
+}
+
+// Throttle limits each matching flow to rate bytes per second until release is called.
+func (w *Network) Throttle(match Filter, rate int) (release func()) {
+	return w.add(&rule{match: match, rate: rate})
+}
+
+func (w *Network) add(r *rule) (remove func()) {
+	w.rules.Store(r, nil)
+	return func() { w.rules.Delete(r) }
 }
 
 // Cut closes every connection that has a matching flow and discards the data held for it.
@@ -55,13 +79,17 @@ func (w *Network) Cut(match Filter) {
 	}
 }
 
-func (w *Network) held(f Flow) bool {
-	for key := range w.holds.Range {
-		if match := *key.(*Filter); match(f) {
-			return true
+// impairment returns whether that many bytes of a flow are held, and else how long they take.
+func (w *Network) impairment(f Flow, size int) (held bool, delay time.Duration) {
+	for key := range w.rules.Range {
+		switch r := key.(*rule); {
+		case r.rate == 0 && size > r.above && r.match(f):
+			return true, 0
+		case r.rate > 0 && r.match(f):
+			delay = max(delay, time.Duration(size)*time.Second/time.Duration(r.rate))
 		}
 	}
-	return false
+	return false, delay
 }
 
 // serve relays connections to target until the listener closes. They last at most as long as ctx.
@@ -92,6 +120,9 @@ func (w *Network) relay(ctx context.Context, front net.Conn, target *Node) {
 
 	flow := Flow{Target: target, Serial: w.serial.Add(1), Peer: first[0] == '>'}
 	flow.Dialer = sync.OnceValue(func() *Node { return w.dialer(front) })
+	if first[0] == tlsHandshake { // hides the protocol
+		flow.Peer = flow.Dialer() != nil
+	}
 	l := &link{requests: flow, replies: flow, cut: cut}
 	l.replies.Reply = true
 	w.links.Store(l, nil)
@@ -107,8 +138,12 @@ func (w *Network) forward(ctx context.Context, to io.Writer, from io.Reader, f F
 	buf := make([]byte, 16<<10)
 	for {
 		n, err := from.Read(buf)
-		for w.held(f) && ctx.Err() == nil {
-			Sleep(ctx, 20*time.Millisecond)
+		held, delay := w.impairment(f, n)
+		for held && Sleep(ctx, 20*time.Millisecond) {
+			held, delay = w.impairment(f, n)
+		}
+		if delay > 0 {
+			Sleep(ctx, delay)
 		}
 		if err != nil || ctx.Err() != nil {
 			return

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+)
+
+// cutElection returns a fault that cuts a candidate's power after that many syncs of its election.
+// The candidate's previous vote went to a node that has since missed acknowledged jobs, and which
+// then asks for its vote. The fault needs three members, and must be alone in its round.
+func cutElection(syncs int) kind {
+	return kind{"power cut in an election", func(r *run, ctx context.Context, f fault) error {
+		leader, err := r.cluster.AwaitVoters(ctx, r.roster.members())
+		if err != nil {
+			return err
+		}
+		followers := jobdtest.Without(r.targets(ctx, f), leader)
+		stale, voter := followers[0], followers[1]
+		r.log.Printf("%s: leader=%s stale=%s voter=%s syncs=%d", f.name, leader, stale, voter, syncs)
+		if err := r.electWithout(ctx, stale, leader); err != nil {
+			return err
+		}
+		if err := r.electWithout(ctx, leader, voter); err != nil {
+			return err
+		}
+		stale.Process().Kill()
+		if err := r.load.submitBatch(ctx, backlogQueue, 20, smallPayload); err != nil {
+			return err
+		}
+		leader.Process().Kill()
+
+		jobdtest.Sleep(ctx, jobdtest.Failover/5) // the syncs of appends in progress must not count
+		if err := order(voter, faultdisk.Order{Effect: faultdisk.PowerCut, Suffix: ".log", Skip: syncs}); err != nil {
+			return err
+		}
+		_ = voter.Campaign(ctx) // the power cut may come before the reply
+		if err := r.awaitPowerCut(ctx, f, voter, jobdtest.Failover); err != nil {
+			return err
+		}
+		return errors.Join(r.askFirst(ctx, stale, voter), r.start(ctx, leader))
+	}}
+}
+
+// electWithout makes winner the leader while absent is down, so that the third member votes for it.
+func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node) error {
+	absent.Process().Kill()
+	if err := jobdtest.Await(ctx, winner.Name+" to lead", func() error {
+		if winner.CheckMetric("jobd_primary", 1) == nil {
+			return nil
+		}
+		err := winner.Campaign(ctx)
+		jobdtest.Sleep(ctx, jobdtest.Failover/2)
+		return errors.Join(err, winner.CheckMetric("jobd_primary", 1))
+	}); err != nil {
+		return err
+	}
+	if err := r.start(ctx, absent); err != nil {
+		return err
+	}
+	return absent.AwaitReady(ctx)
+}
+
+// askFirst starts both nodes, and lets the candidate ask for a vote before the voter can.
+func (r *run) askFirst(ctx context.Context, candidate, voter *jobdtest.Node) error {
+	defer r.cluster.Network.Hold(func(flow jobdtest.Flow) bool { return flow.Peer && flow.Dialer() == voter })()
+	if err := r.start(ctx, voter, candidate); err != nil {
+		return err
+	}
+	if err := candidate.Campaign(ctx); err != nil {
+		return fmt.Errorf("%s: %w", candidate, err)
+	}
+	jobdtest.Sleep(ctx, jobdtest.Failover)
+	return nil
+}

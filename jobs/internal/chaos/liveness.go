@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+)
+
+// resumeLimit is the time in which a healthy majority must accept a job. A stalled leader resigns
+// after 4.5 s and an election takes up to 1.5 s. The rest is for runs that share a machine.
+const resumeLimit = 20 * time.Second
+
+// requireService submits a job that needs large packets. The caller knows of a healthy majority.
+func (r *run) requireService(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, resumeLimit)
+	defer cancel()
+	began := time.Now()
+	if err := r.load.submitBatch(ctx, bulkQueue, 1, largePayload); err != nil {
+		return fmt.Errorf("a healthy majority accepted no job within %v: %w", resumeLimit, err)
+	}
+	r.slowestResume = max(r.slowestResume, time.Since(began))
+	r.log.Printf("a job was accepted after %v", time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+// lasting returns a fault of the leader that is repaired only after the others have accepted a job.
+// It must be alone in its round.
+func lasting(name string, cause func(*run, *jobdtest.Node) (repair func(), err error)) kind {
+	return kind{name, func(r *run, ctx context.Context, f fault) error {
+		leader, err := r.cluster.AwaitVoters(ctx, r.roster.members())
+		if err != nil {
+			return err
+		}
+		r.log.Printf("%s: %s", f.name, leader)
+		repair, err := cause(r, leader)
+		if err != nil {
+			return err
+		}
+		defer repair()
+		return r.requireService(ctx)
+	}}
+}
+
+var lastingKinds = []kind{
+	lasting("leader's syncs hang", func(_ *run, n *jobdtest.Node) (func(), error) {
+		return func() { withdraw(n) }, order(n, faultdisk.Order{Effect: faultdisk.Stall})
+	}),
+	lasting("leader loses large packets", func(r *run, n *jobdtest.Node) (func(), error) {
+		return r.cluster.Network.HoldLarge(peersOf(n)), nil
+	}),
+	lasting("leader is cut off", func(r *run, n *jobdtest.Node) (func(), error) {
+		return r.cluster.Network.Hold(peersOf(n)), nil
+	}),
+}
