@@ -53,6 +53,9 @@ func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
 	}
 	require.NoError(t, all[2].Close())
 	shows("/metrics", fmt.Sprintf("jobd_peer_up{peer=%q} 0", addrs[2]), addrs[:2]...)
+	shows("/metrics", fmt.Sprintf("jobd_peer_stalled{peer=%q} ", addrs[2]), addrs[:2]...)
+	shows("/metrics", `jobd_stalled{cause="disk"} 0`, addrs[0])
+	shows("/metrics", `jobd_stepdowns_total{cause="replication"} 0`, addrs[0])
 }
 
 func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {

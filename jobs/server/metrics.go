@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/node"
@@ -20,10 +21,14 @@ func (s *Server) metrics(to io.Writer) {
 	gauge("jobd_primary", "Whether this node is the Raft leader.", bit(s.node.Term() != 0))
 	gauge("jobd_ready", "Whether /readyz succeeds.", bit(s.node.Ready() == nil))
 	gauge("jobd_voters", "Voting members of the cluster.", len(s.node.Nodes()))
-	stallMetrics(to, s.node.Stalls())
+	stalls := s.node.Stalls()
+	stallMetrics(to, stalls)
 	followerMetrics(to, s.node.Followers())
 	gauge("jobd_connections", "Open client connections.", conns)
 	gauge("jobd_members", "Connected workers, schedulers and API servers.", members)
+	if slices.ContainsFunc(stalls, func(s node.Stall) bool { return s.Active && s.Cause == "disk" }) {
+		return // the rest needs the state, which a hanging read keeps locked
+	}
 	limitMetrics(to, s.node.LimitStatus())
 	var queues []queueMetrics
 	var version int
