@@ -9,6 +9,10 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
+// patient are the flags of a node that stays a follower until [jobdtest.Node.Campaign], however slow
+// the machine is.
+var patient = []string{"--failover", "1m"}
+
 // cutElection returns a fault that cuts a candidate's power after that many syncs of its election.
 // The candidate's previous vote went to a node that has since missed acknowledged jobs, and which
 // then asks for its vote. The fault needs three members, and must be alone in its round.
@@ -24,7 +28,7 @@ func cutElection(syncs int) kind {
 		if err := r.electWithout(ctx, stale, leader); err != nil {
 			return err
 		}
-		if err := r.electWithout(ctx, leader, voter); err != nil {
+		if err := r.electWithout(ctx, leader, voter, patient...); err != nil {
 			return err
 		}
 		stale.Process().Kill()
@@ -38,15 +42,16 @@ func cutElection(syncs int) kind {
 			return err
 		}
 		_ = voter.Campaign(ctx) // the power cut may come before the reply
-		if err := r.awaitPowerCut(ctx, f, voter, jobdtest.Failover); err != nil {
+		if err := r.awaitPowerCut(ctx, f, voter, 2*jobdtest.Failover); err != nil {
 			return err
 		}
-		return errors.Join(r.askFirst(ctx, stale, voter), r.start(ctx, leader))
+		return errors.Join(r.askFirst(ctx, stale, voter), r.start(ctx, stale, leader))
 	}}
 }
 
 // electWithout makes winner the leader while absent is down, so that the third member votes for it.
-func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node) error {
+// absent then returns with the flags.
+func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, flags ...string) error {
 	absent.Process().Kill()
 	if err := jobdtest.Await(ctx, winner.Name+" to lead", func() error {
 		if winner.CheckMetric("jobd_primary", 1) == nil {
@@ -58,21 +63,23 @@ func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node) e
 	}); err != nil {
 		return err
 	}
-	if err := r.start(ctx, absent); err != nil {
+	if err := absent.Start(ctx, r.roster.members(), flags...); err != nil {
 		return err
 	}
 	return absent.AwaitReady(ctx)
 }
 
-// askFirst starts both nodes, and lets the candidate ask for a vote before the voter can.
+// askFirst starts both nodes, and lets the candidate ask for a vote before the voter can. It then
+// kills the candidate.
 func (r *run) askFirst(ctx context.Context, candidate, voter *jobdtest.Node) error {
 	defer r.cluster.Network.Hold(func(flow jobdtest.Flow) bool { return flow.Peer && flow.Dialer() == voter })()
-	if err := r.start(ctx, voter, candidate); err != nil {
+	defer func() { candidate.Process().Kill() }()
+	if err := errors.Join(r.start(ctx, voter), candidate.Start(ctx, r.roster.members(), patient...)); err != nil {
 		return err
 	}
 	if err := candidate.Campaign(ctx); err != nil {
 		return fmt.Errorf("%s: %w", candidate, err)
 	}
-	jobdtest.Sleep(ctx, jobdtest.Failover)
+	jobdtest.Sleep(ctx, 2*jobdtest.Failover)
 	return nil
 }
