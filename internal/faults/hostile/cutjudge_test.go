@@ -85,6 +85,9 @@ func (s *story) whole(t *testing.T, c *conn) (names []string) {
 		rest = rest[len(r.enc):]
 		names, tokens = append(names, r.name), append(tokens, r.tokens...)
 	}
+	if c.killed.Load() && len(c.ran) < len(tokens) { // the fence stopped the rest
+		tokens = append([]string(nil), tokens[:len(c.ran)]...)
+	}
 	require.Equal(t, tokens, c.ran, "%v: connection %d", s.plan, c.index)
 	return names
 }
