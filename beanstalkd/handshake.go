@@ -20,7 +20,7 @@ var errSurplus = errors.New("beanstalkd: unsolicited reply from server")
 // watched, and list-tube-used as proof that the server serves and that the first was done. All of it
 // goes out at once. watched is asked at each dial; nil leaves the server's.
 func handshake(tube string, watched func() []string) func(context.Context, *pool.Dial) error {
-	return func(_ context.Context, d *pool.Dial) error {
+	return func(ctx context.Context, d *pool.Dial) error {
 		cmds := []*Cmd{ofTube("use", tube)}
 		if watched != nil {
 			tubes := watched()
@@ -32,46 +32,57 @@ func handshake(tube string, watched func() []string) func(context.Context, *pool
 			}
 		}
 		used := ListTubeUsed()
-		rest, err := exchangeAll(d.Conn, append(cmds, used))
-		if err == nil && (string(used.text) != tube || len(rest) > 0) {
-			return errSurplus
+		err := (&setup{cmds: append(cmds, used)}).run(ctx, d.Conn)
+		if err == nil && (string(used.text) != tube || len(d.Conn.Unread) > 0) {
+			err = errSurplus
 		}
+		d.Conn.Unread = nil
 		return err
 	}
 }
 
-// exchangeAll sends cmds and reads their replies, and returns what came behind them. A refusal that the
-// same words would get again is marked pool.Permanent.
-func exchangeAll(conn io.ReadWriter, cmds []*Cmd) (rest []byte, err error) {
-	var req []byte
-	for _, c := range cmds {
-		if req, err = c.AppendRequest(req); err != nil {
-			return nil, pool.Permanent(err)
+// setup is the commands of a handshake as one command. Its method check decodes their replies.
+type setup struct {
+	cmds     []*Cmd
+	answered int
+}
+
+func (s *setup) Spec() fdengine.Spec            { return fdengine.Spec{Frames: len(s.cmds)} }
+func (*setup) DecodeReply(fdengine.Reply) error { return nil }
+
+func (s *setup) AppendRequest(dst []byte) (_ []byte, err error) {
+	for _, c := range s.cmds {
+		if dst, err = c.AppendRequest(dst); err != nil {
+			return dst, pool.Permanent(err)
 		}
 	}
-	if _, err := conn.Write(req); err != nil {
-		return nil, err
+	return dst, nil
+}
+
+// check decodes the next reply. A refusal that a new connection would get too is pool.Permanent.
+func (s *setup) check(frame []byte) error {
+	err := s.cmds[s.answered].DecodeReply(fdengine.Reply{Frame: frame})
+	switch {
+	case err == nil:
+		s.answered++
+	case errors.Is(err, refused(beanstalk.BadFormat)), errors.Is(err, refused(beanstalk.UnknownCommand)):
+		return pool.Permanent(err)
 	}
-	scan := beanstalk.NewScanner(beanstalk.Limits{Body: 1}) // none of the replies has one
-	for i, c := range cmds {
-		var n int
-		rest, n, err = receive(conn, scan, rest)
-		if i == 0 && errors.As(err, new(*beanstalk.ProtocolError)) {
-			return nil, fmt.Errorf("%w: %w", pool.ErrForeign, err)
-		}
-		if err == nil {
-			err = c.DecodeReply(fdengine.Reply{Frame: rest[:n]})
-		}
-		if err != nil {
-			err = fmt.Errorf("%s: %w", c.name, err)
-			if errors.Is(err, refused(beanstalk.BadFormat)) || errors.Is(err, refused(beanstalk.UnknownCommand)) {
-				err = pool.Permanent(err)
-			}
-			return nil, err
-		}
-		rest = rest[n:]
+	return err
+}
+
+// run sends the commands and checks their replies.
+func (s *setup) run(ctx context.Context, conn *pool.Conn) error {
+	framing := &protocol{scan: beanstalk.NewScanner(beanstalk.Limits{Body: 1})} // no reply has a body
+	_, err := fdengine.Exchange(ctx, conn, s, fdengine.ExchangeOptions{Protocol: framing, OnFrame: s.check})
+	malformed, ok := errors.AsType[*beanstalk.ProtocolError](err)
+	switch {
+	case err == nil || s.answered == len(s.cmds):
+		return err
+	case ok && s.answered == 0:
+		return fmt.Errorf("%w: %w", pool.ErrForeign, malformed)
 	}
-	return rest, nil
+	return fmt.Errorf("%s: %w", s.cmds[s.answered].name, err)
 }
 
 // receive reads until buf begins with a whole reply of n bytes. It never writes over what buf held.

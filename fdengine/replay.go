@@ -48,7 +48,7 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 			e.mu.bears, e.mu.cautious = len(tail)/2, 32
 		}
 		if lost {
-			s.conn.MarkUnanswered()
+			s.conn.MarkBroken()
 		}
 		e.mu.suspicious = lost || e.mu.suspicious && s.good == 0
 		e.mu.count.Replays += uint64(repeated)

@@ -5,21 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // handshake succeeds only at the primary. Who joins does so before anything is sent again.
-func (o *Options) handshake(_ context.Context, d *pool.Dial) error {
-	requests := []wire.Request{wire.Hello{Secret: o.Secret}}
+func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
+	requests := greeting{wire.Hello{Secret: o.Secret}}
 	if o.Member != nil {
 		requests = append(requests, wire.Join{Member: *o.Member})
 	}
-	replies, err := exchange(d.Conn, requests)
+	replies, err := requests.exchange(ctx, d.Conn)
 	if errors.Is(err, io.EOF) && o.TLS == nil {
 		return fmt.Errorf("%w (if the node uses TLS, write jobds://)", err)
 	} else if err != nil {
@@ -55,38 +54,32 @@ func refused(err error) error {
 	return fmt.Errorf("%w: %w", pool.ErrForeign, err)
 }
 
-// exchange returns the replies. What else has come stays with the connection.
-func exchange(c *pool.Conn, requests []wire.Request) (replies [][]byte, err error) {
-	var b []byte
-	for _, q := range requests {
-		b = q.Append(b)
+// greeting is the requests of a handshake as one command.
+type greeting []wire.Request
+
+func (g greeting) Spec() fdengine.Spec            { return fdengine.Spec{Frames: len(g)} }
+func (greeting) DecodeReply(fdengine.Reply) error { return nil }
+
+func (g greeting) AppendRequest(dst []byte) ([]byte, error) {
+	for _, q := range g {
+		dst = q.Append(dst)
 	}
-	if _, err := c.Write(b); err != nil {
-		return nil, err
+	return dst, nil
+}
+
+// exchange sends g and returns the replies. Events stay in c.Unread, for the engine.
+func (g greeting) exchange(ctx context.Context, c *pool.Conn) (replies [][]byte, err error) {
+	var events []byte
+	_, err = fdengine.Exchange(ctx, c, g, fdengine.ExchangeOptions{
+		Protocol: newProtocol(),
+		OnPush:   func(frame []byte) { events = append(events, frame...) },
+		OnFrame:  func(frame []byte) error { replies = append(replies, frame); return nil },
+	})
+	if framing, ok := errors.AsType[*fdengine.FramingError](err); ok {
+		return nil, fmt.Errorf("%w: %w", pool.ErrForeign, framing.Err)
 	}
-	scanner := resp.NewScanner(resp.Limits{})
-	b = nil
-	for len(replies) < len(requests) {
-		n, _, kind, err := scanner.Next(b)
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("%w: %w", pool.ErrForeign, err)
-		case n > 0 && kind == resp.Push:
-			c.Unread = append(c.Unread, b[:n]...)
-		case n > 0:
-			replies = append(replies, b[:n:n])
-		}
-		if b = b[n:]; n > 0 {
-			continue
-		}
-		b = slices.Grow(b, 4<<10)
-		if n, err = c.Read(b[len(b):cap(b)]); n == 0 && err != nil {
-			return nil, err
-		}
-		b = b[:len(b)+n]
-	}
-	c.Unread = append(c.Unread, b...)
-	return replies, nil
+	c.Unread = append(events, c.Unread...)
+	return replies, err
 }
 
 // ask asks one node who is the primary.

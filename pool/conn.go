@@ -25,7 +25,7 @@ type Leaser interface {
 	Put(c *Conn)
 	// Remove takes back a connection that must carry no further command, and closes it. A non-nil
 	// why makes the next dial fence the old session (Dial.Fence). The exception is io.EOF on a
-	// connection without unanswered requests: see Conn.MarkUnanswered.
+	// connection that is not marked: see Conn.MarkBroken.
 	Remove(c *Conn, why error)
 }
 
@@ -46,7 +46,7 @@ type Conn struct {
 	handoff *atomic.Bool // of the connection: shared by its successive leases
 	owner   *Pool        // nil when not from a Pool
 
-	unanswered bool // see MarkUnanswered
+	broken     bool // see MarkBroken
 	peerClosed bool // the peer ended it in a way that needs a fence
 
 	expiry *time.Timer // closes the connection unless it is lent before; guarded by owner.mu, set while idle
@@ -122,10 +122,13 @@ func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 	return err
 }
 
-// MarkUnanswered records that requests written to c were not answered, so that Remove fences the
-// session even after an orderly close: a proxy may close the client's side and still deliver them.
-// The holder calls it before Remove.
-func (c *Conn) MarkUnanswered() { c.unanswered = true }
+// MarkBroken records that c must carry no further request, and that the server may still hold some.
+// Put then closes c and fences its session. So does Remove with an error, even after an orderly
+// close: a proxy may close the client's side and still deliver requests. Only the holder may call it.
+func (c *Conn) MarkBroken() { c.broken = true }
+
+// Broken reports whether the holder has called MarkBroken.
+func (c *Conn) Broken() bool { return c.broken }
 
 // MarkHandoff asks the holder to end its session cleanly and Put the connection soon. Options.OnPut
 // can move it then; without that hook it is closed. Safe from any goroutine.

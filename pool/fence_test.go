@@ -198,12 +198,23 @@ func TestEOFWithUnansweredRequestsIsFenced(t *testing.T) {
 		return n.handshake(ctx, d)
 	}})
 	a, b := lease(t, p), lease(t, p)
-	a.MarkUnanswered()
+	a.MarkBroken()
 	p.Remove(a, io.EOF)
 	p.Remove(b, errBoom)
 	p.Put(lease(t, p))
 	require.Equal(t, []any{1, 2}, n.lastFence())
 	require.Equal(t, []bool{true, false}, closed)
+}
+
+func TestPutOfBrokenConnectionFences(t *testing.T) {
+	s, n := &peer{}, &numbered{}
+	p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
+	c := lease(t, p)
+	c.MarkBroken()
+	p.Put(c)
+	require.Zero(t, s.open())
+	p.Put(lease(t, p))
+	require.Equal(t, []any{1}, n.lastFence())
 }
 
 func TestExpireStopsReuseOnly(t *testing.T) {

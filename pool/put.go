@@ -9,15 +9,19 @@ import (
 )
 
 // Put implements Leaser. It runs OnPut, clears the deadlines, and keeps the connection for the next
-// Lease, unless OnPut failed, bytes are left in Unread, its deadlines cannot be cleared, it is
-// older than MaxAge, or the pool is closed. It blocks as long as OnPut does, which is cut off by
-// DialTimeout and by Close.
+// Lease, unless it was marked broken, OnPut failed, bytes are left in Unread, its
+// deadlines cannot be cleared, it is older than MaxAge, or the pool is closed. It blocks as long as
+// OnPut does, which is cut off by DialTimeout and by Close.
 //
 // A Put or Remove of a lease that is already over, or of another pool's connection, does nothing
 // but count in Stats.Ignored: the caller cannot harm the next holder or the limit, and the first
 // return stands.
 func (p *Pool) Put(c *Conn) {
 	if !p.takeBack(c) {
+		return
+	}
+	if c.broken {
+		p.discard(c, ReasonFailed)
 		return
 	}
 	marked, hook := c.ShouldHandoff(), p.opts.OnPut != nil && p.ctx.Err() == nil
@@ -49,7 +53,7 @@ func (p *Pool) Remove(c *Conn, why error) {
 		return
 	}
 	reason := reasonOf(why)
-	c.peerClosed = reason == ReasonPeerClosed && (c.unanswered || reset(why))
+	c.peerClosed = reason == ReasonPeerClosed && (c.broken || reset(why))
 	if reason != ReasonClean && !impatient(why) {
 		p.mu.Lock()
 		p.mu.failed = true

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -26,7 +25,7 @@ func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		}
 		from = to
 	}
-	return cmp.Or(errs...)
+	return fdengine.BatchError(errs...)
 }
 
 func (c *Conn) batchable(ctx context.Context, cmd *Cmd) bool {
@@ -38,7 +37,7 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	err := c.run(ctx, b, 0)
 	for i, cmd := range cmds {
 		if errs[i] = err; err == nil {
-			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i]))
+			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i], 0))
 		}
 	}
 }

@@ -30,18 +30,11 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	if c.places != nil {
 		defer func() { l.finish(err) }()
 	}
-	var spec fdengine.Spec
-	var req []byte
-	err = panics.Catch("AppendRequest", func() (err error) {
-		if s, ok := cmd.(fdengine.Speccer); ok {
-			spec = s.Spec()
-		}
-		req, err = cmd.AppendRequest(nil)
-		return err
-	})
-	if err != nil {
+	var raw rawRequest
+	if err := panics.Catch("AppendRequest", func() error { return raw.encode(cmd) }); err != nil {
 		return notSent(nil, err)
 	}
+	spec, req := raw.spec, raw.request
 	ctx, cancel := within(ctx, spec.Timeout)
 	defer cancel()
 	if ctx.Err() != nil {
@@ -59,30 +52,24 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 
 	c.lost = errNoReturn // for a decoder that ends the goroutine
 	answered := c.interrupt(ctx, hold)
-	var reply []byte
-	var fate carry.Fate
-	err = panics.Catch("connection", func() (err error) { // it may be a caller's own type
-		reply, fate, err = c.exchange(req, max(spec.Frames, 1), hold)
-		return err
-	})
+	skip, fate, err := c.exchange(&raw, hold)
 	cut := answered()
 	c.client.cache.written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
-		c.conn.MarkUnanswered()
-		_ = c.conn.Abort()                 // the server must not go on with it
-		if _, ok := cmd.(*connBatch); ok { // a partial write or an oversized reply proves nothing about each command
+		_ = c.conn.Abort() // the server must not go on with it
+		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply proves nothing about each command
 			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
 			return e
 		}
 		return c.failed(ctx, fate, err, cut)
 	}
-	err = c.decode(cmd, reply)
+	err = c.decode(cmd, raw.reply, skip)
 	if c.lost = cut; errors.As(err, new(*panics.Error)) {
 		c.lost = err
 	}
-	if r := resp.NewReader(reply); hold != 0 && ctx.Err() != nil && r.Null() {
+	if r := resp.NewReader(raw.reply); hold != 0 && ctx.Err() != nil && r.Null() {
 		return ended(ctx, carry.Answered) // it had nothing
 	}
 	return err
@@ -94,7 +81,7 @@ func (c *Conn) stale() bool { return c.places != nil && c.client.leases.monitor.
 // settle reads what came since the last reply, which may only be pushes.
 func (c *Conn) settle() error {
 	for len(c.stream.buf) > 0 || !c.conn.Quiet() {
-		if err := c.allow(0); err != nil {
+		if err := c.conn.SetReadDeadline(deadline(time.Now(), c.replyTimeout(0))); err != nil {
 			return err
 		}
 		switch frame, kind, err := c.stream.frame(); {
@@ -105,43 +92,58 @@ func (c *Conn) settle() error {
 		default:
 			c.client.pushed(frame)
 		}
+		if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// allow gives the server ReadTimeout more than hold for the next frame.
-func (c *Conn) allow(hold time.Duration) error {
+// replyTimeout is ReadTimeout more than hold; negative: none.
+func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	timeout := c.client.options.readTimeout()
 	if timeout += hold; hold < 0 || timeout < hold {
-		timeout = -1
+		return -1
 	}
-	return c.conn.SetReadDeadline(deadline(time.Now(), timeout))
+	return timeout
 }
 
-// exchange writes a request and reads its reply; fate is that of the error.
-func (c *Conn) exchange(req []byte, frames int, hold time.Duration) (reply []byte, fate carry.Fate, err error) {
-	skip := 0
+// exchange writes r and reads its reply; fate is that of the error. skip is the length of the
+// reply's first r.spec.Skip frames, which stay in it for the verdict.
+func (c *Conn) exchange(r *rawRequest, hold time.Duration) (skip int, fate carry.Fate, err error) {
+	skipped := r.spec.Skip
+	r.spec = fdengine.Spec{Frames: max(r.spec.Frames, 1)}
 	if c.asking {
-		req, skip = append([]byte(askingRequest), req...), 1
+		r.request, r.preamble = append([]byte(askingRequest), r.request...), len(askingRequest)+r.preamble
+		r.spec.Frames, r.spec.Skip = r.spec.Frames+1, 1
 	}
-	n, err := c.stream.write(req, c.client.options.writeTimeout())
-	if err != nil && (n == 0 || n < len(req) && c.conn.ExactWrite()) {
-		return nil, carry.NotSent, err
+	i := -r.spec.Skip
+	fate, err = c.stream.roundTrip(r, fdengine.ExchangeOptions{
+		ReadTimeout: c.replyTimeout(hold), WriteTimeout: c.client.options.writeTimeout(),
+		OnFrame: func(frame []byte) error {
+			if i++; 0 < i && i <= skipped {
+				skip += len(frame)
+			}
+			return nil
+		},
+	})
+	return skip, fate, err
+}
+
+// encode fills r from cmd.
+func (r *rawRequest) encode(cmd fdengine.Command) (err error) {
+	if s, ok := cmd.(fdengine.Speccer); ok {
+		r.spec = s.Spec()
 	}
-	for ; err == nil && frames > 0; frames-- {
-		var frame []byte
-		if err = c.allow(hold); err == nil {
-			frame, err = c.stream.reply()
-		}
-		if skip > 0 {
-			skip, frames = 0, frames+1
-		} else if reply == nil {
-			reply = frame
-		} else {
-			reply = append(reply, frame...)
-		}
+	if r.request, err = cmd.AppendRequest(nil); err != nil {
+		return err
 	}
-	return reply, carry.MaybeExecuted, err
+	if p, ok := cmd.(fdengine.Preambler); ok {
+		r.preamble = max(p.Preamble(r.request), 0)
+	} else if r.spec.Frames <= 1 {
+		r.preamble = len(r.request)
+	}
+	return nil
 }
 
 // interrupt makes the end of ctx end the command that is about to be sent: by an answer where the
@@ -186,8 +188,8 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 	return e
 }
 
-// decode gives cmd its reply.
-func (c *Conn) decode(cmd fdengine.Command, reply []byte) error {
+// decode gives cmd its reply, without the first skip bytes.
+func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	err := panics.Catch("DecodeReply", func() error {
 		host, _, _ := net.SplitHostPort(c.conn.Addr())
 		v := judge(errorOf(reply), host)
@@ -203,7 +205,7 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte) error {
 			c.client.RefreshTopology() // also resolves a script's ambiguous refusal
 		}
 		c.importing = c.client.redirected(v)
-		err := cmd.DecodeReply(fdengine.Reply{Frame: reply, Sends: 1})
+		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})
 		c.retryable = refusedUnrun(cmd, v) && c.client.elsewhere(err)
 		return err
 	})

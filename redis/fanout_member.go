@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
@@ -57,18 +56,17 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	if m.shared != nil {
 		return m.shared.engine.Do(ctx, cmd)
 	}
-	var frame []byte
-	_, err := m.direct.write(cmd.appendTo(nil), m.options.writeTimeout())
-	if err == nil {
-		err = m.direct.conn.SetReadDeadline(deadline(time.Now(), m.options.readTimeout()))
+	r := rawRequest{request: cmd.appendTo(nil)}
+	r.preamble = len(r.request)
+	fate, err := m.direct.roundTrip(&r, fdengine.ExchangeOptions{ReadTimeout: m.options.readTimeout(), WriteTimeout: m.options.writeTimeout()})
+	switch {
+	case err == nil:
+		return cmd.DecodeReply(fdengine.Reply{Frame: r.reply, Sends: 1})
+	case fate == carry.NotSent:
+		return notSent(nil, errors.Join(ctx.Err(), err))
 	}
-	if err == nil {
-		frame, err = m.direct.reply()
-	}
-	if err != nil {
-		return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
-	}
-	return cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
+	// An oversized reply is Answered, but does not show whether the command succeeded.
+	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
 }
 
 // askView asks the node for its view on behalf of cmd. CLUSTER SLOTS can replace CLUSTER NODES only

@@ -69,7 +69,7 @@ func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.
 			require.NoError(t, err)
 			_, err = nc.Write(req)
 			require.NoError(t, err)
-			frame, err := w.reply()
+			frame, _, err := w.frame()
 			require.NoError(t, err)
 			return frame
 		}

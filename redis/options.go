@@ -214,7 +214,7 @@ func (o Options) writeTimeout() time.Duration { return cmp.Or(o.Engine.WriteTime
 
 // stream makes what speaks on a connection of the second pool.
 func (o Options) stream(c *pool.Conn) *respConn {
-	w := &respConn{conn: c.Conn, scan: resp.NewScanner(o.limits()), buf: c.Unread, limit: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk)}
+	w := &respConn{conn: c.Conn, lease: c, scan: resp.NewScanner(o.limits()), buf: c.Unread, limit: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk)}
 	w.watcher, c.Unread = replyWatcher{roles: o.roles, conn: c}, nil
 	return w
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +17,7 @@ import (
 // respConn speaks request and reply on a connection that no engine owns, within its deadline.
 type respConn struct {
 	conn    net.Conn
+	lease   *pool.Conn // of conn
 	scan    *resp.Scanner
 	buf     []byte       // received and not consumed
 	limit   int          // of the bytes of one frame
@@ -26,44 +28,93 @@ type respConn struct {
 
 // newRespConn is for a handshake.
 func newRespConn(conn net.Conn, secret string) *respConn {
-	return &respConn{conn: conn, scan: resp.NewScanner(resp.Limits{}), limit: 1 << 20, secret: secret}
+	lease, _ := conn.(*pool.Conn)
+	return &respConn{conn: conn, lease: lease, scan: resp.NewScanner(resp.Limits{}), limit: 1 << 20, secret: secret}
+}
+
+// Next implements fdengine.Protocol. It reports no refusals, because the callers judge the replies.
+func (w *respConn) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
+	n, need, k, err := w.scan.Next(buf)
+	if n > 0 && err == nil {
+		w.watcher.observe(buf[:n], k)
+	}
+	if k == resp.Push {
+		kind = fdengine.KindPush
+	}
+	return n, need, kind, err
+}
+
+// Verdict implements fdengine.Protocol.
+func (*respConn) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
+
+// rawRequest is a command that is already encoded, and keeps its reply undecoded.
+type rawRequest struct {
+	request  []byte
+	spec     fdengine.Spec
+	preamble int
+	reply    []byte
+}
+
+func (r *rawRequest) Spec() fdengine.Spec { return r.spec }
+func (r *rawRequest) Preamble([]byte) int { return r.preamble }
+
+func (r *rawRequest) AppendRequest(dst []byte) ([]byte, error) {
+	if len(dst) == 0 {
+		return r.request, nil // spares the copy of a large value
+	}
+	return append(dst, r.request...), nil
+}
+
+func (r *rawRequest) DecodeReply(reply fdengine.Reply) error {
+	r.reply = reply.Frame // Exchange does not reuse it
+	return nil
+}
+
+// roundTrip is fdengine.Exchange on this connection. The caller interrupts it by closing that.
+func (w *respConn) roundTrip(r *rawRequest, o fdengine.ExchangeOptions) (fdengine.Fate, error) {
+	o.Protocol, o.OnPush, o.MaxFrame = w, w.pushed, w.limit
+	w.lease.Unread = w.buf
+	defer func() { w.buf, w.lease.Unread = w.lease.Unread, nil }()
+	fate, err := fdengine.Exchange(context.Background(), w.lease, r, o)
+	if framing, ok := err.(*fdengine.FramingError); ok {
+		err = framing.Err
+	}
+	return fate, err
 }
 
 // exchange sends all steps at once and checks their replies in order. The first error ends it at
 // once, without waiting for the rest; except errFallback and errAuthFirst, which are returned when
 // all replies are read.
 func (w *respConn) exchange(steps []step) error {
-	var req []byte
+	r := rawRequest{spec: fdengine.Spec{Frames: len(steps)}}
 	for _, s := range steps {
 		cmd := new(Cmd)
 		for word := range strings.FieldsSeq(s.name) {
 			cmd.Arg(word)
 		}
-		req = cmd.Args(s.args...).appendTo(req)
+		r.request = cmd.Args(s.args...).appendTo(r.request)
 	}
-	if _, err := w.conn.Write(req); err != nil {
+	answered := 0
+	var fallback, failed error
+	_, err := w.roundTrip(&r, fdengine.ExchangeOptions{OnFrame: func(frame []byte) error {
+		s := &steps[answered]
+		answered++
+		if fallback == nil {
+			if failed = s.check(frame, w.refusal(frame)); failed == errFallback || failed == errAuthFirst {
+				fallback, failed = failed, nil
+			}
+		}
+		return failed
+	}})
+	switch {
+	case err == nil:
+		return fallback
+	case failed != nil || answered == len(steps):
 		return err
+	case answered == 0 && errors.As(err, new(*resp.ProtocolError)):
+		return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
 	}
-	var fallback error
-	for i := range steps {
-		s := &steps[i]
-		frame, err := w.reply()
-		if i == 0 && errors.As(err, new(*resp.ProtocolError)) {
-			return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
-		}
-		if err != nil {
-			return fmt.Errorf("%s was not answered: %w", s.name, err)
-		}
-		if fallback != nil {
-			continue
-		}
-		if err := s.check(frame, w.refusal(frame)); err == errFallback || err == errAuthFirst {
-			fallback = err
-		} else if err != nil {
-			return err
-		}
-	}
-	return fallback
+	return fmt.Errorf("%s was not answered: %w", steps[answered].name, err)
 }
 
 // refusal is the error that frame is, without the secret, which servers quote.
@@ -104,20 +155,7 @@ func redacted(text, secret string) string {
 	return b.String()
 }
 
-// reply returns the next frame that is not a push; it is valid for ever.
-func (w *respConn) reply() ([]byte, error) {
-	for {
-		frame, kind, err := w.frame()
-		if err != nil || kind != resp.Push {
-			return frame, err
-		}
-		if w.pushed != nil {
-			w.pushed(frame)
-		}
-	}
-}
-
-// frame returns the next frame; it is valid for ever.
+// frame returns the next frame, for a caller that reads without a request; it is valid for ever.
 func (w *respConn) frame() ([]byte, resp.Kind, error) {
 	for {
 		n, need, kind, err := w.scan.Next(w.buf)

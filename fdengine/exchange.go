@@ -1,0 +1,314 @@
+package fdengine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// ExchangeOptions configure [Exchange]. Protocol is required.
+type ExchangeOptions struct {
+	// Protocol frames the replies. Use one value per connection if it keeps parser state.
+	Protocol Protocol
+	// OnPush receives the pushes that precede the last reply frame. If it is nil they are dropped.
+	OnPush func(frame []byte)
+	// OnFrame, if set, receives each reply frame as it arrives, and may keep it. Its error ends the
+	// exchange at once, so that a pipelined handshake need not wait for more after a refusal.
+	OnFrame func(frame []byte) error
+
+	MaxFrame int // bytes of one frame; default 512 MiB
+
+	// A timeout that is not positive leaves the connection's deadline as it is.
+	ReadTimeout  time.Duration // for each reply frame
+	WriteTimeout time.Duration // for each 256 KiB of the request
+}
+
+var (
+	errNoExchangeProtocol = errors.New("fdengine: ExchangeOptions.Protocol is required")
+	errConnBroken         = errors.New("fdengine: the connection failed in an earlier exchange")
+)
+
+// Exchange writes cmd to conn, reads its reply and decodes it, all on the calling goroutine. Use it
+// in a handshake, and on a leased connection for a command that blocks or changes the connection's
+// state. It never retries. ctx and [Spec.Timeout] bound the whole call.
+//
+// The fate follows the engine's rules, including [Preambler]. The error is that of DecodeReply, of
+// the connection or of ctx, a [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a
+// [CallError], so a handshake can return it without misstating the fate of the waiting commands.
+//
+// Bytes that follow the reply are left in conn.Unread. If they hold anything but pushes, the next
+// Exchange fails unsent. A command with an empty request only reads, for a server that speaks first.
+//
+// After a transport error, a panic, an error of OnFrame or a [Verdict] other than Keep, conn is
+// [pool.Conn.Broken]: further exchanges fail unsent, and [pool.Pool.Put] closes and fences it. If
+// ctx ends during the call, conn is also closed at once.
+func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptions) (Fate, error) {
+	x := exchange{ExchangeOptions: o, conn: conn, cmd: cmd, fate: NotSent}
+	if err := panics.Catch("AppendRequest", x.encode); err != nil {
+		return NotSent, err
+	}
+	if x.spec.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, x.spec.Timeout, fmt.Errorf("%w: %w", ErrTimeout, context.DeadlineExceeded))
+		defer cancel()
+	}
+	if ctx.Err() != nil {
+		return NotSent, contextError(ctx)
+	}
+	defer x.finish() // also after a Goexit
+	stop := func() bool { return true }
+	if ctx.Done() != nil {
+		stop = context.AfterFunc(ctx, func() { _ = conn.Abort() })
+		defer stop()
+	}
+	err := panics.Catch("Exchange", x.roundTrip)
+	interrupted := !stop()
+	switch {
+	case err != nil && interrupted:
+		return x.fate, contextError(ctx)
+	case err != nil:
+		return x.fate, err
+	}
+	err = panics.Catch("DecodeReply", x.decode)
+	x.fit = x.fit && !interrupted
+	return x.fate, err
+}
+
+// contextError returns the error of a ctx that is done, which matches ErrTimeout after Spec.Timeout.
+func contextError(ctx context.Context) error {
+	if cause := context.Cause(ctx); errors.Is(cause, ErrTimeout) {
+		return cause
+	}
+	return ctx.Err()
+}
+
+// exchange is the state of one call of Exchange.
+type exchange struct {
+	ExchangeOptions
+	conn *pool.Conn
+	cmd  Command
+
+	spec     Spec
+	request  []byte
+	preamble int // leading bytes of request that have no effect
+
+	reply    []byte   // the frames so far
+	skip     int      // leading bytes of reply that are not for DecodeReply
+	refusals [][]byte // those among the frames
+
+	fate Fate // if the exchange ended now
+	fit  bool // the connection can carry another command
+}
+
+func (x *exchange) encode() (err error) {
+	switch {
+	case x.cmd == nil:
+		return errNoCommand
+	case x.conn == nil:
+		return errNoConn
+	case x.conn.Broken():
+		return errConnBroken
+	case x.Protocol == nil:
+		return errNoExchangeProtocol
+	}
+	if s, ok := x.cmd.(Speccer); ok {
+		x.spec = s.Spec()
+	}
+	x.spec.Frames = cmp.Or(x.spec.Frames, 1)
+	switch {
+	case x.spec.Skip < 0 || x.spec.Skip >= x.spec.Frames:
+		return fmt.Errorf("fdengine: Spec.Skip is %d and Spec.Frames %d, want 0 <= Skip < Frames", x.spec.Skip, x.spec.Frames)
+	case x.spec.Atomic && x.conn.NotAtomic != nil:
+		return x.conn.NotAtomic
+	}
+	if x.request, err = x.cmd.AppendRequest(nil); err != nil {
+		return err
+	}
+	if p, ok := x.cmd.(Preambler); ok {
+		x.preamble = min(p.Preamble(x.request), len(x.request)-1)
+	} else if x.spec.Frames == 1 {
+		x.preamble = len(x.request) - 1
+	}
+	return nil
+}
+
+// roundTrip writes the request and collects the frames of its reply.
+func (x *exchange) roundTrip() error {
+	if len(x.request) > 0 {
+		if err := x.drainUnread(); err != nil {
+			return err
+		}
+		if err := x.write(); err != nil {
+			return err
+		}
+	}
+	for i := 1; i <= x.spec.Frames; i++ {
+		frame, err := x.replyFrame()
+		if err != nil {
+			return err
+		}
+		if i == 1 {
+			x.reply = frame
+		} else {
+			x.reply = append(x.reply, frame...)
+		}
+		if i == x.spec.Skip {
+			x.skip = len(x.reply)
+		}
+		if i == x.spec.Frames {
+			x.fate = Answered
+		}
+		if x.OnFrame != nil {
+			if err := x.OnFrame(frame); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// drainUnread consumes the bytes that arrived before the request, which cannot be its reply.
+func (x *exchange) drainUnread() error {
+	for len(x.conn.Unread) > 0 {
+		if err := x.armRead(); err != nil {
+			return err
+		}
+		switch _, kind, err := x.frame(); {
+		case err != nil:
+			return err
+		case kind != KindPush:
+			return errSurplus
+		}
+	}
+	return nil
+}
+
+func (x *exchange) write() error {
+	const pieceSize = 256 << 10
+	written := 0
+	for piece := range slices.Chunk(x.request, pieceSize) {
+		if x.WriteTimeout > 0 {
+			if err := x.conn.SetWriteDeadline(time.Now().Add(x.WriteTimeout)); err != nil {
+				return err
+			}
+		}
+		x.accepted(written + len(piece)) // unless Write returns and can be trusted
+		n, err := x.conn.Write(piece)
+		switch {
+		case n < 0 || n > len(piece) || err == nil && n < len(piece):
+			return fmt.Errorf("fdengine: wrote %d of %d bytes: %w", n, len(piece), io.ErrShortWrite)
+		case err != nil && x.conn.ExactWrite():
+			x.accepted(written + n)
+			return err
+		case err != nil:
+			return err
+		}
+		written += n
+	}
+	return nil
+}
+
+// accepted records that the server may receive the first n bytes of the request.
+func (x *exchange) accepted(n int) {
+	x.fate = NotSent
+	if n > max(x.preamble, 0) {
+		x.fate = MaybeExecuted
+	}
+}
+
+func (x *exchange) armRead() error {
+	if x.ReadTimeout <= 0 {
+		return nil
+	}
+	return x.conn.SetReadDeadline(time.Now().Add(x.ReadTimeout))
+}
+
+// replyFrame returns the next frame that is not a push.
+func (x *exchange) replyFrame() ([]byte, error) {
+	if err := x.armRead(); err != nil {
+		return nil, err
+	}
+	for {
+		frame, kind, err := x.frame()
+		if kind == KindRefusal && err == nil {
+			x.refusals = append(x.refusals, frame)
+		}
+		if err != nil || kind != KindPush {
+			return frame, err
+		}
+	}
+}
+
+// frame takes the next frame off conn.Unread, and reads more as needed. A push goes to OnPush first.
+// Bytes that were returned are never overwritten.
+func (x *exchange) frame() ([]byte, Kind, error) {
+	limit := x.MaxFrame
+	if limit <= 0 {
+		limit = 512 << 20
+	}
+	for {
+		buf := x.conn.Unread
+		if len(buf) > 0 {
+			n, need, kind, err := x.Protocol.Next(buf)
+			switch size := max(n, need); {
+			case err != nil:
+				return nil, 0, &FramingError{err}
+			case n < 0 || n > len(buf):
+				return nil, 0, &FramingError{fmt.Errorf("Protocol.Next returned a frame of %d bytes from a buffer of %d", n, len(buf))}
+			case size > limit:
+				if kind != KindPush && x.fate == MaybeExecuted {
+					x.fate = Answered
+				}
+				return nil, 0, fmt.Errorf("%w: at least %d bytes, the limit is %d", ErrTooLarge, size, limit)
+			case n > 0:
+				x.conn.Unread = buf[n:]
+				if kind == KindPush && x.OnPush != nil {
+					x.OnPush(buf[:n:n])
+				}
+				return buf[:n:n], kind, nil
+			}
+		}
+		buf = slices.Grow(buf, 4096)
+		n, err := x.conn.Read(buf[len(buf):cap(buf)])
+		x.conn.Unread = buf[:len(buf)+n]
+		if n == 0 && err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+// decode gives the command its reply, and asks the verdicts whether the connection is still fit.
+func (x *exchange) decode() error {
+	var end ConnEnd
+	if v, ok := x.cmd.(Verdicter); ok {
+		end = v.Verdict(x.reply, false).Conn
+	} else {
+		for _, frame := range x.refusals {
+			if v := x.Protocol.Verdict(frame, false); !x.spec.Opaque || v.Ran != RanNo {
+				end = max(end, v.Conn)
+			}
+		}
+	}
+	err := x.cmd.DecodeReply(Reply{Frame: x.reply[x.skip:], Sends: 1})
+	if err != nil {
+		x.fate = FateOf(answerError(err, false, false, 1))
+	}
+	x.fit = end == Keep
+	return err
+}
+
+// finish marks a connection that is not fit, and otherwise clears the deadlines that were set.
+func (x *exchange) finish() {
+	if x.fit && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
+		(x.WriteTimeout <= 0 || x.conn.SetWriteDeadline(time.Time{}) == nil) {
+		return
+	}
+	x.conn.MarkBroken()
+}
