@@ -28,21 +28,23 @@ const (
 // mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
 // below it. Whatever is not listed may import nothing of ours.
 var mayImport = map[string][]string{
-	"bench":           {"fdengine", "pool"},
-	"panics":          {},
-	"carry":           {},
-	"proto/":          {},
-	"pool":            {"panics"},
-	"fdengine":        {"carry", "pool", "panics"},
-	"cluster/policy":  {},
-	"cluster":         {"cluster/policy", "fdengine", "pool", "carry", "panics"},
-	"redis/internal/": {"redis/internal/", "cluster", "fdengine", "carry", "proto/"},
-	"redis":           {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
-	"beanstalkd":      {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
-	"redis/vconn":     {"redis", "redis/internal/", "pool", "panics", "fdengine", "cluster", "proto/"},
-	"fdproxy":         {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
-	"statuspage":      {"fdengine", "redis"}, // its tests; the page knows only names of numbers
-	"internal/":       {""},                  // mostly test support, which may import everything
+	"bench":                {"fdengine", "pool"},
+	"panics":               {},
+	"carry":                {},
+	"proto/":               {},
+	"pool":                 {"panics"},
+	"fdengine":             {"carry", "pool", "panics"},
+	"fdengine/bindingtest": {"fdengine"},
+	"examples/":            {"cluster", "fdengine", "pool"},
+	"cluster/policy":       {},
+	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics"},
+	"redis/internal/":      {"redis/internal/", "cluster", "fdengine", "carry", "proto/"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
+	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
+	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "fdengine", "cluster", "proto/"},
+	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
+	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
+	"internal/":            {""},                  // mostly test support, which may import everything
 }
 
 // thirdParty is what the code of the root module may import beside the standard library; tests may also use
@@ -93,7 +95,7 @@ func allowed(from string, test bool, path string) bool {
 			others = slices.Concat(thirdParty, testOnly)
 		}
 		return slices.ContainsFunc(others, func(a string) bool { return path == a || strings.HasPrefix(path, a+"/") })
-	case test && (pkg == from || under(pkg, "internal/")):
+	case test && (pkg == from || under(pkg, "internal/") || pkg == "fdengine/bindingtest" || from == "fdengine/bindingtest" && pkg == "pool"):
 		return true
 	}
 	for rule, may := range mayImport {

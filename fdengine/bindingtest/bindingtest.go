@@ -1,0 +1,252 @@
+// Package bindingtest checks that a client built on [fdengine] keeps the engine's promises when its
+// connections break. The promises depend on what the binding declares: its framing, and each
+// command's [fdengine.Spec] and [fdengine.Preambler]. [Run] tests those against a real server.
+//
+// Call it once for each kind of command:
+//
+//	err := bindingtest.Run(t.Context(), bindingtest.Config[*Client]{
+//		Open: func(dial bindingtest.DialFunc) (*Client, error) {
+//			return New(pool.Options{Addr: addr, DialFunc: dial})
+//		},
+//		Do: func(ctx context.Context, c *Client, key string) (string, error) {
+//			return c.Incr(ctx, key)
+//		},
+//		Witness: func(key string) (runs int, reply string, err error) {
+//			n, err := readCounter(addr, key) // on a connection of its own
+//			return n, strconv.Itoa(n), err
+//		},
+//	})
+//	if err != nil {
+//		t.Fatal(err)
+//	}
+//
+// The server must listen on TCP or a Unix socket, without TLS. It must close a connection once it
+// has answered everything before the client's half-close, and send nothing but replies.
+package bindingtest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// DialFunc has the type of pool.Options.DialFunc.
+type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Config describes one command of a client of type C. Open, Do and Witness are required.
+//
+// Each execution gets a new key of 20 lowercase letters and digits. Keep the command small: there is
+// one trial, with a new client, for each byte of its request and reply.
+type Config[C io.Closer] struct {
+	// Open returns a new client that makes all its connections with dial. Run closes it.
+	Open func(dial DialFunc) (C, error)
+
+	// Do runs the command once for key, and returns its reply as text. It must succeed on a healthy
+	// connection, and [fdengine.FateOf] must work on its error. It is called concurrently. A reply
+	// that differs from key to key gives the strongest test.
+	Do func(ctx context.Context, client C, key string) (reply string, err error)
+
+	// Witness asks the server about key, without the client under test. runs is how often the
+	// command's effect is present: the value of a counter, the number of jobs, 0 or 1 for an
+	// idempotent write. For a command with several effects it is the highest count. reply is what a
+	// successful Do must have returned.
+	Witness func(key string) (runs int, reply string, err error)
+
+	// Prepare, if set, is called before Do, for example to store the value that a read returns.
+	// Prepare and Witness are called only on Run's goroutine.
+	Prepare func(key string) error
+
+	// ReadOnly means that the command has no effect, so that Witness's runs is ignored.
+	ReadOnly bool
+
+	// BadKeys are passed to Do in the midst of other calls. They may fail, but must not give another
+	// call a wrong reply or fate. Include keys that are empty, too long or contain delimiters.
+	BadKeys []string
+
+	// Timeout bounds each call of Do, and each wait for the server to close. The default is 30 s.
+	Timeout time.Duration
+}
+
+// Run tests the command that c describes, and returns the first violation that it finds.
+//
+// It first runs the command concurrently on healthy connections, with whole replies, with replies
+// that arrive byte by byte, and among the BadKeys. Then it cuts the connection at each byte of the
+// request, so that the client's Write returns a partial count, and at each byte of the reply. The
+// server finishes with all that it has received before the client can reconnect. Run checks that
+//
+//   - a successful command has run once and returns its own reply, and only after all of it;
+//   - no effect is present twice, which exposes a Replay command that is not idempotent;
+//   - a command reported as NotSent has had no effect;
+//   - the client's next command succeeds after a cut.
+func Run[C io.Closer](ctx context.Context, c Config[C]) error {
+	if c.Open == nil || c.Do == nil || c.Witness == nil {
+		return errors.New("bindingtest: Config.Open, Do and Witness are required")
+	}
+	if c.Timeout <= 0 {
+		c.Timeout = 30 * time.Second
+	}
+	t := &tester[C]{Config: c, ctx: ctx, prefix: "k" + strings.ToLower(rand.Text()[:12])}
+	if err := t.concurrent(false, nil); err != nil {
+		return fmt.Errorf("bindingtest: on a healthy connection: %w", err)
+	}
+	if err := t.concurrent(true, nil); err != nil {
+		return fmt.Errorf("bindingtest: with replies that arrive byte by byte: %w", err)
+	}
+	for _, key := range c.BadKeys {
+		if err := t.concurrent(false, &key); err != nil {
+			return fmt.Errorf("bindingtest: after the bad key %.40q: %w", key, err)
+		}
+	}
+	for _, side := range []side{request, reply} {
+		for at, reached := 0, true; reached; at++ {
+			var err error
+			if reached, err = t.cut(side, at); err != nil {
+				return fmt.Errorf("bindingtest: with the %s cut after %d bytes: %w", side, at, err)
+			}
+			if at == 0 && !reached {
+				return fmt.Errorf("bindingtest: no %s passed through the dial function given to Config.Open", side)
+			}
+		}
+	}
+	return nil
+}
+
+type tester[C io.Closer] struct {
+	Config[C]
+	ctx    context.Context
+	prefix string // of all keys
+	keys   int    // handed out so far
+}
+
+// call is one execution of the command.
+type call struct {
+	key     string
+	mayFail bool
+	reply   string
+	err     error
+}
+
+// trial runs f with a new client that has made one call already, and so has finished its handshake.
+// Then it waits until the server has seen all that was sent, and checks the n calls given to f. Those
+// that f does not need must get an empty key.
+func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) {
+	if err := t.ctx.Err(); err != nil {
+		return nil, err
+	}
+	calls := make([]call, 1+n)
+	for i := range calls {
+		t.keys++
+		calls[i].key = fmt.Sprintf("%s%07d", t.prefix, t.keys)
+		if t.Prepare != nil {
+			if err := t.Prepare(calls[i].key); err != nil {
+				return nil, fmt.Errorf("Config.Prepare: %w", err)
+			}
+		}
+	}
+	nw := &network{timeout: t.Timeout}
+	client, err := t.Open(nw.dial)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("Config.Open: %w", err), nw.close())
+	}
+	if t.do(client, &calls[0]); calls[0].err == nil {
+		f(client, nw, calls[1:])
+	}
+	err = nw.close()
+	_ = client.Close() // may well complain about its connections
+	for i := 0; i < len(calls) && err == nil; i++ {
+		if calls[i].key != "" {
+			err = t.check(calls[i])
+		}
+	}
+	return nw, err
+}
+
+func (t *tester[C]) do(client C, c *call) {
+	ctx, cancel := context.WithTimeout(t.ctx, t.Timeout)
+	defer cancel()
+	if c.reply, c.err = t.Do(ctx, client, c.key); c.err != nil && ctx.Err() != nil {
+		c.mayFail = false // a hang is no acceptable outcome
+	}
+}
+
+// check compares the outcome of c with the server's state.
+func (t *tester[C]) check(c call) error {
+	fate := fdengine.FateOf(c.err)
+	if c.err != nil && (!c.mayFail || fate == fdengine.Answered) {
+		return fmt.Errorf("the command for %s failed (check Protocol.Next and Spec.Frames): %w", c.key, c.err)
+	}
+	runs, want, err := t.Witness(c.key)
+	switch {
+	case err != nil:
+		return fmt.Errorf("Config.Witness(%q): %w", c.key, err)
+	case !t.ReadOnly && runs > 1:
+		return fmt.Errorf("the command for %s ran %d times (check Spec.Class, Spec.Frames and Preamble); its error is %v", c.key, runs, c.err)
+	case !t.ReadOnly && runs > 0 && (fate == fdengine.NotSent || errors.Is(c.err, fdengine.ErrNotSent)):
+		return fmt.Errorf("the command for %s had an effect but is reported as NotSent (check Preamble): %w", c.key, c.err)
+	case c.err != nil:
+		return nil
+	case !t.ReadOnly && runs < 1:
+		return fmt.Errorf("the command for %s succeeded but had no effect", c.key)
+	case c.reply != want:
+		return fmt.Errorf("the command for %s got the wrong reply %q, want %q (check Protocol.Next and Spec.Frames)", c.key, c.reply, want)
+	}
+	return nil
+}
+
+// concurrent pipelines many calls, some of them with badKey if that is set, and then makes a last one.
+func (t *tester[C]) concurrent(drip bool, badKey *string) error {
+	const callers, each = 16, 4
+	_, err := t.trial(callers*each+1, func(client C, nw *network, calls []call) {
+		nw.drip.Store(drip)
+		var next atomic.Int64
+		var wg sync.WaitGroup
+		for range callers {
+			wg.Go(func() {
+				for range each {
+					i := next.Add(1) - 1
+					if badKey != nil && i%callers == callers/2 {
+						t.do(client, &call{key: *badKey})
+					}
+					calls[i].mayFail = badKey != nil // the binding may close the connection
+					t.do(client, &calls[i])
+				}
+			})
+		}
+		wg.Wait()
+		t.do(client, &calls[len(calls)-1])
+	})
+	return err
+}
+
+// cut makes one call whose request or reply is cut after at bytes, and reports whether it had more.
+func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
+	var succeeded, retried bool
+	nw, err := t.trial(2, func(client C, nw *network, calls []call) {
+		nw.arm(s, at)
+		calls[0].mayFail = true
+		t.do(client, &calls[0])
+		succeeded = calls[0].err == nil
+		var cut bool
+		if cut, retried = nw.state(); cut {
+			t.do(client, &calls[1])
+		} else { // stay armed, to notice the rest of a reply that the client did not wait for
+			calls[0].mayFail, calls[1].key = false, ""
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	if reached, _ = nw.state(); reached && s == reply && succeeded && !retried {
+		return true, errors.New("the command succeeded without the rest of its reply (check Protocol.Next and Spec.Frames)")
+	}
+	return reached, nil
+}
