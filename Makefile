@@ -13,7 +13,7 @@ FUZZTIME ?= 5s
 # For each package. It only catches hangs, so it leaves room for a busy machine.
 TIMEOUT ?= 10m
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd
+SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached
 
 .PHONY: demo test check format vet staticcheck house vuln fuzz peers peers-cluster killrun resumerun differential servers
 
@@ -24,6 +24,12 @@ demo: ## Submit 100,000 jobs to an embedded server and verify them
 # Tests whose server is missing are skipped and counted; FULLDUPLEX_REQUIRE_SERVERS=1 makes them fail.
 test: servers tools/bin/gotestsum ## Run all tests under the race detector, against real servers
 	@GO=$(GO) .ci/test $(TIMEOUT)
+
+# -short skips the slow tests and those that need a server.
+QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... beanstalkd
+.PHONY: quick
+quick: ## Test the core and the clients without servers, in under a minute (ARGS=)
+	$(GO) test -short -timeout $(TIMEOUT) $(QUICK_PACKAGES:%=./%) $(ARGS)
 
 # A stale pin is normal on a branch, so it is a warning here and an error in installcheck.
 check: format vet staticcheck house ## Run format, vet, staticcheck and house (the default)

@@ -45,6 +45,9 @@ func (c *countdown) Complete(_ fdengine.Command, err error) {
 }
 
 func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: sends 100,000 commands")
+	}
 	if raced() {
 		t.Skip("the race detector makes sync.Pool forget: run without -race (make test does both)")
 	}

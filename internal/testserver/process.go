@@ -6,6 +6,7 @@ package testserver
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -55,9 +56,10 @@ type Process struct {
 }
 
 // Start runs a server on a free port and returns when it is ready. Without the binary the test is skipped, or
-// fails when FULLDUPLEX_REQUIRE_SERVERS is 1.
+// fails when FULLDUPLEX_REQUIRE_SERVERS is 1. It is also skipped under -short.
 func Start(tb testing.TB, s Spec) *Process {
 	tb.Helper()
+	SkipIfShort(tb)
 	path, err := exec.LookPath(s.Binary)
 	if err != nil {
 		Missing(tb, fmt.Sprintf("%s is not installed (Debian package %s)", s.Binary, s.Package))
@@ -78,9 +80,19 @@ func Start(tb testing.TB, s Spec) *Process {
 	return nil
 }
 
+// SkipIfShort skips a test that needs a server if -short is set.
+func SkipIfShort(tb testing.TB) {
+	tb.Helper()
+	// Not testing.Short, which panics outside a test binary.
+	if f := flag.Lookup("test.short"); f != nil && f.Value.String() == "true" {
+		tb.Skip("-short: needs a server")
+	}
+}
+
 // Missing skips the test for want of a server, or fails it when FULLDUPLEX_REQUIRE_SERVERS is 1.
 func Missing(tb testing.TB, what string) {
 	tb.Helper()
+	SkipIfShort(tb)
 	if os.Getenv("FULLDUPLEX_REQUIRE_SERVERS") == "1" {
 		tb.Fatal(what)
 	}
