@@ -48,6 +48,7 @@
 //   - Create a [pool.Pool] with the address and a handshake that sets up each new connection.
 //   - Pass the protocol and the pool to [New]. Add a [Rerouter] to follow redirects.
 //
-// The package example is a memcached client. In the repository, docs/PROTOCOL.md explains it and
-// docs/ENGINE.md describes the design.
+// [Exchange] runs a command in a handshake or on a dedicated connection, and package
+// [github.com/fdengine/fullduplex/fdengine/bindingtest] tests a binding. In the repository,
+// docs/PROTOCOL.md explains the client in examples/memcached, and docs/ENGINE.md the design.
 package fdengine
