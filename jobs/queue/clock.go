@@ -9,7 +9,7 @@ import (
 // passed. Due times that submitters chose are absolute and stay.
 func (s *State) resume(now int64) {
 	gap := now - s.now
-	s.timers.update(func(j *job) {
+	s.updateTimers(func(j *job) {
 		switch {
 		case j.state == running:
 			j.at = max(j.at+gap, now+leaseGrace)

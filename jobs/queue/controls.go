@@ -94,7 +94,7 @@ func (s *State) retain(r wire.Retention) {
 	if s.keepEnded == old.keepEnded && s.keepFailed == old.keepFailed {
 		return
 	}
-	s.timers.update(func(j *job) {
+	s.updateTimers(func(j *job) {
 		if j.hasEnded() {
 			j.at += s.retention(j.state) - old.retention(j.state)
 		}

@@ -31,7 +31,7 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 		if from == nil {
 			break
 		}
-		j := from.ready.first()
+		j := s.willChange(from.ready.first())
 		s.last++
 		if s.version >= 3 {
 			from.served = s.last
@@ -81,7 +81,7 @@ func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 		return 1
 	})
 	for _, j := range g.jobs {
-		s.restartRun(j)
+		s.restartRun(s.willChange(j))
 		s.hold(j, d)
 	}
 	return g.jobs
@@ -139,7 +139,7 @@ func (s *State) hold(j *job, d time.Duration) {
 // leased returns the job if the token is its latest, which proves that the worker received it. The
 // lease may have expired: until another worker gets the job, this one may renew or finish it.
 func (s *State) leased(id string, token uint64) (*job, error) {
-	if j := s.find(id); j != nil && token != 0 && j.view().token == token {
+	if j := s.willChange(s.find(id)); j != nil && token != 0 && j.view().token == token {
 		if j.view().unconfirmed {
 			s.restartRun(j)
 		}

@@ -10,7 +10,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	if err := s.checkSubmit(&q, sum); err != nil {
 		// However long the retention, mayBeForgotten must cover a retry of this submit.
 		if j := s.find(q.ID); j != nil && j.hash == sum && s.version >= 3 {
-			j.seen = max(j.seen, min(since, s.now)-keepEnded)
+			s.willChange(j).seen = max(j.seen, min(since, s.now)-keepEnded)
 		}
 		return 0, err
 	}
@@ -73,7 +73,7 @@ func (s *State) failRun(j *job, final bool) {
 }
 
 func (s *State) cancel(id string) error {
-	j := s.find(id)
+	j := s.willChange(s.find(id))
 	switch {
 	case j == nil:
 		return wire.Refuse(wire.NoJob, "")
@@ -87,7 +87,7 @@ func (s *State) cancel(id string) error {
 }
 
 func (s *State) retry(id string) error {
-	j := s.find(id)
+	j := s.willChange(s.find(id))
 	switch {
 	case j == nil:
 		return wire.Refuse(wire.NoJob, "")

@@ -40,17 +40,32 @@ type Snapshot struct {
 
 // Snapshot copies what can change.
 func (s *State) Snapshot() *Snapshot {
-	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), queues: s.Queues(), jobs: s.len(), storage: s.storage}
-	var block []byte
+	c := s.emptySnapshot()
+	c.queues = s.Queues()
 	for _, j := range s.jobs {
-		if len(block) > blockSize-1024 {
-			c.blocks, block = append(c.blocks, block), make([]byte, 0, blockSize)
-		}
-		if j.state != forgotten {
-			block = c.appendRow(block, j)
-		}
+		c.add(j)
 	}
-	c.blocks = append(c.blocks, block)
+	return c
+}
+
+// block returns the block for the next row.
+func (c *Snapshot) block() *[]byte {
+	if len(c.blocks[len(c.blocks)-1]) > blockSize-1024 {
+		c.blocks = append(c.blocks, make([]byte, 0, blockSize))
+	}
+	return &c.blocks[len(c.blocks)-1]
+}
+
+func (c *Snapshot) add(j *job) {
+	if !j.isForgotten() {
+		block := c.block()
+		*block = c.appendRow(*block, j)
+	}
+}
+
+// emptySnapshot lacks the queues and the jobs.
+func (s *State) emptySnapshot() *Snapshot {
+	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), jobs: s.len(), storage: s.storage, blocks: make([][]byte, 1)}
 	if s.storage != nil {
 		c.unpin = sync.OnceFunc(s.storage.Pin())
 		runtime.AddCleanup(c, func(unpin func()) { unpin() }, c.unpin)

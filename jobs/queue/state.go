@@ -24,6 +24,7 @@ type State struct {
 	timers line // jobs to which something happens at a time
 	events []wire.Event
 
+	captures   captures
 	byState    stateIndex
 	unfinished int // waiting and running jobs
 
@@ -154,7 +155,7 @@ func (s *State) pass() {
 		if !s.late(s.now) {
 			return
 		}
-		switch j := s.timers.first(); {
+		switch j := s.willChange(s.timers.first()); {
 		case j.state == waiting:
 			s.ready(j)
 		case j.state != running:

@@ -101,7 +101,7 @@ func (s *State) upgrade(to int) {
 	if s.version < 2 && s.last > 0 {
 		// Version 1 recorded neither what it forgot nor when a job ended.
 		s.horizon = s.now - keepEnded
-		s.timers.update(func(j *job) {
+		s.updateTimers(func(j *job) {
 			if j.hasEnded() {
 				j.seen = j.at - s.retention(j.state)
 			}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
-	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
 // httpIdle is how long an HTTP client may make no progress.
@@ -64,8 +63,8 @@ func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {
 
 // backup announces its length, so that any HTTP client notices an interrupted download.
 func (s *Server) backup(w http.ResponseWriter) {
-	var state *queue.Snapshot
-	if err := s.node.Read(s.node.Term()).Do(func(s *queue.State) { state = s.Snapshot() }); err != nil {
+	state, err := s.snapshot()
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}

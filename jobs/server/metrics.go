@@ -8,6 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // metrics writes what Prometheus reads. The queues are those of this node, which may be behind.
@@ -32,14 +33,13 @@ func (s *Server) metrics(to io.Writer) {
 	limitMetrics(to, s.node.LimitStatus())
 	var queues []queueMetrics
 	var version int
-	s.node.View(func(st *queue.State) {
-		version = st.Version()
-		for _, q := range st.Queues() {
-			queues = append(queues, queueMetrics{q.Name, []uint64{
-				uint64(q.Waiting), uint64(q.Delayed), uint64(q.Running), uint64(q.Failed), q.Submitted, q.Done, q.Failures,
-			}})
-		}
-	})
+	var sorted func() []wire.Queue
+	s.node.View(func(st *queue.State) { version, sorted = st.Version(), st.BeginQueues() })
+	for _, q := range sorted() {
+		queues = append(queues, queueMetrics{q.Name, []uint64{
+			uint64(q.Waiting), uint64(q.Delayed), uint64(q.Running), uint64(q.Failed), q.Submitted, q.Done, q.Failures,
+		}})
+	}
 	gauge("jobd_cluster_version", "Version of the replicated state.", version)
 	for i, m := range []struct{ name, kind, help string }{
 		{"jobd_jobs_waiting", "gauge", "Jobs ready to be leased."},
