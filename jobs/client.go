@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"iter"
 	"time"
 
@@ -154,6 +155,16 @@ func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
 // Stats returns queues, members and nodes as they are now.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return do(ctx, c, wire.GetStats{}, wire.ReadStats)
+}
+
+// BriefStats is [Client.Stats] without Queues, Members and Paused, so its cost is constant.
+func (c *Client) BriefStats(ctx context.Context) (Stats, error) {
+	s, err := do(ctx, c, wire.GetStats{Brief: true}, wire.ReadStats)
+	if errors.Is(err, ErrInvalid) { // an older server
+		s, err = c.Stats(ctx)
+		s.Queues, s.Members, s.Paused = nil, nil, nil
+	}
+	return s, err
 }
 
 // Engine returns the underlying engine, for example to send a [Submission] asynchronously with a

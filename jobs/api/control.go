@@ -56,7 +56,7 @@ func fromRetention(r jobs.Retention) retention {
 }
 
 func (s service) retention(r *http.Request) (int, any, error) {
-	stats, err := s.Stats(r.Context())
+	stats, err := s.BriefStats(r.Context())
 	return http.StatusOK, fromRetention(stats.Retention), err
 }
 

@@ -31,13 +31,13 @@ func TestEventsVisitOnlySubscribers(t *testing.T) {
 func TestMembersMayShareAName(t *testing.T) {
 	s := start(t, Options{})
 	c, members := primary(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
-	for _, m := range members {
-		require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "web", Ends: []string{"q", "q"}}})))
+	for i, m := range members {
+		require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "web", Info: fmt.Sprint(i), Ends: []string{"q", "q"}}})))
 	}
 	require.NoError(t, members[2].Close())
 	require.Eventually(t, func() bool {
 		stats, err := wire.ReadStats(c.do(wire.GetStats{}))
-		return err == nil && len(stats.Members) == 2
+		return err == nil && len(stats.Members) == 1 && stats.Members[0].Info == "1"
 	}, 20*time.Second, 10*time.Millisecond)
 	for _, id := range []string{"a", "b"} {
 		c.do(work(id))
@@ -48,6 +48,18 @@ func TestMembersMayShareAName(t *testing.T) {
 			require.Equal(t, id, e.ID)
 		}
 	}
+}
+
+func TestBriefStatsOmitWhatGrows(t *testing.T) {
+	c := primary(t, start(t, Options{}))
+	c.send(work("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
+	for range 3 {
+		c.next()
+	}
+	want, err := wire.ReadStats(c.do(wire.GetStats{}))
+	require.NoError(t, err)
+	want.Queues, want.Members, want.Paused = nil, nil, nil
+	require.Equal(t, string(wire.AppendStats(nil, &want)), string(c.do(wire.GetStats{Brief: true})))
 }
 
 func TestASlowReadDelaysNoSubmit(t *testing.T) {

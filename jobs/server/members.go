@@ -71,7 +71,7 @@ func (c *conn) heard() bool {
 	return c.mu.member != nil
 }
 
-// members returns the members by name, and then by the time at which they joined.
+// members returns the latest member of each name: an earlier one may be a connection that it has lost.
 func (s *Server) members() (all []wire.Joined) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.mu.members))
@@ -83,8 +83,8 @@ func (s *Server) members() (all []wire.Joined) {
 		}
 		c.mu.Unlock()
 	}
-	slices.SortFunc(all, func(a, b wire.Joined) int { return cmp.Or(strings.Compare(a.Name, b.Name), a.Since.Compare(b.Since)) })
-	return all
+	slices.SortFunc(all, func(a, b wire.Joined) int { return cmp.Or(strings.Compare(a.Name, b.Name), b.Since.Compare(a.Since)) })
+	return slices.CompactFunc(all, func(a, b wire.Joined) bool { return a.Name == b.Name })
 }
 
 // happened wakes waiting leases and pushes events to their subscribers. The node calls it while it

@@ -153,11 +153,14 @@ func (r read) append(dst []byte) []byte {
 			page := s.BeginList(q)
 			return func() { dst = wire.AppendPage(dst, page()) }
 		}
-		queues, stats := s.BeginQueues(), wire.Stats{
-			Node: r.s.o.Addr, Term: r.term, Last: s.Last(), Version: s.Version(), Paused: s.Paused(), Retention: s.Retention(),
+		stats := wire.Stats{Node: r.s.o.Addr, Term: r.term, Nodes: r.s.node.Nodes(), Last: s.Last(), Version: s.Version(), Retention: s.Retention()}
+		if r.q == (wire.GetStats{Brief: true}) {
+			return func() { dst = wire.AppendStats(dst, &stats) }
 		}
+		queues := s.BeginQueues()
+		stats.Paused = s.Paused()
 		return func() {
-			stats.Nodes, stats.Queues, stats.Members = r.s.node.Nodes(), queues(), r.s.members()
+			stats.Queues, stats.Members = queues(), r.s.members()
 			dst = wire.AppendStats(dst, &stats)
 		}
 	})

@@ -49,7 +49,7 @@ func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 	if t.client, err = jobs.New(t.options); err != nil {
 		return nil, err
 	}
-	stats, err := t.client.Stats(ctx)
+	stats, err := t.client.BriefStats(ctx)
 	if err != nil {
 		return nil, errors.Join(connectError(t.name, err), t.client.Close())
 	}
@@ -145,7 +145,7 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	stats, err := c.Stats(ctx)
+	stats, err := c.BriefStats(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", t.name, err)
 	}

@@ -59,12 +59,13 @@ type (
 	}
 	Join      struct{ Member }
 	Heartbeat struct{}
-	GetStats  struct{}
+	// GetStats asks for Stats. Brief omits Queues, Members and Paused; older servers refuse it as Invalid.
+	GetStats struct{ Brief bool }
 )
 
 // Member is who joined.
 type Member struct {
-	Name string   // of two connections with one name, the later one is the member
+	Name string   // of two connections with one name, both get events and Stats lists the later one
 	Info string   // for people: role, host, process, version
 	Work []string // queues whose new work it wants to hear of
 	Ends []string // queues whose ends it wants to hear of
@@ -84,8 +85,13 @@ func (q Hello) Append(dst []byte) []byte {
 
 func (q Ping) Append(dst []byte) []byte      { return begin(dst, 1, "PING") }
 func (q Heartbeat) Append(dst []byte) []byte { return begin(dst, 1, "HB") }
-func (q GetStats) Append(dst []byte) []byte  { return begin(dst, 1, "STATS") }
-func (q Get) Append(dst []byte) []byte       { return resp.AppendBulkString(begin(dst, 2, "GET"), q.ID) }
+func (q GetStats) Append(dst []byte) []byte {
+	if q.Brief {
+		return appendInt(resp.AppendBulkString(begin(dst, 3, "STATS"), "BRIEF"), 1)
+	}
+	return begin(dst, 1, "STATS")
+}
+func (q Get) Append(dst []byte) []byte { return resp.AppendBulkString(begin(dst, 2, "GET"), q.ID) }
 func (q Cancel) Append(dst []byte) []byte {
 	return resp.AppendBulkString(begin(dst, 2, "CANCEL"), q.ID)
 }
@@ -258,7 +264,9 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "HB":
 		return Heartbeat{}, true
 	case "STATS":
-		return GetStats{}, true
+		var q GetStats
+		f.options([]option{{"BRIEF", func() { q.Brief = f.int() != 0 }}})
+		return q, true
 	}
 	return nil, false
 }

@@ -44,7 +44,7 @@ The setting is stored in the cluster and applies to existing jobs too, so shorte
 }
 
 func printRetention(ctx context.Context, client *jobs.Client, s std) error {
-	stats, err := client.Stats(ctx)
+	stats, err := client.BriefStats(ctx)
 	if err != nil {
 		return err
 	}

@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/jobs/internal/certs"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // Whatever part of a renewed chain has been written, the previous one stays in use.
 func TestPartialFileKeepsThePreviousPair(t *testing.T) {
