@@ -4,6 +4,7 @@ package compat_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -76,5 +77,39 @@ func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 		"GET /", "GET /openapi.json", "GET /connection", "GET /connection?stats")
 	f.addRoutes(t, "jobd", node, "GET /metrics", "GET /backup")
 	f.addRoutes(t, "fdproxy", proxy, "GET /", "GET /?stats")
+	if status, _, _ := fetch(t, api, "GET /healthz"); status == http.StatusOK { // absent in the first release
+		f.addRoutes(t, "jobd", node, "GET /healthz", "GET /readyz")
+		f.addRoutes(t, "fdproxy", proxy, "GET /healthz")
+		f.addControlRoutes(t, api)
+		f.addWorkerRoutes(t, api)
+	}
 	f.check(t, "routes.txt")
+}
+
+func (f *facts) addControlRoutes(t *testing.T, api *testserver.Process) {
+	f.addRoutes(t, "jobd api", api, "GET /healthz", "GET /readyz",
+		`POST /jobs {"id":"b","queue":"c","payload_base64":"AA==","timeout_ms":60000}`,
+		"GET /job?id=b", "GET /job?id=none", "POST /job/retry?id=b", "DELETE /job?id=b",
+		"POST /queues/c/pause", "POST /queues/c/resume", "POST /queue/pause?queue=c", "POST /queue/resume?queue=c",
+		"POST /jobs/retry?queue=c", "POST /jobs/retry?all=true", "POST /jobs/retry", "POST /jobs/cancel?queue=c&state=waiting",
+		`PUT /retention {"done_ms":86400000,"failed_ms":86400000}`, "GET /retention")
+}
+
+func (f *facts) addWorkerRoutes(t *testing.T, api *testserver.Process) {
+	for i, route := range []string{"/jobs/%[1]s/%[2]s", "/job/%[2]s?id=%[1]s"} {
+		for _, end := range []string{"done", "fail"} {
+			id := fmt.Sprint(end, i)
+			leaseIt := `POST /leases {"queues":["w"],"worker":"w","request_id":"` + id + `","count":1,"lease_ms":3600000,"wait_ms":0}`
+			f.addRoutes(t, "jobd api", api, `POST /jobs {"id":"`+id+`","queue":"w","payload":1,"tries":1}`, leaseIt)
+			var leased struct{ Jobs []struct{ Token string } }
+			_, _, body := fetch(t, api, leaseIt) // a repeat returns the same job
+			require.NoError(t, json.Unmarshal([]byte(body), &leased))
+			require.Len(t, leased.Jobs, 1)
+			for step, verb := range []string{"renew", end, "renew"} {
+				path := fmt.Sprintf(route, id, verb)
+				status, _, _ := fetch(t, api, "POST "+path+` {"token":"`+leased.Jobs[0].Token+`"}`)
+				f.add("jobd api POST %s, step %d: %d", path, step, status)
+			}
+		}
+	}
 }

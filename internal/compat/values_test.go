@@ -32,11 +32,14 @@ func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
 	write(t, dir, "ca", read(t, "", testserver.NewCertificate(t).CertFile))
 	var f facts
 	f.addAccepted(t, dir, "jobsub submit --dry-run --to embedded: in %s", "jobsub submit",
-		"--format auto", "--format ndjson", "--format lines",
+		"--format auto", "--format ndjson", "--format lines", "--format json",
 		"--ids auto", "--ids always", "--ids never",
 		"--maybe list", "--maybe resend",
 		"--rate 0", "--rate 0.5", "--rate 1e9", "--window 1", "--window 1048576",
 		"--retries 0", "--retries 1000", "--max-line 268435456", "--max-outage 1ms", "--drain 0s")
+	write(t, dir, "table", "id\tpayload\na\tb\n")
+	f.addAccepted(t, dir, "jobsub submit --dry-run --to embedded: table %s", "jobsub submit",
+		"--format tsv", "--format csv", "--format csv --delimiter tab --header-line 1")
 	f.addAccepted(t, dir, "jobsub submit --dry-run in --to %s", "jobsub submit --to",
 		"embedded:",
 		"jobd://127.0.0.1", "jobd://127.0.0.1:1,127.0.0.1:2?secret-file=secret", "jobds://127.0.0.1:1?tls-ca=ca",

@@ -101,5 +101,12 @@ func TestReleasedJobdRequestsGetTheSameReplies(t *testing.T) {
 	try(lease(t, conn, "q"), "RENEW a TOKEN 3600000", "FAIL a TOKEN output", "RENEW a TOKEN 3600000", "RETRY a")
 	try(lease(t, conn, "q"), "DONE a TOKEN result", "CANCEL a", "CANCEL b", "SUBMIT c q x", "CANCEL c",
 		"HB", "JOIN name info WORK idle ENDS idle", "HB", "STATS")
+	if _, err := conn.Do("RESUME", "q"); err == nil { // absent in the first release
+		try("", "SUBMIT d w x TIMEOUT 3600000 TRIES 2", "SUBMIT e w x", "PAUSE w ID p", "LEASE w worker 1 60000 0", "STATS", "RESUME w ID r")
+		try(lease(t, conn, "w"), "ABORT d TOKEN output", "RETRY d ID again", "CANCEL d")
+		try(lease(t, conn, "w"), "SUBMIT f other x",
+			"LEASE w worker 1 3600000 0 ID l CONFIRM 1 QUEUE other TIMEOUT 3600000 GRACE 1 DONE e TOKEN output",
+			"RETRYALL w STATE failed AFTER 0 ID all", "CANCELALL other ID none", "RETAIN 86400000 0 ID keep")
+	}
 	f.check(t, "wire.txt")
 }
