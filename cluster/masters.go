@@ -104,7 +104,9 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	addr, term := pickPrimary(m.o.Addrs, all, known, m.term)
 	if addr != "" {
 		if known != "" && known != addr && m.o.Moved != nil {
+			m.known.Store(new(string)) // a concurrent Find waits for this round instead of using the old address
 			if err := panics.Isolate("Moved", func() error { m.o.Moved(addr); return nil }); err != nil {
+				m.known.Store(&known)
 				return "", never, err
 			}
 		}

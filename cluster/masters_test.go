@@ -123,3 +123,34 @@ func TestMastersCachesPrimaryAddress(t *testing.T) {
 	}
 	require.Equal(t, 2, g.asked)
 }
+
+// Moved makes a pool redial at once, and that dial must not be given the old primary.
+func TestFindDuringMovedWaitsForNewPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, found := &fakeServers{}, make(chan string, 1)
+		var m *cluster.Masters
+		m = cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1"}, Ask: servers.ask, Moved: func(string) {
+			go func() {
+				addr, _ := m.Find(t.Context(), false)
+				found <- addr
+			}()
+			synctest.Wait()
+		}})
+		defer func() { m.Close(); <-m.Done() }()
+		servers.set("a=master b=a")
+		_, err := m.Find(t.Context(), false)
+		require.NoError(t, err)
+		servers.set("a=b b=master")
+		m.Refresh()
+		require.Equal(t, "b:1", <-found)
+	})
+}
+
+func TestFindWithoutAddressesFails(t *testing.T) {
+	m, s := cluster.NewMasters(cluster.MastersOptions{}), cluster.NewSentinel(cluster.SentinelOptions{})
+	defer func() { m.Close(); s.Close(); <-m.Done(); <-s.Done() }()
+	for _, find := range []func(context.Context, bool) (string, error){m.Find, s.Find} {
+		_, err := find(t.Context(), false)
+		require.True(t, pool.IsPermanent(err), "%v", err)
+	}
+}

@@ -179,6 +179,9 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 // failures. The error is permanent (see pool.Permanent) only if every server failed permanently;
 // otherwise the permanent errors are left out.
 func splitResults[T any](all []result[T]) (good []T, cause error) {
+	if len(all) == 0 {
+		return nil, pool.Permanent(errors.New("cluster: no address to query"))
+	}
 	var transient, permanent []error
 	for _, s := range all {
 		switch {

@@ -134,7 +134,7 @@ func (s *Sentinel) listenLoop() {
 	for {
 		select {
 		case addr := <-s.listen:
-			if panics.Catch("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
+			if panics.Isolate("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
 				s.listening.Store(false)
 				continue
 			}
