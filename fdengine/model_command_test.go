@@ -13,44 +13,45 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// record is one command under way and what became of it.
+// record holds the history and outcome of one command in a model run.
 type record struct {
-	w      *world
-	plan   *plan
-	lane   *lane // whose order it is in; nil for a child
-	epoch  int   // Resets of the stream before it
-	op     string
-	ctx    leave
-	cancel func() // for contexts that end by what happens to the command
+	w        *world
+	plan     *plan
+	sequence *sequence // the command's sequence; nil if a completion submitted the command
+	epoch    int       // number of Stream.Reset calls before the command was submitted
+	op       string
+	ctx      ctxPlan
+	cancel   func() // cancels the context, if ctx.how is "on arrival" or "in its decoder"
 
-	released atomic.Bool // the engine must not touch the command any more
+	released atomic.Bool // the command has its outcome, so the engine must not use it again
 
 	// Guarded by world.mu until the run is over.
-	told     int // outcomes told
-	err      error
-	rejected bool // Submit or TrySubmit returned err
-	asked    time.Duration
-	settled  time.Duration
-	left     time.Duration // when its context ended; 0 = it did not
-	decoded  time.Duration
-	decodes  int
-	sends    int
-	maybe    bool
-	answer   string
-	again    bool   // its own verdict sent it again though it had run, or would have
-	touched  string // how the engine misused it
+	completions  int // number of outcomes delivered; must be 1 after the run
+	err          error
+	rejected     bool // Submit or TrySubmit returned err
+	submittedAt  time.Duration
+	settledAt    time.Duration
+	canceledAt   time.Duration // when the context was canceled or expired; 0 = never
+	decodedAt    time.Duration
+	decodes      int
+	sends        int
+	maybe        bool
+	answer       string
+	verdictRetry bool   // the command's Verdict requested a retry after a successful reply
+	misuse       string // descriptions of the engine's contract violations, if any
 }
 
-// lane is a series of commands whose order is promised: one caller's own, or one stream's.
-type lane struct {
+// sequence is a series of commands that the engine must write in order: those that one caller
+// submits directly, or those of one Stream.
+type sequence struct {
 	name   string
 	stream *fdengine.Stream
 	epoch  int
 	all    []*record
 }
 
-// command is what the engine sees. Its fields are not locked, and are scribbled over when the
-// engine has let go of it, so that the race detector sees an engine that comes back.
+// command is the Command that the model submits. Its fields have no lock and are overwritten once
+// the outcome is delivered, so the race detector catches any later access by the engine.
 type command struct {
 	r        *record
 	token    string
@@ -60,7 +61,7 @@ type command struct {
 	panicked bool
 }
 
-// judging is a command that judges its own replies.
+// judging is a command that implements Verdicter, so it classifies its own replies.
 type judging struct{ *command }
 
 // declaring and judgingDeclaring are commands that declare a preamble.
@@ -72,9 +73,10 @@ type (
 func (d declaring) Preamble(request []byte) int        { return d.preamble(request) }
 func (d judgingDeclaring) Preamble(request []byte) int { return d.preamble(request) }
 
-// preamble is true to the server: it counts an execution for each ECHO, and none for ASKING.
+// preamble returns the number of leading bytes of request that have no effect on the scripted
+// server, which counts an execution for each ECHO but none for ASKING.
 func (c *command) preamble(request []byte) int {
-	if c.r.plan.front == "ECHO" {
+	if c.r.plan.leading == "ECHO" {
 		return len(scripted.AppendRequest(nil, "ECHO", "p"+c.token)) - 1
 	}
 	return len(request) - 1
@@ -83,8 +85,8 @@ func (c *command) preamble(request []byte) int {
 func newCommand(r *record) fdengine.Command {
 	p := r.plan
 	c := &command{r: r, token: p.token, pad: strings.Repeat("x", p.size)}
-	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.fast, Opaque: p.opaque}
-	switch p.front {
+	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.failFast, Opaque: p.opaque}
+	switch p.leading {
 	case "ASKING":
 		c.spec.Frames, c.spec.Skip = 2, 1
 	case "ECHO":
@@ -103,7 +105,7 @@ func newCommand(r *record) fdengine.Command {
 
 func (c *command) self() *command { return c }
 
-func of(cmd fdengine.Command) *command { return cmd.(interface{ self() *command }).self() }
+func commandOf(cmd fdengine.Command) *command { return cmd.(interface{ self() *command }).self() }
 
 func (c *command) Spec() fdengine.Spec { return c.spec }
 
@@ -119,7 +121,7 @@ func (c *command) AppendRequest(dst []byte) ([]byte, error) {
 	case "panics":
 		panic("encoder")
 	}
-	switch c.r.plan.front {
+	switch c.r.plan.leading {
 	case "ASKING":
 		dst = scripted.AppendRequest(dst, "ASKING")
 	case "ECHO":
@@ -128,13 +130,15 @@ func (c *command) AppendRequest(dst []byte) ([]byte, error) {
 	return scripted.AppendRequest(dst, "ECHO", c.token, c.pad), nil
 }
 
+// misused records that the engine violated the Command contract for r.
 func (r *record) misused(format string, args ...any) {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	r.touched += fmt.Sprintf(format, args...) + "; "
+	r.misuse += fmt.Sprintf(format, args...) + "; "
 }
 
-// DecodeReply keeps the reply, and checks that it is this command's own.
+// DecodeReply records the reply, injects the planned decoder fault and checks that the reply
+// belongs to this command.
 func (c *command) DecodeReply(reply fdengine.Reply) error {
 	r := c.r
 	if r.released.Load() {
@@ -144,7 +148,7 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 	w, frame := r.w, string(reply.Frame)
 	w.mu.Lock()
 	r.decodes++
-	r.sends, r.maybe, r.answer, r.decoded = reply.Sends, reply.Maybe, frame[:min(len(frame), 60)], w.now()
+	r.sends, r.maybe, r.answer, r.decodedAt = reply.Sends, reply.Maybe, frame[:min(len(frame), 60)], w.now()
 	w.mu.Unlock()
 	if r.ctx.how == "in its decoder" && r.cancel != nil {
 		r.cancel()
@@ -159,7 +163,7 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 		w.poison()
 		runtime.Goexit()
 	}
-	if r.plan.front == "ECHO" {
+	if r.plan.leading == "ECHO" {
 		rest, ok := strings.CutPrefix(frame, string(scripted.AppendBulk(nil, "p"+c.token)))
 		if !ok && !w.p.surplus {
 			r.misused("got %q for the first of two", r.answer)
@@ -185,10 +189,10 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	if i := bytes.LastIndexByte(frames[:len(frames)-2], '\n'); frames[i+1] == '-' {
 		line := string(frames[i+2 : len(frames)-2])
 		v := scripted.Judge(line)
-		if ends(line, v) {
+		if closesConn(line, v) {
 			r.w.poison()
 		}
-		if r.plan.front == "ECHO" && v.Ran == fdengine.RanNo { // its first request has run
+		if r.plan.leading == "ECHO" && v.Ran == fdengine.RanNo { // its first request has run
 			v.Ran = fdengine.RanMaybe
 			if r.plan.opaque {
 				v.Conn = fdengine.Keep
@@ -200,7 +204,7 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	switch r.plan.judge {
 	case "again":
 		if c.judged <= r.plan.times {
-			r.again = true
+			r.verdictRetry = true
 			return fdengine.Verdict{Then: fdengine.RetryHere, After: ms}
 		}
 	case "panics", "exits":
@@ -222,18 +226,20 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// release is the caller taking its command back.
+// release marks the command as returned to its caller and overwrites its fields, to expose any
+// later use by the engine.
 func (c *command) release() {
 	c.r.released.Store(true)
 	c.token, c.pad, c.judged, c.panicked = "scribbled", "", -1, true
 	c.spec = fdengine.Spec{Frames: -100, Budget: -100}
 }
 
-// Complete makes world the one completion of all commands.
+// Complete implements Completion for all submitted commands. It records the outcome and then
+// performs the action in the command's plan.
 func (w *world) Complete(cmd fdengine.Command, err error) {
-	c := of(cmd)
+	c := commandOf(cmd)
 	r := c.r
-	w.tell(r, err)
+	w.recordOutcome(r, err)
 	c.release()
 	switch r.plan.done {
 	case "panics":
@@ -241,23 +247,23 @@ func (w *world) Complete(cmd fdengine.Command, err error) {
 	case "exits":
 		runtime.Goexit()
 	case "submits":
-		w.submit(w.prepare(r.plan.child, "TrySubmit", leave{}, nil))
+		w.submit(w.prepare(r.plan.child, "TrySubmit", ctxPlan{}, nil))
 	case "does":
-		w.do(w.prepare(r.plan.child, "Do", leave{}, nil))
+		w.do(w.prepare(r.plan.child, "Do", ctxPlan{}, nil))
 	case "closes":
 		w.closeNow()
 	case "shuts down":
-		w.shuts.Go(func() { _ = w.shutdown(w.Engine, 20*ms) })
+		w.shutdowns.Go(func() { _ = w.shutdown(w.Engine, 20*ms) })
 	case "blocks":
 		time.Sleep(3 * ms)
 	}
 }
 
-// tell notes an outcome.
-func (w *world) tell(r *record, err error) {
+// recordOutcome counts an outcome of r, and stores its error and time if it is the first.
+func (w *world) recordOutcome(r *record, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r.told++; r.told == 1 {
-		r.err, r.settled = err, w.now()
+	if r.completions++; r.completions == 1 {
+		r.err, r.settledAt = err, w.now()
 	}
 }

@@ -15,21 +15,23 @@ import (
 
 const ms = time.Millisecond
 
-// generator makes a program. The chances are drawn per program, so that there are programs full of
-// one kind of trouble as well as mixed ones.
+// generator builds a random program. The fault probabilities are drawn once per program, so some
+// programs are dominated by one kind of fault and others mix several.
 type generator struct {
 	*rand.Rand
 	p *program
 
-	server, net, leave, decode, encode, judge, done float64 // chances per command, connection, call
-	refuse, prefix                                  bool    // may refuse; has commands with several frames
-	ids                                             int
+	// Probabilities of each kind of fault, per command, connection or call.
+	server, net, cancel, decode, encode, judge, done float64
+	// refuse enables refusals, and prefix enables commands of several requests.
+	refuse, prefix bool
+	ids            int
 }
 
 func generate(seed uint64) *program {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), p: &program{seed: seed}}
 	chance := func() float64 { return pick(g, 0, 0, 0.05, 0.2, 0.5) }
-	g.server, g.net, g.leave = chance(), chance(), chance()
+	g.server, g.net, g.cancel = chance(), chance(), chance()
 	g.decode, g.encode, g.judge, g.done = chance()/4, chance()/4, chance()/2, chance()/2
 	p := g.p
 	p.surplus, p.heal, p.observed = g.IntN(16) == 0, g.IntN(2) == 0, g.IntN(2) == 0
@@ -37,7 +39,7 @@ func generate(seed uint64) *program {
 	if g.refuse {
 		p.engines = pick(g, 0, 0, 0, 1, 2)
 	}
-	// The connections of one engine do not end when the other one dials.
+	// Fencing closes all older connections on each dial, which would break a second engine's.
 	p.fenced = p.engines < 2 && g.IntN(4) > 0
 	g.options()
 	for range 1 + g.IntN(6) {
@@ -46,13 +48,13 @@ func generate(seed uint64) *program {
 	for range 1 + g.IntN(6) {
 		p.dials = append(p.dials, g.dial())
 	}
-	g.trouble()
+	g.faults()
 	for range pick(g, 1, 1, 2, 4) {
 		if !p.heal {
 			p.closing = append(p.closing, closing{
-				at:    pick(g, -1, g.span(0, 20*ms), g.span(0, 300*ms)),
-				shut:  g.IntN(2) == 0,
-				bound: pick(g, 0, g.span(0, 30*ms), 2*time.Second),
+				at:       pick(g, -1, g.span(0, 20*ms), g.span(0, 300*ms)),
+				graceful: g.IntN(2) == 0,
+				bound:    pick(g, 0, g.span(0, 30*ms), 2*time.Second),
 			})
 		}
 	}
@@ -86,14 +88,14 @@ func (g *generator) options() {
 }
 
 func (g *generator) caller() (steps []step) {
-	streams, streamy := g.IntN(3), g.Float64()
-	eager := streams > 0 && g.IntN(3) == 0 // one stream, much of it in flight at once
+	streams, streamChance := g.IntN(3), g.Float64()
+	eager := streams > 0 && g.IntN(3) == 0 // pipeline many commands on one stream
 	for range 1 + g.IntN(16) {
 		s := step{stream: -1, op: pick(g, "Do", "Do", "Do", "Do", "Submit", "Submit", "Submit", "Submit", "TrySubmit", "DoBatch", "Ping", "pause", "Flush", "Reset")}
 		switch {
 		case eager && g.IntN(4) > 0:
 			s.op, s.stream = pick(g, "Submit", "Submit", "TrySubmit", "Do"), 0
-		case streams > 0 && g.hit(streamy) && s.op != "DoBatch":
+		case streams > 0 && g.hit(streamChance) && s.op != "DoBatch":
 			s.stream = g.IntN(streams)
 		case s.op == "Flush" || s.op == "Reset":
 			s.op = "Submit"
@@ -101,8 +103,8 @@ func (g *generator) caller() (steps []step) {
 		if g.IntN(4) == 0 {
 			s.wait = g.span(0, 10*ms)
 		}
-		if g.hit(g.leave) {
-			s.ctx = leave{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, ms), g.span(0, 40*ms))}
+		if g.hit(g.cancel) {
+			s.ctx = ctxPlan{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, ms), g.span(0, 40*ms))}
 		}
 		switch s.op {
 		case "Do", "Submit", "TrySubmit":
@@ -135,11 +137,11 @@ func (g *generator) plan(parent bool) *plan {
 	g.ids++
 	pl := &plan{token: fmt.Sprintf("c%d", g.ids), class: pick(g, carry.NoRetry, carry.Replay, carry.Replay)}
 	pl.budget = pick(g, 0, 0, 1, 2, 3, -1)
-	pl.fast, pl.opaque = g.IntN(12) == 0, g.IntN(12) == 0
+	pl.failFast, pl.opaque = g.IntN(12) == 0, g.IntN(12) == 0
 	if g.prefix && g.IntN(3) == 0 {
-		pl.front, pl.declares = pick(g, "ASKING", "ECHO", "ECHO"), g.IntN(2) == 0
+		pl.leading, pl.declares = pick(g, "ASKING", "ECHO", "ECHO"), g.IntN(2) == 0
 	}
-	if g.hit(g.leave / 2) {
+	if g.hit(g.cancel / 2) {
 		pl.timeout = pick(g, ms, g.span(ms, 50*ms))
 	}
 	pl.size = g.IntN(60)
@@ -165,7 +167,7 @@ func (g *generator) plan(parent bool) *plan {
 		if pl.done == "submits" || pl.done == "does" {
 			pl.child = g.plan(g.IntN(2) == 0)
 		}
-		g.p.loose = g.p.loose || pl.done == "does" || pl.done == "blocks"
+		g.p.slowCompletions = g.p.slowCompletions || pl.done == "does" || pl.done == "blocks"
 	}
 	switch {
 	case !g.hit(g.server):
@@ -182,7 +184,7 @@ func (g *generator) plan(parent bool) *plan {
 	return pl
 }
 
-// act makes what the server does with one attempt.
+// act returns a random server action for one attempt of a command.
 func (g *generator) act() act {
 	named := func(name string, a scripted.Action) act { return act{Action: a, name: name} }
 	reset, late, news := g.IntN(2) == 0, g.span(ms, 40*ms), scripted.PushFrame("news", "of", "old")
@@ -217,7 +219,7 @@ func (g *generator) refusal() act {
 	return act{Action: scripted.Action{Refuse: line, Delay: g.span(ms, 20*ms)}, name: "late " + line}
 }
 
-// dial makes what is wrong with one connection.
+// dial returns the faults of one connection: none, one, or two combined.
 func (g *generator) dial() dialFault {
 	if !g.hit(g.net * 1.5) {
 		return dialFault{}
@@ -235,7 +237,7 @@ func (g *generator) dial() dialFault {
 }
 
 func (g *generator) dialOnce() dialFault {
-	// The handshake is 14 bytes out and 7 in; commands are 30 bytes and more.
+	// The handshake writes 14 bytes and reads 7. A command is about 30 bytes or more.
 	at := int64(pick(g, g.IntN(30), 14+g.IntN(200), 14+g.IntN(3000), 14+g.IntN(60000)))
 	cut := memnet.Cut{Reset: g.IntN(2) == 0, Drop: g.IntN(2) == 0}
 	side, lane := "out", (*memnet.Conn).Out
@@ -274,8 +276,8 @@ func (g *generator) dialOnce() dialFault {
 	}
 }
 
-// trouble makes what happens to the world in time, and what the leaser does wrong.
-func (g *generator) trouble() {
+// faults adds leaser faults and timed server events to the program.
+func (g *generator) faults() {
 	p := g.p
 	p.leases, p.putFail = map[int]string{}, map[int]bool{}
 	for n := 1; n <= 4; n++ {
@@ -300,7 +302,7 @@ func (g *generator) trouble() {
 		at = g.span(0, 200*ms)
 		switch g.IntN(10) {
 		case 0, 1:
-			add("handoff mark", (*world).mark)
+			add("handoff mark", (*world).markHandoff)
 		case 2:
 			add("reset", func(w *world) { w.server.ResetConns() })
 		case 3:

@@ -14,69 +14,70 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// wire is the client's end of a connection. It keeps every byte that was accepted: what left, and
-// in which order, is known exactly, whatever the server saw of it.
-type wire struct {
+// recordingConn is the client end of a connection. It records every byte that Write accepted, so
+// the model knows exactly which bytes were sent, even if the server never received them.
+type recordingConn struct {
 	*memnet.Conn
-	exact    bool // it can tell the engine how much of a failed write was accepted
-	conn     *pool.Conn
-	loans    int  // world.mu
-	poisoned bool // world.mu
-	now      func() time.Duration
+	exact      bool // a failed Write reports how many bytes it accepted
+	conn       *pool.Conn
+	leaseCount int  // number of times the connection was leased; guarded by world.mu
+	poisoned   bool // the engine must not return the connection with Put; guarded by world.mu
+	now        func() time.Duration
 
-	mu      sync.Mutex
-	at      time.Duration // when a byte was last written or read
-	out     []byte
-	in      int // bytes read
-	outAtIn int // len(out) when the first byte behind the handshake was read; 0 = none was
+	mu         sync.Mutex
+	at         time.Duration // when a byte was last written or read
+	out        []byte
+	in         int // bytes read
+	outAtReply int // len(out) at the first read after the handshake; 0 = no such read yet
 }
 
 const handshakeReply = len("+PONG\r\n")
 
-func (c *wire) Write(b []byte) (int, error) {
+func (c *recordingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out = append(c.out, b[:n]...)
 	c.at = c.now()
 	if err != nil && !c.exact {
-		n = 0 // it cannot say
+		n = 0 // simulate a connection that cannot report partial writes
 	}
 	return n, err
 }
 
-func (c *wire) Read(b []byte) (int, error) {
+func (c *recordingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n > 0 {
 		c.at = c.now()
 	}
-	if c.in += n; n > 0 && c.in > handshakeReply && c.outAtIn == 0 {
-		c.outAtIn = len(c.out)
+	if c.in += n; n > 0 && c.in > handshakeReply && c.outAtReply == 0 {
+		c.outAtReply = len(c.out)
 	}
 	return n, err
 }
 
-// silent is how long no byte has moved on c.
-func (c *wire) silent() time.Duration {
+// silent returns the time since c last read or wrote.
+func (c *recordingConn) silent() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now() - c.at
 }
 
-// sent is one whole command on a wire: a request with a token, and those that stand in front of it.
+// sent is one fully written command: a request with a token, and any leading request.
 type sent struct {
-	token string
-	front string // "ASKING" or the token of an ECHO, the last one
-	end   int    // offset behind its last byte
+	token   string
+	leading string // the leading request: "ASKING", the token of an ECHO, or "" for none
+	end     int    // offset in the connection's output just after the command's last byte
 }
 
-// log cuts what was accepted into commands. torn: a part of one more has left.
-func (c *wire) log() (log []sent, torn bool, err error) {
+// log parses the bytes written to c into commands. truncated reports whether a partly written
+// command follows them.
+func (c *recordingConn) log() (log []sent, truncated bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, front := 0, ""
+	at, leading := 0, ""
 	for at < len(c.out) {
 		args, n, err := scripted.ParseRequest(c.out[at:])
 		if n == 0 {
@@ -84,19 +85,19 @@ func (c *wire) log() (log []sent, torn bool, err error) {
 		}
 		switch at += n; {
 		case args[0] == "ASKING":
-			front = "ASKING"
+			leading = "ASKING"
 		case len(args) > 1 && args[1][0] == 'p':
-			front = args[1]
+			leading = args[1]
 		case len(args) > 1:
-			log = append(log, sent{args[1], front, at})
-			front = ""
+			log = append(log, sent{args[1], leading, at})
+			leading = ""
 		}
 	}
-	return log, front != "", nil
+	return log, leading != "", nil
 }
 
 func (w *world) onDial(n int, c, s *memnet.Conn) error {
-	if w.calm.Load() || n > len(w.p.dials) {
+	if w.faultsOff.Load() || n > len(w.p.dials) {
 		return nil
 	}
 	d := w.p.dials[n-1]
@@ -108,7 +109,7 @@ func (w *world) onDial(n int, c, s *memnet.Conn) error {
 
 func (w *world) dial(ctx context.Context) (net.Conn, error) {
 	if w.p.fenced {
-		w.server.CloseConns() // whoever dials has no other connection
+		w.server.CloseConns() // a dial means that the engine has abandoned its older connections
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -116,11 +117,11 @@ func (w *world) dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &wire{Conn: nc.(*memnet.Conn), now: w.now, at: w.now()}
+	c := &recordingConn{Conn: nc.(*memnet.Conn), now: w.now, at: w.now()}
 	c.exact = c.ExactWrite()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.wires = append(w.wires, c)
+	w.conns = append(w.conns, c)
 	return c, nil
 }
 
@@ -129,7 +130,8 @@ var (
 	errHandoff = errors.New("handed off")
 )
 
-// Lease, Put and Remove make world the engine's leaser: it knows which connection is on loan.
+// Lease implements pool.Leaser. It injects the program's lease faults and records which connection
+// the engine holds.
 func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	w.mu.Lock()
 	w.leases++
@@ -143,7 +145,7 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 		}
 	}()
 	switch {
-	case fault == "" || w.calm.Load():
+	case fault == "" || w.faultsOff.Load():
 	case fault == "fails":
 		return nil, errLease
 	case fault == "panics":
@@ -162,30 +164,30 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.loan = c.Conn.(*wire)
-	w.loan.loans++
-	w.loan.conn = c
+	w.leased = c.Conn.(*recordingConn)
+	w.leased.leaseCount++
+	w.leased.conn = c
 	return c, nil
 }
 
 func (w *world) Put(c *pool.Conn) {
 	w.mu.Lock()
 	w.puts++
-	fail := w.p.putFail[w.puts] && !w.calm.Load()
-	nc := c.Conn.(*wire)
+	fail := w.p.putFail[w.puts] && !w.faultsOff.Load()
+	nc := c.Conn.(*recordingConn)
 	if nc.poisoned {
 		w.bad = append(w.bad, "P7: a poisoned connection was Put")
 	}
 	if n := nc.Out().Buffered(); n > 0 && !w.p.surplus {
 		w.bad = append(w.bad, fmt.Sprintf("P7: a connection was Put with %d bytes that the server has not read", n))
 	}
-	w.loan = nil
+	w.leased = nil
 	w.mu.Unlock()
 	switch {
 	case fail:
 		panic("put")
 	case c.ShouldHandoff():
-		w.leaser.Remove(c, errHandoff) // moved to somebody else
+		w.leaser.Remove(c, errHandoff) // simulate a handoff to another owner
 	default:
 		w.leaser.Put(c)
 	}
@@ -193,31 +195,31 @@ func (w *world) Put(c *pool.Conn) {
 
 func (w *world) Remove(c *pool.Conn, why error) {
 	w.mu.Lock()
-	w.loan = nil
+	w.leased = nil
 	w.mu.Unlock()
 	w.leaser.Remove(c, why)
 }
 
-// poison notes that the connection on loan must not be lent again.
+// poison records that the engine must not return the currently leased connection with Put.
 func (w *world) poison() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.loan != nil && w.second == nil {
-		w.loan.poisoned = true
+	if w.leased != nil && w.second == nil {
+		w.leased.poisoned = true
 	}
 }
 
-func (w *world) mark() {
+func (w *world) markHandoff() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.loan != nil {
-		w.loan.conn.MarkHandoff()
+	if w.leased != nil {
+		w.leased.conn.MarkHandoff()
 	}
 }
 
 func (w *world) push() {
 	w.mu.Lock()
-	lent := w.loan != nil && w.second == nil // the leaser's handshake takes a push for its answer
+	lent := w.leased != nil && w.second == nil // a handshake would mistake a push for its reply
 	w.mu.Unlock()
 	if n := w.server.Conns(); n > 0 && lent {
 		w.server.Conn(n - 1).Push(scripted.PushFrame("a", "b"))

@@ -15,102 +15,106 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// evidence is what the witnesses say after a run: the client's wires, the server, the records.
+// evidence holds the observations of a finished run, collected from the client's connections, the
+// server and the command records. Its check methods compare them with the guarantees P1 to P11 of
+// docs/ENGINE.md.
 type evidence struct {
-	w     *world
-	execs map[string]int
-	order map[string]int // token: place of its first execution
-	wires [][]sent       // of connections that were lent
-	conns []*wire
-	left  map[string]int    // token: whole sends on the wires
-	first map[string][2]int // token: wire and place of its first whole send
-	last  map[string][2]int // and of its last one
-	torn  int               // connections on which the last command left in part
-	exact bool              // all connections know what they accepted
-	real  []time.Duration   // when commands had a real answer
-	bad   []string
+	w          *world
+	execs      map[string]int    // number of executions, by token
+	order      map[string]int    // position of the first execution, by token
+	logs       [][]sent          // the commands written to each connection that was leased
+	conns      []*recordingConn  // the connections that were leased, parallel to logs
+	written    map[string]int    // number of complete writes, by token
+	first      map[string][2]int // connection and position of the first complete write, by token
+	last       map[string][2]int // connection and position of the last complete write, by token
+	truncated  int               // number of connections whose last command was partly written
+	exact      bool              // every connection reports exact byte counts for failed writes
+	answeredAt []time.Duration   // times of the successful replies
+	bad        []string          // violations found so far
 }
 
 func (v *evidence) fail(format string, args ...any) {
 	v.bad = append(v.bad, fmt.Sprintf(format, args...))
 }
 
-// judge holds everything that was seen against the promises. The run is over: nothing else moves.
-func (w *world) judge() []string {
+// check returns the guarantees that the run violated. Call it only after the run has finished.
+func (w *world) check() []string {
 	w.mu.Lock()
-	defer w.mu.Unlock() // orders this behind timers that fired last
-	v := &evidence{w: w, execs: w.server.AllExecutions(), order: map[string]int{}, left: map[string]int{},
+	defer w.mu.Unlock() // the lock synchronizes with timer callbacks that ran late
+	v := &evidence{w: w, execs: w.server.AllExecutions(), order: map[string]int{}, written: map[string]int{},
 		first: map[string][2]int{}, last: map[string][2]int{}, exact: true, bad: w.bad}
 	for i, token := range slices.Backward(w.server.Order()) {
 		v.order[token] = i
 	}
-	for _, c := range w.wires {
-		log, torn, err := c.log()
+	for _, c := range w.conns {
+		log, truncated, err := c.log()
 		if err != nil {
 			v.fail("P1: what was written is no stream of requests: %v", err)
 		}
-		if c.loans == 0 {
+		if c.leaseCount == 0 {
 			continue
 		}
 		v.exact = v.exact && c.exact
-		if torn {
-			v.torn++
+		if truncated {
+			v.truncated++
 		}
 		for at, s := range log {
-			place := [2]int{len(v.wires), at}
-			if v.left[s.token]++; v.left[s.token] == 1 {
+			place := [2]int{len(v.logs), at}
+			if v.written[s.token]++; v.written[s.token] == 1 {
 				v.first[s.token] = place
 			}
 			v.last[s.token] = place
-			if r := w.byToken[s.token]; r.plan.front == "ECHO" && s.front != "p"+s.token || r.plan.front == "ASKING" && s.front != "ASKING" {
+			if r := w.byToken[s.token]; r.plan.leading == "ECHO" && s.leading != "p"+s.token || r.plan.leading == "ASKING" && s.leading != "ASKING" {
 				v.fail("P1: on wire %d %s is not behind the rest of its own request", place[0], s.token)
 			}
 		}
-		v.wires, v.conns = append(v.wires, log), append(v.conns, c)
+		v.logs, v.conns = append(v.logs, log), append(v.conns, c)
 	}
 	for _, r := range w.records {
-		if r.err == nil && !refusal(r) { // a refusal that is the answer ends no outage
-			v.real = append(v.real, r.decoded)
+		if r.err == nil && !refusal(r) { // a delivered refusal does not end an outage
+			v.answeredAt = append(v.answeredAt, r.decodedAt)
 		}
 	}
 	for _, r := range w.records {
-		v.settled(r)
-		v.times(r)
+		v.checkSettled(r)
+		v.checkTimes(r)
 		if !w.p.surplus {
-			v.fate(r)
-			v.sends(r)
+			v.checkFate(r)
+			v.checkSends(r)
 		}
 	}
 	if !w.p.surplus && w.second == nil {
-		v.orders()
+		v.checkOrder()
 	}
-	v.books()
+	v.checkCounters()
 	return v.bad
 }
 
-// settled is P1 and P9: one outcome, no trace of what was rejected, and hands off afterwards.
-func (v *evidence) settled(r *record) {
+// checkSettled checks that r completed once and left no trace if it was rejected (P1), that the
+// engine did not misuse it (P2), and that it returned as soon as its context was done (P9).
+func (v *evidence) checkSettled(r *record) {
 	tok := r.plan.token
-	if r.told != 1 {
-		v.fail("P1: %s was settled %d times", tok, r.told)
+	if r.completions != 1 {
+		v.fail("P1: %s was settled %d times", tok, r.completions)
 	}
-	if r.touched != "" {
-		v.fail("P2: %s: %s", tok, r.touched)
+	if r.misuse != "" {
+		v.fail("P2: %s: %s", tok, r.misuse)
 	}
 	if r.decodes > 1 {
 		v.fail("P1: %s was decoded %d times", tok, r.decodes)
 	}
-	if r.rejected && (v.left[tok] > 0 || v.execs[tok] > 0 || fdengine.FateOf(r.err) != carry.NotSent) {
+	if r.rejected && (v.written[tok] > 0 || v.execs[tok] > 0 || fdengine.FateOf(r.err) != carry.NotSent) {
 		v.fail("P1: %s was rejected with %v and left a trace", tok, r.err)
 	}
-	if r.left > 0 && r.settled > max(r.left, r.asked) {
-		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settled, r.left)
+	if r.canceledAt > 0 && r.settledAt > max(r.canceledAt, r.submittedAt) {
+		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settledAt, r.canceledAt)
 	}
 }
 
-// fate is P2 and P3.
-func (v *evidence) fate(r *record) {
-	tok, n, left, refused := r.plan.token, v.execs[r.plan.token], v.left[r.plan.token], v.w.refused[r.plan.token]
+// checkFate checks that a successful r received its reply (P2), and that the reported fate agrees
+// with the bytes written and the server's executions (P3).
+func (v *evidence) checkFate(r *record) {
+	tok, n, written, refused := r.plan.token, v.execs[r.plan.token], v.written[r.plan.token], v.w.refused[r.plan.token]
 	if first := v.execs["p"+tok]; first > 0 && fdengine.FateOf(r.err) == carry.NotSent {
 		v.fail("P3: %s is not sent, but its first request was executed %d times: %v", tok, first, r.err)
 	} else if first > 1 && r.decodes > 0 && !r.maybe {
@@ -140,11 +144,11 @@ func (v *evidence) fate(r *record) {
 	}
 	switch fate {
 	case carry.NotSent:
-		if n > 0 || left > refused {
-			v.fail("P3: %s is not sent, has left %d times, %d refused, executed %d: %v", tok, left, refused, n, r.err)
+		if n > 0 || written > refused {
+			v.fail("P3: %s is not sent, has left %d times, %d refused, executed %d: %v", tok, written, refused, n, r.err)
 		}
 	case carry.MaybeExecuted:
-		if called && ce.Sends == 0 || left+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.wires) == 0) {
+		if called && ce.Sends == 0 || written+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.logs) == 0) {
 			v.fail("P3: %s never left, and is said to have: %v", tok, r.err)
 		}
 	case carry.Answered:
@@ -152,102 +156,105 @@ func (v *evidence) fate(r *record) {
 		switch {
 		case answered && n > 0:
 			v.fail("P3: %s was refused for good and executed: %v", tok, r.err)
-		case left == 0, !known, n == 0 && refused == 0:
-			v.fail("P3: %s left %d times, was executed %d times and answered with %v", tok, left, n, r.err)
+		case written == 0, !known, n == 0 && refused == 0:
+			v.fail("P3: %s left %d times, was executed %d times and answered with %v", tok, written, n, r.err)
 		case r.maybe && strings.HasPrefix(r.answer, "-"):
 			v.fail("P3: %s is answered by a refusal, an earlier send may have run: %v", tok, r.err)
 		}
 	}
 }
 
-// sends is P4 and P5, and the count of sends that every outcome carries.
-func (v *evidence) sends(r *record) {
-	tok, left, refused, o := r.plan.token, v.left[r.plan.token], v.w.refused[r.plan.token], v.w.p.opt
+// checkSends checks that r ran at most once if it is NoRetry (P4) and otherwise within its budget
+// (P5), and that its outcome reports the right number of sends.
+func (v *evidence) checkSends(r *record) {
+	tok, written, refused, o := r.plan.token, v.written[r.plan.token], v.w.refused[r.plan.token], v.w.p.opt
 	budget, name := max(or(r.plan.budget, or(o.Budget, 3)), 0), "P5"
 	if r.plan.class == carry.NoRetry {
 		budget, name = 0, "P4"
 	}
-	if n := v.execs[tok]; n > budget+1 || left > budget+1+refused {
-		v.fail("%s: %s with budget %d was executed %d times, left %d times, %d of them refused", name, tok, budget, n, left, refused)
+	if n := v.execs[tok]; n > budget+1 || written > budget+1+refused {
+		v.fail("%s: %s with budget %d was executed %d times, left %d times, %d of them refused", name, tok, budget, n, written, refused)
 	}
 	if n := v.execs["p"+tok]; n > budget+1 {
 		v.fail("%s: the first request of %s with budget %d was executed %d times", name, tok, budget, n)
 	}
 	var ce *fdengine.CallError
-	sends, final := r.sends, true // final: the number is exact
+	sends, final := r.sends, true // final: sends must be exact, not only an upper bound
 	if r.err != nil {
 		if !errors.As(r.err, &ce) {
 			return
 		}
 		spent := errors.Is(ce, fdengine.ErrBudget)
 		sends, final = ce.Sends, spent || ce.Fate != carry.MaybeExecuted
-		if spent && v.exact && left+v.torn < budget+1 {
-			v.fail("P5: the budget of %s is spent after %d sends, it has %d: %v", tok, left, budget+1, r.err)
+		if spent && v.exact && written+v.truncated < budget+1 {
+			v.fail("P5: the budget of %s is spent after %d sends, it has %d: %v", tok, written, budget+1, r.err)
 		}
 		if ce.Fate == carry.MaybeExecuted && ce.Class == nil && !withdrawn(r) && r.decodes == 0 && !errors.As(r.err, new(*panics.Error)) && r.plan.class == carry.Replay {
 			v.fail("P5: %s may go again and failed: %v", tok, r.err)
 		}
 	}
-	if sends < left || final && v.exact && sends > left+v.partial(r) {
-		v.fail("P3: %s speaks of %d sends, %d left: %v", tok, sends, left, r.err)
+	if sends < written || final && v.exact && sends > written+v.partial(r) {
+		v.fail("P3: %s speaks of %d sends, %d left: %v", tok, sends, written, r.err)
 	}
 }
 
-// partial bounds how often r was written in part and may still have had an effect.
+// partial returns an upper bound on the number of partial writes of r that may have had an effect.
 func (v *evidence) partial(r *record) int {
-	if p := r.plan; p.front == "" || p.front == "ASKING" && p.declares {
+	if p := r.plan; p.leading == "" || p.leading == "ASKING" && p.declares {
 		return 0
 	}
-	return v.torn
+	return v.truncated
 }
 
-// withdrawn says whether the outcome of r is that its caller left.
+// withdrawn reports whether r is a Do or DoBatch call that failed because its context was done.
 func withdrawn(r *record) bool {
 	var ce *fdengine.CallError
 	return (r.op == "Do" || r.op == "DoBatch") && errors.As(r.err, &ce) && ce.Class == nil &&
 		(errors.Is(ce, context.Canceled) || errors.Is(ce, context.DeadlineExceeded))
 }
 
-// times is about how long an outcome may take, and how long a failure for want of a connection
-// must.
-func (v *evidence) times(r *record) {
+// checkTimes checks that r met its deadline, that it did not wait through a failed dial if it is
+// FailFast, and that it did not fail with ErrUnavailable before MaxOutage had passed.
+func (v *evidence) checkTimes(r *record) {
 	p := v.w.p
-	if r.op == "DoBatch" || r.op != "Do" && p.loose {
-		return // told later than decided
+	if r.op == "DoBatch" || r.op != "Do" && p.slowCompletions {
+		return // the outcome may be delivered well after it was decided
 	}
 	by := r.plan.timeout
 	if r.op == "Submit" && r.ctx.how == "deadline" && (by == 0 || r.ctx.at < by) {
 		by = max(r.ctx.at, 1)
 	}
-	if took := r.settled - r.asked; by > 0 && took > by+15*ms {
+	if took := r.settledAt - r.submittedAt; by > 0 && took > by+15*ms {
 		v.fail("P9: %s was to settle within %v, took %v: %v", r.plan.token, by, took, r.err)
 	}
-	if r.plan.fast && v.left[r.plan.token] == 0 && v.w.second == nil && slices.ContainsFunc(v.w.failed, func(at time.Duration) bool { return r.asked < at && at < r.settled }) {
-		v.fail("P9: %s fails fast and waited from %v to %v: %v", r.plan.token, r.asked, r.settled, r.err)
+	if r.plan.failFast && v.written[r.plan.token] == 0 && v.w.second == nil && slices.ContainsFunc(v.w.failed, func(at time.Duration) bool { return r.submittedAt < at && at < r.settledAt }) {
+		v.fail("P9: %s fails fast and waited from %v to %v: %v", r.plan.token, r.submittedAt, r.settledAt, r.err)
 	}
 	var ce *fdengine.CallError
-	if !errors.As(r.err, &ce) || ce.Class != fdengine.ErrUnavailable || r.plan.fast || len(p.leases) > 0 {
+	if !errors.As(r.err, &ce) || ce.Class != fdengine.ErrUnavailable || r.plan.failFast || len(p.leases) > 0 {
 		return
 	}
 	outage := min(or(p.opt.MaxOutage, 30*time.Second), 5*time.Second)
-	since := r.settled - outage + ms
-	if outage < 0 || since < 0 || len(v.w.refused) == 0 && slices.ContainsFunc(v.real, func(at time.Duration) bool { return since < at && at < r.settled }) {
-		v.fail("P5: %s failed at %v for an outage of %v: %v", r.plan.token, r.settled, outage, r.err)
+	since := r.settledAt - outage + ms
+	if outage < 0 || since < 0 || len(v.w.refused) == 0 && slices.ContainsFunc(v.answeredAt, func(at time.Duration) bool { return since < at && at < r.settledAt }) {
+		v.fail("P5: %s failed at %v for an outage of %v: %v", r.plan.token, r.settledAt, outage, r.err)
 	}
 }
 
-// books is P7, P8 and P1 in numbers: what the engine counted, and what it gave back.
-func (v *evidence) books() {
+// checkCounters checks that the final Stats account for every call (P1), that nothing is still
+// queued or in flight (P8), and that every leased connection was returned (P7).
+func (v *evidence) checkCounters() {
 	w, s := v.w, v.w.Stats()
 	if w.second != nil {
 		o := w.second.Stats()
-		s.Accepted += o.Accepted - s.Moved - o.Moved // each counts what came to it from the other
+		s.Accepted += o.Accepted - s.Moved - o.Moved // a moved command is accepted by both engines
 		s.Moved = 0
 		s.Settled, s.Answered, s.NotSent, s.Maybe = s.Settled+o.Settled, s.Answered+o.Answered, s.NotSent+o.NotSent, s.Maybe+o.Maybe
 		s.Rejected += o.Rejected
 		s.QueueCommands, s.QueueBytes = s.QueueCommands+o.QueueCommands, s.QueueBytes+o.QueueBytes
 	} else {
-		s.Accepted, s.Moved = s.Accepted-s.Moved, 0 // back to itself
+		// A command that is rerouted to the same engine is accepted twice.
+		s.Accepted, s.Moved = s.Accepted-s.Moved, 0
 	}
 	if s.Accepted != s.Settled || s.Settled != s.Answered+s.NotSent+s.Maybe || s.Accepted+s.Rejected != uint64(w.calls) {
 		v.fail("P1: the books of %d calls are not even: %+v", w.calls, s)
@@ -255,13 +262,13 @@ func (v *evidence) books() {
 	if s.QueueCommands != 0 || s.QueueBytes != 0 || s.InFlightCommands != 0 || s.InFlightBytes != 0 {
 		v.fail("P8: gauges at the end: %+v", s)
 	}
-	untold := 0 // a caller who leaves while the engine ends may come too late for the Observer
+	unobserved := 0 // a call canceled during Close may settle too late for the Observer
 	for _, r := range w.records {
 		if withdrawn(r) {
-			untold++
+			unobserved++
 		}
 	}
-	if n := int(s.Settled) - w.samples; w.p.observed && (n < 0 || n > untold) {
+	if n := int(s.Settled) - w.samples; w.p.observed && (n < 0 || n > unobserved) {
 		v.fail("P1: %d samples of %d outcomes", w.samples, s.Settled)
 	}
 	if err := w.leaser.Check(); err != nil {
@@ -271,19 +278,20 @@ func (v *evidence) books() {
 
 var modelTokens = regexp.MustCompile(`\b(?:c\d+|health)\b`)
 
-// explain is the history of the commands that the violations name.
+// explain returns the history of the commands named in the violations bad, followed by the
+// connection logs and the engine's Stats.
 func (w *world) explain(bad []string) string {
 	var b strings.Builder
 	named := modelTokens.FindAllString(strings.Join(bad, "\n"), -1)
 	for _, r := range w.records {
 		if slices.Contains(named, r.plan.token) {
 			fmt.Fprintf(&b, "%s: asked %v, left %v, decoded %v, settled %v, told %d, rejected %v, sends %d, maybe %v, answer %q\n  %v\n",
-				r.plan.token, r.asked, r.left, r.decoded, r.settled, r.told, r.rejected, r.sends, r.maybe, r.answer, r.err)
+				r.plan.token, r.submittedAt, r.canceledAt, r.decodedAt, r.settledAt, r.completions, r.rejected, r.sends, r.maybe, r.answer, r.err)
 		}
 	}
-	for i, c := range w.wires {
-		log, torn, _ := c.log()
-		fmt.Fprintf(&b, "wire %d (%d loans, exact %v, %d bytes out, torn %v, %d in, last at %v):", i, c.loans, c.exact, len(c.out), torn, c.in, c.at)
+	for i, c := range w.conns {
+		log, truncated, _ := c.log()
+		fmt.Fprintf(&b, "wire %d (%d loans, exact %v, %d bytes out, torn %v, %d in, last at %v):", i, c.leaseCount, c.exact, len(c.out), truncated, c.in, c.at)
 		for _, s := range log {
 			fmt.Fprintf(&b, " %s", s.token)
 		}

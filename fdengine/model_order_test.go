@@ -10,31 +10,33 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// orders is P6, and the rules about a connection that follows a death.
-func (v *evidence) orders() {
-	for _, l := range v.w.lanes {
-		v.submitted(l)
+// checkOrder checks the order of commands (P6) and the isolation of retries after a connection
+// failure (P5).
+func (v *evidence) checkOrder() {
+	for _, l := range v.w.sequences {
+		v.checkSubmitOrder(l)
 		for i, r := range l.all {
 			if errors.Is(r.err, fdengine.ErrStreamBroken) && !slices.ContainsFunc(l.all, v.mayBreak) {
 				v.fail("P6: %s of %s is broken, and nothing in it failed", r.plan.token, l.name)
 			}
-			if l.stream != nil && v.gap(r) {
-				v.behind(r, l.all[i+1:])
+			if l.stream != nil && v.brokeStream(r) {
+				v.checkAfterGap(r, l.all[i+1:])
 			}
 		}
 	}
-	v.replays()
-	v.alone()
+	v.checkReplayOrder()
+	v.checkIsolation()
 }
 
 func before(a, b [2]int) bool { return a[0] < b[0] || a[0] == b[0] && a[1] < b[1] }
 
-// moved says whether r was refused, or judged so that it goes again although it was answered.
-func (v *evidence) moved(r *record) bool { return v.w.refused[r.plan.token] > 0 || r.again }
+// requeued reports whether r may have been retried out of order, because the server refused it or
+// its own Verdict requested a retry.
+func (v *evidence) requeued(r *record) bool { return v.w.refused[r.plan.token] > 0 || r.verdictRetry }
 
-// submitted: commands leave for the first time in the order of their submission, and, when the
-// connections are fenced, those of a stream are first executed in that order.
-func (v *evidence) submitted(l *lane) {
+// checkSubmitOrder checks that the commands of l were first written in submission order. If l is a
+// Stream and connections are fenced, they must also be first executed in that order.
+func (v *evidence) checkSubmitOrder(l *sequence) {
 	var last, ran string
 	for _, r := range l.all {
 		tok := r.plan.token
@@ -44,7 +46,7 @@ func (v *evidence) submitted(l *lane) {
 			}
 			last = tok
 		}
-		if at, done := v.order[tok]; done && l.stream != nil && v.w.p.fenced && !v.moved(r) {
+		if at, done := v.order[tok]; done && l.stream != nil && v.w.p.fenced && !v.requeued(r) {
 			if ran != "" && at < v.order[ran] {
 				v.fail("P6: %s of %s was executed before %s", tok, l.name, ran)
 			}
@@ -53,8 +55,8 @@ func (v *evidence) submitted(l *lane) {
 	}
 }
 
-// refusal says whether the answer of r was one that breaks a stream: a refusal, or one that its own
-// code panicked on.
+// refusal reports whether the reply to r breaks a Stream: the reply was a refusal, or the command's
+// own code panicked on it.
 func refusal(r *record) bool {
 	var se *scripted.ServerError
 	var ce *fdengine.CallError
@@ -63,11 +65,11 @@ func refusal(r *record) bool {
 			return true
 		}
 	}
-	return r.again || r.decodes > 0 && errors.As(r.err, &se) && scripted.Judge(se.Line).Then != fdengine.Deliver
+	return r.verdictRetry || r.decodes > 0 && errors.As(r.err, &se) && scripted.Judge(se.Line).Then != fdengine.Deliver
 }
 
-// gap says whether r broke its stream for certain.
-func (v *evidence) gap(r *record) bool {
+// brokeStream reports whether r definitely broke its Stream.
+func (v *evidence) brokeStream(r *record) bool {
 	o := &v.w.p.opt
 	switch {
 	case refusal(r):
@@ -76,44 +78,46 @@ func (v *evidence) gap(r *record) bool {
 		errors.Is(r.err, fdengine.ErrClosed), errors.Is(r.err, fdengine.ErrStreamBroken):
 		return false
 	}
-	// A Do that found no room was never part of its stream.
-	return v.left[r.plan.token] > 0 || r.op == "Submit" || r.op == "TrySubmit" ||
+	// A Do call that failed while blocked by backpressure never joined its Stream.
+	return v.written[r.plan.token] > 0 || r.op == "Submit" || r.op == "TrySubmit" ||
 		errors.Is(r.err, fdengine.ErrTimeout) && o.Window == 0 && o.Queue == 0 && o.WindowBytes == 0 && o.QueueBytes == 0
 }
 
-// turnedAway says whether r may have waited for room until an outage, or its time, ended that.
-func (v *evidence) turnedAway(r *record) bool {
+// waitExpired reports whether r failed with an outage or a timeout, which may have happened while
+// it was blocked by backpressure.
+func (v *evidence) waitExpired(r *record) bool {
 	return errors.Is(r.err, fdengine.ErrUnavailable) || errors.Is(r.err, fdengine.ErrTimeout)
 }
 
-// mayBreak says whether r may have broken its stream.
+// mayBreak reports whether r may have broken its Stream.
 func (v *evidence) mayBreak(r *record) bool {
-	return v.moved(r) || refusal(r) || r.err != nil && (!r.rejected || v.turnedAway(r)) && !errors.Is(r.err, fdengine.ErrStreamBroken) &&
+	return v.requeued(r) || refusal(r) || r.err != nil && (!r.rejected || v.waitExpired(r)) && !errors.Is(r.err, fdengine.ErrStreamBroken) &&
 		fdengine.FateOf(r.err) != carry.Answered && !(withdrawn(r) && fdengine.FateOf(r.err) == carry.NotSent)
 }
 
-// behind: what was submitted behind the gap r is not sent once r has failed. What was in flight
-// with it may run.
-func (v *evidence) behind(r *record, later []*record) {
+// checkAfterGap checks that the later commands of a Stream were not sent after r broke it, up to
+// the next Reset. Commands that were in flight together with r may still run.
+func (v *evidence) checkAfterGap(r *record, later []*record) {
 	tok := r.plan.token
 	for _, next := range later {
 		if next.epoch != r.epoch {
 			return
 		}
-		if n := next.plan.token; v.left[n] > 0 && (v.left[tok] == 0 || v.last[n][0] > v.last[tok][0]) {
-			v.fail("P6: %s was sent behind the gap %s of %s: %v", n, tok, r.lane.name, r.err)
+		if n := next.plan.token; v.written[n] > 0 && (v.written[tok] == 0 || v.last[n][0] > v.last[tok][0]) {
+			v.fail("P6: %s was sent behind the gap %s of %s: %v", n, tok, r.sequence.name, r.err)
 		}
 	}
 }
 
-// replays: after a reconnect what left before goes first, in the order in which it left.
-func (v *evidence) replays() {
-	for n, log := range v.wires {
+// checkReplayOrder checks that each connection sends retried commands before new ones, and in their
+// original order.
+func (v *evidence) checkReplayOrder() {
+	for n, log := range v.logs {
 		fresh, last := "", ""
 		for at, s := range log {
 			first := v.first[s.token]
 			switch {
-			case v.moved(v.w.byToken[s.token]):
+			case v.requeued(v.w.byToken[s.token]):
 			case first == [2]int{n, at}:
 				fresh = s.token
 			case fresh != "":
@@ -127,23 +131,23 @@ func (v *evidence) replays() {
 	}
 }
 
-// alone: after a connection died with commands in flight and without one answer, the next one
-// carries one command, and nothing behind it until it is answered. And who is said to have died
-// alone had nothing behind it.
-func (v *evidence) alone() {
-	for n := 0; n+1 < len(v.wires); n++ {
+// checkIsolation checks that after a connection fails with commands in flight and no reply, the
+// next connection sends only one command until that command is answered. It also checks that a
+// command that failed with ErrPoisoned was the last one written to its connection.
+func (v *evidence) checkIsolation() {
+	for n := 0; n+1 < len(v.logs); n++ {
 		c, next := v.conns[n], v.conns[n+1]
-		lost := slices.ContainsFunc(v.wires[n], func(s sent) bool { return v.last[s.token][0] > n })
-		if c.loans != 1 || c.in > handshakeReply || next.loans != 1 || !lost {
+		lost := slices.ContainsFunc(v.logs[n], func(s sent) bool { return v.last[s.token][0] > n })
+		if c.leaseCount != 1 || c.in > handshakeReply || next.leaseCount != 1 || !lost {
 			continue
 		}
-		if log := v.wires[n+1]; len(log) > 1 && (next.outAtIn == 0 || log[1].end <= next.outAtIn) {
+		if log := v.logs[n+1]; len(log) > 1 && (next.outAtReply == 0 || log[1].end <= next.outAtReply) {
 			v.fail("P5: wire %d died without an answer, and on the next one %s is not alone", n, log[0].token)
 		}
 	}
 	for _, r := range v.w.records {
 		at := v.last[r.plan.token]
-		if errors.Is(r.err, fdengine.ErrPoisoned) && v.torn == 0 && at[1] != len(v.wires[at[0]])-1 {
+		if errors.Is(r.err, fdengine.ErrPoisoned) && v.truncated == 0 && at[1] != len(v.logs[at[0]])-1 {
 			v.fail("P5: %s was not alone on wire %d: %v", r.plan.token, at[0], r.err)
 		}
 	}

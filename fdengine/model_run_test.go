@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	patience = 20 * time.Second // of a run, until everything is made sound
-	mercy    = 90 * time.Second // after that, for everything to settle
+	faultPhase    = 20 * time.Second // how long callers may run before all faults are cleared
+	settleTimeout = 90 * time.Second // how long commands may take to settle once faults are cleared
 )
 
+// run executes the program: it starts the callers and timed events, waits for the callers and
+// closes everything.
 func (w *world) run() {
 	callers, stop, sampled := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	for i := range w.p.callers {
-		w.wg.Go(func() { w.call(i) })
+		w.wg.Go(func() { w.runCaller(i) })
 	}
 	for _, c := range w.p.closing {
 		if c.at >= 0 {
@@ -27,31 +29,31 @@ func (w *world) run() {
 	}
 	for _, ev := range w.p.events {
 		time.AfterFunc(ev.at, func() {
-			if !w.calm.Load() {
+			if !w.faultsOff.Load() {
 				ev.do(w)
 			}
 		})
 	}
 	go func() { w.sample(stop); close(sampled) }()
 	go func() { w.wg.Wait(); close(callers) }()
-	if !waitFor(callers, patience+w.p.waits()) {
-		w.sound()
+	if !waitFor(callers, faultPhase+w.p.waits()) {
+		w.clearFaults()
 		w.server.CloseConns()
-		if !waitFor(callers, mercy+w.p.waits()) {
+		if !waitFor(callers, settleTimeout+w.p.waits()) {
 			w.violation("P1: callers hang")
 		}
 	}
 	w.finish(callers)
 	close(stop)
 	<-sampled
-	// What the network still holds may be executed yet: NotSent must stand all the same.
-	w.sound()
+	// Let the server execute any bytes still buffered in the network. NotSent must remain true.
+	w.clearFaults()
 	time.Sleep(2 * time.Second)
 	_ = w.server.Close()
 	w.leaser.Close()
 }
 
-// waits is the longest time that a caller spends between its calls.
+// waits returns the largest total time that any one caller sleeps between its calls.
 func (p *program) waits() (longest time.Duration) {
 	for _, steps := range p.callers {
 		var d time.Duration
@@ -63,7 +65,7 @@ func (p *program) waits() (longest time.Duration) {
 	return longest
 }
 
-// waitFor waits for done, for d at most.
+// waitFor reports whether done is closed within d.
 func waitFor(done <-chan struct{}, d time.Duration) bool {
 	select {
 	case <-done:
@@ -73,20 +75,21 @@ func waitFor(done <-chan struct{}, d time.Duration) bool {
 	}
 }
 
-// finish ends the engines.
+// finish closes the engines and waits for the callers. If the program has heal set, it first checks
+// that the engine recovers once all faults are cleared.
 func (w *world) finish(callers <-chan struct{}) {
 	if w.p.heal {
-		w.sound()
-		time.Sleep(3 * time.Second) // a dial that began before may take that long
+		w.clearFaults()
+		time.Sleep(3 * time.Second) // a dial that is already in progress may take this long
 		if w.p.opt.ReadTimeout <= 0 {
-			w.server.CloseConns() // nothing else ends a silent one soon
+			w.server.CloseConns() // without ReadTimeout, a silent connection would stay open
 		}
-		r := w.prepare(&plan{token: "health", class: carry.Replay, budget: 1000}, "Do", leave{how: "deadline", at: mercy}, nil)
+		r := w.prepare(&plan{token: "health", class: carry.Replay, budget: 1000}, "Do", ctxPlan{how: "deadline", at: settleTimeout}, nil)
 		if err := w.do(r); err != nil {
 			w.violation("P11: a healthy command at the end: %v", err)
 		}
 		for _, e := range []*fdengine.Engine{w.Engine, w.second} {
-			if e != nil && w.shutdown(e, mercy) != nil {
+			if e != nil && w.shutdown(e, settleTimeout) != nil {
 				w.violation("P10: Shutdown on a sound network did not end")
 			}
 		}
@@ -103,18 +106,18 @@ func (w *world) finish(callers <-chan struct{}) {
 	}
 	if !waitFor(w.Done(), 3*time.Second) {
 		w.violation("P10: not done after Close")
-		w.sound()
+		w.clearFaults()
 	}
 	if !waitFor(callers, 3*time.Second+w.p.waits()) {
 		w.violation("P1: callers hang after Close")
 		w.hung = true
 	}
-	<-w.Done() // behind the last completion
-	w.shuts.Wait()
+	<-w.Done() // wait for the last completion
+	w.shutdowns.Wait()
 }
 
 func (w *world) end(c closing) {
-	if c.shut {
+	if c.graceful {
 		_ = w.shutdown(w.Engine, c.bound)
 	} else {
 		w.closeNow()
@@ -143,7 +146,7 @@ func (w *world) shutdown(e *fdengine.Engine, bound time.Duration) error {
 	return err
 }
 
-// or is n, or def when n is 0.
+// or returns n, or def if n is 0.
 func or[N int | time.Duration](n, def N) N {
 	if n == 0 {
 		return def
@@ -151,7 +154,8 @@ func or[N int | time.Duration](n, def N) N {
 	return n
 }
 
-// sample holds the gauges against the limits all the time.
+// sample polls the engine's Stats until stop is closed. It reports a violation if a gauge exceeds
+// its limit or a silent connection outlasts its timeouts.
 func (w *world) sample(stop <-chan struct{}) {
 	o := w.p.opt
 	window, windowBytes := or(o.Window, 65536), or(o.WindowBytes, 64<<20)
@@ -181,36 +185,36 @@ func (w *world) sample(stop <-chan struct{}) {
 		must(min(s.QueueCommands, s.QueueBytes, s.InFlightCommands, s.InFlightBytes) >= 0, "negative")
 		if o.ReadTimeout >= 0 && w.second == nil && s.InFlightCommands > 0 {
 			w.mu.Lock()
-			c := w.loan
+			c := w.leased
 			w.mu.Unlock()
 			must(c == nil || c.silent() <= silence, "a silent connection is kept")
 		}
 	}
 }
 
-// call is one caller's life.
-func (w *world) call(i int) {
-	lanes := map[int]*lane{}
+// runCaller performs the steps of the program's i-th caller.
+func (w *world) runCaller(i int) {
+	sequences := map[int]*sequence{}
 	for _, s := range w.p.callers[i] {
 		if s.wait > 0 {
 			time.Sleep(s.wait)
 		}
-		l := lanes[s.stream]
+		l := sequences[s.stream]
 		if l == nil {
-			l = &lane{name: fmt.Sprintf("caller %d, stream %d", i, s.stream)}
+			l = &sequence{name: fmt.Sprintf("caller %d, stream %d", i, s.stream)}
 			if s.stream >= 0 {
 				l.stream = w.Stream()
 			}
-			lanes[s.stream] = l
+			sequences[s.stream] = l
 			w.mu.Lock()
-			w.lanes = append(w.lanes, l)
+			w.sequences = append(w.sequences, l)
 			w.mu.Unlock()
 		}
 		w.step(s, l)
 	}
 }
 
-func (w *world) step(s step, l *lane) {
+func (w *world) step(s step, l *sequence) {
 	switch s.op {
 	case "Do":
 		w.do(w.prepare(s.cmds[0], s.op, s.ctx, l))
@@ -239,11 +243,12 @@ func (w *world) step(s step, l *lane) {
 	}
 }
 
-// prepare makes the record of a call. Only its caller adds to a lane.
-func (w *world) prepare(pl *plan, op string, ctx leave, l *lane) *record {
-	r := &record{w: w, plan: pl, op: op, ctx: ctx, asked: w.now()}
+// prepare creates and registers the record of a call. l needs no lock, because only the caller that
+// owns l appends to it.
+func (w *world) prepare(pl *plan, op string, ctx ctxPlan, l *sequence) *record {
+	r := &record{w: w, plan: pl, op: op, ctx: ctx, submittedAt: w.now()}
 	if l != nil {
-		r.lane, r.epoch = l, l.epoch
+		r.sequence, r.epoch = l, l.epoch
 		l.all = append(l.all, r)
 	}
 	w.mu.Lock()
@@ -254,14 +259,15 @@ func (w *world) prepare(pl *plan, op string, ctx leave, l *lane) *record {
 	return r
 }
 
-// context makes the context of a call for rs, which are told when it ends.
-func (w *world) context(how leave, rs ...*record) (ctx context.Context, cancel func()) {
+// context returns a context that is canceled as how specifies. The time of the cancellation is
+// stored in each record of rs.
+func (w *world) context(how ctxPlan, rs ...*record) (ctx context.Context, cancel func()) {
 	end := func(at time.Duration) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		for _, r := range rs {
-			if r.left == 0 {
-				r.left = max(at, 1)
+			if r.canceledAt == 0 {
+				r.canceledAt = max(at, 1)
 			}
 		}
 	}
@@ -274,16 +280,16 @@ func (w *world) context(how leave, rs ...*record) (ctx context.Context, cancel f
 		return context.WithTimeout(ctx, how.at)
 	}
 	ctx, stop := context.WithCancel(ctx)
-	leaves := func() { end(w.now()); stop() }
+	cancelNow := func() { end(w.now()); stop() }
 	switch how.how {
 	case "gone before":
-		leaves()
+		cancelNow()
 	case "after":
-		t := time.AfterFunc(how.at, leaves)
+		t := time.AfterFunc(how.at, cancelNow)
 		return ctx, func() { t.Stop(); stop() }
 	default:
 		for _, r := range rs {
-			r.cancel = leaves
+			r.cancel = cancelNow
 		}
 	}
 	return ctx, stop
@@ -294,12 +300,12 @@ func (w *world) do(r *record) error {
 	defer cancel()
 	cmd := newCommand(r)
 	do := w.Do
-	if r.lane != nil && r.lane.stream != nil {
-		do = r.lane.stream.Do
+	if r.sequence != nil && r.sequence.stream != nil {
+		do = r.sequence.stream.Do
 	}
 	err := do(ctx, cmd)
-	of(cmd).release()
-	w.tell(r, err)
+	commandOf(cmd).release()
+	w.recordOutcome(r, err)
 	return err
 }
 
@@ -308,8 +314,8 @@ func (w *world) submit(r *record) {
 	defer cancel()
 	cmd := newCommand(r)
 	submit, try := w.Submit, w.TrySubmit
-	if r.lane != nil && r.lane.stream != nil {
-		submit, try = r.lane.stream.Submit, r.lane.stream.TrySubmit
+	if r.sequence != nil && r.sequence.stream != nil {
+		submit, try = r.sequence.stream.Submit, r.sequence.stream.TrySubmit
 	}
 	var err error
 	if r.op == "TrySubmit" {
@@ -321,12 +327,12 @@ func (w *world) submit(r *record) {
 		w.mu.Lock()
 		r.rejected = true
 		w.mu.Unlock()
-		of(cmd).release()
-		w.tell(r, err)
+		commandOf(cmd).release()
+		w.recordOutcome(r, err)
 	}
 }
 
-func (w *world) batch(s step, l *lane) {
+func (w *world) batch(s step, l *sequence) {
 	rs, cmds, errs := make([]*record, len(s.cmds)), make([]fdengine.Command, len(s.cmds)), make([]error, len(s.cmds))
 	for i, pl := range s.cmds {
 		rs[i] = w.prepare(pl, "DoBatch", s.ctx, l)
@@ -338,8 +344,8 @@ func (w *world) batch(s step, l *lane) {
 	var want error
 	anySent := false
 	for i, r := range rs {
-		of(cmds[i]).release()
-		w.tell(r, errs[i])
+		commandOf(cmds[i]).release()
+		w.recordOutcome(r, errs[i])
 		if want == nil {
 			want = errs[i]
 		}

@@ -17,17 +17,18 @@ import (
 )
 
 var (
-	modelSeed     = flag.Uint64("model.seed", 0, "run the one program of this seed; 0 = many")
+	modelSeed     = flag.Uint64("model.seed", 0, "run only the program with this seed; 0 = many")
 	modelFirst    = flag.Uint64("model.first", 1, "the first seed of many")
 	modelPrograms = flag.Int("model.programs", 300, "how many programs to run")
 	modelRepeat   = flag.Int("model.repeat", 1, "how often to run each program")
-	modelPatience = flag.Duration("model.patience", 2*time.Minute, "of real time, for one program")
-	modelFailures = flag.Int("model.failures", 3, "stop after that many")
-	modelShrink   = flag.Duration("model.shrink", 0, "spend that long on making a failing program smaller")
+	modelPatience = flag.Duration("model.patience", 2*time.Minute, "real-time limit for one program")
+	modelFailures = flag.Int("model.failures", 3, "stop after this many failing programs")
+	modelShrink   = flag.Duration("model.shrink", 0, "time to spend shrinking a failing program")
 )
 
-// TestModel runs random programs and holds what a recording network, a counting server and the
-// callers saw against the promises P1 to P11. A failure prints its seed; -model.seed runs it again.
+// TestModel runs random programs and checks the recorded network traffic, server executions and
+// outcomes against the guarantees P1 to P11 of docs/ENGINE.md. A failure prints its seed, which
+// -model.seed runs again.
 func TestModel(t *testing.T) {
 	first, last := *modelFirst, *modelFirst+uint64(*modelPrograms)
 	if *modelSeed != 0 {
@@ -51,17 +52,17 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelCutsAtEveryByte checks the promises for a pipeline of commands with two requests each,
-// wherever its write is cut.
+// TestModelCutsAtEveryByte checks the engine's guarantees for a pipeline of commands with two
+// requests each, cutting the connection at every byte offset.
 func TestModelCutsAtEveryByte(t *testing.T) {
 	const handshake, pipeline = 14, 200 // bytes
 	for _, class := range []carry.Class{carry.NoRetry, carry.Replay} {
 		for at := int64(handshake); at <= handshake+pipeline; at++ {
 			p := &program{heal: true, fenced: at%2 == 0, callers: [][]step{{{op: "DoBatch", stream: -1, cmds: []*plan{
-				{token: "c1", class: class, front: "ECHO"},
-				{token: "c2", class: class, front: "ECHO", declares: true},
-				{token: "c3", class: class, front: "ASKING"},
-				{token: "c4", class: class, front: "ASKING", declares: true},
+				{token: "c1", class: class, leading: "ECHO"},
+				{token: "c2", class: class, leading: "ECHO", declares: true},
+				{token: "c3", class: class, leading: "ASKING"},
+				{token: "c4", class: class, leading: "ASKING", declares: true},
 			}}}}}
 			p.dials = []dialFault{{name: fmt.Sprint("cut at ", at), arm: func(c, _ *memnet.Conn) { c.Out().CutAt(at, memnet.Cut{}) }}}
 			if bad, details := execute(t, p); len(bad) > 0 {
@@ -71,9 +72,10 @@ func TestModelCutsAtEveryByte(t *testing.T) {
 	}
 }
 
-// execute runs p in a bubble and says which promises it broke.
+// execute runs p in a synctest bubble. It returns the violated guarantees and details for
+// debugging.
 func execute(t *testing.T, p *program) (bad []string, details string) {
-	// Real time, outside the bubble: a program that goes round in circles never gets there in fake time.
+	// This timer uses real time, because a livelocked program never advances the bubble's clock.
 	spinning := time.AfterFunc(*modelPatience, func() {
 		panic(fmt.Sprintf("program %d does not end:\n%s", p.seed, p.dump()))
 	})
@@ -81,18 +83,18 @@ func execute(t *testing.T, p *program) (bad []string, details string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
 		w.run()
-		if bad = w.judge(); len(bad) > 0 {
+		if bad = w.check(); len(bad) > 0 {
 			details = w.explain(bad)
 		}
-		if w.hung { // the bubble cannot end
+		if w.hung { // blocked callers would keep the bubble from exiting
 			panic(fmt.Sprintf("program %d:\n%s\n%s\n%s", p.seed, strings.Join(bad, "\n"), p.dump(), details))
 		}
 	})
 	return bad, details
 }
 
-// shrink leaves out one part of p after the other for as long as the rest still breaks the same
-// promise in one of a few runs.
+// shrink minimizes the failing program p. It removes one part at a time, and keeps each removal if
+// the program still violates the same guarantee in one of four runs.
 func shrink(t *testing.T, p *program, bad []string, details string) (*program, []string, string) {
 	until := time.Now().Add(*modelShrink)
 	kind, _, _ := strings.Cut(bad[0], ":")
@@ -118,87 +120,89 @@ func shrink(t *testing.T, p *program, bad []string, details string) (*program, [
 	return p, bad, details
 }
 
-// A program is everything that one run of the model does, made from a seed: what callers ask for,
-// what the server, the network, the leaser and the commands themselves do wrong, and how it ends.
-// What is random in a run of a program is only the interleaving of goroutines.
+// A program describes one run of the model, generated from a seed: the callers' calls, the faults
+// of the server, network, leaser and commands, and how the engine is closed. Only goroutine
+// scheduling differs between runs of the same program.
 type program struct {
-	seed     uint64
-	opt      fdengine.Options // numbers and times only
-	observed bool             // has an Observer
-	engines  int              // that a Rerouter can name: 0 = there is none, 1 = the one that asks, 2 = the other one
-	callers  [][]step
-	dials    []dialFault // by number; later dials are sound
-	events   []event
-	leases   map[int]string // the fault of the n-th Lease
-	putFail  map[int]bool   // the n-th Put panics
-	closing  []closing
-	fenced   bool // a dial ends what older connections still had to do
-	surplus  bool // some answers come twice: replies may then belong to others
-	loose    bool // some completions block, and others are told late for that
-	heal     bool // ends with everything sound, one more command, and a Shutdown that has time
+	seed            uint64
+	opt             fdengine.Options // limits and durations only; newWorld adds the hooks
+	observed        bool             // the engine has an Observer
+	engines         int              // redirects go to: 0 = no Rerouter, 1 = same engine, 2 = other
+	callers         [][]step
+	dials           []dialFault // faults by dial number; later dials have none
+	events          []event
+	leases          map[int]string // the fault of the n-th Lease
+	putFail         map[int]bool   // the n-th Put panics
+	closing         []closing
+	fenced          bool // each dial closes the server's older connections
+	surplus         bool // the server sends extra replies, so replies may be mismatched
+	slowCompletions bool // some completions block, which delays other completions
+	heal            bool // finish by clearing all faults, running one command and calling Shutdown
 }
 
-// step is one call of a caller.
+// step is one action of a simulated caller, such as a Do, a Flush or a pause.
 type step struct {
 	op     string
-	stream int           // through the caller's stream of that number; -1 = through the engine
-	wait   time.Duration // before the call
-	ctx    leave
+	stream int           // index of the caller's Stream to use; -1 = call the engine directly
+	wait   time.Duration // sleep before the call
+	ctx    ctxPlan
 	cmds   []*plan
 }
 
-// leave is how the context of a call ends.
-type leave struct {
+// ctxPlan specifies how and when the context of a call is canceled. The zero value means never.
+type ctxPlan struct {
 	how string
 	at  time.Duration
 }
 
-// plan is one command. The words are "" where nothing is special.
+// plan describes one command and the faults injected into it. An empty string selects the normal
+// behavior.
 type plan struct {
 	token    string
-	declares bool // it is a Preambler
+	declares bool // the command implements Preambler
 	class    carry.Class
-	budget   int // as in Spec
-	fast     bool
+	budget   int // Spec.Budget
+	failFast bool
 	opaque   bool
-	front    string // another request before its own
+	leading  string // verb of an extra request before the main one: "ASKING" or "ECHO"
 	timeout  time.Duration
-	size     int
-	encode   string
-	decode   string
-	judge    string
-	times    int // of "again"
-	done     string
-	child    *plan // sent by the completion
-	acts     []act // of the server, by attempt; later ones are sound
+	size     int    // bytes of padding in the request
+	encode   string // fault in AppendRequest
+	decode   string // fault in DecodeReply
+	judge    string // behavior of the command's Verdict method
+	times    int    // number of retries that Verdict requests if judge is "again"
+	done     string // action of the completion
+	child    *plan  // a command that the completion submits
+	acts     []act  // server actions by attempt; later attempts are answered normally
 }
 
-// act is what the server does with one attempt.
+// act is the server's action for one attempt of a command.
 type act struct {
 	scripted.Action
 	name string
-	big  int // length of the answer, padded
+	big  int // if positive, the reply is padded by this many bytes
 }
 
-// dialFault is what is wrong with one connection from the start.
+// dialFault is a fault injected into one dial: err fails the dial, and arm configures the new
+// connection to misbehave.
 type dialFault struct {
 	name string
 	err  error
 	arm  func(client, server *memnet.Conn)
 }
 
-// event is something that happens to the world at a time.
+// event is an action, such as a connection reset, that runs at a fixed time after the run starts.
 type event struct {
 	at   time.Duration
 	name string
 	do   func(w *world)
 }
 
-// closing is one end of the engine: at after the start, or, at < 0, when all callers are done.
+// closing is a planned call of Close or Shutdown.
 type closing struct {
-	at    time.Duration
-	shut  bool // Shutdown, else Close
-	bound time.Duration
+	at       time.Duration // time since the start of the run; negative = after all callers finish
+	graceful bool          // call Shutdown instead of Close
+	bound    time.Duration // timeout of Shutdown
 }
 
 // each calls f for every plan, children included.
@@ -214,8 +218,8 @@ func (p *program) each(f func(*plan)) {
 	}
 }
 
-// without takes out the named parts and returns the names of those that are left. Shrinking a
-// program is taking out whatever it fails without.
+// without removes the parts of p that are named in off, such as callers, steps and faults. It
+// returns the names of the remaining parts, which shrink tries to remove next.
 func (p *program) without(off map[string]bool) (parts []string) {
 	gone := func(there bool, format string, args ...any) bool {
 		name := fmt.Sprintf(format, args...)
@@ -256,7 +260,7 @@ func (p *program) without(off map[string]bool) (parts []string) {
 				pl.acts[i] = act{}
 			}
 		}
-		for what, word := range map[string]*string{"front": &pl.front, "decode": &pl.decode, "judge": &pl.judge, "done": &pl.done} {
+		for what, word := range map[string]*string{"front": &pl.leading, "decode": &pl.decode, "judge": &pl.judge, "done": &pl.done} {
 			if gone(*word != "" && pl.child == nil, "%s of %s", what, pl.token) {
 				*word = ""
 			}
@@ -268,8 +272,7 @@ func (p *program) without(off map[string]bool) (parts []string) {
 
 var unset = regexp.MustCompile(`\w+:(?:0|0s|0x\w+|false|\[\]|map\[\]|<nil>|)([ }])`)
 
-// dump is the program for a human: what is not zero, times in nanoseconds where they are not
-// options.
+// dump formats the program for a failure report, omitting fields with zero values.
 func (p *program) dump() string {
 	var b strings.Builder
 	line := func(indent string, v any) {

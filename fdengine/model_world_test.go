@@ -20,40 +20,41 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// world is one run of a program: the engine, all around it, and the witnesses.
+// world is the state of one run of a program: the engine, its simulated environment and the
+// recorded observations.
 type world struct {
 	*fdengine.Engine
-	p      *program
-	start  time.Time
-	second *fdengine.Engine // nil unless the program has two
-	server *scripted.Server
-	net    *memnet.Network
-	leaser *scripted.Leaser
-	calm   atomic.Bool    // everything is sound from now on
-	wg     sync.WaitGroup // callers
-	shuts  sync.WaitGroup // what completions start: it may be at zero while somebody waits for callers
-	hung   bool
+	p         *program
+	start     time.Time
+	second    *fdengine.Engine // nil unless the program uses two engines
+	server    *scripted.Server
+	net       *memnet.Network
+	leaser    *scripted.Leaser
+	faultsOff atomic.Bool    // no more faults are injected
+	wg        sync.WaitGroup // the callers and the timed Close and Shutdown calls
+	shutdowns sync.WaitGroup // Shutdowns started by completions, which may race with wg.Wait
+	hung      bool           // some callers never returned, even after Close
 
-	mu       sync.Mutex
-	records  []*record
-	byToken  map[string]*record
-	lanes    []*lane
-	calls    int // submissions, for the engine's books
-	wires    []*wire
-	loan     *wire
-	puts     int
-	leases   int
-	failed   []time.Duration // when a Lease failed
-	refusing string
-	refused  map[string]int // by token
-	samples  int
-	dice     *rand.Rand
-	bad      []string // violations seen on the way
+	mu        sync.Mutex
+	records   []*record
+	byToken   map[string]*record
+	sequences []*sequence
+	calls     int // number of submissions, to compare with Stats
+	conns     []*recordingConn
+	leased    *recordingConn // the connection that the engine holds, or nil
+	puts      int
+	leases    int
+	failed    []time.Duration // when a Lease failed
+	refusing  string          // if not empty, the error with which the server refuses every command
+	refused   map[string]int  // number of refusals, by token
+	samples   int
+	rng       *rand.Rand
+	bad       []string // violations found during the run
 }
 
 func newWorld(p *program) *world {
 	w := &world{p: p, start: time.Now(), byToken: map[string]*record{}, refused: map[string]int{}}
-	w.dice = rand.New(rand.NewPCG(p.seed, 1))
+	w.rng = rand.New(rand.NewPCG(p.seed, 1))
 	w.server = scripted.New(scripted.Options{Script: w.script, OnHandshake: w.handshake})
 	w.net = &memnet.Network{OnDial: w.onDial}
 	l, err := w.net.Listen("server")
@@ -64,8 +65,8 @@ func newWorld(p *program) *world {
 	w.leaser = scripted.NewLeaser(w.dial)
 	o := p.opt
 	o.Protocol, o.Leaser, o.Ping = w.protocol, w, scripted.Ping
-	o.OnPush = func([]byte) { w.may(3, "push") }
-	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: w.logged})))
+	o.OnPush = func([]byte) { w.maybeCrash(3, "push") }
+	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: w.checkLog})))
 	if p.observed {
 		o.Observer = w
 	}
@@ -96,13 +97,14 @@ func (w *world) violation(format string, args ...any) {
 	w.bad = append(w.bad, fmt.Sprintf(format, args...))
 }
 
-// may panics or "exits" with a chance of percent, and otherwise says whether it was near.
-func (w *world) may(percent int, who string) (near bool) {
-	if w.calm.Load() {
+// maybeCrash panics or calls runtime.Goexit with a probability of percent/100. Otherwise it returns
+// true about four times as often, which callers can use to inject a milder fault.
+func (w *world) maybeCrash(percent int, site string) (mildFault bool) {
+	if w.faultsOff.Load() {
 		return false
 	}
 	w.mu.Lock()
-	n, exit := w.dice.IntN(100), w.dice.IntN(2) == 0
+	n, exit := w.rng.IntN(100), w.rng.IntN(2) == 0
 	w.mu.Unlock()
 	switch {
 	case n >= percent:
@@ -110,32 +112,33 @@ func (w *world) may(percent int, who string) (near bool) {
 	case exit:
 		runtime.Goexit()
 	}
-	panic(who)
+	panic(site)
 }
 
-// rerouter names the engine that to points at, or none yet.
+// rerouter is a Rerouter that usually returns *to, but randomly returns nil or crashes.
 type rerouter struct {
 	w  *world
 	to **fdengine.Engine
 }
 
 func (r rerouter) Reroute(fdengine.Hint) *fdengine.Engine {
-	if r.w.may(3, "reroute") {
+	if r.w.maybeCrash(3, "reroute") {
 		return nil
 	}
 	return *r.to
 }
 
-// Observe counts the samples, which must be as many as outcomes.
+// Observe counts the samples, so that the model can check that there is one per outcome.
 func (w *world) Observe(ev fdengine.Event) {
 	w.mu.Lock()
 	w.samples += len(ev.Samples)
 	w.mu.Unlock()
-	w.may(1, "observer")
+	w.maybeCrash(1, "observer")
 }
 
-// logged looks for what the engine says about faults of its own.
-func (w *world) logged(_ []string, a slog.Attr) slog.Attr {
+// checkLog is a slog ReplaceAttr function that reports a violation if the engine logs a panic in
+// its own code.
+func (w *world) checkLog(_ []string, a slog.Attr) slog.Attr {
 	err, _ := a.Value.Any().(error)
 	var p *panics.Error
 	if errors.As(err, &p) && slices.Contains([]string{"engine", "reader", "writer"}, p.Boundary) {
@@ -144,7 +147,7 @@ func (w *world) logged(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// script does with a request what its command's plan says.
+// script returns the server's action for req, as given by the plan of its command.
 func (w *world) script(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
 	w.mu.Lock()
 	r, line := w.byToken[req.Token()], w.refusing
@@ -152,7 +155,7 @@ func (w *world) script(_ *scripted.ServerConn, req scripted.Request) (a scripted
 	if r == nil {
 		return a
 	}
-	if n := req.Attempt - 1; n < len(r.plan.acts) && !w.calm.Load() {
+	if n := req.Attempt - 1; n < len(r.plan.acts) && !w.faultsOff.Load() {
 		act := r.plan.acts[n]
 		a = act.Action
 		if act.big > 0 {
@@ -167,7 +170,7 @@ func (w *world) script(_ *scripted.ServerConn, req scripted.Request) (a scripted
 	}
 	if a.Refuse != "" {
 		if r.plan.opaque {
-			a.Refuse += ownWord
+			a.Refuse += opaqueSuffix
 		}
 		w.mu.Lock()
 		w.refused[r.plan.token]++
@@ -193,42 +196,44 @@ func (w *world) refuseAll(line string, on bool) {
 	}
 }
 
-// ownWord marks what an opaque command is refused with.
-const ownWord = " mine"
+// opaqueSuffix is appended to the refusals of Opaque commands, so that closesConn can identify
+// them.
+const opaqueSuffix = " mine"
 
-// ends says whether the refusal line, judged v, ends the connection.
-func ends(line string, v fdengine.Verdict) bool {
-	return v.Conn != fdengine.Keep && !(v.Ran == fdengine.RanNo && strings.HasSuffix(line, ownWord))
+// closesConn reports whether the refusal line with verdict v makes the engine retire or cut the
+// connection.
+func closesConn(line string, v fdengine.Verdict) bool {
+	return v.Conn != fdengine.Keep && !(v.Ran == fdengine.RanNo && strings.HasSuffix(line, opaqueSuffix))
 }
 
-// protocol is the dialect, and sees which connection a refusal retires.
-func (w *world) protocol() fdengine.Protocol { return &seer{new(scripted.Protocol), w} }
+// protocol returns the scripted Protocol, wrapped to record when a refusal closes the connection.
+func (w *world) protocol() fdengine.Protocol { return &watchingProtocol{new(scripted.Protocol), w} }
 
-type seer struct {
+type watchingProtocol struct {
 	*scripted.Protocol
 	w *world
 }
 
-func (s *seer) Verdict(frame []byte, maybe bool) fdengine.Verdict {
+func (s *watchingProtocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	v := s.Protocol.Verdict(frame, maybe)
-	if ends(strings.TrimSuffix(string(frame), "\r\n"), v) {
+	if closesConn(strings.TrimSuffix(string(frame), "\r\n"), v) {
 		s.w.poison()
 	}
 	return v
 }
 
-// sound ends all trouble.
-func (w *world) sound() {
-	w.calm.Store(true)
+// clearFaults stops fault injection and restores the server and all connections to normal.
+func (w *world) clearFaults() {
+	w.faultsOff.Store(true)
 	w.refuseAll("", false)
 	w.server.FreezeReads(false)
 	w.server.FreezeExec(false)
 	w.server.FreezeReplies(false)
 	w.server.RefuseConns(false)
 	w.mu.Lock()
-	wires := slices.Clone(w.wires)
+	conns := slices.Clone(w.conns)
 	w.mu.Unlock()
-	for _, c := range wires {
+	for _, c := range conns {
 		for _, l := range []*memnet.Lane{c.In(), c.Out()} {
 			l.Thaw()
 			l.Delay(0)
