@@ -28,7 +28,7 @@ func commands(cs []*scripted.Cmd) []fdengine.Command {
 	return out
 }
 
-func TestABatchGoesOutInOrderInPiecesAndWakesItsCallerOnce(t *testing.T) {
+func TestBatchKeepsOrderWithinLimits(t *testing.T) {
 	for name, o := range map[string]fdengine.Options{
 		"room for all":  {},
 		"tiny limits":   {Window: 3, Queue: 4},
@@ -54,7 +54,7 @@ func TestABatchGoesOutInOrderInPiecesAndWakesItsCallerOnce(t *testing.T) {
 	}
 }
 
-func TestABatchStaysWithinTheByteLimit(t *testing.T) {
+func TestBatchRespectsByteLimit(t *testing.T) {
 	o := fdengine.Options{WindowBytes: 1000, QueueBytes: 1000}
 	bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
 		cs := echoes("c", 200, carry.NoRetry) // about 23 bytes each
@@ -69,7 +69,7 @@ func TestABatchStaysWithinTheByteLimit(t *testing.T) {
 	})
 }
 
-func TestABatchAndSinglesDoNotStarveEachOther(t *testing.T) {
+func TestBatchAndSingleCallsDoNotStarve(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(time.Millisecond)
 	}}
@@ -100,7 +100,7 @@ func TestABatchAndSinglesDoNotStarveEachOther(t *testing.T) {
 	})
 }
 
-func TestEachCommandOfABatchStandsAlone(t *testing.T) {
+func TestBatchCommandsFailIndependently(t *testing.T) {
 	s := script{"e": always(scripted.Refuse("ERR no")), "d": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		bad := &scripted.Cmd{Token: "bad", EncodeErr: errors.New("cannot")}
@@ -125,7 +125,7 @@ func TestEachCommandOfABatchStandsAlone(t *testing.T) {
 	})
 }
 
-func TestABatchCancelledInTheMiddle(t *testing.T) {
+func TestBatchCanceledMidway(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 4, Queue: 4}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		n := 0
@@ -163,12 +163,12 @@ func TestABatchCancelledInTheMiddle(t *testing.T) {
 		require.GreaterOrEqual(t, counts[carry.Answered], 5)
 		require.Greater(t, counts[carry.NotSent], 10)
 		require.Equal(t, 30, counts[0]+counts[1]+counts[2])
-		r.even()
+		r.checkCounters()
 		require.NoError(t, r.DoBatch(bg, commands(echoes("d", 30, carry.NoRetry)), nil), "the room is back")
 	})
 }
 
-func TestBatchesAndCancelsReuseNothingTooEarly(t *testing.T) {
+func TestCanceledBatchIsNotReusedEarly(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		var wg sync.WaitGroup
 		for g := range 8 {
@@ -188,7 +188,7 @@ func TestBatchesAndCancelsReuseNothingTooEarly(t *testing.T) {
 						} else {
 							require.ErrorIs(t, err, context.Canceled)
 						}
-						cs[k].Decodes++ // the race detector is the judge
+						cs[k].Decodes++ // a data race if the engine still uses the command
 					}
 				}
 			})
@@ -199,7 +199,7 @@ func TestBatchesAndCancelsReuseNothingTooEarly(t *testing.T) {
 	})
 }
 
-func TestSubmitAllYieldsInOrderWithBoundedMemory(t *testing.T) {
+func TestSubmitAllKeepsOrderAndBoundsMemory(t *testing.T) {
 	s := script{"c7": always(scripted.Refuse("ERR no"))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		const n = 5000
@@ -229,7 +229,7 @@ func TestSubmitAllYieldsInOrderWithBoundedMemory(t *testing.T) {
 	})
 }
 
-func TestSubmitAllReportsEachRejectionInItsPlace(t *testing.T) {
+func TestSubmitAllYieldsRejectionsInOrder(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		cs := echoes("c", 10, carry.NoRetry)
 		cs[3].EncodeErr = errors.New("cannot")
@@ -261,7 +261,7 @@ func TestSubmitAllReportsEachRejectionInItsPlace(t *testing.T) {
 	})
 }
 
-func TestBreakingOutOfSubmitAllLeavesTheRestToTheEngine(t *testing.T) {
+func TestSubmitAllBreakLetsCommandsFinish(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		n := 0
 		for _, err := range fdengine.SubmitAll(bg, r, slices.Values(echoes("c", 500, carry.NoRetry))) {
@@ -271,20 +271,20 @@ func TestBreakingOutOfSubmitAllLeavesTheRestToTheEngine(t *testing.T) {
 			}
 		}
 		pass(time.Second)
-		r.even()
+		r.checkCounters()
 		require.Equal(t, r.Stats().Accepted, uint64(r.server.Executed()))
 	})
 }
 
-// atOnce is a Submitter that answers each command in its Submit.
-type atOnce struct{}
+// syncSubmitter is a Submitter that completes each command before Submit returns.
+type syncSubmitter struct{}
 
-func (atOnce) Submit(_ context.Context, cmd fdengine.Command, done fdengine.Completion) error {
+func (syncSubmitter) Submit(_ context.Context, cmd fdengine.Command, done fdengine.Completion) error {
 	done.Complete(cmd, nil)
 	return nil
 }
 
-func TestSubmitAllStopsAskingForCommandsWhenItsCallerStops(t *testing.T) {
+func TestSubmitAllBreakStopsInput(t *testing.T) {
 	asked := 0
 	var in iter.Seq[*scripted.Cmd] = func(yield func(*scripted.Cmd) bool) {
 		for asked++; yield(scripted.Echo("c")); asked++ {
@@ -293,7 +293,7 @@ func TestSubmitAllStopsAskingForCommandsWhenItsCallerStops(t *testing.T) {
 	for _, n := range []int{5, 10_000} {
 		asked = 0
 		got := 0
-		for range fdengine.SubmitAll(bg, atOnce{}, in) {
+		for range fdengine.SubmitAll(bg, syncSubmitter{}, in) {
 			if got++; got == n {
 				break
 			}
@@ -302,7 +302,7 @@ func TestSubmitAllStopsAskingForCommandsWhenItsCallerStops(t *testing.T) {
 	}
 }
 
-func TestBatchIsNotSentOnlyIfNoCommandWasSent(t *testing.T) {
+func TestBatchNotSentOnlyIfNothingWasSent(t *testing.T) {
 	cause := errors.New("cannot encode")
 	for _, encodeErr := range []error{cause, &fdengine.CallError{Fate: carry.NotSent, Cause: cause}} {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {

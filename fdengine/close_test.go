@@ -18,14 +18,14 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// shutdown is Shutdown with a bound.
+// shutdown calls Shutdown with a timeout of d.
 func (r *rig) shutdown(d time.Duration) (fdengine.Report, error) {
 	ctx, cancel := context.WithTimeout(bg, d)
 	defer cancel()
 	return r.Shutdown(ctx)
 }
 
-func TestShutdownEndsWithAFullWindowAndASilentServer(t *testing.T) {
+func TestShutdownTimesOutOnSilentServer(t *testing.T) {
 	o := fdengine.Options{Window: 10, Queue: 10, ReadTimeout: -1}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
@@ -53,7 +53,7 @@ func TestShutdownEndsWithAFullWindowAndASilentServer(t *testing.T) {
 	})
 }
 
-func TestShutdownAndCloseEndWhileTheWriterIsBlocked(t *testing.T) {
+func TestShutdownAndCloseWithBlockedWriter(t *testing.T) {
 	for _, how := range []string{"shutdown", "close"} {
 		t.Run(how, func(t *testing.T) {
 			bubble(t, setup{Engine: fdengine.Options{WriteTimeout: -1, ReadTimeout: -1}}, func(t *testing.T, r *rig) {
@@ -79,7 +79,7 @@ func TestShutdownAndCloseEndWhileTheWriterIsBlocked(t *testing.T) {
 	}
 }
 
-func TestShutdownWritesAndDrainsWhatWasAccepted(t *testing.T) {
+func TestShutdownDrainsAcceptedCommands(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
 		cs := echoes("c", 1000, carry.NoRetry)
@@ -97,7 +97,7 @@ func TestShutdownWritesAndDrainsWhatWasAccepted(t *testing.T) {
 	})
 }
 
-func TestTheReportCountsOnlyWhatWasUnsettled(t *testing.T) {
+func TestShutdownReportCountsOnlyPending(t *testing.T) {
 	s := script{"slow": always(scripted.Delay(time.Second)), "gone": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		for _, c := range echoes("c", 50, carry.NoRetry) {
@@ -114,7 +114,7 @@ func TestTheReportCountsOnlyWhatWasUnsettled(t *testing.T) {
 	})
 }
 
-func TestCloseWhileReconnectingSettlesByFateAndDialsNoMore(t *testing.T) {
+func TestCloseDuringReconnectKeepsFates(t *testing.T) {
 	s := script{"p": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options(), OnDial: func(n int, _, _ *memnet.Conn) error {
 		if n > 1 {
@@ -154,7 +154,7 @@ func TestShutdownMayDialToDrain(t *testing.T) {
 	})
 }
 
-func TestShutdownOfAnEngineThatCannotConnectEndsWithItsContext(t *testing.T) {
+func TestShutdownTimesOutWithoutConnection(t *testing.T) {
 	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
 		submitAll(t, r, oc, scripted.Echo("c"))
@@ -164,7 +164,7 @@ func TestShutdownOfAnEngineThatCannotConnectEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestCloseAndShutdownMayComeTwiceAndAtOnce(t *testing.T) {
+func TestCloseAndShutdownAreIdempotent(t *testing.T) {
 	s := script{"slow": always(scripted.Delay(time.Second))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -196,7 +196,7 @@ func TestCloseAndShutdownMayComeTwiceAndAtOnce(t *testing.T) {
 	})
 }
 
-func TestASubmitThatRacesCloseCompletesOrIsRejected(t *testing.T) {
+func TestSubmitRacingCloseCompletesOrRejects(t *testing.T) {
 	for round := range 30 {
 		bubble(t, setup{Engine: fdengine.Options{Window: 4, Queue: 4}}, func(t *testing.T, r *rig) {
 			oc := &outcomes{}
@@ -226,12 +226,12 @@ func TestASubmitThatRacesCloseCompletesOrIsRejected(t *testing.T) {
 			wg.Wait()
 			<-r.Done()
 			require.Equal(t, accepted, oc.count())
-			r.even()
+			r.checkCounters()
 		})
 	}
 }
 
-func TestThoseWhoWaitForRoomAreTurnedAwayWhenShutdownBegins(t *testing.T) {
+func TestShutdownRejectsBlockedSubmitters(t *testing.T) {
 	s := script{"slow": always(scripted.Delay(2 * time.Second))}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -256,13 +256,13 @@ func TestThoseWhoWaitForRoomAreTurnedAwayWhenShutdownBegins(t *testing.T) {
 	})
 }
 
-// Callers who left took Shutdown's last work with them, and it did not hear of it.
-func TestShutdownEndsWhenTheLastThatWaitsForAPauseIsLeft(t *testing.T) {
+// Shutdown must return when its last pending command, which is waiting out a backoff, is canceled.
+func TestShutdownReturnsAfterCancelInBackoff(t *testing.T) {
 	s := script{"a": always(scripted.Refuse("LOADING retry=50000"))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithCancel(bg)
-		left := make(chan error, 1)
-		go func() { left <- r.Do(ctx, scripted.Echo("a")) }()
+		canceled := make(chan error, 1)
+		go func() { canceled <- r.Do(ctx, scripted.Echo("a")) }()
 		synctest.Wait()
 		ended := make(chan error, 1)
 		go func() {
@@ -272,24 +272,24 @@ func TestShutdownEndsWhenTheLastThatWaitsForAPauseIsLeft(t *testing.T) {
 		pass(time.Second)
 		require.Empty(t, ended, "something is owed")
 		cancel()
-		require.ErrorIs(t, <-left, context.Canceled)
+		require.ErrorIs(t, <-canceled, context.Canceled)
 		pass(time.Second)
 		require.Len(t, ended, 1)
 		require.NoError(t, <-ended)
 	})
 }
 
-// Shutdown came while a dial hung and the only caller had left, or left after it. It waited for a
-// connection that nobody needed.
-func TestShutdownDoesNotWaitForALeaseThatNobodyNeeds(t *testing.T) {
+// Shutdown must not wait for a hanging dial once the only pending call is canceled, whether the
+// cancellation comes before or after Shutdown starts.
+func TestShutdownSkipsUnneededDial(t *testing.T) {
 	for _, when := range []string{"left before", "left after"} {
 		t.Run(when, func(t *testing.T) {
 			bubble(t, setup{}, func(t *testing.T, r *rig) {
 				r.leaser.DialFunc = func(ctx context.Context) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 				ctx, cancel := context.WithCancel(bg)
 				defer cancel()
-				left := make(chan error, 1)
-				go func() { left <- r.Do(ctx, scripted.Echo("a")) }()
+				canceled := make(chan error, 1)
+				go func() { canceled <- r.Do(ctx, scripted.Echo("a")) }()
 				synctest.Wait()
 				if when == "left before" {
 					cancel()
@@ -301,7 +301,7 @@ func TestShutdownDoesNotWaitForALeaseThatNobodyNeeds(t *testing.T) {
 				}()
 				pass(time.Second)
 				cancel()
-				failsAs(t, <-left, carry.NotSent, context.Canceled)
+				failsAs(t, <-canceled, carry.NotSent, context.Canceled)
 				pass(time.Second)
 				require.Len(t, ended, 1, "still waiting: %+v", r.Stats())
 				require.NoError(t, <-ended)
@@ -310,8 +310,8 @@ func TestShutdownDoesNotWaitForALeaseThatNobodyNeeds(t *testing.T) {
 	}
 }
 
-// The reader is in a decoder that blocks: what lies behind it does not wait for that.
-func TestCloseIsBoundedThoughADecoderBlocks(t *testing.T) {
+// While a decoder blocks the reader, Close must still fail the later commands promptly.
+func TestCloseIsBoundedWithBlockedDecoder(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		free := make(chan struct{})
 		o, a, b, c := &outcomes{}, scripted.Echo("a"), scripted.Echo("b"), scripted.Echo("c")
@@ -335,8 +335,9 @@ func TestCloseIsBoundedThoughADecoderBlocks(t *testing.T) {
 	})
 }
 
-// The reply over MaxReply to a command whose caller had left was never taken out of the books.
-func TestShutdownDoesNotWaitForATooLargeReplyThatNobodyWantsAnyMore(t *testing.T) {
+// A canceled command must stop counting as in flight when its reply exceeds MaxReply. Otherwise
+// Shutdown would wait for it.
+func TestShutdownAfterOversizedCanceledReply(t *testing.T) {
 	s := script{"a": always(scripted.Action{Delay: 10 * time.Millisecond, Reply: scripted.AppendBulk(nil, strings.Repeat("x", 100))})}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxReply: 50}}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithTimeout(bg, time.Millisecond)

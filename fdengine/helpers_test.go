@@ -17,7 +17,8 @@ import (
 
 var bg = context.Background()
 
-// pass lets the fake time d go by and waits until everybody is idle. In a bubble.
+// pass advances the fake clock of the synctest bubble by d, then waits until all other goroutines
+// are blocked.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -37,8 +38,8 @@ func within(t *testing.T, d time.Duration, f func()) {
 	}
 }
 
-// script is a server script by token; tokens that are not in it are executed and answered. It is
-// asked once per attempt, with the attempt counting from 1.
+// script maps a request's token to a function that chooses the server's action. The function is
+// called for each attempt, counting from 1. Requests with other tokens are answered normally.
 type script map[string]func(attempt int) scripted.Action
 
 func (s script) options() scripted.Options {
@@ -50,9 +51,11 @@ func (s script) options() scripted.Options {
 	}}
 }
 
-// always does the same on each attempt, first on the first ones only.
+// always returns a script entry that takes action a on every attempt.
 func always(a scripted.Action) func(int) scripted.Action { return first(1<<30, a) }
 
+// first returns a script entry that takes action a on the first n attempts and then answers
+// normally.
 func first(n int, a scripted.Action) func(int) scripted.Action {
 	return func(attempt int) scripted.Action {
 		if attempt <= n {
@@ -62,7 +65,7 @@ func first(n int, a scripted.Action) func(int) scripted.Action {
 	}
 }
 
-// echoes makes n commands with tokens prefix0, prefix1, ...
+// echoes returns n ECHO commands with the tokens prefix0, prefix1 and so on.
 func echoes(prefix string, n int, class carry.Class) []*scripted.Cmd {
 	cs := make([]*scripted.Cmd, n)
 	for i := range cs {
@@ -95,18 +98,19 @@ func submitAll(t *testing.T, s fdengine.Submitter, o fdengine.Completion, cs ...
 	}
 }
 
-// settledOf returns the outcome of cmd and requires that there is one.
+// settledOf returns the outcome of cmd. It fails the test if cmd has not completed, or if any
+// command has completed twice.
 func settledOf(t *testing.T, o *outcomes, cmd fdengine.Command) error {
 	t.Helper()
-	err, told := o.of(cmd)
-	require.True(t, told, "%v has no outcome", cmd)
+	err, completed := o.of(cmd)
+	require.True(t, completed, "%v has no outcome", cmd)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	require.Zero(t, o.mu.twice, "an outcome was told twice: %v", o.mu.errs)
 	return err
 }
 
-// ok requires that each of cs ended with its own token.
+// ok requires that each command in cs succeeded and decoded exactly one reply: its own token.
 func ok(t *testing.T, o *outcomes, cs ...*scripted.Cmd) {
 	t.Helper()
 	for _, c := range cs {
@@ -116,12 +120,14 @@ func ok(t *testing.T, o *outcomes, cs ...*scripted.Cmd) {
 	}
 }
 
-// failed requires that cmd ended with an error of the given fate that matches all classes.
+// failed requires that cmd completed with an error that has the given fate and matches every error
+// in classes.
 func failed(t *testing.T, o *outcomes, cmd fdengine.Command, fate carry.Fate, classes ...error) {
 	t.Helper()
 	failsAs(t, settledOf(t, o, cmd), fate, classes...)
 }
 
+// failsAs requires that err has the given fate and matches every error in classes.
 func failsAs(t *testing.T, err error, fate carry.Fate, classes ...error) {
 	t.Helper()
 	require.Error(t, err)
@@ -131,14 +137,14 @@ func failsAs(t *testing.T, err error, fate carry.Fate, classes ...error) {
 	}
 }
 
-// events is an Observer that keeps what it is told.
+// events is an Observer that records all events and samples.
 type events struct {
 	mu struct {
 		sync.Mutex
 		all     []fdengine.Event
 		samples []fdengine.Sample
 	}
-	then func(fdengine.Event)
+	then func(fdengine.Event) // if set, called after each event is recorded
 }
 
 func (o *events) Observe(ev fdengine.Event) {
@@ -170,8 +176,8 @@ func (o *events) of(kind fdengine.EventKind) (out []fdengine.Event) {
 	return out
 }
 
-// together runs f, which submits, and lets the server handle nothing of it before all of it is on
-// the wire.
+// together connects the engine and calls f with the server paused, so that the commands that f
+// submits are in flight together before the server executes the first one.
 func (r *rig) together(f func()) {
 	r.t.Helper()
 	require.NoError(r.t, r.Ping(bg))

@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is one engine on one scripted server over an in-memory network, for use inside a synctest
-// bubble.
+// rig is an engine connected to a scripted server over an in-memory network. It must be used inside
+// a synctest bubble.
 type rig struct {
 	*fdengine.Engine
 	t      *testing.T
@@ -27,21 +27,23 @@ type rig struct {
 	leaser *scripted.Leaser
 	mu     struct {
 		sync.Mutex
-		conns []*memnet.Conn // client ends, in order of the dials
+		conns []*memnet.Conn // client ends of the connections, in dial order
 	}
 }
 
-// setup is what a test may change before the rig runs.
+// setup configures a rig. The zero value gives a default engine and a server that echoes.
 type setup struct {
-	Server  scripted.Options
-	Engine  fdengine.Options
+	Server scripted.Options
+	Engine fdengine.Options
+	// OnDial runs for the n-th dial, counting from 1, with the client and server ends of the new
+	// connection. An error fails the dial.
 	OnDial  func(n int, c, s *memnet.Conn) error
-	NoStart bool // the listener refuses until listen is called
-	Wrap    func(net.Conn) net.Conn
+	NoStart bool                    // dials are refused until rig.listen is called
+	Wrap    func(net.Conn) net.Conn // wraps the client end of each connection
 }
 
-// bubble runs f in a synctest bubble with a rig; at the end the engine must be done, the leaser
-// balanced and the books even.
+// bubble runs f with a new rig inside a synctest bubble. Afterwards it closes the rig and checks
+// that the engine stopped, returned every connection and has consistent counters.
 func bubble(t *testing.T, o setup, f func(t *testing.T, r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -90,33 +92,33 @@ func newRig(t *testing.T, o setup) *rig {
 	return r
 }
 
-// listen lets dials through from now on.
+// listen starts the server, so that dials succeed from now on.
 func (r *rig) listen() {
 	l, err := r.net.Listen("server")
 	require.NoError(r.t, err)
 	go r.server.Serve(l)
 }
 
-// conn is the client end of the n-th dial, counting from 0.
+// conn returns the client end of the n-th connection, counting from 0.
 func (r *rig) conn(n int) *memnet.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.conns[n]
 }
 
-// finish closes everything and checks what must hold after any test: goroutines gone, books even,
-// leases balanced.
+// finish closes the rig and checks the conditions that must hold after every test: the engine's
+// goroutines have exited, its counters are consistent and every leased connection was returned.
 func (r *rig) finish() {
 	_ = r.Close()
 	<-r.Done()
-	r.even()
+	r.checkCounters()
 	require.NoError(r.t, r.leaser.Check())
 	r.leaser.Close()
 	require.NoError(r.t, r.server.Close())
 }
 
-// abandon ends what a failed test left running, so that the bubble says what failed and not that it
-// is stuck.
+// abandon closes the rig if the test has failed. Otherwise synctest would report the remaining
+// goroutines as a deadlock and hide the real failure.
 func (r *rig) abandon() {
 	if r.t.Failed() {
 		_ = r.Close()
@@ -125,30 +127,31 @@ func (r *rig) abandon() {
 	}
 }
 
-// Stats is the engine's after quiescence: who has just been answered may be faster than the account
-// of that.
+// Stats returns the engine's Stats once all goroutines are blocked. It waits because a caller can
+// receive its reply before the engine has updated the counters.
 func (r *rig) Stats() fdengine.Stats {
 	synctest.Wait()
 	return r.Engine.Stats()
 }
 
-// even checks conservation after quiescence.
-func (r *rig) even() {
+// checkCounters requires that every accepted command was settled or moved to another engine, and
+// that no command is queued or in flight.
+func (r *rig) checkCounters() {
 	s := r.Stats()
 	require.Equal(r.t, s.Accepted, s.Settled+s.Moved, "accepted = settled: %+v", s)
 	require.Equal(r.t, s.Settled, s.Answered+s.NotSent+s.Maybe)
 	require.Zero(r.t, s.QueueCommands+s.QueueBytes+s.InFlightCommands+s.InFlightBytes, "gauges: %+v", s)
 }
 
-// outcomes is a Completion that keeps what it is told.
+// outcomes is a Completion that records the outcome of each command.
 type outcomes struct {
 	mu struct {
 		sync.Mutex
 		errs  map[fdengine.Command]error
 		order []fdengine.Command
-		twice int
+		twice int // number of completions for a command that had already completed
 	}
-	then func(cmd fdengine.Command, err error) // runs last, if set
+	then func(cmd fdengine.Command, err error) // if set, called after each outcome is recorded
 }
 
 func (o *outcomes) Complete(cmd fdengine.Command, err error) {
@@ -167,12 +170,12 @@ func (o *outcomes) Complete(cmd fdengine.Command, err error) {
 	}
 }
 
-// of returns the outcome of cmd; told is false while there is none.
-func (o *outcomes) of(cmd fdengine.Command) (err error, told bool) {
+// of returns the recorded outcome of cmd and reports whether cmd has completed.
+func (o *outcomes) of(cmd fdengine.Command) (err error, completed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	err, told = o.mu.errs[cmd]
-	return err, told
+	err, completed = o.mu.errs[cmd]
+	return err, completed
 }
 
 func (o *outcomes) count() int {
