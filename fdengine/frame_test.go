@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAFrameThatCannotBeCutsTheConnectionAndShiftsNothing(t *testing.T) {
+func TestMalformedFrameCutsConnection(t *testing.T) {
 	for _, bad := range []string{
 		"$4294967296\r\n", "$0:\r\n", "$-2\r\n", "$18446744073709551621\r\n", "*-2\r\n", "$5\r\nabc",
 		strings.Repeat("*1\r\n", 100_000), "?what\r\n", "-ERR Protocol error: bad\r\n", "\r\n",
@@ -51,7 +51,7 @@ func TestAFrameThatCannotBeCutsTheConnectionAndShiftsNothing(t *testing.T) {
 	}
 }
 
-func TestTheCauseOfAFramingCutIsTheFramingError(t *testing.T) {
+func TestMalformedFrameReportsFramingError(t *testing.T) {
 	s := script{"c": always(scripted.Reply("?what\r\n"))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		err := r.Do(bg, scripted.Echo("c"))
@@ -61,7 +61,7 @@ func TestTheCauseOfAFramingCutIsTheFramingError(t *testing.T) {
 	})
 }
 
-func TestUnusualButWholeFramesAreDelivered(t *testing.T) {
+func TestUnusualValidFramesAreDelivered(t *testing.T) {
 	for _, raw := range []string{
 		"$0\r\n\r\n", "$-1\r\n", "*-1\r\n", "_\r\n", "~2\r\n+a\r\n+b\r\n", "%1\r\n+k\r\n*2\r\n:1\r\n:2\r\n",
 		"*0\r\n", "+" + strings.Repeat("s", 60<<10) + "\r\n", "|1\r\n+ttl\r\n:3\r\n+x\r\n",
@@ -77,7 +77,7 @@ func TestUnusualButWholeFramesAreDelivered(t *testing.T) {
 	}
 }
 
-func TestAReplyNobodyAskedForCutsTheConnection(t *testing.T) {
+func TestUnsolicitedReplyCutsConnection(t *testing.T) {
 	t.Run("idle", func(t *testing.T) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Do(bg, scripted.Echo("a")))
@@ -89,7 +89,7 @@ func TestAReplyNobodyAskedForCutsTheConnection(t *testing.T) {
 			require.Equal(t, "c", c.Reply)
 		})
 	})
-	t.Run("glued to the answer", func(t *testing.T) {
+	t.Run("directly after a reply", func(t *testing.T) {
 		bubble(t, setup{Server: script{"a": always(scripted.Surplus("+MORE\r\n"))}.options()}, func(t *testing.T, r *rig) {
 			a, b := scripted.Echo("a"), scripted.Echo("b")
 			require.NoError(t, r.Do(bg, a))
@@ -99,7 +99,7 @@ func TestAReplyNobodyAskedForCutsTheConnection(t *testing.T) {
 			require.Equal(t, 2, r.server.Conns())
 		})
 	})
-	t.Run("behind the handshake", func(t *testing.T) {
+	t.Run("after the handshake", func(t *testing.T) {
 		once := true
 		o := scripted.Options{OnHandshake: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 			if once {
@@ -132,23 +132,23 @@ func TestAReplyNobodyAskedForCutsTheConnection(t *testing.T) {
 	})
 }
 
-// group is MULTI..EXEC as one command: the queue replies are skipped.
-func group(token string, class carry.Class) *scripted.Cmd {
+// transaction returns MULTI, two SETs and EXEC as one command that decodes only the reply to EXEC.
+func transaction(token string, class carry.Class) *scripted.Cmd {
 	return &scripted.Cmd{Verb: "EXEC", Token: token, Prefix: [][]string{{"MULTI", token + "-m"}, {"SET", token + "-1"}, {"SET", token + "-2"}},
 		Traits: fdengine.Spec{Class: class, Frames: 4, Skip: 3}}
 }
 
-func TestACommandOfSeveralFramesIsOne(t *testing.T) {
+func TestMultiFrameCommandIsOneUnit(t *testing.T) {
 	push := scripted.PushFrame("p")
 	s := script{"g1": first(1, scripted.DropAfter()), "g2-1": always(scripted.Action{PushBefore: push, PushAfter: push})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
-		g2 := group("g2", carry.NoRetry)
+		g2 := transaction("g2", carry.NoRetry)
 		require.NoError(t, r.Do(bg, g2))
 		require.Equal(t, "$2\r\ng2\r\n", g2.Raw, "without the frames that are not for it")
 		require.NoError(t, r.Do(bg, scripted.Echo("e")))
 
 		oc := &outcomes{}
-		g1, x := group("g1", carry.Replay), scripted.ReplayEcho("x")
+		g1, x := transaction("g1", carry.Replay), scripted.ReplayEcho("x")
 		r.together(func() { submitAll(t, r, oc, g1, x) })
 		pass(time.Second)
 		ok(t, oc, x)
@@ -157,7 +157,7 @@ func TestACommandOfSeveralFramesIsOne(t *testing.T) {
 	})
 }
 
-func TestAnErrorReplyIsOneCommandsAffair(t *testing.T) {
+func TestErrorReplyFailsOnlyItsCommand(t *testing.T) {
 	for _, bad := range [][]string{{"b"}, {"a"}, {"c"}, {"a", "b", "c"}} {
 		s := script{}
 		for _, tok := range bad {
@@ -182,7 +182,7 @@ func TestAnErrorReplyIsOneCommandsAffair(t *testing.T) {
 	}
 }
 
-func TestAReplyBeyondTheLimitIsAnAnswerAndACut(t *testing.T) {
+func TestOversizedReplyFailsCommandAndCuts(t *testing.T) {
 	s := script{"big": always(scripted.Reply("$2000000\r\n" + strings.Repeat("x", 2000000) + "\r\n"))}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxReply: 1 << 20}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -198,9 +198,9 @@ func TestAReplyBeyondTheLimitIsAnAnswerAndACut(t *testing.T) {
 	})
 }
 
-// The server began to say something while nothing was in flight, and a command was sent before it
-// ended. What ends then is not the command's reply: it began before the command left.
-func TestAReplyThatBeganBeforeItsCommandWasSentIsNobodys(t *testing.T) {
+// A frame that began to arrive before a command was written cannot be that command's reply, even if
+// the frame is completed afterwards.
+func TestFrameBegunBeforeWriteIsUnsolicited(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		r.server.Conn(0).Push([]byte("+HAL"))
@@ -216,9 +216,9 @@ func TestAReplyThatBeganBeforeItsCommandWasSentIsNobodys(t *testing.T) {
 	})
 }
 
-// As above, and what was begun turned out to be over the limit: that was the answer of a command
-// that the server had not run.
-func TestATooLargeReplyThatBeganBeforeItsCommandWasSentIsNobodys(t *testing.T) {
+// A frame that began to arrive before a command was written must not mark the command as Answered,
+// even if the frame turns out to exceed MaxReply.
+func TestEarlyOversizedFrameIsUnsolicited(t *testing.T) {
 	s := script{"n": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxReply: 1000}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))

@@ -11,9 +11,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAWriteThatFailsBeforeTheEndOfALargeRequestLosesNothing(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
-		c := &touchy{afterWrite: deed}
+func TestWritePanicInLargeRequestIsRetried(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
+		c := &hookConn{afterWrite: crash}
 		bubble(t, setup{Wrap: firstOnly(c)}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
 			o := &outcomes{}
@@ -28,11 +28,11 @@ func TestAWriteThatFailsBeforeTheEndOfALargeRequestLosesNothing(t *testing.T) {
 	})
 }
 
-// A transaction of more than a write always failed: its first reply came while the rest was being written, and was
-// taken for one that nobody had asked for.
-func TestTheFirstFramesOfALargeCommandMayComeBeforeItsEndIsWritten(t *testing.T) {
+// The first replies to a command of several requests may arrive while the rest is still being
+// written. They must not be treated as unsolicited.
+func TestRepliesMayArriveDuringLargeWrite(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
-		g := group("g", carry.NoRetry)
+		g := transaction("g", carry.NoRetry)
 		g.Prefix[1] = append(g.Prefix[1], strings.Repeat("x", 2<<20))
 		require.NoError(t, r.Do(bg, g))
 		require.Equal(t, "$1\r\ng\r\n", g.Raw)

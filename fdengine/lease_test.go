@@ -17,13 +17,13 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// spill lends from the first that can.
-type spill struct {
+// fallbackLeaser is a Leaser that tries its pools in order and uses the first that succeeds.
+type fallbackLeaser struct {
 	pools []pool.Leaser
-	owner map[*pool.Conn]pool.Leaser // the engine has one lease at a time: no lock
+	owner map[*pool.Conn]pool.Leaser // needs no lock: the engine holds one lease at a time
 }
 
-func (s *spill) Lease(ctx context.Context) (c *pool.Conn, err error) {
+func (s *fallbackLeaser) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	for _, p := range s.pools {
 		if c, err = p.Lease(ctx); err == nil {
 			s.owner[c] = p
@@ -33,11 +33,11 @@ func (s *spill) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	return nil, err
 }
 
-func (s *spill) Put(c *pool.Conn) { s.owner[c].Put(c) }
+func (s *fallbackLeaser) Put(c *pool.Conn) { s.owner[c].Put(c) }
 
-func (s *spill) Remove(c *pool.Conn, why error) { s.owner[c].Remove(c, why) }
+func (s *fallbackLeaser) Remove(c *pool.Conn, why error) { s.owner[c].Remove(c, why) }
 
-func TestTheEngineRunsOnALeaserThatSpills(t *testing.T) {
+func TestEngineRunsOnFallbackLeaser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := newRig(t, setup{OnDial: func(n int, _, _ *memnet.Conn) error {
 			if n == 1 {
@@ -58,7 +58,7 @@ func TestTheEngineRunsOnALeaserThatSpills(t *testing.T) {
 			return nil
 		}
 		e, err := fdengine.New(fdengine.Options{Protocol: scripted.NewProtocol,
-			Leaser: &spill{[]pool.Leaser{first.leaser, second.leaser}, map[*pool.Conn]pool.Leaser{}}})
+			Leaser: &fallbackLeaser{[]pool.Leaser{first.leaser, second.leaser}, map[*pool.Conn]pool.Leaser{}}})
 		require.NoError(t, err)
 		d := took(func() { require.NoError(t, e.Do(bg, scripted.Echo("a"))) })
 		require.Equal(t, time.Second, d, "the dial timeout of the first")
@@ -77,7 +77,7 @@ func TestTheEngineRunsOnALeaserThatSpills(t *testing.T) {
 	})
 }
 
-func TestADeathByTimeoutIsTheReasonOfTheRemoveBeforeTheNextLease(t *testing.T) {
+func TestTimeoutRemovesConnBeforeNextLease(t *testing.T) {
 	s := script{"p": first(1, scripted.Mute())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		r.leaser.OnLease = func(n int) error {
@@ -95,8 +95,8 @@ func TestADeathByTimeoutIsTheReasonOfTheRemoveBeforeTheNextLease(t *testing.T) {
 	})
 }
 
-func TestAConnectionThatThePoolWantsBackCarriesNoFurtherCommand(t *testing.T) {
-	m := &marking{}
+func TestHandoffStopsWritesOnConn(t *testing.T) {
+	m := &handoffLeaser{}
 	bubble(t, setup{Engine: fdengine.Options{Leaser: m}}, func(t *testing.T, r *rig) {
 		m.Leaser = r.leaser
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
@@ -107,8 +107,8 @@ func TestAConnectionThatThePoolWantsBackCarriesNoFurtherCommand(t *testing.T) {
 	})
 }
 
-func TestAHandoffDuringReplayDrainsWhatWasWrittenAndReplaysOnlyTheRest(t *testing.T) {
-	m := &marking{}
+func TestHandoffDuringReplayDrainsConn(t *testing.T) {
+	m := &handoffLeaser{}
 	s := script{"c0": first(1, scripted.DropAfter()), "c3": func(n int) scripted.Action {
 		if n == 1 {
 			m.lent[len(m.lent)-1].MarkHandoff() // in the middle of the replay
@@ -125,16 +125,16 @@ func TestAHandoffDuringReplayDrainsWhatWasWrittenAndReplaysOnlyTheRest(t *testin
 		for _, c := range cs[1:] {
 			require.Equal(t, 1, r.server.Executions(c.Token), c.Token)
 		}
-		require.Equal(t, tokens(cs), firstTimes(r.server.Order(), "c"))
+		require.Equal(t, tokens(cs), firstExecutions(r.server.Order(), "c"))
 		require.Equal(t, 2, r.leaser.Counts().Removes, "the cut, and the marked one behind its Put")
 		require.Equal(t, 1, m.handed)
 	})
 }
 
-// Every connection is to be handed off before it has carried a command: leased and put again
-// and again, without a pause, that would take a whole CPU and the log of the server.
-func TestConnectionsThatAreToBeHandedOffAtOnceAreNotAskedForInACircle(t *testing.T) {
-	m := &marking{}
+// If every new connection is already marked for handoff, the engine must back off between leases. A
+// tight loop would use a whole CPU and flood the server's log.
+func TestImmediateHandoffBacksOff(t *testing.T) {
+	m := &handoffLeaser{}
 	m.on.Store(true)
 	bubble(t, setup{Engine: fdengine.Options{Leaser: m}}, func(t *testing.T, r *rig) {
 		m.Leaser = r.leaser
@@ -152,16 +152,15 @@ func TestConnectionsThatAreToBeHandedOffAtOnceAreNotAskedForInACircle(t *testing
 	})
 }
 
-// marking is a Leaser whose connections may be wanted back, on being lent when on is set. It has no
-// hook that could move them.
-type marking struct {
+// handoffLeaser is a Leaser that records its connections, so that a test can mark them for handoff.
+type handoffLeaser struct {
 	*scripted.Leaser
-	on     atomic.Bool
+	on     atomic.Bool // mark each connection for handoff as it is leased
 	lent   []*pool.Conn
-	handed int // put back with their mark
+	handed int // number of marked connections passed to Put
 }
 
-func (m *marking) Lease(ctx context.Context) (*pool.Conn, error) {
+func (m *handoffLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
 	c, err := m.Leaser.Lease(ctx)
 	if err == nil {
 		m.lent = append(m.lent, c)
@@ -172,8 +171,8 @@ func (m *marking) Lease(ctx context.Context) (*pool.Conn, error) {
 	return c, err
 }
 
-// Put closes it, as a pool without a hook does.
-func (m *marking) Put(c *pool.Conn) {
+// Put closes c if it is marked for handoff, as a pool without a handoff hook does.
+func (m *handoffLeaser) Put(c *pool.Conn) {
 	if c.ShouldHandoff() {
 		m.handed++
 		m.Leaser.Remove(c, nil)

@@ -18,17 +18,18 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// fallen requires that the outcome of cmd is a panic or Goexit in a border of that name.
-func fallen(t *testing.T, o *outcomes, cmd fdengine.Command, border string, fate carry.Fate) {
+// failedByPanic requires that cmd failed with the given fate because of a panic or Goexit, and that
+// the error names the callback boundary.
+func failedByPanic(t *testing.T, o *outcomes, cmd fdengine.Command, boundary string, fate carry.Fate) {
 	t.Helper()
 	failed(t, o, cmd, fate)
 	var p *panics.Error
 	require.ErrorAs(t, settledOf(t, o, cmd), &p)
-	require.Equal(t, border, p.Boundary)
+	require.Equal(t, boundary, p.Boundary)
 	require.NotEmpty(t, p.Stack)
 }
 
-func TestADecoderThatPanicsCostsOneCommandAndRetiresTheConnection(t *testing.T) {
+func TestDecoderPanicRetiresConnection(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		for round := range 4 {
 			o, cs := &outcomes{}, echoes(fmt.Sprintf("r%d-", round), 10, carry.NoRetry)
@@ -37,7 +38,7 @@ func TestADecoderThatPanicsCostsOneCommandAndRetiresTheConnection(t *testing.T) 
 			pass(time.Second)
 			ok(t, o, cs[:4]...)
 			ok(t, o, cs[5:]...)
-			fallen(t, o, cs[4], "DecodeReply", carry.Answered)
+			failedByPanic(t, o, cs[4], "DecodeReply", carry.Answered)
 			require.Equal(t, uint64(round+1), r.Stats().Retired)
 		}
 		require.Zero(t, r.Stats().Cuts)
@@ -45,9 +46,10 @@ func TestADecoderThatPanicsCostsOneCommandAndRetiresTheConnection(t *testing.T) 
 	})
 }
 
-// A Goexit takes the reader with it: that costs the connection, and still no more than one command.
-func TestACommandsOwnCodeThatFailsOnItsReplyIsNotAskedAgain(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+// A command whose DecodeReply or Verdict crashes fails alone and is not called again. A Goexit also
+// terminates the reader, so the connection is cut, but the other commands are retried.
+func TestCrashedCommandIsNotCalledAgain(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		for _, where := range []string{"DecodeReply", "DecodeReply of a refusal", "Verdict of the command"} {
 			s := script{}
 			if where == "DecodeReply of a refusal" {
@@ -57,11 +59,11 @@ func TestACommandsOwnCodeThatFailsOnItsReplyIsNotAskedAgain(t *testing.T) {
 				asked := 0
 				bad := &scripted.JudgingCmd{Cmd: *scripted.ReplayEcho("bad"), Judge: func([]byte, bool) fdengine.Verdict {
 					if asked++; where == "Verdict of the command" {
-						deed()
+						crash()
 					}
 					return fdengine.Verdict{}
 				}}
-				bad.OnDecode = func(fdengine.Reply) { deed() }
+				bad.OnDecode = func(fdengine.Reply) { crash() }
 				o, before, behind := &outcomes{}, scripted.ReplayEcho("before"), scripted.ReplayEcho("behind")
 				r.together(func() {
 					submitAll(t, r, o, before)
@@ -70,7 +72,7 @@ func TestACommandsOwnCodeThatFailsOnItsReplyIsNotAskedAgain(t *testing.T) {
 				})
 				pass(time.Second)
 				ok(t, o, before, behind)
-				fallen(t, o, bad, strings.TrimSuffix(where, " of a refusal"), carry.Answered)
+				failedByPanic(t, o, bad, strings.TrimSuffix(where, " of a refusal"), carry.Answered)
 				require.Equal(t, 1, asked)
 				require.LessOrEqual(t, bad.Decodes, 1)
 				require.Equal(t, uint64(1), r.Stats().Retired+r.Stats().Cuts)
@@ -80,8 +82,8 @@ func TestACommandsOwnCodeThatFailsOnItsReplyIsNotAskedAgain(t *testing.T) {
 	})
 }
 
-func TestADecoderThatFailsOnARefusalTakesNoEarlierSendBack(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestDecoderCrashKeepsMaybeExecuted(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		s := script{"bad": func(n int) scripted.Action {
 			if n == 1 {
 				return scripted.DropAfter()
@@ -90,25 +92,25 @@ func TestADecoderThatFailsOnARefusalTakesNoEarlierSendBack(t *testing.T) {
 		}}
 		bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 			o, bad := &outcomes{}, scripted.ReplayEcho("bad")
-			bad.OnDecode = func(fdengine.Reply) { deed() }
+			bad.OnDecode = func(fdengine.Reply) { crash() }
 			submitAll(t, r, o, bad)
 			pass(2 * time.Second)
-			fallen(t, o, bad, "DecodeReply", carry.MaybeExecuted)
+			failedByPanic(t, o, bad, "DecodeReply", carry.MaybeExecuted)
 			require.ErrorIs(t, settledOf(t, o, bad), fdengine.ErrMaybeExecuted, "the first send ran")
 			require.Equal(t, 1, bad.Decodes)
 		})
 	})
 }
 
-func TestADecoderThatFailsWhileItsCallerLeavesOrTheEngineCloses(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestDecoderCrashDuringCancelOrClose(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		for _, what := range []string{"leaves", "closes"} {
 			bubble(t, setup{}, func(t *testing.T, r *rig) {
 				in, free := make(chan struct{}), make(chan struct{})
 				ctx, cancel := context.WithCancel(bg)
 				defer cancel()
 				bad := scripted.ReplayEcho("bad")
-				bad.OnDecode = func(fdengine.Reply) { close(in); <-free; deed() }
+				bad.OnDecode = func(fdengine.Reply) { close(in); <-free; crash() }
 				res := r.later(ctx, bad)
 				<-in
 				if what == "leaves" {
@@ -123,7 +125,7 @@ func TestADecoderThatFailsWhileItsCallerLeavesOrTheEngineCloses(t *testing.T) {
 				var p *panics.Error
 				require.ErrorAs(t, err, &p, "it was being decoded: that is its outcome")
 				require.Equal(t, "DecodeReply", p.Boundary)
-				synctest.Wait() // the connection is going to be cut
+				synctest.Wait() // let the engine close the connection
 				if what == "leaves" {
 					require.NoError(t, r.Do(bg, scripted.Echo("after")))
 				}
@@ -132,27 +134,28 @@ func TestADecoderThatFailsWhileItsCallerLeavesOrTheEngineCloses(t *testing.T) {
 	})
 }
 
-// fated and wrapping are errors whose nil pointers panic when asked for more than their text.
-type fated struct{ fate carry.Fate }
+// fateError is an error whose Fate method panics on a nil receiver.
+type fateError struct{ fate carry.Fate }
 
-func (*fated) Error() string { return "fated" }
+func (*fateError) Error() string { return "fated" }
 
-func (f *fated) Fate() carry.Fate { return f.fate }
+func (f *fateError) Fate() carry.Fate { return f.fate }
 
-type wrapping struct{ cause error }
+// wrapError is an error whose Unwrap method panics on a nil receiver.
+type wrapError struct{ cause error }
 
-func (*wrapping) Error() string { return "wrapping" }
+func (*wrapError) Error() string { return "wrapping" }
 
-func (w *wrapping) Unwrap() error { return w.cause }
+func (w *wrapError) Unwrap() error { return w.cause }
 
-// typedNils are errors that are not nil and panic all the same.
+// typedNils returns non-nil errors that hold nil pointers, so that inspecting them panics.
 func typedNils() map[string]error {
-	return map[string]error{"Fate": (*fated)(nil), "Unwrap": (*wrapping)(nil), "OpError": (*net.OpError)(nil)}
+	return map[string]error{"Fate": (*fateError)(nil), "Unwrap": (*wrapError)(nil), "OpError": (*net.OpError)(nil)}
 }
 
-// A decoder returned a typed nil error. Its Fate or Unwrap panicked as if the reader itself had:
-// the command was in nobody's hands any more, and its caller waited for good.
-func TestADecodersErrorWhoseMethodsPanicCostsItsCommandOnly(t *testing.T) {
+// If a decoder returns an error whose Fate or Unwrap method panics, the command must still
+// complete, and no other command may be affected.
+func TestTypedNilDecodeErrorFailsOneCommand(t *testing.T) {
 	for name, typedNil := range typedNils() {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, setup{}, func(t *testing.T, r *rig) {
@@ -174,41 +177,41 @@ func TestADecodersErrorWhoseMethodsPanicCostsItsCommandOnly(t *testing.T) {
 	}
 }
 
-// spoiled is a command whose caller's side fails in the middle.
-type spoiled struct {
+// crashingCmd is a command that panics or calls Goexit while it is being submitted.
+type crashingCmd struct {
 	scripted.Cmd
-	deed func()
-	at   string // spec, encode
+	crash func()
+	at    string // where crash is called: "gate", "spec" or "encode"
 }
 
-func (s *spoiled) Spec() fdengine.Spec {
+func (s *crashingCmd) Spec() fdengine.Spec {
 	if s.at == "spec" {
-		s.deed()
+		s.crash()
 	}
 	return s.Traits
 }
 
-func (s *spoiled) AppendRequest(dst []byte) ([]byte, error) {
+func (s *crashingCmd) AppendRequest(dst []byte) ([]byte, error) {
 	if s.at == "encode" {
-		_ = append(dst, "*2\r\n$4\r\nEC"...) // half a request lies in a buffer that others use next
-		s.deed()
+		_ = append(dst, "*2\r\n$4\r\nEC"...) // leave half a request in the pooled buffer
+		s.crash()
 	}
 	return s.Cmd.AppendRequest(dst)
 }
 
-func TestAnEncoderThatFailsHalfWayLeavesNothingAndKeepsTheOthers(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestEncoderCrashSparesOtherCommands(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		for _, at := range []string{"gate", "spec", "encode"} {
 			o := fdengine.Options{Gate: func(_ context.Context, cmd fdengine.Command) error {
-				if s, bad := cmd.(*spoiled); bad && s.at == "gate" {
-					s.deed()
+				if s, bad := cmd.(*crashingCmd); bad && s.at == "gate" {
+					s.crash()
 				}
 				return nil
 			}}
 			bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
-				bad := &spoiled{Cmd: *scripted.Echo("bad"), deed: deed, at: at}
+				bad := &crashingCmd{Cmd: *scripted.Echo("bad"), crash: crash, at: at}
 				cmds := []fdengine.Command{}
-				for _, c := range echoes("c", 1500, carry.NoRetry) { // more than one piece
+				for _, c := range echoes("c", 1500, carry.NoRetry) { // several DoBatch chunks
 					cmds = append(cmds, c)
 				}
 				cmds[1200] = bad
@@ -223,7 +226,7 @@ func TestAnEncoderThatFailsHalfWayLeavesNothingAndKeepsTheOthers(t *testing.T) {
 					func() { _ = r.DoBatch(bg, cmds, errs) },
 				} {
 					require.Zero(t, r.server.Conns(), "no connection for nothing")
-					go call() // a Goexit ends its goroutine, which is its own doing
+					go call() // in its own goroutine, because it may call Goexit
 					pass(time.Second)
 				}
 				within(t, time.Second, func() { require.NoError(t, st.Flush(bg)) })

@@ -16,12 +16,12 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// A connection panicked in Close, or in the deadline that makes the reader leave it: on the
-// engine's own goroutine, outside of all borders. The program ended.
-func TestAConnectionThatPanicsInCloseOrDeadlineCostsItselfOnly(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+// A panic in a connection's Close or SetReadDeadline must only discard that connection, although
+// the engine calls those methods on its own goroutines.
+func TestConnPanicInCloseOrSetDeadline(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		s := script{"d": first(1, scripted.DropAfter())}
-		wrap := func(c net.Conn) net.Conn { return &touchy{Conn: c, closing: deed} }
+		wrap := func(c net.Conn) net.Conn { return &hookConn{Conn: c, closing: crash} }
 		bubble(t, setup{Server: s.options(), Wrap: wrap}, func(t *testing.T, r *rig) {
 			o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
 			require.NoError(t, r.Do(bg, scripted.ReplayEcho("d")))
@@ -32,10 +32,10 @@ func TestAConnectionThatPanicsInCloseOrDeadlineCostsItselfOnly(t *testing.T) {
 			require.Equal(t, 2, r.server.Conns())
 		})
 	})
-	for name, deed := range misdeeds {
+	for name, crash := range crashModes {
 		t.Run("deadline "+name, func(t *testing.T) {
 			o := fdengine.Options{IdleRelease: 30 * time.Second}
-			wrap := func(c net.Conn) net.Conn { return &touchy{Conn: c, deadline: deed} }
+			wrap := func(c net.Conn) net.Conn { return &hookConn{Conn: c, deadline: crash} }
 			bubble(t, setup{Engine: o, Wrap: wrap}, func(t *testing.T, r *rig) {
 				require.NoError(t, r.Do(bg, scripted.Echo("a")))
 				pass(40 * time.Second)
@@ -52,16 +52,17 @@ func TestAConnectionThatPanicsInCloseOrDeadlineCostsItselfOnly(t *testing.T) {
 	}
 }
 
-// touchy is a connection of somebody else's making, that fails once where it is told to.
-type touchy struct {
+// hookConn is a net.Conn that calls optional hooks from its methods, so that a test can make them
+// panic or block.
+type hookConn struct {
 	net.Conn
 	armed                 atomic.Bool
-	afterRead, afterWrite func() // once, when armed
-	adr                   func()
+	afterRead, afterWrite func() // called once, after the first Read or Write since armed was set
+	onRemoteAddr          func()
 	closing, deadline     func()
 }
 
-func (c *touchy) Read(b []byte) (int, error) {
+func (c *hookConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if c.afterRead != nil && c.armed.CompareAndSwap(true, false) {
 		c.afterRead()
@@ -69,7 +70,7 @@ func (c *touchy) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *touchy) Write(b []byte) (int, error) {
+func (c *hookConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if c.afterWrite != nil && c.armed.CompareAndSwap(true, false) {
 		c.afterWrite()
@@ -77,7 +78,7 @@ func (c *touchy) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *touchy) Close() error {
+func (c *hookConn) Close() error {
 	defer func() { _ = c.Conn.Close() }()
 	if c.closing != nil {
 		c.closing()
@@ -85,22 +86,22 @@ func (c *touchy) Close() error {
 	return nil
 }
 
-func (c *touchy) SetReadDeadline(t time.Time) error {
+func (c *hookConn) SetReadDeadline(t time.Time) error {
 	if c.deadline != nil {
 		c.deadline()
 	}
 	return c.Conn.SetReadDeadline(t)
 }
 
-func (c *touchy) RemoteAddr() net.Addr {
-	if c.adr != nil {
-		c.adr()
+func (c *hookConn) RemoteAddr() net.Addr {
+	if c.onRemoteAddr != nil {
+		c.onRemoteAddr()
 	}
 	return c.Conn.RemoteAddr()
 }
 
-// firstOnly wraps the first connection of a rig in c.
-func firstOnly(c *touchy) func(net.Conn) net.Conn {
+// firstOnly returns a setup.Wrap function that wraps only the first connection in c.
+func firstOnly(c *hookConn) func(net.Conn) net.Conn {
 	return func(nc net.Conn) net.Conn {
 		if c.Conn != nil {
 			return nc
@@ -110,18 +111,18 @@ func firstOnly(c *touchy) func(net.Conn) net.Conn {
 	}
 }
 
-// A connection's Write let all bytes through and panicked then, in code that counts them. It
-// was taken for unsent, and the NoRetry command in it ran twice.
-func TestAWriteThatFailsInForeignCodeMayHaveLeft(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
-		c := &touchy{}
-		s := script{"n": first(1, scripted.Action{NoReply: true})} // it fails before an answer could tell
+// A Write that panics may already have sent its bytes, so a NoRetry command in that write must not
+// be retried.
+func TestWritePanicIsMaybeExecuted(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
+		c := &hookConn{}
+		s := script{"n": first(1, scripted.Action{NoReply: true})} // no reply can settle n first
 		bubble(t, setup{Server: s.options(), Wrap: firstOnly(c)}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
-			synctest.Wait() // its reply may have come before its write returned
+			synctest.Wait() // the ping's reply may arrive before its Write returns
 			c.afterWrite = func() {
-				time.Sleep(10 * time.Millisecond) // the server runs what it got
-				deed()
+				time.Sleep(10 * time.Millisecond) // let the server execute the request
+				crash()
 			}
 			c.armed.Store(true)
 			o, n := &outcomes{}, scripted.Echo("n")
@@ -135,11 +136,11 @@ func TestAWriteThatFailsInForeignCodeMayHaveLeft(t *testing.T) {
 	})
 }
 
-// A connection's Read failed after it had taken bytes off the wire. The reader was started again and read on behind the
-// gap: each reply went to the command before its own.
-func TestAReadThatFailsInForeignCodeIsACut(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
-		c := &touchy{afterRead: deed}
+// A Read that panics may have consumed bytes, so the connection must be cut. Reading on would match
+// replies to the wrong commands.
+func TestReadPanicCutsConnection(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
+		c := &hookConn{afterRead: crash}
 		bubble(t, setup{Wrap: firstOnly(c)}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
 			o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
@@ -160,10 +161,10 @@ func TestAReadThatFailsInForeignCodeIsACut(t *testing.T) {
 	})
 }
 
-// A connection's RemoteAddr panicked, under the engine's lock, which stayed locked: for a name in
-// an event.
-func TestAConnectionThatCannotSayItsAddressIsUsedAllTheSame(t *testing.T) {
-	c := &touchy{adr: func() { panic("no address") }}
+// The engine needs RemoteAddr only for reporting. A panic in it must not leave the engine's lock
+// held or make the connection unusable.
+func TestRemoteAddrPanicKeepsConnection(t *testing.T) {
+	c := &hookConn{onRemoteAddr: func() { panic("no address") }}
 	bubble(t, setup{Wrap: firstOnly(c), Engine: fdengine.Options{Observer: &events{}}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
 		require.NoError(t, r.Do(bg, scripted.Echo("b")))
@@ -173,14 +174,15 @@ func TestAConnectionThatCannotSayItsAddressIsUsedAllTheSame(t *testing.T) {
 	})
 }
 
-// lying is a connection that is wrong about how many bytes it has moved.
-type lying struct {
+// miscountConn is a net.Conn that returns a wrong byte count from one Read or Write after armed is
+// set.
+type miscountConn struct {
 	net.Conn
-	read, write int // that it claims beyond the truth
+	read, write int // added to the true byte count
 	armed       atomic.Bool
 }
 
-func (l *lying) Read(b []byte) (int, error) {
+func (l *miscountConn) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b)
 	if l.read != 0 && l.armed.CompareAndSwap(true, false) {
 		n += l.read
@@ -188,7 +190,7 @@ func (l *lying) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (l *lying) Write(b []byte) (int, error) {
+func (l *miscountConn) Write(b []byte) (int, error) {
 	n, err := l.Conn.Write(b)
 	if l.write != 0 && l.armed.CompareAndSwap(true, false) {
 		n += l.write
@@ -196,8 +198,8 @@ func (l *lying) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func TestAConnectionThatIsWrongAboutItsBytesIsCut(t *testing.T) {
-	for _, l := range []*lying{{read: 1 << 20}, {read: -1 << 20}, {write: 1}, {write: -1}, {write: -1 << 20}} {
+func TestWrongByteCountCutsConnection(t *testing.T) {
+	for _, l := range []*miscountConn{{read: 1 << 20}, {read: -1 << 20}, {write: 1}, {write: -1}, {write: -1 << 20}} {
 		wrap := func(c net.Conn) net.Conn {
 			if l.Conn != nil {
 				return c
@@ -220,15 +222,15 @@ func TestAConnectionThatIsWrongAboutItsBytesIsCut(t *testing.T) {
 	}
 }
 
-func TestAConnectionWhoseCloseBlocksStopsNeitherTimeoutsNorClose(t *testing.T) {
+func TestBlockedConnCloseDoesNotStallEngine(t *testing.T) {
 	var free chan struct{}
-	wrap := func(c net.Conn) net.Conn { return &touchy{Conn: c, closing: func() { <-free }} }
+	wrap := func(c net.Conn) net.Conn { return &hookConn{Conn: c, closing: func() { <-free }} }
 	s := script{"slow": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options(), Wrap: wrap, Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		free = make(chan struct{})
 		o, slow, q, p := &outcomes{}, scripted.Echo("slow"), scripted.Echo("q"), scripted.Echo("p")
 		submitAll(t, r, o, slow)
-		pass(2 * time.Second) // the connection is late, and being closed
+		pass(2 * time.Second) // ReadTimeout expires, and the connection's Close blocks
 		q.Traits.Timeout = time.Second
 		require.InDelta(t, 1, took(func() { failsAs(t, r.Do(bg, q), carry.NotSent, fdengine.ErrTimeout) }).Seconds(), 0.1)
 		submitAll(t, r, o, p)
@@ -241,17 +243,18 @@ func TestAConnectionWhoseCloseBlocksStopsNeitherTimeoutsNorClose(t *testing.T) {
 	})
 }
 
-type unsure struct {
+// exactWriteConn is a net.Conn whose ExactWrite method calls crash.
+type exactWriteConn struct {
 	net.Conn
-	deed func()
+	crash func()
 }
 
-func (c *unsure) ExactWrite() bool { c.deed(); return true }
+func (c *exactWriteConn) ExactWrite() bool { c.crash(); return true }
 
-// It was asked on the engine's own goroutine, which ended.
-func TestAConnectionThatPanicsInExactWriteIsNotExact(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
-		bubble(t, setup{Wrap: func(c net.Conn) net.Conn { return &unsure{c, deed} }}, func(t *testing.T, r *rig) {
+// A panic or Goexit in a connection's ExactWrite must not terminate the engine's goroutine.
+func TestExactWritePanicIsContained(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
+		bubble(t, setup{Wrap: func(c net.Conn) net.Conn { return &exactWriteConn{c, crash} }}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Do(bg, scripted.Echo("a")))
 		})
 	})

@@ -17,27 +17,27 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// misdeeds are the ways in which user code fails without returning.
-var misdeeds = map[string]func(){
+// crashModes lists the ways in which user code can exit without returning.
+var crashModes = map[string]func(){
 	"panic":     func() { panic("boom") },
 	"nil panic": func() { panic(nil) },
 	"goexit":    func() { runtime.Goexit() },
 }
 
-// misbehave runs f once per misdeed.
-func misbehave(t *testing.T, f func(t *testing.T, deed func())) {
-	for name, deed := range misdeeds {
-		t.Run(name, func(t *testing.T) { f(t, deed) })
+// forEachCrash runs f in a subtest for each of crashModes. Calling crash panics or calls Goexit.
+func forEachCrash(t *testing.T, f func(t *testing.T, crash func())) {
+	for name, crash := range crashModes {
+		t.Run(name, func(t *testing.T) { f(t, crash) })
 	}
 }
 
-func TestACompletionThatFailsAfterAReplyChangesNoOutcome(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestCompletionCrashKeepsOutcomes(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			cs := echoes("c", 20, carry.NoRetry)
 			o := &outcomes{then: func(cmd fdengine.Command, _ error) {
 				if n := cmd.(*scripted.Cmd).Token; n == "c3" || n == "c4" || n == "c19" {
-					deed()
+					crash()
 				}
 			}}
 			submitAll(t, r, o, cs...)
@@ -51,12 +51,12 @@ func TestACompletionThatFailsAfterAReplyChangesNoOutcome(t *testing.T) {
 	})
 }
 
-func TestACompletionThatFailsAfterACutLeavesTheEngineAlive(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestCompletionCrashAfterCutIsContained(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		bubble(t, setup{Server: script{"n1": always(scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
 			o := &outcomes{then: func(cmd fdengine.Command, err error) {
 				if err != nil {
-					deed()
+					crash()
 				}
 			}}
 			cs := echoes("n", 4, carry.NoRetry)
@@ -76,22 +76,22 @@ func TestACompletionThatFailsAfterACutLeavesTheEngineAlive(t *testing.T) {
 	})
 }
 
-func TestAnObserverThatFailsIsHarmless(t *testing.T) {
+func TestObserverCrashIsContained(t *testing.T) {
 	kinds := map[string]fdengine.EventKind{
 		"completed": fdengine.EventCompleted, "wrote": fdengine.EventWrote, "retried": fdengine.EventRetried,
 		"start": fdengine.EventSessionStart, "end": fdengine.EventSessionEnd, "lease": fdengine.EventLeaseFailed,
 	}
 	for name, kind := range kinds {
 		t.Run(name, func(t *testing.T) {
-			misbehave(t, func(t *testing.T, deed func()) {
-				told := 0
+			forEachCrash(t, func(t *testing.T, crash func()) {
+				notified := 0
 				obs := &events{}
 				obs.then = func(ev fdengine.Event) {
 					if ev.Kind == kind {
 						obs.mu.Lock()
-						told++
+						notified++
 						obs.mu.Unlock()
-						deed()
+						crash()
 					}
 				}
 				s := script{
@@ -113,18 +113,19 @@ func TestAnObserverThatFailsIsHarmless(t *testing.T) {
 					submitAll(t, r, o, cs...)
 					pass(20 * time.Second)
 					ok(t, o, cs...)
-					require.Positive(t, told)
+					require.Positive(t, notified)
 				})
 			})
 		})
 	}
 }
 
-// A panic in it is caught; a Goexit takes the reader with it, and costs the connection.
-func TestAPushHandlerThatFailsCostsTheConnectionAtMost(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+// A panic in OnPush is recovered. A Goexit terminates the reader and cuts the connection, but the
+// engine keeps working.
+func TestOnPushCrashIsContained(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		s := script{"a": always(scripted.Action{PushBefore: scripted.PushFrame("x"), PushAfter: scripted.PushFrame("y")})}
-		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{OnPush: func([]byte) { deed() }}}, func(t *testing.T, r *rig) {
+		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{OnPush: func([]byte) { crash() }}}, func(t *testing.T, r *rig) {
 			oc := &outcomes{}
 			a, b := scripted.ReplayEcho("a"), scripted.ReplayEcho("b")
 			a.Traits.Budget, b.Traits.Budget = 9, 9
@@ -136,29 +137,29 @@ func TestAPushHandlerThatFailsCostsTheConnectionAtMost(t *testing.T) {
 	})
 }
 
-// logged is a slog.Handler that runs then for each record.
-type logged struct{ then func(slog.Record) }
+// logHook is a slog.Handler that passes each record to the function then.
+type logHook struct{ then func(slog.Record) }
 
-func (l *logged) Enabled(context.Context, slog.Level) bool { return true }
+func (l *logHook) Enabled(context.Context, slog.Level) bool { return true }
 
-func (l *logged) Handle(_ context.Context, r slog.Record) error {
+func (l *logHook) Handle(_ context.Context, r slog.Record) error {
 	l.then(r)
 	return nil
 }
 
-func (l *logged) WithAttrs([]slog.Attr) slog.Handler { return l }
+func (l *logHook) WithAttrs([]slog.Attr) slog.Handler { return l }
 
-func (l *logged) WithGroup(string) slog.Handler { return l }
+func (l *logHook) WithGroup(string) slog.Handler { return l }
 
-func TestALoggerThatFailsHarmsNobody(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestLoggerCrashIsContained(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		var mu sync.Mutex
-		heard := map[string]int{}
-		logger := pool.NewLogger(slog.New(&logged{then: func(r slog.Record) {
+		messages := map[string]int{}
+		logger := pool.NewLogger(slog.New(&logHook{then: func(r slog.Record) {
 			mu.Lock()
-			heard[r.Message]++
+			messages[r.Message]++
 			mu.Unlock()
-			deed()
+			crash()
 		}}))
 		s := script{"d": first(1, scripted.DropAfter())}
 		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Logger: logger}}, func(t *testing.T, r *rig) {
@@ -182,44 +183,45 @@ func TestALoggerThatFailsHarmsNobody(t *testing.T) {
 			pass(2 * time.Second)
 			ok(t, o, d, c)
 			failed(t, o, p, carry.Answered)
-			require.Positive(t, heard["no answer from the server"])
-			require.Positive(t, heard["user code failed"])
+			require.Positive(t, messages["no answer from the server"])
+			require.Positive(t, messages["user code failed"])
 			require.NoError(t, r.Do(bg, scripted.Echo("after")))
 		})
 	})
 }
 
-// Whoever is called holds nothing of the engine: else a hook that asks it for anything would hang.
-func TestWhereverUserCodeRunsItMayAskTheEngine(t *testing.T) {
+// The engine must not hold its lock while it calls user code, or a hook that calls Stats would
+// deadlock.
+func TestHooksRunWithoutEngineLock(t *testing.T) {
 	var r *rig
 	var mu sync.Mutex
 	seen := map[string]bool{}
-	see := func(where string) {
+	trace := func(where string) {
 		r.Engine.Stats()
 		mu.Lock()
 		defer mu.Unlock()
 		seen[where] = true
 	}
-	l := &asking{see: see}
+	l := &tracingLeaser{trace: trace}
 	o := setup{
 		Server: script{
 			"d": first(1, scripted.DropAfter()), "e": always(scripted.Refuse("ERR no")), "m": always(scripted.Refuse("MOVED 1 b:1")),
 			"p": always(scripted.Action{PushBefore: scripted.PushFrame("x")}),
 		}.options(),
 		Engine: fdengine.Options{
-			Leaser: l, Rerouter: l, Protocol: judged(func() { see("Next") }, func() { see("Verdict") }), IdleRelease: 30 * time.Second,
-			Observer: &events{then: func(fdengine.Event) { see("Observe") }}, Logger: pool.NewLogger(slog.New(&logged{then: func(slog.Record) { see("Logger") }})),
-			Gate:   func(context.Context, fdengine.Command) error { see("Gate"); return nil },
-			OnPush: func([]byte) { see("OnPush") }, Ping: func() fdengine.Command { see("Ping"); return scripted.Ping() },
+			Leaser: l, Rerouter: l, Protocol: hookedProtocol(func() { trace("Next") }, func() { trace("Verdict") }), IdleRelease: 30 * time.Second,
+			Observer: &events{then: func(fdengine.Event) { trace("Observe") }}, Logger: pool.NewLogger(slog.New(&logHook{then: func(slog.Record) { trace("Logger") }})),
+			Gate:   func(context.Context, fdengine.Command) error { trace("Gate"); return nil },
+			OnPush: func([]byte) { trace("OnPush") }, Ping: func() fdengine.Command { trace("Ping"); return scripted.Ping() },
 		},
 	}
 	bubble(t, o, func(t *testing.T, rr *rig) {
 		r, l.Leaser = rr, rr.leaser
-		o := &outcomes{then: func(fdengine.Command, error) { see("Complete") }}
+		o := &outcomes{then: func(fdengine.Command, error) { trace("Complete") }}
 		for _, token := range []string{"a", "e", "m", "p", "d"} {
 			c := scripted.ReplayEcho(token)
-			c.OnDecode = func(fdengine.Reply) { see("DecodeReply") }
-			c.Traits.Timeout = time.Second // "m" has nowhere to go
+			c.OnDecode = func(fdengine.Reply) { trace("DecodeReply") }
+			c.Traits.Timeout = time.Second // the Rerouter finds no engine for "m"
 			submitAll(t, r, o, c)
 			pass(2 * time.Second)
 		}
@@ -235,19 +237,19 @@ func TestWhereverUserCodeRunsItMayAskTheEngine(t *testing.T) {
 	}
 }
 
-// asking is a Leaser and a Rerouter that say when they are called.
-type asking struct {
+// tracingLeaser is a Leaser and Rerouter that calls trace with the name of each method called.
+type tracingLeaser struct {
 	pool.Leaser
-	see func(where string)
+	trace func(where string)
 }
 
-func (a *asking) Lease(ctx context.Context) (*pool.Conn, error) {
-	a.see("Lease")
+func (a *tracingLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
+	a.trace("Lease")
 	return a.Leaser.Lease(ctx)
 }
-func (a *asking) Put(c *pool.Conn)               { a.see("Put"); a.Leaser.Put(c) }
-func (a *asking) Remove(c *pool.Conn, why error) { a.see("Remove"); a.Leaser.Remove(c, why) }
-func (a *asking) Reroute(fdengine.Hint) *fdengine.Engine {
-	a.see("Reroute")
+func (a *tracingLeaser) Put(c *pool.Conn)               { a.trace("Put"); a.Leaser.Put(c) }
+func (a *tracingLeaser) Remove(c *pool.Conn, why error) { a.trace("Remove"); a.Leaser.Remove(c, why) }
+func (a *tracingLeaser) Reroute(fdengine.Hint) *fdengine.Engine {
+	a.trace("Reroute")
 	return nil
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A Leaser returned a typed nil error. Whether it is permanent was asked under the engine's lock,
-// which the panic left locked.
-func TestALeasersErrorWhoseMethodsPanicIsADialFailure(t *testing.T) {
+// A lease error whose methods panic counts as a failed dial. Inspecting the error must not leave
+// the engine's lock held.
+func TestTypedNilLeaseErrorIsDialFailure(t *testing.T) {
 	for name, typedNil := range typedNils() {
 		for _, by := range []string{"Lease", "DialFunc"} {
 			t.Run(by+" "+name, func(t *testing.T) {
@@ -50,10 +50,10 @@ func TestALeasersErrorWhoseMethodsPanicIsADialFailure(t *testing.T) {
 	}
 }
 
-func TestALeaserThatFailsToTakeAConnectionBackCostsThatConnection(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestPutOrRemoveCrashDiscardsConn(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		for _, where := range []string{"Put", "Remove"} {
-			l := &unwilling{where: where, deed: deed}
+			l := &crashingLeaser{where: where, crash: crash}
 			o := setup{Server: script{"d": first(1, scripted.DropAfter())}.options(), Engine: fdengine.Options{Leaser: l, IdleRelease: 30 * time.Second}}
 			bubble(t, o, func(t *testing.T, r *rig) {
 				l.Leaser = r.leaser
@@ -73,29 +73,30 @@ func TestALeaserThatFailsToTakeAConnectionBackCostsThatConnection(t *testing.T) 
 	})
 }
 
-// unwilling fails before it takes a connection back, or behind that.
-type unwilling struct {
+// crashingLeaser is a Leaser that calls crash at the start of Put or at the end of Remove, as
+// selected by where.
+type crashingLeaser struct {
 	*scripted.Leaser
 	where string
-	deed  func()
+	crash func()
 }
 
-func (u *unwilling) Put(c *pool.Conn) {
+func (u *crashingLeaser) Put(c *pool.Conn) {
 	if u.where == "Put" {
-		u.deed()
+		u.crash()
 	}
 	u.Leaser.Put(c)
 }
 
-func (u *unwilling) Remove(c *pool.Conn, why error) {
+func (u *crashingLeaser) Remove(c *pool.Conn, why error) {
 	u.Leaser.Remove(c, why)
 	if u.where == "Remove" {
-		u.deed()
+		u.crash()
 	}
 }
 
-func TestALeaserThatReturnsNothingIsADialFailure(t *testing.T) {
-	l := &lazy{}
+func TestNilLeaseIsDialFailure(t *testing.T) {
+	l := &nilOnceLeaser{}
 	bubble(t, setup{Engine: fdengine.Options{Leaser: l}}, func(t *testing.T, r *rig) {
 		l.Leaser = r.leaser
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
@@ -103,13 +104,13 @@ func TestALeaserThatReturnsNothingIsADialFailure(t *testing.T) {
 	})
 }
 
-// lazy lends nothing at first, and says so with no error.
-type lazy struct {
+// nilOnceLeaser is a Leaser whose first Lease returns neither a connection nor an error.
+type nilOnceLeaser struct {
 	pool.Leaser
 	asked bool
 }
 
-func (l *lazy) Lease(ctx context.Context) (*pool.Conn, error) {
+func (l *nilOnceLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
 	if !l.asked {
 		l.asked = true
 		return nil, nil
@@ -117,12 +118,12 @@ func (l *lazy) Lease(ctx context.Context) (*pool.Conn, error) {
 	return l.Leaser.Lease(ctx)
 }
 
-func TestALeaserThatFailsIsADialFailure(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestLeaseCrashIsDialFailure(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			r.leaser.OnLease = func(n int) error {
 				if n < 4 {
-					deed()
+					crash()
 				}
 				return nil
 			}
@@ -136,13 +137,13 @@ func TestALeaserThatFailsIsADialFailure(t *testing.T) {
 	})
 }
 
-func TestAProtocolThatCannotBeMadeIsALeaseFailure(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestProtocolFactoryCrashIsLeaseError(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		made := 0
 		o := fdengine.Options{Protocol: func() fdengine.Protocol {
 			switch made++; made {
 			case 1:
-				deed()
+				crash()
 			case 2:
 				return nil
 			}
@@ -156,9 +157,9 @@ func TestAProtocolThatCannotBeMadeIsALeaseFailure(t *testing.T) {
 	})
 }
 
-func TestAPingThatCannotBeMadeIsNotTriedInACircle(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
-		o := fdengine.Options{PingEvery: time.Second, Ping: func() fdengine.Command { deed(); return nil }}
+func TestPingFactoryCrashDoesNotSpin(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
+		o := fdengine.Options{PingEvery: time.Second, Ping: func() fdengine.Command { crash(); return nil }}
 		bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Do(bg, scripted.Echo("a")))
 			pass(10 * time.Second)
@@ -168,7 +169,7 @@ func TestAPingThatCannotBeMadeIsNotTriedInACircle(t *testing.T) {
 	})
 }
 
-func TestAPingThatIsNotThereOrFailsIsNotSent(t *testing.T) {
+func TestPingWithBadFactoryIsNotSent(t *testing.T) {
 	misbehaving := map[string]func() fdengine.Command{"none": nil, "panics": func() fdengine.Command { panic("boom") }}
 	for name, ping := range misbehaving {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
@@ -183,13 +184,13 @@ func TestAPingThatIsNotThereOrFailsIsNotSent(t *testing.T) {
 	}
 }
 
-func TestALeaserThatBlocksHoldsUpNeitherTimeoutsNorClose(t *testing.T) {
+func TestBlockedLeaserDoesNotStallEngine(t *testing.T) {
 	for _, where := range []string{"Lease", "Put", "Remove"} {
 		t.Run(where, func(t *testing.T) {
 			var armed atomic.Bool
 			var free chan struct{}
-			l := &asking{}
-			l.see = func(at string) {
+			l := &tracingLeaser{}
+			l.trace = func(at string) {
 				if armed.Load() && at == where {
 					<-free
 				}

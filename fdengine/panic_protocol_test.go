@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// protocolFunc changes one method of the scripted protocol.
+// protocolFunc is the scripted Protocol with optional hooks that run before Next and Verdict.
 type protocolFunc struct {
 	*scripted.Protocol
 	next    func()
@@ -36,13 +36,13 @@ func (p *protocolFunc) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return p.Protocol.Verdict(frame, maybe)
 }
 
-func TestAProtocolThatFailsCutsAndTheTailIsDecidedByTheTable(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestProtocolCrashCutsAndReplays(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		for _, where := range []string{"next", "verdict"} {
 			calls := 0
 			once := func() {
 				if calls++; calls == 3 || where != "next" && calls == 1 {
-					deed()
+					crash()
 				}
 			}
 			o := fdengine.Options{Protocol: func() fdengine.Protocol {
@@ -80,11 +80,11 @@ func TestAProtocolThatFailsCutsAndTheTailIsDecidedByTheTable(t *testing.T) {
 	})
 }
 
-func TestACallerWhoLeavesDuringAVerdictThatFails(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestCancelDuringCrashingVerdict(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		var in, free chan struct{}
 		o := fdengine.Options{Protocol: func() fdengine.Protocol {
-			return &protocolFunc{Protocol: &scripted.Protocol{}, verdict: func() { close(in); <-free; deed() }}
+			return &protocolFunc{Protocol: &scripted.Protocol{}, verdict: func() { close(in); <-free; crash() }}
 		}}
 		synctest.Test(t, func(t *testing.T) {
 			in, free = make(chan struct{}), make(chan struct{})
@@ -97,21 +97,23 @@ func TestACallerWhoLeavesDuringAVerdictThatFails(t *testing.T) {
 			synctest.Wait()
 			close(free)
 			failsAs(t, <-res, carry.MaybeExecuted, context.Canceled)
-			synctest.Wait() // the connection is going to be cut
+			synctest.Wait() // let the engine cut the connection
 			require.NoError(t, r.Do(bg, scripted.Echo("b")))
 			r.finish()
 		})
 	})
 }
 
-// judged is a protocol whose methods ask a hook first. One hook serves all sessions.
-func judged(next, verdict func()) func() fdengine.Protocol {
+// hookedProtocol returns a Protocol factory. All its protocols call the same hooks: next before
+// Next, and verdict before Verdict. Either hook may be nil.
+func hookedProtocol(next, verdict func()) func() fdengine.Protocol {
 	return func() fdengine.Protocol {
 		return &protocolFunc{Protocol: &scripted.Protocol{}, next: next, verdict: verdict}
 	}
 }
 
-// once returns a function that runs f when it is called for the first time after arm.
+// once returns two functions: call runs f the first time it is called after arm, and otherwise does
+// nothing.
 func once(f func()) (arm, call func()) {
 	var mu sync.Mutex
 	armed := false
@@ -128,11 +130,11 @@ func once(f func()) (arm, call func()) {
 	return arm, call
 }
 
-func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestProtocolCrashAtAnyPointCuts(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		t.Run("nothing in flight", func(t *testing.T) {
-			arm, next := once(deed)
-			bubble(t, setup{Engine: fdengine.Options{Protocol: judged(next, nil)}}, func(t *testing.T, r *rig) {
+			arm, next := once(crash)
+			bubble(t, setup{Engine: fdengine.Options{Protocol: hookedProtocol(next, nil)}}, func(t *testing.T, r *rig) {
 				require.NoError(t, r.Ping(bg))
 				arm()
 				r.server.Conn(0).Push(scripted.PushFrame("x"))
@@ -144,9 +146,9 @@ func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
 			})
 		})
 		t.Run("half a frame", func(t *testing.T) {
-			arm, next := once(deed)
+			arm, next := once(crash)
 			s := script{"n": always(scripted.HalfReply())}
-			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: judged(next, nil)}}, func(t *testing.T, r *rig) {
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(next, nil)}}, func(t *testing.T, r *rig) {
 				o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
 				r.together(func() { submitAll(t, r, o, n, p); synctest.Wait(); arm() })
 				pass(2 * time.Second)
@@ -155,10 +157,10 @@ func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
 				require.Equal(t, 1, r.server.Executions("n"))
 			})
 		})
-		t.Run("behind the answer", func(t *testing.T) {
-			arm, next := once(deed)
+		t.Run("after the reply", func(t *testing.T) {
+			arm, next := once(crash)
 			s := script{"n": always(scripted.Action{PushAfter: scripted.PushFrame("x")})}
-			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: judged(next, nil)}}, func(t *testing.T, r *rig) {
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(next, nil)}}, func(t *testing.T, r *rig) {
 				o, n := &outcomes{}, scripted.Echo("n")
 				n.OnDecode = func(fdengine.Reply) { arm() }
 				submitAll(t, r, o, n)
@@ -167,18 +169,18 @@ func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
 				require.Equal(t, uint64(1), r.Stats().Cuts)
 			})
 		})
-		t.Run("of a ghost", func(t *testing.T) {
-			arm, verdict := once(deed)
+		t.Run("reply to a canceled command", func(t *testing.T) {
+			arm, verdict := once(crash)
 			s := script{"g": always(scripted.Action{Delay: time.Second, Refuse: "ERR no"})}
-			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: judged(nil, verdict)}}, func(t *testing.T, r *rig) {
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(nil, verdict)}}, func(t *testing.T, r *rig) {
 				o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
 				ctx, cancel := context.WithCancel(bg)
-				left := r.later(ctx, scripted.ReplayEcho("g"))
+				canceled := r.later(ctx, scripted.ReplayEcho("g"))
 				synctest.Wait()
 				submitAll(t, r, o, n, p)
 				synctest.Wait()
 				cancel()
-				failsAs(t, <-left, carry.MaybeExecuted, context.Canceled)
+				failsAs(t, <-canceled, carry.MaybeExecuted, context.Canceled)
 				arm()
 				pass(5 * time.Second)
 				failed(t, o, n, carry.MaybeExecuted)
@@ -188,9 +190,9 @@ func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
 		})
 		t.Run("while the engine closes", func(t *testing.T) {
 			var r *rig
-			arm, verdict := once(func() { _ = r.Close(); runtime.Gosched(); deed() })
+			arm, verdict := once(func() { _ = r.Close(); runtime.Gosched(); crash() })
 			s := script{"a": always(scripted.Refuse("ERR no"))}
-			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: judged(nil, verdict)}}, func(t *testing.T, rr *rig) {
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(nil, verdict)}}, func(t *testing.T, rr *rig) {
 				r = rr
 				o, a, b := &outcomes{}, scripted.ReplayEcho("a"), scripted.ReplayEcho("b")
 				arm()
@@ -203,25 +205,26 @@ func TestAProtocolThatFailsAtAnyMomentIsACut(t *testing.T) {
 	})
 }
 
-// greedy is a protocol that says that a frame has n bytes more than there are.
-type greedy struct {
+// badLengthProtocol is a Protocol whose Next returns an impossible frame length: len(buf)+more, or
+// more itself if that is negative.
+type badLengthProtocol struct {
 	scripted.Protocol
 	more int
 }
 
-func (g *greedy) Next(buf []byte) (int, int, fdengine.Kind, error) {
+func (g *badLengthProtocol) Next(buf []byte) (int, int, fdengine.Kind, error) {
 	if g.more < 0 {
 		return g.more, 0, fdengine.KindReply, nil
 	}
 	return len(buf) + g.more, 0, fdengine.KindReply, nil
 }
 
-func TestAProtocolThatTakesWhatIsNotThereIsAFramingError(t *testing.T) {
+func TestBadFrameLengthIsFramingError(t *testing.T) {
 	for _, more := range []int{1, -1} {
 		sessions := 0
 		o := fdengine.Options{Protocol: func() fdengine.Protocol {
 			if sessions++; sessions == 1 {
-				return &greedy{more: more}
+				return &badLengthProtocol{more: more}
 			}
 			return scripted.NewProtocol()
 		}}
@@ -236,23 +239,23 @@ func TestAProtocolThatTakesWhatIsNotThereIsAFramingError(t *testing.T) {
 	}
 }
 
-// lost is a protocol whose Next fails with a given error.
-type lost struct {
+// failingProtocol is a Protocol whose Next always returns err.
+type failingProtocol struct {
 	scripted.Protocol
 	err error
 }
 
-func (l *lost) Next([]byte) (int, int, fdengine.Kind, error) { return 0, 0, 0, l.err }
+func (l *failingProtocol) Next([]byte) (int, int, fdengine.Kind, error) { return 0, 0, 0, l.err }
 
-// Protocol.Next returned a typed nil error. Asking what kind of error that is panicked in the
-// reader, outside of all borders.
-func TestAFramersErrorWhoseMethodsPanicIsACut(t *testing.T) {
+// If Protocol.Next returns an error whose methods panic, the engine must cut the connection and
+// keep working.
+func TestTypedNilFramingErrorCuts(t *testing.T) {
 	for name, typedNil := range typedNils() {
 		t.Run(name, func(t *testing.T) {
 			sessions := 0
 			o := fdengine.Options{Protocol: func() fdengine.Protocol {
 				if sessions++; sessions == 1 {
-					return &lost{err: typedNil}
+					return &failingProtocol{err: typedNil}
 				}
 				return scripted.NewProtocol()
 			}}

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAPoisonCommandBurnsNobodyElsesBudget(t *testing.T) {
+func TestPoisonCommandSparesOtherBudgets(t *testing.T) {
 	s := script{"poison": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -34,7 +34,7 @@ func TestAPoisonCommandBurnsNobodyElsesBudget(t *testing.T) {
 	})
 }
 
-func TestWhatComesDuringThePoisonIsChargedNothing(t *testing.T) {
+func TestCommandQueuedAfterPoisonIsSentOnce(t *testing.T) {
 	s := script{"a": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -57,7 +57,7 @@ func TestWhatComesDuringThePoisonIsChargedNothing(t *testing.T) {
 	})
 }
 
-func TestABalancerThatAcceptsAndResetsPoisonsNobody(t *testing.T) {
+func TestResetDuringHandshakeSpendsNoBudget(t *testing.T) {
 	resets := 0
 	dial := func(n int, c, s *memnet.Conn) error {
 		if n > 1 && n < 9 {
@@ -77,7 +77,7 @@ func TestABalancerThatAcceptsAndResetsPoisonsNobody(t *testing.T) {
 	})
 }
 
-func TestProgressOfOthersDoesNotRefillABudget(t *testing.T) {
+func TestOtherRepliesDoNotRefillBudget(t *testing.T) {
 	s := script{"a": always(scripted.Action{}), "b": first(1, scripted.DropAfter()), "c": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Budget: 1}}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -90,9 +90,9 @@ func TestProgressOfOthersDoesNotRefillABudget(t *testing.T) {
 	})
 }
 
-// A server that crashes takes the replies of those before the killer with it. All of them were sent
-// again together, and a budget of three was gone for everybody.
-func TestACommandThatKillsTheServerIsFoundWhereverItStands(t *testing.T) {
+// A command that crashes the server must be isolated wherever it is in the pipeline. The crash also
+// loses the replies to earlier commands, which must not exhaust their budgets.
+func TestPoisonIsIsolatedAtAnyPosition(t *testing.T) {
 	for _, budget := range []int{1, 2, 3} {
 		for _, at := range []int{0, 5, 49} {
 			s := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -114,8 +114,9 @@ func TestACommandThatKillsTheServerIsFoundWhereverItStands(t *testing.T) {
 	}
 }
 
-// The server ends a connection that asks for more than it is willing to keep for it.
-func TestRepliesThatAreTogetherTooLargeForTheServerAreAskedForFewerAtATime(t *testing.T) {
+// If the server closes connections that have too many pending requests, as with an output buffer
+// limit, the engine must retry in smaller batches.
+func TestReplayShrinksBatchToServerLimit(t *testing.T) {
 	for _, budget := range []int{1, 2, 3} {
 		for _, most := range []int{1, 4, 30} {
 			s := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -129,7 +130,7 @@ func TestRepliesThatAreTogetherTooLargeForTheServerAreAskedForFewerAtATime(t *te
 				r.together(func() { submitAll(t, r, o, cs...) })
 				pass(time.Minute)
 				ok(t, o, cs...)
-				require.Equal(t, tokens(cs), firstTimes(r.server.Order(), "c"))
+				require.Equal(t, tokens(cs), firstExecutions(r.server.Order(), "c"))
 				require.Less(t, r.server.Conns(), 12, "it learns how many")
 			})
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestALoadingStormDoesNotStallAHealthyCommand(t *testing.T) {
+func TestRefusalsDoNotStallOtherCommands(t *testing.T) {
 	s := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token()[0] == 'l' && req.Attempt < 6 {
 			return scripted.Refuse("LOADING retry=500")
@@ -40,11 +40,11 @@ func TestALoadingStormDoesNotStallAHealthyCommand(t *testing.T) {
 			require.Equal(t, 6, l.Sends)
 			require.False(t, l.Maybe)
 		}
-		require.Equal(t, tokens(ls), firstTimes(r.server.Order(), "l"), "in the order they came")
+		require.Equal(t, tokens(ls), firstExecutions(r.server.Order(), "l"), "in the order they came")
 	})
 }
 
-func TestACommandIsRefusedForAsLongAsAnOutageMayLast(t *testing.T) {
+func TestRefusalsAreRetriedUntilMaxOutage(t *testing.T) {
 	for most, want := range map[time.Duration]time.Duration{0: 30 * time.Second, time.Second: time.Second} {
 		s := script{"l": always(scripted.Refuse("LOADING retry=100"))}
 		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxOutage: most}}, func(t *testing.T, r *rig) {
@@ -61,7 +61,7 @@ func TestACommandIsRefusedForAsLongAsAnOutageMayLast(t *testing.T) {
 	}
 }
 
-func TestThePauseBetweenRefusalsGrowsAndTheServersWordComesFirst(t *testing.T) {
+func TestRefusalBackoffGrowsAndObeysServer(t *testing.T) {
 	var at []time.Time
 	s := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		at = append(at, req.At)
@@ -88,14 +88,14 @@ func TestThePauseBetweenRefusalsGrowsAndTheServersWordComesFirst(t *testing.T) {
 	})
 }
 
-func TestACallerWhoLeavesDuringTheBackoffIsNotSent(t *testing.T) {
+func TestCancelDuringBackoffStopsRetries(t *testing.T) {
 	s := script{"l": always(scripted.Refuse("LOADING retry=1000")), "g": first(1, scripted.Action{Delay: 50 * time.Millisecond, Refuse: "LOADING"})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		for token, wait := range map[string]time.Duration{"l": 100 * time.Millisecond, "g": 20 * time.Millisecond} {
 			ctx, cancel := context.WithTimeout(bg, wait)
 			fate := carry.NotSent
 			if token == "g" {
-				fate = carry.MaybeExecuted // its refusal comes later, to a ghost
+				fate = carry.MaybeExecuted // the refusal arrives only after the deadline
 			}
 			failsAs(t, r.Do(ctx, scripted.Echo(token)), fate, context.DeadlineExceeded)
 			cancel()
@@ -113,7 +113,7 @@ func TestACallerWhoLeavesDuringTheBackoffIsNotSent(t *testing.T) {
 	})
 }
 
-func TestAREADONLYRetiresTheConnectionOnceAndInnocentsGetTheirReplies(t *testing.T) {
+func TestReadOnlyRefusalRetiresConnOnce(t *testing.T) {
 	s := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if c.Index() == 0 && req.Token()[0] == 'w' {
 			return scripted.Refuse("READONLY You can't write against a read only replica.")
@@ -144,7 +144,7 @@ func TestAREADONLYRetiresTheConnectionOnceAndInnocentsGetTheirReplies(t *testing
 	})
 }
 
-func TestARefusalDoesNotTakeBackAnEarlierSend(t *testing.T) {
+func TestRefusalKeepsEarlierMaybeExecuted(t *testing.T) {
 	s := script{"a": func(n int) scripted.Action {
 		if n == 1 {
 			return scripted.DropAfter()
@@ -167,7 +167,7 @@ func TestARefusalDoesNotTakeBackAnEarlierSend(t *testing.T) {
 	})
 }
 
-func TestARefusalThatMayHaveRunIsChargedAndForReplayOnly(t *testing.T) {
+func TestRanMaybeRetryNeedsReplayAndBudget(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		judge := func([]byte, bool) fdengine.Verdict {
 			return fdengine.Verdict{Then: fdengine.RetryHere, After: time.Millisecond}
@@ -184,7 +184,7 @@ func TestARefusalThatMayHaveRunIsChargedAndForReplayOnly(t *testing.T) {
 	})
 }
 
-func TestAVerdictOfACommandComesBeforeTheProtocols(t *testing.T) {
+func TestCommandVerdictOverridesProtocol(t *testing.T) {
 	bubble(t, setup{Server: script{"j": always(scripted.Refuse("READONLY no"))}.options()}, func(t *testing.T, r *rig) {
 		asked := 0
 		j := &scripted.JudgingCmd{Cmd: *scripted.Echo("j"), Judge: func(frames []byte, maybe bool) fdengine.Verdict {
@@ -200,9 +200,9 @@ func TestAVerdictOfACommandComesBeforeTheProtocols(t *testing.T) {
 	})
 }
 
-// A server asked for a pause of days, or of so long that the sum overflowed and there was none. The
-// one held the command's room for days, the other asked the server without any pause.
-func TestAPauseTheServerAsksForIsAtMostAMinute(t *testing.T) {
+// A retry delay requested by the server is capped at one minute. A longer one would hold queue
+// capacity for days, or overflow and cause retries without any delay.
+func TestServerRetryDelayIsCapped(t *testing.T) {
 	for _, line := range []string{"LOADING retry=86400000", "LOADING retry=9223372036854"} {
 		bubble(t, setup{Server: script{"a": first(1, scripted.Refuse(line))}.options()}, func(t *testing.T, r *rig) {
 			start, a := time.Now(), scripted.Echo("a")
@@ -214,9 +214,9 @@ func TestAPauseTheServerAsksForIsAtMostAMinute(t *testing.T) {
 	}
 }
 
-// A command was refused and is to go again, here or elsewhere, and at that moment its caller leaves
-// or the engine is closed.
-func TestWhoeverLeavesOrClosesDuringTheVerdictOfARefusalHasTheLastWord(t *testing.T) {
+// If a command is canceled or the engine is closed while Verdict is requesting a retry or a
+// redirect, the command fails as NotSent and is not retried.
+func TestCancelOrCloseDuringVerdictStopsRetry(t *testing.T) {
 	for _, then := range []fdengine.Then{fdengine.RetryHere, fdengine.Reroute} {
 		for what, class := range map[string]error{"leaves": context.Canceled, "closes": fdengine.ErrClosed} {
 			o := fdengine.Options{Rerouter: &pair{}}
@@ -246,8 +246,9 @@ func TestWhoeverLeavesOrClosesDuringTheVerdictOfARefusalHasTheLastWord(t *testin
 	}
 }
 
-// A script answered in the words of a server that is no primary, and every one cost all callers the connection.
-func TestARefusalThatMayBeUserCodesOwnWordSaysNothingAboutTheConnection(t *testing.T) {
+// The refusal of an Opaque command must not retire the shared connection, because a script can
+// return any error text, including READONLY.
+func TestOpaqueRefusalKeepsConnection(t *testing.T) {
 	for _, class := range []carry.Class{carry.NoRetry, carry.Replay} {
 		bubble(t, setup{Server: script{"own": always(scripted.Refuse("READONLY mine"))}.options()}, func(t *testing.T, r *rig) {
 			o := &outcomes{}

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// pair is two engines on two servers, and the Rerouter of the first.
+// pair holds two rigs and is the Rerouter of both engines.
 type pair struct {
 	a, b *rig
 	mu   struct {
@@ -37,17 +37,18 @@ func (p *pair) set(f func(h fdengine.Hint) *fdengine.Engine) {
 	p.mu.route = f
 }
 
-// toB names the second engine.
+// toB routes every redirect to the second engine.
 func (p *pair) toB(fdengine.Hint) *fdengine.Engine { return p.b.Engine }
 
-// twoEngines runs f in a bubble; by default what the first engine cannot serve goes to the second.
+// twoEngines runs f with a pair of rigs in a synctest bubble. Redirects go to the second engine
+// unless f calls pair.set.
 func twoEngines(t *testing.T, first, second setup, f func(t *testing.T, p *pair)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		p := &pair{}
 		first.Engine.Rerouter, second.Engine.Rerouter = p, p
 		p.a = newRig(t, first)
-		pass(3 * time.Second) // their clocks differ
+		pass(3 * time.Second) // give the engines different clock origins
 		p.b = newRig(t, second)
 		p.set(p.toB)
 		defer p.a.abandon()
@@ -60,11 +61,11 @@ func twoEngines(t *testing.T, first, second setup, f func(t *testing.T, p *pair)
 			r.leaser.Close()
 			require.NoError(t, r.server.Close())
 		}
-		inBooks(t, p)
+		checkPairCounters(t, p)
 	})
 }
 
-func TestARedirectIsFollowedAndAnASKCarriesItsPrefix(t *testing.T) {
+func TestRedirectIsFollowedWithAskingPrefix(t *testing.T) {
 	s := script{"m": always(scripted.Refuse("MOVED 7 b:1")), "k": always(scripted.Refuse("ASK 7 b:1"))}
 	twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 		var hints []fdengine.Hint
@@ -88,7 +89,7 @@ func TestARedirectIsFollowedAndAnASKCarriesItsPrefix(t *testing.T) {
 	})
 }
 
-func TestWithoutARerouterARedirectIsTheAnswer(t *testing.T) {
+func TestRedirectWithoutRerouterIsDelivered(t *testing.T) {
 	bubble(t, setup{Server: script{"m": always(scripted.Refuse("MOVED 7 b:1"))}.options()}, func(t *testing.T, r *rig) {
 		var refusal *scripted.ServerError
 		require.ErrorAs(t, r.Do(bg, scripted.Echo("m")), &refusal)
@@ -96,9 +97,9 @@ func TestWithoutARerouterARedirectIsTheAnswer(t *testing.T) {
 	})
 }
 
-// A caller who leaves a command that another engine adopted gives back room there, and those who
-// wait for it there were not told.
-func TestACallerWhoLeavesAfterTheMoveGivesRoomBackWhereItIs(t *testing.T) {
+// Canceling a redirected command must free its capacity in the target engine and wake the
+// submitters that are blocked there.
+func TestCancelAfterRedirectFreesCapacity(t *testing.T) {
 	s := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 	twoEngines(t, setup{Server: s.options()}, setup{NoStart: true, Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, p *pair) {
 		o := &outcomes{}
@@ -116,20 +117,21 @@ func TestACallerWhoLeavesAfterTheMoveGivesRoomBackWhereItIs(t *testing.T) {
 		require.NoError(t, <-y)
 		pass(time.Second)
 		require.Zero(t, p.b.server.Executions("m"))
-		inBooks(t, p)
+		checkPairCounters(t, p)
 	})
 }
 
-// inBooks checks the sum over both engines: a command whose caller left after it moved is counted
-// by its first.
-func inBooks(t *testing.T, p *pair) {
+// checkPairCounters requires that every command accepted by either engine was settled or moved. It
+// compares sums, because a command that is canceled after a redirect is counted by its first
+// engine.
+func checkPairCounters(t *testing.T, p *pair) {
 	t.Helper()
 	a, b := p.a.Stats(), p.b.Stats()
 	require.Equal(t, a.Accepted+b.Accepted, a.Settled+b.Settled+a.Moved+b.Moved, "%+v\n%+v", a, b)
 	require.Zero(t, a.QueueCommands+a.InFlightCommands+b.QueueCommands+b.InFlightCommands)
 }
 
-func TestCallsThatMovedDoNotMixWithLaterOnes(t *testing.T) {
+func TestConcurrentRedirectsGetOwnReplies(t *testing.T) {
 	s := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token()[0] == 'm' {
 			return scripted.Refuse("MOVED 7 b:1")
@@ -158,7 +160,7 @@ func TestCallsThatMovedDoNotMixWithLaterOnes(t *testing.T) {
 	})
 }
 
-func TestAnExpiryInTransitIsKept(t *testing.T) {
+func TestTimeoutSurvivesRedirect(t *testing.T) {
 	s := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 	obs := &events{}
 	watched := fdengine.Options{Observer: obs}
@@ -174,8 +176,9 @@ func TestAnExpiryInTransitIsKept(t *testing.T) {
 	})
 }
 
-// While a slot moves, two servers may each say for a moment that the other one has it.
-func TestACommandThatIsSentInCirclesPausesAndIsServedInTheEnd(t *testing.T) {
+// While a slot migrates, two servers may briefly redirect to each other. The command must back off
+// and eventually succeed.
+func TestRedirectLoopBacksOffAndSucceeds(t *testing.T) {
 	o := setup{Server: script{"m": func(attempt int) scripted.Action {
 		if attempt <= 10 {
 			return scripted.Refuse("MOVED 7 other:1")
@@ -197,7 +200,7 @@ func TestACommandThatIsSentInCirclesPausesAndIsServedInTheEnd(t *testing.T) {
 	})
 }
 
-func TestRedirectsAreBoundedByTimeAndFreeOfTheBudget(t *testing.T) {
+func TestRedirectsBoundedByTimeNotBudget(t *testing.T) {
 	o := setup{Server: script{"m": always(scripted.Refuse("MOVED 7 other:1"))}.options(),
 		Engine: fdengine.Options{MaxOutage: time.Second, Budget: -1}}
 	twoEngines(t, o, o, func(t *testing.T, p *pair) {
@@ -219,9 +222,9 @@ func TestRedirectsAreBoundedByTimeAndFreeOfTheBudget(t *testing.T) {
 	})
 }
 
-// A client that used nothing but Streams went on asking the old server after a planned failover, until something else
-// told it.
-func TestARedirectThatEndsAStreamIsLearnedFromAndEndsTheConnection(t *testing.T) {
+// A redirect that breaks a Stream must still reach the Rerouter, and retire the connection if the
+// same engine is the target. Otherwise a client that uses only Streams would miss a failover.
+func TestStreamRedirectNotifiesRerouter(t *testing.T) {
 	o := setup{Server: script{"m": always(scripted.Refuse("MOVED 7 other:1"))}.options()}
 	twoEngines(t, o, setup{}, func(t *testing.T, p *pair) {
 		hops := 0
@@ -234,7 +237,7 @@ func TestARedirectThatEndsAStreamIsLearnedFromAndEndsTheConnection(t *testing.T)
 	})
 }
 
-func TestTheBudgetMovesWithTheCommand(t *testing.T) {
+func TestBudgetSurvivesRedirect(t *testing.T) {
 	a := script{"p": func(attempt int) scripted.Action {
 		if attempt == 1 {
 			return scripted.DropAfter()
@@ -251,7 +254,7 @@ func TestTheBudgetMovesWithTheCommand(t *testing.T) {
 	})
 }
 
-func TestACommandThatMovesToAClosedEngineEndsByItsFate(t *testing.T) {
+func TestRedirectToClosedEngineIsNotSent(t *testing.T) {
 	s := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 	twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 		require.NoError(t, p.b.Close())
@@ -260,7 +263,7 @@ func TestACommandThatMovesToAClosedEngineEndsByItsFate(t *testing.T) {
 	})
 }
 
-func TestARedirectWithNobodyToGoToWaitsAndAsksAgain(t *testing.T) {
+func TestRedirectWithoutTargetIsRetried(t *testing.T) {
 	s := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 	twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 		asked := 0
@@ -277,11 +280,11 @@ func TestARedirectWithNobodyToGoToWaitsAndAsksAgain(t *testing.T) {
 	})
 }
 
-func TestARerouterThatFailsCostsTheCommandThatItWasAskedFor(t *testing.T) {
-	misbehave(t, func(t *testing.T, deed func()) {
+func TestRerouterCrashFailsOneCommand(t *testing.T) {
+	forEachCrash(t, func(t *testing.T, crash func()) {
 		s := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 		twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
-			p.set(func(fdengine.Hint) *fdengine.Engine { deed(); return nil })
+			p.set(func(fdengine.Hint) *fdengine.Engine { crash(); return nil })
 			o := &outcomes{}
 			a, m, x := scripted.Echo("a"), scripted.Echo("m"), scripted.ReplayEcho("x")
 			p.a.together(func() { submitAll(t, p.a, o, a, m, x) })
@@ -293,12 +296,12 @@ func TestARerouterThatFailsCostsTheCommandThatItWasAskedFor(t *testing.T) {
 	})
 }
 
-// The engine that a command had moved to remembered it after the answer. When it was closed it
-// ended whatever its first engine had made of that memory meanwhile.
-func TestAnEngineThatClosesEndsNoCommandOfTheOneItServed(t *testing.T) {
+// The target of a redirect must drop its reference to a call once the call completes. The first
+// engine reuses the call, so closing the target would otherwise fail an unrelated command.
+func TestClosingTargetSparesSourceCommands(t *testing.T) {
 	a := script{"m": always(scripted.Refuse("MOVED 7 b:1"))}
 	b := script{"stuck": always(scripted.Stall())}
-	for range 20 { // the memory is used again now and then
+	for range 20 { // repeat, because calls are not always reused
 		twoEngines(t, setup{Server: a.options()}, setup{Server: b.options()}, func(t *testing.T, p *pair) {
 			require.NoError(t, p.a.Do(bg, scripted.Echo("m")))
 			require.NoError(t, p.a.DoBatch(bg, []fdengine.Command{scripted.Echo("m"), scripted.Echo("m")}, nil))
@@ -318,8 +321,9 @@ func TestAnEngineThatClosesEndsNoCommandOfTheOneItServed(t *testing.T) {
 	}
 }
 
-// The master of a shard was replaced as planned: it says of everything that its successor has it.
-func TestWhatIsServedByTheSameRoleElsewhereGoesAgainThereInOrder(t *testing.T) {
+// After a planned failover, the old primary redirects every command and the Rerouter returns the
+// same engine. The commands must be retried in order on a new connection.
+func TestRedirectToSameEngineKeepsOrder(t *testing.T) {
 	s := scripted.Options{Script: func(c *scripted.ServerConn, _ scripted.Request) scripted.Action {
 		if c.Index() > 0 {
 			return scripted.Action{}
@@ -334,12 +338,12 @@ func TestWhatIsServedByTheSameRoleElsewhereGoesAgainThereInOrder(t *testing.T) {
 		r.together(func() { submitAll(t, r, o, ls...) })
 		pass(time.Second)
 		ok(t, o, ls...)
-		require.Equal(t, tokens(ls), firstTimes(r.server.Order(), "l"))
+		require.Equal(t, tokens(ls), firstExecutions(r.server.Order(), "l"))
 		require.Equal(t, 2, r.server.Conns(), "the old connection is not used again")
 	})
 }
 
-func TestAStreamGoesWhereItsCommandsBelongOnceNothingOfItIsUnderWay(t *testing.T) {
+func TestStreamSwitchesEngineOnlyWhenIdle(t *testing.T) {
 	twoEngines(t, setup{}, setup{}, func(t *testing.T, p *pair) {
 		at := p.a.Engine
 		no := errors.New("nowhere")

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAStreamKeepsItsOrderOverCuts(t *testing.T) {
+func TestStreamKeepsOrderAcrossCuts(t *testing.T) {
 	s := script{}
 	for _, tok := range []string{"s17", "n18", "s55", "s80"} {
 		s[tok] = first(1, scripted.DropAfter())
@@ -35,15 +35,16 @@ func TestAStreamKeepsItsOrderOverCuts(t *testing.T) {
 		ok(t, o, cs...)
 		ok(t, o, noise...)
 		require.Equal(t, 5, r.server.Conns())
-		require.Equal(t, tokens(cs), firstTimes(r.server.Order(), "s"))
+		require.Equal(t, tokens(cs), firstExecutions(r.server.Order(), "s"))
 		for i := range r.server.Conns() {
 			require.IsNonDecreasing(t, numbers(r.server.ConnTokens(i), "s"), "connection %d", i)
 		}
 	})
 }
 
-// firstTimes is the tokens with that prefix in the order of their first executions.
-func firstTimes(order []string, prefix string) (out []string) {
+// firstExecutions returns the tokens in order that start with the one-letter prefix, keeping only
+// the first occurrence of each.
+func firstExecutions(order []string, prefix string) (out []string) {
 	seen := map[string]bool{}
 	for _, tok := range order {
 		if tok[:1] == prefix && !seen[tok] {
@@ -54,7 +55,7 @@ func firstTimes(order []string, prefix string) (out []string) {
 	return out
 }
 
-// numbers is the numbers of the tokens with that prefix.
+// numbers returns the numeric suffixes of the tokens that start with the one-letter prefix.
 func numbers(tokens []string, prefix string) (out []int) {
 	for _, tok := range tokens {
 		if tok[:1] == prefix {
@@ -68,7 +69,7 @@ func numbers(tokens []string, prefix string) (out []int) {
 	return out
 }
 
-func TestAFailureBreaksItsStreamAndNobodyElse(t *testing.T) {
+func TestFailureBreaksOnlyItsStream(t *testing.T) {
 	bubble(t, setup{Server: script{"b": always(scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
 		st, other, o := r.Stream(), r.Stream(), &outcomes{}
 		a, b := scripted.ReplayEcho("a"), scripted.Echo("b")
@@ -99,9 +100,9 @@ func TestAFailureBreaksItsStreamAndNobodyElse(t *testing.T) {
 	})
 }
 
-// A caller leaves a command that may have run and waits to be sent again: the stream has a gap that
-// no later event reports, and those behind it waited for ever.
-func TestACallerWhoLeavesACommandThatMayHaveRunBreaksItsStreamAtOnce(t *testing.T) {
+// Canceling a command that may have run and is waiting for a retry must break its Stream
+// immediately. No later event would do so, and the following commands would wait forever.
+func TestCancelOfMaybeExecutedBreaksStream(t *testing.T) {
 	bubble(t, setup{Server: script{"a": always(scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
 		down := false
 		r.leaser.OnLease = func(int) error {
@@ -115,8 +116,8 @@ func TestACallerWhoLeavesACommandThatMayHaveRunBreaksItsStreamAtOnce(t *testing.
 		down = true
 		st, o := r.Stream(), &outcomes{}
 		ctx, cancel := context.WithCancel(bg)
-		var left error
-		go func() { left = st.Do(ctx, scripted.ReplayEcho("a")) }()
+		var canceled error
+		go func() { canceled = st.Do(ctx, scripted.ReplayEcho("a")) }()
 		synctest.Wait()
 		b := scripted.ReplayEcho("b")
 		submitAll(t, st, o, b)
@@ -124,25 +125,25 @@ func TestACallerWhoLeavesACommandThatMayHaveRunBreaksItsStreamAtOnce(t *testing.
 		require.Zero(t, o.count())
 		cancel()
 		pass(20 * time.Millisecond)
-		failsAs(t, left, carry.MaybeExecuted, context.Canceled, fdengine.ErrMaybeExecuted)
+		failsAs(t, canceled, carry.MaybeExecuted, context.Canceled, fdengine.ErrMaybeExecuted)
 		failed(t, o, b, carry.NotSent, fdengine.ErrStreamBroken)
 		within(t, time.Second, func() { require.ErrorIs(t, st.Flush(bg), fdengine.ErrStreamBroken) })
 	})
 }
 
-func TestACommandWithdrawnBeforeItWasSentIsNoFailureOfItsStream(t *testing.T) {
+func TestCancelBeforeWriteKeepsStream(t *testing.T) {
 	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
 		a, c := scripted.Echo("a"), scripted.Echo("c")
 		submitAll(t, st, o, a)
 		ctx, cancel := context.WithCancel(bg)
-		var left error
-		go func() { left = st.Do(ctx, scripted.Echo("b")) }()
+		var canceled error
+		go func() { canceled = st.Do(ctx, scripted.Echo("b")) }()
 		synctest.Wait()
 		submitAll(t, st, o, c)
 		cancel()
 		synctest.Wait()
-		failsAs(t, left, carry.NotSent, context.Canceled, fdengine.ErrNotSent)
+		failsAs(t, canceled, carry.NotSent, context.Canceled, fdengine.ErrNotSent)
 		r.listen()
 		require.NoError(t, st.Flush(bg))
 		ok(t, o, a, c)
@@ -150,7 +151,7 @@ func TestACommandWithdrawnBeforeItWasSentIsNoFailureOfItsStream(t *testing.T) {
 	})
 }
 
-func TestExpiryAndOutageBreakTheStream(t *testing.T) {
+func TestTimeoutAndOutageBreakStream(t *testing.T) {
 	t.Run("expiry", func(t *testing.T) {
 		bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 			st, o := r.Stream(), &outcomes{}
@@ -172,7 +173,7 @@ func TestExpiryAndOutageBreakTheStream(t *testing.T) {
 			a, b := scripted.Echo("a"), scripted.Echo("b")
 			submitAll(t, st, o, a)
 			pass(900 * time.Millisecond)
-			submitAll(t, st, o, b) // young, but there is no server for it either
+			submitAll(t, st, o, b) // b has waited only briefly, but fails with the same outage
 			pass(200 * time.Millisecond)
 			failed(t, o, a, carry.NotSent, fdengine.ErrUnavailable)
 			failed(t, o, b, carry.NotSent, fdengine.ErrUnavailable)
@@ -180,7 +181,7 @@ func TestExpiryAndOutageBreakTheStream(t *testing.T) {
 	})
 }
 
-func TestFlushWaitsForAllOfTheStreamOrItsContext(t *testing.T) {
+func TestStreamFlushWaitsOrTimesOut(t *testing.T) {
 	bubble(t, setup{Server: script{"b": always(scripted.Delay(time.Second))}.options()}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
 		require.NoError(t, st.Flush(bg), "nothing under way")
@@ -199,7 +200,7 @@ func TestFlushWaitsForAllOfTheStreamOrItsContext(t *testing.T) {
 	})
 }
 
-func TestResetOfAStreamOnAClosedEngineSaysSo(t *testing.T) {
+func TestStreamResetFailsOnClosedEngine(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		st := r.Stream()
 		require.NoError(t, r.Close())
@@ -209,7 +210,7 @@ func TestResetOfAStreamOnAClosedEngineSaysSo(t *testing.T) {
 	})
 }
 
-func TestARefusalInsideAStreamIsTheAnswerAndTheGap(t *testing.T) {
+func TestRefusalIsDeliveredAndBreaksStream(t *testing.T) {
 	for _, line := range []string{"MOVED 7 b:1", "LOADING soon", "TRYAGAIN later", "READONLY no"} {
 		s := script{"a": always(scripted.Refuse(line))}
 		twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
@@ -218,7 +219,7 @@ func TestARefusalInsideAStreamIsTheAnswerAndTheGap(t *testing.T) {
 			p.a.together(func() { submitAll(t, st, o, a, b) })
 			synctest.Wait()
 			failed(t, o, a, carry.Answered)
-			ok(t, o, b) // it had been sent by then
+			ok(t, o, b) // b was already written when a was refused
 			failsAs(t, st.Submit(bg, c, o), carry.NotSent, fdengine.ErrStreamBroken)
 			require.ErrorIs(t, st.Flush(bg), fdengine.ErrStreamBroken)
 			require.Zero(t, p.b.server.Executed(), "it did not move")
@@ -227,8 +228,9 @@ func TestARefusalInsideAStreamIsTheAnswerAndTheGap(t *testing.T) {
 	}
 }
 
-// One behind it may have run: to send it again now would be out of order.
-func TestACommandThatCouldGoAgainDoesNotWhenALaterOneOfItsStreamMayHaveRun(t *testing.T) {
+// A Replay command must not be retried if a later NoRetry command of its Stream may have run,
+// because the two would then run out of order.
+func TestStreamSkipsOutOfOrderReplay(t *testing.T) {
 	bubble(t, setup{Server: script{"a": first(1, scripted.DropBefore())}.options()}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
 		a, b, other := scripted.ReplayEcho("a"), scripted.Echo("b"), scripted.ReplayEcho("other")
@@ -242,9 +244,9 @@ func TestACommandThatCouldGoAgainDoesNotWhenALaterOneOfItsStreamMayHaveRun(t *te
 	})
 }
 
-// Nobody is told of the refusal of a command that has timed out, or whose caller has left. The gap
-// is there all the same.
-func TestACommandThatEndsInFlightBreaksItsStreamForThoseBehindIt(t *testing.T) {
+// A command that times out or is canceled in flight must break its Stream. The server may still
+// refuse it, and that reply is discarded.
+func TestInFlightTimeoutOrCancelBreaksStream(t *testing.T) {
 	s := script{"a": always(scripted.Action{Delay: time.Second, Refuse: "LOADING"})}
 	for _, how := range []string{"timeout", "left"} {
 		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
@@ -269,8 +271,9 @@ func TestACommandThatEndsInFlightBreaksItsStreamForThoseBehindIt(t *testing.T) {
 	}
 }
 
-// A Reset between a refusal and the end of its connection let what was in flight behind the refusal go again.
-func TestAResetDoesNotSendWhatWasBehindTheGap(t *testing.T) {
+// Commands that were in flight after a refused one must not be retried, even if the Stream is reset
+// before the connection fails.
+func TestStreamResetDoesNotReplayPastGap(t *testing.T) {
 	s := script{"a": always(scripted.Refuse("READONLY")), "b": first(1, scripted.Action{Delay: 10 * time.Millisecond, DropBefore: true})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
@@ -286,8 +289,9 @@ func TestAResetDoesNotSendWhatWasBehindTheGap(t *testing.T) {
 	})
 }
 
-// Each gap looked at everything that waits: 40,000 Streams kept the lock for a quarter of a minute.
-func TestManyStreamsEndAtOnce(t *testing.T) {
+// Breaking many Streams at once must not take quadratic time, as it would if each one scanned the
+// whole queue under the lock.
+func TestManyStreamsBreakQuickly(t *testing.T) {
 	from := time.Now()
 	bubble(t, setup{NoStart: true, Engine: fdengine.Options{MaxOutage: time.Second}}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
