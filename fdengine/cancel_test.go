@@ -18,15 +18,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// later runs Do on a goroutine of its own; the result is there when the channel is.
+// later calls Do in a new goroutine and returns a channel that receives the result.
 func (r *rig) later(ctx context.Context, c fdengine.Command) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- r.Do(ctx, c) }()
 	return done
 }
 
-func TestAContextIsHonouredWhereverTheCommandIs(t *testing.T) {
-	t.Run("ended before", func(t *testing.T) {
+func TestContextCancelsUnsentCommand(t *testing.T) {
+	t.Run("already canceled", func(t *testing.T) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			ctx, cancel := context.WithCancel(bg)
 			cancel()
@@ -81,7 +81,7 @@ func TestAContextIsHonouredWhereverTheCommandIs(t *testing.T) {
 	})
 }
 
-func TestAnOutageIsBoundedByTheCallersContext(t *testing.T) {
+func TestContextBoundsWaitDuringOutage(t *testing.T) {
 	for name, dial := range map[string]func(int, *memnet.Conn, *memnet.Conn) error{
 		"refused":    nil,
 		"black hole": func(int, *memnet.Conn, *memnet.Conn) error { return memnet.ErrBlackHole },
@@ -97,7 +97,7 @@ func TestAnOutageIsBoundedByTheCallersContext(t *testing.T) {
 	}
 }
 
-func TestAReplyOfACallerWhoLeftReachesNobody(t *testing.T) {
+func TestReplyToCanceledCallIsDiscarded(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(100 * time.Millisecond)
 	}}
@@ -114,10 +114,10 @@ func TestAReplyOfACallerWhoLeftReachesNobody(t *testing.T) {
 	})
 }
 
-// pass2 is pass for goroutines that are not the bubble's main one.
-func pass2(d time.Duration) { <-time.After(d) }
+// blockFor blocks for d. Unlike pass it does not call synctest.Wait, so any goroutine may use it.
+func blockFor(d time.Duration) { <-time.After(d) }
 
-func TestACancelRacingTheDecoderLeavesTheCommandToItsCaller(t *testing.T) {
+func TestCancelRacingDecodeReleasesCommand(t *testing.T) {
 	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer server.Close()
@@ -128,7 +128,7 @@ func TestACancelRacingTheDecoderLeavesTheCommandToItsCaller(t *testing.T) {
 	e, err := fdengine.New(fdengine.Options{Protocol: scripted.NewProtocol, Leaser: leaser})
 	require.NoError(t, err)
 	var wg sync.WaitGroup
-	var left, answered sync.Map
+	var canceled, answered sync.Map
 	for g := range 8 {
 		wg.Go(func() {
 			for i := range 1250 {
@@ -139,11 +139,12 @@ func TestACancelRacingTheDecoderLeavesTheCommandToItsCaller(t *testing.T) {
 				}
 				err := e.Do(ctx, c)
 				cancel()
-				c.Decodes, c.Reply, c.Raw = c.Decodes+1, "mine", "mine" // the race detector is the judge
+				// This write is a data race if the engine still uses c.
+				c.Decodes, c.Reply, c.Raw = c.Decodes+1, "mine", "mine"
 				if err == nil {
 					answered.Store(c, true)
 				} else {
-					left.Store(c, true)
+					canceled.Store(c, true)
 				}
 			}
 		})
@@ -152,7 +153,7 @@ func TestACancelRacingTheDecoderLeavesTheCommandToItsCaller(t *testing.T) {
 	require.NoError(t, e.Close())
 	<-e.Done()
 	n := 0
-	for _, m := range []*sync.Map{&left, &answered} {
+	for _, m := range []*sync.Map{&canceled, &answered} {
 		m.Range(func(k, _ any) bool { n++; require.Equal(t, "mine", k.(*scripted.Cmd).Reply); return true })
 	}
 	require.Equal(t, 10_000, n)
@@ -160,13 +161,13 @@ func TestACancelRacingTheDecoderLeavesTheCommandToItsCaller(t *testing.T) {
 	require.Equal(t, s.Accepted, s.Settled)
 }
 
-func TestACallerWhoLeavesWhileItsReplyIsDecodedGetsTheResult(t *testing.T) {
+func TestCancelDuringDecodeReturnsResult(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithCancel(bg)
 		c := scripted.Echo("c")
 		c.OnDecode = func(fdengine.Reply) {
 			cancel()
-			pass2(time.Second) // CPU work, in truth
+			blockFor(time.Second) // simulates a slow decoder
 		}
 		d := took(func() { require.NoError(t, r.Do(ctx, c)) })
 		require.Equal(t, time.Second, d)
@@ -182,7 +183,7 @@ func TestACallerWhoLeavesWhileItsReplyIsDecodedGetsTheResult(t *testing.T) {
 	})
 }
 
-func TestADeadlineThatPassesDuringAnOutageIsTheEnd(t *testing.T) {
+func TestDeadlineExpiresDuringOutage(t *testing.T) {
 	drop := script{"b": always(scripted.DropAfter())}
 	bubble(t, setup{Server: drop.options()}, func(t *testing.T, r *rig) {
 		up := true
@@ -215,7 +216,7 @@ func TestADeadlineThatPassesDuringAnOutageIsTheEnd(t *testing.T) {
 	})
 }
 
-func TestACommandThatWaitsAgainKeepsItsFate(t *testing.T) {
+func TestRequeuedCommandKeepsItsFate(t *testing.T) {
 	for _, how := range []string{"cancel", "timeout", "close", "outage"} {
 		t.Run(how, func(t *testing.T) {
 			s := script{"a": always(scripted.DropAfter())}

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestTheCommandOfACallerWhoLeftIsNeverSentAgain(t *testing.T) {
+func TestReplaySkipsCanceledCommand(t *testing.T) {
 	s := script{"head": first(1, scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
@@ -38,7 +38,7 @@ func TestTheCommandOfACallerWhoLeftIsNeverSentAgain(t *testing.T) {
 	})
 }
 
-func TestOfAMixedTailOnlyWhatMayGoAgainGoesAgain(t *testing.T) {
+func TestReplaySkipsNoRetryAndSpentBudget(t *testing.T) {
 	s := script{"head": first(1, scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -59,7 +59,7 @@ func TestOfAMixedTailOnlyWhatMayGoAgainGoesAgain(t *testing.T) {
 	})
 }
 
-func TestAfterADropExactlyTheUnansweredTailIsSentAgainInOrder(t *testing.T) {
+func TestReplayResendsUnansweredInOrder(t *testing.T) {
 	s := script{"c10": first(1, scripted.DropBefore())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -74,7 +74,7 @@ func TestAfterADropExactlyTheUnansweredTailIsSentAgainInOrder(t *testing.T) {
 	})
 }
 
-func TestACommandCutOneByteShortIsNotSent(t *testing.T) {
+func TestPartlyWrittenCommandIsRetried(t *testing.T) {
 	for _, short := range []int64{1, 2, 20} {
 		t.Run(fmt.Sprint(short), func(t *testing.T) {
 			c := scripted.Echo("token")
@@ -89,7 +89,7 @@ func TestACommandCutOneByteShortIsNotSent(t *testing.T) {
 			})
 		})
 	}
-	t.Run("not short", func(t *testing.T) {
+	t.Run("fully written", func(t *testing.T) {
 		c := scripted.Echo("token")
 		enc, _ := (&scripted.Cmd{Token: "token"}).AppendRequest(nil)
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
@@ -100,7 +100,7 @@ func TestACommandCutOneByteShortIsNotSent(t *testing.T) {
 			require.LessOrEqual(t, r.server.Executions("token"), 1)
 		})
 	})
-	t.Run("a connection that cannot tell", func(t *testing.T) {
+	t.Run("inexact write count", func(t *testing.T) {
 		c := scripted.Echo("token")
 		bubble(t, setup{OnDial: func(_ int, c, _ *memnet.Conn) error { c.SetExactWrite(false); return nil }}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
@@ -112,7 +112,7 @@ func TestACommandCutOneByteShortIsNotSent(t *testing.T) {
 	})
 }
 
-func TestOfABacklogTheFullyAcceptedAreOverAndTheOthersGoAgain(t *testing.T) {
+func TestResetRetriesOnlyUnwrittenCommands(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		r.server.FreezeReads(true)
@@ -136,7 +136,7 @@ func TestOfABacklogTheFullyAcceptedAreOverAndTheOthersGoAgain(t *testing.T) {
 	})
 }
 
-func TestATransportErrorIsTheCauseAndTheEngineServesOn(t *testing.T) {
+func TestEngineSurvivesTransportError(t *testing.T) {
 	s := script{"n": always(scripted.Action{DropAfter: true, Reset: true})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		err := r.Do(bg, scripted.Echo("n"))
@@ -151,9 +151,9 @@ func TestATransportErrorIsTheCauseAndTheEngineServesOn(t *testing.T) {
 	})
 }
 
-// The reader is in a decoder when its connection dies. Until it is back nothing is decided and
-// nothing goes out.
-func TestACutWaitsForTheReader(t *testing.T) {
+// If the connection fails while the reader is in a decoder, the engine must not settle, retry or
+// dial until the decoder returns.
+func TestCutWaitsForBlockedReader(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		in, free := make(chan struct{}), make(chan struct{})
 		o, a, b, c := &outcomes{}, scripted.Echo("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c")
@@ -162,7 +162,7 @@ func TestACutWaitsForTheReader(t *testing.T) {
 		<-in
 		r.server.CloseConns()
 		synctest.Wait()
-		submitAll(t, r, o, c) // its write finds the connection dead
+		submitAll(t, r, o, c) // writing c detects the closed connection
 		pass(3 * time.Second)
 		require.Equal(t, uint64(1), r.Stats().Sessions)
 		require.Equal(t, 1, r.leaser.Counts().Leases)
@@ -175,8 +175,9 @@ func TestACutWaitsForTheReader(t *testing.T) {
 	})
 }
 
-// A connection that died at night made the first failure of the next morning the end of a long outage.
-func TestAnOutageBeginsAnewAfterALongSilence(t *testing.T) {
+// A failure after a long idle period starts a new outage. The time since the previous failure must
+// not count against MaxOutage.
+func TestOutageRestartsAfterLongIdle(t *testing.T) {
 	s := script{"a": always(scripted.DropAfter()), "b": first(1, scripted.DropBefore())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		failsAs(t, r.Do(bg, scripted.Echo("a")), carry.MaybeExecuted)

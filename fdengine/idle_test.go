@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// pings counts the PINGs on connection i behind the one of its handshake.
+// pings returns the number of PINGs received on connection i, excluding the handshake's.
 func (r *rig) pings(i int) (n int) {
 	for _, req := range r.server.Requests(i) {
 		if req.Verb() == "PING" {
@@ -25,7 +25,7 @@ func (r *rig) pings(i int) (n int) {
 	return n - 1
 }
 
-func TestAnEngineWithoutWorkDoesNotDial(t *testing.T) {
+func TestIdleEngineDoesNotDial(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		pass(5 * time.Minute)
 		require.Zero(t, r.leaser.Counts().Leases)
@@ -40,11 +40,11 @@ func TestAnEngineWithoutWorkDoesNotDial(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionThatDiesIsNotReplacedBeforeThereIsWork(t *testing.T) {
+func TestIdleConnIsReplacedOnDemand(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
 		r.server.CloseConns()
-		synctest.Wait() // seen at once: the reader is parked on the socket
+		synctest.Wait() // the reader is blocked in Read, so it detects the close at once
 		require.Equal(t, 1, r.leaser.Counts().Removes)
 		require.Equal(t, uint64(1), r.Stats().Cuts)
 		pass(5 * time.Minute)
@@ -54,7 +54,7 @@ func TestAnIdleConnectionThatDiesIsNotReplacedBeforeThereIsWork(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionIsPingedAndASilentPeerIsFoundBeforeTheNextCommand(t *testing.T) {
+func TestIdlePingDetectsSilentPeer(t *testing.T) {
 	o := fdengine.Options{PingEvery: time.Second, ReadTimeout: time.Second}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
@@ -72,7 +72,7 @@ func TestAnIdleConnectionIsPingedAndASilentPeerIsFoundBeforeTheNextCommand(t *te
 	})
 }
 
-func TestNoPingGoesOutBehindASlowCommand(t *testing.T) {
+func TestNoPingWhileCommandIsInFlight(t *testing.T) {
 	o := fdengine.Options{PingEvery: 100 * time.Millisecond, ReadTimeout: 5 * time.Second}
 	s := script{"slow": always(scripted.Delay(4 * time.Second))}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
@@ -82,8 +82,8 @@ func TestNoPingGoesOutBehindASlowCommand(t *testing.T) {
 	})
 }
 
-// A ping's own reply counted as use, so that an engine that pings never let an idle connection go.
-func TestAnIdleConnectionIsReleasedThoughItIsPinged(t *testing.T) {
+// Idle pings must not count as use of the connection, or IdleRelease would never expire.
+func TestIdleReleaseIgnoresPings(t *testing.T) {
 	o := fdengine.Options{PingEvery: 10 * time.Second, IdleRelease: time.Minute}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
@@ -102,7 +102,7 @@ func TestAnIdleConnectionIsReleasedThoughItIsPinged(t *testing.T) {
 	})
 }
 
-func TestMaxHoldRecyclesUnderLoadAndLosesAndDoublesNothing(t *testing.T) {
+func TestMaxHoldRecyclesConnUnderLoad(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(3 * time.Millisecond)
 	}}
@@ -119,8 +119,8 @@ func TestMaxHoldRecyclesUnderLoadAndLosesAndDoublesNothing(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionPastMaxHoldIsNotChurned(t *testing.T) {
-	for _, ping := range []time.Duration{-1, time.Second} { // a ping is no work to change it for
+func TestMaxHoldKeepsIdleConn(t *testing.T) {
+	for _, ping := range []time.Duration{-1, time.Second} { // pings must not trigger recycling
 		bubble(t, setup{Engine: fdengine.Options{MaxHold: time.Second, PingEvery: ping}}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Do(bg, scripted.Echo("a")))
 			pass(10 * time.Minute)
@@ -134,9 +134,9 @@ func TestAnIdleConnectionPastMaxHoldIsNotChurned(t *testing.T) {
 
 var errDown = errors.New("down")
 
-// The idle ping ran on the goroutine that looks after time, with the code of its command and the
-// Gate. Whatever one of them did there, nobody's timeout came any more.
-func TestAnIdlePingWhoseCodeFailsOrBlocksStopsNoTimeouts(t *testing.T) {
+// The sweeper sends the idle ping and also enforces timeouts. It must therefore survive a ping
+// command that calls Goexit, and must not call the Gate, which may block.
+func TestFaultyIdlePingDoesNotStopTimeouts(t *testing.T) {
 	forever := make(chan struct{})
 	gated := 0
 	for name, o := range map[string]fdengine.Options{
@@ -161,7 +161,7 @@ func TestAnIdlePingWhoseCodeFailsOrBlocksStopsNoTimeouts(t *testing.T) {
 	require.Zero(t, gated, "a ping is nobody's command")
 }
 
-// exitingCmd ends the goroutine that encodes it.
+// exitingCmd is a command whose AppendRequest calls runtime.Goexit.
 type exitingCmd struct{}
 
 func (exitingCmd) AppendRequest([]byte) ([]byte, error) { runtime.Goexit(); return nil, nil }

@@ -33,7 +33,8 @@ const (
 	sweepSlack  = 10 * time.Millisecond
 )
 
-// Later calls waited out a backoff longer than MaxOutage, which then started the outage anew.
+// MaxOutage bounds every call during an outage, not only the first. A backoff longer than MaxOutage
+// must not delay later calls or restart the outage.
 func TestMaxOutageBoundsEveryCall(t *testing.T) {
 	for _, dial := range []time.Duration{0, 7 * time.Millisecond, 45 * time.Millisecond, time.Hour} {
 		o := fdengine.Options{MaxOutage: shortOutage, Leaser: slowRefusal{delay: dial}}
@@ -47,7 +48,7 @@ func TestMaxOutageBoundsEveryCall(t *testing.T) {
 	}
 }
 
-func TestMaxOutageBoundsTheBackoffAfterARefusal(t *testing.T) {
+func TestMaxOutageBoundsRefusalBackoff(t *testing.T) {
 	s := script{"x": always(scripted.Refuse("BUSY"))}
 	o := fdengine.Options{MaxOutage: shortOutage, BackoffMin: time.Second, BackoffMax: time.Second}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
@@ -55,7 +56,8 @@ func TestMaxOutageBoundsTheBackoffAfterARefusal(t *testing.T) {
 	})
 }
 
-// Each ReadTimeout longer than MaxOutage started the outage anew, so queued calls timed out one by one.
+// Consecutive read timeouts are one outage, even if ReadTimeout exceeds MaxOutage. The queued calls
+// must fail together rather than time out one by one.
 func TestSilentConnectionsAreOneOutage(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action { return scripted.Stall() }}
 	o := fdengine.Options{MaxOutage: shortOutage, ReadTimeout: time.Second}
@@ -67,8 +69,9 @@ func TestSilentConnectionsAreOneOutage(t *testing.T) {
 	})
 }
 
-// The dial that outlived the first call failed the next one, although the server was back.
-func TestACallAfterAnExpiredOutageGetsItsOwnDial(t *testing.T) {
+// A dial that started for an earlier call and fails after MaxOutage must not fail the next call,
+// because the server may have recovered.
+func TestCallAfterExpiredOutageDialsAgain(t *testing.T) {
 	o := fdengine.Options{MaxOutage: shortOutage, BackoffMin: 1, BackoffMax: 1}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		start := time.Now()

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestDialsFollowTheBackoff(t *testing.T) {
+func TestDialsFollowBackoff(t *testing.T) {
 	t.Run("refused", func(t *testing.T) {
 		o := fdengine.Options{MaxOutage: time.Second}
 		bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
@@ -39,9 +39,9 @@ func TestDialsFollowTheBackoff(t *testing.T) {
 			require.GreaterOrEqual(t, r.net.Dials(), 5)
 		})
 	})
-	t.Run("connections that serve nobody", func(t *testing.T) {
-		// The handshake succeeds and then the connection dies: only a good reply ends the growth of
-		// the backoff.
+	t.Run("closed after the handshake", func(t *testing.T) {
+		// The handshake succeeds and then the connection fails. Only a successful reply resets the
+		// backoff.
 		s := script{"p": first(12, scripted.DropBefore())}
 		bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 			c := scripted.ReplayEcho("p")
@@ -54,7 +54,7 @@ func TestDialsFollowTheBackoff(t *testing.T) {
 			require.Less(t, d, 100*time.Millisecond, "and starts over after one")
 		})
 	})
-	t.Run("many engines do not come in step", func(t *testing.T) {
+	t.Run("jitter spreads the dials of many engines", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var at []time.Duration
 			start := time.Now()
@@ -92,9 +92,9 @@ func TestDialsFollowTheBackoff(t *testing.T) {
 	})
 }
 
-// A server that was never reached is a wrong address after five seconds. One that is known is
-// waited for.
-func TestHowLongAnOutageMayLast(t *testing.T) {
+// By default, calls wait 5 s for an address that was never reached, since it is probably wrong, and
+// 30 s for a server that was reached before. An explicit MaxOutage overrides both.
+func TestMaxOutageDefaultsAndOverrides(t *testing.T) {
 	down := &pool.DialError{Addr: "a:1", Phase: pool.PhaseConnect, Err: errDown}
 	wait := func(o fdengine.Options, known bool) (d time.Duration) {
 		bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
@@ -131,8 +131,8 @@ func TestHowLongAnOutageMayLast(t *testing.T) {
 	})
 }
 
-// The first call paid for finding out. The next ones waited as long, each for itself.
-func TestACallInAKnownOutageDoesNotWaitAsLongAsTheFirst(t *testing.T) {
+// Once an outage has lasted MaxOutage, a new call waits for only one more dial attempt.
+func TestCallInKnownOutageFailsSooner(t *testing.T) {
 	bubble(t, setup{NoStart: true, Engine: fdengine.Options{MaxOutage: 3 * time.Second}}, func(t *testing.T, r *rig) {
 		first := took(func() { failsAs(t, r.Do(bg, scripted.Echo("a")), carry.NotSent, fdengine.ErrUnavailable) })
 		require.GreaterOrEqual(t, first, 3*time.Second)
@@ -145,8 +145,9 @@ func TestACallInAKnownOutageDoesNotWaitAsLongAsTheFirst(t *testing.T) {
 	})
 }
 
-// The ctx ended while there was no connection. The error said that, and not why there was none.
-func TestWhoeverStopsWaitingForAConnectionIsToldWhyThereIsNone(t *testing.T) {
+// The error of a call that is canceled, times out or is closed during an outage must include the
+// dial error.
+func TestErrorDuringOutageIncludesDialError(t *testing.T) {
 	refused := errors.New("refused")
 	for how, class := range map[string]error{"ctx": context.DeadlineExceeded, "timeout": fdengine.ErrTimeout, "close": fdengine.ErrClosed} {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
@@ -169,7 +170,7 @@ func TestWhoeverStopsWaitingForAConnectionIsToldWhyThereIsNone(t *testing.T) {
 	}
 }
 
-func TestACommandThatFailsFastEndsAtOnceInAnOutageAndFindsTheServerWhenItIsBack(t *testing.T) {
+func TestFailFastDuringAndAfterOutage(t *testing.T) {
 	fast := func(token string) *scripted.Cmd {
 		return &scripted.Cmd{Token: token, Traits: fdengine.Spec{FailFast: true}}
 	}
@@ -183,7 +184,7 @@ func TestACommandThatFailsFastEndsAtOnceInAnOutageAndFindsTheServerWhenItIsBack(
 		require.NoError(t, <-patient)
 		require.NoError(t, r.Do(bg, fast("b")))
 	})
-	// Nobody else is there, whose command would make the engine dial.
+	// With no other command waiting, FailFast commands must trigger the dials themselves.
 	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 		failsAs(t, r.Do(bg, fast("first")), carry.NotSent, fdengine.ErrUnavailable)
 		pass(time.Minute)
@@ -203,7 +204,7 @@ func TestACommandThatFailsFastEndsAtOnceInAnOutageAndFindsTheServerWhenItIsBack(
 	})
 }
 
-func TestAServerThatLoadsIsNoConnectionYet(t *testing.T) {
+func TestLoadingServerFailsHandshake(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		r.server.RefuseAll("LOADING Redis is loading the dataset in memory")
 		oc := &outcomes{}
@@ -227,7 +228,7 @@ func TestAServerThatLoadsIsNoConnectionYet(t *testing.T) {
 	})
 }
 
-func TestAPermanentLeaseErrorFailsWhatWaitsAtOnceByItsFate(t *testing.T) {
+func TestPermanentLeaseErrorFailsWaitingCalls(t *testing.T) {
 	wrong := errors.New("WRONGPASS invalid")
 	bubble(t, setup{Server: script{"p": always(scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
@@ -255,9 +256,9 @@ func TestAPermanentLeaseErrorFailsWhatWaitsAtOnceByItsFate(t *testing.T) {
 	})
 }
 
-// A replica answers reads and refuses writes. Each answer to a read began the outage anew, and the
-// write went round for ever.
-func TestAWriteThatIsNotServedEndsThoughReadsAreAnswered(t *testing.T) {
+// MaxOutage must bound a write that a replica keeps refusing, even though the replica answers reads
+// in the meantime.
+func TestRefusedWriteExpiresDespiteReads(t *testing.T) {
 	s := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token() == "write" {
 			return scripted.Refuse("READONLY")

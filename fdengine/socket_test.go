@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// onSocket makes an engine on a connection to addr.
+// onSocket returns an engine that connects to addr over TCP and is closed when the test finishes.
 func onSocket(t *testing.T, addr string) *fdengine.Engine {
 	l := scripted.NewLeaser(func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -29,9 +29,9 @@ func onSocket(t *testing.T, addr string) *fdengine.Engine {
 	return e
 }
 
-// After a reconnect what lay in the buffers of a dead socket went out again, although its callers had been told. What
-// goes out again may be any number of commands, but never one that the kernel took whole.
-func TestNothingThatADeadSocketTookWholeGoesOutAgain(t *testing.T) {
+// After a TCP reset, a NoRetry command that the kernel accepted completely must not be resent. All
+// other commands must be sent on the next connection.
+func TestSocketResetResendsOnlyUnwritten(t *testing.T) {
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer s.Close()
@@ -48,19 +48,19 @@ func TestNothingThatADeadSocketTookWholeGoesOutAgain(t *testing.T) {
 	s.FreezeReads(false)
 	require.NoError(t, e.Do(bg, scripted.Echo("last")))
 	require.Eventually(t, func() bool { return o.count() == 16 }, 20*time.Second, time.Millisecond)
-	left := 0
+	inDoubt := 0
 	for _, c := range cs {
 		if err, _ := o.of(c); err != nil {
-			left++
+			inDoubt++
 			failsAs(t, err, carry.MaybeExecuted)
 			require.NotContains(t, s.ConnTokens(1), c.Token)
 		}
 	}
-	require.Positive(t, left)
-	require.Len(t, s.ConnTokens(1), 16-left+1)
+	require.Positive(t, inDoubt)
+	require.Len(t, s.ConnTokens(1), 16-inDoubt+1)
 }
 
-func TestTheBufferOfABigReplyIsNotKept(t *testing.T) {
+func TestLargeReplyBufferIsReleased(t *testing.T) {
 	const size = 10 << 20
 	s, addr, err := scripted.ListenTCP(script{"big": always(scripted.Reply(string(scripted.AppendBulk(nil, strings.Repeat("x", size)))))}.options())
 	require.NoError(t, err)

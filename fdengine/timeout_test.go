@@ -19,14 +19,14 @@ import (
 
 const second = time.Second
 
-// took is how long f runs.
+// took calls f and returns how long it ran.
 func took(f func()) time.Duration {
 	start := time.Now()
 	f()
 	return time.Since(start)
 }
 
-func TestAReplyThatIsLateCutsTheConnection(t *testing.T) {
+func TestReadTimeoutCutsConnection(t *testing.T) {
 	s := script{"n": always(scripted.Delay(300 * time.Millisecond)), "p": always(scripted.Delay(300 * time.Millisecond))}
 	o := fdengine.Options{ReadTimeout: 50 * time.Millisecond}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
@@ -53,7 +53,7 @@ func TestAReplyThatIsLateCutsTheConnection(t *testing.T) {
 	})
 }
 
-func TestLaterWritesDoNotPutOffTheReadTimeout(t *testing.T) {
+func TestWritesDoNotExtendReadTimeout(t *testing.T) {
 	s := script{"slow": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: second}}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -69,7 +69,7 @@ func TestLaterWritesDoNotPutOffTheReadTimeout(t *testing.T) {
 	})
 }
 
-func TestAPushIsNoProgress(t *testing.T) {
+func TestPushDoesNotExtendReadTimeout(t *testing.T) {
 	s := script{"slow": always(scripted.Stall())}
 	pushes := 0
 	o := fdengine.Options{ReadTimeout: second, OnPush: func([]byte) { pushes++ }}
@@ -90,7 +90,7 @@ func TestAPushIsNoProgress(t *testing.T) {
 	})
 }
 
-func TestEachReplyIsProgress(t *testing.T) {
+func TestEachReplyExtendsReadTimeout(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(800 * time.Millisecond)
 	}}
@@ -104,7 +104,7 @@ func TestEachReplyIsProgress(t *testing.T) {
 	})
 }
 
-func TestTimeInUserCodeIsNotThePeers(t *testing.T) {
+func TestTimeoutsExcludeTimeInCallbacks(t *testing.T) {
 	t.Run("a completion", func(t *testing.T) {
 		s := script{"b": always(scripted.Delay(800 * time.Millisecond))}
 		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: second}}, func(t *testing.T, r *rig) {
@@ -122,8 +122,8 @@ func TestTimeInUserCodeIsNotThePeers(t *testing.T) {
 		})
 	})
 	t.Run("a push handler", func(t *testing.T) {
-		// The reply comes 900 ms of the peer's time after the request, the handler takes two
-		// seconds in between.
+		// The reply arrives after 2.9 s. The handler takes 2 s of that, so only 900 ms count
+		// against ReadTimeout.
 		s := script{"a": func(int) scripted.Action {
 			return scripted.Action{Delay: 2900 * time.Millisecond}
 		}}
@@ -140,7 +140,7 @@ func TestTimeInUserCodeIsNotThePeers(t *testing.T) {
 			require.Zero(t, r.Stats().Cuts)
 		})
 	})
-	t.Run("a writer the peer cannot serve because we do not read", func(t *testing.T) {
+	t.Run("a completion during large writes", func(t *testing.T) {
 		big := strings.Repeat("x", 100<<10)
 		o := fdengine.Options{WriteTimeout: second, ReadTimeout: second}
 		bubble(t, setup{Server: scripted.Options{ReadAhead: -1}, Engine: o}, func(t *testing.T, r *rig) {
@@ -153,7 +153,7 @@ func TestTimeInUserCodeIsNotThePeers(t *testing.T) {
 			}
 			submitAll(t, r, oc, first)
 			synctest.Wait()
-			cs := make([]*scripted.Cmd, 8) // echo 100 KiB each: the replies fill the buffers, then the requests do
+			cs := make([]*scripted.Cmd, 8) // large enough to fill the buffers in both directions
 			for i := range cs {
 				cs[i] = scripted.Echo(big + itoa(i))
 			}
@@ -165,9 +165,9 @@ func TestTimeInUserCodeIsNotThePeers(t *testing.T) {
 	})
 }
 
-// The sweeper looked while the reader was handing out replies, set no other time to look, and nobody
-// missed b.
-func TestTheReadTimeoutOutlivesALookDuringReplies(t *testing.T) {
+// ReadTimeout must still fire for the next command if the sweeper ran while the reader was
+// delivering replies.
+func TestReadTimeoutFiresAfterSlowDecoder(t *testing.T) {
 	s := script{"b": always(scripted.Stall())}
 	o := fdengine.Options{ReadTimeout: time.Second, PingEvery: -1}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
@@ -180,14 +180,14 @@ func TestTheReadTimeoutOutlivesALookDuringReplies(t *testing.T) {
 	})
 }
 
-func TestNoTimeoutsMeansNone(t *testing.T) {
+func TestNegativeTimeoutsAreDisabled(t *testing.T) {
 	s := script{"slow": always(scripted.Delay(time.Hour))}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: -1, WriteTimeout: -1, PingEvery: -1}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("slow")))
 	})
 }
 
-func TestADrainWithoutReadTimeoutIsBounded(t *testing.T) {
+func TestDrainWithoutReadTimeoutIsBounded(t *testing.T) {
 	s := script{"ro": first(1, scripted.Refuse("READONLY retry=1")), "slow": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: -1}}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -202,7 +202,7 @@ func TestADrainWithoutReadTimeoutIsBounded(t *testing.T) {
 	})
 }
 
-func TestTheDeadlineOfOneIsNobodyElses(t *testing.T) {
+func TestDeadlineAffectsOnlyItsCommand(t *testing.T) {
 	s := script{"a": always(scripted.Delay(120 * time.Millisecond)), "c": always(scripted.Delay(300 * time.Millisecond)), "slow": always(scripted.Delay(2 * second))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithTimeout(bg, 30*time.Millisecond)
@@ -235,7 +235,7 @@ func TestTheDeadlineOfOneIsNobodyElses(t *testing.T) {
 	})
 }
 
-func TestAFrozenConnectionIsFoundUnderLoad(t *testing.T) {
+func TestFrozenConnIsDetectedUnderLoad(t *testing.T) {
 	for name, freeze := range map[string]func(c *memnet.Conn){
 		"both ways":     (*memnet.Conn).Freeze,
 		"requests":      func(c *memnet.Conn) { c.Out().Freeze() },
@@ -265,9 +265,8 @@ func TestAFrozenConnectionIsFoundUnderLoad(t *testing.T) {
 	}
 }
 
-// Settle-by times that lie close together are each met in their own time: never early, and at most
-// 5 ms late.
-func TestEachSettleByTimeIsMetInItsOwnTimeAndNeverEarly(t *testing.T) {
+// Each of several closely spaced timeouts must fire on time: never early, and at most 5 ms late.
+func TestCommandTimeoutsFireOnTime(t *testing.T) {
 	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 		start := time.Now()
 		took := map[fdengine.Command]time.Duration{}
@@ -291,8 +290,9 @@ func TestEachSettleByTimeIsMetInItsOwnTimeAndNeverEarly(t *testing.T) {
 	})
 }
 
-// The sweeper does not look at a batch that the reader is at.
-func TestACommandThatIsLateBehindASlowDecoderIsNotSentAgain(t *testing.T) {
+// A command whose timeout expires while a slow decoder holds its batch must not be retried,
+// although the sweeper skips the batch that the reader is processing.
+func TestReplaySkipsExpiredCommand(t *testing.T) {
 	bubble(t, setup{Server: script{"a": always(scripted.Action{Close: true})}.options()}, func(t *testing.T, r *rig) {
 		o, a, b := &outcomes{}, scripted.Echo("a"), scripted.ReplayEcho("b")
 		a.OnDecode = func(fdengine.Reply) { time.Sleep(time.Second) }
@@ -305,9 +305,8 @@ func TestACommandThatIsLateBehindASlowDecoderIsNotSentAgain(t *testing.T) {
 	})
 }
 
-// A Timeout near the largest duration overflowed when it was added to now: the command had expired
-// before it came.
-func TestATimeoutBeyondAllTimeIsNone(t *testing.T) {
+// A Timeout near the maximum Duration must not overflow into a deadline in the past.
+func TestHugeTimeoutDoesNotOverflow(t *testing.T) {
 	for _, timeout := range []time.Duration{math.MaxInt64, math.MaxInt64 - 1, 200 * 365 * 24 * time.Hour} {
 		s := script{"a": always(scripted.Delay(time.Second))}
 		bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
@@ -318,8 +317,8 @@ func TestATimeoutBeyondAllTimeIsNone(t *testing.T) {
 	}
 }
 
-// The timer of b fired while the reader was at it, and was not set again.
-func TestATimeoutOutlivesALookDuringReplies(t *testing.T) {
+// A command's Timeout must still fire if it expired while the reader was processing its batch.
+func TestTimeoutFiresAfterSlowDecoder(t *testing.T) {
 	s := script{"b": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}

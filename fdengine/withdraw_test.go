@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-func TestWithdrawEndsOneCommandWithItsTrueFate(t *testing.T) {
+func TestWithdrawFailsOneCommandWithItsFate(t *testing.T) {
 	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 		o, cmds := &outcomes{}, echoes("c", 3, carry.Replay)
 		submitAll(t, r, o, cmds[:2]...)

@@ -18,7 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// slowLink takes 16 KiB in 20 ms and cannot say how much of a Write that failed has left, as TLS.
+// slowLink is a net.Conn that writes 16 KiB per 20 ms. Like a TLS connection, it does not report
+// exactly how much of a failed Write was sent.
 type slowLink struct {
 	net.Conn
 	mu       sync.Mutex
@@ -52,9 +53,9 @@ func (c *slowLink) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// Each request goes out within WriteTimeout, all that follow each other do not: that is no reason
-// to cut.
-func TestBigRequestsOverASlowLinkAreTimedEachForItself(t *testing.T) {
+// WriteTimeout applies to each write separately. A series of large requests may take longer in
+// total without the connection being cut.
+func TestWriteTimeoutAppliesPerWrite(t *testing.T) {
 	s := setup{Engine: fdengine.Options{WriteTimeout: 100 * time.Millisecond}, Wrap: func(c net.Conn) net.Conn { return &slowLink{Conn: c} }}
 	bubble(t, s, func(t *testing.T, r *rig) {
 		cs := echoes("c", 24, carry.NoRetry)
@@ -68,9 +69,9 @@ func TestBigRequestsOverASlowLinkAreTimedEachForItself(t *testing.T) {
 	})
 }
 
-// A connection that cannot say how far it has come is asked often, so that a slow one is not taken
-// for a dead one.
-func TestARequestOfAnySizeGoesOverASlowLink(t *testing.T) {
+// On a connection without exact write counts, the engine must write in small chunks, so that it
+// sees progress and does not mistake a slow link for a dead one.
+func TestSlowLinkCarriesAnyRequestSize(t *testing.T) {
 	slow := setup{
 		Engine: fdengine.Options{WriteTimeout: 100 * time.Millisecond, ReadTimeout: 60 * time.Millisecond},
 		Wrap:   func(c net.Conn) net.Conn { return &slowLink{Conn: c} },
@@ -93,16 +94,15 @@ func TestARequestOfAnySizeGoesOverASlowLink(t *testing.T) {
 	})
 }
 
-// dripping is a network that takes 10 bytes in a millisecond.
+// dripping is an OnDial hook that limits the client's writes to 10 bytes per millisecond.
 func dripping(_ int, c, _ *memnet.Conn) error {
 	c.Out().SetBuffer(512)
 	c.Out().Drip(100 * time.Microsecond)
 	return nil
 }
 
-// What leaves slowly is not late before it has left: behind a longer one, and behind one without
-// reply.
-func TestACommandIsNotLateWhileItLeaves(t *testing.T) {
+// ReadTimeout must not expire for a command that is still being written slowly.
+func TestReadTimeoutStartsAfterWrite(t *testing.T) {
 	slow := setup{Engine: fdengine.Options{ReadTimeout: 60 * time.Millisecond, WriteTimeout: time.Minute}, OnDial: dripping}
 	bubble(t, slow, func(t *testing.T, r *rig) {
 		for _, size := range []int{6_000, 4_000, 2_000} {
@@ -112,11 +112,11 @@ func TestACommandIsNotLateWhileItLeaves(t *testing.T) {
 	})
 }
 
-// A peer takes some of what is written and says nothing: what had left before is late in its own
-// time, whatever WriteTimeout is.
-func TestAReplyIsDueThoughTheWriteBehindItIsStuck(t *testing.T) {
+// ReadTimeout must fire for a written command even while a later write is blocked, regardless of
+// WriteTimeout.
+func TestReadTimeoutFiresDuringBlockedWrite(t *testing.T) {
 	for _, wt := range []time.Duration{-1, time.Minute} {
-		s := setup{Engine: fdengine.Options{ReadTimeout: 400 * time.Millisecond, WriteTimeout: wt}, OnDial: takes30000}
+		s := setup{Engine: fdengine.Options{ReadTimeout: 400 * time.Millisecond, WriteTimeout: wt}, OnDial: stallAt30000}
 		bubble(t, s, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
 			r.server.FreezeReplies(true)
@@ -130,15 +130,15 @@ func TestAReplyIsDueThoughTheWriteBehindItIsStuck(t *testing.T) {
 	}
 }
 
-// bare is a connection without deadlines.
-type bare struct{ net.Conn }
+// noDeadlineConn is a net.Conn that does not support deadlines.
+type noDeadlineConn struct{ net.Conn }
 
-func (bare) SetDeadline(time.Time) error      { return os.ErrNoDeadline }
-func (bare) SetReadDeadline(time.Time) error  { return os.ErrNoDeadline }
-func (bare) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
+func (noDeadlineConn) SetDeadline(time.Time) error      { return os.ErrNoDeadline }
+func (noDeadlineConn) SetReadDeadline(time.Time) error  { return os.ErrNoDeadline }
+func (noDeadlineConn) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
 
-func TestAConnectionWithoutDeadlinesWorks(t *testing.T) {
-	wrap := func(c net.Conn) net.Conn { return bare{c} }
+func TestConnWithoutDeadlinesWorks(t *testing.T) {
+	wrap := func(c net.Conn) net.Conn { return noDeadlineConn{c} }
 	o := fdengine.Options{IdleRelease: 30 * time.Second, MaxHold: time.Minute, PingEvery: -1}
 	bubble(t, setup{Engine: o, Wrap: wrap}, func(t *testing.T, r *rig) {
 		for range 3 {
@@ -154,7 +154,7 @@ func TestAConnectionWithoutDeadlinesWorks(t *testing.T) {
 		require.NoError(t, err)
 	})
 	o = fdengine.Options{WriteTimeout: time.Second, Budget: 1}
-	bubble(t, setup{Engine: o, Wrap: wrap, OnDial: takes30000}, func(t *testing.T, r *rig) {
+	bubble(t, setup{Engine: o, Wrap: wrap, OnDial: stallAt30000}, func(t *testing.T, r *rig) {
 		big := &scripted.Cmd{Token: "big", Args: []string{strings.Repeat("x", 100_000)}}
 		d := took(func() { failsAs(t, r.Do(bg, big), carry.NotSent, fdengine.ErrPoisoned) })
 		require.InDelta(t, 2, d.Seconds(), 0.5, "two writes that were stuck")
@@ -162,19 +162,19 @@ func TestAConnectionWithoutDeadlinesWorks(t *testing.T) {
 	})
 }
 
-// takes30000 is a network whose peers take so many bytes of each connection, and then no more: a
-// server with a limit for one request, or something on the way.
-func takes30000(_ int, c, _ *memnet.Conn) error {
+// stallAt30000 is an OnDial hook that stalls each connection after 30,000 bytes from the client, as
+// a server or proxy with a request size limit might.
+func stallAt30000(_ int, c, _ *memnet.Conn) error {
 	c.Out().SetBuffer(4096)
 	c.Out().StallAt(30_000)
 	return nil
 }
 
-// Each connection that dies in the middle of it counts against its budget like a whole send, though
-// it cannot have run: else it would be begun for ever, with everybody waiting behind it.
-func TestARequestThatNeverLeavesWholeEndsAndHoldsUpNobody(t *testing.T) {
+// A connection failure in the middle of a request counts against the command's budget, although the
+// command cannot have run. Otherwise it would be retried forever and block later commands.
+func TestUnwritableRequestSpendsBudget(t *testing.T) {
 	for _, class := range []carry.Class{carry.NoRetry, carry.Replay} {
-		s := setup{Engine: fdengine.Options{WriteTimeout: 500 * time.Millisecond, Budget: 2}, OnDial: takes30000}
+		s := setup{Engine: fdengine.Options{WriteTimeout: 500 * time.Millisecond, Budget: 2}, OnDial: stallAt30000}
 		bubble(t, s, func(t *testing.T, r *rig) {
 			big := &scripted.Cmd{Token: "big", Args: []string{strings.Repeat("x", 100_000)}}
 			big.Traits.Class = class
@@ -189,8 +189,8 @@ func TestARequestThatNeverLeavesWholeEndsAndHoldsUpNobody(t *testing.T) {
 	}
 }
 
-func TestShutdownEndsThoughARequestNeverLeavesWhole(t *testing.T) {
-	bubble(t, setup{Engine: fdengine.Options{WriteTimeout: 500 * time.Millisecond}, OnDial: takes30000}, func(t *testing.T, r *rig) {
+func TestShutdownDrainsUnwritableRequest(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{WriteTimeout: 500 * time.Millisecond}, OnDial: stallAt30000}, func(t *testing.T, r *rig) {
 		big := r.later(bg, &scripted.Cmd{Token: "big", Args: []string{strings.Repeat("x", 100_000)}})
 		pass(100 * time.Millisecond)
 		within(t, time.Minute, func() {
@@ -201,7 +201,7 @@ func TestShutdownEndsThoughARequestNeverLeavesWhole(t *testing.T) {
 	})
 }
 
-func TestAWriteIsLateWhenNoByteIsAccepted(t *testing.T) {
+func TestWriteTimeoutFiresWithoutProgress(t *testing.T) {
 	big := strings.Repeat("x", 300<<10)
 	o := fdengine.Options{WriteTimeout: second, ReadTimeout: -1}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
@@ -212,7 +212,7 @@ func TestAWriteIsLateWhenNoByteIsAccepted(t *testing.T) {
 		submitAll(t, r, oc, n)
 		pass(900 * time.Millisecond)
 		require.Zero(t, oc.count())
-		pass(3200 * time.Millisecond) // some of it was accepted in the first two seconds
+		pass(3200 * time.Millisecond) // bytes were accepted during the first two seconds
 		require.Equal(t, uint64(1), r.Stats().Cuts)
 		r.server.FreezeReads(false)
 		pass(5 * second)
@@ -222,7 +222,7 @@ func TestAWriteIsLateWhenNoByteIsAccepted(t *testing.T) {
 	})
 }
 
-func TestAPeerThatIsSlowButMovesIsNotCut(t *testing.T) {
+func TestSlowPeerWithProgressIsNotCut(t *testing.T) {
 	o := fdengine.Options{WriteTimeout: 200 * time.Millisecond, ReadTimeout: second}
 	tiny := func(_ int, c, _ *memnet.Conn) error { c.Out().SetBuffer(16); return nil }
 	bubble(t, setup{Engine: o, OnDial: tiny}, func(t *testing.T, r *rig) {
@@ -236,7 +236,7 @@ func TestAPeerThatIsSlowButMovesIsNotCut(t *testing.T) {
 	})
 }
 
-// stuckConn holds each large write until it is freed, though the connection was closed.
+// stuckConn is a net.Conn whose large writes block until free is closed, even after Close.
 type stuckConn struct {
 	net.Conn
 	free chan struct{}
@@ -250,13 +250,13 @@ func (c *stuckConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A request that takes several writes was nobody's until the last one: its timeout and Close passed it by.
-func TestARequestThatIsBeingWrittenIsEndedInTime(t *testing.T) {
+// Timeouts and Close must also fail a request that takes several writes and is only partly written.
+func TestTimeoutAndCloseDuringLargeWrite(t *testing.T) {
 	free := make(chan struct{})
 	wrap := func(c net.Conn) net.Conn { return &stuckConn{c, free} }
 	o := fdengine.Options{ReadTimeout: -1, WriteTimeout: -1}
 	bubble(t, setup{Engine: o, Wrap: wrap}, func(t *testing.T, r *rig) {
-		free = make(chan struct{}) // of the bubble
+		free = make(chan struct{}) // the channel must be created inside the bubble
 		big := scripted.Echo("big")
 		big.Args = []string{strings.Repeat("x", 1<<20)}
 		big.Traits.Timeout = time.Second
