@@ -13,21 +13,21 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-var errPieces = errors.New("one by one")
+var errNotAtomic = errors.New("one by one")
 
-// piecemeal lends connections to a server that runs transactions in pieces.
-type piecemeal struct{ *scripted.Leaser }
+// notAtomicLeaser is a Leaser that marks its connections as unable to run transactions atomically.
+type notAtomicLeaser struct{ *scripted.Leaser }
 
-func (l *piecemeal) Lease(ctx context.Context) (*pool.Conn, error) {
+func (l *notAtomicLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
 	c, err := l.Leaser.Lease(ctx)
 	if err == nil {
-		c.NotAtomic = errPieces
+		c.NotAtomic = errNotAtomic
 	}
 	return c, err
 }
 
-func TestWhatMustRunAsOneIsNotSentToAServerThatWouldRunItInPieces(t *testing.T) {
-	l := &piecemeal{}
+func TestAtomicNotSentOnNonAtomicConn(t *testing.T) {
+	l := &notAtomicLeaser{}
 	s := script{"moved": always(scripted.Refuse("MOVED 7 b:1"))}
 	twoEngines(t, setup{Server: s.options()}, setup{Engine: fdengine.Options{Leaser: l}}, func(t *testing.T, p *pair) {
 		l.Leaser = p.b.leaser
@@ -36,7 +36,7 @@ func TestWhatMustRunAsOneIsNotSentToAServerThatWouldRunItInPieces(t *testing.T) 
 		}
 		refused := func(err error) {
 			t.Helper()
-			require.ErrorIs(t, err, errPieces)
+			require.ErrorIs(t, err, errNotAtomic)
 			require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 		}
 		refused(p.b.Do(bg, atomic("before there is a connection")))

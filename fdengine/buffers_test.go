@@ -41,8 +41,9 @@ func needsStablePools(t *testing.T) {
 	}
 }
 
-// After a collection had emptied the pool, each small request allocated until the size hint expired.
-func TestSmallValuesAfterALargeOneAndACollectionAllocateNothing(t *testing.T) {
+// Small requests must not allocate after a large one, even if a garbage collection has emptied the
+// buffer pools while the size hint is still large.
+func TestSmallAfterLargeAndGCDoesNotAllocate(t *testing.T) {
 	needsStablePools(t)
 	for _, size := range []int{100 << 10, 900 << 10} {
 		e, small := echoEngine(t, echo.Start(t), fdengine.Options{}), &echo.Cmd{Value: make([]byte, 10)}
@@ -75,13 +76,13 @@ func TestRepeatedLargeValuesAllocateNothing(t *testing.T) {
 	}))
 }
 
-// capacity records the size of the buffer that it is given.
-type capacity struct {
+// capacityCmd is a command that records the capacity of the buffer passed to AppendRequest.
+type capacityCmd struct {
 	echo.Cmd
 	got int
 }
 
-func (c *capacity) AppendRequest(dst []byte) ([]byte, error) {
+func (c *capacityCmd) AppendRequest(dst []byte) ([]byte, error) {
 	c.got = cap(dst)
 	return c.Cmd.AppendRequest(dst)
 }
@@ -93,16 +94,16 @@ func TestSmallRequestsHoldNoLargeBuffer(t *testing.T) {
 			held = append(held, cap(request))
 		}
 	}})
-	large, small := &echo.Cmd{Value: make([]byte, 1<<20)}, &capacity{}
+	large, small := &echo.Cmd{Value: make([]byte, 1<<20)}, &capacityCmd{}
 	require.NoError(t, e.DoBatch(bg, slices.Repeat([]fdengine.Command{large}, 8), nil))
 	require.NoError(t, e.DoBatch(bg, slices.Repeat([]fdengine.Command{small}, 2000), nil))
 	require.Less(t, slices.Max(held), 32<<10)
 	require.Less(t, small.got, 32<<10, "encoding still borrows a large buffer")
 }
 
-// Each value repeats one byte, so a buffer that is reused too early shows as a mixed request, also
-// if its caller has left.
-func TestCancelledCallsNeverShareABuffer(t *testing.T) {
+// The buffer of a canceled call must not be reused while the engine still needs it. Each value
+// repeats one byte, so early reuse shows as a request with mixed bytes.
+func TestCanceledCallsNeverShareBuffer(t *testing.T) {
 	o := fdengine.Options{QueueBytes: 1 << 20, WindowBytes: 1 << 20, OnReply: func(request []byte) {
 		value := request[echo.Header:]
 		assert.Equal(t, len(value), bytes.Count(value, value[:1]))

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestCloseFromInsideAnyHookDoesNotDeadlock(t *testing.T) {
+func TestCloseFromHookDoesNotDeadlock(t *testing.T) {
 	hooks := map[string]func(o *setup, closer func()){
 		"gate": func(o *setup, f func()) {
 			o.Engine.Gate = func(context.Context, fdengine.Command) error { f(); return nil }
@@ -54,8 +54,9 @@ func TestCloseFromInsideAnyHookDoesNotDeadlock(t *testing.T) {
 	}
 }
 
-// A completion asked the engine for something and waited for itself: the reader was who ran it.
-func TestACompletionMayUseTheEngineInAnyWay(t *testing.T) {
+// A completion may submit commands and wait for their replies, because it does not run on the
+// reader's goroutine.
+func TestCompletionMayCallEngine(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		inner := &outcomes{}
 		o := &outcomes{then: func(cmd fdengine.Command, _ error) {
@@ -73,7 +74,7 @@ func TestACompletionMayUseTheEngineInAnyWay(t *testing.T) {
 	})
 }
 
-func TestACompletionThatBlocksHoldsUpOtherCompletionsAndNothingElse(t *testing.T) {
+func TestBlockedCompletionDoesNotBlockDo(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		free := make(chan struct{})
 		a, b := scripted.Echo("a"), scripted.Echo("b")
@@ -103,7 +104,7 @@ func TestACompletionThatBlocksHoldsUpOtherCompletionsAndNothingElse(t *testing.T
 	})
 }
 
-func TestTheRoomOfACommandIsFreeBeforeItsCompletionRuns(t *testing.T) {
+func TestCapacityIsFreedBeforeCompletion(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
 		left := 20

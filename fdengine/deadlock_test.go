@@ -14,15 +14,16 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// flood submits until that fails, which it must when no completion can run.
+// flood submits up to 100 commands and returns the first error. With small limits, Submit must fail
+// if no completion can run.
 func flood(r *rig) (err error) {
 	for i := 0; i < 100 && err == nil; i++ {
-		err = r.Submit(bg, scripted.Echo("flood"), does{func() {}})
+		err = r.Submit(bg, scripted.Echo("flood"), callback{func() {}})
 	}
 	return err
 }
 
-func TestACallbackOnTheReaderCannotWaitForTheEngine(t *testing.T) {
+func TestReaderCallbackCannotWaitForEngine(t *testing.T) {
 	for name, call := range map[string]func(*rig) error{
 		"Do":      func(r *rig) error { return r.Do(bg, scripted.Echo("inner")) },
 		"DoBatch": func(r *rig) error { return r.DoBatch(bg, commands(echoes("inner", 9, carry.Replay)), nil) },
@@ -53,7 +54,7 @@ func TestACallbackOnTheReaderCannotWaitForTheEngine(t *testing.T) {
 	}
 }
 
-func TestCallsFailWhileACallbackBlocksTheReader(t *testing.T) {
+func TestCallsFailWhileReaderIsBlocked(t *testing.T) {
 	for token, fate := range map[string]carry.Fate{"small": carry.NotSent, strings.Repeat("x", 40<<10): carry.MaybeExecuted} {
 		bubble(t, setup{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 			var err error
@@ -68,7 +69,7 @@ func TestCallsFailWhileACallbackBlocksTheReader(t *testing.T) {
 	}
 }
 
-func TestSlowDecodersThatMakeProgressFailNoCall(t *testing.T) {
+func TestSlowDecodersFailNoCall(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		cs := echoes("c", 30, carry.NoRetry)
 		for _, c := range cs {
@@ -80,7 +81,7 @@ func TestSlowDecodersThatMakeProgressFailNoCall(t *testing.T) {
 	})
 }
 
-func TestACompletionCannotWaitForCompletions(t *testing.T) {
+func TestCompletionCannotWaitForCompletions(t *testing.T) {
 	for name, call := range map[string]func(*rig) error{
 		"Submit":   flood,
 		"Shutdown": func(r *rig) error { _, err := r.Shutdown(bg); return err },
@@ -100,7 +101,7 @@ func TestACompletionCannotWaitForCompletions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 				var err error
-				submitAll(t, r, does{func() { err = call(r) }}, scripted.Echo("a"))
+				submitAll(t, r, callback{func() { err = call(r) }}, scripted.Echo("a"))
 				pass(time.Second)
 				require.ErrorIs(t, err, fdengine.ErrReentrant)
 			})
@@ -108,7 +109,7 @@ func TestACompletionCannotWaitForCompletions(t *testing.T) {
 	}
 }
 
-func TestAnObserverCannotWaitForCompletions(t *testing.T) {
+func TestObserverCannotWaitForCompletions(t *testing.T) {
 	observer := &events{}
 	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1, Observer: observer}}, func(t *testing.T, r *rig) {
 		var err error
@@ -124,14 +125,14 @@ func TestAnObserverCannotWaitForCompletions(t *testing.T) {
 	})
 }
 
-func TestCompletionsOfTwoEnginesCannotWaitForEachOther(t *testing.T) {
+func TestCompletionDeadlockAcrossEngines(t *testing.T) {
 	small := setup{Engine: fdengine.Options{Window: 1, Queue: 1}}
 	bubble(t, small, func(t *testing.T, a *rig) {
 		b := newRig(t, small)
 		defer b.abandon()
 		errs := make(chan error, 2)
-		submitAll(t, a, does{func() { time.Sleep(time.Second); errs <- flood(b) }}, scripted.Echo("a"))
-		submitAll(t, b, does{func() { time.Sleep(2 * time.Second); errs <- flood(a) }}, scripted.Echo("b"))
+		submitAll(t, a, callback{func() { time.Sleep(time.Second); errs <- flood(b) }}, scripted.Echo("a"))
+		submitAll(t, b, callback{func() { time.Sleep(2 * time.Second); errs <- flood(a) }}, scripted.Echo("b"))
 		pass(3 * time.Second)
 		require.Len(t, errs, 2)
 		require.ErrorIs(t, <-errs, fdengine.ErrReentrant)
@@ -139,11 +140,12 @@ func TestCompletionsOfTwoEnginesCannotWaitForEachOther(t *testing.T) {
 	})
 }
 
-// A Submit that was admitted when the backlog of completions cleared waited for the next sweep.
-func TestASlowCompletionAppliesBackpressureAndReleasesItAtOnce(t *testing.T) {
+// A Submit that is blocked by a backlog of completions must proceed as soon as the backlog clears,
+// without waiting for the sweeper's next tick.
+func TestSlowCompletionAppliesBackpressure(t *testing.T) {
 	const slow = time.Minute + 33*time.Millisecond
 	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
-		submitAll(t, r, does{func() { time.Sleep(slow) }}, scripted.Echo("slow"))
+		submitAll(t, r, callback{func() { time.Sleep(slow) }}, scripted.Echo("slow"))
 		pass(0)
 		submitAll(t, r, &outcomes{}, echoes("backlog", 2, carry.NoRetry)...)
 		pass(0)

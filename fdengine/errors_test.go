@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAnErrorMatchesItsClassItsFateAndItsCause(t *testing.T) {
+func TestCallErrorMatchesClassFateAndCause(t *testing.T) {
 	classes := []error{fdengine.ErrClosed, fdengine.ErrQueueFull, fdengine.ErrBudget, fdengine.ErrPoisoned, fdengine.ErrUnavailable,
 		fdengine.ErrStreamBroken, fdengine.ErrTooLarge, fdengine.ErrBroken, fdengine.ErrTimeout}
 	fates := map[carry.Fate]error{carry.NotSent: fdengine.ErrNotSent, carry.MaybeExecuted: fdengine.ErrMaybeExecuted}
@@ -47,7 +47,7 @@ func TestAnErrorMatchesItsClassItsFateAndItsCause(t *testing.T) {
 	require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(&zero))
 }
 
-func TestTheErrorOfADecoderIsItsOwnCommandsOnly(t *testing.T) {
+func TestDecodeErrorFailsOnlyItsCommand(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
 		cs := echoes("c", 101, carry.NoRetry)

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestAFaultOfOurOwnStopsTheEngineAndSettlesEverythingByItsFate(t *testing.T) {
+func TestInternalPanicStopsEngine(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 2}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		r.server.FreezeExec(true)

@@ -12,40 +12,40 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestEachWayToAnOutcomeGivesOneSample(t *testing.T) {
+func TestEveryOutcomeYieldsOneSample(t *testing.T) {
 	const in100 = 100 * time.Millisecond
 	slow, timeout := scripted.Delay(time.Minute), fdengine.Spec{Timeout: in100}
 	for name, p := range map[string]struct {
-		does   scripted.Action // the server, with the command
-		engine fdengine.Options
-		cmd    scripted.Cmd
-		run    func(r *rig, c *scripted.Cmd) // ends it after about 100 ms; default Do
-		fate   carry.Fate
-		fine   bool
-		noConn bool
+		action   scripted.Action // the server's action for the command
+		engine   fdengine.Options
+		cmd      scripted.Cmd
+		run      func(r *rig, c *scripted.Cmd) // must settle c after about 100 ms; nil = Do
+		fate     carry.Fate
+		succeeds bool
+		noConn   bool
 	}{
-		"reply":             {does: scripted.Delay(in100), fate: carry.Answered, fine: true},
-		"error reply":       {does: scripted.Action{Delay: in100, Refuse: "ERR no"}, fate: carry.Answered},
-		"too large":         {does: scripted.Delay(in100), engine: fdengine.Options{MaxReply: 7}, fate: carry.Answered},
-		"decoder panic":     {does: scripted.Delay(in100), cmd: scripted.Cmd{DecodePanic: "x"}, fate: carry.Answered},
-		"cut":               {does: scripted.Action{Delay: in100, DropAfter: true}, fate: carry.MaybeExecuted},
-		"timeout in flight": {does: slow, cmd: scripted.Cmd{Traits: timeout}, fate: carry.MaybeExecuted},
+		"reply":             {action: scripted.Delay(in100), fate: carry.Answered, succeeds: true},
+		"error reply":       {action: scripted.Action{Delay: in100, Refuse: "ERR no"}, fate: carry.Answered},
+		"too large":         {action: scripted.Delay(in100), engine: fdengine.Options{MaxReply: 7}, fate: carry.Answered},
+		"decoder panic":     {action: scripted.Delay(in100), cmd: scripted.Cmd{DecodePanic: "x"}, fate: carry.Answered},
+		"cut":               {action: scripted.Action{Delay: in100, DropAfter: true}, fate: carry.MaybeExecuted},
+		"timeout in flight": {action: slow, cmd: scripted.Cmd{Traits: timeout}, fate: carry.MaybeExecuted},
 		"timeout in queue":  {noConn: true, cmd: scripted.Cmd{Traits: timeout}, fate: carry.NotSent},
-		"cancel in flight":  {does: slow, run: cancelled, fate: carry.MaybeExecuted},
-		"cancel in queue":   {noConn: true, run: cancelled, fate: carry.NotSent},
+		"cancel in flight":  {action: slow, run: doWithTimeout, fate: carry.MaybeExecuted},
+		"cancel in queue":   {noConn: true, run: doWithTimeout, fate: carry.NotSent},
 		"outage":            {noConn: true, engine: fdengine.Options{MaxOutage: in100}, fate: carry.NotSent},
-		"close": {does: slow, fate: carry.MaybeExecuted, run: func(r *rig, c *scripted.Cmd) {
+		"close": {action: slow, fate: carry.MaybeExecuted, run: func(r *rig, c *scripted.Cmd) {
 			time.AfterFunc(in100, func() { _ = r.Close() })
 			_ = r.Do(bg, c)
 		}},
-		"batch": {does: scripted.Delay(in100), fate: carry.Answered, fine: true, run: func(r *rig, c *scripted.Cmd) {
+		"batch": {action: scripted.Delay(in100), fate: carry.Answered, succeeds: true, run: func(r *rig, c *scripted.Cmd) {
 			_ = r.DoBatch(bg, []fdengine.Command{c}, nil)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			obs := &events{}
 			p.engine.Observer = obs
-			s := script{"long": always(p.does)}
+			s := script{"long": always(p.action)}
 			bubble(t, setup{Server: s.options(), Engine: p.engine, NoStart: p.noConn}, func(t *testing.T, r *rig) {
 				if !p.noConn {
 					require.NoError(t, r.Do(bg, scripted.Echo("")))
@@ -64,20 +64,20 @@ func TestEachWayToAnOutcomeGivesOneSample(t *testing.T) {
 				require.Equal(t, "ECHO", got[0].Command)
 				require.Equal(t, p.fate, got[0].Fate)
 				require.Equal(t, p.fate, fdengine.FateOf(got[0].Err))
-				require.Equal(t, p.fine, got[0].Err == nil)
+				require.Equal(t, p.succeeds, got[0].Err == nil)
 				require.InDelta(t, 100, got[0].Took.Milliseconds(), 15, "from the submit on")
 			})
 		})
 	}
 }
 
-func cancelled(r *rig, c *scripted.Cmd) {
+func doWithTimeout(r *rig, c *scripted.Cmd) {
 	ctx, cancel := context.WithTimeout(bg, 100*time.Millisecond)
 	defer cancel()
 	_ = r.Do(ctx, c)
 }
 
-func TestTheObserverHearsOfSessionsWritesAndRetries(t *testing.T) {
+func TestObserverSeesSessionsWritesAndRetries(t *testing.T) {
 	obs := &events{}
 	s := script{"d": first(1, scripted.DropAfter()), "ro": first(1, scripted.Refuse("READONLY retry=1"))}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Observer: obs}}, func(t *testing.T, r *rig) {
@@ -111,7 +111,7 @@ func TestTheObserverHearsOfSessionsWritesAndRetries(t *testing.T) {
 	})
 }
 
-func TestTheStatsAreExactAfterQuiescence(t *testing.T) {
+func TestStatsAreExactWhenIdle(t *testing.T) {
 	s := script{"d": first(1, scripted.DropAfter()), "l": first(2, scripted.Refuse("LOADING retry=1")), "n": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		require.Equal(t, fdengine.Stats{State: "idle"}, r.Stats())
@@ -134,7 +134,7 @@ func TestTheStatsAreExactAfterQuiescence(t *testing.T) {
 	})
 }
 
-func TestTheGaugesShowWhatIsUnderWay(t *testing.T) {
+func TestStatsGaugesShowPendingCommands(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 3}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
 		r.together(func() {

@@ -20,12 +20,12 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func valid() fdengine.Options {
+func validOptions() fdengine.Options {
 	return fdengine.Options{Protocol: scripted.NewProtocol, Leaser: scripted.NewLeaser(nil)}
 }
 
-func TestAllFaultsOfTheOptionsAreReportedAtOnceWithValueAndBound(t *testing.T) {
-	require.NoError(t, valid().Validate())
+func TestValidateReportsAllInvalidOptions(t *testing.T) {
+	require.NoError(t, validOptions().Validate())
 	bad := fdengine.Options{
 		Window: -1, WindowBytes: -2, Queue: -3, QueueBytes: -4, MaxRequest: -5, MaxReply: 3 << 30,
 		Budget:      3<<30 + 1,
@@ -48,16 +48,16 @@ func TestAllFaultsOfTheOptionsAreReportedAtOnceWithValueAndBound(t *testing.T) {
 	}
 	_, fromNew := fdengine.New(bad)
 	require.EqualError(t, fromNew, err.Error())
-	crossed := valid()
+	crossed := validOptions()
 	crossed.BackoffMin, crossed.BackoffMax = time.Second, time.Millisecond
 	require.ErrorContains(t, crossed.Validate(), "BackoffMax is 1ms, must be at least BackoffMin, 1s")
-	none := valid()
+	none := validOptions()
 	none.Budget, none.MaxOutage, none.ReadTimeout, none.WriteTimeout = -1, -1, -1, -1
 	none.PingEvery, none.IdleRelease, none.MaxHold = -1, -1, -1
 	require.NoError(t, none.Validate(), "negative means none")
 }
 
-func TestTheGateMayVetoBeforeAnythingIsQueued(t *testing.T) {
+func TestGateRejectsBeforeQueueing(t *testing.T) {
 	no := errors.New("not you")
 	o := fdengine.Options{Gate: func(ctx context.Context, cmd fdengine.Command) error {
 		switch cmd.(*scripted.Cmd).Token {
@@ -85,7 +85,7 @@ func TestTheGateMayVetoBeforeAnythingIsQueued(t *testing.T) {
 	})
 }
 
-func TestTheLoggerHearsOfOutagesAndPanicsOnly(t *testing.T) {
+func TestLoggerGetsOnlyOutagesAndPanics(t *testing.T) {
 	var buf bytes.Buffer
 	s := script{"d": first(1, scripted.DropAfter())}
 	o := fdengine.Options{Logger: pool.NewLogger(slog.New(slog.NewTextHandler(&buf, nil)))}
@@ -118,7 +118,7 @@ func TestTheLoggerHearsOfOutagesAndPanicsOnly(t *testing.T) {
 	})
 }
 
-func TestASpecThatCannotBeIsRejected(t *testing.T) {
+func TestInvalidSpecIsRejected(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		for _, s := range []fdengine.Spec{
 			{Frames: -2}, {Frames: 65536}, {Skip: -1}, {Skip: 1}, {Frames: 3, Skip: 3}, {Class: 2},
@@ -138,19 +138,20 @@ func TestASpecThatCannotBeIsRejected(t *testing.T) {
 	})
 }
 
-// emptyCmd encodes to nothing.
+// emptyCmd is a command whose encoded request is empty.
 type emptyCmd struct{}
 
 func (emptyCmd) AppendRequest(dst []byte) ([]byte, error) { return dst, nil }
 
 func (emptyCmd) DecodeReply(fdengine.Reply) error { return nil }
 
-// Two limits are added up. Large ones overflowed to less than nothing, and nothing was ever let in.
-func TestEveryCountHasAnUpperBound(t *testing.T) {
+// Every integer option needs an upper bound. The engine adds the window and queue limits, and a sum
+// that overflowed would reject every command.
+func TestIntOptionsHaveUpperBounds(t *testing.T) {
 	fields := reflect.TypeFor[fdengine.Options]()
 	for i := range fields.NumField() {
 		if f := fields.Field(i); f.Type.Kind() == reflect.Int {
-			o := valid()
+			o := validOptions()
 			reflect.ValueOf(&o).Elem().Field(i).SetInt(math.MaxInt)
 			require.ErrorContains(t, o.Validate(), f.Name+" is 9223372036854775807, must be at most")
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// twoRequests is one command of two requests, with the tokens "first" and "second".
+// twoRequests returns one command of two requests, with the tokens "first" and "second".
 func twoRequests(spec fdengine.Spec) *scripted.Cmd {
 	spec.Frames = 2
 	return &scripted.Cmd{Token: "second", Prefix: [][]string{{"ECHO", "first"}}, Traits: spec}
 }
 
-// withPreamble declares that its first n bytes have no effect.
+// withPreamble is a command that declares that its first n bytes have no effect.
 type withPreamble struct {
 	*scripted.Cmd
 	n int
@@ -32,7 +32,7 @@ func encodedLen(c scripted.Cmd) int {
 	return len(request)
 }
 
-// cutAfter runs cmd on a connection that accepts n bytes of it.
+// cutAfter runs cmd on a connection that fails after accepting the first n bytes of the request.
 func cutAfter(t *testing.T, r *rig, n int, cmd fdengine.Command) error {
 	require.NoError(t, r.Ping(bg))
 	r.conn(0).Out().CutAfter(int64(n), memnet.Cut{})

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestPushesAreNeverPairedWithACommand(t *testing.T) {
+func TestPushIsNeverMatchedToCommand(t *testing.T) {
 	push := scripted.PushFrame("message", "ch", "hello")
 	for name, drip := range map[string]time.Duration{"whole": 0, "byte by byte": time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
@@ -48,8 +48,8 @@ func TestPushesAreNeverPairedWithACommand(t *testing.T) {
 	}
 }
 
-// Nobody asked to be told of pushes. They are not taken for replies all the same.
-func TestAPushWithoutAHandlerIsDropped(t *testing.T) {
+// Without OnPush, push frames are discarded rather than mistaken for replies.
+func TestPushWithoutHandlerIsDropped(t *testing.T) {
 	push := scripted.PushFrame("message", "ch", "hello")
 	s := script{"a": always(scripted.Action{PushBefore: push, PushAfter: push})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
@@ -64,9 +64,9 @@ func TestAPushWithoutAHandlerIsDropped(t *testing.T) {
 	})
 }
 
-// A push of any size would make the buffer grow to it. It is nobody's answer, so it costs nobody a
-// command.
-func TestAPushBeyondTheLimitCutsTheConnectionAndIsChargedToNobody(t *testing.T) {
+// MaxReply also limits push frames, to bound the read buffer. An oversized push cuts the
+// connection, but is not a reply, so no command fails with it as Answered.
+func TestOversizedPushCutsConnection(t *testing.T) {
 	for name, push := range map[string]string{
 		"whole":     string(scripted.PushFrame("message", strings.Repeat("x", 5000))),
 		"announced": ">2\r\n$7\r\nmessage\r\n$100000\r\n",
@@ -89,13 +89,13 @@ func TestAPushBeyondTheLimitCutsTheConnectionAndIsChargedToNobody(t *testing.T) 
 	}
 }
 
-// behind is a Leaser whose connections come with bytes that the handshake read too much.
-type behind struct {
+// unreadLeaser is a Leaser that sets Conn.Unread, as if the handshake had read past its own reply.
+type unreadLeaser struct {
 	*scripted.Leaser
 	unread []byte
 }
 
-func (e *behind) Lease(ctx context.Context) (*pool.Conn, error) {
+func (e *unreadLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
 	c, err := e.Leaser.Lease(ctx)
 	if err == nil {
 		c.Unread = e.unread
@@ -103,9 +103,9 @@ func (e *behind) Lease(ctx context.Context) (*pool.Conn, error) {
 	return c, err
 }
 
-func TestMoreBytesBehindAHandshakeThanTheBufferHoldsAreRead(t *testing.T) {
+func TestUnreadBytesMayExceedReadBuffer(t *testing.T) {
 	push := scripted.PushFrame("m", string(bytes.Repeat([]byte("x"), 1000)))
-	l, got := &behind{}, 0
+	l, got := &unreadLeaser{}, 0
 	o := fdengine.Options{Leaser: l, OnPush: func(f []byte) {
 		if bytes.Equal(f, push) {
 			got++

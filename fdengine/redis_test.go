@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
-// onRedis is an engine on a real redis-server, which speaks the scripted dialect too.
+// onRedis starts a real redis-server with args and returns an engine connected to it. The scripted
+// Protocol can parse Redis replies.
 func onRedis(t *testing.T, o fdengine.Options, args ...string) (*fdengine.Engine, *testserver.Redis) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{Args: args})
 	leaser := scripted.NewLeaser(func(ctx context.Context) (net.Conn, error) {
@@ -32,8 +33,8 @@ func onRedis(t *testing.T, o fdengine.Options, args ...string) (*fdengine.Engine
 	return e, server
 }
 
-// call runs cs as one batch.
-func call(t *testing.T, e *fdengine.Engine, cs []*scripted.Cmd) []error {
+// runBatch runs cs with DoBatch and returns the error of each command.
+func runBatch(t *testing.T, e *fdengine.Engine, cs []*scripted.Cmd) []error {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
 	errs := make([]error, len(cs))
@@ -41,11 +42,11 @@ func call(t *testing.T, e *fdengine.Engine, cs []*scripted.Cmd) []error {
 	return errs
 }
 
-func TestARealRedisThatOneCommandCrashesServesAllOthers(t *testing.T) {
+func TestRedisCrashFailsOnlyPoisonCommand(t *testing.T) {
 	e, _ := onRedis(t, fdengine.Options{Budget: 1})
 	cs := echoes("c", 50, carry.Replay)
 	cs[5].Verb, cs[5].Token = "DEBUG", "CRASH-AND-RECOVER"
-	for i, err := range call(t, e, cs) {
+	for i, err := range runBatch(t, e, cs) {
 		if i == 5 {
 			failsAs(t, err, carry.MaybeExecuted, fdengine.ErrPoisoned)
 			continue
@@ -55,7 +56,7 @@ func TestARealRedisThatOneCommandCrashesServesAllOthers(t *testing.T) {
 	}
 }
 
-func TestARealRedisWithAnOutputLimitServesMoreThanItAllowsAtOnce(t *testing.T) {
+func TestRedisOutputLimitShrinksBatches(t *testing.T) {
 	e, server := onRedis(t, fdengine.Options{}, "--client-output-buffer-limit", "normal 1mb 0 0")
 	value := strings.Repeat("x", 100_000)
 	server.Text("SET", "key", value)
@@ -63,7 +64,7 @@ func TestARealRedisWithAnOutputLimitServesMoreThanItAllowsAtOnce(t *testing.T) {
 	for _, c := range cs {
 		c.Verb, c.Token = "GET", "key"
 	}
-	for i, err := range call(t, e, cs) {
+	for i, err := range runBatch(t, e, cs) {
 		require.NoError(t, err)
 		require.Len(t, cs[i].Reply, len(value))
 	}

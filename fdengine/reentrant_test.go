@@ -14,9 +14,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// What is to be done on each new connection calls the client, which has none yet: both waited for
-// each other until the dial timed out, for ever.
-func TestCodeThatMakesTheConnectionCannotWaitForIt(t *testing.T) {
+// A call from the pool's OnConnect hook must fail with ErrReentrant. Otherwise it would wait for
+// the connection that the hook is setting up.
+func TestCallFromOnConnectIsReentrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := scripted.New(scripted.Options{})
 		network := new(memnet.Network)

@@ -18,19 +18,19 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// owner is a command that gives a buffer of its own instead of appending to the one it is given.
-type owner struct {
+// ownBufferCmd is a command whose AppendRequest returns its own buffer instead of appending to dst.
+type ownBufferCmd struct {
 	*scripted.Cmd
 	req []byte
 }
 
-func (o *owner) AppendRequest([]byte) ([]byte, error) { return o.req, nil }
+func (o *ownBufferCmd) AppendRequest([]byte) ([]byte, error) { return o.req, nil }
 
-func TestABufferOfTheEncodersOwnIsNeverWrittenTo(t *testing.T) {
+func TestEncoderOwnedBufferIsNotModified(t *testing.T) {
 	for _, size := range []int{10, 1000, 32 << 10, 100_000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			bubble(t, setup{}, func(t *testing.T, r *rig) {
-				own := &owner{Cmd: scripted.Echo("own")}
+				own := &ownBufferCmd{Cmd: scripted.Echo("own")}
 				own.req = append(make([]byte, 0, 2*size), scripted.AppendRequest(nil, "ECHO", "own", string(bytes.Repeat([]byte("o"), size)))...)
 				before := bytes.Clone(own.req[:cap(own.req)])
 				for i := range 20 {
@@ -49,13 +49,14 @@ func TestABufferOfTheEncodersOwnIsNeverWrittenTo(t *testing.T) {
 	}
 }
 
-// Who has left may use his buffer again, though the request is still being written.
-func TestWhatACallerDoesToItsBufferAfterItLeftIsNotSent(t *testing.T) {
+// After a canceled Do returns, the caller may reuse its buffer, even if the request is still being
+// written.
+func TestBufferReuseAfterCancelIsSafe(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{WriteTimeout: -1, ReadTimeout: -1}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		r.server.FreezeReads(true)
 		body := strings.Repeat("x", 1<<20)
-		own := &owner{Cmd: scripted.Echo("own"), req: scripted.AppendRequest(nil, "ECHO", "own", body)}
+		own := &ownBufferCmd{Cmd: scripted.Echo("own"), req: scripted.AppendRequest(nil, "ECHO", "own", body)}
 		ctx, cancel := context.WithTimeout(bg, time.Second)
 		defer cancel()
 		failsAs(t, r.Do(ctx, own), carry.MaybeExecuted, context.DeadlineExceeded)
@@ -67,7 +68,8 @@ func TestWhatACallerDoesToItsBufferAfterItLeftIsNotSent(t *testing.T) {
 	})
 }
 
-// headroom is a command that leaves room in front of its request.
+// headroom is a command whose AppendRequest returns a slice that starts 32 bytes after the end of
+// dst.
 type headroom struct{ *scripted.Cmd }
 
 func (h headroom) AppendRequest(dst []byte) ([]byte, error) {
@@ -76,7 +78,7 @@ func (h headroom) AppendRequest(dst []byte) ([]byte, error) {
 	return enc[n+32:], err
 }
 
-func TestARequestThatBeginsInsideTheBufferIsSentWhole(t *testing.T) {
+func TestRequestAtBufferOffsetIsSentWhole(t *testing.T) {
 	for _, size := range []int{100, 40 << 10} {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			var all []fdengine.Command
@@ -95,7 +97,7 @@ func TestARequestThatBeginsInsideTheBufferIsSentWhole(t *testing.T) {
 	}
 }
 
-func TestBigRequestsArriveAsTheyWereEachTimeTheyAreSent(t *testing.T) {
+func TestLargeRequestsAreReplayedIntact(t *testing.T) {
 	var seen, wrong int
 	load := func(token string, size int) string { return strings.Repeat(token+".", size/(len(token)+1)) }
 	script := func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -139,7 +141,7 @@ func TestBigRequestsArriveAsTheyWereEachTimeTheyAreSent(t *testing.T) {
 	require.Zero(t, wrong)
 }
 
-func TestTheBytesAreCopiedBeforeSubmitReturns(t *testing.T) {
+func TestRequestIsCopiedBeforeSubmitReturns(t *testing.T) {
 	for _, size := range []int{100, 64 << 10} {
 		s := script{"k": first(1, scripted.DropAfter())}
 		bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
@@ -150,7 +152,7 @@ func TestTheBytesAreCopiedBeforeSubmitReturns(t *testing.T) {
 			for i := range body {
 				body[i] = 0xff
 			}
-			others := echoes("o", 32, carry.Replay) // they share pooled encode buffers
+			others := echoes("o", 32, carry.Replay) // these reuse the pooled encode buffers
 			submitAll(t, r, oc, others...)
 			pass(2 * time.Second)
 			ok(t, oc, others...)
@@ -182,7 +184,7 @@ func (c *sliceCmd) AppendRequest(dst []byte) ([]byte, error) {
 
 func (c *sliceCmd) DecodeReply(fdengine.Reply) error { return nil }
 
-func TestBigRequestsAndBigRepliesPassEachOther(t *testing.T) {
+func TestLargeRequestsAndRepliesDoNotDeadlock(t *testing.T) {
 	for name, buffer := range map[string]int{"none": -1, "tiny": 7, "8 KiB": 8 << 10} {
 		t.Run(name, func(t *testing.T) {
 			size := 256 << 10
@@ -221,8 +223,8 @@ func TestBigRequestsAndBigRepliesPassEachOther(t *testing.T) {
 	}
 }
 
-// Several blocks of big requests go out in one write, which costs half as much.
-func TestBigRequestsShareWritesOfUpTo256KiB(t *testing.T) {
+// Large requests are combined into writes of up to 256 KiB, which is cheaper than one write each.
+func TestLargeRequestsShareWrites(t *testing.T) {
 	for _, c := range []struct{ size, writes int }{{20 << 10, 2}, {40 << 10, 4}, {64 << 10, 8}, {300 << 10, 24}} {
 		obs := &events{}
 		bubble(t, setup{NoStart: true, Engine: fdengine.Options{Observer: obs}}, func(t *testing.T, r *rig) {
@@ -245,16 +247,20 @@ func TestBigRequestsShareWritesOfUpTo256KiB(t *testing.T) {
 	}
 }
 
-// lender returns memory of its own, emptied, with an error.
-type lender struct{ own []byte }
+// ownBufferErrCmd is a command whose AppendRequest returns an error together with an empty slice of
+// its own buffer.
+type ownBufferErrCmd struct{ own []byte }
 
-func (l *lender) AppendRequest([]byte) ([]byte, error) { return l.own[:0], errors.New("cannot") }
-func (l *lender) DecodeReply(fdengine.Reply) error     { return nil }
+func (l *ownBufferErrCmd) AppendRequest([]byte) ([]byte, error) {
+	return l.own[:0], errors.New("cannot")
+}
+func (l *ownBufferErrCmd) DecodeReply(fdengine.Reply) error { return nil }
 
-// The engine kept that memory and encoded the requests of others into it.
-func TestTheMemoryOfACommandIsNeverUsedForOthers(t *testing.T) {
+// The engine must not keep a buffer returned by a failed AppendRequest and encode other requests
+// into it.
+func TestFailedEncoderBufferIsNotReused(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
-		l := &lender{own: []byte("mine mine mine")}
+		l := &ownBufferErrCmd{own: []byte("mine mine mine")}
 		for i := range 20 {
 			require.Error(t, r.Do(bg, l))
 			require.NoError(t, r.Do(bg, scripted.Echo(fmt.Sprint(i))))

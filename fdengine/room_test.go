@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestTheWindowHoldsInCommandsAndInBytes(t *testing.T) {
+func TestWindowLimitsCommandsAndBytes(t *testing.T) {
 	for name, o := range map[string]fdengine.Options{
 		"commands": {Window: 5},
 		"bytes":    {WindowBytes: 5 * (20 + 100 + 14)},
@@ -46,7 +46,7 @@ func TestTheWindowHoldsInCommandsAndInBytes(t *testing.T) {
 	}
 }
 
-func TestLargeValuesAgainstAStalledPeerStayWithinTheByteLimit(t *testing.T) {
+func TestByteLimitHoldsWithStalledPeer(t *testing.T) {
 	o := fdengine.Options{WindowBytes: 1 << 20, QueueBytes: 1 << 20}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
@@ -70,7 +70,7 @@ func TestLargeValuesAgainstAStalledPeerStayWithinTheByteLimit(t *testing.T) {
 	})
 }
 
-func TestARequestBeyondTheByteLimitEntersAloneAndOneBeyondMaxRequestNever(t *testing.T) {
+func TestRequestOverByteLimitIsAdmittedAlone(t *testing.T) {
 	o := fdengine.Options{WindowBytes: 1000, QueueBytes: 1000, MaxRequest: 100_000}
 	bubble(t, setup{Engine: o, NoStart: true}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -80,7 +80,7 @@ func TestARequestBeyondTheByteLimitEntersAloneAndOneBeyondMaxRequestNever(t *tes
 		failsAs(t, r.TrySubmit(big, oc), carry.NotSent, fdengine.ErrQueueFull)
 		res := r.later(bg, big)
 		synctest.Wait()
-		b := r.later(bg, scripted.Echo("b")) // waits its turn behind it
+		b := r.later(bg, scripted.Echo("b")) // must wait until big is admitted
 		synctest.Wait()
 		require.Equal(t, 1, r.Stats().QueueCommands)
 		r.listen()
@@ -93,7 +93,7 @@ func TestARequestBeyondTheByteLimitEntersAloneAndOneBeyondMaxRequestNever(t *tes
 	})
 }
 
-func TestCapacityIsExactAfterTimeoutsCancelsAndCuts(t *testing.T) {
+func TestCapacityIsExactAfterFailures(t *testing.T) {
 	o := fdengine.Options{Window: 4, Queue: 6, ReadTimeout: -1, BackoffMax: 10 * time.Millisecond}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
@@ -107,7 +107,7 @@ func TestCapacityIsExactAfterTimeoutsCancelsAndCuts(t *testing.T) {
 			for i := range 40 {
 				c := scripted.Echo(fmt.Sprintf("t%d-%d", cycle, i))
 				switch {
-				case i < 5: // these are cancelled
+				case i < 5: // these calls are canceled below
 					accepted++
 					wg.Go(func() { _ = r.Do(ctx, c) })
 					synctest.Wait()
@@ -139,7 +139,7 @@ func TestCapacityIsExactAfterTimeoutsCancelsAndCuts(t *testing.T) {
 	})
 }
 
-func TestAnOutageDoesNotGrowTheQueue(t *testing.T) {
+func TestQueueStaysBoundedDuringOutage(t *testing.T) {
 	for size, tries := range map[int]int{1 << 10: 3000, 128 << 10: 60} {
 		o := fdengine.Options{QueueBytes: 1 << 20, WindowBytes: 1 << 20, Window: 100}
 		bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
@@ -165,15 +165,15 @@ func TestAnOutageDoesNotGrowTheQueue(t *testing.T) {
 	}
 }
 
-// Each answer makes room in the window for one more. The writer is told at once, not by the
-// sweeper, tick by tick.
-func TestAnAnswerThatMakesRoomInTheWindowWakesTheWriterAtOnce(t *testing.T) {
+// A reply that frees space in the window must wake the writer immediately, without waiting for the
+// sweeper's next tick.
+func TestReplyWakesWriterBlockedOnWindow(t *testing.T) {
 	for _, window := range []int{1, 3} {
 		bubble(t, setup{Engine: fdengine.Options{Window: window}}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
 			cs := echoes("c", 60, carry.NoRetry)
 			var waits sync.WaitGroup
-			r.together(func() { // callers who wait: what tells a completion wakes the writer by itself
+			r.together(func() { // use Do, because delivering a completion also wakes the writer
 				for _, c := range cs {
 					waits.Go(func() { require.NoError(t, r.Do(bg, c)) })
 				}
@@ -185,16 +185,18 @@ func TestAnAnswerThatMakesRoomInTheWindowWakesTheWriterAtOnce(t *testing.T) {
 	}
 }
 
-type does struct{ f func() }
+// callback is a Completion that calls f.
+type callback struct{ f func() }
 
-func (d does) Complete(fdengine.Command, error) { d.f() }
+func (d callback) Complete(fdengine.Command, error) { d.f() }
 
-// Submits that wait for completions stood before the Do that such a completion waited for.
-func TestACompletionMayDoThoughOthersWaitForRoom(t *testing.T) {
+// A Do called from a completion must not queue behind Submit calls that are waiting for that
+// completion to return.
+func TestCompletionDoBypassesBlockedSubmits(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 		done := 0
 		for i := range 10 {
-			require.NoError(t, r.Submit(bg, scripted.Echo("s"+itoa(i)), does{func() {
+			require.NoError(t, r.Submit(bg, scripted.Echo("s"+itoa(i)), callback{func() {
 				require.NoError(t, r.Do(bg, scripted.Echo("d"+itoa(i))))
 				done++
 			}}))

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/echo"
 )
 
-// split sends Value[from:to] as its payload.
+// split is a Splitter command whose payload is Value[from:to].
 type split struct {
 	echo.Cmd
 	from, to, splits int
@@ -54,12 +54,12 @@ func TestSplitRequestsAreSentAndReplayedWhole(t *testing.T) {
 	require.Zero(t, stats.InFlightBytes)
 }
 
-func TestAPayloadCountsAgainstMaxRequest(t *testing.T) {
+func TestPayloadCountsAgainstMaxRequest(t *testing.T) {
 	e := echoEngine(t, echo.Start(t), fdengine.Options{MaxRequest: 100})
 	failsAs(t, e.Do(bg, newSplit(0, 100, 0)), carry.NotSent, fdengine.ErrTooLarge)
 }
 
-func TestOnReplyGetsTheWholeRequestOfASplitter(t *testing.T) {
+func TestOnReplyGetsWholeSplitRequest(t *testing.T) {
 	var got string
 	e := echoEngine(t, echo.Start(t), fdengine.Options{OnReply: func(request []byte) { got = string(request) }})
 	cmd := newSplit(3, 100, 2)

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestStatsSayHowLongRepliesTakeWhoGivesThemAndWhyTheLastConnectionWasLost(t *testing.T) {
+func TestStatsReportLatencyAddrAndLastError(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		s := r.Stats()

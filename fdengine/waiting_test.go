@@ -18,9 +18,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-func TestThoseWhoWaitForRoomAreLetInInTheirOrder(t *testing.T) {
+func TestBlockedCallersAreAdmittedInOrder(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
-		return scripted.Delay(time.Millisecond) // so that one is let in at a time
+		return scripted.Delay(time.Millisecond) // admits one caller at a time
 	}}
 	bubble(t, setup{Server: s, NoStart: true, Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -47,9 +47,9 @@ func TestThoseWhoWaitForRoomAreLetInInTheirOrder(t *testing.T) {
 	})
 }
 
-// A big request waits for room while there is some for small ones. They must not pass it, or it
-// waits for good.
-func TestASmallRequestDoesNotPassABigOneThatWaitsForRoom(t *testing.T) {
+// A small request that would fit must not overtake a large one that is waiting for capacity, or the
+// large one could starve.
+func TestSmallRequestDoesNotOvertakeLarge(t *testing.T) {
 	o := fdengine.Options{WindowBytes: 1000, QueueBytes: 1000}
 	bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
@@ -68,24 +68,24 @@ func TestASmallRequestDoesNotPassABigOneThatWaitsForRoom(t *testing.T) {
 	})
 }
 
-// Callers left commands that waited for a pause the server had asked for. Their room came back when
-// the pause was over, an hour later, and Shutdown waited for it.
-func TestCommandsThatWaitForAPauseGiveTheirRoomBackWhenTheirCallersLeave(t *testing.T) {
+// Canceling a command during a retry delay must free its capacity without waiting for the delay to
+// expire. Shutdown must not wait for the delay either.
+func TestCancelDuringBackoffFreesCapacity(t *testing.T) {
 	s := script{"a": always(scripted.Refuse("LOADING retry=50000"))}
 	o := fdengine.Options{Window: 2, Queue: 2}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithTimeout(bg, time.Second)
 		defer cancel()
-		left := make(chan error, 4)
-		for range cap(left) {
-			go func() { left <- r.Do(ctx, scripted.Echo("a")) }()
+		canceled := make(chan error, 4)
+		for range cap(canceled) {
+			go func() { canceled <- r.Do(ctx, scripted.Echo("a")) }()
 		}
 		synctest.Wait()
 		full, stop := context.WithTimeout(bg, 500*time.Millisecond)
 		defer stop()
 		require.ErrorIs(t, r.Do(full, scripted.Echo("b")), context.DeadlineExceeded, "all the room is taken")
-		for range cap(left) {
-			failsAs(t, <-left, carry.NotSent, context.DeadlineExceeded)
+		for range cap(canceled) {
+			failsAs(t, <-canceled, carry.NotSent, context.DeadlineExceeded)
 		}
 		soon, enough := context.WithTimeout(bg, time.Second)
 		defer enough()
@@ -95,8 +95,9 @@ func TestCommandsThatWaitForAPauseGiveTheirRoomBackWhenTheirCallersLeave(t *test
 	})
 }
 
-// Close and the end of the ctx find a submitter that waits for room at the same moment.
-func TestASubmitterThatIsTurnedAwayAsItLeavesIsRejectedOnce(t *testing.T) {
+// A blocked Submit must be rejected exactly once if Close races with the cancellation of its
+// context.
+func TestCancelRacingCloseRejectsOnce(t *testing.T) {
 	for range 20 {
 		bubble(t, setup{NoStart: true, Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 			oc := &outcomes{}
@@ -124,7 +125,7 @@ func TestASubmitterThatIsTurnedAwayAsItLeavesIsRejectedOnce(t *testing.T) {
 	}
 }
 
-func TestAContextThatEndsAtTheHandOverLosesNoRoom(t *testing.T) {
+func TestCancelRacingAdmissionKeepsCapacity(t *testing.T) {
 	o := fdengine.Options{Window: 5, Queue: 5}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		rng := rand.New(rand.NewPCG(9, 9))
@@ -159,22 +160,22 @@ func TestAContextThatEndsAtTheHandOverLosesNoRoom(t *testing.T) {
 	})
 }
 
-func TestASubmitterWhoStopsWaitingForRoomLetsTheNextOneIn(t *testing.T) {
+func TestCanceledSubmitterUnblocksNext(t *testing.T) {
 	o := fdengine.Options{WindowBytes: 1000, QueueBytes: 1000}
 	bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
 		o, small := &outcomes{}, scripted.Echo("small")
 		submitAll(t, r, o, scripted.Echo("first"))
 		ctx, cancel := context.WithCancel(bg)
-		left, in := make(chan error, 1), make(chan error, 1)
+		canceled, in := make(chan error, 1), make(chan error, 1)
 		go func() {
-			left <- r.Submit(ctx, &scripted.Cmd{Token: "big", Args: []string{strings.Repeat("x", 5000)}}, o)
+			canceled <- r.Submit(ctx, &scripted.Cmd{Token: "big", Args: []string{strings.Repeat("x", 5000)}}, o)
 		}()
 		synctest.Wait()
 		go func() { in <- r.Submit(bg, small, o) }()
 		synctest.Wait()
 		require.Empty(t, in)
 		cancel()
-		failsAs(t, <-left, carry.NotSent, context.Canceled, fdengine.ErrNotSent)
+		failsAs(t, <-canceled, carry.NotSent, context.Canceled, fdengine.ErrNotSent)
 		synctest.Wait()
 		require.NoError(t, <-in)
 		r.listen()
@@ -184,7 +185,7 @@ func TestASubmitterWhoStopsWaitingForRoomLetsTheNextOneIn(t *testing.T) {
 	})
 }
 
-func TestAnOutageEndsThoseWhoWaitForRoomToo(t *testing.T) {
+func TestOutageFailsBlockedSubmitters(t *testing.T) {
 	o := fdengine.Options{Window: 1, Queue: 1, MaxOutage: time.Second}
 	bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
@@ -207,8 +208,9 @@ func TestAnOutageEndsThoseWhoWaitForRoomToo(t *testing.T) {
 	})
 }
 
-// Callers who left behind one who stays were kept, with their requests, until he had found room.
-func TestWhoLeftTheLineIsForgotten(t *testing.T) {
+// The requests of canceled callers must be freed even while an earlier caller is still waiting for
+// capacity.
+func TestCanceledWaitersAreFreed(t *testing.T) {
 	s := script{"busy": always(scripted.Stall())}
 	o := fdengine.Options{Window: 1, Queue: 1, ReadTimeout: -1}
 	bubble(t, setup{Server: s.options(), Engine: o}, func(t *testing.T, r *rig) {
@@ -228,10 +230,11 @@ func TestWhoLeftTheLineIsForgotten(t *testing.T) {
 	})
 }
 
+// heap returns the bytes of live heap memory after garbage collection.
 func heap() int {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what a sync.Pool holds outlives the first
+	runtime.GC() // items in a sync.Pool survive one collection
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
-// cancelling cancels its caller as the reply arrives, so that two events race to wake it.
+// cancelling is a command that cancels its context in DecodeReply, so that the reply and the
+// cancellation race to wake the caller.
 type cancelling struct {
 	echo.Cmd
 	cancel context.CancelFunc
@@ -27,8 +28,9 @@ func (c *cancelling) DecodeReply(r fdengine.Reply) error {
 	return c.Cmd.DecodeReply(r)
 }
 
-// A caller that stayed in the count of woken ones would block every later small batch.
-func TestTheWriterDoesNotWaitForCallersThatHaveLeft(t *testing.T) {
+// A canceled caller must be removed from the count of woken callers. Otherwise the writer would
+// wait for it before every later small batch.
+func TestWriterIgnoresCanceledCallers(t *testing.T) {
 	e := echoEngine(t, echo.Start(t), fdengine.Options{})
 	bounded, stop := context.WithTimeout(bg, time.Minute)
 	defer stop()
@@ -49,7 +51,8 @@ func TestTheWriterDoesNotWaitForCallersThatHaveLeft(t *testing.T) {
 	}
 }
 
-// The reader wakes a caller for each reply, so the writer waits for it, but not for all slow decoders.
+// The writer waits while the reader delivers replies, but only for a bounded time, even if decoders
+// are slow.
 func TestSlowDecodersDoNotDelayWrites(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		o, slow := &outcomes{}, echoes("slow", 100, fdengine.NoRetry)
@@ -65,7 +68,7 @@ func TestSlowDecodersDoNotDelayWrites(t *testing.T) {
 	})
 }
 
-// A woken caller that has not got a CPU delays the writer only briefly.
+// A woken caller that has not been scheduled yet delays the writer only briefly.
 func TestWaitForWokenCallersIsBounded(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
