@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -256,6 +257,8 @@ func TestExactWritePanicIsContained(t *testing.T) {
 	forEachCrash(t, func(t *testing.T, crash func()) {
 		bubble(t, setup{Wrap: func(c net.Conn) net.Conn { return &exactWriteConn{c, crash} }}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Do(bg, scripted.Echo("a")))
+			r.conn(0).Out().CutAfter(3, memnet.Cut{})
+			failsAs(t, r.Do(bg, scripted.Echo("b")), carry.MaybeExecuted) // its byte counts are not trusted
 		})
 	})
 }
