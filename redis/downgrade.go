@@ -44,7 +44,7 @@ func (t *traits) missing() string {
 	if t.bare {
 		return "HELLO, CLIENT"
 	}
-	names := slices.DeleteFunc([]string{"HELLO", "CLIENT SETNAME", "CLIENT ID"}, func(name string) bool {
+	names := slices.DeleteFunc([]string{"HELLO", "CLIENT SETNAME", "CLIENT ID", "CLIENT INFO"}, func(name string) bool {
 		return !slices.Contains(t.refused, name)
 	})
 	if t.killDenied {

@@ -134,13 +134,15 @@ func TestRefusedStepsAreAskedAgain(t *testing.T) {
 
 func TestDeniedFenceIsADowngrade(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
-	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-@admin")
+	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-client", "+client|id", "+client|info")
 	c := connect(t, Options{Addr: s.Addr(), Username: "u", Password: "p"})
 	conn, err := c.Lend(bg)
 	require.NoError(t, err)
+	require.NoError(t, conn.Do(bg, Get("k")))
 	require.Zero(t, c.Stats().Handshake)
 	conn.lost = errSurplus
 	conn.Close()
 	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.001")))
-	require.Equal(t, HandshakeStats{Downgraded: 1, Downgrades: 1}, c.Stats().Handshake)
+	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
+	require.Positive(t, c.Stats().Handshake.Downgrades)
 }

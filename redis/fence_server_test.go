@@ -56,4 +56,5 @@ func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	relay.Each(func(l *proxy.Link) { l.Reset(proxy.BothSides) })
 	do(t, c, Get("k"))
 	require.NotContains(t, strings.ToLower(s.Text("INFO", "commandstats")), "client|kill")
+	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
 }
