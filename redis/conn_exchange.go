@@ -57,7 +57,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	c.client.cache.written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort() // the server must not go on with it
+		_ = c.conn.Abort()                                          // the server must not go on with it
 		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply proves nothing about each command
 			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
