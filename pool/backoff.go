@@ -5,17 +5,20 @@ import (
 	"time"
 )
 
-// Backoff is how long a loop that dials, leases or asks again pauses between two attempts. The zero
-// value has the defaults. A Pool does not pause by itself: its callers know what they wait for.
+// Backoff computes the pause between attempts of a retry loop, using exponential backoff with
+// jitter. The zero value uses the defaults. A [Pool] never pauses or retries, so its callers apply
+// the backoff between calls of Lease.
 type Backoff struct {
-	Min time.Duration // default 10 ms
-	Max time.Duration // default 500 ms
+	Min time.Duration // upper bound of the first pause, doubled after each failure; default 10 ms
+	Max time.Duration // upper bound of every pause; default 500 ms
 }
 
-// Pause returns a random time between 0 and min(Max, Min<<failures), both included, where failures
-// is how many attempts in a row have failed; once it was Max that is the next one too. So many
-// clients that lose a server at one moment do not come back in step, and none comes much later than
-// the others: see the test of package cluster with ten thousand. It does not sleep.
+// Pause returns how long to wait after the given number of consecutive failures. It does not sleep.
+//
+// The result is random between 0 and min(Max, Min<<failures), inclusive, so that clients that lose
+// a server together do not reconnect together. Once the bound has been capped at Max, later pauses
+// are exactly Max: the clients are spread out by then, and more jitter would only leave some far
+// behind the others.
 func (b Backoff) Pause(failures int) time.Duration {
 	if b.Min <= 0 {
 		b.Min = 10 * time.Millisecond
@@ -25,7 +28,7 @@ func (b Backoff) Pause(failures int) time.Duration {
 	}
 	bound := b.Max
 	switch n := max(failures, 0); {
-	case b.Min <= b.Max>>n: // else the shift passes Max, or overflows
+	case b.Min <= b.Max>>n: // Min<<n neither exceeds Max nor overflows
 		bound = b.Min << n
 	case n > 0 && b.Min > b.Max>>(n-1):
 		return b.Max

@@ -10,65 +10,80 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Leaser lends connections one holder at a time. Pool is the usual one; spilling from one pool to a
-// second is a ten-line Leaser on top (see the example). Each lease ends with exactly one call of
-// Put or Remove.
+// A Leaser leases each of its connections to one holder at a time. The holder must end the lease
+// with exactly one call of Put or Remove. [Pool] is the standard implementation; the package
+// example builds another that overflows from one pool to a second.
 type Leaser interface {
-	// Lease returns a connection that has answered one round trip on its handshake. It makes one
-	// attempt: when no idle connection can be used it dials once, and the caller pauses between
-	// attempts (see Backoff). It blocks at most until ctx ends, or else until a connection is free
-	// and then as long as a dial may take. Errors: *DialError; ErrClosed; ErrFull; ctx.Err(). One
-	// for which IsPermanent reports true will not heal by dialing again (wrong password, bad
-	// certificate).
+	// Lease returns a connection that has completed its handshake. If no idle connection is usable,
+	// it dials once and does not retry; the caller should pause between attempts (see [Backoff]).
+	// It may block until the connection limit allows another lease and then for the duration of a
+	// dial, but returns as soon as ctx is done.
+	//
+	// The error is a [*DialError], [ErrClosed], [ErrFull] or ctx.Err(). If [IsPermanent] reports
+	// true for it, as for a wrong password or a bad certificate, retrying will not help.
 	Lease(ctx context.Context) (*Conn, error)
-	// Put takes back a connection that ended cleanly: at a frame boundary, nothing unanswered.
+	// Put ends the lease and returns c for reuse. The connection must be at a frame boundary, with
+	// no unanswered requests.
 	Put(c *Conn)
-	// Remove takes back a connection that must carry no further command, and closes it. A non-nil
-	// why makes the next dial fence the old session (Dial.Fence). The exception is io.EOF on a
-	// connection that is not marked: see Conn.MarkBroken.
+	// Remove ends the lease and closes c. If why is not nil, the next handshake is asked to fence
+	// c's session, that is, to kill it on the server (see [Dial.Fence]). The exception is io.EOF,
+	// which needs no fencing unless [Conn.MarkBroken] was called.
 	Remove(c *Conn, why error)
 }
 
-// Conn is one lease of a connection: each Lease returns a new one, and its holder drops it at Put
-// or Remove. The embedded net.Conn is the stream to read and write; under TLS that is the
+// Conn is one lease of a connection. Each Lease returns a new Conn, which its holder must not use
+// after Put or Remove. The embedded net.Conn is the stream to read and write; with TLS it is the
 // *tls.Conn.
 type Conn struct {
 	net.Conn
-	Session any    // what the handshake learned (for redis: the client id); opaque here
-	Unread  []byte // bytes read past the last handshake reply; the holder parses them first and sets nil
-	// NotAtomic is why the server would run the requests of a transaction one by one, as the handshake
-	// has found out; nil: it runs all of them or none.
+
+	// Session is protocol-specific data that the handshake stores about the server's side of the
+	// connection, such as the Redis client ID. It is kept across leases, and passed to a later
+	// handshake in [Dial.Fence] if the connection fails. A connection with a nil Session is never
+	// fenced.
+	Session any
+	// Unread holds bytes that were read from the connection but not yet parsed, such as a push that
+	// followed the last handshake reply. The holder must consume them before it reads from the
+	// connection, and then set Unread to nil. Put closes a connection that has unread bytes.
+	Unread []byte
+	// NotAtomic is set by the handshake if the server would run the requests of a transaction
+	// individually instead of all or none. Transactions on this connection then fail with this
+	// error, without being sent.
 	NotAtomic error
 
-	raw     net.Conn // below TLS
-	addr    string   // that was dialed
+	raw     net.Conn // the transport connection, below any TLS layer
+	addr    string   // the address that was dialed
 	created time.Time
-	handoff *atomic.Bool // of the connection: shared by its successive leases
-	owner   *Pool        // nil when not from a Pool
+	handoff *atomic.Bool // set by MarkHandoff; shared by all leases of the connection
+	owner   *Pool        // the Pool that leased the connection, or nil
 
-	broken     bool // see MarkBroken
-	peerClosed bool // the peer ended it in a way that needs a fence
+	broken     bool // MarkBroken was called
+	peerClosed bool // the peer closed or reset the connection, and its session needs fencing
 
-	expiry *time.Timer // closes the connection unless it is lent before; guarded by owner.mu, set while idle
+	// expiry closes an idle connection at its IdleTimeout or MaxAge. It is guarded by owner.mu and
+	// runs only while the connection is idle.
+	expiry *time.Timer
 }
 
-// NewConn wraps stream, whose raw socket is raw (the same value when there is no TLS), as a Conn
-// dialed at created. For Leasers other than Pool, and tests.
+// NewConn returns a Conn that reads and writes stream and was dialed at time created. raw is the
+// connection below TLS, or stream itself if there is no TLS. NewConn is for tests and for
+// implementations of [Leaser] other than [Pool].
 func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 	return &Conn{Conn: stream, raw: raw, created: created, handoff: new(atomic.Bool)}
 }
 
-// lend starts another lease of c. Each has a Conn of its own, so that a Put or Remove by an earlier
-// holder is recognised even when the connection is out again.
-func (c *Conn) lend() *Conn {
+// newLease returns a new Conn for the same connection. Because each lease has a distinct Conn, the
+// pool can ignore a repeated Put or Remove by an earlier holder even after the connection has been
+// leased again.
+func (c *Conn) newLease() *Conn {
 	return &Conn{
 		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic,
 		raw: c.raw, addr: c.addr, created: c.created, handoff: c.handoff, owner: c.owner,
 	}
 }
 
-// Owner is the Pool that lent c, as a Leaser for Put and Remove; nil when NewConn made c. For
-// Leasers that lend from several pools.
+// Owner returns the Pool that leased c, or nil if c was created by [NewConn]. A Leaser that
+// combines several pools uses it to forward Put and Remove.
 func (c *Conn) Owner() Leaser {
 	if c.owner == nil {
 		return nil
@@ -76,63 +91,67 @@ func (c *Conn) Owner() Leaser {
 	return c.owner
 }
 
-// Addr is the address that was dialed; empty when NewConn made c.
+// Addr returns the address that was dialed, or "" if c was created by [NewConn].
 func (c *Conn) Addr() string { return c.addr }
 
-// Created is the time of the dial, for age limits.
+// Created returns the time at which the connection was opened.
 func (c *Conn) Created() time.Time { return c.created }
 
-// ExactWrite says whether the count returned by a failed Write is exactly what the kernel accepted.
-// True for *net.TCPConn and *net.UnixConn, except on windows, and for a connection with a method
-// ExactWrite() bool that says so. False for TLS, where a record may be lost as a whole after it was
-// counted.
+// ExactWrite reports whether the byte count returned by a failed Write is exactly the number of
+// bytes that the kernel accepted. That is true for *net.TCPConn and *net.UnixConn, except on
+// Windows, and for a connection whose own ExactWrite() bool method returns true. It is false for
+// TLS, where a whole record may be lost after it was counted.
 func (c *Conn) ExactWrite() bool {
 	switch v := c.Conn.(type) {
 	case *net.TCPConn, *net.UnixConn:
 		return runtime.GOOS != "windows"
 	case interface{ ExactWrite() bool }:
-		exact := false // also when it panics
+		exact := false // stays false if the method panics
 		_ = panics.Isolate("conn.ExactWrite", func() error { exact = v.ExactWrite(); return nil })
 		return exact
 	}
 	return false
 }
 
-// Abort closes the raw socket at once, without a TLS alert, which could block. Safe from any
-// goroutine, any number of times; it makes blocked reads and writes return. A Close that panics, or
-// ends its goroutine, is an error.
+// Abort closes the underlying socket immediately, which unblocks pending reads and writes. It sends
+// no TLS alert, because that could block. It may be called repeatedly and from any goroutine. A
+// panic or runtime.Goexit in the socket's Close method is returned as an error.
 func (c *Conn) Abort() error { return panics.Isolate("conn.Close", c.raw.Close) }
 
-// SetDeadline, SetReadDeadline and SetWriteDeadline are the connection's, and some connections have
-// none (an SSH tunnel): then they return its error. A panic in them is an error too, and closes the
-// connection, so that nobody waits for a deadline that was not set.
+// SetDeadline sets the read and write deadlines of the underlying connection and returns its error;
+// some connections, such as SSH tunnels, do not support deadlines. If the underlying method panics,
+// SetDeadline returns the panic as an error and closes the connection, so that no read or write
+// blocks without its deadline.
 func (c *Conn) SetDeadline(t time.Time) error { return c.setDeadline(c.Conn.SetDeadline, t) }
 
-// SetReadDeadline: see SetDeadline.
+// SetReadDeadline is like [Conn.SetDeadline], but sets only the read deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error { return c.setDeadline(c.Conn.SetReadDeadline, t) }
 
-// SetWriteDeadline: see SetDeadline.
+// SetWriteDeadline is like [Conn.SetDeadline], but sets only the write deadline.
 func (c *Conn) SetWriteDeadline(t time.Time) error { return c.setDeadline(c.Conn.SetWriteDeadline, t) }
 
 func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 	err := panics.Catch("conn.SetDeadline", func() error { return set(t) })
 	if _, panicked := err.(*panics.Error); panicked {
-		_ = c.Abort() // err says more
+		_ = c.Abort() // the panic is the more useful error
 	}
 	return err
 }
 
-// MarkBroken records that c must carry no further request, and that the server may still hold some.
-// Put then closes c and fences its session. So does Remove with an error, even after an orderly
-// close: a proxy may close the client's side and still deliver requests. Only the holder may call it.
+// MarkBroken records that c must not be used for further requests, and that the server may still
+// execute requests already sent. Put then closes c and has its session fenced (see [Dial.Fence]).
+// So does Remove with any non-nil error, even io.EOF, because a proxy may close the client's side
+// and still deliver requests. Only the holder of the lease may call MarkBroken.
 func (c *Conn) MarkBroken() { c.broken = true }
 
 // Broken reports whether the holder has called MarkBroken.
 func (c *Conn) Broken() bool { return c.broken }
 
-// MarkHandoff asks the holder to end its session cleanly and Put the connection soon. Options.OnPut
-// can move it then; without that hook it is closed. Safe from any goroutine.
+// MarkHandoff asks the holder of the lease to finish its outstanding requests and Put the
+// connection soon. Put then lets [Options.OnPut] handle the handoff, or closes the connection if
+// that hook is nil. MarkHandoff may be called from any goroutine.
 func (c *Conn) MarkHandoff() { c.handoff.Store(true) }
 
-// ShouldHandoff reports a MarkHandoff that no Put has served yet.
+// ShouldHandoff reports whether the holder has been asked to return the connection soon, by a call
+// of [Conn.MarkHandoff] that no Put has handled yet.
 func (c *Conn) ShouldHandoff() bool { return c.handoff.Load() }

@@ -14,53 +14,59 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Dial is what a Handshake works on.
+// Dial is the argument of [Options.Handshake]: a new connection, the credentials to log in with,
+// and the old sessions to kill.
 type Dial struct {
-	// Conn is the new connection. It is closed when the dial timeout is over, so the Handshake
-	// needs no deadline; one that it sets is cleared afterwards. The Handshake stores Session and
-	// Unread in it.
+	// Conn is the new connection. The pool closes it when the dial timeout expires, so the
+	// handshake needs no deadline; any deadline that it sets is cleared afterwards. The handshake
+	// may set the Session, Unread and NotAtomic fields.
 	Conn     *Conn
-	Username string // from Options.Credentials, as the password is
+	Username string // Username and Password come from Options.Credentials
 	Password string `json:"-"`
-	// Fence lists the Session of each connection to the same address that was removed with an
-	// error, including a reset: the server may still execute requests from it. The Handshake must
-	// stop these sessions, or fail, before it returns nil.
+	// Fence lists the [Conn.Session] of each earlier connection to the same address that failed,
+	// including by a reset. The server may still execute requests from these sessions, possibly
+	// after their retries. The handshake must kill the sessions on the server ("fence" them) or
+	// return an error. After an error, the next handshake receives them again.
 	Fence []any
 
-	peerClosed []bool // for each of Fence
+	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
 }
 
-// PeerClosed reports whether the connection of Fence[i] was closed or reset by the peer. The server
-// may then have restarted, and given that session's id to another client.
+// PeerClosed reports whether the connection of Fence[i] was closed or reset by the peer. If so, the
+// server may have restarted and assigned that session's ID to another client.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
-// Format shows the user and nothing of the password, for every verb.
+// Format implements fmt.Formatter. It masks the password for every verb.
 func (d Dial) Format(f fmt.State, _ rune) {
 	_, _ = fmt.Fprintf(f, "pool.Dial{user %s password *** fences %d}", d.Username, len(d.Fence))
 }
 
-// attempt is one dial. It belongs to the goroutine that makes it, until that hands conn over.
+// attempt is the state of one dial. The dialing goroutine owns conn and err until it passes the
+// result to Lease.
 type attempt struct {
-	ctx    context.Context // ends with the ctx of the Lease, at the dial timeout, at Close, or by cancel
-	cancel context.CancelCauseFunc
-	at     atomic.Pointer[progress] // also read by the Lease when it stops waiting
-	conn   *Conn                    // nil until connected
-	err    error
+	// ctx is done when the context of Lease is done, the dial timeout expires, the pool is closed,
+	// or cancel is called.
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	progress atomic.Pointer[progress] // also read by Lease, to report where a dial timed out
+	conn     *Conn                    // nil until connected
+	err      error
 }
 
-// progress is how far an attempt has come.
+// progress records the address and the current phase of a dial, for use in a DialError.
 type progress struct {
 	addr  string
 	phase Phase
 }
 
-// dial makes a connection into the place its caller holds. On error the place is free, or will be
-// when the attempt's goroutine ends.
+// dial opens a new connection and leases it. The caller must have reserved one of the pool's
+// Options.Size slots. On error the slot is released, at the latest when the dialing goroutine
+// exits.
 func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	p.mu.Lock()
 	if p.closedLocked() {
 		p.mu.Unlock()
-		p.free()
+		p.releaseSlot()
 		return nil, ErrClosed
 	}
 	p.dials.Add(1)
@@ -73,26 +79,27 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	defer context.AfterFunc(p.ctx, cancel)()
 	a := new(attempt)
 	a.ctx, a.cancel = context.WithCancelCause(dialCtx)
-	a.at.Store(&progress{p.opts.Addr, PhaseConnect})
-	ended := make(chan error) // no buffer: either the Lease takes the connection, or it is closed
+	a.progress.Store(&progress{p.opts.Addr, PhaseConnect})
+	// The channel is unbuffered, so a connection is either received below or closed by abandon.
+	result := make(chan error)
 	go func() {
 		defer p.dials.Done()
 		p.establish(a)
 		if a.err != nil {
-			p.giveUp(a)
+			p.abandon(a)
 		}
 		select {
-		case ended <- a.err:
+		case result <- a.err:
 		case <-a.ctx.Done():
 			if a.err == nil {
-				p.giveUp(a)
+				p.abandon(a)
 			}
 		}
 	}()
 	select {
-	case err := <-ended:
+	case err := <-result:
 		if err == nil {
-			p.found(a.conn.addr)
+			p.recordSuccess(a.conn.addr)
 			return a.conn, nil
 		}
 		return nil, p.dialError(ctx, a, deadline, err)
@@ -101,30 +108,34 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	}
 }
 
-// found notes that a dial has led to addr.
-func (p *Pool) found(addr string) {
+// recordSuccess records a successful dial to addr, and notifies the Logger if that may end an
+// outage.
+func (p *Pool) recordSuccess(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.lost != "" || p.mu.served == "" { // another pool may have told that it was away
-		p.opts.Logger.connected(&p.opts, cmp.Or(p.mu.lost, addr), addr)
+	// Report the pool's first connection too: another pool may have logged the start of an outage.
+	if p.mu.outageAddr != "" || p.mu.lastAddr == "" {
+		p.opts.Logger.connected(&p.opts, cmp.Or(p.mu.outageAddr, addr), addr)
 	}
-	p.mu.lost, p.mu.served = "", addr
+	p.mu.outageAddr, p.mu.lastAddr = "", addr
 }
 
-// giveUp closes what the attempt made, then frees its place.
-func (p *Pool) giveUp(a *attempt) {
+// abandon cleans up after a dial that failed or whose caller stopped waiting. It closes the
+// connection, if there is one, and releases the dial's slot in the pool.
+func (p *Pool) abandon(a *attempt) {
 	if a.conn != nil {
 		_ = a.conn.Abort()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.mu.lent, a.conn)
-	p.freeLocked()
+	delete(p.mu.leased, a.conn)
+	p.releaseSlotLocked()
 }
 
-// dialError makes of err, with which an attempt ended, what Lease returns. An attempt that its
-// caller or Close ended says nothing about the server. A socket may see a deadline before its
-// context does, so the clock decides.
+// dialError converts err, the failure of dial a, to the error that Lease returns. It counts and
+// logs the failure, unless the caller's ctx or Close interrupted the dial, which is not the
+// server's fault. Deadlines are compared with the clock, because a socket can time out before its
+// context does.
 func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, err error) error {
 	now := time.Now()
 	if ctx.Err() != nil {
@@ -136,7 +147,7 @@ func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, er
 	if !now.Before(deadline) {
 		err = ErrDialTimeout
 	}
-	at := a.at.Load()
+	at := a.progress.Load()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closedLocked() {
@@ -145,16 +156,16 @@ func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, er
 	p.mu.failed = true
 	p.mu.counts.DialFailures[at.phase]++
 	e := &DialError{Addr: at.addr, Phase: at.phase, Err: err}
-	if p.mu.lost == "" {
-		p.mu.lost = cmp.Or(p.mu.served, at.addr, "unknown")
+	if p.mu.outageAddr == "" {
+		p.mu.outageAddr = cmp.Or(p.mu.lastAddr, at.addr, "unknown")
 	}
-	p.opts.Logger.failed(&p.opts, p.mu.lost, e)
+	p.opts.Logger.dialFailed(&p.opts, p.mu.outageAddr, e)
 	return e
 }
 
-// establish makes a.conn a usable connection, or sets a.err. It is the only way to one, for the
-// first connection as for every later one. The dial timeout holds by closing the connection, since
-// not every connection has deadlines.
+// establish runs all phases of a dial, from Find to OnConnect, and either leaves a usable
+// connection in a.conn or sets a.err. Every connection of the pool is set up here. The dial timeout
+// is enforced by closing the connection, because not every connection supports deadlines.
 func (p *Pool) establish(a *attempt) {
 	addr := p.opts.Addr
 	if p.opts.Find != nil {
@@ -184,45 +195,51 @@ func (p *Pool) establish(a *attempt) {
 		})
 	}
 	if p.opts.Handshake != nil {
-		a.run(PhaseHandshake, func() error { return p.handshake(p.dialing(a.ctx), d) })
+		a.run(PhaseHandshake, func() error { return p.handshake(p.markDialing(a.ctx), d) })
 	}
 	if p.opts.OnConnect != nil {
-		a.run(PhaseOnConnect, func() error { return p.opts.OnConnect(p.dialing(a.ctx), a.conn) })
+		a.run(PhaseOnConnect, func() error { return p.opts.OnConnect(p.markDialing(a.ctx), a.conn) })
 	}
 	if a.err == nil {
-		_ = a.conn.SetDeadline(time.Time{}) // one that cannot be cleared could not be set either
-		a.err = p.admit(a.conn)
+		_ = a.conn.SetDeadline(time.Time{}) // if this fails, no hook can have set a deadline
+		a.err = p.registerLease(a.conn)
 	}
 	if !stop() && a.err == nil {
 		a.err = context.Cause(a.ctx)
 	}
 }
 
-// dialing marks the ctx of the hooks.
-func (p *Pool) dialing(ctx context.Context) context.Context {
+// markDialing returns the context for the Handshake and OnConnect hooks, marked so that
+// [Pool.Dialing] recognizes it.
+func (p *Pool) markDialing(ctx context.Context) context.Context {
 	return context.WithValue(ctx, dialingKey{p}, true)
 }
 
-type dialingKey struct{ *Pool } // one may make a connection for the hook of another
+// dialingKey is the context key that marks the dial hooks of one pool. It includes the pool,
+// because a hook of one pool may lease from another.
+type dialingKey struct{ *Pool }
 
-// Dialing says whether ctx comes from a hook that makes a connection for p: who waits there for one
-// waits for himself.
+// Dialing reports whether ctx derives from the context that p passed to its Handshake or OnConnect
+// hook. Such a caller should not wait for a connection from p: it could deadlock on the dial that
+// is running the hook, or start dials recursively.
 func (p *Pool) Dialing(ctx context.Context) bool { return ctx.Value(dialingKey{p}) != nil }
 
-// run runs f, which calls user code, unless the attempt has failed. f has a goroutine of its own to
-// panic on, or to end with runtime.Goexit.
+// run executes f as the given phase of the dial and stores its error in a.err. It does nothing if
+// an earlier phase failed. Because f calls user code, it runs on a separate goroutine, where a
+// panic or runtime.Goexit becomes an error.
 func (a *attempt) run(phase Phase, f func() error) {
 	if a.err != nil {
 		return
 	}
-	a.at.Store(&progress{a.at.Load().addr, phase})
+	a.progress.Store(&progress{a.progress.Load().addr, phase})
 	a.err = panics.Isolate(string(phase), f)
 	if a.err == nil {
-		a.err = context.Cause(a.ctx) // f may not have looked
+		a.err = context.Cause(a.ctx) // f may have ignored the context
 	}
 }
 
-// tlsFor is c with the name of the server at addr, unless it has one.
+// tlsFor returns c if it has a ServerName, and otherwise a copy with the host of addr as
+// ServerName.
 func tlsFor(c *tls.Config, addr string) *tls.Config {
 	if c.ServerName == "" {
 		c = c.Clone()
@@ -231,7 +248,7 @@ func tlsFor(c *tls.Config, addr string) *tls.Config {
 	return c
 }
 
-// connect opens the raw connection.
+// connect calls DialFunc, stores the connection in a.conn and sets its TCP socket options.
 func (p *Pool) connect(a *attempt, addr string) error {
 	stream, err := p.opts.DialFunc(a.ctx, p.opts.Network, addr)
 	if err != nil {
@@ -262,8 +279,8 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 		return err
 	}
 	if encrypted {
-		// Else the kernel takes a megabyte at a time over a slow link, and between two writes, of
-		// which TLS shows nothing else, the connection looks dead.
+		// With TLS, a completed write is the only sign of progress. Limit the unsent data, or the
+		// kernel accepts a megabyte at a time, and a slow link looks dead between two writes.
 		if err := setTCP(tcp, tcpNotSentLowat, 32<<10); err != nil {
 			return err
 		}
@@ -274,10 +291,12 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 	return setTCP(tcp, tcpUserTimeout, int(p.opts.UserTimeout.Milliseconds()))
 }
 
-// handshake runs the hook with the fences that are pending at its address. They stay so until a
-// handshake that was given them has succeeded; only then are idle connections lent again, so that no
-// replay overtakes the fence. Those at another address end with it: nothing can be fenced there from
-// here, and what was sent there is not where it goes again.
+// handshake calls Options.Handshake with the failed sessions at d's address that it must fence
+// (kill on the server). A session stays pending until a handshake that received it succeeds. Until
+// then no idle connection is leased, so that a retry cannot run before the fence.
+//
+// A successful handshake also drops the pending sessions of other addresses. They cannot be killed
+// through this server, and their commands are not retried on the server that received them.
 func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	p.mu.Lock()
 	given := slices.Clone(p.mu.fences)

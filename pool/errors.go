@@ -15,17 +15,18 @@ import (
 )
 
 var (
-	// ErrClosed is returned by Lease once the pool is closed, and by Leases that were waiting then.
+	// ErrClosed is returned by Lease after the pool is closed, including by calls that were
+	// waiting.
 	ErrClosed = errors.New("pool closed")
-	// ErrFull is returned by Lease under Options.FailWhenFull when all Size connections are out or
-	// being dialed.
+	// ErrFull is returned by Lease if Options.FailWhenFull is set and all Options.Size connections
+	// are leased or being dialed.
 	ErrFull = errors.New("pool full")
 	// ErrDialTimeout is the Err of a DialError whose dial took longer than Options.DialTimeout. It
-	// does not match context.DeadlineExceeded, so that it cannot be taken for the end of the
-	// caller's ctx.
+	// does not match context.DeadlineExceeded, so it cannot be mistaken for the expiry of the
+	// caller's context.
 	ErrDialTimeout = errors.New("dial timeout")
-	// ErrForeign is for a Handshake whose first answer is not of its protocol: the address is then
-	// as good as one where nobody answers.
+	// ErrForeign should be returned or wrapped by a handshake if the server's first reply is not in
+	// the expected protocol. The engine then treats the address as unreachable.
 	ErrForeign = errors.New("another kind of server answers there, see Addr in Options")
 )
 
@@ -41,11 +42,12 @@ const (
 	PhaseOnConnect   Phase = "onconnect"   // Options.OnConnect
 )
 
-// DialError says that no connection could be made: nothing of any command was sent on it.
+// DialError reports a failure to establish a connection. No command other than those of the dial
+// hooks was sent on that connection.
 type DialError struct {
-	Addr  string // empty when it was not found
+	Addr  string // the address that was dialed; empty if Options.Find failed
 	Phase Phase
-	Err   error // ErrDialTimeout, a *panics.Error, or what the phase returned
+	Err   error // ErrDialTimeout, a *panics.Error, or the error of the failed phase
 }
 
 func (e *DialError) Error() string {
@@ -56,9 +58,10 @@ func (e *DialError) Error() string {
 		return fmt.Sprintf("cannot reach %s: %v", e.Addr, withoutAddr(e.Err))
 	}
 	why := strings.TrimPrefix(fmt.Sprint(e.Err), string(e.Phase)+": ")
-	if e.Phase == PhaseTLS || e.Phase == PhaseHandshake { // the other hooks may talk to other hosts
+	// Omit the redundant address, but only in these phases: other hooks may contact other hosts.
+	if e.Phase == PhaseTLS || e.Phase == PhaseHandshake {
 		var op *net.OpError
-		if ask(func() bool { return errors.As(e.Err, &op) && op.Addr != nil }) {
+		if safeCheck(func() bool { return errors.As(e.Err, &op) && op.Addr != nil }) {
 			why = strings.Replace(why, fmt.Sprint(op), fmt.Sprint(withoutAddr(op)), 1)
 		}
 		if e.suggestsTLSMismatch() {
@@ -70,7 +73,7 @@ func (e *DialError) Error() string {
 
 // suggestsTLSMismatch reports whether a handshake failed as it does when only one side uses TLS.
 func (e *DialError) suggestsTLSMismatch() bool {
-	return peerClosed(e.Err) || e.Phase == PhaseTLS && ask(func() bool {
+	return isPeerClosed(e.Err) || e.Phase == PhaseTLS && safeCheck(func() bool {
 		return errors.Is(e.Err, ErrDialTimeout) || is[tls.RecordHeaderError](e.Err)
 	})
 }
@@ -92,9 +95,9 @@ type permanentError struct{ error }
 
 func (e *permanentError) Unwrap() error { return e.error }
 
-// Permanent marks err as one that will not heal by dialing again (a wrong password, a missing
-// right), for IsPermanent. For the use of Credentials, Handshake, OnConnect and DialFunc.
-// Permanent(nil) is nil.
+// Permanent marks err as an error that dialing again will not fix, such as a wrong password or a
+// missing permission, so that [IsPermanent] reports true for it. Use it in the Credentials,
+// Handshake, OnConnect and DialFunc hooks. Permanent(nil) returns nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -105,30 +108,31 @@ func Permanent(err error) error {
 // IsPermanent reports whether err was marked by Permanent, or is a failed verification of the
 // server's certificate.
 func IsPermanent(err error) bool {
-	return ask(func() bool {
+	return safeCheck(func() bool {
 		return is[*permanentError](err) || is[*tls.CertificateVerificationError](err)
 	})
 }
 
-// peerClosed reports whether err says that the peer ended the connection itself. Cautious: an
-// unexpected EOF may be a parser's own word and does not count, nor does what code panicked with.
-func peerClosed(err error) bool {
-	return reset(err) || ask(func() bool { return !is[*panics.Error](err) && errors.Is(err, io.EOF) })
+// isPeerClosed reports whether err shows that the peer closed or reset the connection. It excludes
+// io.ErrUnexpectedEOF, which may come from a parser, and errors that were the value of a panic.
+func isPeerClosed(err error) bool {
+	return isReset(err) || safeCheck(func() bool { return !is[*panics.Error](err) && errors.Is(err, io.EOF) })
 }
 
-// reset reports whether err results from a TCP reset, which a middlebox may send on its own.
-func reset(err error) bool {
-	const windowsReset = syscall.Errno(10054) // WSAECONNRESET, which syscall.ECONNRESET is not
-	return ask(func() bool {
+// isReset reports whether err results from a TCP reset. A middlebox can send a reset while the
+// server's side of the connection is still open.
+func isReset(err error) bool {
+	const windowsReset = syscall.Errno(10054) // WSAECONNRESET; not equal to syscall.ECONNRESET
+	return safeCheck(func() bool {
 		return !is[*panics.Error](err) &&
 			(errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, windowsReset))
 	})
 }
 
-// impatient reports whether err says that the holder of a connection did not want to wait: that puts the
-// server in no doubt.
-func impatient(err error) bool {
-	return ask(func() bool { return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) })
+// isContextError reports whether err is a context cancellation or expiry. Such an error means that
+// the caller stopped waiting, and is no evidence of a server failure.
+func isContextError(err error) bool {
+	return safeCheck(func() bool { return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) })
 }
 
 func is[E error](err error) bool {
@@ -136,9 +140,9 @@ func is[E error](err error) bool {
 	return errors.As(err, &e)
 }
 
-// ask returns what question returns, which runs methods of errors that are not ours. One that
-// panics, as a nil pointer in an error does, says nothing: false.
-func ask(question func() bool) (answer bool) {
-	_ = panics.Catch("error", func() error { answer = question(); return nil })
-	return answer
+// safeCheck returns the result of check, or false if check panics. Use it to inspect errors from
+// user code, whose methods may panic, for example on a nil pointer.
+func safeCheck(check func() bool) (ok bool) {
+	_ = panics.Catch("error", func() error { ok = check(); return nil })
+	return ok
 }

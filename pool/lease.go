@@ -5,31 +5,32 @@ import (
 	"time"
 )
 
-// Lease implements Leaser: the idle connection that was used last and is still alive, else a new
-// one. When Size connections are out it waits, first come first served. It returns ctx.Err() when
-// ctx ends first, whatever user code it was waiting for.
+// Lease implements [Leaser]. It returns the most recently used idle connection that is still
+// usable, or dials a new one. If all Options.Size connections are in use, callers wait in FIFO
+// order, unless Options.FailWhenFull is set. Lease returns ctx.Err() as soon as ctx is done, even
+// if a dial hook is still running.
 func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 	c, err := p.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for c != nil {
-		why := unfit(c)
+		why := checkIdle(c)
 		p.mu.Lock()
 		switch {
 		case p.closedLocked():
 			why = ReasonClosed
 		case len(p.mu.fences) > 0:
-			why = ReasonFence // only a new connection can fence
-		case p.elsewhereLocked(c):
+			why = ReasonFence // fencing needs the handshake of a new connection
+		case p.staleAddrLocked(c):
 			why = ReasonMoved
-		case c.created.Before(p.mu.expired):
+		case c.created.Before(p.mu.expireBefore):
 			why = ReasonAge
 		}
 		if why == "" {
 			p.mu.counts.Reuses++
-			lease := c.lend()
-			p.mu.lent[lease] = struct{}{}
+			lease := c.newLease()
+			p.mu.leased[lease] = struct{}{}
 			p.mu.Unlock()
 			return lease, nil
 		}
@@ -39,27 +40,28 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 	return p.dial(ctx)
 }
 
-// Expire stops the reuse of connections created before t. Unlike [Pool.Evict], it does not disturb
-// running leases.
+// Expire prevents the reuse of connections created before t. Unlike [Pool.Evict], it does not ask
+// current holders to return their connections.
 func (p *Pool) Expire(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t.After(p.mu.expired) {
-		p.mu.expired = t
+	if t.After(p.mu.expireBefore) {
+		p.mu.expireBefore = t
 	}
 }
 
-// acquire returns an idle connection, not yet examined, or nil and a place to dial into.
+// acquire waits for one of the pool's Options.Size slots. It returns an idle connection that the
+// caller must still check, or nil if it reserved an empty slot for the caller to dial into.
 func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	served := make(chan *Conn, 1) // gets one value, and has room for it: sending never blocks
+	served := make(chan *Conn, 1) // receives at most one value, so the send never blocks
 	p.mu.Lock()
-	place := p.mu.waiters.PushBack(served)
+	waiter := p.mu.waiters.PushBack(served)
 	p.serveLocked()
 	if p.opts.FailWhenFull && len(served) == 0 && !p.closedLocked() {
-		p.mu.waiters.Remove(place)
+		p.mu.waiters.Remove(waiter)
 		p.mu.Unlock()
 		return nil, ErrFull
 	}
@@ -75,28 +77,29 @@ func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
 		err = ErrClosed
 	}
 	p.mu.Lock()
-	p.mu.waiters.Remove(place) // does nothing when it was served
+	p.mu.waiters.Remove(waiter) // a no-op if serveLocked already removed it
 	p.mu.Unlock()
 	select {
-	case c := <-served: // at the same moment
+	case c := <-served: // served while giving up: return the connection or slot to the pool
 		if c == nil {
-			p.free()
+			p.releaseSlot()
 		} else {
-			p.keep(c)
+			p.addIdle(c)
 		}
 	default:
 	}
 	return nil, err
 }
 
-// serveLocked hands idle connections and free places to those who wait, oldest first. While fences
-// are pending an idle connection is handed out only for its place.
+// serveLocked passes idle connections and free slots to the waiting Lease calls, oldest first.
+// While failed sessions await fencing, a waiter must dial, so it gets an idle connection only if
+// the pool is full. Lease then closes that connection and reuses its slot.
 func (p *Pool) serveLocked() {
 	for p.mu.waiters.Len() > 0 && !p.closedLocked() {
 		var c *Conn
 		switch {
 		case len(p.mu.idle) > 0 && (len(p.mu.fences) == 0 || p.mu.open == p.opts.Size):
-			c = p.popLocked()
+			c = p.popIdleLocked()
 		case p.mu.open < p.opts.Size:
 			p.mu.open++
 		default:
@@ -106,8 +109,9 @@ func (p *Pool) serveLocked() {
 	}
 }
 
-// popLocked takes the idle connection that was used last.
-func (p *Pool) popLocked() *Conn {
+// popIdleLocked removes and returns the most recently used idle connection, and stops its expiry
+// timer. The idle list must not be empty.
+func (p *Pool) popIdleLocked() *Conn {
 	last := len(p.mu.idle) - 1
 	c := p.mu.idle[last]
 	p.mu.idle[last] = nil
@@ -116,31 +120,32 @@ func (p *Pool) popLocked() *Conn {
 	return c
 }
 
-// replace closes c, which Lease took and cannot use, and returns the next idle connection. When
-// there is none it returns nil, and the place of c is there to dial into.
+// replace closes c, an idle connection that Lease found unusable, and returns the next idle
+// connection. If there is none, or a failed session must be fenced first, it returns nil and the
+// caller keeps c's slot in the pool for a dial.
 func (p *Pool) replace(c *Conn, why Reason) *Conn {
 	_ = c.Abort()
-	p.opts.Logger.closed(&p.opts, c.addr, why)
+	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.counts.Removed[why]++
 	if len(p.mu.idle) == 0 || len(p.mu.fences) > 0 {
 		return nil
 	}
-	next := p.popLocked()
+	next := p.popIdleLocked()
 	p.mu.open--
 	p.serveLocked()
 	return next
 }
 
-// free gives up a place that has no connection.
-func (p *Pool) free() {
+// releaseSlot frees one of the pool's Options.Size slots that was reserved but holds no connection.
+func (p *Pool) releaseSlot() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.freeLocked()
+	p.releaseSlotLocked()
 }
 
-func (p *Pool) freeLocked() {
+func (p *Pool) releaseSlotLocked() {
 	p.mu.open--
 	p.serveLocked()
 }

@@ -9,60 +9,62 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Logger tells a program's log which servers cannot be reached: one line when a server goes away,
-// one a minute while somebody goes on trying, and one when there is a connection again. All pools
-// that share a Logger tell that together, so a program needs one, for all its clients. Connections
-// that end are told at level Debug.
+// Logger logs server outages: one line when dials to a server start to fail, one per minute while
+// they keep failing, and one when a dial succeeds again. Pools that share a Logger report each
+// outage once between them, so a program should use one Logger for all its clients. Closed
+// connections are logged at level Debug.
 //
-// Its methods may be called from any goroutine and do not wait for the log. A nil Logger is silent.
+// Its methods are safe for concurrent use and never wait for the log handler. A nil Logger discards
+// everything.
 type Logger struct {
 	log *slog.Logger
 	mu  struct {
 		sync.Mutex
-		away    map[string]*absence // by address
-		lines   []func()            // to be written, in order
-		writing bool                // a goroutine is at it
+		outages map[string]*outage // the latest outage of each server address
+		lines   []func()           // queued log calls, oldest first
+		writing bool               // a goroutine is running Logger.write
 	}
 }
 
-// absence is the time without a connection to a server.
-type absence struct {
-	since, told time.Time
-	over        time.Time // zero: it lasts
+// outage is a period during which dials to one server fail.
+type outage struct {
+	since, loggedAt time.Time // when the outage began, and when it was last logged
+	endedAt         time.Time // zero while the outage lasts
 }
 
 // NewLogger returns a Logger that writes to log.
 func NewLogger(log *slog.Logger) *Logger {
 	l := &Logger{log: log}
-	l.mu.away = map[string]*absence{}
+	l.mu.outages = map[string]*outage{}
 	return l
 }
 
-// mostLines bounds what waits for a log that blocks; more is dropped.
-const mostLines = 1000
+// maxPendingLines limits the log lines queued behind a blocked handler. Further lines are dropped.
+const maxPendingLines = 1000
 
-// Log writes one line of slog's Logger.Log. A handler that panics loses its line.
-func (l *Logger) Log(level slog.Level, what string, args ...any) {
+// Log queues one line for [slog.Logger.Log] and returns without waiting. The line is lost if the
+// handler panics or too many lines are already queued.
+func (l *Logger) Log(level slog.Level, msg string, args ...any) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.logLocked(level, what, args...)
+	l.logLocked(level, msg, args...)
 }
 
-func (l *Logger) logLocked(level slog.Level, what string, args ...any) {
-	if len(l.mu.lines) == mostLines {
+func (l *Logger) logLocked(level slog.Level, msg string, args ...any) {
+	if len(l.mu.lines) == maxPendingLines {
 		return
 	}
-	l.mu.lines = append(l.mu.lines, func() { l.log.Log(context.Background(), level, what, args...) })
+	l.mu.lines = append(l.mu.lines, func() { l.log.Log(context.Background(), level, msg, args...) })
 	if !l.mu.writing {
 		l.mu.writing = true
 		go l.write()
 	}
 }
 
-// write writes what there is and ends.
+// write passes the queued lines to the handler in order, and returns when the queue is empty.
 func (l *Logger) write() {
 	for {
 		l.mu.Lock()
@@ -73,56 +75,60 @@ func (l *Logger) write() {
 			return
 		}
 		for _, line := range lines {
-			_ = panics.Isolate("Logger", func() error { line(); return nil }) // there is nowhere to tell it
+			// A panic in the log handler cannot itself be logged.
+			_ = panics.Isolate("Logger", func() error { line(); return nil })
 		}
 	}
 }
 
-// failed is told of each dial that failed, by a pool that has no connection to server any more.
-func (l *Logger) failed(o *Options, server string, err *DialError) {
+// dialFailed records a failed dial by a pool that has lost its connection to server. It logs the
+// start of the outage, and then at most one reminder per minute.
+func (l *Logger) dialFailed(o *Options, server string, err *DialError) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	a := l.mu.away[server]
+	a := l.mu.outages[server]
 	switch {
-	case a != nil && now.Sub(a.over) < time.Second: // another pool was faster
-	case a == nil || !a.over.IsZero():
-		l.mu.away[server] = &absence{since: now, told: now}
-		l.logLocked(slog.LevelWarn, "no connection to the server", append(o.who(server), "reason", err.Err)...)
-	case now.Sub(a.told) >= time.Minute:
-		a.told = now
+	case a != nil && now.Sub(a.endedAt) < time.Second: // ignore: a pool has just reconnected
+	case a == nil || !a.endedAt.IsZero():
+		l.mu.outages[server] = &outage{since: now, loggedAt: now}
+		l.logLocked(slog.LevelWarn, "no connection to the server", append(o.logAttrs(server), "reason", err.Err)...)
+	case now.Sub(a.loggedAt) >= time.Minute:
+		a.loggedAt = now
 		l.logLocked(slog.LevelWarn, "still no connection to the server",
-			append(o.who(server), "reason", err.Err, "for", now.Sub(a.since).Round(time.Second))...)
+			append(o.logAttrs(server), "reason", err.Err, "for", now.Sub(a.since).Round(time.Second))...)
 	}
 }
 
-// connected is told of the first dial of a pool that succeeded, and of the first after failed ones; it has led to addr.
+// connected logs the end of server's outage, if one is in progress. addr is the address that was
+// reached, which differs from server after a failover. A pool calls it for its first successful
+// dial, and for the first success after a failure.
 func (l *Logger) connected(o *Options, server, addr string) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a := l.mu.away[server]; a != nil && a.over.IsZero() {
-		a.over = time.Now()
-		what := append(o.who(addr), "after", time.Since(a.since).Round(time.Millisecond))
+	if a := l.mu.outages[server]; a != nil && a.endedAt.IsZero() {
+		a.endedAt = time.Now()
+		attrs := append(o.logAttrs(addr), "after", time.Since(a.since).Round(time.Millisecond))
 		if addr != server {
-			what = append(what, "in place of", server)
+			attrs = append(attrs, "in place of", server)
 		}
-		l.logLocked(slog.LevelInfo, "connected to the server again", what...)
+		l.logLocked(slog.LevelInfo, "connected to the server again", attrs...)
 	}
 }
 
-// closed is told why a connection was closed.
-func (l *Logger) closed(o *Options, addr string, why Reason) {
-	l.Log(slog.LevelDebug, "connection closed", append(o.who(addr), "reason", why)...)
+// connClosed logs at level Debug why a connection to addr was closed.
+func (l *Logger) connClosed(o *Options, addr string, why Reason) {
+	l.Log(slog.LevelDebug, "connection closed", append(o.logAttrs(addr), "reason", why)...)
 }
 
-// who says in a line which server and which client it is about.
-func (o *Options) who(server string) []any {
+// logAttrs returns the log attributes that identify the server and, if it has a name, the client.
+func (o *Options) logAttrs(server string) []any {
 	if o.Name == "" {
 		return []any{"server", server}
 	}

@@ -13,61 +13,79 @@ import (
 	"time"
 )
 
-// Options configure a Pool. Zero fields take the stated default, negative ones mean none where
-// "none" is stated. Addr or Find is required. The functions are called without any lock held and may be
-// called concurrently; a panic or a runtime.Goexit in one of them fails that dial (or that Put) and
-// nothing else.
+// Options configures a [Pool]. Exactly one of Addr and Find is required. A zero field selects the
+// stated default, and a negative duration disables the timeout or feature.
+//
+// The function fields (hooks) are called without any lock held and may be called concurrently. A
+// panic or runtime.Goexit in a hook fails only that dial or Put.
 type Options struct {
-	Network string // "tcp" (default), "tcp4", "tcp6", "unix"; with a DialFunc anything it understands
-	Addr    string // host:port, or the path of a socket; resolved anew by every dial
+	Network string // "tcp" (default), "tcp4", "tcp6", "unix", or any that DialFunc accepts
+	Addr    string // host:port or the path of a Unix socket; resolved again for every dial
 
-	// Find is asked by each dial in place of Addr, for a pool that leads to a role and not to an
-	// address: where is the primary now? failed: the last dial has failed, or a connection has since
-	// then, so that what was known is in doubt. It has until the dial timeout. Its error is that of
-	// the dial, and should say who was asked. See Pool.Moved.
+	// Find returns the address to dial, for a pool that connects to a role, such as the current
+	// primary, instead of a fixed Addr. It is called at the start of every dial and counts toward
+	// DialTimeout. If the address has changed, the pool retires its connections to the old one, as
+	// [Pool.Moved] does.
+	//
+	// failed is true if, since the last successful dial, a dial has failed or a connection was
+	// removed with an error other than a context error. A cached address may then be stale. An
+	// error from Find fails the dial, and should name the servers that were queried.
 	Find func(ctx context.Context, failed bool) (addr string, err error)
 
-	// DialFunc opens the raw connection; default is a net.Dialer. It should return soon after ctx
-	// ends: until then it keeps its place in Size, although the Lease that wanted it has returned.
-	// A connection that comes too late is closed.
+	// DialFunc opens the transport connection; the default uses a net.Dialer. It should return soon
+	// after ctx is done, because it counts toward Size until it returns, even if Lease has already
+	// given up. A connection that it returns too late is closed.
 	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
-	// TLS, when set, is spoken on what DialFunc returned. An empty ServerName is taken from Addr.
-	// It is cloned.
+	// TLS, if set, enables TLS on the connection that DialFunc returns. An empty ServerName
+	// defaults to the host being dialed. New clones the configuration.
 	TLS *tls.Config
-	// TLSFor returns the configuration for a dial of addr, or nil to use TLS. It is called only when
-	// TLS is set.
+	// TLSFor returns the TLS configuration for a dial of addr, or nil to use the TLS field. It is
+	// called only if the TLS field is set.
 	TLSFor func(addr string) *tls.Config
-	// DialTimeout covers connect, TLS, Credentials, Handshake and OnConnect together, and a call of
-	// OnPut; default 5 s, negative = none.
+	// DialTimeout limits the total time of Find, DialFunc, TLS, Credentials, Handshake and
+	// OnConnect in one dial. It also limits each call of OnPut. The default is 5 s; negative means
+	// no limit.
 	DialTimeout time.Duration
-	// Credentials is asked once per dial, after the connection is open, so that short-lived secrets
-	// are fresh. They are passed on in Dial. Needs a Handshake.
+	// Credentials returns the username and password that Handshake receives in [Dial]. It is called
+	// once per dial, after the connection is open, so that short-lived secrets are fresh. It
+	// requires a Handshake.
 	Credentials func(ctx context.Context) (username, password string, err error)
-	// Handshake sets the session up; it must end with one answered round trip, since Lease calls
-	// the connection usable when it returns nil. Without one, an open connection counts as usable.
+	// Handshake prepares each new connection before it is leased: it authenticates, restores
+	// session state and kills the old sessions in [Dial.Fence]. It must end with a request that the
+	// server answers, because the connection counts as usable once Handshake returns nil. It must
+	// store any bytes read beyond the last reply in [Conn.Unread]. An error fails the dial; see
+	// [Permanent] and [ErrForeign]. If Handshake is nil, every open connection counts as usable.
 	Handshake func(ctx context.Context, d *Dial) error
-	// OnConnect runs after Handshake, before the first lease; it may talk on the connection but
-	// must leave it at a frame boundary.
+	// OnConnect is called after Handshake, before the connection's first lease. It may send
+	// requests, but must leave the connection at a frame boundary. An error fails the dial.
 	OnConnect func(ctx context.Context, c *Conn) error
-	// OnPut runs in every Put of an open pool, on a goroutine of its own while Put waits. When
-	// c.ShouldHandoff, returning nil means that the handoff was done. An error removes the
+	// OnPut is called by Put, unless the pool is closed or the connection is marked broken. It runs
+	// on a separate goroutine while Put waits. If c.ShouldHandoff() is true, returning nil confirms
+	// that the handoff is complete and the connection may be reused. An error closes the
 	// connection, like Remove with that error.
 	OnPut func(c *Conn) error
 
-	Logger *Logger // hears when there is no connection to be had, and when there is one again; nil = silent
-	Name   string  // of the client, for the Logger; may be empty
+	Logger *Logger // logs the start and end of outages; nil disables logging
+	Name   string  // optional name of the client in log lines
 
-	Size         int  // connections open at most, dials included; default 10
-	FailWhenFull bool // Lease returns ErrFull at the limit instead of waiting
+	Size         int  // maximum number of connections, including dials in progress; default 10
+	FailWhenFull bool // Lease returns ErrFull instead of waiting when Size is reached
 
-	// Negative = none.
-	IdleTimeout time.Duration // an idle connection is closed after this; default 5 min
-	MaxAge      time.Duration // a connection this old is not lent again; default none
-	KeepAlive   time.Duration // TCP keepalive: first probe after this; default 15 s
-	UserTimeout time.Duration // unacknowledged data: TCP_USER_TIMEOUT, linux only; default 30 s
+	// IdleTimeout is how long a connection may stay idle before it is closed. The default is 5
+	// minutes; negative means no limit.
+	IdleTimeout time.Duration
+	// MaxAge is the age at which a connection is no longer reused. The default is no limit.
+	MaxAge time.Duration
+	// KeepAlive is the idle time before the first TCP keepalive probe. The default is 15 s;
+	// negative disables keepalive.
+	KeepAlive time.Duration
+	// UserTimeout is how long sent data may stay unacknowledged before the kernel closes the
+	// connection (TCP_USER_TIMEOUT, Linux only). The default is 30 s; negative leaves the socket
+	// option unchanged.
+	UserTimeout time.Duration
 }
 
-// Validate returns all faults of o joined, or nil.
+// Validate returns one joined error that describes every invalid option, or nil if o is valid.
 func (o Options) Validate() error {
 	var faults []error
 	fault := func(format string, args ...any) {
@@ -111,7 +129,8 @@ func (o Options) Validate() error {
 	return errors.Join(faults...)
 }
 
-// withDefaults fills the zero fields and turns "none" into what has that effect.
+// withDefaults returns o with defaults in its zero fields, and with each negative duration replaced
+// by the value that disables the feature.
 func (o Options) withDefaults() Options {
 	const forever = time.Duration(math.MaxInt64)
 	o.Network = cmp.Or(o.Network, "tcp")
@@ -122,7 +141,7 @@ func (o Options) withDefaults() Options {
 	o.KeepAlive = duration(o.KeepAlive, 15*time.Second, 0)
 	o.UserTimeout = duration(o.UserTimeout, 30*time.Second, 0)
 	if o.DialFunc == nil {
-		o.DialFunc = (&net.Dialer{KeepAlive: -1}).DialContext // keepalive is set by setSocketOptions
+		o.DialFunc = (&net.Dialer{KeepAlive: -1}).DialContext // setSocketOptions sets keepalive
 	}
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
@@ -130,7 +149,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// duration is d, or its default when zero, or none when negative.
+// duration returns d if it is positive, def if d is zero, and none if d is negative.
 func duration(d, def, none time.Duration) time.Duration {
 	if d < 0 {
 		return none
@@ -139,6 +158,6 @@ func duration(d, def, none time.Duration) time.Duration {
 }
 
 func hostOf(addr string) string {
-	host, _, _ := net.SplitHostPort(addr) // "" with an error
+	host, _, _ := net.SplitHostPort(addr) // host is empty on error
 	return host
 }

@@ -9,42 +9,45 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// unfit says why c, which was idle, must not be lent; "" when it may. An idle connection has
-// nothing to read: a byte there would be taken for the reply of the next command.
-func unfit(c *Conn) Reason {
+// checkIdle returns the reason why the idle connection c must not be leased, or "" if it is usable.
+// An idle connection must have nothing to read, because any byte would be mistaken for the reply to
+// the next command.
+func checkIdle(c *Conn) Reason {
 	var n int
 	err := panics.Catch("conn.Read", func() (err error) { n, err = peek(c.raw); return err })
 	switch {
 	case n > 0:
 		return ReasonStray
-	case nothingYet(err):
+	case wouldBlock(err):
 		return ""
-	case peerClosed(err):
+	case isPeerClosed(err):
 		return ReasonPeerClosed
 	}
 	return ReasonUnfit
 }
 
-// Quiet says that a Read would have to wait: the peer has neither sent anything nor closed the
-// connection. It does not block and takes nothing. Of a connection that is no socket nothing is
-// known, and it counts as quiet.
+// Quiet reports whether a read from the underlying socket would block, that is, the peer has
+// neither sent data nor closed the connection. It does not block, consume data or consider
+// [Conn.Unread]. It returns true if c cannot be inspected, for example because it is not a socket.
 func (c *Conn) Quiet() bool {
 	_, ok, err := peekSocket(c.raw)
-	return !ok || err != nil && nothingYet(err)
+	return !ok || err != nil && wouldBlock(err)
 }
 
-// nothingYet says whether err is that of a read whose time was over. Not every connection returns
-// os.ErrDeadlineExceeded then, and ETIMEDOUT is a timeout too, but of a dead connection.
-func nothingYet(err error) bool {
-	return ask(func() bool {
+// wouldBlock reports whether the read error err only means that no data has arrived yet. It accepts
+// any timeout, since not every connection returns os.ErrDeadlineExceeded, except for ETIMEDOUT,
+// which indicates a dead connection.
+func wouldBlock(err error) bool {
+	return safeCheck(func() bool {
 		var e interface{ Timeout() bool }
 		return errors.As(err, &e) && e.Timeout() && !errors.Is(err, syscall.ETIMEDOUT)
 	})
 }
 
-// peek looks at raw like a Read of one byte that does not wait. Where there is no socket to look at
-// it is a Read of at most a millisecond; a byte that this takes is no loss, since the connection is
-// closed for it.
+// peek checks raw for pending data, and returns the result that a non-blocking one-byte Read would.
+// If raw is not a socket that can be peeked, it does a real Read with a deadline of one
+// millisecond. That may consume a byte, which is harmless because the caller closes a connection
+// that has data.
 func peek(raw net.Conn) (n int, err error) {
 	if n, ok, err := peekSocket(raw); ok {
 		return n, err

@@ -4,5 +4,5 @@ package pool
 
 import "net"
 
-// peekSocket: no socket can be peeked here.
+// peekSocket always returns ok == false, because sockets cannot be peeked on this platform.
 func peekSocket(net.Conn) (n int, ok bool, err error) { return 0, false, nil }

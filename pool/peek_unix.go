@@ -8,9 +8,10 @@ import (
 	"syscall"
 )
 
-// peekSocket is peek for sockets; ok is false when raw is none. It takes nothing out of the socket
-// and needs no deadline. It uses Control, not Read, which would wait for the read deadline and for
-// other readers.
+// peekSocket checks raw for one byte of pending data, without consuming it, blocking or needing a
+// deadline. It returns io.EOF if the peer closed the connection; ok is false if raw is not a
+// socket. It uses RawConn.Control, because RawConn.Read is subject to the read deadline and waits
+// for other readers.
 func peekSocket(raw net.Conn) (n int, ok bool, err error) {
 	s, ok := raw.(syscall.Conn)
 	if !ok {

@@ -1,10 +1,39 @@
 // Package pool is the connection pool under the engine. A [Pool] dials a fixed or discovered
 // address over TCP, Unix sockets or TLS, runs the protocol's handshake, and leases each connection
-// to one holder at a time. It tracks failed connections so that the next handshake can fence them
-// on the server. It is safe for concurrent use, and leaves commands and retries to its callers.
+// to one holder at a time. It is safe for concurrent use, and leaves commands and retries to its
+// callers.
 //
 // The package is for protocol authors. Applications use [NewLogger] to enable logging, and
 // [DialError] to inspect a connection failure.
+//
+// # Leases
+//
+// [Pool.Lease] returns a [Conn] for the caller's exclusive use. End the lease with [Pool.Put] if
+// every request was answered and the connection can be reused, and otherwise with [Pool.Remove].
+// Lease dials at most once; use [Backoff] between attempts, and stop if [IsPermanent] reports true.
+// A long-term holder should check [Conn.ShouldHandoff] and return the connection when asked. An
+// engine does all of this for the pool that it is given.
+//
+// # Handshakes
+//
+// [Options.Handshake] runs on every new connection, before any command or retry. It authenticates,
+// restores session state, and ends with a request that the server answers. If it reads beyond its
+// last reply, it leaves the extra bytes in [Conn.Unread] for the holder to parse. The function
+// Exchange of package fdengine runs one command on a Conn and maintains Unread.
+//
+// # Fencing
+//
+// A server may still execute requests from a connection that the client has abandoned, even after
+// their retries on a new connection. Fencing prevents this by killing the old session first. If the
+// protocol can kill sessions, the handshake stores the session's ID in [Conn.Session]. When that
+// connection fails, the pool passes the ID to the next handshake in [Dial.Fence], and leases no
+// idle connection until such a handshake has succeeded.
+//
+// # Failover
+//
+// With [Options.Find], a pool connects to a role, such as the current primary, and looks up its
+// address for every dial. [Pool.Moved] reports a failover without waiting for the next dial. The
+// handshake should verify the server's role, which can change between the lookup and the dial.
 package pool
 
 import (
@@ -14,62 +43,74 @@ import (
 	"time"
 )
 
-// Pool is the usual Leaser. All methods are safe from any goroutine.
+// Pool is the standard [Leaser]. Its methods are safe for concurrent use.
 //
-// Each dial, idle connection and lease takes one of Options.Size places, until its socket is
-// closed. A dial that outlives its Lease (a DialFunc that ignores its ctx) keeps its place until it
-// returns, so that neither sockets nor goroutines can exceed Size.
+// A pool has Options.Size slots. Each dial, idle connection and leased connection occupies one
+// until its socket is closed. A dial that outlives its Lease call, because DialFunc ignores its
+// context, keeps its slot until it returns. Thus neither sockets nor dials can exceed Size.
 type Pool struct {
-	opts   Options         // with defaults; never changed
-	ctx    context.Context // ends at Close, under the lock
+	opts   Options         // with defaults applied; immutable
+	ctx    context.Context // canceled by Close while it holds mu
 	cancel context.CancelFunc
-	dials  sync.WaitGroup // their goroutines
+	dials  sync.WaitGroup // counts the running dial goroutines
 	done   chan struct{}
 
 	mu struct {
 		sync.Mutex
-		open    int       // places taken
-		idle    []*Conn   // the one used last is the last
-		waiters list.List // of chan *Conn, oldest first: see acquire
-		lent    map[*Conn]struct{}
-		fences  []*Conn // removed, and to be fenced before any idle connection is lent
-		counts  Stats   // only what grows
+		open    int       // occupied slots: dials, idle and leased connections
+		idle    []*Conn   // idle connections, most recently used last
+		waiters list.List // one chan *Conn per waiting Lease call, oldest first
+		leased  map[*Conn]struct{}
 
-		expired time.Time // connections created earlier are not lent again
+		// fences holds the failed connections whose sessions the next handshake must kill. No idle
+		// connection is leased while it is not empty.
+		fences []*Conn
 
-		home   string          // with Options.Find: the address where its role is served, as far as known
-		place  context.Context // ends when that changes
-		moved  context.CancelFunc
-		failed bool   // the last dial, or a connection since then
-		served string // where the last dial has led to
-		lost   string // the server that dials have failed to replace since; empty: there is a connection
+		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.
+		counts Stats
+
+		expireBefore time.Time // connections created before this time are not reused
+
+		roleAddr   string             // the latest address from Options.Find or Pool.Moved
+		moveCtx    context.Context    // canceled and replaced when roleAddr changes
+		signalMove context.CancelFunc // cancels moveCtx
+
+		// failed is true if a dial or a leased connection has failed since the last successful
+		// dial. It is passed to Options.Find.
+		failed bool
+		// lastAddr is the address of the last successful dial.
+		lastAddr string
+		// outageAddr is the server address under which the current run of failed dials is logged.
+		// It is empty if the last dial succeeded.
+		outageAddr string
 	}
 }
 
-// New returns a pool that has not dialed yet; it dials only when leased from. The error joins all
-// faults of o.
+// New returns an empty pool, which dials only when Lease is called. The error is that of
+// [Options.Validate].
 func New(o Options) (*Pool, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	p := &Pool{opts: o.withDefaults(), done: make(chan struct{})}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.mu.lent = map[*Conn]struct{}{}
-	p.mu.place, p.mu.moved = context.WithCancel(p.ctx)
+	p.mu.leased = map[*Conn]struct{}{}
+	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
 	p.mu.counts = Stats{DialFailures: map[Phase]uint64{}, Removed: map[Reason]uint64{}}
 	return p, nil
 }
 
-// Close closes the idle connections, aborts dials, and makes waiting and later Leases return
-// ErrClosed. Leased connections stay usable; their Put or Remove closes them. It does not wait: see
-// Done. It always returns nil, also the second time.
+// Close closes the idle connections, aborts dials, and makes waiting and future Lease calls return
+// [ErrClosed]. Leased connections stay usable until Put or Remove closes them. Close does not wait
+// for the dials to exit; use [Pool.Done] for that. It may be called repeatedly and always returns
+// nil.
 func (p *Pool) Close() error {
 	p.mu.Lock()
 	first := !p.closedLocked()
 	p.cancel()
 	var idle []*Conn
 	for len(p.mu.idle) > 0 {
-		idle = append(idle, p.popLocked())
+		idle = append(idle, p.popIdleLocked())
 	}
 	p.mu.fences = nil
 	p.mu.Unlock()
@@ -82,8 +123,8 @@ func (p *Pool) Close() error {
 	return nil
 }
 
-// Done is closed once Close was called and the last dial has ended. It does not wait for leased
-// connections.
+// Done returns a channel that is closed once Close has been called and all dials have exited.
+// Connections may still be leased at that time.
 func (p *Pool) Done() <-chan struct{} { return p.done }
 
 func (p *Pool) closedLocked() bool { return p.ctx.Err() != nil }

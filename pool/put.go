@@ -8,16 +8,18 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Put implements Leaser. It runs OnPut, clears the deadlines, and keeps the connection for the next
-// Lease, unless it was marked broken, OnPut failed, bytes are left in Unread, its
-// deadlines cannot be cleared, it is older than MaxAge, or the pool is closed. It blocks as long as
-// OnPut does, which is cut off by DialTimeout and by Close.
+// Put implements [Leaser]. It runs Options.OnPut, clears the deadlines, and keeps the connection
+// for the next Lease. It blocks while OnPut runs; DialTimeout and Close interrupt the hook's I/O by
+// closing the connection.
 //
-// A Put or Remove of a lease that is already over, or of another pool's connection, does nothing
-// but count in Stats.Ignored: the caller cannot harm the next holder or the limit, and the first
-// return stands.
+// Put closes the connection instead if it is marked broken, OnPut fails, a handoff was requested
+// and there is no OnPut, bytes remain in Unread, the deadlines cannot be cleared, it is older than
+// MaxAge, a failover made its address stale, or the pool is closed.
+//
+// A Put or Remove of a lease that has already ended, or of another pool's connection, only
+// increments Stats.Ignored. It cannot affect the next holder or the connection limit.
 func (p *Pool) Put(c *Conn) {
-	if !p.takeBack(c) {
+	if !p.endLease(c) {
 		return
 	}
 	if c.broken {
@@ -27,7 +29,7 @@ func (p *Pool) Put(c *Conn) {
 	marked, hook := c.ShouldHandoff(), p.opts.OnPut != nil && p.ctx.Err() == nil
 	if hook {
 		if err := p.onPut(c); err != nil {
-			c.peerClosed = reset(err)
+			c.peerClosed = isReset(err)
 			p.discard(c, reasonOf(err))
 			return
 		}
@@ -41,20 +43,21 @@ func (p *Pool) Put(c *Conn) {
 	case len(c.Unread) > 0:
 		p.discard(c, ReasonStray)
 	case c.SetDeadline(time.Time{}) != nil:
-		p.discard(c, ReasonUnfit) // the next holder would meet an old deadline
+		p.discard(c, ReasonUnfit) // the next holder could inherit an old deadline
 	default:
-		p.keep(c)
+		p.addIdle(c)
 	}
 }
 
-// Remove implements Leaser. It closes the raw socket, which does not block, then frees the place.
+// Remove implements [Leaser]. It closes the underlying socket without blocking, which makes room
+// for another connection. See [Leaser.Remove] for the effect of why on fencing.
 func (p *Pool) Remove(c *Conn, why error) {
-	if !p.takeBack(c) {
+	if !p.endLease(c) {
 		return
 	}
 	reason := reasonOf(why)
-	c.peerClosed = reason == ReasonPeerClosed && (c.broken || reset(why))
-	if reason != ReasonClean && !impatient(why) {
+	c.peerClosed = reason == ReasonPeerClosed && (c.broken || isReset(why))
+	if reason != ReasonClean && !isContextError(why) {
 		p.mu.Lock()
 		p.mu.failed = true
 		p.mu.Unlock()
@@ -62,15 +65,16 @@ func (p *Pool) Remove(c *Conn, why error) {
 	p.discard(c, reason)
 }
 
-// takeBack ends the lease c; false if c is not a running lease of p.
-func (p *Pool) takeBack(c *Conn) bool {
+// endLease removes c from the set of active leases. If c is not an active lease of p, it increments
+// Stats.Ignored and returns false.
+func (p *Pool) endLease(c *Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, ok := p.mu.lent[c]; !ok {
+	if _, ok := p.mu.leased[c]; !ok {
 		p.mu.counts.Ignored++
 		return false
 	}
-	delete(p.mu.lent, c)
+	delete(p.mu.leased, c)
 	return true
 }
 
@@ -78,13 +82,14 @@ func reasonOf(err error) Reason {
 	switch {
 	case err == nil:
 		return ReasonClean
-	case peerClosed(err):
+	case isPeerClosed(err):
 		return ReasonPeerClosed
 	}
 	return ReasonFailed
 }
 
-// onPut runs the hook; the dial timeout and Close cut its I/O off by closing the connection.
+// onPut runs Options.OnPut. If DialTimeout expires or the pool is closed first, it closes the
+// connection to interrupt the hook's I/O, and returns an error.
 func (p *Pool) onPut(c *Conn) error {
 	ctx, cancel := context.WithTimeout(p.ctx, p.opts.DialTimeout)
 	defer cancel()
@@ -96,11 +101,12 @@ func (p *Pool) onPut(c *Conn) error {
 	return err
 }
 
-// discard closes c, which nobody has any more, and frees its place. What the server may still be
-// executing for it is left to the next handshake to fence.
+// discard closes c, which must be neither leased nor in the idle list, and releases its slot in the
+// pool. If the server may still execute requests from c, it queues c's session for the next
+// handshake to fence.
 func (p *Pool) discard(c *Conn, why Reason) {
 	_ = c.Abort()
-	p.opts.Logger.closed(&p.opts, c.addr, why)
+	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if (why == ReasonFailed || c.peerClosed) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
@@ -111,14 +117,15 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.serveLocked()
 }
 
-// keep makes c idle, until it is lent or its time comes.
-func (p *Pool) keep(c *Conn) {
+// addIdle adds c to the idle list, with a timer that closes it at IdleTimeout or MaxAge. It closes
+// c immediately if c is too old, a failover made its address stale, or the pool is closed.
+func (p *Pool) addIdle(c *Conn) {
 	wait, why := p.opts.IdleTimeout, ReasonIdle
 	if left := p.opts.MaxAge - time.Since(c.created); left < wait {
 		wait, why = left, ReasonAge
 	}
 	p.mu.Lock()
-	if closed, moved := p.closedLocked(), p.elsewhereLocked(c); closed || moved || wait <= 0 {
+	if closed, moved := p.closedLocked(), p.staleAddrLocked(c); closed || moved || wait <= 0 {
 		p.mu.Unlock()
 		if moved {
 			why = ReasonMoved
@@ -129,14 +136,15 @@ func (p *Pool) keep(c *Conn) {
 		p.discard(c, why)
 		return
 	}
-	c.expiry = time.AfterFunc(wait, func() { p.expire(c, why) })
+	c.expiry = time.AfterFunc(wait, func() { p.closeIfIdle(c, why) })
 	p.mu.idle = append(p.mu.idle, c)
 	p.serveLocked()
 	p.mu.Unlock()
 }
 
-// expire closes c unless it was lent meanwhile.
-func (p *Pool) expire(c *Conn, why Reason) {
+// closeIfIdle closes c when its expiry timer fires, unless c has left the idle list in the
+// meantime.
+func (p *Pool) closeIfIdle(c *Conn, why Reason) {
 	p.mu.Lock()
 	i := slices.Index(p.mu.idle, c)
 	if i >= 0 {

@@ -7,23 +7,28 @@ import (
 	"time"
 )
 
-// A pool with Options.Find leads to a role, such as the primary of some data, that is served at one
-// address at a time. It learns of that from each dial, and from Moved.
+// A pool with Options.Find connects to a role, such as the primary of a shard, that one server
+// holds at a time. The pool learns the role's current address from each dial and from Pool.Moved.
 
-// errMoved ends a dial when its role is served elsewhere by now.
+// errMoved fails a dial whose address became stale because of a failover.
 var errMoved = errors.New("canceled by a failover to another server")
 
-// Moved says that the role of the pool is served at addr now, for who has learned it otherwise than
-// by a dial. If that is new, idle connections to other addresses are closed, those on lease are
-// marked for handoff (aborted, when nothing that they still answer can be trusted), and dials and
-// pauses (see Moves) end. Leases outlive Close, so it applies to them afterwards too. Safe from any
-// goroutine; it does not wait.
+// Moved reports a failover to addr that was discovered outside the pool. It is for pools with
+// [Options.Find], and does nothing if addr is already the current address.
+//
+// Moved closes idle connections to other addresses, marks leased ones for handoff, cancels dials to
+// the old address, and closes the channel returned by [Pool.Moves]. If abort is true, it also
+// closes those leased connections; use that when replies from the old server can no longer be
+// trusted.
+//
+// Moved may be called from any goroutine and does not wait for the holders. It also applies to
+// leases that are still active after Close.
 func (p *Pool) Moved(addr string, abort bool) {
-	idle, lent := p.move(addr)
+	idle, leased := p.move(addr)
 	for _, c := range idle {
 		p.discard(c, ReasonMoved)
 	}
-	for _, c := range lent {
+	for _, c := range leased {
 		c.MarkHandoff()
 		if abort {
 			_ = c.Abort()
@@ -32,7 +37,8 @@ func (p *Pool) Moved(addr string, abort bool) {
 }
 
 // Evict closes the idle connections created before t and marks the leased ones for handoff. Use it
-// when the pool's address leads to another server now, as after a DNS change. It does not wait.
+// when the pool's address now resolves to another server, as after a DNS change. It does not wait
+// for the holders.
 func (p *Pool) Evict(t time.Time) {
 	var idle []*Conn
 	p.mu.Lock()
@@ -44,7 +50,7 @@ func (p *Pool) Evict(t time.Time) {
 		idle = append(idle, c)
 		return true
 	})
-	for c := range p.mu.lent {
+	for c := range p.mu.leased {
 		if c.created.Before(t) {
 			c.MarkHandoff()
 		}
@@ -55,45 +61,50 @@ func (p *Pool) Evict(t time.Time) {
 	}
 }
 
-// move takes note of the address and returns the connections to other ones.
-func (p *Pool) move(addr string) (idle, lent []*Conn) {
+// move makes addr the pool's current address and signals the change. It returns the connections to
+// other addresses: the idle ones, which it removes from the idle list for the caller to close, and
+// the leased ones. It does nothing if the address is unchanged.
+func (p *Pool) move(addr string) (idle, leased []*Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.home == addr {
+	if p.mu.roleAddr == addr {
 		return nil, nil
 	}
-	p.mu.home = addr
-	p.mu.moved()
-	p.mu.place, p.mu.moved = context.WithCancel(p.ctx)
+	p.mu.roleAddr = addr
+	p.mu.signalMove()
+	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
 	for _, c := range p.mu.idle {
-		if p.elsewhereLocked(c) {
+		if p.staleAddrLocked(c) {
 			c.expiry.Stop()
 			idle = append(idle, c)
 		}
 	}
-	p.mu.idle = slices.DeleteFunc(p.mu.idle, p.elsewhereLocked)
-	for c := range p.mu.lent {
-		if p.elsewhereLocked(c) {
-			lent = append(lent, c)
+	p.mu.idle = slices.DeleteFunc(p.mu.idle, p.staleAddrLocked)
+	for c := range p.mu.leased {
+		if p.staleAddrLocked(c) {
+			leased = append(leased, c)
 		}
 	}
-	return idle, lent
+	return idle, leased
 }
 
-// elsewhereLocked says whether c leads to where the role of the pool is not served any more.
-func (p *Pool) elsewhereLocked(c *Conn) bool { return p.opts.Find != nil && c.addr != p.mu.home }
+// staleAddrLocked reports whether the pool uses Options.Find and c is connected to an address other
+// than the current one, as after a failover.
+func (p *Pool) staleAddrLocked(c *Conn) bool { return p.opts.Find != nil && c.addr != p.mu.roleAddr }
 
-// Moves is closed by the next Moved that changes something: there is no point any more in pausing
-// before the next Lease then.
+// Moves returns a channel that is closed when [Pool.Moved] or [Options.Find] next changes the
+// pool's address, or when the pool is closed. A caller that is backing off between Lease attempts
+// can select on it to retry immediately after a failover.
 func (p *Pool) Moves() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.place.Done()
+	return p.mu.moveCtx.Done()
 }
 
-// find asks where the role is served. From then on a move ends the attempt, until stop is called.
+// find calls Options.Find and makes the result the pool's current address; on failure it sets
+// a.err. Until stop is called, a further change of address cancels the dial a.
 func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
-	a.at.Store(&progress{"", PhaseFind})
+	a.progress.Store(&progress{"", PhaseFind})
 	p.mu.Lock()
 	failed := p.mu.failed
 	p.mu.Unlock()
@@ -101,22 +112,23 @@ func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	if a.err != nil {
 		return "", func() bool { return true }
 	}
-	a.at.Store(&progress{addr, PhaseConnect})
+	a.progress.Store(&progress{addr, PhaseConnect})
 	p.Moved(addr, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return addr, context.AfterFunc(p.mu.place, func() { a.cancel(errMoved) })
+	return addr, context.AfterFunc(p.mu.moveCtx, func() { a.cancel(errMoved) })
 }
 
-// admit makes c, which was just dialed, the connection of a lease, unless its role has moved.
-func (p *Pool) admit(c *Conn) error {
+// registerLease records the newly dialed connection c as leased. It returns errMoved instead if a
+// failover made c's address stale during the dial.
+func (p *Pool) registerLease(c *Conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.elsewhereLocked(c) {
+	if p.staleAddrLocked(c) {
 		return errMoved
 	}
 	c.owner = p
-	p.mu.lent[c] = struct{}{}
+	p.mu.leased[c] = struct{}{}
 	p.mu.failed = false
 	return nil
 }

@@ -8,12 +8,14 @@ import (
 )
 
 const (
-	tcpUserTimeout  = unix.TCP_USER_TIMEOUT  // RFC 5482: how many ms sent data may stay unacknowledged
-	tcpNotSentLowat = unix.TCP_NOTSENT_LOWAT // how many bytes may wait to be sent before a write blocks
+	// tcpUserTimeout limits how many milliseconds sent data may stay unacknowledged (RFC 5482).
+	tcpUserTimeout = unix.TCP_USER_TIMEOUT
+	// tcpNotSentLowat limits how many unsent bytes the kernel buffers before a write blocks.
+	tcpNotSentLowat = unix.TCP_NOTSENT_LOWAT
 )
 
-// setTCP sets an option of c. A kernel that does not know it (gVisor) is no error: keepalive and
-// the timeouts of the holder are left.
+// setTCP sets a TCP-level socket option on c. It ignores an option that the kernel does not
+// support, as on gVisor, since keepalive and the caller's timeouts still detect a dead peer.
 func setTCP(c *net.TCPConn, option, value int) error {
 	rc, err := c.SyscallConn()
 	if err != nil {

@@ -2,37 +2,52 @@ package pool
 
 import "maps"
 
-// Stats is a snapshot of a pool. The counts of uint64 only grow; zero ones are left out of the
-// maps.
+// Stats is a snapshot of a pool. The int fields are current values, and the uint64 fields are
+// cumulative counters. The maps omit counters that are zero.
 type Stats struct {
-	Open    int // connections and dials, at most Options.Size: Idle + Leased
-	Idle    int
-	Leased  int // with holders, or being dialed or examined for a Lease
-	Waiting int // Leases that wait because Size connections are out
-	Fences  int // sessions that the next handshake has to fence
+	Open    int // connections and dials: Idle + Leased, at most Options.Size
+	Idle    int // connections available for reuse
+	Leased  int // connections that are leased, or being dialed or checked for a Lease call
+	Waiting int // Lease calls that are waiting because the pool is full
+	Fences  int // sessions of failed connections that the next handshake must kill
 
-	Dials        uint64            // started
-	DialFailures map[Phase]uint64  // without those that their caller or Close ended
+	Dials        uint64            // dials started
+	DialFailures map[Phase]uint64  // failed dials, except those stopped by the caller or Close
 	Reuses       uint64            // leases of an idle connection
-	Removed      map[Reason]uint64 // connections closed after they had been lent
-	Ignored      uint64            // Puts and Removes of what was not on lease: faults of a caller
+	Removed      map[Reason]uint64 // connections closed after at least one lease
+	Ignored      uint64            // Put and Remove calls without an active lease (caller bugs)
 }
 
 // Reason is why a connection was closed.
 type Reason string
 
 const (
-	ReasonClean      Reason = "clean"       // Remove without an error
-	ReasonFailed     Reason = "failed"      // Remove with an error, or OnPut failed; the session is fenced
-	ReasonPeerClosed Reason = "peer closed" // the peer closed or reset it; see Leaser.Remove for fencing
-	ReasonHandoff    Reason = "handoff"     // marked for handoff, and no OnPut to do it
-	ReasonMoved      Reason = "moved"       // idle, and its role is served elsewhere now
-	ReasonStray      Reason = "stray bytes" // bytes to read that no command asked for
-	ReasonUnfit      Reason = "unfit"       // it takes no deadline, or cannot be examined while idle
-	ReasonIdle       Reason = "idle"        // IdleTimeout
-	ReasonAge        Reason = "age"         // MaxAge, or Expire
-	ReasonFence      Reason = "fence"       // idle, replaced by a dial that fences
-	ReasonClosed     Reason = "pool closed"
+	// ReasonClean means that Remove was called with a nil error.
+	ReasonClean Reason = "clean"
+	// ReasonFailed means that Remove was called with an error, OnPut failed, or Put received a
+	// connection marked broken. The session is fenced (see [Dial.Fence]).
+	ReasonFailed Reason = "failed"
+	// ReasonPeerClosed means that the peer closed or reset the connection. [Leaser.Remove]
+	// describes when the session is fenced.
+	ReasonPeerClosed Reason = "peer closed"
+	// ReasonHandoff means that [Conn.MarkHandoff] was called and the pool has no OnPut hook.
+	ReasonHandoff Reason = "handoff"
+	// ReasonMoved means that a failover or [Pool.Evict] made the connection obsolete.
+	ReasonMoved Reason = "moved"
+	// ReasonStray means that the connection had unread bytes while no command awaited a reply.
+	ReasonStray Reason = "stray bytes"
+	// ReasonUnfit means that the connection's deadlines could not be cleared, or that it could not
+	// be checked for pending data before reuse.
+	ReasonUnfit Reason = "unfit"
+	// ReasonIdle means that the connection was idle for Options.IdleTimeout.
+	ReasonIdle Reason = "idle"
+	// ReasonAge means that the connection reached Options.MaxAge or was expired by [Pool.Expire].
+	ReasonAge Reason = "age"
+	// ReasonFence means that an idle connection was closed to make room for a new one, whose
+	// handshake must kill the session of a failed connection.
+	ReasonFence Reason = "fence"
+	// ReasonClosed means that the pool was closed.
+	ReasonClosed Reason = "pool closed"
 )
 
 // Stats returns a consistent snapshot.
