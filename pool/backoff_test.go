@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAPauseIsRandomUpToABoundThatDoublesWithEachFailure(t *testing.T) {
+func TestPauseIsUniformUpToDoublingBound(t *testing.T) {
 	const ms, forever = time.Millisecond, time.Duration(math.MaxInt64)
 	for name, tc := range map[string]struct {
 		b        pool.Backoff
@@ -42,7 +42,7 @@ func TestAPauseIsRandomUpToABoundThatDoublesWithEachFailure(t *testing.T) {
 			}
 			require.GreaterOrEqual(t, least, time.Duration(0))
 			require.LessOrEqual(t, most, tc.bound)
-			// Each of these fails by chance less than once in 10^17 runs of a uniform distribution.
+			// For a uniform distribution, each check below fails less than once in 10^17 runs.
 			require.Less(t, least, tc.bound/200)
 			require.Greater(t, most, tc.bound-tc.bound/200)
 			require.InDelta(t, 0.5, sum/draws, 0.026, "nine standard deviations of the mean")
@@ -50,15 +50,16 @@ func TestAPauseIsRandomUpToABoundThatDoublesWithEachFailure(t *testing.T) {
 	}
 }
 
-// The first pause of that length has spread the clients; random ones would only let some wait for long.
-func TestOnceAPauseWasAsLongAsItMayBeItStaysSo(t *testing.T) {
+// Once the bound has been capped at Max, later pauses are exactly Max. The first capped pause has
+// already spread the clients out, and more jitter would only leave some far behind.
+func TestPauseStaysAtMaxOnceCapped(t *testing.T) {
 	for _, failures := range []int{7, 8, 100, math.MaxInt} {
 		require.Equal(t, 500*time.Millisecond, pool.Backoff{}.Pause(failures))
 	}
 	require.Equal(t, 5*time.Second, pool.Backoff{Min: time.Second, Max: 5 * time.Second}.Pause(4))
 }
 
-func TestAPauseCanBeNoneAndCanBeAllOfItsBound(t *testing.T) {
+func TestPauseRangeIncludesBothBounds(t *testing.T) {
 	seen := map[time.Duration]bool{}
 	for range 1000 {
 		seen[pool.Backoff{Min: 1, Max: 1}.Pause(0)] = true

@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// BenchmarkLeaseAndPut lends one idle loopback connection over and over: a lock, a peek, a lock.
+// BenchmarkLeaseAndPut measures leasing and returning one idle loopback connection, which costs
+// mainly locking and one peek at the socket.
 func BenchmarkLeaseAndPut(b *testing.B) {
 	addr := listen(b, drain)
 	p := newPool(b, pool.Options{Addr: addr})

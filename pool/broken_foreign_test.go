@@ -10,13 +10,13 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// typedNil is an error that is not nil, and whose Unwrap and Timeout panic: what a hook returns
-// that declared its error with the type of it.
+// typedNil returns a non-nil error that holds a nil pointer, so its Unwrap and Timeout methods
+// panic. A hook returns such an error if it declares its error variable with a concrete type.
 func typedNil() error { return (*net.OpError)(nil) }
 
-// A hook or a holder handed the pool a typed nil error. Classing it for the statistics called its
-// methods, which panicked, and the connection's place was never given back.
-func TestAnErrorWhoseMethodsPanicStillGivesThePlaceBack(t *testing.T) {
+// A connection's slot in the pool is released even if the error from OnPut, or the error passed to
+// Remove, panics when the pool classifies it.
+func TestPanickingErrorStillReleasesSlot(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		give   func(p *pool.Pool, c *pool.Conn)
@@ -26,7 +26,7 @@ func TestAnErrorWhoseMethodsPanicStillGivesThePlaceBack(t *testing.T) {
 		{"Remove", func(p *pool.Pool, c *pool.Conn) { p.Remove(c, typedNil()) }, pool.ReasonFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, n := &peer{}, &numbered{}
+			s, n := &peer{}, &fakeHandshake{}
 			p := newPool(t, pool.Options{
 				DialFunc: s.dial, Handshake: n.handshake, Size: 1,
 				OnPut: func(*pool.Conn) error { return typedNil() },
@@ -42,8 +42,8 @@ func TestAnErrorWhoseMethodsPanicStillGivesThePlaceBack(t *testing.T) {
 	}
 }
 
-// A DialFunc returned a typed nil error. Asking whether it is permanent panicked in whoever leased.
-func TestADialErrorWhoseMethodsPanicIsNotPermanent(t *testing.T) {
+// If DialFunc returns an error whose methods panic, IsPermanent reports false instead of panicking.
+func TestPanickingDialErrorIsNotPermanent(t *testing.T) {
 	s := &peer{}
 	s.failWith(typedNil())
 	p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1})

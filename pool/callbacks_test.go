@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAPanicOrGoexitInACallbackFailsThatDialOnly(t *testing.T) {
+func TestHookPanicFailsOnlyThatDial(t *testing.T) {
 	for name, die := range map[string]func(){
 		"panic": func() { panic(errBoom) }, "goexit": runtime.Goexit,
 	} {
@@ -63,7 +63,7 @@ func TestAPanicOrGoexitInACallbackFailsThatDialOnly(t *testing.T) {
 	}
 }
 
-func TestAPanicGoexitOrErrorInOnPutRemovesTheConnection(t *testing.T) {
+func TestOnPutFailureRemovesConnection(t *testing.T) {
 	for name, die := range map[string]func() error{
 		"panic":  func() error { panic(errBoom) },
 		"goexit": func() error { runtime.Goexit(); return nil },
@@ -71,7 +71,7 @@ func TestAPanicGoexitOrErrorInOnPutRemovesTheConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &peer{}
-			n := &numbered{}
+			n := &fakeHandshake{}
 			broken := true
 			p := newPool(t, pool.Options{
 				DialFunc: s.dial, Handshake: n.handshake, Size: 1,
@@ -100,7 +100,7 @@ func TestAPanicGoexitOrErrorInOnPutRemovesTheConnection(t *testing.T) {
 	}
 }
 
-func TestAPanicAfterTheLeaseLeftClosesTheConnection(t *testing.T) {
+func TestHookPanicAfterCancelClosesConn(t *testing.T) {
 	for name, die := range map[string]func(){
 		"panic": func() { panic(errBoom) }, "goexit": runtime.Goexit,
 	} {
@@ -128,14 +128,14 @@ func TestAPanicAfterTheLeaseLeftClosesTheConnection(t *testing.T) {
 	}
 }
 
-func TestCallbacksMayUseTheirPool(t *testing.T) {
+func TestHooksMayCallTheirOwnPool(t *testing.T) {
 	s := &peer{}
 	var p *pool.Pool
 	nested := 0
 	p = newPool(t, pool.Options{
 		DialFunc: s.dial, Size: 2,
 		OnConnect: func(ctx context.Context, c *pool.Conn) error {
-			p.Put(c) // not lent yet: ignored
+			p.Put(c) // ignored, because c is not leased yet
 			if nested++; nested > 1 {
 				return nil
 			}
@@ -153,7 +153,7 @@ func TestCallbacksMayUseTheirPool(t *testing.T) {
 	p.Put(c)
 }
 
-func TestPermanentErrorsAreRecognisedThroughTheDialError(t *testing.T) {
+func TestIsPermanentUnwrapsDialError(t *testing.T) {
 	p := newPool(t, pool.Options{
 		DialFunc:  (&peer{}).dial,
 		Handshake: func(context.Context, *pool.Dial) error { return pool.Permanent(errBoom) },

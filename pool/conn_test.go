@@ -11,14 +11,14 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// gateKey marks the ctx of a Lease whose dial a test holds back.
+// gateKey is a context key that tells a test's handshake to block until the test releases it.
 type gateKey struct{}
 
 type exactPipe struct{ net.Conn }
 
 func (exactPipe) ExactWrite() bool { return true }
 
-func TestExactWriteIsClaimedForSocketsAndByMethodOnly(t *testing.T) {
+func TestExactWriteByConnectionType(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	defer near.Close()
@@ -30,7 +30,7 @@ func TestExactWriteIsClaimedForSocketsAndByMethodOnly(t *testing.T) {
 	require.Equal(t, now, pool.NewConn(e, near, now).Created())
 }
 
-func TestAConnOfNoPoolHasNoOwner(t *testing.T) {
+func TestConnFromNewConnHasNoOwner(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	c := pool.NewConn(near, near, time.Now())
@@ -51,8 +51,8 @@ func TestAConnOfNoPoolHasNoOwner(t *testing.T) {
 	own.Owner().Put(own)
 }
 
-// An engine sets one for every write.
-func TestSettingADeadlineAllocatesNothing(t *testing.T) {
+// Setting a deadline must not allocate, because the engine sets one for every write.
+func TestSetDeadlineDoesNotAllocate(t *testing.T) {
 	c, err := net.Dial("tcp", listen(t, drain))
 	require.NoError(t, err)
 	defer c.Close()

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// blackHole is a DialFunc that waits for the end of its ctx.
+// blackHole is a DialFunc that blocks until its context is done.
 func blackHole(ctx context.Context, _, _ string) (net.Conn, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
@@ -32,9 +32,8 @@ func requireDialTimeout(t *testing.T, err error, ph pool.Phase) {
 	require.False(t, pool.IsPermanent(err))
 }
 
-// One clock for the whole dial: phases that each take less than the timeout must not add up to
-// more.
-func TestTheDialTimeoutCoversAllPhasesTogether(t *testing.T) {
+// DialTimeout limits the total time of all dial phases, not the time of each phase.
+func TestDialTimeoutCoversAllPhases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		slow := func(ctx context.Context) error {
@@ -79,11 +78,11 @@ func TestTheDialTimeoutCoversAllPhasesTogether(t *testing.T) {
 	})
 }
 
-func TestAHandshakeThatReadsFromAMutePeerEndsAtTheDialTimeout(t *testing.T) {
+func TestDialTimeoutInterruptsHandshakeRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		read := func(_ context.Context, d *pool.Dial) error {
-			_, err := d.Conn.Read(make([]byte, 1)) // looks at no ctx: the deadline ends it
+			_, err := d.Conn.Read(make([]byte, 1)) // ignores ctx; the pool closes the connection
 			return err
 		}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: read})
@@ -96,7 +95,7 @@ func TestAHandshakeThatReadsFromAMutePeerEndsAtTheDialTimeout(t *testing.T) {
 	})
 }
 
-func TestTheDeadlinesOfHooksAndHoldersAreGoneFromTheNextLease(t *testing.T) {
+func TestDeadlinesAreClearedBeforeLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		soon := func(c *pool.Conn) error { return c.SetDeadline(time.Now().Add(time.Second)) }
@@ -104,7 +103,7 @@ func TestTheDeadlinesOfHooksAndHoldersAreGoneFromTheNextLease(t *testing.T) {
 			DialFunc: s.dial, OnPut: soon, Handshake: func(_ context.Context, d *pool.Dial) error { return soon(d.Conn) },
 		})
 		c := lease(t, p)
-		for range 2 { // after the dial, and after OnPut
+		for range 2 { // check once after the dial and once after OnPut
 			go func() {
 				time.Sleep(time.Hour)
 				_, _ = s.mu.remote[0].Write([]byte("x"))
@@ -120,7 +119,7 @@ func TestTheDeadlinesOfHooksAndHoldersAreGoneFromTheNextLease(t *testing.T) {
 	})
 }
 
-func TestLeaseReturnsAtOnceAlthoughTheDialFuncIgnoresItsCtx(t *testing.T) {
+func TestLeaseDoesNotWaitForStuckDialFunc(t *testing.T) {
 	for name, end := range map[string]struct {
 		with func(p *pool.Pool, cancel context.CancelFunc)
 		want error
@@ -163,7 +162,7 @@ func TestLeaseReturnsAtOnceAlthoughTheDialFuncIgnoresItsCtx(t *testing.T) {
 	}
 }
 
-func TestALateConnectionIsClosedAndItsPlaceServesTheNext(t *testing.T) {
+func TestLateDialIsClosedAndReleasesSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{Size: 1, DialFunc: func(_ context.Context, n, a string) (net.Conn, error) {
@@ -183,7 +182,7 @@ func TestALateConnectionIsClosedAndItsPlaceServesTheNext(t *testing.T) {
 	})
 }
 
-func TestCancellingDuringTheHandshakeCutsItsRead(t *testing.T) {
+func TestCancelInterruptsHandshakeRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		ended := make(chan error, 2)
@@ -212,7 +211,7 @@ func TestCancellingDuringTheHandshakeCutsItsRead(t *testing.T) {
 	})
 }
 
-func TestTheCallersDeadlineIsTheCallersError(t *testing.T) {
+func TestCallerDeadlineIsNotADialFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(t, pool.Options{DialFunc: blackHole})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -223,7 +222,7 @@ func TestTheCallersDeadlineIsTheCallersError(t *testing.T) {
 	})
 }
 
-func TestARefusedDialNamesAddressAndPhase(t *testing.T) {
+func TestRefusedDialReportsAddrAndPhase(t *testing.T) {
 	addr := testserver.FreeAddr(t)
 	p := newPool(t, pool.Options{Addr: addr})
 	_, err := p.Lease(context.Background())
@@ -236,7 +235,7 @@ func TestARefusedDialNamesAddressAndPhase(t *testing.T) {
 	require.EqualError(t, err, "cannot reach "+addr+": "+syscall.ECONNREFUSED.Error())
 }
 
-func TestADialFuncThatReturnsNothingIsAFailedDial(t *testing.T) {
+func TestNilConnFromDialFuncFailsDial(t *testing.T) {
 	p := newPool(t, pool.Options{DialFunc: func(context.Context, string, string) (net.Conn, error) { return nil, nil }})
 	_, err := p.Lease(context.Background())
 	var de *pool.DialError
@@ -244,7 +243,7 @@ func TestADialFuncThatReturnsNothingIsAFailedDial(t *testing.T) {
 	require.Equal(t, pool.PhaseConnect, de.Phase)
 }
 
-func TestTheFirstAndEveryLaterConnectionAreSetUpTheSameWay(t *testing.T) {
+func TestEveryDialRunsHooksInOrder(t *testing.T) {
 	s := &peer{}
 	var steps []string
 	n := 0
@@ -284,7 +283,7 @@ func TestTheFirstAndEveryLaterConnectionAreSetUpTheSameWay(t *testing.T) {
 	}
 }
 
-func TestARefusalAsTheFirstReplyIsADialFailure(t *testing.T) {
+func TestHandshakeRefusalFailsDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
@@ -313,8 +312,9 @@ type refusal struct{ text string }
 
 func (r *refusal) Error() string { return r.text }
 
-// Who loops, pauses: a pool that did so too would make two retry loops, one inside the other.
-func TestALeaseMakesOneAttemptAndDoesNotPause(t *testing.T) {
+// Lease makes one attempt and does not back off. Its callers retry, and retries in the pool would
+// nest one retry loop inside another.
+func TestLeaseDialsOnceWithoutBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		s.failWith(errBoom)
@@ -330,7 +330,7 @@ func TestALeaseMakesOneAttemptAndDoesNotPause(t *testing.T) {
 	})
 }
 
-func TestAFailedPhaseIsNamedAndClosesTheConnection(t *testing.T) {
+func TestFailedHookReportsPhaseAndClosesConn(t *testing.T) {
 	for phase, o := range map[pool.Phase]pool.Options{
 		pool.PhaseHandshake: {Handshake: func(context.Context, *pool.Dial) error { return errBoom }},
 		pool.PhaseOnConnect: {OnConnect: func(context.Context, *pool.Conn) error { return errBoom }},
@@ -350,7 +350,7 @@ func TestAFailedPhaseIsNamedAndClosesTheConnection(t *testing.T) {
 	}
 }
 
-func TestNoVerbPrintsThePasswordOfADial(t *testing.T) {
+func TestDialFormatHidesPassword(t *testing.T) {
 	d := pool.Dial{Username: "user", Password: "secret", Fence: []any{1, 2}}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
 		require.Equal(t, "pool.Dial{user user password *** fences 2}", fmt.Sprintf(verb, d))

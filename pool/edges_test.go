@@ -13,23 +13,23 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// late is a context whose deadline has passed and whose timer has not fired yet.
-type late struct{ context.Context }
+// overdueContext is a context whose deadline has passed but whose timer has not fired yet.
+type overdueContext struct{ context.Context }
 
-func (late) Deadline() (time.Time, bool) { return time.Now().Add(-time.Second), true }
+func (overdueContext) Deadline() (time.Time, bool) { return time.Now().Add(-time.Second), true }
 
-// A socket may see the caller's deadline before the context's own timer does. The error is the
-// caller's then, and the server is not blamed for it.
-func TestADeadlineThatHasPassedIsTheCallersAlthoughItsTimerHasNotFired(t *testing.T) {
+// A dial that fails after the caller's deadline returns context.DeadlineExceeded and is not counted
+// as a dial failure, even if the socket timed out before the context's timer fired.
+func TestCallerDeadlineDetectedBeforeTimer(t *testing.T) {
 	s := &peer{}
 	s.failWith(errBoom)
 	p := newPool(t, pool.Options{DialFunc: s.dial})
-	_, err := p.Lease(late{context.Background()})
+	_, err := p.Lease(overdueContext{context.Background()})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Empty(t, p.Stats().DialFailures)
 }
 
-func TestASocketThatTakesNoOptionsIsAFailedDial(t *testing.T) {
+func TestSocketOptionErrorFailsDial(t *testing.T) {
 	addr := listen(t, drain)
 	closed := func(ctx context.Context, n, a string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, n, a)
@@ -55,9 +55,9 @@ func TestASocketThatTakesNoOptionsIsAFailedDial(t *testing.T) {
 	}
 }
 
-// Close and the end of the waiter's ctx at the same moment: the waiter was served an error, which
-// holds no place.
-func TestAWaiterThatLeavesWhileThePoolClosesHoldsNothing(t *testing.T) {
+// If the pool is closed just as a waiting Lease is canceled, Lease returns the error of the earlier
+// event and leaves no slot of the pool occupied.
+func TestCancelDuringCloseLeaksNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for i := range 20 {
 			s := &peer{}

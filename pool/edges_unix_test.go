@@ -16,22 +16,22 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// waitEvent returns when something has happened to c that a read would see. Unlike waitReadable it
-// looks at nothing, so that an error of the socket stays where it is.
+// waitEvent blocks until c has data, an EOF or an error to read. Unlike waitReadable it only polls,
+// so it does not clear a pending socket error.
 func waitEvent(t *testing.T, c net.Conn) {
 	t.Helper()
 	rc, err := c.(syscall.Conn).SyscallConn()
 	require.NoError(t, err)
 	require.NoError(t, rc.Read(func(fd uintptr) bool {
-		// It asks, because what happened before this call wakes nobody any more.
+		// Poll explicitly, because an event from before this call causes no further wakeup.
 		at := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		n, err := unix.Poll(at, 0)
 		return err == nil && n > 0
 	}))
 }
 
-func TestAnIdleSocketThatWasResetOrClosedUnderneathIsNotLent(t *testing.T) {
-	for name, spoil := range map[string]func(t *testing.T, near, far net.Conn){
+func TestLeaseSkipsResetOrClosedSocket(t *testing.T) {
+	for name, disrupt := range map[string]func(t *testing.T, near, far net.Conn){
 		"reset": func(t *testing.T, near, far net.Conn) {
 			require.NoError(t, far.(*net.TCPConn).SetLinger(0))
 			require.NoError(t, far.Close())
@@ -54,7 +54,7 @@ func TestAnIdleSocketThatWasResetOrClosedUnderneathIsNotLent(t *testing.T) {
 			})
 			c := lease(t, p)
 			p.Put(c)
-			spoil(t, near, <-server)
+			disrupt(t, near, <-server)
 			next := lease(t, p)
 			require.NotSame(t, near, next.Conn)
 			require.Equal(t, uint64(2), p.Stats().Dials)
@@ -65,21 +65,21 @@ func TestAnIdleSocketThatWasResetOrClosedUnderneathIsNotLent(t *testing.T) {
 	}
 }
 
-// watched is a socket that can be peeked through its wrapper. Its Close leaves it open, for the
-// test to look into.
-type watched struct {
+// readCountingConn is a TCP connection that counts reads and rejects read deadlines, but can still
+// be peeked. Its Close does nothing, so that a test can read the remaining data afterwards.
+type readCountingConn struct {
 	*net.TCPConn
-	reads *int // and deadlines for them
+	reads *int // counts calls of Read and SetReadDeadline
 }
 
-func (w watched) Read(b []byte) (int, error) { *w.reads++; return w.TCPConn.Read(b) }
-func (w watched) SetReadDeadline(time.Time) error {
+func (w readCountingConn) Read(b []byte) (int, error) { *w.reads++; return w.TCPConn.Read(b) }
+func (w readCountingConn) SetReadDeadline(time.Time) error {
 	*w.reads++
 	return errNoDeadlines
 }
-func (w watched) Close() error { return nil }
+func (w readCountingConn) Close() error { return nil }
 
-func TestTheLookAtAnIdleSocketTakesNothingOutOfItAndNeedsNoDeadline(t *testing.T) {
+func TestPeekNeedsNoReadOrDeadline(t *testing.T) {
 	server := make(chan net.Conn, 2)
 	reads := 0
 	p := newPool(t, pool.Options{
@@ -90,7 +90,7 @@ func TestTheLookAtAnIdleSocketTakesNothingOutOfItAndNeedsNoDeadline(t *testing.T
 				return nil, err
 			}
 			t.Cleanup(func() { _ = c.Close() })
-			return watched{c.(*net.TCPConn), &reads}, nil
+			return readCountingConn{c.(*net.TCPConn), &reads}, nil
 		},
 	})
 	first := lease(t, p)

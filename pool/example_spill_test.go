@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// spill leases from first, and from second when first is full or cannot be dialed.
+// spill is a Leaser that uses the first pool, and falls back to the second if the first is full or
+// its dial fails.
 type spill struct{ first, second *pool.Pool }
 
 func (s spill) Lease(ctx context.Context) (*pool.Conn, error) {
@@ -47,7 +48,7 @@ func Example_spill() {
 	// open: 1 0
 }
 
-func TestSpillGoesToTheSecondPoolOnFullFailureAndTimeoutOnly(t *testing.T) {
+func TestSpillUsesSecondPoolOnFullOrFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := &peer{}, &peer{}
 		second := newPool(t, pool.Options{DialFunc: far.dial})

@@ -1,4 +1,4 @@
 package pool
 
-// SetTCP sets an option of a socket, known to the kernel or not.
+// SetTCP exposes setTCP, which sets a TCP socket option, to the external tests.
 var SetTCP = setTCP

@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestTheCauseOfARemoveDecidesOnTheFence(t *testing.T) {
+func TestRemoveErrorDeterminesFencing(t *testing.T) {
 	wrap := func(err error) error { return fmt.Errorf("reading: %w", &net.OpError{Op: "read", Err: err}) }
 	for name, tc := range map[string]struct {
 		why    error
@@ -39,7 +39,7 @@ func TestTheCauseOfARemoveDecidesOnTheFence(t *testing.T) {
 		"panic with a EOF": {&panics.Error{Boundary: "x", Value: io.EOF}, true, pool.ReasonFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, n := &peer{}, &numbered{}
+			s, n := &peer{}, &fakeHandshake{}
 			p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
 			a, b := lease(t, p), lease(t, p)
 			p.Put(b)
@@ -59,9 +59,9 @@ func TestTheCauseOfARemoveDecidesOnTheFence(t *testing.T) {
 	}
 }
 
-func TestAFenceIsKeptUntilAHandshakeThatWasGivenItSucceeds(t *testing.T) {
+func TestFencePendingUntilHandshakeSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, n := &peer{}, &numbered{}
+		s, n := &peer{}, &fakeHandshake{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
 		a, b, idle := lease(t, p), lease(t, p), lease(t, p)
 		p.Put(idle)
@@ -90,9 +90,9 @@ func TestAFenceIsKeptUntilAHandshakeThatWasGivenItSucceeds(t *testing.T) {
 	})
 }
 
-func TestAFenceThatComesDuringAHandshakeIsNotLost(t *testing.T) {
+func TestFenceAddedDuringHandshakeIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, n := &peer{}, &numbered{}
+		s, n := &peer{}, &fakeHandshake{}
 		gate := make(chan struct{})
 		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: func(ctx context.Context, d *pool.Dial) error {
 			if ctx.Value(gateKey{}) != nil {
@@ -117,11 +117,12 @@ func TestAFenceThatComesDuringAHandshakeIsNotLost(t *testing.T) {
 	})
 }
 
-// At the limit, with every other connection idle, a Lease that must dial would wait for ever.
-func TestAtTheLimitOneIdleConnectionMakesRoomForTheFencingDial(t *testing.T) {
+// If a session must be fenced and the pool is full, Lease closes one idle connection to make room
+// for the dial. Otherwise it could wait forever.
+func TestFullPoolClosesIdleConnToFence(t *testing.T) {
 	for _, failWhenFull := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			s, n := &peer{}, &numbered{}
+			s, n := &peer{}, &fakeHandshake{}
 			gate := make(chan struct{})
 			p := newPool(t, pool.Options{
 				DialFunc: s.dial, Size: 4, FailWhenFull: failWhenFull,
@@ -135,7 +136,8 @@ func TestAtTheLimitOneIdleConnectionMakesRoomForTheFencingDial(t *testing.T) {
 			})
 			a, b, c, d := lease(t, p), lease(t, p), lease(t, p), lease(t, p)
 			p.Remove(a, errBoom)
-			slow := leaseAsync(context.WithValue(context.Background(), gateKey{}, 1), p) // takes the place of a
+			// This dial occupies the slot that Remove freed.
+			slow := leaseAsync(context.WithValue(context.Background(), gateKey{}, 1), p)
 			synctest.Wait()
 			p.Put(b)
 			p.Put(c)
@@ -145,7 +147,7 @@ func TestAtTheLimitOneIdleConnectionMakesRoomForTheFencingDial(t *testing.T) {
 			require.Equal(t, []any{1}, n.lastFence())
 			require.Equal(t, uint64(1), p.Stats().Removed[pool.ReasonFence])
 			require.Equal(t, 2, p.Stats().Idle)
-			require.Equal(t, 4, s.most())
+			require.Equal(t, 4, s.maxOpen())
 			require.Equal(t, 3, lease(t, p).Session, "the others are still there")
 			require.Equal(t, 2, lease(t, p).Session)
 			close(gate)
@@ -154,23 +156,24 @@ func TestAtTheLimitOneIdleConnectionMakesRoomForTheFencingDial(t *testing.T) {
 	}
 }
 
-func TestAWaiterIsNotServedAConnectionThatWouldPassTheFence(t *testing.T) {
+func TestWaiterCannotBypassPendingFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, n := &peer{}, &numbered{}
+		s, n := &peer{}, &fakeHandshake{}
 		gate := make(chan struct{})
 		p := newPool(t, pool.Options{
 			DialFunc: s.dial, Size: 2,
 			Handshake: func(ctx context.Context, d *pool.Dial) error {
 				if ctx.Value(gateKey{}) != nil {
 					<-gate
-					return errBoom // whatever becomes of this dial, it does not fence
+					return errBoom // this dial fails, so the fence stays pending
 				}
 				return n.handshake(ctx, d)
 			},
 		})
 		a, b := lease(t, p), lease(t, p)
 		p.Remove(a, errBoom)
-		slow := leaseAsync(context.WithValue(context.Background(), gateKey{}, 1), p) // takes the place of a
+		// This dial occupies the slot that Remove freed.
+		slow := leaseAsync(context.WithValue(context.Background(), gateKey{}, 1), p)
 		synctest.Wait()
 		waiting := leaseAsync(context.Background(), p)
 		synctest.Wait()
@@ -181,7 +184,7 @@ func TestAWaiterIsNotServedAConnectionThatWouldPassTheFence(t *testing.T) {
 		require.Equal(t, 3, got.c.Session, "a fresh connection")
 		require.Equal(t, []any{1}, n.lastFence())
 		require.Equal(t, map[pool.Reason]uint64{pool.ReasonFailed: 1, pool.ReasonFence: 1}, p.Stats().Removed)
-		require.Equal(t, 2, s.most())
+		require.Equal(t, 2, s.maxOpen())
 		close(gate)
 		require.ErrorIs(t, (<-slow).err, errBoom)
 		p.Put(got.c)
@@ -190,7 +193,7 @@ func TestAWaiterIsNotServedAConnectionThatWouldPassTheFence(t *testing.T) {
 
 func TestEOFWithUnansweredRequestsIsFenced(t *testing.T) {
 	var closed []bool
-	s, n := &peer{}, &numbered{}
+	s, n := &peer{}, &fakeHandshake{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: func(ctx context.Context, d *pool.Dial) error {
 		for i := range d.Fence {
 			closed = append(closed, d.PeerClosed(i))
@@ -207,7 +210,7 @@ func TestEOFWithUnansweredRequestsIsFenced(t *testing.T) {
 }
 
 func TestPutOfBrokenConnectionFences(t *testing.T) {
-	s, n := &peer{}, &numbered{}
+	s, n := &peer{}, &fakeHandshake{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
 	c := lease(t, p)
 	c.MarkBroken()
@@ -219,7 +222,7 @@ func TestPutOfBrokenConnectionFences(t *testing.T) {
 
 func TestExpireStopsReuseOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, n := &peer{}, &numbered{}
+		s, n := &peer{}, &fakeHandshake{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
 		held := lease(t, p)
 		p.Put(lease(t, p))
@@ -233,7 +236,7 @@ func TestExpireStopsReuseOnly(t *testing.T) {
 	})
 }
 
-func TestASessionlessConnectionNeedsNoFence(t *testing.T) {
+func TestConnWithoutSessionIsNotFenced(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	p.Remove(lease(t, p), errors.New("desync"))

@@ -15,9 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// moody is a connection of somebody else's making, which is no socket, so that it is examined by a
-// read.
-type moody struct {
+// faultyConn is a connection whose methods a test can override. It is not a socket, so the pool
+// checks it with a short read instead of a peek.
+type faultyConn struct {
 	net.Conn
 	read        func([]byte) (int, error)
 	closing     func() error
@@ -25,14 +25,14 @@ type moody struct {
 	setDeadline func(time.Time) error
 }
 
-func (m *moody) Read(b []byte) (int, error) {
+func (m *faultyConn) Read(b []byte) (int, error) {
 	if m.read != nil {
 		return m.read(b)
 	}
 	return m.Conn.Read(b)
 }
 
-func (m *moody) Close() error {
+func (m *faultyConn) Close() error {
 	if m.closing != nil {
 		defer func() { _ = m.Conn.Close() }()
 		return m.closing()
@@ -40,22 +40,23 @@ func (m *moody) Close() error {
 	return m.Conn.Close()
 }
 
-func (m *moody) SetReadDeadline(t time.Time) error {
+func (m *faultyConn) SetReadDeadline(t time.Time) error {
 	if m.deadline != nil {
 		return m.deadline(t)
 	}
 	return m.Conn.SetReadDeadline(t)
 }
 
-func (m *moody) SetDeadline(t time.Time) error {
+func (m *faultyConn) SetDeadline(t time.Time) error {
 	if m.setDeadline != nil {
 		return m.setDeadline(t)
 	}
 	return m.Conn.SetDeadline(t)
 }
 
-// moodyPool is a pool whose first connection is m; later ones are plain.
-func moodyPool(t *testing.T, s *peer, m *moody, o pool.Options) *pool.Pool {
+// faultyPool returns a pool whose first connection is wrapped in m. Later connections are not
+// wrapped.
+func faultyPool(t *testing.T, s *peer, m *faultyConn, o pool.Options) *pool.Pool {
 	o.DialFunc = func(ctx context.Context, n, a string) (net.Conn, error) {
 		c, err := s.dial(ctx, n, a)
 		if err != nil || m.Conn != nil {
@@ -67,16 +68,17 @@ func moodyPool(t *testing.T, s *peer, m *moody, o pool.Options) *pool.Pool {
 	return newPool(t, o)
 }
 
-// A connection that a DialFunc made panicked in its Close or in the setting of a deadline. The
-// engine calls both on its own goroutines, outside of all borders: the program ended.
-func TestAConnectionWhoseCloseOrDeadlinePanicsIsClosedAllTheSame(t *testing.T) {
-	for name, deed := range map[string]func() error{
+// A panic in a connection's Close or deadline methods is returned as an error, and the connection
+// is still closed. The engine calls these methods on its own goroutines, where an unrecovered panic
+// would crash the program.
+func TestPanicInCloseOrDeadlineIsContained(t *testing.T) {
+	for name, closeFunc := range map[string]func() error{
 		"panic":  func() error { panic(errBoom) },
 		"goexit": func() error { runtime.Goexit(); return nil },
 	} {
 		t.Run("Close "+name, func(t *testing.T) {
-			s, m := &peer{}, &moody{closing: deed}
-			p := moodyPool(t, s, m, pool.Options{Size: 1})
+			s, m := &peer{}, &faultyConn{closing: closeFunc}
+			p := faultyPool(t, s, m, pool.Options{Size: 1})
 			c := lease(t, p)
 			var pe *panics.Error
 			require.ErrorAs(t, c.Abort(), &pe)
@@ -89,12 +91,12 @@ func TestAConnectionWhoseCloseOrDeadlinePanicsIsClosedAllTheSame(t *testing.T) {
 	}
 	t.Run("deadline", func(t *testing.T) {
 		s := &peer{}
-		fall := func(time.Time) error { panic(errBoom) }
-		m := &moody{deadline: fall}
-		p := moodyPool(t, s, m, pool.Options{Size: 1})
+		panicking := func(time.Time) error { panic(errBoom) }
+		m := &faultyConn{deadline: panicking}
+		p := faultyPool(t, s, m, pool.Options{Size: 1})
 		c := lease(t, p)
 		require.NoError(t, c.SetWriteDeadline(time.Time{}))
-		m.setDeadline = fall
+		m.setDeadline = panicking
 		for _, set := range []func(time.Time) error{c.SetReadDeadline, c.SetDeadline} {
 			require.ErrorIs(t, set(time.Time{}), errBoom)
 		}
@@ -105,24 +107,24 @@ func TestAConnectionWhoseCloseOrDeadlinePanicsIsClosedAllTheSame(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionThatCannotBeExaminedIsNotLent(t *testing.T) {
+func TestLeaseSkipsConnWhosePeekFails(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil  func(m *moody)
-		reason pool.Reason
+		disrupt func(m *faultyConn)
+		reason  pool.Reason
 	}{
-		"its deadline cannot be set": {func(m *moody) { m.deadline = func(time.Time) error { return errBoom } }, pool.ReasonUnfit},
-		"it reads nothing":           {func(m *moody) { m.read = func([]byte) (int, error) { return 0, nil } }, pool.ReasonUnfit},
-		"its read fails":             {func(m *moody) { m.read = func([]byte) (int, error) { return 0, errBoom } }, pool.ReasonUnfit},
-		"its read panics":            {func(m *moody) { m.read = func([]byte) (int, error) { panic(errBoom) } }, pool.ReasonUnfit},
-		"its error panics":           {func(m *moody) { m.read = func([]byte) (int, error) { return 0, typedNil() } }, pool.ReasonUnfit},
-		"it is at its end":           {func(m *moody) { m.read = func([]byte) (int, error) { return 0, io.EOF } }, pool.ReasonPeerClosed},
+		"its deadline cannot be set": {func(m *faultyConn) { m.deadline = func(time.Time) error { return errBoom } }, pool.ReasonUnfit},
+		"it reads nothing":           {func(m *faultyConn) { m.read = func([]byte) (int, error) { return 0, nil } }, pool.ReasonUnfit},
+		"its read fails":             {func(m *faultyConn) { m.read = func([]byte) (int, error) { return 0, errBoom } }, pool.ReasonUnfit},
+		"its read panics":            {func(m *faultyConn) { m.read = func([]byte) (int, error) { panic(errBoom) } }, pool.ReasonUnfit},
+		"its error panics":           {func(m *faultyConn) { m.read = func([]byte) (int, error) { return 0, typedNil() } }, pool.ReasonUnfit},
+		"it is at its end":           {func(m *faultyConn) { m.read = func([]byte) (int, error) { return 0, io.EOF } }, pool.ReasonPeerClosed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, m := &peer{}, &moody{}
-			p := moodyPool(t, s, m, pool.Options{Size: 1})
+			s, m := &peer{}, &faultyConn{}
+			p := faultyPool(t, s, m, pool.Options{Size: 1})
 			first := lease(t, p)
 			p.Put(first)
-			c.spoil(m)
+			c.disrupt(m)
 			next := lease(t, p)
 			require.NotSame(t, first.Conn, next.Conn)
 			require.Equal(t, map[pool.Reason]uint64{c.reason: 1}, p.Stats().Removed)
@@ -133,16 +135,15 @@ func TestAnIdleConnectionThatCannotBeExaminedIsNotLent(t *testing.T) {
 	}
 }
 
-// The pool is closed while one of its connections is being examined, put, or given back after its
-// waiter left.
-func TestACloseWhileAConnectionIsBetweenTwoHandsClosesIt(t *testing.T) {
+// A connection is closed if the pool is closed while Lease is checking it or Put is running OnPut.
+func TestCloseDuringLeaseOrPutClosesConn(t *testing.T) {
 	for name, read := range map[string]func() (int, error){
 		"alive": func() (int, error) { return 0, errTimeout{} },
 		"dead":  func() (int, error) { return 0, io.EOF },
 	} {
 		t.Run("Lease "+name, func(t *testing.T) {
-			s, m := &peer{}, &moody{}
-			p := moodyPool(t, s, m, pool.Options{})
+			s, m := &peer{}, &faultyConn{}
+			p := faultyPool(t, s, m, pool.Options{})
 			p.Put(lease(t, p))
 			m.read = func([]byte) (int, error) { _ = p.Close(); return read() }
 			_, err := p.Lease(context.Background())
@@ -153,9 +154,9 @@ func TestACloseWhileAConnectionIsBetweenTwoHandsClosesIt(t *testing.T) {
 		})
 	}
 	t.Run("Put", func(t *testing.T) {
-		s, m := &peer{}, &moody{setDeadline: func(time.Time) error { return nil }, closing: func() error { return nil }}
+		s, m := &peer{}, &faultyConn{setDeadline: func(time.Time) error { return nil }, closing: func() error { return nil }}
 		var p *pool.Pool
-		p = moodyPool(t, s, m, pool.Options{OnPut: func(*pool.Conn) error { return p.Close() }})
+		p = faultyPool(t, s, m, pool.Options{OnPut: func(*pool.Conn) error { return p.Close() }})
 		p.Put(lease(t, p))
 		<-p.Done()
 		require.Zero(t, s.open())
@@ -164,16 +165,16 @@ func TestACloseWhileAConnectionIsBetweenTwoHandsClosesIt(t *testing.T) {
 	})
 }
 
-// errTimeout is what reads of some connections return when their deadline has passed. It is no
-// os.ErrDeadlineExceeded.
+// errTimeout is a timeout error that does not match os.ErrDeadlineExceeded. Some connections return
+// such an error when a read deadline expires.
 type errTimeout struct{}
 
 func (errTimeout) Error() string { return "deadline" }
 func (errTimeout) Timeout() bool { return true }
 
-func TestATimeoutOfItsOwnKindShowsThatAConnectionIsQuiet(t *testing.T) {
-	s, m := &peer{}, &moody{read: func([]byte) (int, error) { return 0, &net.OpError{Op: "read", Err: errTimeout{}} }}
-	p := moodyPool(t, s, m, pool.Options{})
+func TestPeekAcceptsCustomTimeoutError(t *testing.T) {
+	s, m := &peer{}, &faultyConn{read: func([]byte) (int, error) { return 0, &net.OpError{Op: "read", Err: errTimeout{}} }}
+	p := faultyPool(t, s, m, pool.Options{})
 	p.Put(lease(t, p))
 	p.Put(lease(t, p))
 	require.Equal(t, uint64(1), p.Stats().Reuses)

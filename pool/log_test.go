@@ -14,29 +14,29 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// book is a log that keeps its lines.
-type book struct {
+// logBuffer is an io.Writer that collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu struct {
 		sync.Mutex
 		b strings.Builder
 	}
 }
 
-func (b *book) Write(p []byte) (int, error) {
+func (b *logBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.b.Write(p)
 }
 
-func (b *book) lines() []string {
+func (b *logBuffer) lines() []string {
 	synctest.Wait()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return strings.Split(strings.TrimSpace(b.mu.b.String()), "\n")
 }
 
-// logger returns a Logger that writes lines without their time, from level on.
-func (b *book) logger(level slog.Level) *pool.Logger {
+// logger returns a Logger that writes lines of at least the given level to b, without timestamps.
+func (b *logBuffer) logger(level slog.Level) *pool.Logger {
 	return pool.NewLogger(slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
@@ -45,10 +45,11 @@ func (b *book) logger(level slog.Level) *pool.Logger {
 	}})))
 }
 
-// Eight workers on a server that was away for 30 seconds wrote 242 lines.
-func TestAnOutageIsOneLineAtItsBeginningOneAMinuteAndOneAtItsEndForAllPoolsTogether(t *testing.T) {
+// Pools that share a Logger log an outage together: one line when it starts, one per minute while
+// it lasts, and one when it ends.
+func TestOutageIsLoggedOnceForAllPools(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b book
+		var b logBuffer
 		s, log := &peer{}, b.logger(slog.LevelInfo)
 		s.failWith(errBoom)
 		began := time.Now()
@@ -65,24 +66,25 @@ func TestAnOutageIsOneLineAtItsBeginningOneAMinuteAndOneAtItsEndForAllPoolsToget
 				}
 			})
 		}
-		time.Sleep(time.Until(began.Add(150*time.Second - time.Millisecond))) // before they try again, not at the same time
+		// Restore the server just before the workers' next attempt, to avoid racing with it.
+		time.Sleep(time.Until(began.Add(150*time.Second - time.Millisecond)))
 		s.failWith(nil)
 		workers.Wait()
-		who := ` server=peer.test:1 client=worker `
+		attrs := ` server=peer.test:1 client=worker `
 		require.Equal(t, []string{
-			`level=WARN msg="no connection to the server"` + who + `reason=boom`,
-			`level=WARN msg="still no connection to the server"` + who + `reason=boom for=1m0s`,
-			`level=WARN msg="still no connection to the server"` + who + `reason=boom for=2m0s`,
-			`level=INFO msg="connected to the server again"` + who + `after=2m30s`,
+			`level=WARN msg="no connection to the server"` + attrs + `reason=boom`,
+			`level=WARN msg="still no connection to the server"` + attrs + `reason=boom for=1m0s`,
+			`level=WARN msg="still no connection to the server"` + attrs + `reason=boom for=2m0s`,
+			`level=INFO msg="connected to the server again"` + attrs + `after=2m30s`,
 		}, b.lines())
 	})
 }
 
-// Who asks for a cluster does so with a pool for each attempt. So the log never said that a server had come that was
-// absent at the start.
-func TestTheEndOfAnOutageIsToldThoughAnotherPoolHasSeenItsBeginning(t *testing.T) {
+// The end of an outage is logged even if a different pool logged its start. Cluster discovery
+// depends on this, because it creates a new pool for each attempt.
+func TestRecoveryIsLoggedByAnotherPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b book
+		var b logBuffer
 		s, log := &peer{}, b.logger(slog.LevelInfo)
 		s.failWith(errBoom)
 		for _, down := range []bool{true, true, false, false} {
@@ -102,9 +104,9 @@ func TestTheEndOfAnOutageIsToldThoughAnotherPoolHasSeenItsBeginning(t *testing.T
 	})
 }
 
-func TestAConnectionThatEndsIsToldAtDebugOnly(t *testing.T) {
+func TestClosedConnIsLoggedAtDebugOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b, all book
+		var b, all logBuffer
 		for _, log := range []*pool.Logger{nil, b.logger(slog.LevelInfo), all.logger(slog.LevelDebug)} {
 			p := newPool(t, pool.Options{DialFunc: (&peer{}).dial, Logger: log})
 			one, two := lease(t, p), lease(t, p)
@@ -120,9 +122,9 @@ func TestAConnectionThatEndsIsToldAtDebugOnly(t *testing.T) {
 	})
 }
 
-func TestALogThatBlocksOrPanicsHoldsNobodyUp(t *testing.T) {
+func TestFaultyLogHandlerDoesNotBlockPool(t *testing.T) {
 	release := make(chan struct{})
-	for name, handler := range map[string]slog.Handler{"blocks": blocked{release}, "panics": nobody{}} {
+	for name, handler := range map[string]slog.Handler{"blocks": blockingHandler{release}, "panics": panickingHandler{}} {
 		t.Run(name, func(t *testing.T) {
 			s, log := &peer{}, pool.NewLogger(slog.New(handler))
 			p := newPool(t, pool.Options{DialFunc: s.dial, Logger: log})
@@ -138,13 +140,13 @@ func TestALogThatBlocksOrPanicsHoldsNobodyUp(t *testing.T) {
 	close(release)
 }
 
-// blocked is a log that returns when it is released.
-type blocked struct{ release chan struct{} }
+// blockingHandler is a slog.Handler that blocks until release is closed.
+type blockingHandler struct{ release chan struct{} }
 
-func (b blocked) Enabled(context.Context, slog.Level) bool  { <-b.release; return false }
-func (b blocked) Handle(context.Context, slog.Record) error { return nil }
-func (b blocked) WithAttrs([]slog.Attr) slog.Handler        { return b }
-func (b blocked) WithGroup(string) slog.Handler             { return b }
+func (b blockingHandler) Enabled(context.Context, slog.Level) bool  { <-b.release; return false }
+func (b blockingHandler) Handle(context.Context, slog.Record) error { return nil }
+func (b blockingHandler) WithAttrs([]slog.Attr) slog.Handler        { return b }
+func (b blockingHandler) WithGroup(string) slog.Handler             { return b }
 
-// nobody is a log that panics.
-type nobody struct{ slog.Handler }
+// panickingHandler is a slog.Handler whose methods panic, because the embedded Handler is nil.
+type panickingHandler struct{ slog.Handler }

@@ -17,15 +17,16 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errBoom = errors.New("boom")
 
-// peer is a server in memory: its dial is a DialFunc, and it counts what is open.
+// peer is an in-memory server that counts dials and open connections. Its dial method is a
+// DialFunc.
 type peer struct {
 	mu struct {
 		sync.Mutex
-		fail   error      // what dial returns, when set
-		remote []net.Conn // the server's ends, in order of the dials
-		dials  int
-		open   int // connections the pool has not closed
-		most   int // the highest open ever
+		fail    error      // if not nil, dial fails with this error
+		remote  []net.Conn // the server's end of each connection, in dial order
+		dials   int
+		open    int // connections the pool has not closed
+		maxOpen int // the most connections that were open at once
 	}
 }
 
@@ -39,8 +40,8 @@ func (s *peer) dial(context.Context, string, string) (net.Conn, error) {
 	near, far := net.Pipe()
 	s.mu.remote = append(s.mu.remote, far)
 	s.mu.open++
-	s.mu.most = max(s.mu.most, s.mu.open)
-	return &counted{Conn: near, peer: s}, nil
+	s.mu.maxOpen = max(s.mu.maxOpen, s.mu.open)
+	return &countedConn{Conn: near, peer: s}, nil
 }
 
 func (s *peer) failWith(err error) {
@@ -61,20 +62,21 @@ func (s *peer) open() int {
 	return s.mu.open
 }
 
-func (s *peer) most() int {
+func (s *peer) maxOpen() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.most
+	return s.mu.maxOpen
 }
 
-// counted tells its peer of the first Close.
-type counted struct {
+// countedConn is a connection that decrements its peer's count of open connections on the first
+// Close.
+type countedConn struct {
 	net.Conn
 	peer *peer
 	once sync.Once
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(func() {
 		c.peer.mu.Lock()
 		defer c.peer.mu.Unlock()
@@ -83,7 +85,7 @@ func (c *counted) Close() error {
 	return c.Conn.Close()
 }
 
-// newPool makes a pool that is closed at the end of the test.
+// newPool returns a pool that is closed when the test finishes. It supplies an Addr if o needs one.
 func newPool(t testing.TB, o pool.Options) *pool.Pool {
 	t.Helper()
 	if o.Addr == "" && o.Find == nil {
@@ -103,8 +105,9 @@ func lease(t testing.TB, p *pool.Pool) *pool.Conn {
 	return c
 }
 
-// numbered is a Handshake that numbers the sessions 1, 2, ... and records the fences it was given.
-type numbered struct {
+// fakeHandshake provides a Handshake hook that numbers the sessions 1, 2, ... and records the
+// Dial.Fence of each call.
+type fakeHandshake struct {
 	mu struct {
 		sync.Mutex
 		last   int
@@ -113,7 +116,7 @@ type numbered struct {
 	}
 }
 
-func (n *numbered) handshake(_ context.Context, d *pool.Dial) error {
+func (n *fakeHandshake) handshake(_ context.Context, d *pool.Dial) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.fences = append(n.mu.fences, d.Fence)
@@ -125,30 +128,30 @@ func (n *numbered) handshake(_ context.Context, d *pool.Dial) error {
 	return nil
 }
 
-func (n *numbered) failWith(err error) {
+func (n *fakeHandshake) failWith(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.fail = err
 }
 
-// lastFence returns what the latest handshake was given.
-func (n *numbered) lastFence() []any {
+// lastFence returns the Dial.Fence of the most recent handshake.
+func (n *fakeHandshake) lastFence() []any {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.fences[len(n.mu.fences)-1]
 }
 
-// leased is what a Lease on another goroutine returned.
-type leased struct {
+// leaseResult is the result of a Lease call that ran on another goroutine.
+type leaseResult struct {
 	c   *pool.Conn
 	err error
 }
 
-func leaseAsync(ctx context.Context, p *pool.Pool) <-chan leased {
-	ch := make(chan leased, 1)
+func leaseAsync(ctx context.Context, p *pool.Pool) <-chan leaseResult {
+	ch := make(chan leaseResult, 1)
 	go func() {
 		c, err := p.Lease(ctx)
-		ch <- leased{c, err}
+		ch <- leaseResult{c, err}
 	}()
 	return ch
 }

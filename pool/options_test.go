@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestValidateReportsAllFaultsWithValueAndBound(t *testing.T) {
+func TestValidateReportsAllInvalidOptions(t *testing.T) {
 	_, err := pool.New(pool.Options{
 		Network: "udp", Addr: "no-port", Size: -1,
 		KeepAlive: time.Millisecond, UserTimeout: time.Microsecond, TLS: &tls.Config{},
@@ -58,9 +58,9 @@ func TestValidateReportsAllFaultsWithValueAndBound(t *testing.T) {
 	}
 }
 
-// An option that is validated and then reaches nothing is a bug no other test sees. Every field
-// needs a probe that sees the option act on a real Lease or Put.
-func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
+// Every field of Options must have an effect. Each field needs a probe that observes its effect on
+// a real Lease or Put, or a nil entry if another test covers it.
+func TestEveryOptionTakesEffect(t *testing.T) {
 	ok := func(context.Context, *pool.Dial) error { return nil }
 	probes := map[string]func(t *testing.T, s *peer){
 		"Network": func(t *testing.T, s *peer) {
@@ -86,7 +86,7 @@ func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
 			require.ErrorContains(t, err, "NextProtos")
 		},
 		"Find": func(t *testing.T, s *peer) {
-			p := newPool(t, pool.Options{Find: at("found.test:7"), DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
+			p := newPool(t, pool.Options{Find: findAt("found.test:7"), DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
 				require.Equal(t, "found.test:7", a)
 				return s.dial(ctx, n, a)
 			}})
@@ -101,7 +101,8 @@ func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
 			names := make(chan string, 1)
 			dial := func(ctx context.Context, n, a string) (net.Conn, error) {
 				c, err := s.dial(ctx, n, a)
-				go func() { // a server that learns the name the client asks for, and hangs up
+				// The server records the requested server name and closes the connection.
+				go func() {
 					_ = tls.Server(s.mu.remote[0], &tls.Config{
 						GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 							names <- h.ServerName
@@ -137,7 +138,7 @@ func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
 			require.Equal(t, []string{"u", "p"}, got)
 		},
 		"Handshake": func(t *testing.T, s *peer) {
-			n := &numbered{}
+			n := &fakeHandshake{}
 			p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
 			c := lease(t, p)
 			require.Equal(t, 1, c.Session)
@@ -172,9 +173,9 @@ func TestEveryOptionReachesWhatItIsFor(t *testing.T) {
 		"MaxAge": func(t *testing.T, s *peer) {
 			requireReaped(t, s, pool.Options{MaxAge: time.Minute}, time.Minute)
 		},
-		"Logger": nil, // see log_test.go
+		"Logger": nil, // Logger and Name are covered in log_test.go
 		"Name":   nil,
-		// These two act on real sockets: see TestKeepAliveAndUserTimeoutReachTheSocket.
+		// KeepAlive and UserTimeout need real sockets: see TestKeepAliveAndUserTimeoutAreSet.
 		"KeepAlive":   nil,
 		"UserTimeout": nil,
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAnIdleConnectionThatTheServerClosedOrWroteToIsNotLent(t *testing.T) {
+func TestLeaseSkipsClosedOrReadableConn(t *testing.T) {
 	for name, tc := range map[string]struct {
-		spoil  func(net.Conn)
-		reason pool.Reason
+		disrupt func(net.Conn)
+		reason  pool.Reason
 	}{
 		"closed":     {func(c net.Conn) { _ = c.Close() }, pool.ReasonPeerClosed},
 		"reset":      {func(c net.Conn) { _ = c.(*net.TCPConn).SetLinger(0); _ = c.Close() }, pool.ReasonPeerClosed},
@@ -25,12 +25,12 @@ func TestAnIdleConnectionThatTheServerClosedOrWroteToIsNotLent(t *testing.T) {
 			addr := listen(t, func(c net.Conn) { server <- c; drain(c) })
 			p := newPool(t, pool.Options{Addr: addr})
 			a := lease(t, p)
-			spoiled := <-server
+			disrupted := <-server
 			b, c := lease(t, p), lease(t, p)
 			p.Put(c)
 			p.Put(b)
 			p.Put(a)
-			tc.spoil(spoiled)
+			tc.disrupt(disrupted)
 			waitReadable(t, a.Conn)
 			got := lease(t, p)
 			require.Equal(t, b.Conn, got.Conn, "the next idle one")
@@ -41,7 +41,7 @@ func TestAnIdleConnectionThatTheServerClosedOrWroteToIsNotLent(t *testing.T) {
 	}
 }
 
-func TestWhenAllIdleConnectionsAreDeadLeaseDialsInTheirPlace(t *testing.T) {
+func TestLeaseDialsIfAllIdleConnsAreDead(t *testing.T) {
 	server := make(chan net.Conn, 4)
 	addr := listen(t, func(c net.Conn) { server <- c; drain(c) })
 	p := newPool(t, pool.Options{Addr: addr, Size: 2})
@@ -57,7 +57,7 @@ func TestWhenAllIdleConnectionsAreDeadLeaseDialsInTheirPlace(t *testing.T) {
 	require.Equal(t, 1, p.Stats().Open)
 }
 
-func TestConnectionsThatAreNoSocketsAreExaminedByAShortRead(t *testing.T) {
+func TestNonSocketIsCheckedByShortRead(t *testing.T) {
 	server := make(chan net.Conn, 3)
 	addr := listen(t, func(c net.Conn) { server <- c; drain(c) })
 	p := newPool(t, pool.Options{Addr: addr, DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
@@ -81,10 +81,10 @@ func TestConnectionsThatAreNoSocketsAreExaminedByAShortRead(t *testing.T) {
 	p.Put(got)
 }
 
-// noSocket hides what kind of connection it is.
+// noSocket wraps a connection to hide its SyscallConn method, so that the pool cannot peek it.
 type noSocket struct{ net.Conn }
 
-func TestAUnixSocketIsDialedLentAndPeekedLikeTCP(t *testing.T) {
+func TestUnixSocketIsReusedAndPeeked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
 	require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestPutKeepsAConnectionAndRemoveNeverLendsItAgain(t *testing.T) {
+func TestPutReusesAndRemoveCloses(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	a := lease(t, p)
@@ -30,9 +30,9 @@ func TestPutKeepsAConnectionAndRemoveNeverLendsItAgain(t *testing.T) {
 	p.Put(c)
 }
 
-// An earlier holder that returns its loan a second time must not take the connection from the next
-// one.
-func TestReturningALoanTwiceIsIgnored(t *testing.T) {
+// A second Put or Remove of the same lease is ignored, and does not take the connection away from
+// its next holder.
+func TestSecondPutOrRemoveIsIgnored(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1, FailWhenFull: true})
 	a := lease(t, p)
@@ -53,7 +53,7 @@ func TestReturningALoanTwiceIsIgnored(t *testing.T) {
 	p.Put(lease(t, p))
 }
 
-func TestAHandoffIsServedByOnPutOnce(t *testing.T) {
+func TestOnPutHandlesHandoffOnce(t *testing.T) {
 	s := &peer{}
 	var seen []bool
 	p := newPool(t, pool.Options{DialFunc: s.dial, OnPut: func(c *pool.Conn) error {
@@ -63,7 +63,7 @@ func TestAHandoffIsServedByOnPutOnce(t *testing.T) {
 	a := lease(t, p)
 	p.Put(a)
 	b := lease(t, p)
-	a.MarkHandoff() // by a watcher that knows the connection from an earlier loan
+	a.MarkHandoff() // marking an earlier lease also marks the current one
 	require.True(t, b.ShouldHandoff())
 	p.Put(b)
 	c := lease(t, p)
@@ -73,12 +73,12 @@ func TestAHandoffIsServedByOnPutOnce(t *testing.T) {
 	require.Equal(t, 1, s.dials())
 }
 
-func TestAHandoffWithoutAHookClosesTheConnection(t *testing.T) {
+func TestHandoffWithoutOnPutClosesConn(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	a := lease(t, p)
 	a.MarkHandoff()
-	p.Put(a) // kept, the next holder would have to hand it off at once, and so on
+	p.Put(a) // if the connection were kept, every later holder would be asked to hand it off
 	require.Zero(t, s.open())
 	require.Equal(t, map[pool.Reason]uint64{pool.ReasonHandoff: 1}, p.Stats().Removed)
 	b := lease(t, p)
@@ -86,7 +86,7 @@ func TestAHandoffWithoutAHookClosesTheConnection(t *testing.T) {
 	p.Put(b)
 }
 
-func TestOnPutIsCutOffByTheDialTimeoutAndByClose(t *testing.T) {
+func TestTimeoutAndCloseInterruptOnPut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, OnPut: func(c *pool.Conn) error {
@@ -112,7 +112,7 @@ func TestOnPutIsCutOffByTheDialTimeoutAndByClose(t *testing.T) {
 	})
 }
 
-func TestUnparsedBytesKeepAConnectionFromBeingLent(t *testing.T) {
+func TestPutClosesConnWithUnreadBytes(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	c := lease(t, p)
@@ -122,7 +122,7 @@ func TestUnparsedBytesKeepAConnectionFromBeingLent(t *testing.T) {
 	require.Equal(t, map[pool.Reason]uint64{pool.ReasonStray: 1}, p.Stats().Removed)
 }
 
-func TestAnAbortedConnectionIsNotKept(t *testing.T) {
+func TestPutDiscardsAbortedConn(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	c := lease(t, p)
@@ -132,12 +132,12 @@ func TestAnAbortedConnectionIsNotKept(t *testing.T) {
 	require.Zero(t, p.Stats().Open)
 }
 
-// A TLS Close writes an alert, which blocks while the peer does not read. Abort must close what is
-// below.
-func TestRemoveClosesTheRawSocketBelowALayer(t *testing.T) {
+// Abort closes the raw connection and not the layer above it, because a TLS Close writes an alert,
+// which blocks if the peer is not reading.
+func TestAbortClosesRawConnOnly(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
-	layered := &stuckClose{Conn: near}
+	layered := &closeRecorder{Conn: near}
 	c := pool.NewConn(layered, near, time.Now())
 	require.NoError(t, c.Abort())
 	_, err := layered.Write([]byte("x"))
@@ -145,9 +145,9 @@ func TestRemoveClosesTheRawSocketBelowALayer(t *testing.T) {
 	require.False(t, layered.closed)
 }
 
-type stuckClose struct {
+type closeRecorder struct {
 	net.Conn
 	closed bool
 }
 
-func (s *stuckClose) Close() error { s.closed = true; return nil }
+func (s *closeRecorder) Close() error { s.closed = true; return nil }

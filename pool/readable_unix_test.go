@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// waitReadable returns when c has something to read, or its end; it consumes nothing.
+// waitReadable blocks until c has data or an EOF to read. It consumes no data.
 func waitReadable(t *testing.T, c net.Conn) {
 	t.Helper()
 	rc, err := c.(syscall.Conn).SyscallConn()

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestIdleConnectionsAreReapedWhenTheirTimeComes(t *testing.T) {
+func TestIdleTimeoutClosesIdleConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, IdleTimeout: 10 * time.Second})
@@ -37,7 +37,7 @@ func TestIdleConnectionsAreReapedWhenTheirTimeComes(t *testing.T) {
 	})
 }
 
-func TestUsingAConnectionStartsItsIdleTimeAnew(t *testing.T) {
+func TestReuseRestartsIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, IdleTimeout: 10 * time.Second})
@@ -52,7 +52,7 @@ func TestUsingAConnectionStartsItsIdleTimeAnew(t *testing.T) {
 	})
 }
 
-func TestAnOldConnectionIsNotLentAgain(t *testing.T) {
+func TestMaxAgePreventsConnReuse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, IdleTimeout: -1, MaxAge: time.Minute})
@@ -71,7 +71,7 @@ func TestAnOldConnectionIsNotLentAgain(t *testing.T) {
 	})
 }
 
-func TestWithoutLimitsIdleConnectionsStay(t *testing.T) {
+func TestNegativeIdleTimeoutKeepsConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, IdleTimeout: -1})

@@ -14,23 +14,23 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func at(addr string) func(context.Context, bool) (string, error) {
+func findAt(addr string) func(context.Context, bool) (string, error) {
 	return func(context.Context, bool) (string, error) { return addr, nil }
 }
 
-// role is a Find whose answer the test changes.
-type role struct{ addr atomic.Value }
+// fakeRole provides an Options.Find hook that returns an address which the test can change.
+type fakeRole struct{ addr atomic.Value }
 
-func newRole(addr string) *role {
-	r := new(role)
+func newFakeRole(addr string) *fakeRole {
+	r := new(fakeRole)
 	r.addr.Store(addr)
 	return r
 }
 
-func (r *role) find(context.Context, bool) (string, error) { return r.addr.Load().(string), nil }
+func (r *fakeRole) find(context.Context, bool) (string, error) { return r.addr.Load().(string), nil }
 
-func TestEachDialAsksWhereTheRoleIsServed(t *testing.T) {
-	s, r := &peer{}, newRole("a.test:1")
+func TestFindIsCalledForEveryDial(t *testing.T) {
+	s, r := &peer{}, newFakeRole("a.test:1")
 	p := newPool(t, pool.Options{Find: r.find, DialFunc: s.dial})
 	c := lease(t, p)
 	require.Equal(t, "a.test:1", c.Addr())
@@ -42,7 +42,7 @@ func TestEachDialAsksWhereTheRoleIsServed(t *testing.T) {
 	require.Equal(t, "b.test:1", lease(t, p).Addr(), "an idle connection keeps its address")
 }
 
-func TestARoleThatIsServedNowhereSaysWhoWasAsked(t *testing.T) {
+func TestFindErrorIsReturnedByLease(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Find: func(context.Context, bool) (string, error) { return "", errBoom }})
 	_, err := p.Lease(context.Background())
@@ -54,8 +54,8 @@ func TestARoleThatIsServedNowhereSaysWhoWasAsked(t *testing.T) {
 	require.Zero(t, p.Stats().Open)
 }
 
-func TestAMoveClosesWhatIsIdleAndMarksWhatIsLentElsewhere(t *testing.T) {
-	s, r := &peer{}, newRole("old.test:1")
+func TestMovedClosesIdleAndMarksLeased(t *testing.T) {
+	s, r := &peer{}, newFakeRole("old.test:1")
 	p := newPool(t, pool.Options{Find: r.find, DialFunc: s.dial})
 	lent, idle := lease(t, p), lease(t, p)
 	p.Put(idle)
@@ -72,8 +72,8 @@ func TestAMoveClosesWhatIsIdleAndMarksWhatIsLentElsewhere(t *testing.T) {
 	require.Equal(t, map[pool.Reason]uint64{pool.ReasonMoved: 1, pool.ReasonHandoff: 1}, p.Stats().Removed)
 }
 
-func TestAMoveThatMakesTheOldServerUntrustworthyCutsItsConnections(t *testing.T) {
-	s, r := &peer{}, newRole("old.test:1")
+func TestMovedWithAbortClosesLeasedConns(t *testing.T) {
+	s, r := &peer{}, newFakeRole("old.test:1")
 	p := newPool(t, pool.Options{Find: r.find, DialFunc: s.dial})
 	c := lease(t, p)
 	p.Moved("new.test:1", true)
@@ -82,11 +82,11 @@ func TestAMoveThatMakesTheOldServerUntrustworthyCutsItsConnections(t *testing.T)
 	p.Remove(c, err)
 }
 
-// A stopped server accepts connections and says nothing: without this a dial to it would last until
-// the dial timeout, although everybody knows by then who took over.
-func TestAMoveEndsADialUnderWayAndOneThatIsFoundMeanwhileIsKept(t *testing.T) {
+// Moved cancels a dial to the old address, and the next Lease connects to the new one. A suspended
+// server accepts connections but never replies, so the dial would otherwise last until DialTimeout.
+func TestMovedCancelsDialToOldAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := &peer{}, newRole("stopped.test:1")
+		s, r := &peer{}, newFakeRole("stopped.test:1")
 		p := newPool(t, pool.Options{Find: r.find, DialTimeout: time.Hour, DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
 			if a == "stopped.test:1" {
 				return blackHole(ctx, n, a)
@@ -103,8 +103,8 @@ func TestAMoveEndsADialUnderWayAndOneThatIsFoundMeanwhileIsKept(t *testing.T) {
 	})
 }
 
-func TestAFenceIsForTheAddressItWasMadeAt(t *testing.T) {
-	s, r, n := &peer{}, newRole("a.test:1"), &numbered{}
+func TestFenceAppliesOnlyToItsAddress(t *testing.T) {
+	s, r, n := &peer{}, newFakeRole("a.test:1"), &fakeHandshake{}
 	p := newPool(t, pool.Options{Find: r.find, DialFunc: s.dial, Handshake: n.handshake})
 	p.Remove(lease(t, p), errBoom)
 	r.addr.Store("b.test:1")
@@ -116,10 +116,10 @@ func TestAFenceIsForTheAddressItWasMadeAt(t *testing.T) {
 	require.Equal(t, []any{2}, n.lastFence())
 }
 
-func TestTLSExpectsTheNameOfTheServerThatWasFound(t *testing.T) {
+func TestTLSServerNameComesFromFind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		names := make(chan string, 1)
-		p := newPool(t, pool.Options{Find: at("found.test:7"), TLS: &tls.Config{}, DialFunc: func(context.Context, string, string) (net.Conn, error) {
+		p := newPool(t, pool.Options{Find: findAt("found.test:7"), TLS: &tls.Config{}, DialFunc: func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()
 			go func() {
 				_ = tls.Server(far, &tls.Config{GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -136,7 +136,7 @@ func TestTLSExpectsTheNameOfTheServerThatWasFound(t *testing.T) {
 	})
 }
 
-func TestWhoFindsTheRoleLearnsWhetherWhatHeSaidLastIsInDoubt(t *testing.T) {
+func TestFindIsNotifiedOfFailures(t *testing.T) {
 	s := &peer{}
 	var asked []bool
 	p := newPool(t, pool.Options{DialFunc: s.dial, Find: func(_ context.Context, failed bool) (string, error) {

@@ -25,7 +25,7 @@ func sockopt(t *testing.T, c net.Conn, level, opt int) int {
 	return v
 }
 
-func TestKeepAliveAndUserTimeoutReachTheSocket(t *testing.T) {
+func TestKeepAliveAndUserTimeoutAreSet(t *testing.T) {
 	addr := listen(t, drain)
 	own := func(ctx context.Context, n, a string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, n, a)
@@ -63,8 +63,9 @@ func TestKeepAliveAndUserTimeoutReachTheSocket(t *testing.T) {
 	}
 }
 
-// Only what hides the socket from the engine needs it, however it was dialed.
-func TestASocketUnderTLSHoldsLittleThatIsNotSent(t *testing.T) {
+// TCP_NOTSENT_LOWAT is set only on TLS connections, which hide write progress from the engine. It
+// is set whether TLS comes from Options.TLS or from DialFunc.
+func TestTLSSocketLimitsUnsentBytes(t *testing.T) {
 	cert, roots := certificate(t)
 	addr := listen(t, func(c net.Conn) { echo(tls.Server(c, &tls.Config{Certificates: []tls.Certificate{cert}})) })
 	cfg := &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}
@@ -93,9 +94,9 @@ func TestASocketUnderTLSHoldsLittleThatIsNotSent(t *testing.T) {
 	}
 }
 
-// The accept queue of a listener that accepts nothing fills up, and the kernel then drops
-// connection requests: a black hole on loopback.
-func TestTheDefaultDialerEndsAtTheDialTimeoutInABlackHole(t *testing.T) {
+// The default dialer gives up at DialTimeout if the server does not respond. The test fills the
+// accept queue of a loopback listener, so that the kernel drops further connection requests.
+func TestDefaultDialerHonorsDialTimeout(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
@@ -106,7 +107,7 @@ func TestTheDefaultDialerEndsAtTheDialTimeoutInABlackHole(t *testing.T) {
 	require.NoError(t, shrunk)
 
 	p := newPool(t, pool.Options{Addr: l.Addr().String(), DialTimeout: 100 * time.Millisecond})
-	for range 10 { // the first one or two fit into the queue
+	for range 10 { // the first one or two dials fit in the accept queue
 		var c *pool.Conn
 		if c, err = p.Lease(context.Background()); err != nil {
 			break
@@ -121,8 +122,9 @@ func TestTheDefaultDialerEndsAtTheDialTimeoutInABlackHole(t *testing.T) {
 	require.ErrorIs(t, (<-got).err, context.Canceled)
 }
 
-// gVisor knows no TCP_USER_TIMEOUT.
-func TestAnOptionThatTheKernelDoesNotKnowIsNoError(t *testing.T) {
+// A socket option that the kernel does not support is ignored. For example, gVisor lacks
+// TCP_USER_TIMEOUT.
+func TestUnsupportedSocketOptionIsIgnored(t *testing.T) {
 	c, err := net.Dial("tcp", listen(t, drain))
 	require.NoError(t, err)
 	require.NoError(t, pool.SetTCP(c.(*net.TCPConn), 9999, 1))

@@ -16,14 +16,14 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// certificate makes a self-signed one for 127.0.0.1, and the pool that trusts it.
+// certificate returns a self-signed certificate for 127.0.0.1 and a CertPool that trusts it.
 func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	c := testserver.NewCertificate(t)
 	return c.Server.Certificates[0], c.Client.RootCAs
 }
 
-// listen accepts on loopback until the end of the test and runs serve for each connection, closing
-// it after.
+// listen starts a loopback server for the duration of the test and returns its address. The server
+// calls serve for each connection and then closes that connection.
 func listen(t testing.TB, serve func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +51,7 @@ func drain(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 
 func echo(c net.Conn) { _, _ = io.Copy(c, c) }
 
-func TestATLSDialToAMutePeerEndsAtTheDialTimeout(t *testing.T) {
+func TestDialTimeoutInterruptsTLSHandshake(t *testing.T) {
 	addr := listen(t, drain)
 	p := newPool(t, pool.Options{
 		Addr: addr, TLS: &tls.Config{InsecureSkipVerify: true}, DialTimeout: testserver.ShortTimeout,
@@ -60,7 +60,7 @@ func TestATLSDialToAMutePeerEndsAtTheDialTimeout(t *testing.T) {
 	requireDialTimeout(t, err, pool.PhaseTLS)
 }
 
-func TestCloseDuringATLSHandshakeReturnsAtOnce(t *testing.T) {
+func TestCloseInterruptsTLSHandshake(t *testing.T) {
 	began := make(chan struct{}, 1)
 	addr := listen(t, func(c net.Conn) {
 		_, _ = c.Read(make([]byte, 1))
@@ -75,7 +75,7 @@ func TestCloseDuringATLSHandshakeReturnsAtOnce(t *testing.T) {
 	<-p.Done()
 }
 
-func TestACertificateErrorIsPermanentAndAPlaintextPeerIsNot(t *testing.T) {
+func TestOnlyCertificateTLSErrorsArePermanent(t *testing.T) {
 	cert, roots := certificate(t)
 	serve := func(c net.Conn) { echo(tls.Server(c, &tls.Config{Certificates: []tls.Certificate{cert}})) }
 	addr := listen(t, serve)
@@ -104,7 +104,7 @@ func TestACertificateErrorIsPermanentAndAPlaintextPeerIsNot(t *testing.T) {
 	require.False(t, pool.IsPermanent(err))
 }
 
-func TestATLSConnectionIsLentAgainWhileItIsQuiet(t *testing.T) {
+func TestTLSConnIsReusedUnlessReadable(t *testing.T) {
 	cert, roots := certificate(t)
 	server := make(chan *tls.Conn, 2)
 	addr := listen(t, func(c net.Conn) {
@@ -137,21 +137,21 @@ func TestATLSConnectionIsLentAgainWhileItIsQuiet(t *testing.T) {
 	p.Put(e)
 }
 
-// Closing a tls.Conn writes an alert, which blocks while the peer does not read. So no removal may
-// do that, whichever side of the DialFunc the TLS is on.
-func TestRemovingATLSConnectionWritesNoAlert(t *testing.T) {
+// Remove must not send a TLS alert, because that write blocks if the peer is not reading. This
+// applies whether TLS comes from Options.TLS or from DialFunc.
+func TestRemoveSendsNoTLSAlert(t *testing.T) {
 	cert, roots := certificate(t)
 	addr := listen(t, func(c net.Conn) { echo(tls.Server(c, &tls.Config{Certificates: []tls.Certificate{cert}})) })
 	cfg := &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}
 	for name, inside := range map[string]bool{"TLS by Options": false, "TLS by the DialFunc": true} {
 		t.Run(name, func(t *testing.T) {
-			var raw *writes
+			var raw *writeCountingConn
 			o := pool.Options{Addr: addr, DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
 				c, err := (&net.Dialer{}).DialContext(ctx, n, a)
 				if err != nil {
 					return nil, err
 				}
-				raw = &writes{Conn: c}
+				raw = &writeCountingConn{Conn: c}
 				if !inside {
 					return raw, nil
 				}
@@ -174,13 +174,13 @@ func TestRemovingATLSConnectionWritesNoAlert(t *testing.T) {
 	}
 }
 
-// writes counts them.
-type writes struct {
+// writeCountingConn is a connection that counts the calls of Write.
+type writeCountingConn struct {
 	net.Conn
 	n atomic.Int64
 }
 
-func (w *writes) Write(b []byte) (int, error) {
+func (w *writeCountingConn) Write(b []byte) (int, error) {
 	w.n.Add(1)
 	return w.Conn.Write(b)
 }

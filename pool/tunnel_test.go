@@ -15,7 +15,7 @@ import (
 
 var errNoDeadlines = errors.New("deadlines are not supported")
 
-// tunnel is a connection without deadlines, as that of an SSH client.
+// tunnel is a connection that does not support deadlines, like one opened through an SSH client.
 type tunnel struct{ net.Conn }
 
 func (tunnel) SetDeadline(time.Time) error      { return errNoDeadlines }
@@ -29,8 +29,8 @@ func tunneled(s *peer) func(context.Context, string, string) (net.Conn, error) {
 	}
 }
 
-func TestAConnectionWithoutDeadlinesIsDialedAndLentOnce(t *testing.T) {
-	s, n := &peer{}, &numbered{}
+func TestConnWithoutDeadlinesIsNotReused(t *testing.T) {
+	s, n := &peer{}, &fakeHandshake{}
 	p := newPool(t, pool.Options{
 		DialFunc: tunneled(s), Handshake: n.handshake, Size: 1,
 		OnConnect: func(_ context.Context, c *pool.Conn) error {
@@ -51,7 +51,7 @@ func TestAConnectionWithoutDeadlinesIsDialedAndLentOnce(t *testing.T) {
 	require.Equal(t, map[pool.Reason]uint64{pool.ReasonUnfit: 3}, p.Stats().Removed)
 }
 
-func TestTheDialTimeoutClosesAConnectionWithoutDeadlines(t *testing.T) {
+func TestDialTimeoutWorksWithoutDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		read := func(c *pool.Conn) error { _, err := c.Read(make([]byte, 1)); return err }

@@ -22,7 +22,7 @@ func TestWaitingLeasesAreServedInOrder(t *testing.T) {
 			s := &peer{}
 			p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1})
 			held := lease(t, p)
-			var queue []<-chan leased
+			var queue []<-chan leaseResult
 			for range 5 {
 				queue = append(queue, leaseAsync(context.Background(), p))
 				synctest.Wait()
@@ -37,12 +37,12 @@ func TestWaitingLeasesAreServedInOrder(t *testing.T) {
 				require.Equal(t, 4-i, p.Stats().Waiting, "%s: one at a time", name)
 			}
 			giveBack(p, held)
-			require.Equal(t, 1, s.most(), name)
+			require.Equal(t, 1, s.maxOpen(), name)
 		}
 	})
 }
 
-func TestACancelledWaiterLeavesItsPlaceInTheQueue(t *testing.T) {
+func TestCanceledWaiterLeavesQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1})
@@ -65,7 +65,7 @@ func TestACancelledWaiterLeavesItsPlaceInTheQueue(t *testing.T) {
 	})
 }
 
-func TestCloseFailsWaitersAndClosesWhatComesBackLater(t *testing.T) {
+func TestCloseFailsWaitersAndSparesLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		hooks := 0
@@ -77,7 +77,7 @@ func TestCloseFailsWaitersAndClosesWhatComesBackLater(t *testing.T) {
 		c := lease(t, p)
 		waiting := leaseAsync(context.Background(), p)
 		synctest.Wait()
-		p.Put(c) // to the waiter
+		p.Put(c) // serves the waiting Lease
 		served := <-waiting
 		require.NoError(t, served.err)
 		waiting = leaseAsync(context.Background(), p)
@@ -103,7 +103,7 @@ func TestCloseFailsWaitersAndClosesWhatComesBackLater(t *testing.T) {
 	})
 }
 
-func TestCloseTenTimesAtOnce(t *testing.T) {
+func TestConcurrentCloseIsSafe(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	p.Put(lease(t, p))
@@ -116,7 +116,7 @@ func TestCloseTenTimesAtOnce(t *testing.T) {
 	require.Zero(t, s.open())
 }
 
-func TestFailWhenFullRefusesAtTheLimitAtOnce(t *testing.T) {
+func TestFailWhenFullReturnsErrFull(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Size: 2, FailWhenFull: true})
 	a, b := lease(t, p), lease(t, p)
@@ -129,7 +129,7 @@ func TestFailWhenFullRefusesAtTheLimitAtOnce(t *testing.T) {
 	require.Equal(t, 0, p.Stats().Waiting)
 }
 
-func TestTheConnectionUsedLastIsLentFirst(t *testing.T) {
+func TestLeasePrefersMostRecentlyUsed(t *testing.T) {
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial})
 	a, b := lease(t, p), lease(t, p)
@@ -140,9 +140,9 @@ func TestTheConnectionUsedLastIsLentFirst(t *testing.T) {
 	p.Put(again)
 }
 
-// Put (or Remove) and the end of the waiter's ctx at the same moment: whatever the waiter makes of
-// it, the connection or the place must not be lost.
-func TestWhatACancelledWaiterWasServedGoesBack(t *testing.T) {
+// If Put or Remove serves a waiting Lease just as its context is canceled, the connection or free
+// slot is not lost: Lease either returns a connection or gives the slot back to the pool.
+func TestCanceledWaiterReturnsItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1})
@@ -152,7 +152,7 @@ func TestWhatACancelledWaiterWasServedGoesBack(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			got := leaseAsync(ctx, p)
 			synctest.Wait()
-			if i%4 > 0 { // mostly: served while it is on its way out
+			if i%4 > 0 { // in most rounds, the waiter is served just after it is canceled
 				cancel()
 			}
 			if i%2 == 0 {
@@ -176,10 +176,9 @@ func TestWhatACancelledWaiterWasServedGoesBack(t *testing.T) {
 	})
 }
 
-// A pool whose limit drifts when a Lease is cancelled at the moment it is served ends up refusing
-// everything, or opening too much. Eight callers cancel at random moments, and give things back
-// twice.
-func TestTheLimitIsExactAfterTenThousandRacyRounds(t *testing.T) {
+// The pool's capacity stays exactly Options.Size, even if Lease calls are canceled just as they are
+// served. Eight callers cancel at random times and return some leases twice.
+func TestSizeLimitHoldsUnderRaces(t *testing.T) {
 	const size, callers, rounds = 3, 8, 10_000
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Size: size})
@@ -218,11 +217,11 @@ func TestTheLimitIsExactAfterTenThousandRacyRounds(t *testing.T) {
 	}
 	wg.Wait()
 	require.Positive(t, got.Load())
-	require.LessOrEqual(t, s.most(), size)
+	require.LessOrEqual(t, s.maxOpen(), size)
 
 	var held []*pool.Conn
 	for range size {
-		held = append(held, lease(t, p)) // would hang if places were lost
+		held = append(held, lease(t, p)) // would hang if the pool had leaked slots
 	}
 	st := p.Stats()
 	require.Equal(t, size, st.Open)
