@@ -27,7 +27,7 @@ type Leaser interface {
 	Put(c *Conn)
 	// Remove ends the lease and closes c. If why is not nil, the next handshake is asked to fence
 	// c's session, that is, to kill it on the server (see [Dial.Fence]). The exception is io.EOF,
-	// which needs no fencing unless [Conn.MarkBroken] was called.
+	// which needs no fencing. After [Conn.MarkBroken], the session is fenced whatever why is.
 	Remove(c *Conn, why error)
 }
 
@@ -140,8 +140,8 @@ func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 
 // MarkBroken records that c must not be used for further requests, and that the server may still
 // execute requests already sent. Put then closes c and has its session fenced (see [Dial.Fence]).
-// So does Remove with any non-nil error, even io.EOF, because a proxy may close the client's side
-// and still deliver requests. Only the holder of the lease may call MarkBroken.
+// So does Remove, even after io.EOF, because a proxy may close the client's side and still deliver
+// requests. Only the holder of the lease may call MarkBroken.
 func (c *Conn) MarkBroken() { c.broken = true }
 
 // Broken reports whether the holder has called MarkBroken.

@@ -220,6 +220,23 @@ func TestPutOfBrokenConnectionFences(t *testing.T) {
 	require.Equal(t, []any{1}, n.lastFence())
 }
 
+func TestBrokenConnectionIsFencedHoweverItReturns(t *testing.T) {
+	for name, release := range map[string]func(*pool.Pool, *pool.Conn){
+		"marked by OnPut":        (*pool.Pool).Put,
+		"removed without reason": func(p *pool.Pool, c *pool.Conn) { c.MarkBroken(); p.Remove(c, nil) },
+	} {
+		s, n := &peer{}, &fakeHandshake{}
+		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake, OnPut: func(c *pool.Conn) error {
+			c.MarkBroken()
+			return nil
+		}})
+		release(p, lease(t, p))
+		require.Zero(t, s.open(), name)
+		p.Put(lease(t, p))
+		require.Equal(t, []any{1}, n.lastFence(), name)
+	}
+}
+
 func TestExpireStopsReuseOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, n := &peer{}, &fakeHandshake{}

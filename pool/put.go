@@ -38,6 +38,8 @@ func (p *Pool) Put(c *Conn) {
 		}
 	}
 	switch {
+	case c.broken: // by OnPut
+		p.discard(c, ReasonFailed)
 	case marked && !hook:
 		p.discard(c, ReasonHandoff)
 	case len(c.Unread) > 0:
@@ -109,7 +111,7 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if (why == ReasonFailed || c.peerClosed) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
+	if (why == ReasonFailed || c.peerClosed || c.broken) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
 		p.mu.fences = append(p.mu.fences, c)
 	}
 	p.mu.counts.Removed[why]++
