@@ -36,7 +36,7 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 			if reusable {
 				calls[i].reset()
 			} else {
-				calls[i] = e.awaited()
+				calls[i] = e.newAwaitedCall()
 			}
 			if one != nil {
 				err = one
@@ -109,7 +109,7 @@ func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call
 	n := 0
 	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {
 		if n == len(p.calls) {
-			p.calls = append(p.calls, e.awaited())
+			p.calls = append(p.calls, e.newAwaitedCall())
 		}
 		c := p.calls[n]
 		if err := e.prepare(ctx, c, cmds[n]); err != nil {

@@ -73,7 +73,7 @@ func (h *sizeHint) record(size int) {
 // appendRequest encodes the command into c.request. A result outside the buffer that the encoder was
 // given is copied, because it may be the command's own memory.
 func (c *call) appendRequest() error {
-	dst, scratch := c.request[:0], c.home.hint.borrow()
+	dst, scratch := c.request[:0], c.engine.hint.borrow()
 	if scratch != nil {
 		dst = scratch.B
 	}
@@ -94,7 +94,7 @@ func (c *call) appendRequest() error {
 		copy(c.request, request)
 	}
 	recycle(scratch)
-	c.home.hint.record(size)
+	c.engine.hint.record(size)
 	return err
 }
 

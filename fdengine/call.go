@@ -27,7 +27,7 @@ const (
 	deciding                // somebody has taken it to give it its outcome
 	settled                 // has its outcome, and the engine has let go of it: it may be used again
 	withdrawn               // has its outcome, but still lies in the queue: left to the garbage collector
-	ghost                   // has its outcome, but its reply is still to come: likewise
+	orphaned                // has its outcome, but its reply is still to come: likewise
 )
 
 // call is one command from submit to outcome. What the submitter sets is constant until the outcome;
@@ -44,23 +44,23 @@ type call struct {
 	maybe   bool  // a send may have run
 
 	// Set by the submitter.
-	judges  bool // cmd is a Verdicter
-	away    bool // there was no connection when it was submitted
-	counted bool // it was accepted, and is no idle ping; guarded by the engine's lock
-	tail    int32
-	home    *Engine // where it is accounted for; the one that it moved to
-	cmd     Command
-	done    Completion    // nil for Do and DoBatch, which wait at ready
-	ready   chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
-	spec    traits
-	request []byte // encoded; in the call's own memory, unless borrowed is set
-	payload string // of a Splitter; it belongs before the last tail bytes of request
+	hasVerdicter bool // cmd is a Verdicter
+	noSession    bool // there was no connection when it was submitted
+	counted      bool // it was accepted, and is no idle ping; guarded by the engine's lock
+	tail         int32
+	engine       *Engine // where it is accounted for; the one that it moved to
+	cmd          Command
+	done         Completion    // nil for Do and DoBatch, which wait at ready
+	ready        chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
+	spec         compactSpec
+	request      []byte // encoded; in the call's own memory, unless borrowed is set
+	payload      string // of a Splitter; it belongs before the last tail bytes of request
 
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
 	section  *section // of the stream, since the queue took c
-	settleBy int64    // 0 = never
+	deadline int64    // 0 = never
 	*details          // nil until the call is observed, is refused or waits for room
 }
 
@@ -69,12 +69,12 @@ type details struct {
 	start int64
 	name  string
 
-	entry *entry // where its submitter waits for room; guarded by the engine's lock
+	waiter *waiter // where its submitter waits for room; guarded by the engine's lock
 
-	refusedAt int64  // for the first time; 0 = never
-	asking    asking // what the last redirect put before the request
-	refusals  uint8  // after which it paused; capped, to bound the backoff
-	moved     bool   // to another engine
+	refusedAt int64          // for the first time; 0 = never
+	prefix    redirectPrefix // what the last redirect put before the request
+	refusals  uint8          // after which it paused; capped, to bound the backoff
+	moved     bool           // to another engine
 }
 
 func (c *call) needDetails() {
@@ -85,8 +85,8 @@ func (c *call) needDetails() {
 
 func (c *call) hasMoved() bool { return c.details != nil && c.moved }
 
-// traits is the compact form of a valid Spec, with the engine's defaults.
-type traits struct {
+// compactSpec is the compact form of a valid Spec, with the engine's defaults.
+type compactSpec struct {
 	Class                    carry.Class
 	Opaque, Atomic, FailFast bool
 	Budget                   int32
@@ -97,8 +97,8 @@ type traits struct {
 // size is the length of the request on the wire.
 func (c *call) size() int { return len(c.request) + len(c.payload) }
 
-// asking is what a redirect put before a request.
-type asking struct{ bytes, frames int32 }
+// redirectPrefix is what a redirect put before a request.
+type redirectPrefix struct{ bytes, frames int32 }
 
 // reset makes a settled call ready for its next use.
 func (c *call) reset() {
@@ -108,8 +108,8 @@ func (c *call) reset() {
 		c.payload, c.tail = "", 0
 	}
 	c.charged, c.counted, c.maybe = 0, false, false
-	if c.err != nil || c.stream != nil || c.settleBy != 0 {
-		c.err, c.stream, c.section, c.settleBy = nil, nil, nil, 0
+	if c.err != nil || c.stream != nil || c.deadline != 0 {
+		c.err, c.stream, c.section, c.deadline = nil, nil, nil, 0
 	}
 	if c.details != nil {
 		*c.details = details{}
@@ -134,15 +134,15 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	if ctx.Done() != nil && ctx.Err() != nil {
 		return notSent(nil, ctx.Err())
 	}
-	if c.done == nil && e.blocksReader() || e.teller.inSubmitAll.Load() && currentTeller() == e.teller {
+	if c.done == nil && e.blocksReader() || e.dispatcher.inSubmitAll.Load() && currentDispatcher() == e.dispatcher {
 		return notSent(ErrReentrant, nil)
 	}
-	if e.opt.Gate != nil && c.done != (pinged{}) {
+	if e.opt.Gate != nil && c.done != (pingCompletion{}) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)
 		}
 	}
-	c.home, c.cmd = e, cmd
+	c.engine, c.cmd = e, cmd
 	var spec Spec
 	err := panics.Catch("AppendRequest", func() error { return c.encode(&spec) })
 	switch {
@@ -160,7 +160,7 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	t.Class, t.Opaque, t.Atomic, t.FailFast = spec.Class, spec.Opaque, spec.Atomic, spec.FailFast
 	t.Budget, t.Frames, t.Skip = int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)
 	if spec.Timeout > 0 {
-		c.settleWithin(time.Duration(e.now()) + min(spec.Timeout, farAway))
+		c.tightenDeadline(time.Duration(e.now()) + min(spec.Timeout, maxDuration))
 	}
 	if e.opt.Observer != nil {
 		c.start = e.now()
@@ -168,13 +168,13 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	return nil
 }
 
-// farAway is a time that never comes: a later one is none, so that no sum of times overflows.
-const farAway = 100 * 365 * 24 * time.Hour
+// maxDuration is a time that never comes: a later one is none, so that no sum of times overflows.
+const maxDuration = 100 * 365 * 24 * time.Hour
 
-// settleWithin makes c end at that time of the engine's clock, unless it ends earlier.
-func (c *call) settleWithin(at time.Duration) {
-	if at < farAway && (c.settleBy == 0 || int64(at) < c.settleBy) {
-		c.settleBy = max(int64(at)+1, 1)
+// tightenDeadline makes c end at that time of the engine's clock, unless it ends earlier.
+func (c *call) tightenDeadline(at time.Duration) {
+	if at < maxDuration && (c.deadline == 0 || int64(at) < c.deadline) {
+		c.deadline = max(int64(at)+1, 1)
 	}
 }
 
@@ -182,8 +182,8 @@ func (c *call) encode(spec *Spec) error {
 	if s, ok := c.cmd.(Speccer); ok {
 		*spec = s.Spec()
 	}
-	_, c.judges = c.cmd.(Verdicter)
-	if c.home.opt.Observer != nil {
+	_, c.hasVerdicter = c.cmd.(Verdicter)
+	if c.engine.opt.Observer != nil {
 		c.needDetails()
 		c.name = NameOf(c.cmd)
 	}
@@ -230,7 +230,7 @@ func (c *call) appendTo(dst []byte) ([]byte, error) {
 // needsWholeRequest reports whether user code will read the request, which must then be in one piece.
 func (c *call) needsWholeRequest() bool {
 	_, declares := c.cmd.(Preambler)
-	return declares || c.home.opt.OnReply != nil
+	return declares || c.engine.opt.OnReply != nil
 }
 
 // complete checks s and fills in the defaults.
@@ -253,9 +253,9 @@ func (s *Spec) complete(o *Options) error {
 	return nil
 }
 
-// leave ends a call for its caller, who gives his reason. ok false: somebody has taken it to decide
+// cancel ends a call for its caller, who gives his reason. ok false: somebody has taken it to decide
 // its outcome; the caller is told when there is one, or when it is queued again after all.
-func (c *call) leave(cause error) (err *CallError, ok bool) {
+func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	for {
 		switch c.state.Load() {
 		case queued:
@@ -263,7 +263,7 @@ func (c *call) leave(cause error) (err *CallError, ok bool) {
 				return &CallError{Fate: c.fate(), Sends: int(c.sends.Load()), Cause: cause}, true
 			}
 		case sent:
-			if c.state.CompareAndSwap(sent, ghost) {
+			if c.state.CompareAndSwap(sent, orphaned) {
 				return &CallError{Fate: carry.MaybeExecuted, Sends: int(c.sends.Load()) + 1, Cause: cause}, true
 			}
 		default:

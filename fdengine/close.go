@@ -23,7 +23,7 @@ func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 	var before [3]uint64
 	e.change(func() {
 		before = e.mu.out.fates
-		e.refuseMoreLocked()
+		e.stopAcceptingLocked()
 	})
 	if ctx.Done() == nil && e.inCallback() {
 		return Report{}, ErrReentrant
@@ -37,7 +37,7 @@ func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 		default:
 			err = ctx.Err()
 			_ = e.Close()
-			e.change(e.endAllLocked)
+			e.change(e.failAllLocked)
 		}
 	}
 	now := e.Stats()
@@ -52,20 +52,20 @@ func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 // submitting may keep it waiting.
 func (e *Engine) Flush(ctx context.Context) error {
 	e.mu.Lock()
-	if e.mu.quiet == nil {
-		e.mu.quiet = make(chan struct{})
+	if e.mu.drained == nil {
+		e.mu.drained = make(chan struct{})
 	}
-	quiet := e.mu.quiet
+	drained := e.mu.drained
 	e.mu.Unlock()
 	e.change(func() {}) // it may be so now
-	return awaitUnless(ctx, quiet, e.onReader)
+	return awaitUnless(ctx, drained, e.onReader)
 }
 
-// refuseMoreLocked turns away who waits for room.
-func (e *Engine) refuseMoreLocked() {
+// stopAcceptingLocked turns away who waits for room.
+func (e *Engine) stopAcceptingLocked() {
 	e.mu.stopping = true
-	e.endUnsentLocked(e.closedClassLocked(), nil, func(c *call) bool { return !c.counted })
-	e.letInLocked()
+	e.failUnsentLocked(e.closedClassLocked(), nil, func(c *call) bool { return !c.counted })
+	e.acceptWaitingLocked()
 }
 
 // Close closes the connection and fails all pending commands with [ErrClosed], each with its own
@@ -84,9 +84,9 @@ func (e *Engine) close(broken bool) {
 		}
 		e.mu.closed, e.mu.broken = true, broken
 		e.mu.closedAt = e.now()
-		e.refuseMoreLocked()
-		e.sweepByLocked(e.mu.closedAt + int64(closeWaits))
-		if s := e.mu.sess; s != nil && s.diesLocked(e.closedClassLocked()) {
+		e.stopAcceptingLocked()
+		e.sweepByLocked(e.mu.closedAt + int64(closeGrace))
+		if s := e.mu.sess; s != nil && s.markDeadLocked(e.closedClassLocked()) {
 			e.start(func() { _ = s.conn.Abort() })
 		}
 	})
@@ -95,7 +95,7 @@ func (e *Engine) close(broken bool) {
 
 // fault stops the engine after a panic in its own code: nobody knows what it left half done.
 func (e *Engine) fault(err error) {
-	e.caught(err)
+	e.recordPanic(err)
 	e.close(true)
 }
 
@@ -103,38 +103,38 @@ func (e *Engine) fault(err error) {
 func (e *Engine) finish() {
 	e.change(func() {
 		e.mu.stopping, e.mu.closed = true, true
-		e.endAllLocked()
-		e.mu.ended = true
+		e.failAllLocked()
+		e.mu.exited = true
 	})
 	e.stopNow()
-	close(e.ended)
+	close(e.exited)
 }
 
-// endAllLocked ends everything that is owed, by its fate. What is in flight is ended too when the
+// failAllLocked ends everything that is owed, by its fate. What is in flight is ended too when the
 // reader or the writer is kept by code that is not ours; they find their calls decided then.
-func (e *Engine) endAllLocked() {
+func (e *Engine) failAllLocked() {
 	class := e.closedClassLocked()
-	e.endUnsentLocked(class, nil, func(*call) bool { return true })
+	e.failUnsentLocked(class, nil, func(*call) bool { return true })
 	if s := e.mu.sess; s != nil {
-		s.eachInFlightLocked(func(c *call) { e.endInFlightLocked(c, class, nil) })
+		s.eachInFlightLocked(func(c *call) { e.failInFlightLocked(c, class, nil) })
 	} else {
 		e.pruneLocked()
 	}
 }
 
-// endUnsentLocked ends each call that which picks among those that are not on the wire: by its fate,
+// failUnsentLocked ends each call that which picks among those that are not on the wire: by its fate,
 // or, if it waits for room, as if it had never come. Whoever takes it out of its list drops it.
-func (e *Engine) endUnsentLocked(class, cause error, which func(*call) bool) {
+func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	if cause = e.mu.outage.explain(cause); class == ErrUnavailable {
 		cause = e.mu.outage.err
 	}
-	for _, calls := range [][]*call{e.mu.resend, e.mu.queue, e.mu.later, e.mu.passed, e.mu.waiting} {
+	for _, calls := range [][]*call{e.mu.resend, e.mu.queue, e.mu.delayed, e.mu.bypassed, e.mu.waiting} {
 		for _, c := range calls {
-			if !which(c) || !c.state.CompareAndSwap(queued, deciding) {
+			if !match(c) || !c.state.CompareAndSwap(queued, deciding) {
 				continue
 			}
 			if c.counted || !e.mu.stopping { // else nothing comes after it
-				e.breaksLocked(c)
+				e.breakStreamLocked(c)
 			}
 			switch {
 			case c.counted:
@@ -145,18 +145,18 @@ func (e *Engine) endUnsentLocked(class, cause error, which func(*call) bool) {
 			default:
 				c.state.Store(withdrawn)
 			}
-			c.answerEntryLocked(notSent(class, cause))
+			c.notifyWaiterLocked(notSent(class, cause))
 		}
 	}
 }
 
-// endInFlightLocked ends a call whose reply may still come; the reader drops that. False: it has an
+// failInFlightLocked ends a call whose reply may still come; the reader drops that. False: it has an
 // outcome.
-func (e *Engine) endInFlightLocked(c *call, class, cause error) bool {
+func (e *Engine) failInFlightLocked(c *call, class, cause error) bool {
 	if !c.state.CompareAndSwap(sent, deciding) {
 		return false
 	}
 	c.sends.Add(1)
-	e.mu.out.fail(c, ghost, carry.MaybeExecuted, class, cause)
+	e.mu.out.fail(c, orphaned, carry.MaybeExecuted, class, cause)
 	return true
 }

@@ -13,7 +13,7 @@ type outcomes struct {
 	e       *Engine
 	fates   [3]uint64 // by carry.Fate
 	woken   int64     // callers, not yet added to Engine.woken
-	told    []notice
+	notices []notice
 	samples []Sample // for the Observer
 }
 
@@ -23,9 +23,9 @@ type notice struct {
 	f    func()
 }
 
-// end gives c, which the caller has taken by moving it to deciding, its outcome. final is settled
+// settle gives c, which the caller has taken by moving it to deciding, its outcome. final is settled
 // when nothing of the engine points at c any more; the caller must not touch it after that.
-func (o *outcomes) end(c *call, final uint32, fate carry.Fate, err error) {
+func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
 	ready, done, moved := c.ready, c.done, c.hasMoved()
 	if err != nil {
@@ -34,7 +34,7 @@ func (o *outcomes) end(c *call, final uint32, fate carry.Fate, err error) {
 	c.state.Store(final) // its caller may run, and use c again, from here on
 	switch {
 	case done != nil:
-		o.told = append(o.told, notice{call: c})
+		o.notices = append(o.notices, notice{call: c})
 	case moved: // its caller waits in another engine
 		signal(ready)
 	default:
@@ -44,7 +44,7 @@ func (o *outcomes) end(c *call, final uint32, fate carry.Fate, err error) {
 
 // fail is end with an error of our own.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
-	o.end(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
+	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
 
 // count accounts for an outcome.
@@ -53,7 +53,7 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 		return
 	}
 	o.fates[fate]++
-	if o.e.opt.Observer != nil && len(o.samples) < mostTold {
+	if o.e.opt.Observer != nil && len(o.samples) < maxObserverBacklog {
 		o.samples = append(o.samples, o.e.sample(c, fate, err))
 	}
 }
@@ -65,29 +65,29 @@ func (o *outcomes) merge(other *outcomes) {
 	}
 	o.e.woken.Add(o.woken + other.woken)
 	o.woken, other.woken = 0, 0
-	o.told = append(o.told, other.told...)
+	o.notices = append(o.notices, other.notices...)
 	o.samples = append(o.samples, other.samples...)
-	clear(other.told)
+	clear(other.notices)
 	clear(other.samples)
-	other.fates, other.told, other.samples = [3]uint64{}, other.told[:0], other.samples[:0]
+	other.fates, other.notices, other.samples = [3]uint64{}, other.notices[:0], other.samples[:0]
 }
 
-// teller is what the goroutine that runs completions is at. It outlives that goroutine when user
+// dispatcher is what the goroutine that runs completions is at. It outlives that goroutine when user
 // code ends it.
-type teller struct {
+type dispatcher struct {
 	e    *Engine
 	list []notice
 	next int
 
-	waitsFor    *teller     // guarded by the lock of tellers
+	waitsFor    *dispatcher // guarded by the lock of tellers
 	inSubmitAll atomic.Bool // its callback is submitting a command whose completion it will wait for
 }
 
 // run tells user code what there is to tell, in order, until the engine has ended.
-func (t *teller) run() {
+func (t *dispatcher) run() {
 	defer t.register()()
 	exited := func(p *panics.Error) { // by user code: another goroutine goes on behind that
-		t.e.caught(p)
+		t.e.recordPanic(p)
 		t.e.start(t.run)
 	}
 	for {
@@ -95,11 +95,11 @@ func (t *teller) run() {
 		if err == nil {
 			return
 		}
-		t.e.caught(err)
+		t.e.recordPanic(err)
 	}
 }
 
-func (t *teller) work() error {
+func (t *dispatcher) work() error {
 	for {
 		for t.next < len(t.list) {
 			n := t.list[t.next]
@@ -111,14 +111,14 @@ func (t *teller) work() error {
 				t.complete(n.call)
 			}
 		}
-		if !t.more() {
+		if !t.fetch() {
 			return nil
 		}
 	}
 }
 
 // complete runs one completion. The call is let go of before, so that nothing is told twice.
-func (t *teller) complete(c *call) {
+func (t *dispatcher) complete(c *call) {
 	cmd, done, err, stream := c.cmd, c.done, c.err, c.stream
 	if c.state.Load() == settled {
 		t.e.release(c)
@@ -129,8 +129,8 @@ func (t *teller) complete(c *call) {
 	done.Complete(cmd, err)
 }
 
-// more waits for something to tell. False: the engine has ended, and all of it was told.
-func (t *teller) more() bool {
+// fetch waits for something to tell. False: the engine has ended, and all of it was told.
+func (t *dispatcher) fetch() bool {
 	e := t.e
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -138,21 +138,21 @@ func (t *teller) more() bool {
 		o := &e.mu.out
 		if samples := o.samples; len(samples) > 0 {
 			o.samples = nil
-			o.told = append(o.told, notice{f: func() {
+			o.notices = append(o.notices, notice{f: func() {
 				e.opt.Observer.Observe(Event{Kind: EventCompleted, Commands: len(samples), Samples: samples})
 			}})
 		}
-		if len(o.told) > 0 {
-			t.list, o.told, t.next = o.told, t.list[:0], 0
-			e.letInLocked()
+		if len(o.notices) > 0 {
+			t.list, o.notices, t.next = o.notices, t.list[:0], 0
+			e.acceptWaitingLocked()
 			if e.unparkLocked() {
 				signal(e.wake)
 			}
 			return true
 		}
-		if e.mu.ended {
+		if e.mu.exited {
 			return false
 		}
-		e.mu.tell.Wait()
+		e.mu.noticeReady.Wait()
 	}
 }

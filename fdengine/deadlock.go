@@ -17,8 +17,8 @@ import (
 // cannot tell that from a slow callback, so the engine compares goroutine ids. Reading one takes
 // microseconds: a caller does so only when there is a reason for suspicion.
 
-// suspectAfter is how long a wait lasts before the waiter checks whether it waits for itself.
-const suspectAfter = 100 * time.Millisecond
+// deadlockCheckAfter is how long a wait lasts before the waiter checks whether it waits for itself.
+const deadlockCheckAfter = 100 * time.Millisecond
 
 var errReaderBlocked = fmt.Errorf("fdengine: a callback such as OnPush or DecodeReply blocks the reader: %w", os.ErrDeadlineExceeded)
 
@@ -38,7 +38,7 @@ func (e *Engine) onReader() bool {
 }
 
 // blocksReader is onReader for the hot path: false unless the reader is in OnPush or has stalled.
-func (e *Engine) blocksReader() bool { return e.suspect.Load() && e.onReader() }
+func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
 // stall is the sweeper's record of a reader that makes no progress.
 type stall struct {
@@ -48,37 +48,37 @@ type stall struct {
 
 // watchReaderLocked schedules a check of the reader if a new call may come from one of its callbacks.
 func (e *Engine) watchReaderLocked() {
-	if s := e.mu.sess; s != nil && s.handsOut > 0 {
-		e.sweepByLocked(s.handsOut + int64(suspectAfter))
+	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
+		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
 	}
 }
 
 // checkReaderLocked runs while the reader hands out replies. If it has stalled, every waiter checks
 // whether it is the cause. If the stall goes on, as when the callback waits through another
 // goroutine or engine, the calls behind it fail.
-func (s *session) checkReaderLocked(by func(int64) bool) {
+func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
-	by(now + int64(suspectAfter))
-	if progress := s.reader.progress.Load(); progress != s.stall.progress || s.stall.since < s.handsOut {
+	due(now + int64(deadlockCheckAfter))
+	if progress := s.reader.progress.Load(); progress != s.stall.progress || s.stall.since < s.deliveringSince {
 		s.stall = stall{progress, now}
 	}
-	if !by(s.stall.since + int64(suspectAfter)) {
+	if !due(s.stall.since + int64(deadlockCheckAfter)) {
 		return
 	}
-	if !e.suspect.Swap(true) {
-		for _, calls := range [][]*call{e.mu.queue, e.mu.passed, e.mu.waiting} {
+	if !e.checkReentry.Swap(true) {
+		for _, calls := range [][]*call{e.mu.queue, e.mu.bypassed, e.mu.waiting} {
 			for _, c := range calls {
 				c.alertLocked()
 			}
 		}
 		s.eachInFlightLocked((*call).alertLocked)
 	}
-	limit := max(3*min(cmp.Or(e.opt.ReadTimeout, drainWaits), farAway/3), time.Second)
-	if by(s.stall.since + int64(limit)) {
-		e.endUnsentLocked(nil, errReaderBlocked, func(*call) bool { return true })
+	limit := max(3*min(cmp.Or(e.opt.ReadTimeout, drainTimeout), maxDuration/3), time.Second)
+	if due(s.stall.since + int64(limit)) {
+		e.failUnsentLocked(nil, errReaderBlocked, func(*call) bool { return true })
 		s.eachInFlightLocked(func(c *call) {
-			if e.endInFlightLocked(c, nil, errReaderBlocked) {
-				e.breaksLocked(c)
+			if e.failInFlightLocked(c, nil, errReaderBlocked) {
+				e.breakStreamLocked(c)
 			}
 		})
 	}
@@ -86,51 +86,51 @@ func (s *session) checkReaderLocked(by func(int64) bool) {
 
 // alertLocked makes the goroutine that waits for c check for a deadlock.
 func (c *call) alertLocked() {
-	if c.details != nil && c.entry != nil {
-		signal(c.entry.alert)
+	if c.details != nil && c.waiter != nil {
+		signal(c.waiter.alert)
 	} else if c.done == nil {
 		signal(c.ready)
 	}
 }
 
-// tellers holds the tellers of all engines, because the completions of a cluster's shards submit to
+// dispatchers holds the tellers of all engines, because the completions of a cluster's shards submit to
 // each other. Its lock guards teller.waitsFor and is never held together with an engine's.
-var tellers = struct {
+var dispatchers = struct {
 	sync.Mutex
-	byGoroutine map[uint64]*teller
-}{byGoroutine: map[uint64]*teller{}}
+	byGoroutine map[uint64]*dispatcher
+}{byGoroutine: map[uint64]*dispatcher{}}
 
 // register records the calling goroutine as t's.
-func (t *teller) register() (unregister func()) {
+func (t *dispatcher) register() (unregister func()) {
 	id := goroutineID()
-	tellers.Lock()
-	defer tellers.Unlock()
+	dispatchers.Lock()
+	defer dispatchers.Unlock()
 	if id != 0 {
-		tellers.byGoroutine[id] = t
+		dispatchers.byGoroutine[id] = t
 	}
 	return func() {
-		tellers.Lock()
-		defer tellers.Unlock()
-		delete(tellers.byGoroutine, id)
+		dispatchers.Lock()
+		defer dispatchers.Unlock()
+		delete(dispatchers.byGoroutine, id)
 	}
 }
 
-// currentTeller returns the teller whose callback is the caller, or nil.
-func currentTeller() *teller {
+// currentDispatcher returns the teller whose callback is the caller, or nil.
+func currentDispatcher() *dispatcher {
 	id := goroutineID()
-	tellers.Lock()
-	defer tellers.Unlock()
-	return tellers.byGoroutine[id]
+	dispatchers.Lock()
+	defer dispatchers.Unlock()
+	return dispatchers.byGoroutine[id]
 }
 
 // waitFor records that t waits for the completions of other; nil ends the wait. It returns false if
 // that would close a cycle. A nil t is any other goroutine, which may always wait.
-func (t *teller) waitFor(other *teller) bool {
+func (t *dispatcher) waitFor(other *dispatcher) bool {
 	if t == nil {
 		return true
 	}
-	tellers.Lock()
-	defer tellers.Unlock()
+	dispatchers.Lock()
+	defer dispatchers.Unlock()
 	for next := other; next != nil; next = next.waitsFor {
 		if next == t {
 			return false
@@ -141,11 +141,11 @@ func (t *teller) waitFor(other *teller) bool {
 }
 
 // inCallback reports whether the caller is a callback on the reader or the teller of e.
-func (e *Engine) inCallback() bool { return e.onReader() || currentTeller() == e.teller }
+func (e *Engine) inCallback() bool { return e.onReader() || currentDispatcher() == e.dispatcher }
 
 // awaitUnless waits for done or ctx. If that takes long and deadlocked is true, it returns ErrReentrant.
 func awaitUnless(ctx context.Context, done <-chan struct{}, deadlocked func() bool) error {
-	check := time.NewTimer(suspectAfter)
+	check := time.NewTimer(deadlockCheckAfter)
 	defer check.Stop()
 	for {
 		select {

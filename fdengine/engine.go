@@ -13,27 +13,27 @@ import (
 // Engine streams the commands of many callers over one connection at a time. All methods are safe
 // for concurrent use.
 type Engine struct {
-	opt     Options
-	backoff pool.Backoff
-	base    time.Time // the clock's zero
-	teller  *teller
-	hint    sizeHint
+	opt        Options
+	backoff    pool.Backoff
+	base       time.Time // the clock's zero
+	dispatcher *dispatcher
+	hint       sizeHint
 
-	readerID atomic.Uint64 // the goroutine of the latest reader
-	suspect  atomic.Bool   // the reader is in OnPush or has stalled: waiters check whether they are it
+	readerID     atomic.Uint64 // the goroutine of the latest reader
+	checkReentry atomic.Bool   // the reader is in OnPush or has stalled: waiters check whether they are it
 
-	calls, parts, entries sync.Pool
+	calls, parts, waiters sync.Pool
 	rejected, panicked    atomic.Uint64
 
-	wake      chan struct{}   // cap 1: the engine goroutine
-	timer     *time.Timer     // the sweeper's
-	stop      context.Context // ends when nothing more is to be waited for: dials, pauses, the sweeper
-	stopNow   context.CancelFunc
-	ready     chan struct{}
-	readyOnce sync.Once
-	ended     chan struct{} // the engine goroutine has
-	done      chan struct{}
-	alive     atomic.Int64 // goroutines
+	wake       chan struct{}   // cap 1: the engine goroutine
+	timer      *time.Timer     // the sweeper's
+	stop       context.Context // ends when nothing more is to be waited for: dials, pauses, the sweeper
+	stopNow    context.CancelFunc
+	ready      chan struct{}
+	readyOnce  sync.Once
+	exited     chan struct{} // the engine goroutine has
+	done       chan struct{}
+	goroutines atomic.Int64 // goroutines
 
 	woken     atomic.Int64 // callers that were woken and have not run yet
 	mayYield  atomic.Bool  // the writer was woken for a batch that a yield may enlarge
@@ -43,67 +43,67 @@ type Engine struct {
 	// in a defer, and never during I/O, a channel operation that may block, or user code.
 	mu struct {
 		sync.Mutex
-		queue    []*call // accepted, waiting to be written, oldest first
-		returned int     // of them, from the head: came back and go before all others
-		passed   []*call // wait, oldest first, until completions have been told: Submits that were passed by
-		waiting  []*call // found no room, oldest first; not accepted yet; those in passed came before them
-		later    []*call // refused with "later"; they return to the queue at laterAt
-		laterAt  int64
-		held     load    // of all that was accepted and is still queued, in flight or to come back
-		resend   []*call // what goes again when this connection has ended, oldest first
-		sess     *session
-		outage   outage
-		lost     loss       // the last one
-		out      outcomes   // not yet told
-		tell     *sync.Cond // there is something to tell, or the engine has ended
-		count    Stats
-		parked   bool  // the engine goroutine waits to be woken
-		sweepAt  int64 // when the timer fires; 0 = it does not
-		spare    [][]*call
+		queue        []*call // accepted, waiting to be written, oldest first
+		requeued     int     // of them, from the head: came back and go before all others
+		bypassed     []*call // wait, oldest first, until completions have been told: Submits that were passed by
+		waiting      []*call // found no room, oldest first; not accepted yet; those in passed came before them
+		delayed      []*call // refused with "later"; they return to the queue at delayedUntil
+		delayedUntil int64
+		pending      load    // of all that was accepted and is still queued, in flight or to come back
+		resend       []*call // what goes again when this connection has ended, oldest first
+		sess         *session
+		outage       outage
+		lastFailure  connFailure // the last one
+		out          outcomes    // not yet told
+		noticeReady  *sync.Cond  // there is something to tell, or the engine has ended
+		count        Stats
+		parked       bool  // the engine goroutine waits to be woken
+		sweepAt      int64 // when the timer fires; 0 = it does not
+		spare        [][]*call
 
-		deadlines bool // a call with a deadline was submitted at some time, so sweeps look for expired calls
+		hasDeadlines bool // a call with a deadline was submitted at some time, so sweeps look for expired calls
 
-		quiet      chan struct{} // closed when nothing is owed; made by the first Flush that waits for that
-		gaps       bool          // Streams broke in this change
-		suspicious bool          // a connection died with something unanswered: the next one goes on trial
-		bears      int           // calls that the server took at once: a connection on trial died with twice as many
-		cautious   int           // how many calls are still to go no more than that at a time
-		stopping   bool          // Shutdown or Close: nothing new is accepted
-		closed     bool          // Close, or a fault of our own: nothing more is sent
-		closedAt   int64         // since when
-		broken     bool          // it was a fault of our own
-		ended      bool          // the engine goroutine has, and nothing is owed
+		drained        chan struct{} // closed when nothing is owed; made by the first Flush that waits for that
+		streamBroke    bool          // Streams broke in this change
+		needsSlowStart bool          // a connection died with something unanswered: the next one goes on trial
+		safeBatch      int           // calls that the server took at once: a connection on trial died with twice as many
+		safeBatchCalls int           // how many calls are still to go no more than that at a time
+		stopping       bool          // Shutdown or Close: nothing new is accepted
+		closed         bool          // Close, or a fault of our own: nothing more is sent
+		closedAt       int64         // since when
+		broken         bool          // it was a fault of our own
+		exited         bool          // the engine goroutine has, and nothing is owed
 	}
 }
 
 // New starts an engine. It dials nothing before there is work. Options are checked as Validate
 // does.
 func New(o Options) (*Engine, error) {
-	believed := o.MaxOutage != 0
+	trusted := o.MaxOutage != 0
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
 	e := &Engine{
-		opt:   o,
-		base:  time.Now(),
-		wake:  make(chan struct{}, 1),
-		timer: time.NewTimer(time.Hour),
-		ready: make(chan struct{}),
-		ended: make(chan struct{}),
-		done:  make(chan struct{}),
+		opt:    o,
+		base:   time.Now(),
+		wake:   make(chan struct{}, 1),
+		timer:  time.NewTimer(time.Hour),
+		ready:  make(chan struct{}),
+		exited: make(chan struct{}),
+		done:   make(chan struct{}),
 	}
 	e.timer.Stop()
 	e.backoff = pool.Backoff{Min: e.opt.BackoffMin, Max: e.opt.BackoffMax}
 	e.calls.New = func() any { return new(call) }
 	e.parts.New = func() any { return new(part) }
-	e.entries.New = func() any { return &entry{result: make(chan error, 1), alert: make(chan struct{}, 1)} }
-	e.mu.outage.known = believed
-	e.mu.out.e, e.mu.tell = e, sync.NewCond(&e.mu)
+	e.waiters.New = func() any { return &waiter{result: make(chan error, 1), alert: make(chan struct{}, 1)} }
+	e.mu.outage.trusted = trusted
+	e.mu.out.e, e.mu.noticeReady = e, sync.NewCond(&e.mu)
 	e.stop, e.stopNow = context.WithCancel(context.Background())
-	e.teller = &teller{e: e}
+	e.dispatcher = &dispatcher{e: e}
 	e.start(e.run)
 	e.start(e.sweep)
-	e.start(e.teller.run)
+	e.start(e.dispatcher.run)
 	return e, nil
 }
 
@@ -131,10 +131,10 @@ func (e *Engine) now() int64 { return int64(time.Since(e.base)) + 1 }
 // panic that arrives here is a fault of the engine: it stops with ErrBroken, and everything it owes
 // ends by its fate.
 func (e *Engine) start(f func()) {
-	e.alive.Add(1)
+	e.goroutines.Add(1)
 	go func() {
 		defer func() {
-			if e.alive.Add(-1) == 0 {
+			if e.goroutines.Add(-1) == 0 {
 				close(e.done)
 			}
 		}()
@@ -165,24 +165,24 @@ func (e *Engine) run() {
 func (e *Engine) awaitWork() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for !e.overLocked() && len(e.mu.queue) == 0 && !e.mu.outage.probe {
+	for !e.shouldExitLocked() && len(e.mu.queue) == 0 && !e.mu.outage.probe {
 		e.mu.outage.deadline = 0 // the next call gets an attempt of its own
 		e.park()
 	}
 	e.mu.outage.probe = false
 	e.sweepByLocked(e.now() + int64(pruneEvery)) // a lease may take long, and callers leave meanwhile
-	return !e.overLocked()
+	return !e.shouldExitLocked()
 }
 
-// overLocked says whether the engine is to end: closed, or asked to with nothing owed.
-func (e *Engine) overLocked() bool {
-	return e.mu.closed || e.mu.stopping && e.mu.held.calls == 0
+// shouldExitLocked says whether the engine is to end: closed, or asked to with nothing owed.
+func (e *Engine) shouldExitLocked() bool {
+	return e.mu.closed || e.mu.stopping && e.mu.pending.calls == 0
 }
 
 // park lets go of the lock until somebody finds that due is true.
 func (e *Engine) park() {
 	e.mu.parked = true
-	if e.mu.held.calls == 0 {
+	if e.mu.pending.calls == 0 {
 		e.mu.outage.idle = true
 	}
 	e.mu.Unlock()
@@ -198,7 +198,7 @@ func (e *Engine) dueLocked() bool {
 	if s := e.mu.sess; s != nil {
 		return s.dueLocked()
 	}
-	return e.overLocked() || len(e.mu.queue) > 0 || e.mu.outage.probe
+	return e.shouldExitLocked() || len(e.mu.queue) > 0 || e.mu.outage.probe
 }
 
 // unparkLocked says whether the caller, once he has let go of the lock, must signal the engine
@@ -214,25 +214,25 @@ func (e *Engine) unparkLocked() bool {
 
 // change runs f under the lock and wakes whom that concerns.
 func (e *Engine) change(f func()) {
-	if e.changed(f) {
+	if e.applyChange(f) {
 		signal(e.wake)
 	}
 }
 
-func (e *Engine) changed(f func()) (wake bool) {
+func (e *Engine) applyChange(f func()) (wake bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	f()
-	if e.mu.gaps {
-		e.mu.gaps = false
-		e.endUnsentLocked(ErrStreamBroken, nil, func(c *call) bool { return c.section != nil && c.section.broken })
+	if e.mu.streamBroke {
+		e.mu.streamBroke = false
+		e.failUnsentLocked(ErrStreamBroken, nil, func(c *call) bool { return c.section != nil && c.section.broken })
 	}
-	if e.mu.quiet != nil && e.mu.held.calls == 0 {
-		close(e.mu.quiet)
-		e.mu.quiet = nil
+	if e.mu.drained != nil && e.mu.pending.calls == 0 {
+		close(e.mu.drained)
+		e.mu.drained = nil
 	}
-	if len(e.mu.out.told)+len(e.mu.out.samples) > 0 || e.mu.ended {
-		e.mu.tell.Signal()
+	if len(e.mu.out.notices)+len(e.mu.out.samples) > 0 || e.mu.exited {
+		e.mu.noticeReady.Signal()
 	}
 	return e.unparkLocked()
 }

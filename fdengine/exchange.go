@@ -77,7 +77,7 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 		return x.fate, err
 	}
 	err = panics.Catch("DecodeReply", x.decode)
-	x.fit = x.fit && !interrupted
+	x.reusable = x.reusable && !interrupted
 	return x.fate, err
 }
 
@@ -103,8 +103,8 @@ type exchange struct {
 	skip     int      // leading bytes of reply that are not for DecodeReply
 	refusals [][]byte // those among the frames
 
-	fate Fate // if the exchange ended now
-	fit  bool // the connection can carry another command
+	fate     Fate // if the exchange ended now
+	reusable bool // the connection can carry another command
 }
 
 func (x *exchange) encode() (err error) {
@@ -300,13 +300,13 @@ func (x *exchange) decode() error {
 	if err != nil {
 		x.fate = FateOf(answerError(err, false, false, 1))
 	}
-	x.fit = end == Keep
+	x.reusable = end == Keep
 	return err
 }
 
 // finish marks a connection that is not fit, and otherwise clears the deadlines that were set.
 func (x *exchange) finish() {
-	if x.fit && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
+	if x.reusable && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
 		(x.WriteTimeout <= 0 || x.conn.SetWriteDeadline(time.Time{}) == nil) {
 		return
 	}

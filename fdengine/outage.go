@@ -20,27 +20,27 @@ type outage struct {
 	err       error // of the last one
 	permanent int   // of the last ones, in a row, that will not heal by trying again
 	idle      bool  // at some time since the last attempt no call was waiting
-	swept     bool  // the deadline has failed the calls that the attempt in progress was made for
-	known     bool  // the address is believed: a server was reached there, or MaxOutage was set
+	expired   bool  // the deadline has failed the calls that the attempt in progress was made for
+	trusted   bool  // the address is believed: a server was reached there, or MaxOutage was set
 	probe     bool  // a FailFast command asks for an attempt though nothing waits for it
-	said      int64 // when it was logged last; 0: it was not
+	loggedAt  int64 // when it was logged last; 0: it was not
 }
 
-// unreachable is the longest outage of an address at which no server was ever reached: it is wrong.
-const unreachable = 5 * time.Second
+// maxUntrustedOutage is the longest outage of an address at which no server was ever reached: it is wrong.
+const maxUntrustedOutage = 5 * time.Second
 
-// enough is how often in a row a server must refuse us for good (a wrong password, a bad
+// maxPermanentErrors is how often in a row a server must refuse us for good (a wrong password, a bad
 // certificate) before that is believed: credentials rotate.
-const enough = 2
+const maxPermanentErrors = 2
 
-// quiet is how long an outage is not logged. A connection that dies is replaced in less, or the dial
+// logOutageAfter is how long an outage is not logged. A connection that dies is replaced in less, or the dial
 // fails, which the pool logs.
-const quiet = time.Second
+const logOutageAfter = time.Second
 
-// most is how long commands wait; 0 = for ever.
-func (o *outage) most(maxOutage time.Duration) int64 {
-	if !o.known && maxOutage > unreachable {
-		maxOutage = unreachable
+// maxWait is how long commands wait; 0 = for ever.
+func (o *outage) maxWait(maxOutage time.Duration) int64 {
+	if !o.trusted && maxOutage > maxUntrustedOutage {
+		maxOutage = maxUntrustedOutage
 	}
 	return int64(maxOutage)
 }
@@ -53,15 +53,15 @@ func (o *outage) explain(cause error) error {
 	return &unavailableError{cause, o.err}
 }
 
-// patience is how long a dial may take, so that it does not outlast MaxOutage; 0 = as long as it
+// leaseTimeout is how long a dial may take, so that it does not outlast MaxOutage; 0 = as long as it
 // wants. In an outage that is older a quarter of that must do.
-func (e *Engine) patience() (left time.Duration) {
+func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	e.change(func() {
-		if left = e.opt.MaxOutage; e.mu.outage.since > 0 {
-			left = max(left-time.Duration(e.now()-e.mu.outage.since), left/4)
+		if timeout = e.opt.MaxOutage; e.mu.outage.since > 0 {
+			timeout = max(timeout-time.Duration(e.now()-e.mu.outage.since), timeout/4)
 		}
 	})
-	return left
+	return timeout
 }
 
 // attemptFailed accounts for an attempt that brought no answer: a dial that began then, or a
@@ -71,47 +71,47 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 	permanent, reached, dial := classify(err)
 	e.change(func() {
 		o, now := &e.mu.outage, e.now()
-		o.known = o.known || reached
-		most := o.most(e.opt.MaxOutage)
-		if o.since == 0 || o.idle && most > 0 && began-o.last > most {
+		o.trusted = o.trusted || reached
+		limit := o.maxWait(e.opt.MaxOutage)
+		if o.since == 0 || o.idle && limit > 0 && began-o.last > limit {
 			o.since = began // also after a long silence, since nobody knows what was then
 		}
 		o.last, o.err, o.idle = now, err, false
-		e.mu.lost = loss{err, now}
+		e.mu.lastFailure = connFailure{err, now}
 		o.failures++
 		if o.permanent++; !permanent {
 			o.permanent = 0
 		}
-		lasts := now - o.since
-		if !dial && lasts >= int64(quiet) && (o.said == 0 || now-o.said >= int64(time.Minute)) {
-			o.said = now
+		elapsed := now - o.since
+		if !dial && elapsed >= int64(logOutageAfter) && (o.loggedAt == 0 || now-o.loggedAt >= int64(time.Minute)) {
+			o.loggedAt = now
 			e.opt.Logger.Log(slog.LevelWarn, "no answer from the server", "server", peer{conn}, "reason", err,
-				"for", time.Duration(lasts).Round(time.Second))
+				"for", time.Duration(elapsed).Round(time.Second))
 		}
-		all := o.permanent >= enough || most > 0 && lasts >= most && !o.swept
-		e.endUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
+		all := o.permanent >= maxPermanentErrors || limit > 0 && elapsed >= limit && !o.expired
+		e.failUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
 		e.pruneLocked()
 		pause, o.deadline = e.backoff.Pause(o.failures), 0
-		if most > lasts {
-			pause = min(pause, time.Duration(most-lasts))
-			o.deadline = o.since + min(most, int64(farAway)) + int64(tick)
+		if limit > elapsed {
+			pause = min(pause, time.Duration(limit-elapsed))
+			o.deadline = o.since + min(limit, int64(maxDuration)) + int64(tick)
 			e.sweepByLocked(o.deadline)
-		} else if o.swept {
+		} else if o.expired {
 			pause = 0
-		} else if most > 0 { // a new call waits for this pause and one dial: see patience
-			pause = min(pause, time.Duration(most/2))
+		} else if limit > 0 { // a new call waits for this pause and one dial: see patience
+			pause = min(pause, time.Duration(limit/2))
 		}
-		o.swept = false
+		o.expired = false
 	})
 	return pause
 }
 
 // expireOutageLocked fails the waiting calls when the last dial runs past MaxOutage.
-func (e *Engine) expireOutageLocked(by func(int64) bool) {
-	if o := &e.mu.outage; o.deadline != 0 && by(o.deadline) {
+func (e *Engine) expireOutageLocked(due func(int64) bool) {
+	if o := &e.mu.outage; o.deadline != 0 && due(o.deadline) {
 		if o.deadline = 0; e.mu.sess == nil {
-			o.swept = true
-			e.endUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
+			o.expired = true
+			e.failUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
 		}
 	}
 }
@@ -132,11 +132,11 @@ func classify(err error) (permanent, reached, dial bool) {
 // pruneLocked drops those that have their outcome from the queue and from those that wait for
 // later, and gives their room back.
 func (e *Engine) pruneLocked() {
-	e.mu.queue, e.mu.later = e.liveLocked(e.mu.queue, queued), e.liveLocked(e.mu.later, queued)
-	e.mu.returned = min(e.mu.returned, len(e.mu.queue))
-	left := func(c *call) bool { return c.state.Load() != queued }
-	e.mu.passed, e.mu.waiting = slices.DeleteFunc(e.mu.passed, left), slices.DeleteFunc(e.mu.waiting, left)
-	e.letInLocked()
+	e.mu.queue, e.mu.delayed = e.filterLiveLocked(e.mu.queue, queued), e.filterLiveLocked(e.mu.delayed, queued)
+	e.mu.requeued = min(e.mu.requeued, len(e.mu.queue))
+	finished := func(c *call) bool { return c.state.Load() != queued }
+	e.mu.bypassed, e.mu.waiting = slices.DeleteFunc(e.mu.bypassed, finished), slices.DeleteFunc(e.mu.waiting, finished)
+	e.acceptWaitingLocked()
 }
 
 // peer is the server at the other end of a connection, if there is one, for the log. The connection
@@ -153,10 +153,10 @@ func (p peer) LogValue() slog.Value {
 
 // endOutageLocked ends the outage, with the first real answer.
 func (e *Engine) endOutageLocked(now int64) {
-	if o := &e.mu.outage; o.said != 0 {
+	if o := &e.mu.outage; o.loggedAt != 0 {
 		e.opt.Logger.Log(slog.LevelInfo, "the server answers again", "server", peer{e.mu.sess.conn}, "after", time.Duration(now-o.since).Round(time.Second))
 	}
-	e.mu.outage = outage{known: true}
+	e.mu.outage = outage{trusted: true}
 }
 
 // moves is closed when the leaser learns that connections lead elsewhere from now on, if it can tell:

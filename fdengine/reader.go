@@ -21,39 +21,39 @@ const (
 type reader struct {
 	s     *session
 	proto Protocol
-	over  chan struct{}
+	done  chan struct{}
 
 	progress atomic.Uint64 // frames looked at; the sweeper reads it
 
 	borrowed *bytebufferpool.ByteBuffer // holds buf
 
-	buf  []byte
-	r, w int // unread bytes
-	old  int // bytes from r on that came when nothing was in flight: a reply that begins there is nobody's
+	buf         []byte
+	r, w        int // unread bytes
+	unsolicited int // bytes from r on that came when nothing was in flight: a reply that begins there is nobody's
 
 	calls []*call // the batch that is being answered
 	next  int     // of calls, the oldest one without an answer
 
 	// The reply of that one so far: its frames lie one behind the other from r on.
-	frames, have, skip int            // how many, their bytes, and the bytes that are not for the command
-	refusals           []refusedFrame // the refusals among them
+	frames, replyLen, skip int            // how many, their bytes, and the bytes that are not for the command
+	refusals               []refusedFrame // the refusals among them
 
-	at      *call  // taken, and its own code may be running
-	running string // user code: the border that it is behind
+	current  *call  // taken, and its own code may be running
+	boundary string // user code: the border that it is behind
 
 	refusedHere bool // the server has refused commands on this connection: what it answers now ends no outage
 
-	out   outcomes // of the replies of one read
-	flown load     // answered in one read
-	good  int      // of them, real answers
+	out         outcomes // of the replies of one read
+	answered    load     // answered in one read
+	goodReplies int      // of them, real answers
 }
 
 func newReader(s *session, proto Protocol) *reader {
-	r := &reader{s: s, proto: proto, over: make(chan struct{}), out: outcomes{e: s.e}}
+	r := &reader{s: s, proto: proto, done: make(chan struct{}), out: outcomes{e: s.e}}
 	r.resize(max(readBuffer, 2*len(s.conn.Unread)))
 	r.w = copy(r.buf, s.conn.Unread) // what the handshake read too much
 	s.conn.Unread = nil
-	r.old = r.w
+	r.unsolicited = r.w
 	return r
 }
 
@@ -67,14 +67,14 @@ func (e *FramingError) Error() string {
 func (e *FramingError) Unwrap() error { return e.Err }
 
 var (
-	errSurplus = &FramingError{errors.New("unsolicited reply from server")}
-	errJudged  = errors.New("fdengine: connection closed after a fatal reply")
-	errRefused = errors.New("fdengine: reconnecting because the server refused a command")
+	errSurplus    = &FramingError{errors.New("unsolicited reply from server")}
+	errFatalReply = errors.New("fdengine: connection closed after a fatal reply")
+	errRefused    = errors.New("fdengine: reconnecting because the server refused a command")
 )
 
 // run reads until the connection dies, or the read is interrupted because it is given back.
 func (r *reader) run() {
-	defer close(r.over)
+	defer close(r.done)
 	r.s.e.readerID.Store(goroutineID())
 	err := panics.ErrGoexit
 	defer func() { // also when user code ends this goroutine
@@ -96,7 +96,7 @@ func (r *reader) read() error {
 			}
 		}
 		if err != nil {
-			if isTimeout(err) && r.s.resting.Load() {
+			if isTimeout(err) && r.s.interrupted.Load() {
 				return nil
 			}
 			return err
@@ -130,10 +130,10 @@ func (r *reader) makeRoom() {
 // woken: those who are answered are about to submit.
 func (r *reader) answerAll() error {
 	r.s.e.change(r.s.beginDeliveryLocked)
-	defer r.s.handedOut(r) // also when user code ends this goroutine
+	defer r.s.endDelivery(r) // also when user code ends this goroutine
 	for {
-		err := panics.Guard("reader", func(p *panics.Error) { r.survives(p) }, r.answer)
-		if err == nil || !r.survives(err) {
+		err := panics.Guard("reader", func(p *panics.Error) { r.recoverFrom(p) }, r.answer)
+		if err == nil || !r.recoverFrom(err) {
 			return err
 		}
 	}
@@ -141,23 +141,23 @@ func (r *reader) answerAll() error {
 
 // answer takes frames off the buffer until it needs more bytes.
 func (r *reader) answer() error {
-	for r.r+r.have < r.w {
+	for r.r+r.replyLen < r.w {
 		r.progress.Add(1)
-		rest := r.buf[r.r+r.have : r.w]
-		r.running = "Next"
+		rest := r.buf[r.r+r.replyLen : r.w]
+		r.boundary = "Next"
 		n, need, kind, err := r.proto.Next(rest)
-		r.running = ""
-		most := r.s.e.opt.MaxReply
+		r.boundary = ""
+		limit := r.s.e.opt.MaxReply
 		switch {
 		case err != nil:
 			return &FramingError{err}
 		case n < 0 || n > len(rest):
 			return &FramingError{fmt.Errorf("Protocol.Next returned a frame of %d bytes from a buffer of %d", n, len(rest))}
-		case r.have+max(n, need) > most:
-			return r.tooLarge(kind, r.have+max(n, need))
+		case r.replyLen+max(n, need) > limit:
+			return r.tooLarge(kind, r.replyLen+max(n, need))
 		case n == 0:
-			if r.have == 0 && r.head() == nil {
-				r.old = r.w - r.r
+			if r.replyLen == 0 && r.head() == nil {
+				r.unsolicited = r.w - r.r
 			}
 			return nil
 		case kind == KindPush:
@@ -165,16 +165,16 @@ func (r *reader) answer() error {
 			continue
 		}
 		c := r.head()
-		if c == nil || r.old > 0 {
+		if c == nil || r.unsolicited > 0 {
 			return errSurplus
 		}
 		if kind == KindRefusal {
-			r.refusals = append(r.refusals, refusedFrame{r.frames, r.have, r.have + n})
+			r.refusals = append(r.refusals, refusedFrame{r.frames, r.replyLen, r.replyLen + n})
 		}
 		r.frames++
-		r.have += n
+		r.replyLen += n
 		if r.frames == int(c.spec.Skip) {
-			r.skip = r.have
+			r.skip = r.replyLen
 		}
 		if r.frames == int(c.spec.Frames) {
 			if err := r.reply(c); err != nil {
@@ -188,7 +188,7 @@ func (r *reader) answer() error {
 // head is the oldest call in flight; nil when there is none.
 func (r *reader) head() *call {
 	if r.next == len(r.calls) {
-		r.calls, r.next = r.s.oldest(r.calls), 0
+		r.calls, r.next = r.s.nextBatch(r.calls), 0
 		if len(r.calls) == 0 {
 			return nil
 		}
@@ -200,16 +200,16 @@ func (r *reader) head() *call {
 func (r *reader) push(frame []byte) {
 	n := len(frame)
 	defer func() { // also when OnPush panics
-		copy(r.buf[r.r+n:], r.buf[r.r:r.r+r.have])
+		copy(r.buf[r.r+n:], r.buf[r.r:r.r+r.replyLen])
 		r.r += n
-		r.old = max(r.old-n, 0)
+		r.unsolicited = max(r.unsolicited-n, 0)
 	}()
 	if f := r.s.e.opt.OnPush; f != nil {
-		r.running = "OnPush"
-		r.s.e.suspect.Store(true)
+		r.boundary = "OnPush"
+		r.s.e.checkReentry.Store(true)
 		f(frame)
-		r.s.e.suspect.Store(false)
-		r.running = ""
+		r.s.e.checkReentry.Store(false)
+		r.boundary = ""
 	}
 }
 
@@ -217,27 +217,27 @@ func (r *reader) push(frame []byte) {
 // left it is not told; its verdict still counts for the connection.
 func (r *reader) reply(c *call) error {
 	if f := r.s.e.opt.OnReply; f != nil {
-		r.running = "OnReply"
+		r.boundary = "OnReply"
 		f(c.request)
-		r.running = ""
+		r.boundary = ""
 	}
-	frames := r.buf[r.r : r.r+r.have]
+	frames := r.buf[r.r : r.r+r.replyLen]
 	refused := len(r.refusals) > 0
 	var v Verdict
 	partly := false
 	if refused {
 		v, partly = r.judgeRefusals(c, frames)
 	}
-	mine := c.state.CompareAndSwap(sent, deciding)
-	if mine {
-		r.at = c
-		if c.judges {
-			r.running = "Verdict of the command"
-			said := v
-			if v = c.cmd.(Verdicter).Verdict(frames, c.maybe); v.Then == Reroute && said.Then == Reroute {
-				v.Hint = said.Hint
+	owned := c.state.CompareAndSwap(sent, deciding)
+	if owned {
+		r.current = c
+		if c.hasVerdicter {
+			r.boundary = "Verdict of the command"
+			byProtocol := v
+			if v = c.cmd.(Verdicter).Verdict(frames, c.maybe); v.Then == Reroute && byProtocol.Then == Reroute {
+				v.Hint = byProtocol.Hint
 			}
-			r.running = ""
+			r.boundary = ""
 		}
 	}
 	if c.spec.Opaque && v.Ran == RanNo { // perhaps the word of user code, which knows nothing of the connection
@@ -247,70 +247,70 @@ func (r *reader) reply(c *call) error {
 		v.Ran = RanMaybe
 	}
 	reply := Reply{Frame: frames[r.skip:], Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}
-	r.past(c)
+	r.advance(c)
 	switch {
 	case v.Then == Deliver:
 		if !r.refusedHere {
-			r.good++
+			r.goodReplies++
 		}
-	case mine && r.again(c, &v):
-		mine = false
+	case owned && r.retry(c, &v):
+		owned = false
 	default:
-		r.gap(c)
+		r.breakStream(c)
 	}
-	if mine {
+	if owned {
 		r.decode(c, reply, refused)
 	}
-	return r.judged(v, frames)
+	return r.applyConnVerdict(v, frames)
 }
 
 // decode gives c its answer.
 func (r *reader) decode(c *call, reply Reply, refused bool) {
-	r.running = "DecodeReply"
+	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
 	if err != nil {
 		err = answerError(err, refused, reply.Maybe, reply.Sends)
 		fate = FateOf(err)
 	}
-	r.running = ""
+	r.boundary = ""
 	r.settle(c, fate, err)
 }
 
-// gap breaks the Stream of c, if it is in one: c was refused, or its answer is unknown.
-func (r *reader) gap(c *call) {
+// breakStream breaks the Stream of c, if it is in one: c was refused, or its answer is unknown.
+func (r *reader) breakStream(c *call) {
 	if c.stream != nil {
-		r.s.e.change(func() { r.s.e.breaksLocked(c) })
+		r.s.e.change(func() { r.s.e.breakStreamLocked(c) })
 	}
 }
 
-// past moves behind the reply of c, before user code can keep the reader from it: nothing is
+// advance moves behind the reply of c, before user code can keep the reader from it: nothing is
 // answered twice.
-func (r *reader) past(c *call) {
+func (r *reader) advance(c *call) {
 	r.next++
-	r.r += r.have
-	r.frames, r.have, r.skip, r.refusals = 0, 0, 0, r.refusals[:0]
-	r.flown.add(c)
+	r.r += r.replyLen
+	r.frames, r.replyLen, r.skip, r.refusals = 0, 0, 0, r.refusals[:0]
+	r.answered.add(c)
 }
 
 func (r *reader) settle(c *call, fate carry.Fate, err error) {
-	r.at = nil
-	r.out.end(c, settled, fate, err)
+	r.current = nil
+	r.out.settle(c, settled, fate, err)
 }
 
-// judged does what a verdict says about the connection.
-func (r *reader) judged(v Verdict, frames []byte) error {
+// applyConnVerdict does what a verdict says about the connection.
+func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
 	}
-	said := v.Err
-	if said == nil {
-		said = fmt.Errorf("%.100q", frames)
+	cause := v.Err
+	if cause == nil {
+		cause = fmt.Errorf("%.100q", frames)
 	}
 	if v.Conn == Cut {
-		return fmt.Errorf("%w: %w", errJudged, said)
+		return fmt.Errorf("%w: %w", errFatalReply, cause)
 	}
 	r.refusedHere = r.refusedHere || v.Then != Deliver
-	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", errRefused, said)) })
+	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", errRefused, cause)) })
 	return nil
 }
 
@@ -318,45 +318,45 @@ func (r *reader) judged(v Verdict, frames []byte) error {
 // answer, and is not sent again.
 func (r *reader) tooLarge(kind Kind, size int) error {
 	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
-	if c := r.head(); c != nil && r.old == 0 && kind != KindPush {
-		mine := c.state.CompareAndSwap(sent, deciding)
-		r.past(c)
-		if mine {
+	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
+		owned := c.state.CompareAndSwap(sent, deciding)
+		r.advance(c)
+		if owned {
 			r.settle(c, carry.Answered, &CallError{Fate: carry.Answered, Sends: int(c.sends.Load()) + 1, Class: ErrTooLarge, Cause: err})
 		}
 	}
 	return &FramingError{err}
 }
 
-// survives says whether the session goes on after a panic: one in the code of a command costs that
+// recoverFrom says whether the session goes on after a panic: one in the code of a command costs that
 // command, and the connection when the others have their replies; one in OnPush costs nothing.
-func (r *reader) survives(err error) bool {
+func (r *reader) recoverFrom(err error) bool {
 	p, ok := err.(*panics.Error)
 	if !ok {
 		return false
 	}
-	if r.running == "" {
+	if r.boundary == "" {
 		r.s.e.fault(p)
 		return false
 	}
-	at := r.running
-	p.Boundary, r.running = at, ""
-	r.s.e.caught(p)
-	if c := r.at; c != nil {
-		r.abandon(c, p)
+	boundary := r.boundary
+	p.Boundary, r.boundary = boundary, ""
+	r.s.e.recordPanic(p)
+	if c := r.current; c != nil {
+		r.settlePanicked(c, p)
 		r.s.e.change(func() { r.s.retireLocked(reasonRetire, p) })
 		return true
 	}
-	return at == "OnPush"
+	return boundary == "OnPush"
 }
 
-// abandon settles the call whose own code has failed on its reply. Nobody knows what that said, so
+// settlePanicked settles the call whose own code has failed on its reply. Nobody knows what that said, so
 // it breaks a Stream.
-func (r *reader) abandon(c *call, p *panics.Error) {
-	if r.have > 0 {
-		r.past(c)
+func (r *reader) settlePanicked(c *call, p *panics.Error) {
+	if r.replyLen > 0 {
+		r.advance(c)
 	}
-	r.gap(c)
+	r.breakStream(c)
 	fate := carry.Answered
 	if c.maybe { // and this may have been a refusal
 		fate = carry.MaybeExecuted

@@ -7,8 +7,8 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// longestAfter bounds what a server may say in Verdict.After: a command that waits holds its room.
-const longestAfter = time.Minute
+// maxRetryAfter bounds what a server may say in Verdict.After: a command that waits holds its room.
+const maxRetryAfter = time.Minute
 
 // refusedFrame locates a refusal within a reply: its index among the frames, and its bytes.
 type refusedFrame struct{ index, from, to int }
@@ -17,10 +17,10 @@ type refusedFrame struct{ index, from, to int }
 // that another request of c may have run, so that the verdict does not hold for the whole command. A
 // Verdicter decides that itself.
 func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
-	r.running = "Verdict"
+	r.boundary = "Verdict"
 	first := r.refusals[0]
 	v = r.proto.Verdict(frames[first.from:first.to], c.maybe)
-	if c.spec.Frames > 1 && !c.judges {
+	if c.spec.Frames > 1 && !c.hasVerdicter {
 		from := c.prefixFrames() // the first frame whose request may have an effect
 		if int(c.spec.Preamble) == c.size()-1 && !r.refusedPreamble(c) {
 			from = int(c.spec.Frames) - 1
@@ -40,7 +40,7 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 		}
 		partly = from+notRun < int(c.spec.Frames)
 	}
-	r.running = ""
+	r.boundary = ""
 	return v, partly
 }
 
@@ -49,7 +49,7 @@ func (c *call) prefixFrames() int {
 	if c.details == nil {
 		return 0
 	}
-	return int(c.asking.frames)
+	return int(c.prefix.frames)
 }
 
 // refusedPreamble reports whether the server refused the first request of c, the oldest call in
@@ -58,9 +58,9 @@ func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
 
-// again sends the refused c once more, as v says, if its class and its budget allow that and it was
+// retry sends the refused c once more, as v says, if its class and its budget allow that and it was
 // not refused for too long. False: the refusal is its answer, as it always is in a Stream.
-func (r *reader) again(c *call, v *Verdict) bool {
+func (r *reader) retry(c *call, v *Verdict) bool {
 	e := r.s.e
 	sent := carry.Whole
 	if v.Ran == RanNo && !c.spec.Opaque {
@@ -72,24 +72,24 @@ func (r *reader) again(c *call, v *Verdict) bool {
 		c.refusedAt = now
 	}
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)
-	notHere := v.Then == RetryHere && v.Conn == Retire // lasts as long as an outage: see attemptFailed
-	goes := c.stream == nil && d.Next == carry.Again && (notHere || !late) && (v.Then != Reroute || e.opt.Rerouter != nil)
+	onNextConn := v.Then == RetryHere && v.Conn == Retire // lasts as long as an outage: see attemptFailed
+	willRetry := c.stream == nil && d.Next == carry.Again && (onNextConn || !late) && (v.Then != Reroute || e.opt.Rerouter != nil)
 	var to *Engine
 	if v.Then == Reroute && e.opt.Rerouter != nil { // which learns from those too that do not go again
-		r.running = "Reroute"
+		r.boundary = "Reroute"
 		to = e.opt.Rerouter.Reroute(v.Hint)
-		r.running = ""
+		r.boundary = ""
 	}
-	if to == e && (goes || !c.spec.Opaque) { // it has this role still, at another address
-		notHere, v.Conn = true, Retire
+	if to == e && (willRetry || !c.spec.Opaque) { // it has this role still, at another address
+		onNextConn, v.Conn = true, Retire
 	}
-	if !goes {
+	if !willRetry {
 		return false
 	}
-	r.at = nil
+	r.current = nil
 	c.sends.Add(1)
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
-	pause := min(v.After, longestAfter)
+	pause := min(v.After, maxRetryAfter)
 	if pause <= 0 {
 		pause = e.opt.BackoffMin/2 + e.backoff.Pause(int(c.refusals)) // the server is there: not for long
 		if e.opt.MaxOutage > 0 {
@@ -101,34 +101,34 @@ func (r *reader) again(c *call, v *Verdict) bool {
 		return true
 	}
 	e.change(func() {
-		if notHere {
+		if onNextConn {
 			e.mu.resend = append(e.mu.resend, c)
 		} else {
-			e.waitLocked(c, pause)
+			e.delayLocked(c, pause)
 		}
 		e.mu.count.Refusals++
-		e.mu.held.add(c) // handedOut takes out all that were answered
+		e.mu.pending.add(c) // endDelivery takes out all that were answered
 		c.state.Store(queued)
 		signal(c.ready) // its caller, who may leave it now
 	})
 	return true
 }
 
-// waitLocked keeps the refused c back for a pause.
-func (e *Engine) waitLocked(c *call, pause time.Duration) {
-	if len(e.mu.later) == 0 { // all wait for the time that the first one brings
-		e.mu.laterAt = e.now() + int64(pause)
-		e.sweepByLocked(min(e.mu.laterAt, e.now()+int64(pruneEvery)))
+// delayLocked keeps the refused c back for a pause.
+func (e *Engine) delayLocked(c *call, pause time.Duration) {
+	if len(e.mu.delayed) == 0 { // all wait for the time that the first one brings
+		e.mu.delayedUntil = e.now() + int64(pause)
+		e.sweepByLocked(min(e.mu.delayedUntil, e.now()+int64(pruneEvery)))
 	}
-	e.mu.later = append(e.mu.later, c)
+	e.mu.delayed = append(e.mu.delayed, c)
 	c.refusals = min(c.refusals+1, 4)
 }
 
-// comeBackLocked puts calls before all that were submitted later: before at of those that came back
+// requeueLocked puts calls before all that were submitted later: before at of those that came back
 // already.
-func (e *Engine) comeBackLocked(at int, calls ...*call) {
+func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.queue = slices.Insert(e.mu.queue, at, calls...)
-	e.mu.returned += len(calls)
+	e.mu.requeued += len(calls)
 }
 
 // move gives c to another engine. It is never in both, and no lock is held on the way; one that is
@@ -141,12 +141,12 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 		pause = 0
 	}
 	c.moved = true
-	c.ask(h)
-	clocks := int64(from.base.Sub(to.base))
-	c.start += clocks
-	c.refusedAt += clocks
-	if c.settleBy != 0 {
-		c.settleBy = max(c.settleBy+clocks, 1)
+	c.setPrefix(h)
+	clockOffset := int64(from.base.Sub(to.base))
+	c.start += clockOffset
+	c.refusedAt += clockOffset
+	if c.deadline != 0 {
+		c.deadline = max(c.deadline+clockOffset, 1)
 	}
 	if !to.adopt(c, pause) {
 		r.out.fail(c, settled, c.fate(), ErrClosed, nil)
@@ -162,29 +162,29 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		if ok = !e.mu.closed; !ok {
 			return
 		}
-		c.home = e
+		c.engine = e
 		e.mu.count.Accepted++
-		e.mu.held.add(c)
+		e.mu.pending.add(c)
 		if pause > 0 {
-			e.waitLocked(c, pause)
+			e.delayLocked(c, pause)
 		} else {
-			e.comeBackLocked(e.mu.returned, c)
+			e.requeueLocked(e.mu.requeued, c)
 		}
 		e.watchDeadlineLocked(c)
 		c.state.Store(queued)
 		signal(c.ready)
 		e.watchReaderLocked()
-		e.endAtomicLocked()
+		e.failAtomicLocked()
 	})
 	return ok
 }
 
-// ask puts before the request what the other server wants to hear first, in place of what an
+// setPrefix puts before the request what the other server wants to hear first, in place of what an
 // earlier one wanted.
-func (c *call) ask(h Hint) {
-	c.request = append(slices.Clone(h.Prefix), c.request[c.asking.bytes:]...)
-	c.spec.Preamble += int32(len(h.Prefix)) - c.asking.bytes
-	c.spec.Frames += int32(h.Frames) - c.asking.frames
-	c.spec.Skip += int32(h.Frames) - c.asking.frames
-	c.asking = asking{int32(len(h.Prefix)), int32(h.Frames)}
+func (c *call) setPrefix(h Hint) {
+	c.request = append(slices.Clone(h.Prefix), c.request[c.prefix.bytes:]...)
+	c.spec.Preamble += int32(len(h.Prefix)) - c.prefix.bytes
+	c.spec.Frames += int32(h.Frames) - c.prefix.frames
+	c.spec.Skip += int32(h.Frames) - c.prefix.frames
+	c.prefix = redirectPrefix{int32(len(h.Prefix)), int32(h.Frames)}
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// takeBack decides what becomes of each call that the session left without an answer, oldest first.
+// recoverTail decides what becomes of each call that the session left without an answer, oldest first.
 // Those that may go again are the head of the queue: first what was refused here, then what was in
 // flight. The writer and the reader have ended. lost: something is owed, or something that had left
 // was not answered.
-func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bool) {
+func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {
-		case why == reasonRetire || s.cause == errNoRest:
+		case why == reasonRetire || s.cause == errNoInterrupt:
 			why = reasonRetire
 			e.mu.count.Retired++
 		case s.dead || r.w > r.r: // it died, or said something nobody asked for
@@ -22,11 +22,11 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 			e.mu.count.Cuts++
 		}
 		if s.cause != nil && why >= reasonRetire {
-			e.mu.lost = loss{s.cause, e.now()}
+			e.mu.lastFailure = connFailure{s.cause, e.now()}
 		}
 		repeated := 0
 		tail := slices.Concat(append([][]*call{r.calls[r.next:]}, s.inFlight...)...)
-		now, gone := e.now(), load{}
+		now, finished := e.now(), load{}
 		for i, c := range tail {
 			part := c.sentAfter(w.acceptedOf(c, len(tail)-i))
 			if i == 0 && r.refusedPreamble(c) {
@@ -35,8 +35,8 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 			lost = lost || part != carry.None
 			size := c.size() // once it has its outcome it is not ours
 			if !e.carryLocked(c, part, now) {
-				gone.calls++
-				gone.bytes += size
+				finished.calls++
+				finished.bytes += size
 				continue
 			}
 			e.mu.resend = append(e.mu.resend, c)
@@ -44,23 +44,23 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 				repeated++
 			}
 		}
-		if s.trial > 0 && len(tail) > 1 { // their replies may be too much together: see widenLocked
-			e.mu.bears, e.mu.cautious = len(tail)/2, 32
+		if s.slowStart > 0 && len(tail) > 1 { // their replies may be too much together: see growSlowStartLocked
+			e.mu.safeBatch, e.mu.safeBatchCalls = len(tail)/2, 32
 		}
 		if lost {
 			s.conn.MarkBroken()
 		}
-		e.mu.suspicious = lost || e.mu.suspicious && s.good == 0
+		e.mu.needsSlowStart = lost || e.mu.needsSlowStart && s.goodReplies == 0
 		e.mu.count.Replays += uint64(repeated)
 		e.mu.sess = nil
-		e.mu.held.sub(gone)
-		e.comeBackLocked(0, e.mu.resend...)
+		e.mu.pending.sub(finished)
+		e.requeueLocked(0, e.mu.resend...)
 		e.mu.resend = nil
-		e.letInLocked()
+		e.acceptWaitingLocked()
 		if repeated > 0 {
-			s.tellLocked(Event{Kind: EventRetried, Commands: repeated})
+			s.observeLocked(Event{Kind: EventRetried, Commands: repeated})
 		}
-		s.tellLocked(Event{Kind: EventSessionEnd, Reason: why.String(), Err: s.cause})
+		s.observeLocked(Event{Kind: EventSessionEnd, Reason: why.String(), Err: s.cause})
 		lost = lost || len(e.mu.queue) > 0
 	})
 	return why, lost
@@ -70,7 +70,7 @@ func (e *Engine) takeBack(s *session, w *writer, r *reader) (why reason, lost bo
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
 		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,
-		Sent: part, Expired: c.settleBy != 0 && c.settleBy <= now,
+		Sent: part, Expired: c.deadline != 0 && c.deadline <= now,
 	})
 	alone := part != carry.None && c.onLastSend()
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
@@ -80,11 +80,11 @@ func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	if d.Next == carry.Again && (c.section == nil || !c.section.broken) && c.state.CompareAndSwap(sent, queued) {
 		return true
 	}
-	mine := c.state.CompareAndSwap(sent, deciding)
-	if mine || d.Maybe { // else its caller withdrew it unsent
-		e.breaksLocked(c)
+	owned := c.state.CompareAndSwap(sent, deciding)
+	if owned || d.Maybe { // else its caller withdrew it unsent
+		e.breakStreamLocked(c)
 	}
-	if !mine {
+	if !owned {
 		return false
 	}
 	var class, cause error = nil, e.mu.sess.cause

@@ -26,28 +26,28 @@ type session struct {
 
 	// Batches that were written and not answered, one for each write, oldest first, without the one
 	// that the reader is at. Of the last one it learns when all but its last write is done.
-	inFlight   [][]*call
-	copying    bool    // it has not learned of that yet
-	reading    []*call // the batch that the reader is at
-	unanswered int     // of reading, how many are not answered; unknown while handsOut
-	handsOut   int64   // since when the reader hands out replies, whose callers are about to submit; 0: it does not
-	flying     load    // of all that was written and not answered
-	flew       int64   // until when the time that it was in flight is counted
+	inFlight        [][]*call
+	copying         bool    // it has not learned of that yet
+	reading         []*call // the batch that the reader is at
+	unanswered      int     // of reading, how many are not answered; unknown while deliveringSince
+	deliveringSince int64   // since when the reader hands out replies, whose callers are about to submit; 0: it does not
+	inFlightLoad    load    // of all that was written and not answered
+	flightCountedAt int64   // until when the time that it was in flight is counted
 
 	// The writer's wait for more calls; see wake.go.
 	gatherFrom int64  // when it began
 	overdueAt  uint64 // the reader's progress when its time ran out; 0 until then
 
-	trial      int   // calls that the server gets at once while it is on trial; 0: it is not
-	writeBegan int64 // when the write at hand began; 0: there is none
-	writeBy    int64 // when it must have got on, where the connection has no deadlines for that; 0: it has
-	replied    int64 // when the last reply came, or the session began
-	owed       int64 // since when the server owes one; 0: it does not, or the write at hand has not returned
-	began      int64
-	used       int64       // when a command of a user was written last, or the session began
-	pinged     int64       // when it was last asked whether it is alive
-	good       int         // real answers so far
-	resting    atomic.Bool // it is given back, and the reader interrupted for that
+	slowStart     int   // calls that the server gets at once while it is on trial; 0: it is not
+	writeBegan    int64 // when the write at hand began; 0: there is none
+	writeBy       int64 // when it must have got on, where the connection has no deadlines for that; 0: it has
+	repliedAt     int64 // when the last reply came, or the session began
+	replyDueSince int64 // since when the server owes one; 0: it does not, or the write at hand has not returned
+	began         int64
+	usedAt        int64       // when a command of a user was written last, or the session began
+	pingedAt      int64       // when it was last asked whether it is alive
+	goodReplies   int         // real answers so far
+	interrupted   atomic.Bool // it is given back, and the reader interrupted for that
 }
 
 // reason is why a session ends.
@@ -66,11 +66,11 @@ func (r reason) String() string {
 }
 
 var (
-	errNoConn     = errors.New("fdengine: the leaser returned neither a connection nor an error")
-	errNoProtocol = errors.New("fdengine: Options.Protocol returned nil")
-	errRetired    = errors.New("fdengine: connection retired")
-	errHandoff    = errors.New("fdengine: connection reclaimed by the pool")
-	errNoRest     = errors.New("fdengine: the reader could not be stopped without closing the connection")
+	errNoConn      = errors.New("fdengine: the leaser returned neither a connection nor an error")
+	errNoProtocol  = errors.New("fdengine: Options.Protocol returned nil")
+	errRetired     = errors.New("fdengine: connection retired")
+	errHandoff     = errors.New("fdengine: connection reclaimed by the pool")
+	errNoInterrupt = errors.New("fdengine: the reader could not be stopped without closing the connection")
 )
 
 // lease gets a connection, and who frames and judges what it says. Leaser and Protocol are user
@@ -78,14 +78,14 @@ var (
 // attempt.
 func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	ctx, cancel := e.stop, func() {}
-	most := e.patience()
-	if most > 0 {
-		ctx, cancel = context.WithTimeout(e.stop, most)
+	limit := e.leaseTimeout()
+	if limit > 0 {
+		ctx, cancel = context.WithTimeout(e.stop, limit)
 	}
 	defer cancel()
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if err != nil && ctx.Err() == context.DeadlineExceeded {
-		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", most.Round(time.Millisecond), err)
+		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), err)
 	}
 	if err == nil && conn == nil {
 		err = errNoConn
@@ -122,11 +122,11 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 			e.fault(p)
 		}
 	}
-	s.rest()
-	<-r.over
-	why, lost := e.takeBack(s, w, r)
-	e.giveBack(s, why)
-	if why == reasonRecycle && s.used == s.began || s.good == 0 && (lost || r.refusedHere) {
+	s.stopReader()
+	<-r.done
+	why, lost := e.recoverTail(s, w, r)
+	e.releaseConn(s, why)
+	if why == reasonRecycle && s.usedAt == s.began || s.goodReplies == 0 && (lost || r.refusedHere) {
 		return s.cause
 	}
 	return nil
@@ -135,20 +135,20 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 // beginLocked makes s the session.
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
-	s.replied, s.used = s.began, s.began
+	s.repliedAt, s.usedAt = s.began, s.began
 	e.mu.sess = s
 	e.mu.count.Sessions++
-	if e.mu.suspicious {
-		s.trial = 1
+	if e.mu.needsSlowStart {
+		s.slowStart = 1
 	}
 	for _, span := range []time.Duration{e.opt.IdleRelease, e.opt.PingEvery} {
 		if span > 0 {
 			e.sweepByLocked(s.began + int64(span))
 		}
 	}
-	e.endAtomicLocked()
+	e.failAtomicLocked()
 	e.readyOnce.Do(func() { close(e.ready) })
-	s.tellLocked(Event{Kind: EventSessionStart})
+	s.observeLocked(Event{Kind: EventSessionStart})
 }
 
 // notAtomicLocked is why the connection at hand takes no Atomic call; nil: it does, or there is none.
@@ -159,16 +159,16 @@ func (e *Engine) notAtomicLocked() error {
 	return e.mu.sess.conn.NotAtomic
 }
 
-// endAtomicLocked ends what the connection at hand does not take: who brings calls that were not
+// failAtomicLocked ends what the connection at hand does not take: who brings calls that were not
 // submitted to it calls this.
-func (e *Engine) endAtomicLocked() {
+func (e *Engine) failAtomicLocked() {
 	if why := e.notAtomicLocked(); why != nil {
-		e.endUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })
+		e.failUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })
 	}
 }
 
-// tellLocked tells the Observer, if there is one, of an event of this session.
-func (s *session) tellLocked(ev Event) {
+// observeLocked tells the Observer, if there is one, of an event of this session.
+func (s *session) observeLocked(ev Event) {
 	if o := s.e.opt.Observer; o != nil {
 		of := ev // so that ev need not be allocated where there is none
 		s.e.mu.out.notify(func() {
@@ -183,8 +183,8 @@ func (s *session) dueLocked() bool {
 	switch e := s.e; {
 	case s.dead || e.mu.closed:
 		return true
-	case s.ending != reasonNone || e.overLocked():
-		return s.flying.calls == 0
+	case s.ending != reasonNone || e.shouldExitLocked():
+		return s.inFlightLoad.calls == 0
 	default:
 		return s.mayWriteLocked()
 	}
@@ -196,10 +196,10 @@ func (s *session) mayWriteLocked() bool {
 	switch {
 	case len(e.mu.queue) == 0 || s.gatheringLocked():
 		return false
-	case s.trial > 0, e.mu.queue[0].onLastSend():
-		return s.flying.calls == 0
+	case s.slowStart > 0, e.mu.queue[0].onLastSend():
+		return s.inFlightLoad.calls == 0
 	}
-	return s.flying.calls == 0 || s.flying.calls < e.opt.Window && s.flying.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
+	return s.inFlightLoad.calls == 0 || s.inFlightLoad.calls < e.opt.Window && s.inFlightLoad.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
 }
 
 // retireLocked stops writing on this connection; what is in flight is still read.
@@ -216,15 +216,15 @@ func (s *session) retireLocked(why reason, cause error) {
 // kill closes the connection, which ends reader and writer. Whoever finds it unfit calls this.
 func (s *session) kill(cause error) {
 	close := false
-	s.e.change(func() { close = s.diesLocked(cause) })
+	s.e.change(func() { close = s.markDeadLocked(cause) })
 	if close && s.conn.Abort() != nil { // it may still be open, and the reader in it
 		_ = s.conn.SetDeadline(time.Unix(1, 0))
 	}
 }
 
-// diesLocked marks the session as dead. True: the caller must close the connection
+// markDeadLocked marks the session as dead. True: the caller must close the connection
 // after that.
-func (s *session) diesLocked(cause error) bool {
+func (s *session) markDeadLocked(cause error) bool {
 	if s.e.mu.sess != s { // it is being given back
 		return false
 	}
@@ -235,19 +235,19 @@ func (s *session) diesLocked(cause error) bool {
 	return true
 }
 
-// rest stops the reader when the writer has ended. A connection that is still good is not closed
+// stopReader stops the reader when the writer has ended. A connection that is still good is not closed
 // for that: the reader is interrupted by a deadline.
-func (s *session) rest() {
-	s.e.change(func() { s.resting.Store(!s.dead && s.ending != reasonRetire) })
-	if !s.resting.Load() {
+func (s *session) stopReader() {
+	s.e.change(func() { s.interrupted.Store(!s.dead && s.ending != reasonRetire) })
+	if !s.interrupted.Load() {
 		s.kill(errRetired)
 	} else if panics.Isolate("SetReadDeadline", func() error { return s.conn.SetReadDeadline(time.Unix(1, 0)) }) != nil {
-		s.kill(errNoRest)
+		s.kill(errNoInterrupt)
 	}
 }
 
-// giveBack ends the lease: a connection that is clean is Put, any other one Removed.
-func (e *Engine) giveBack(s *session, why reason) {
+// releaseConn ends the lease: a connection that is clean is Put, any other one Removed.
+func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
 		err := panics.Isolate("Put", func() error {
 			if err := s.conn.SetDeadline(time.Time{}); err != nil {
@@ -259,7 +259,7 @@ func (e *Engine) giveBack(s *session, why reason) {
 		if err == nil {
 			return
 		}
-		e.caught(err)
+		e.recordPanic(err)
 	}
 	_ = s.conn.Abort()
 	e.remove(s.conn, s.cause)
@@ -267,17 +267,17 @@ func (e *Engine) giveBack(s *session, why reason) {
 
 func (e *Engine) remove(c *pool.Conn, why error) {
 	if err := panics.Isolate("Remove", func() error { e.opt.Leaser.Remove(c, why); return nil }); err != nil {
-		e.caught(err)
+		e.recordPanic(err)
 	}
 }
 
-// oldest gives the reader the oldest batch in flight, in exchange for the one that it has answered.
+// nextBatch gives the reader the oldest batch in flight, in exchange for the one that it has answered.
 // nil: nothing is in flight.
-func (s *session) oldest(done []*call) []*call {
+func (s *session) nextBatch(done []*call) []*call {
 	e := s.e
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if done != nil && len(e.mu.spare) < spares {
+	if done != nil && len(e.mu.spare) < maxSpare {
 		clear(done)
 		e.mu.spare = append(e.mu.spare, done[:0])
 	}
@@ -289,47 +289,47 @@ func (s *session) oldest(done []*call) []*call {
 	return s.reading
 }
 
-// spares is how many answered batches are kept, for the queue to grow in.
-const spares = 16
+// maxSpare is how many answered batches are kept, for the queue to grow in.
+const maxSpare = 16
 
 // countFlightLocked comes before each change of how many calls are in flight.
 func (s *session) countFlightLocked(now int64) {
-	s.e.mu.count.InFlightNanos += uint64(now-s.flew) * uint64(s.flying.calls)
-	s.flew = now
+	s.e.mu.count.InFlightNanos += uint64(now-s.flightCountedAt) * uint64(s.inFlightLoad.calls)
+	s.flightCountedAt = now
 }
 
-// handedOut accounts for what the reader has answered since.
-func (s *session) handedOut(r *reader) {
+// endDelivery accounts for what the reader has answered since.
+func (s *session) endDelivery(r *reader) {
 	e := s.e
 	e.change(func() {
-		now, began := e.now(), s.handsOut
-		s.handsOut = 0
-		if e.suspect.Load() {
-			e.suspect.Store(false)
+		now, began := e.now(), s.deliveringSince
+		s.deliveringSince = 0
+		if e.checkReentry.Load() {
+			e.checkReentry.Store(false)
 		}
 		s.unanswered = len(r.calls) - r.next
 		s.countFlightLocked(now)
-		s.flying.sub(r.flown)
-		e.mu.held.sub(r.flown)
+		s.inFlightLoad.sub(r.answered)
+		e.mu.pending.sub(r.answered)
 		e.mu.count.Reads++
-		e.mu.count.Replies += uint64(r.flown.calls)
-		if r.flown.calls > 0 {
-			s.replied, s.owed = now, 0
-			if s.flying.calls > 0 && s.writeBegan == 0 {
-				s.owed = now
+		e.mu.count.Replies += uint64(r.answered.calls)
+		if r.answered.calls > 0 {
+			s.repliedAt, s.replyDueSince = now, 0
+			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
+				s.replyDueSince = now
 			}
-		} else if s.owed > 0 {
-			s.owed += now - began // that was user code's time, not the server's
+		} else if s.replyDueSince > 0 {
+			s.replyDueSince += now - began // that was user code's time, not the server's
 		}
-		if r.good > 0 {
-			s.good += r.good
-			if e.mu.outage.failures > 0 || !e.mu.outage.known {
-				e.endOutageLocked(s.replied)
+		if r.goodReplies > 0 {
+			s.goodReplies += r.goodReplies
+			if e.mu.outage.failures > 0 || !e.mu.outage.trusted {
+				e.endOutageLocked(s.repliedAt)
 			}
 		}
 		e.mu.out.merge(&r.out)
-		r.flown, r.good = load{}, 0
-		e.letInLocked()
+		r.answered, r.goodReplies = load{}, 0
+		e.acceptWaitingLocked()
 	})
 }
 
@@ -337,14 +337,14 @@ func (s *session) handedOut(r *reader) {
 // out replies that leaves out the batch it is at, unless the engine is closed: then it is all of
 // that, and f must only touch what is still in state sent.
 func (s *session) eachInFlightLocked(f func(*call)) {
-	at := s.reading
+	current := s.reading
 	switch {
-	case s.handsOut == 0:
-		at = at[len(at)-s.unanswered:]
+	case s.deliveringSince == 0:
+		current = current[len(current)-s.unanswered:]
 	case !s.e.mu.closed:
-		at = nil
+		current = nil
 	}
-	for _, calls := range append(s.inFlight, at) {
+	for _, calls := range append(s.inFlight, current) {
 		for _, c := range calls {
 			if c != nil {
 				f(c)

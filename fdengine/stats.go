@@ -54,21 +54,21 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s, sess := e.mu.count, e.mu.sess
-	s.QueueCommands, s.QueueBytes = e.mu.held.calls, e.mu.held.bytes
+	s.QueueCommands, s.QueueBytes = e.mu.pending.calls, e.mu.pending.bytes
 	if sess != nil {
-		s.InFlightCommands, s.InFlightBytes = sess.flying.calls, sess.flying.bytes
+		s.InFlightCommands, s.InFlightBytes = sess.inFlightLoad.calls, sess.inFlightLoad.bytes
 		s.QueueCommands -= s.InFlightCommands
 		s.QueueBytes -= s.InFlightBytes
-		if sess.owed > 0 {
-			s.OldestAge = time.Duration(e.now() - sess.owed)
+		if sess.replyDueSince > 0 {
+			s.OldestAge = time.Duration(e.now() - sess.replyDueSince)
 		}
 		conn, s.SessionAge = sess.conn, time.Duration(e.now()-sess.began)
 	}
 	if since := e.mu.outage.since; since > 0 {
 		s.Outage = time.Duration(e.now() - since)
 	}
-	if last = e.mu.lost.err; last != nil {
-		s.LastErrorAge = time.Duration(e.now() - e.mu.lost.at)
+	if last = e.mu.lastFailure.err; last != nil {
+		s.LastErrorAge = time.Duration(e.now() - e.mu.lastFailure.at)
 	}
 	f := &e.mu.out.fates
 	s.Answered, s.NotSent, s.Maybe = f[carry.Answered], f[carry.NotSent], f[carry.MaybeExecuted]
@@ -87,25 +87,25 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 	return s, conn, last
 }
 
-// loss is why a connection was lost, or there was none, and when.
-type loss struct {
+// connFailure is why a connection was lost, or there was none, and when.
+type connFailure struct {
 	err error
 	at  int64
 }
 
-// caught counts what user code did, and logs it.
-func (e *Engine) caught(err error) {
+// recordPanic counts what user code did, and logs it.
+func (e *Engine) recordPanic(err error) {
 	e.panicked.Add(1)
 	e.opt.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
 }
 
-// mostTold bounds what waits for an Observer that blocks; more is dropped.
-const mostTold = 1 << 16
+// maxObserverBacklog bounds what waits for an Observer that blocks; more is dropped.
+const maxObserverBacklog = 1 << 16
 
 // notify lets f tell the Observer, if there is one.
 func (o *outcomes) notify(f func()) {
-	if o.e.opt.Observer != nil && len(o.told) < mostTold {
-		o.told = append(o.told, notice{f: f})
+	if o.e.opt.Observer != nil && len(o.notices) < maxObserverBacklog {
+		o.notices = append(o.notices, notice{f: f})
 	}
 }
 

@@ -20,10 +20,10 @@ type Stream struct {
 
 	mu struct {
 		sync.Mutex
-		e      *Engine // nil: none was picked yet
-		open   int     // submitted and not settled
-		closed bool
-		empty  chan struct{} // closed when open becomes 0; made by the first Flush that waits for that
+		e       *Engine // nil: none was picked yet
+		pending int     // submitted and not settled
+		closed  bool
+		empty   chan struct{} // closed when open becomes 0; made by the first Flush that waits for that
 	}
 	section *section // the current one; guarded by the engine's lock, and changed under both
 }
@@ -101,11 +101,11 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 			}
 		}()
 	}
-	at := ctx
+	pickCtx := ctx
 	if !wait {
-		at = over
+		pickCtx = canceledContext
 	}
-	e, err := s.enter(at, cmd)
+	e, err := s.enter(pickCtx, cmd)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (s *Stream) brokenLocked() bool {
 func (s *Stream) awaitEmpty() (*Engine, chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.open > 0 && s.mu.empty == nil {
+	if s.mu.pending > 0 && s.mu.empty == nil {
 		s.mu.empty = make(chan struct{})
 	}
 	return s.mu.e, s.mu.empty
@@ -185,8 +185,8 @@ func (s *Stream) Close() error {
 	return nil
 }
 
-// over is a ctx that has ended.
-var over = func() context.Context {
+// canceledContext is a ctx that has ended.
+var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -201,13 +201,13 @@ func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e != nil && e != s.mu.e && s.mu.open == 0 && !s.brokenLocked() {
+	if e != nil && e != s.mu.e && s.mu.pending == 0 && !s.brokenLocked() {
 		s.mu.e, s.section = e, new(section) // nobody else looks at it: nothing is under way
 	}
 	if s.mu.closed {
 		return nil, s.mu.e.reject(notSent(ErrClosed, nil))
 	}
-	s.mu.open++
+	s.mu.pending++
 	return s.mu.e, nil
 }
 
@@ -215,20 +215,20 @@ func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) 
 func (s *Stream) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.open--; s.mu.open == 0 && s.mu.empty != nil {
+	if s.mu.pending--; s.mu.pending == 0 && s.mu.empty != nil {
 		close(s.mu.empty)
 		s.mu.empty = nil
 	}
 }
 
-// breaksLocked breaks the Stream of c, if it is in one, since c is a gap in it: nothing of it that
+// breakStreamLocked breaks the Stream of c, if it is in one, since c is a gap in it: nothing of it that
 // waits is sent. Whoever finds a gap calls this, in a change, which ends what waits before anything
 // else can be written: once for all Streams, since there may be as many as calls.
-func (e *Engine) breaksLocked(c *call) {
+func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {
 		return
 	}
 	s.broken = true
-	e.mu.gaps = !e.mu.closed // else all of it is ended by that
+	e.mu.streamBroke = !e.mu.closed // else all of it is ended by that
 }

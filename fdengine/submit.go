@@ -15,7 +15,7 @@ import (
 func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, cmd, nil) }
 
 func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
-	c := e.awaited()
+	c := e.newAwaitedCall()
 	if s != nil {
 		c.stream = s
 	}
@@ -34,16 +34,16 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
 	return err
 }
 
-// dials says whether ctx is that of the code that makes a connection for this engine.
-func (e *Engine) dials(ctx context.Context) (yes bool) {
+// isDialContext says whether ctx is that of the code that makes a connection for this engine.
+func (e *Engine) isDialContext(ctx context.Context) (yes bool) {
 	if l, ok := e.opt.Leaser.(interface{ Dialing(context.Context) bool }); ok {
 		_ = panics.Isolate("Dialing", func() error { yes = l.Dialing(ctx); return nil })
 	}
 	return yes
 }
 
-// awaited returns a new call whose caller is going to wait for it.
-func (e *Engine) awaited() *call {
+// newAwaitedCall returns a new call whose caller is going to wait for it.
+func (e *Engine) newAwaitedCall() *call {
 	c := e.calls.Get().(*call)
 	if c.ready == nil {
 		c.ready = make(chan struct{}, 1)
@@ -53,10 +53,10 @@ func (e *Engine) awaited() *call {
 
 // await waits for the outcome of c, or leaves it when ctx ends. reusable: no engine refers to c.
 func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) {
-	gone := ctx.Done()
-	if c.away && gone != nil && e.dials(ctx) { // it would wait for its own caller
-		if err, ok := c.leave(ErrReentrant); ok {
-			c.home.left(c, err)
+	canceled := ctx.Done()
+	if c.noSession && canceled != nil && e.isDialContext(ctx) { // it would wait for its own caller
+		if err, ok := c.cancel(ErrReentrant); ok {
+			c.engine.abandon(c, err)
 			return false, err
 		}
 	}
@@ -64,18 +64,18 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 		switch c.state.Load() { // first, since most of a batch has its outcome when its last one has
 		case settled:
 			return !c.hasMoved(), c.err
-		case withdrawn, ghost: // ended by the sweeper or by Close
+		case withdrawn, orphaned: // ended by the sweeper or by Close
 			return false, c.err
 		}
 		if e.blocksReader() {
-			if err, ok := c.leave(ErrReentrant); ok {
-				c.home.left(c, err)
+			if err, ok := c.cancel(ErrReentrant); ok {
+				c.engine.abandon(c, err)
 				return false, err
 			}
 		}
-		if !e.sleep(c, gone) {
-			if err, ok := c.leave(ctx.Err()); ok {
-				c.home.left(c, err)
+		if !e.sleep(c, canceled) {
+			if err, ok := c.cancel(ctx.Err()); ok {
+				c.engine.abandon(c, err)
 				return false, err
 			}
 			e.sleep(c, nil)
@@ -83,20 +83,20 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 	}
 }
 
-// left accounts for a call whose caller has left it with err, and tells him what kept it.
-func (e *Engine) left(c *call, err *CallError) {
+// abandon accounts for a call whose caller has left it with err, and tells him what kept it.
+func (e *Engine) abandon(c *call, err *CallError) {
 	e.change(func() {
 		if c.state.Load() == withdrawn {
 			err.Cause = e.mu.outage.explain(err.Cause)
 			if c.maybe {
-				e.breaksLocked(c) // nobody will ever know whether it ran
+				e.breakStreamLocked(c) // nobody will ever know whether it ran
 			}
 		}
 		if !c.counted { // it waited for room
 			e.rejected.Add(1)
 		}
 		e.mu.out.count(c, err.Fate, err)
-		e.letInLocked()
+		e.acceptWaitingLocked()
 	})
 }
 
@@ -134,17 +134,17 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	c.stream, c.done = s, done
 	err := e.prepare(ctx, c, cmd)
 	if at, ok := ctx.Deadline(); ok {
-		c.settleWithin(at.Sub(e.base))
+		c.tightenDeadline(at.Sub(e.base))
 	}
-	var entry *entry
+	var waiter *waiter
 	if err == nil {
-		entry, err = e.submit(c, wait)
+		waiter, err = e.submit(c, wait)
 	}
 	switch {
 	case err != nil:
 		e.release(c)
-	case entry != nil:
-		err = e.awaitRoom(ctx, c, entry)
+	case waiter != nil:
+		err = e.awaitRoom(ctx, c, waiter)
 	}
 	if err != nil {
 		return e.reject(err)
@@ -154,18 +154,18 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 
 // submit hands a prepared call over. at: it has no room yet, and its submitter has to wait
 // there.
-func (e *Engine) submit(c *call, wait bool) (at *entry, err error) {
+func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	e.change(func() {
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
-			at = e.entries.Get().(*entry)
+			w = e.waiters.Get().(*waiter)
 			c.needDetails()
-			c.entry = at
-			if !e.tellableLocked(c) || e.suspect.Load() {
+			c.waiter = w
+			if !e.backlogAllowsLocked(c) || e.checkReentry.Load() {
 				c.alertLocked()
 			}
 		}
 	})
-	return at, err
+	return w, err
 }
 
 // admitLocked accepts c, or lets it wait for room behind those who do already.
@@ -181,17 +181,17 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 		e.mu.outage.probe = true // the next one may find a connection
 		return notSent(ErrUnavailable, e.mu.outage.err)
 	}
-	c.away = e.mu.sess == nil
+	c.noSession = e.mu.sess == nil
 	if c.stream != nil {
 		c.section = c.stream.section
 	}
 	switch {
-	case len(e.mu.waiting) == 0 && e.fitsLocked(c) && e.tellableLocked(c):
+	case len(e.mu.waiting) == 0 && e.fitsLocked(c) && e.backlogAllowsLocked(c):
 		e.acceptLocked(c)
 	case wait:
 		e.mu.waiting = append(e.mu.waiting, c)
 		e.sweepByLocked(e.now() + int64(pruneEvery))
-		e.letInLocked()
+		e.acceptWaitingLocked()
 	default:
 		return notSent(ErrQueueFull, nil)
 	}

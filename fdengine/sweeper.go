@@ -14,16 +14,16 @@ import (
 // The sweeper looks after time. Whoever makes something that has a time of its own calls sweepByLocked;
 // there is one timer, which fires at the earliest of them, and never twice within a tick.
 const (
-	tick       = 5 * time.Millisecond
-	pruneEvery = 100 * time.Millisecond // of what nobody is about to take out, for those whose callers left
-	closeWaits = 100 * time.Millisecond // Close, for user code that keeps the reader or the writer
-	drainWaits = 5 * time.Second        // a session that ends, for each reply, where there is no ReadTimeout
+	tick         = 5 * time.Millisecond
+	pruneEvery   = 100 * time.Millisecond // of what nobody is about to take out, for those whose callers left
+	closeGrace   = 100 * time.Millisecond // Close, for user code that keeps the reader or the writer
+	drainTimeout = 5 * time.Second        // a session that ends, for each reply, where there is no ReadTimeout
 )
 
 var (
-	errNoReply = fmt.Errorf("fdengine: no reply within ReadTimeout: %w", os.ErrDeadlineExceeded)
-	errStuck   = fmt.Errorf("fdengine: no bytes written within WriteTimeout: %w", os.ErrDeadlineExceeded)
-	errNoPing  = errors.New("fdengine: Options.Ping is not set")
+	errReadTimeout  = fmt.Errorf("fdengine: no reply within ReadTimeout: %w", os.ErrDeadlineExceeded)
+	errWriteTimeout = fmt.Errorf("fdengine: no bytes written within WriteTimeout: %w", os.ErrDeadlineExceeded)
+	errNoPing       = errors.New("fdengine: Options.Ping is not set")
 )
 
 // sweepByLocked makes the sweeper look at time at.
@@ -36,9 +36,9 @@ func (e *Engine) sweepByLocked(at int64) {
 
 // watchDeadlineLocked schedules the sweeper for the deadline of c, if it has one.
 func (e *Engine) watchDeadlineLocked(c *call) {
-	if c.settleBy != 0 {
-		e.mu.deadlines = true
-		e.sweepByLocked(c.settleBy)
+	if c.deadline != 0 {
+		e.mu.hasDeadlines = true
+		e.sweepByLocked(c.deadline)
 	}
 }
 
@@ -47,7 +47,7 @@ func (e *Engine) sweep() {
 	for {
 		select {
 		case <-e.timer.C:
-		case <-e.ended:
+		case <-e.exited:
 			return
 		}
 		var late error
@@ -55,7 +55,7 @@ func (e *Engine) sweep() {
 		ping := false
 		e.change(func() {
 			s = e.mu.sess
-			late, ping = e.lookLocked()
+			late, ping = e.sweepLocked()
 		})
 		switch {
 		case late != nil:
@@ -66,39 +66,39 @@ func (e *Engine) sweep() {
 	}
 }
 
-// lookLocked ends what is late and sets the timer for the next time. late: the session must end for
+// sweepLocked ends what is late and sets the timer for the next time. late: the session must end for
 // that.
-func (e *Engine) lookLocked() (late error, ping bool) {
+func (e *Engine) sweepLocked() (late error, ping bool) {
 	now := e.now()
 	e.mu.sweepAt = 0
 	next := int64(math.MaxInt64)
-	by := func(at int64) bool { // whether at has come; else it is a time to look again
+	due := func(at int64) bool { // whether at has come; else it is a time to look again
 		if at > now {
 			next = min(next, at)
 		}
 		return at <= now
 	}
-	e.expireLocked(by)
-	e.expireOutageLocked(by)
-	if s := e.mu.sess; s != nil && s.handsOut > 0 && !e.mu.closed {
-		s.checkReaderLocked(by)
+	e.expireLocked(due)
+	e.expireOutageLocked(due)
+	if s := e.mu.sess; s != nil && s.deliveringSince > 0 && !e.mu.closed {
+		s.checkReaderLocked(due)
 	}
-	if len(e.mu.later) > 0 && by(e.mu.laterAt) {
-		later := e.mu.later
-		e.mu.later = nil
-		e.comeBackLocked(0, later...)
+	if len(e.mu.delayed) > 0 && due(e.mu.delayedUntil) {
+		delayed := e.mu.delayed
+		e.mu.delayed = nil
+		e.requeueLocked(0, delayed...)
 	}
 	switch s := e.mu.sess; {
 	case e.mu.closed:
-		if by(e.mu.closedAt + int64(closeWaits)) {
-			e.endAllLocked()
+		if due(e.mu.closedAt + int64(closeGrace)) {
+			e.failAllLocked()
 		}
 	case s != nil && !s.dead:
-		late, ping = s.lookLocked(by)
+		late, ping = s.checkTimeoutsLocked(due)
 	}
-	if len(e.mu.later)+len(e.mu.passed)+len(e.mu.waiting) > 0 || e.mu.sess == nil && len(e.mu.queue) > 0 {
+	if len(e.mu.delayed)+len(e.mu.bypassed)+len(e.mu.waiting) > 0 || e.mu.sess == nil && len(e.mu.queue) > 0 {
 		e.pruneLocked()
-		by(now + int64(pruneEvery))
+		due(now + int64(pruneEvery))
 	}
 	if next != math.MaxInt64 {
 		e.sweepByLocked(max(next, now+int64(tick)))
@@ -106,45 +106,45 @@ func (e *Engine) lookLocked() (late error, ping bool) {
 	return late, ping
 }
 
-// lookLocked says whether the connection has been silent, stuck or idle for too long.
-func (s *session) lookLocked(by func(int64) bool) (late error, ping bool) {
+// checkTimeoutsLocked says whether the connection has been silent, stuck or idle for too long.
+func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
-	most := int64(o.ReadTimeout)
-	if most == 0 && s.ending != reasonNone {
-		most = int64(drainWaits)
+	limit := int64(o.ReadTimeout)
+	if limit == 0 && s.ending != reasonNone {
+		limit = int64(drainTimeout)
 	}
-	if s.handsOut > 0 {
-		by(s.e.now() + int64(tick)) // the reader is at calls that nobody else can look at
-	} else if s.owed > 0 && most > 0 && by(s.owed+most) {
-		return errNoReply, false
+	if s.deliveringSince > 0 {
+		due(s.e.now() + int64(tick)) // the reader is at calls that nobody else can look at
+	} else if s.replyDueSince > 0 && limit > 0 && due(s.replyDueSince+limit) {
+		return errReadTimeout, false
 	}
-	if s.writeBy > 0 && by(s.writeBy) {
-		return errStuck, false
+	if s.writeBy > 0 && due(s.writeBy) {
+		return errWriteTimeout, false
 	}
-	idle := s.flying.calls == 0 && len(s.e.mu.queue) == 0
-	if o.IdleRelease > 0 && by(s.used+int64(o.IdleRelease)) && idle {
+	idle := s.inFlightLoad.calls == 0 && len(s.e.mu.queue) == 0
+	if o.IdleRelease > 0 && due(s.usedAt+int64(o.IdleRelease)) && idle {
 		s.retireLocked(reasonIdle, nil)
 		return nil, false
 	}
-	if o.PingEvery > 0 && o.Ping != nil && by(max(s.replied, s.pinged)+int64(o.PingEvery)) {
-		s.pinged = s.e.now() // not again at once, should it fail
-		by(s.pinged + int64(o.PingEvery))
+	if o.PingEvery > 0 && o.Ping != nil && due(max(s.repliedAt, s.pingedAt)+int64(o.PingEvery)) {
+		s.pingedAt = s.e.now() // not again at once, should it fail
+		due(s.pingedAt + int64(o.PingEvery))
 		return nil, idle
 	}
 	return nil, false
 }
 
 // expireLocked ends what was to have its outcome by now.
-func (e *Engine) expireLocked(by func(int64) bool) {
-	if !e.mu.deadlines {
+func (e *Engine) expireLocked(due func(int64) bool) {
+	if !e.mu.hasDeadlines {
 		return
 	}
-	late := func(c *call) bool { return c.settleBy != 0 && by(c.settleBy) }
-	e.endUnsentLocked(ErrTimeout, context.DeadlineExceeded, late)
+	late := func(c *call) bool { return c.deadline != 0 && due(c.deadline) }
+	e.failUnsentLocked(ErrTimeout, context.DeadlineExceeded, late)
 	if s := e.mu.sess; s != nil {
 		s.eachInFlightLocked(func(c *call) {
-			if late(c) && e.endInFlightLocked(c, ErrTimeout, context.DeadlineExceeded) {
-				e.breaksLocked(c)
+			if late(c) && e.failInFlightLocked(c, ErrTimeout, context.DeadlineExceeded) {
+				e.breakStreamLocked(c)
 			}
 		})
 	}
@@ -154,13 +154,13 @@ func (e *Engine) expireLocked(by func(int64) bool) {
 // finds out. Nobody waits for the answer, and it is never sent again.
 func (e *Engine) idlePing() {
 	c := e.calls.Get().(*call)
-	c.done = pinged{}
+	c.done = pingCompletion{}
 	ping, err := e.newPing()
 	if err == nil {
 		err = panics.Isolate("Ping", func() error { return e.prepare(context.Background(), c, idlePing{ping}) })
 	}
 	if err != nil {
-		e.caught(err)
+		e.recordPanic(err)
 	} else {
 		_, err = e.submit(c, false) // an error: it is idle no more, or closed
 	}
@@ -171,10 +171,10 @@ func (e *Engine) idlePing() {
 
 type idlePing struct{ Command }
 
-// pinged is told the outcome of an idle ping.
-type pinged struct{}
+// pingCompletion is told the outcome of an idle ping.
+type pingCompletion struct{}
 
-func (pinged) Complete(Command, error) {}
+func (pingCompletion) Complete(Command, error) {}
 
 func (e *Engine) newPing() (ping Command, err error) {
 	if e.opt.Ping == nil {

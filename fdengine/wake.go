@@ -24,17 +24,17 @@ const (
 
 // Queued bytes from which the writer does not wait.
 const (
-	worthWriting = 32 << 10  // for the reader, which runs user code
-	maxGathered  = 128 << 10 // for woken callers
+	maxGatheredForReader  = 32 << 10  // for the reader, which runs user code
+	maxGatheredForCallers = 128 << 10 // for woken callers
 )
 
 // The writer waits for at most gatherTime, plus gatherPerCall for each queued call, which is about
 // the cost of the write that the call saves. Time that it has already waited in excess counts
-// against the next writes, up to gatherDebt, so that slow callers on several CPUs are not delayed.
+// against the next writes, up to maxGatherExcess, so that slow callers on several CPUs are not delayed.
 const (
-	gatherTime    = 200 * time.Microsecond
-	gatherPerCall = 15 * time.Microsecond
-	gatherDebt    = 10 * time.Millisecond
+	gatherTime      = 200 * time.Microsecond
+	gatherPerCall   = 15 * time.Microsecond
+	maxGatherExcess = 10 * time.Millisecond
 )
 
 // A yield cannot be cut short. After one that took slowYield times its allowance, the writer does not
@@ -46,17 +46,17 @@ const (
 )
 
 // sleep waits for a signal to c, unless c has its outcome. It returns false if gone is closed first.
-func (e *Engine) sleep(c *call, gone <-chan struct{}) (signalled bool) {
+func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	signalled = true
 	c.parked.Store(true)
 	switch {
 	case c.state.Load() >= settled:
-	case gone == nil:
+	case canceled == nil:
 		<-c.ready
 	default:
 		select {
 		case <-c.ready:
-		case <-gone:
+		case <-canceled:
 			signalled = false
 		}
 	}
@@ -77,7 +77,7 @@ func (o *outcomes) wake(c *call, ready chan struct{}) {
 // batchFullLocked reports whether the queue holds enough calls for an efficient write.
 func (e *Engine) batchFullLocked() bool {
 	n := len(e.mu.queue)
-	return n >= minBatch && n*batchShares >= e.mu.held.calls+int(e.woken.Load())
+	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
 
 // gatheringLocked reports whether the writer should wait for callers that are about to submit. If so,
@@ -108,16 +108,16 @@ func (s *session) readerStuckLocked() bool {
 	return progress == s.overdueAt
 }
 
-func (s *session) queuedBytesLocked() int { return s.e.mu.held.bytes - s.flying.bytes }
+func (s *session) queuedBytesLocked() int { return s.e.mu.pending.bytes - s.inFlightLoad.bytes }
 
 func (s *session) waitsForReaderLocked() bool {
-	return s.handsOut > 0 && s.queuedBytesLocked() < worthWriting
+	return s.deliveringSince > 0 && s.queuedBytesLocked() < maxGatheredForReader
 }
 
 // expectsCallsLocked reports whether the batch is small and more calls are likely to follow at once.
 func (s *session) expectsCallsLocked() bool {
 	e := s.e
-	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGathered && e.woken.Load() > 0 && !e.batchFullLocked()
+	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGatheredForCallers && e.woken.Load() > 0 && !e.batchFullLocked()
 }
 
 // allowanceLocked returns how many nanoseconds of waiting the queued calls are worth.
@@ -127,16 +127,16 @@ func (e *Engine) allowanceLocked() int64 {
 
 // beginDeliveryLocked records that the reader starts to deliver the replies of one read.
 func (s *session) beginDeliveryLocked() {
-	s.handsOut, s.overdueAt = s.e.now(), 0
+	s.deliveringSince, s.overdueAt = s.e.now(), 0
 	if s.e.woken.Load() <= 0 { // otherwise the wait for the callers of an earlier read continues
-		s.gatherFrom = s.handsOut
+		s.gatherFrom = s.deliveringSince
 	}
 }
 
 // chargeGatherLocked deducts the allowance of a batch of n calls from the time that the writer has waited.
 func (s *session) chargeGatherLocked(now int64, n int) {
 	s.overdueAt = 0
-	from := max(s.gatherFrom, now-int64(gatherDebt))
+	from := max(s.gatherFrom, now-int64(maxGatherExcess))
 	s.gatherFrom = min(from+int64(gatherTime)+int64(n)*int64(gatherPerCall), now)
 }
 

@@ -7,12 +7,12 @@ import "context"
 // handled is unaffected. cmd must be a pointer. The cost is linear in the unsettled commands.
 func (e *Engine) Withdraw(cmd Command) {
 	e.change(func() {
-		e.endUnsentLocked(nil, context.Canceled, func(c *call) bool { return c.cmd == cmd })
+		e.failUnsentLocked(nil, context.Canceled, func(c *call) bool { return c.cmd == cmd })
 		e.pruneLocked()
 		if s := e.mu.sess; s != nil {
 			s.eachInFlightLocked(func(c *call) {
-				if c.cmd == cmd && e.endInFlightLocked(c, nil, context.Canceled) {
-					e.breaksLocked(c)
+				if c.cmd == cmd && e.failInFlightLocked(c, nil, context.Canceled) {
+					e.breakStreamLocked(c)
 				}
 			})
 		}

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	mostWrite  = 256 << 10 // bytes of one write, and of one batch unless one request is larger
+	maxWrite   = 256 << 10 // bytes of one write, and of one batch unless one request is larger
 	smallPiece = 16 << 10  // where a write cannot be interrupted and go on (TLS), progress is seen piece by piece
 )
 
 // writer writes what one connection gets, on a goroutine of its own that the engine goroutine waits
 // for. Nobody else writes there.
 type writer struct {
-	s        *session
-	buf      []byte // of the last batch, what the next write sends
-	ends     []int  // where each call of it ends, in bytes of the batch
-	accepted int    // bytes of it that the kernel has; all that were tried where the connection cannot tell
-	exact    bool   // it can
-	bare     bool   // it has no deadlines
-	inWrite  bool   // the code of the connection is running
-	err      error  // why nothing more is written
+	s           *session
+	buf         []byte // of the last batch, what the next write sends
+	ends        []int  // where each call of it ends, in bytes of the batch
+	accepted    int    // bytes of it that the kernel has; all that were tried where the connection cannot tell
+	exactWrite  bool   // it can
+	noDeadlines bool   // it has no deadlines
+	inWrite     bool   // the code of the connection is running
+	err         error  // why nothing more is written
 }
 
-func newWriter(s *session) *writer { return &writer{s: s, exact: s.conn.ExactWrite()} }
+func newWriter(s *session) *writer { return &writer{s: s, exactWrite: s.conn.ExactWrite()} }
 
 // run writes batches until the session is over. An error is why it cannot go on.
 func (w *writer) run() error {
@@ -49,13 +49,13 @@ func (s *session) next() []*call {
 	defer e.mu.Unlock()
 	s.wroteLocked()
 	for {
-		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && e.mu.queue[n-1].done != (pinged{}) {
-			s.comeToAnEndLocked()
+		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && e.mu.queue[n-1].done != (pingCompletion{}) {
+			s.retireIfDueLocked()
 		}
 		switch {
 		case !s.dueLocked():
 			e.park()
-		case s.dead || s.ending != reasonNone || e.overLocked():
+		case s.dead || s.ending != reasonNone || e.shouldExitLocked():
 			return nil
 		default:
 			if calls := s.takeLocked(); len(calls) > 0 {
@@ -66,10 +66,10 @@ func (s *session) next() []*call {
 	}
 }
 
-// comeToAnEndLocked retires the connection before anything more is written, if it has been held for
+// retireIfDueLocked retires the connection before anything more is written, if it has been held for
 // too long, or the pool wants it back.
-func (s *session) comeToAnEndLocked() {
-	if most := int64(s.e.opt.MaxHold); most > 0 && s.e.now()-s.began >= most {
+func (s *session) retireIfDueLocked() {
+	if limit := int64(s.e.opt.MaxHold); limit > 0 && s.e.now()-s.began >= limit {
 		s.retireLocked(reasonRecycle, nil)
 	} else if s.conn.ShouldHandoff() {
 		s.retireLocked(reasonRecycle, errHandoff)
@@ -80,24 +80,24 @@ func (s *session) comeToAnEndLocked() {
 // those whose callers have left.
 func (s *session) takeLocked() []*call {
 	e := s.e
-	n, size, most := 0, 0, e.opt.Window-s.flying.calls
-	if s.trial > 0 {
-		most = min(most, s.trial)
+	n, size, limit := 0, 0, e.opt.Window-s.inFlightLoad.calls
+	if s.slowStart > 0 {
+		limit = min(limit, s.slowStart)
 	}
-	for n < len(e.mu.queue) && n < most {
+	for n < len(e.mu.queue) && n < limit {
 		c := e.mu.queue[n]
-		if n > 0 && (size+c.size() > min(mostWrite, e.opt.WindowBytes-s.flying.bytes) || c.onLastSend()) {
+		if n > 0 && (size+c.size() > min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes) || c.onLastSend()) {
 			break
 		}
 		size += c.size()
 		if n++; c.onLastSend() {
-			s.trial = 1 // it goes alone
+			s.slowStart = 1 // it goes alone
 			break
 		}
 	}
-	live := e.liveLocked(e.dequeueLocked(n), sent)
-	e.letInLocked()
-	s.widenLocked(len(live))
+	live := e.filterLiveLocked(e.dequeueLocked(n), sent)
+	e.acceptWaitingLocked()
+	s.growSlowStartLocked(len(live))
 	return live
 }
 
@@ -107,7 +107,7 @@ func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	if last := len(e.mu.spare) - 1; last >= 0 {
 		calls, e.mu.spare = e.mu.spare[last], e.mu.spare[:last]
 	}
-	e.mu.returned = max(e.mu.returned-n, 0)
+	e.mu.requeued = max(e.mu.requeued-n, 0)
 	queue := e.mu.queue
 	if n == len(queue) {
 		e.mu.queue = calls
@@ -123,28 +123,28 @@ func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	return calls
 }
 
-// widenLocked says how many calls a server on trial gets when the n at hand are answered.
-func (s *session) widenLocked(n int) {
+// growSlowStartLocked says how many calls a server on trial gets when the n at hand are answered.
+func (s *session) growSlowStartLocked(n int) {
 	e := s.e
-	if e.mu.cautious > 0 && 2*s.trial > e.mu.bears {
-		e.mu.cautious -= n
+	if e.mu.safeBatchCalls > 0 && 2*s.slowStart > e.mu.safeBatch {
+		e.mu.safeBatchCalls -= n
 	} else if n > 0 {
-		s.trial *= 2
+		s.slowStart *= 2
 	}
-	if s.trial > e.opt.Window && e.mu.returned == 0 {
-		s.trial = 0
+	if s.slowStart > e.opt.Window && e.mu.requeued == 0 {
+		s.slowStart = 0
 	}
 }
 
-// liveLocked keeps those of calls that still wait, moves them to state to, and gives the room of the
-// others back: letInLocked comes next.
-func (e *Engine) liveLocked(calls []*call, to uint32) []*call {
+// filterLiveLocked keeps those of calls that still wait, moves them to state to, and gives the room of the
+// others back: acceptWaitingLocked comes next.
+func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	live := calls[:0]
 	for _, c := range calls {
 		if c.state.CompareAndSwap(queued, to) {
 			live = append(live, c)
 		} else {
-			e.mu.held.sub(load{1, c.size()})
+			e.mu.pending.sub(load{1, c.size()})
 		}
 	}
 	clear(calls[len(live):])
@@ -161,7 +161,7 @@ func (w *writer) write(calls []*call) {
 		size += c.size()
 		w.ends = append(w.ends, size)
 	}
-	if size > mostWrite && calls[0].spec.Frames > 1 { // copied whole: see add
+	if size > maxWrite && calls[0].spec.Frames > 1 { // copied whole: see add
 		own, large := w.buf, borrow(size)
 		w.buf = large.B
 		defer func() {
@@ -172,7 +172,7 @@ func (w *writer) write(calls []*call) {
 	for _, c := range calls {
 		w.add(c)
 	}
-	w.s.launch(calls, size)
+	w.s.markInFlight(calls, size)
 	w.send(w.buf)
 }
 
@@ -187,17 +187,17 @@ func (w *writer) add(c *call) {
 		addPart(w, request[at:], early)
 		return
 	}
-	for early && len(request) > mostWrite {
-		w.send(request[:mostWrite])
-		request = request[mostWrite:]
+	for early && len(request) > maxWrite {
+		w.send(request[:maxWrite])
+		request = request[maxWrite:]
 	}
 	w.buf = append(w.buf, request...)
 }
 
 // addPart appends part to the write buffer. With early, it sends the buffer whenever that would overflow.
 func addPart[T string | []byte](w *writer, part T, early bool) {
-	for early && len(w.buf)+len(part) > mostWrite {
-		n := mostWrite - len(w.buf)
+	for early && len(w.buf)+len(part) > maxWrite {
+		n := maxWrite - len(w.buf)
 		w.buf = append(w.buf, part[:n]...)
 		w.send(w.buf)
 		w.buf, part = w.buf[:0], part[n:]
@@ -210,7 +210,7 @@ func (w *writer) send(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		piece := b
 		w.setDeadline()
-		if !w.exact || w.bare {
+		if !w.exactWrite || w.noDeadlines {
 			piece = b[:min(len(b), smallPiece)]
 		}
 		// Code of the connection may panic: until it says how much it took, it took all.
@@ -223,7 +223,7 @@ func (w *writer) send(b []byte) {
 		case n < 0 || n > len(piece) || err == nil && n < len(piece):
 			w.err = fmt.Errorf("fdengine: wrote %d of %d bytes: %w", n, len(piece), io.ErrShortWrite)
 			return
-		case err != nil && !w.exact:
+		case err != nil && !w.exactWrite:
 			w.err = err
 			return
 		case err != nil && (n == 0 || !late):
@@ -237,13 +237,13 @@ func (w *writer) send(b []byte) {
 // setDeadline gives the next write WriteTimeout. A connection without deadlines is watched by the
 // sweeper.
 func (w *writer) setDeadline() {
-	e, most := w.s.e, w.s.e.opt.WriteTimeout
+	e, limit := w.s.e, w.s.e.opt.WriteTimeout
 	switch {
-	case most == 0:
-	case !w.bare && w.s.conn.SetWriteDeadline(time.Now().Add(most)) == nil:
+	case limit == 0:
+	case !w.noDeadlines && w.s.conn.SetWriteDeadline(time.Now().Add(limit)) == nil:
 	default:
-		w.bare = true
-		e.change(func() { w.s.writeBy = e.now() + int64(most); e.sweepByLocked(w.s.writeBy) })
+		w.noDeadlines = true
+		e.change(func() { w.s.writeBy = e.now() + int64(limit); e.sweepByLocked(w.s.writeBy) })
 	}
 }
 
@@ -262,22 +262,22 @@ func (w *writer) acceptedOf(c *call, n int) int {
 	return min(max(w.accepted-start, 0), c.size())
 }
 
-// launch puts a batch in flight, whose last write is about to begin.
-func (s *session) launch(calls []*call, size int) {
+// markInFlight puts a batch in flight, whose last write is about to begin.
+func (s *session) markInFlight(calls []*call, size int) {
 	e := s.e
 	e.change(func() {
 		s.writeBegan = e.now()
-		if calls[0].done != (pinged{}) {
-			s.used = s.writeBegan
+		if calls[0].done != (pingCompletion{}) {
+			s.usedAt = s.writeBegan
 		}
 		s.copying = false
 		s.chargeGatherLocked(s.writeBegan, len(calls))
 		s.countFlightLocked(s.writeBegan)
-		s.flying.calls += len(calls)
-		s.flying.bytes += size
+		s.inFlightLoad.calls += len(calls)
+		s.inFlightLoad.bytes += size
 		e.mu.count.Writes++
 		e.mu.count.Sent += uint64(len(calls))
-		s.tellLocked(Event{Kind: EventWrote, Commands: len(calls), Bytes: size})
+		s.observeLocked(Event{Kind: EventWrote, Commands: len(calls), Bytes: size})
 	})
 }
 
@@ -288,8 +288,8 @@ func (s *session) wroteLocked() {
 	}
 	s.writeBegan, s.writeBy = 0, 0
 	now := s.e.now()
-	if s.owed == 0 && s.flying.calls > 0 {
-		s.owed = now
+	if s.replyDueSince == 0 && s.inFlightLoad.calls > 0 {
+		s.replyDueSince = now
 	}
 	if s.e.opt.ReadTimeout > 0 {
 		s.e.sweepByLocked(now + int64(s.e.opt.ReadTimeout))
