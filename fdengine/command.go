@@ -7,32 +7,38 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Command is one request and the place its reply goes to. The engine calls AppendRequest once for
-// each submit, on the caller's goroutine, and DecodeReply at most once; after Do returned or the
-// completion ran it never touches the command again.
+// Command encodes a request and receives its reply. The engine calls AppendRequest once per
+// submission, on the caller's goroutine, and DecodeReply at most once. It does not use the command
+// after Do has returned or the completion has run.
 type Command interface {
 	// AppendRequest appends the whole encoded request to dst and returns the result. An error
 	// rejects the call with fate NotSent; nothing is queued. It must not keep dst.
 	AppendRequest(dst []byte) ([]byte, error)
-	// DecodeReply runs on the reader's goroutine, never after the caller was released. It must not
-	// block: all replies of the connection wait behind it. Its error becomes the call's error.
+	// DecodeReply receives the reply on the reader's goroutine, never after Do has returned or the
+	// completion has run. It must not block, because all later replies on the connection wait for
+	// it. Its error becomes the call's error.
 	DecodeReply(r Reply) error
 }
 
-// Splitter is the optional method by which a Command avoids one copy of a large string. The engine
-// may call it before AppendRequest, and skips that if it returns a payload.
+// Splitter is an optional interface that lets a Command avoid one copy of a large string. The
+// engine may call AppendSplit first, and does not call AppendRequest if AppendSplit returns a
+// payload.
 type Splitter interface {
-	// AppendSplit appends the request to dst without payload, which belongs at request[at:]. The
-	// engine may read payload even after a cancelled call has returned. An empty payload declines.
-	// Decline unless submitted is the receiver: a command that embeds it may encode differently.
+	// AppendSplit appends the request to dst, leaving out payload, which is sent between
+	// request[:at] and request[at:]. The engine may read payload even after a canceled call has
+	// returned.
+	//
+	// Return an empty payload to make the engine use AppendRequest. Always do so if submitted is
+	// not the receiver: a command that embeds the receiver may encode differently.
 	AppendSplit(submitted Command, dst []byte) (request []byte, at int, payload string)
 }
 
-// Preambler is the optional method by which a Command of several requests declares how much of it is
-// harmless. Without it, a partly written command is [NotSent] if it has one reply frame, and
-// [MaybeExecuted] if it has several, because its first requests may have run.
+// Preambler is an optional interface for a Command that consists of several requests. It declares
+// the preamble: the leading bytes that have no lasting effect on the server. Without it, a partly
+// written command is [NotSent] if it has one reply frame, and [MaybeExecuted] if it has several,
+// because its first requests may have run.
 //
-// The engine calls it once for each submit, on the caller's goroutine, after AppendRequest.
+// The engine calls Preamble once per submission, on the caller's goroutine, after AppendRequest.
 type Preambler interface {
 	// Preamble returns how many leading bytes of request the server can receive without an effect
 	// that outlasts the connection. That is len(request)-1 if only the last request has an effect,
@@ -43,28 +49,43 @@ type Preambler interface {
 	Preamble(request []byte) int
 }
 
-// Reply is what a command is answered with.
+// Reply is the server's reply to a command, as passed to DecodeReply.
 type Reply struct {
-	Frame []byte // all frames after Spec.Skip, concatenated; valid during the call only
-	Sends int    // how many sends of the command left this process, this one included
-	Maybe bool   // an earlier send may have run as well
+	Frame []byte // the concatenated frames after Spec.Skip; valid only during DecodeReply
+	Sends int    // how many times the command was sent, including this time
+	Maybe bool   // an earlier send of the command may also have been executed
 }
 
-// Speccer is the optional method by which a Command says what it is. Without it the zero Spec
-// holds. It is called once for each submit, on the caller's goroutine, before AppendRequest.
+// Speccer is an optional interface that lets a Command provide its [Spec]. Other commands get the
+// zero Spec. Spec is called once per submission, on the caller's goroutine, before AppendRequest.
 type Speccer interface{ Spec() Spec }
 
-// Spec describes a command. The zero value is cautious: NoRetry, one reply frame, the engine's
-// defaults.
+// Spec describes how the engine treats a command. The zero value is the safe default: NoRetry, one
+// reply frame, and the engine's options.
 type Spec struct {
-	Class    carry.Class   // NoRetry (zero) or Replay
-	Opaque   bool          // a refusal may be user code's own word (a script): RanNo is not believed, nor what it says of the connection
-	Atomic   bool          // all of its frames or none: where pool.Conn.NotAtomic says that this cannot be had, it ends with that, not sent
-	FailFast bool          // a connection now, or none: while there is none it ends with ErrUnavailable
-	Budget   int           // sends that may have run, beyond the first; 0 = Options.Budget, negative = none
-	Frames   int           // reply frames on the wire, up to 65,535; 0 = one
-	Skip     int           // leading frames that are not for DecodeReply; less than Frames
-	Timeout  time.Duration // settle by submit + Timeout, or up to 5 ms later; 0 = none. Cheaper than a ctx
+	// Class is the retry policy: NoRetry (the default) or Replay.
+	Class carry.Class
+	// Opaque marks a command, such as a script, whose error reply may come from user code on the
+	// server. A RanNo verdict on that reply is not trusted: the command may have run, and the
+	// verdict's Conn is ignored.
+	Opaque bool
+	// Atomic marks a command whose requests must run all or not at all. On a connection that cannot
+	// guarantee this, the command fails unsent with the error in pool.Conn.NotAtomic.
+	Atomic bool
+	// FailFast makes the command fail with ErrUnavailable during an outage, instead of waiting for
+	// the engine to reconnect.
+	FailFast bool
+	// Budget is the maximum number of retries after sends that may have been executed. Zero means
+	// Options.Budget, and a negative value means none.
+	Budget int
+	// Frames is the number of reply frames that the server sends, up to 65,535. Zero means one.
+	Frames int
+	// Skip is the number of leading reply frames that are not passed to DecodeReply. It must be
+	// less than Frames.
+	Skip int
+	// Timeout limits the time from submission to outcome, and may fire up to 5 ms late. Zero means
+	// no limit. It is cheaper than a context with a deadline.
+	Timeout time.Duration
 }
 
 const maxFrames = 65535
@@ -77,7 +98,8 @@ const maxFrames = 65535
 // Queue of them are pending, fails with [ErrReentrant].
 type Completion interface{ Complete(cmd Command, err error) }
 
-// Submitter is what SubmitAll needs; Engine, Stream and the bindings' clients have it.
+// Submitter is the interface that [SubmitAll] sends commands through. Engine, Stream and the
+// bindings' clients implement it.
 type Submitter interface {
 	Submit(ctx context.Context, cmd Command, done Completion) error
 }

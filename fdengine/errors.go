@@ -66,9 +66,9 @@ const (
 // [ErrNotSent] or [ErrMaybeExecuted] according to its Fate.
 type CallError struct {
 	Fate  carry.Fate
-	Sends int   // sends that left this process, refused ones included
-	Class error // one of the Err variables above, or nil
-	Cause error // the transport error, the ctx error, the server's refusal; may be nil
+	Sends int   // how many times the command was sent, including refused sends
+	Class error // the category: one of this package's Err variables, or nil
+	Cause error // the transport error, context error or server's refusal; may be nil
 }
 
 func (e *CallError) Error() string {
@@ -91,7 +91,8 @@ func (e *CallError) Error() string {
 	return s
 }
 
-// Is matches the classes; Cause is reached through Unwrap.
+// Is reports whether target is the error's Class or the sentinel for its Fate. Cause is matched
+// through Unwrap.
 func (e *CallError) Is(target error) bool {
 	switch target {
 	case ErrNotSent:
@@ -106,8 +107,8 @@ func (e *CallError) Is(target error) bool {
 
 func (e *CallError) Unwrap() error { return e.Cause }
 
-// fated is what an error needs to speak of its own fate: CallError by field, a binding's server
-// error by method.
+// fated is an error that reports its own fate, such as a binding's error reply. CallError has a
+// Fate field instead.
 type fated interface{ Fate() carry.Fate }
 
 // FateOf reports whether the command that returned err may have been executed. It returns
@@ -128,8 +129,9 @@ func FateOf(err error) carry.Fate {
 	return carry.MaybeExecuted
 }
 
-// unavailableError is the cause of what ended while there was no connection: cause says what ended
-// it (a ctx, a time), dial why there was none.
+// unavailableError is the cause of a call that failed during an outage. cause, which may be nil, is
+// the immediate reason, such as a canceled context or a timeout. dial is the error of the last
+// connection attempt.
 type unavailableError struct{ cause, dial error }
 
 func (e *unavailableError) Error() string {
@@ -152,9 +154,10 @@ func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
 }
 
-// answerError gives the error of a decoder its fate. One that speaks for itself stays as it is,
-// unless it is a refusal and an earlier send may have run: the refusal of the last send does not
-// take that back. It runs methods of the error, which are the decoder's code too.
+// answerError attaches a fate to an error from DecodeReply. A refusal after a send that may have
+// run is MaybeExecuted, because refusing the last send does not undo an earlier one. Otherwise an
+// error that has its own fate is returned unchanged, and any other is Answered. answerError calls
+// methods of err, which are user code and may panic.
 func answerError(err error, refused, maybe bool, sends int) error {
 	if refused && maybe {
 		return &CallError{Fate: carry.MaybeExecuted, Sends: sends, Cause: err}

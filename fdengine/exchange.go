@@ -19,15 +19,15 @@ type ExchangeOptions struct {
 	Protocol Protocol
 	// OnPush receives the pushes that precede the last reply frame. If it is nil they are dropped.
 	OnPush func(frame []byte)
-	// OnFrame, if set, receives each reply frame as it arrives, and may keep it. Its error ends the
-	// exchange at once, so that a pipelined handshake need not wait for more after a refusal.
+	// OnFrame, if set, receives each reply frame as it arrives, and may keep it. An error aborts
+	// the exchange, so that a pipelined handshake need not wait for more replies after a refusal.
 	OnFrame func(frame []byte) error
 
-	MaxFrame int // bytes of one frame; default 512 MiB
+	MaxFrame int // maximum size of one frame in bytes; default 512 MiB
 
 	// A timeout that is not positive leaves the connection's deadline as it is.
-	ReadTimeout  time.Duration // for each reply frame
-	WriteTimeout time.Duration // for each 256 KiB of the request
+	ReadTimeout  time.Duration // time limit for reading each reply frame
+	WriteTimeout time.Duration // time limit for writing each 256 KiB of the request
 }
 
 var (
@@ -44,11 +44,11 @@ var (
 // [CallError], so a handshake can return it without misstating the fate of the waiting commands.
 //
 // Bytes that follow the reply are left in conn.Unread. If they hold anything but pushes, the next
-// Exchange fails unsent. A command with an empty request only reads, for a server that speaks first.
+// Exchange fails unsent. A command with an empty request only reads, as for a server's greeting.
 //
 // After a transport error, a panic, an error of OnFrame or a [Verdict] other than Keep, conn is
 // [pool.Conn.Broken]: further exchanges fail unsent, and [pool.Pool.Put] closes and fences it. If
-// ctx ends during the call, conn is also closed at once.
+// ctx is done during the call, conn is also closed at once.
 func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptions) (Fate, error) {
 	x := exchange{ExchangeOptions: o, conn: conn, cmd: cmd, fate: NotSent}
 	if err := panics.Catch("AppendRequest", x.encode); err != nil {
@@ -62,7 +62,7 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 	if ctx.Err() != nil {
 		return NotSent, contextError(ctx)
 	}
-	defer x.finish() // also after a Goexit
+	defer x.finish() // also runs if user code calls Goexit
 	stop := func() bool { return true }
 	if ctx.Done() != nil {
 		stop = context.AfterFunc(ctx, func() { _ = conn.Abort() })
@@ -81,7 +81,8 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 	return x.fate, err
 }
 
-// contextError returns the error of a ctx that is done, which matches ErrTimeout after Spec.Timeout.
+// contextError returns the error of a ctx that is done. If Spec.Timeout expired, the error matches
+// ErrTimeout.
 func contextError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, ErrTimeout) {
 		return cause
@@ -99,11 +100,11 @@ type exchange struct {
 	request  []byte
 	preamble int // leading bytes of request that have no effect
 
-	reply    []byte   // the frames so far
+	reply    []byte   // the reply frames received so far
 	skip     int      // leading bytes of reply that are not for DecodeReply
-	refusals [][]byte // those among the frames
+	refusals [][]byte // the reply frames that are refusals
 
-	fate     Fate // if the exchange ended now
+	fate     Fate // the command's fate if the exchange stopped at this point
 	reusable bool // the connection can carry another command
 }
 
@@ -199,7 +200,7 @@ func (x *exchange) write() error {
 				return err
 			}
 		}
-		x.accepted(written + len(piece)) // unless Write returns and can be trusted
+		x.accepted(written + len(piece)) // assume the whole piece until Write reports less
 		n, err := x.conn.Write(piece)
 		switch {
 		case n < 0 || n > len(piece) || err == nil && n < len(piece):
@@ -246,8 +247,8 @@ func (x *exchange) replyFrame() ([]byte, error) {
 	}
 }
 
-// frame takes the next frame off conn.Unread, and reads more as needed. A push goes to OnPush first.
-// Bytes that were returned are never overwritten.
+// frame takes the next frame from conn.Unread, reading more as needed. A push is passed to OnPush
+// before it is returned. Returned bytes are never overwritten.
 func (x *exchange) frame() ([]byte, Kind, error) {
 	limit := x.MaxFrame
 	if limit <= 0 {
@@ -284,7 +285,7 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 	}
 }
 
-// decode gives the command its reply, and asks the verdicts whether the connection is still fit.
+// decode passes the reply to DecodeReply, and sets x.reusable from the verdicts on the reply.
 func (x *exchange) decode() error {
 	var end ConnEnd
 	if v, ok := x.cmd.(Verdicter); ok {
@@ -304,7 +305,8 @@ func (x *exchange) decode() error {
 	return err
 }
 
-// finish marks a connection that is not fit, and otherwise clears the deadlines that were set.
+// finish clears the deadlines that the exchange set if the connection is reusable, and otherwise
+// marks the connection as broken.
 func (x *exchange) finish() {
 	if x.reusable && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
 		(x.WriteTimeout <= 0 || x.conn.SetWriteDeadline(time.Time{}) == nil) {

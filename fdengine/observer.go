@@ -7,47 +7,48 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Observer is told of events, one at a time, on the goroutine that runs completions: it may block,
-// and other completions wait then. A panic in it is counted and harmless. Without one nothing is
-// measured.
+// Observer receives an engine's events, one at a time, on the goroutine that runs completions. If
+// Observe blocks, completions are delayed. A panic in it is recovered and counted. Without an
+// Observer the engine measures no latencies.
 type Observer interface{ Observe(Event) }
 
-// Event is one thing that happened, per write or read rather than per command.
+// Event is a notification to an Observer. There is one event per batch, not per command. Kind
+// determines which other fields are set.
 type Event struct {
 	Kind     EventKind
 	Commands int
 	Bytes    int
-	Samples  []Sample // valid during the call
+	Samples  []Sample // valid only during the call of Observe
 	Addr     string
 	Reason   string
 	Err      error
 }
 
-// EventKind says what an Event reports.
+// EventKind identifies the type of an Event.
 type EventKind uint8
 
 const (
-	EventCompleted    EventKind = iota // Samples: commands that have their outcome, on every path
-	EventWrote                         // Commands and Bytes of one batch
-	EventRetried                       // Commands that are sent once more after a cut
-	EventSessionStart                  // Addr
-	EventSessionEnd                    // Addr, Reason, Err
-	EventLeaseFailed                   // Err
+	EventCompleted    EventKind = iota // commands succeeded or failed; sets Commands and Samples
+	EventWrote                         // a batch is being written; sets Commands, Bytes and Addr
+	EventRetried                       // commands are resent after a lost connection; sets Commands
+	EventSessionStart                  // the engine began to use a connection; sets Addr
+	EventSessionEnd                    // the engine gave up a connection; sets Addr, Reason and Err
+	EventLeaseFailed                   // the engine could not get a connection; sets Err
 )
 
-// Sample is one command that has its outcome. It names the command and does not hold it, because
-// that belongs to its caller again.
+// Sample describes one completed command. It holds the command's name rather than the Command,
+// which its caller may already be reusing.
 type Sample struct {
-	Command string        // NameOf the command at submit, such as GET
-	Took    time.Duration // since submit
+	Command string        // the result of NameOf at submission, such as GET
+	Took    time.Duration // time from submission to outcome
 	Fate    carry.Fate
 	Sends   int
 	Err     error
 }
 
-// NameOf returns the name of cmd for telemetry: the result of its method Name() string, or "" without
-// one. A command whose Name can contain user data provides a method SafeName() string, which is
-// used in its place.
+// NameOf returns the name of cmd for telemetry: the result of its method Name() string, or ""
+// without one. A command whose Name can contain user data provides a method SafeName() string,
+// which is used in its place.
 func NameOf(cmd Command) string {
 	switch c := cmd.(type) {
 	case interface{ SafeName() string }:

@@ -14,54 +14,81 @@ import (
 // Options configure an Engine. Zero fields take the stated default, negative ones mean none (where
 // "none" is stated). Protocol and Leaser are required.
 type Options struct {
-	Protocol func() Protocol // a new framer and judge per session
-	Leaser   pool.Leaser     // where connections come from
-	Rerouter Rerouter        // which engine serves what this one cannot; nil: a Reroute is the answer
-	Ping     func() Command  // makes the command of Ping and of the idle ping; nil: no pings
+	Protocol func() Protocol // creates the reply parser for each connection
+	Leaser   pool.Leaser     // provides connections, usually a *pool.Pool
+	Rerouter Rerouter        // follows redirects; if nil, they are delivered as replies
+	Ping     func() Command  // creates the command for Engine.Ping and idle pings; nil = no pings
 
-	// Window bounds what is written and unanswered, Queue what waits beyond that. A caller who
-	// finds no room waits, first come first served; TrySubmit does not.
+	// Window and WindowBytes limit the commands that are written and unanswered. Queue and
+	// QueueBytes limit the additional commands that wait to be written. When the engine is full,
+	// callers block in FIFO order, and TrySubmit fails.
 	Window      int // commands; default 65,536
-	WindowBytes int // encoded; default 64 MiB
+	WindowBytes int // bytes of encoded requests; default 64 MiB
 	Queue       int // commands; default 65,536
-	QueueBytes  int // encoded; default 64 MiB
+	QueueBytes  int // bytes of encoded requests; default 64 MiB
 
-	ReadTimeout  time.Duration // without a whole reply while one is due; default 5 s, negative = none
-	WriteTimeout time.Duration // without an accepted byte, seen after one to two of it; default 5 s, negative = none
-	PingEvery    time.Duration // ping a connection idle this long; default 30 s, negative = none
-	IdleRelease  time.Duration // Put a connection idle this long; default none, at least 30 s
-	MaxHold      time.Duration // Put a connection held this long, for tokens that expire; default none, at least 1 s
+	// ReadTimeout is how long the engine waits for the next complete reply, while one is expected,
+	// before it closes the connection. Default 5 s; negative means none.
+	ReadTimeout time.Duration
+	// WriteTimeout is how long a write may make no progress before the engine closes the
+	// connection. Detection takes up to twice as long. Default 5 s; negative means none.
+	WriteTimeout time.Duration
+	// PingEvery is how long a connection may be idle before the engine pings it. Default 30 s;
+	// negative means no pings.
+	PingEvery time.Duration
+	// IdleRelease is how long a connection may be idle before the engine returns it to the Leaser.
+	// It must be at least 30 s. By default there is no limit.
+	IdleRelease time.Duration
+	// MaxHold is how long the engine uses one connection before returning it to the Leaser, for
+	// example because its credentials expire. It must be at least 1 s. By default there is no
+	// limit.
+	MaxHold time.Duration
 
-	Budget     int           // sends of a command that may have run, beyond the first; default 3, negative = none
-	BackoffMin time.Duration // pause after a failed attempt to get an answer, full jitter; default 10 ms
-	BackoffMax time.Duration // default 500 ms
-	MaxOutage  time.Duration // how long commands wait for a server that gives no answer, or only "later"; default 30 s, but 5 s while none was ever reached; negative = for ever
-	MaxRequest int           // bytes of one encoded request; default 512 MiB
-	MaxReply   int           // bytes of one reply; default 512 MiB
+	// Budget is the maximum number of retries of one command after sends that may have been
+	// executed. Default 3; negative means none.
+	Budget int
+	// BackoffMin is the initial backoff, with full jitter, after a failed connection attempt.
+	// Default 10 ms.
+	BackoffMin time.Duration
+	// BackoffMax is the upper limit of the backoff. Default 500 ms.
+	BackoffMax time.Duration
+	// MaxOutage is how long commands wait for a server that does not reply, or that keeps asking
+	// for a later retry. The default is 30 s, or 5 s until a server has been reached once. Negative
+	// means no limit.
+	MaxOutage time.Duration
+	// MaxRequest is the maximum size of one encoded request in bytes. Default 512 MiB.
+	MaxRequest int
+	// MaxReply is the maximum size of one reply in bytes. Default 512 MiB.
+	MaxReply int
 
-	Gate     func(ctx context.Context, cmd Command) error // may veto on the caller's goroutine, before queueing; NotSent
+	// Gate, if set, runs on the caller's goroutine before a command is queued. An error rejects the
+	// command with the fate NotSent.
+	Gate func(ctx context.Context, cmd Command) error
+	// Observer, if set, receives events and latencies.
 	Observer Observer
-	OnPush   func(frame []byte) // push frames, on the reader's goroutine; frame valid during the call
-	Logger   *pool.Logger       // outages and panics; nil = silent. Share it with the pool behind Leaser
+	// OnPush, if set, receives push frames on the reader's goroutine. frame is valid only during
+	// the call.
+	OnPush func(frame []byte)
+	// Logger, if set, logs outages and panics. Share it with the pool that serves as Leaser.
+	Logger *pool.Logger
 
-	// OnReply receives the encoded request of each command whose reply has arrived, before the reply
-	// is judged or delivered, even if the caller has left. It runs on the reader's goroutine and must
-	// not block, or modify or keep request. A panic cuts the connection.
+	// OnReply receives the encoded request of each command whose reply has arrived, before the
+	// reply is classified or delivered, even if the caller has canceled. It runs on the reader's
+	// goroutine and must not block, or modify or keep request. A panic closes the connection.
 	OnReply func(request []byte)
 }
 
 const (
 	maxFrame = 2<<30 - 1
 	maxBytes = 1 << 40
-	maxCount = 1 << 30 // of commands and sends
+	maxCount = 1 << 30 // upper limit for options that count commands or sends
 )
 
-// Validate reports every fault of the options at once, each with its value and its bound; nil when
-// New would take them.
+// Validate returns an error that lists every invalid option with its value and the allowed bound,
+// or nil if New would accept the options.
 func (o Options) Validate() error { return o.complete() }
 
-// complete reports the faults of o and fills in the defaults. Negative fields, where they mean none,
-// become 0.
+// complete validates o and fills in the defaults. A negative value that means "none" becomes 0.
 func (o *Options) complete() error {
 	var faults []error
 	fault := func(bad bool, format string, args ...any) {

@@ -2,97 +2,113 @@ package fdengine
 
 import "time"
 
-// Protocol finds and judges the frames that one connection receives. The engine makes a new value
-// for each session, so it may remember its position between calls. Both methods run on the reader's
-// goroutine; a panic in them cuts the connection.
+// Protocol splits the bytes received on one connection into frames, and classifies error replies.
+// The engine creates a new value for each connection, so it may keep parser state between calls.
+// Both methods run on the reader's goroutine; a panic in either closes the connection.
 type Protocol interface {
-	// Next looks for one whole frame at the start of buf. n > 0: the first n bytes are a frame of
-	// that kind. n = 0: incomplete; need is the best lower bound known for its length (need >
-	// len(buf)), so that a frame over Options.MaxReply is refused before it is buffered. The next
-	// call gets the same start with more bytes; buf may have moved. Of an incomplete frame kind must
-	// say KindPush, if it is one: one over the limit answers nobody. err: the stream is lost.
-	// Next may reorder buf in place, to return first a push that arrived inside a reply.
+	// Next looks for one complete frame at the start of buf. If there is one, it returns the
+	// frame's length n and its kind.
+	//
+	// If the frame is incomplete, Next returns n = 0 and sets need to the best known lower bound of
+	// the frame's length (need > len(buf)), so that a frame over Options.MaxReply is rejected
+	// before it is buffered. kind must already be KindPush for an incomplete push, so that an
+	// oversized push is not taken for a command's reply. The next call receives the same bytes
+	// followed by more, possibly at another address.
+	//
+	// An error means that the stream cannot be parsed, and closes the connection. Next may reorder
+	// buf in place, to return first a push that arrived inside a reply.
 	Next(buf []byte) (n, need int, kind Kind, err error)
-	// Verdict judges a refusal frame, before DecodeReply. maybe reports that an earlier send of the
-	// command may have run. If a reply has several frames, the first refusal decides what happens
-	// next, but RanNo holds only if every request that has an effect was refused with it; see
-	// [Preambler].
+	// Verdict classifies a refusal frame, before DecodeReply. maybe reports that an earlier send of
+	// the command may have run. If a reply has several frames, the first refusal decides what
+	// happens next, but RanNo holds only if every request that has an effect was refused with
+	// RanNo; see [Preambler].
 	Verdict(frame []byte, maybe bool) Verdict
 }
 
-// Kind is what Protocol.Next found.
+// Kind is the type of a frame that Protocol.Next found.
 type Kind uint8
 
 const (
-	KindReply   Kind = iota // answers the oldest command in flight
-	KindRefusal             // answers it too, but Verdict must say what it means first
-	KindPush                // belongs to no command; goes to Options.OnPush
+	KindReply   Kind = iota // a reply to the oldest command in flight
+	KindRefusal             // an error reply to the oldest command, to be classified by Verdict
+	KindPush                // an out-of-band frame, passed to Options.OnPush
 )
 
-// Verdicter is the optional method by which a command judges its own reply, in place of
-// Protocol.Verdict: it is asked for each reply, refusal or not, with all its frames. When both say Reroute, the Hint is
-// that of the Protocol, which knows the server that has refused.
+// Verdicter is an optional interface that lets a Command classify its own reply, overriding
+// Protocol.Verdict. It is called for every reply, refusal or not, with all the reply's frames. If
+// both verdicts are Reroute, the Protocol's Hint is used, because the Protocol knows which server
+// refused.
 type Verdicter interface {
 	Verdict(frames []byte, maybe bool) Verdict
 }
 
-// Verdict is a judgement on one reply. The zero value delivers it and keeps the connection. Three
-// kinds of refusal come up everywhere:
+// Verdict specifies how the engine handles one reply. The zero value delivers the reply and keeps
+// the connection. Most protocols have three kinds of refusal:
 //
-//	not here    RetryHere, RanNo, Retire   no primary, or not yet: again on the next connection, in order
-//	later       RetryHere, RanNo           busy: again here, after a pause
-//	elsewhere   Reroute, RanNo             Options.Rerouter says which engine
+//	not here    RetryHere, RanNo, Retire   not primary or not ready: reconnect, retry in order
+//	later       RetryHere, RanNo           busy: retry on this engine after a backoff
+//	elsewhere   Reroute, RanNo             retry on the engine that Options.Rerouter selects
 //
-// In a Stream a refusal of any kind is the answer, and breaks the Stream.
+// A command in a Stream is not retried: it receives the refusal as its reply, and the Stream
+// breaks.
 type Verdict struct {
-	Then  Then
-	Ran   Ran
-	Conn  ConnEnd
-	After time.Duration // the server's own word on when to come back, at most a minute; 0 = the engine's pause
-	Hint  Hint
-	Err   error // what a refusal says, where it ends the connection: the cause of what ends for that
+	Then Then
+	Ran  Ran
+	Conn ConnEnd
+	// After is the retry delay that the server asked for; the engine caps it at one minute. Zero
+	// selects the engine's backoff.
+	After time.Duration
+	// Hint is passed to the Rerouter if Then is Reroute.
+	Hint Hint
+	// Err is the refusal as an error. If Conn is not Keep, it is reported as the reason for closing
+	// the connection, and as the cause of the commands that fail as a result.
+	Err error
 }
 
-// Then is what happens to the answered command.
+// Then is the action that a Verdict selects for the answered command.
 type Then uint8
 
 const (
-	Deliver   Then = iota // the reply is the answer
-	RetryHere             // the command is sent again by this engine
-	Reroute               // by the engine that Options.Rerouter names; without a Rerouter this is Deliver
+	Deliver   Then = iota // pass the reply to the command
+	RetryHere             // retry the command on this engine
+	Reroute               // retry on the engine that Options.Rerouter selects, if set; else Deliver
 )
 
-// Ran says whether the server ran the refused command.
+// Ran reports whether the server may have executed a refused command.
 type Ran uint8
 
 const (
-	RanMaybe Ran = iota // only a Replay command may go again, charged to its budget
-	RanNo               // a NoRetry command may go again too, free of the budget
+	RanMaybe Ran = iota // possibly executed: only a Replay command is retried, within its budget
+	RanNo               // not executed: any command may be retried, without using its budget
 )
 
-// ConnEnd is what happens to the connection.
+// ConnEnd is the action that a Verdict selects for the connection.
 type ConnEnd uint8
 
 const (
-	Keep   ConnEnd = iota
-	Retire         // stop writing, read what is in flight, then Remove
-	Cut            // the stream is no longer aligned: close, read nothing more
+	Keep   ConnEnd = iota // continue to use the connection
+	Retire                // stop writing, read the outstanding replies, then close
+	Cut                   // close at once, because replies may no longer match their commands
 )
 
-// Hint tells a Rerouter what a refusal knew.
+// Hint holds the details of a redirect, for a Rerouter.
 type Hint struct {
-	Addr   string // where the server said to go; empty = it did not say
-	Term   uint64 // epoch of the one who said so; 0 = none
-	Prefix []byte // requests to send first there, such as ASKING, with no lasting effect; copied by the engine
-	Frames int    // reply frames the prefix adds, to be skipped
+	Addr string // the address that the server redirected to; empty if it gave none
+	Term uint64 // the election term (epoch) of the redirecting server; 0 if unknown
+	// Prefix holds encoded requests, such as ASKING, to send before the command on the new server.
+	// They must have no lasting effect. The engine copies the bytes.
+	Prefix []byte
+	// Frames is the number of reply frames that Prefix causes. The engine skips them.
+	Frames int
 }
 
-// Rerouter says which engine serves what this one cannot. It is asked on the reader's goroutine,
-// for each command that a Reroute verdict refused, also for one that ends with that, and must not
-// block. It never gets the command: the engine moves it, with its budget, to the head of the other
-// one's queue. The engine that asks:
-// it is to go on, on its next connection. nil: none yet; the command waits here for a moment and
-// tries again.
+// Rerouter selects the engine for a redirected command. Reroute is called on the reader's goroutine
+// for each command with a Reroute verdict, even one that will not be retried, and must not block.
+//
+// If Reroute returns another engine, the command moves to the head of that engine's queue with its
+// remaining budget. If it returns the calling engine, that engine retries the command on its next
+// connection. If it returns nil, no target is known yet, and the calling engine retries the command
+// after a backoff.
 type Rerouter interface {
 	Reroute(h Hint) *Engine
 }

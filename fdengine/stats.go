@@ -9,39 +9,51 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Stats is a snapshot of an engine. The counters only rise; after quiescence Accepted = Settled +
-// Moved, Settled = Answered + NotSent + Maybe, and the gauges are 0. The idle ping is nobody's
-// command and not counted among them.
+// Stats is a snapshot of an engine's counters and gauges. Counters never decrease. Once no command
+// is pending, Accepted = Settled + Moved, Settled = Answered + NotSent + Maybe, and the gauges are
+// 0. Idle pings are not counted as accepted or settled commands.
 type Stats struct {
-	QueueCommands, QueueBytes       int           // accepted, not on the wire; those that wait to go again included
-	InFlightCommands, InFlightBytes int           // on the wire, unanswered; those whose callers left included
-	OldestAge                       time.Duration // since the oldest of them was written, or the last reply came
-	InFlightNanos                   uint64        // how long they all were, together: by Replies it is the mean round trip
-	Accepted, Settled               uint64
-	Answered, NotSent, Maybe        uint64 // settled, by fate
-	Moved                           uint64 // gone on to another engine, which counts them as accepted
-	Rejected                        uint64 // submissions that left no trace: full, vetoed, too large, not encodable
-	Writes, Reads                   uint64 // Sent/Writes is commands per write
-	Sent, Replies                   uint64 // commands written, repeats included; replies read
-	Replays                         uint64 // sends repeated after a connection died
-	Refusals                        uint64 // sends repeated after a refusal
-	Sessions, LeaseErrors           uint64
-	Cuts, Retired                   uint64 // sessions that ended so
-	Panics                          uint64 // caught in user code
-	State                           string // idle, leasing, running or closed
+	// QueueCommands and QueueBytes measure the accepted commands that are not in flight, including
+	// those that wait for a retry.
+	QueueCommands, QueueBytes int
+	// InFlightCommands and InFlightBytes measure the commands that are written and unanswered,
+	// including canceled ones.
+	InFlightCommands, InFlightBytes int
+	// OldestAge is how long the engine has waited for the next reply: the time since the oldest
+	// command in flight was written or since the last reply, whichever is shorter.
+	OldestAge time.Duration
+	// InFlightNanos is the total time that commands have spent in flight. Divided by Replies, it
+	// gives the mean round-trip time.
+	InFlightNanos            uint64
+	Accepted, Settled        uint64
+	Answered, NotSent, Maybe uint64 // settled commands, by fate
+	Moved                    uint64 // commands redirected to, and accepted by, another engine
+	Rejected                 uint64 // commands never accepted, as when the queue was full
+	Writes, Reads            uint64 // batches written; reads that returned data
+	// Sent counts the commands written, including retries, and Replies the replies read.
+	// Sent/Writes is the mean batch size.
+	Sent, Replies         uint64
+	Replays               uint64 // retries after a connection failure
+	Refusals              uint64 // retries on this engine after a refusal
+	Sessions, LeaseErrors uint64 // connections obtained; failed attempts to obtain one
+	// Cuts counts the connections that failed or were aborted. Retired counts those that were
+	// drained and then closed, as after a Retire verdict.
+	Cuts, Retired uint64
+	Panics        uint64 // recovered panics, normally of user code
+	State         string // idle, leasing, running or closed
 
-	Addr         string        // of the server that the session is with; empty without one
-	SessionAge   time.Duration // of that session
-	Outage       time.Duration // how long the server has given no answer; 0: it does
-	LastError    string        // why a connection was lost, or there was none, the last time
-	LastErrorAge time.Duration // since then
+	Addr         string        // address of the connected server; empty without a connection
+	SessionAge   time.Duration // how long the engine has used the current connection
+	Outage       time.Duration // duration of the current outage; 0 if there is none
+	LastError    string        // the reason for the latest lost connection or failed attempt
+	LastErrorAge time.Duration // time since LastError occurred
 }
 
-// Stats returns a snapshot. The reader accounts for all replies of one read at once, after it has
-// handed them out: what a caller was told just now may not be in it yet.
+// Stats returns a snapshot of the engine's statistics. The replies of one read are counted together
+// after they are all delivered, so a command that has just returned may not be included yet.
 func (e *Engine) Stats() Stats {
 	s, conn, last := e.stats()
-	if conn != nil { // connections and errors may be anybody's code
+	if conn != nil { // the methods of connections and errors are user code
 		_ = panics.Catch("RemoteAddr", func() error { s.Addr = conn.RemoteAddr().String(); return nil })
 	}
 	if last != nil {
@@ -87,22 +99,24 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 	return s, conn, last
 }
 
-// connFailure is why a connection was lost, or there was none, and when.
+// connFailure records the reason and time of a lost connection or a failed connection attempt.
 type connFailure struct {
 	err error
 	at  int64
 }
 
-// recordPanic counts what user code did, and logs it.
+// recordPanic counts err in Stats.Panics and logs it. err is normally a recovered panic.
 func (e *Engine) recordPanic(err error) {
 	e.panicked.Add(1)
 	e.opt.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
 }
 
-// maxObserverBacklog bounds what waits for an Observer that blocks; more is dropped.
+// maxObserverBacklog limits the notices and the samples that wait for a blocked Observer. Further
+// events and samples are dropped.
 const maxObserverBacklog = 1 << 16
 
-// notify lets f tell the Observer, if there is one.
+// notify queues f, which calls the Observer, for the dispatcher. It drops f if there is no Observer
+// or the backlog is full.
 func (o *outcomes) notify(f func()) {
 	if o.e.opt.Observer != nil && len(o.notices) < maxObserverBacklog {
 		o.notices = append(o.notices, notice{f: f})
