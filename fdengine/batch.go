@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// A batch is sent in parts, each when the one before was answered, so that it neither starves others
-// nor holds more than their room.
+// DoBatch sends its commands in parts of at most this size, each after the previous part has
+// completed, so that a large batch neither starves other callers nor takes all queue capacity.
 const (
 	partCommands = 8192
 	partBytes    = 8 << 20
@@ -31,7 +31,8 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	for n := 0; n < len(cmds); {
 		calls := e.beginPart(ctx, p, cmds[n:])
 		var err error
-		for i := len(calls) - 1; i >= 0; i-- { // the last one first: that is one wake for all
+		// Wait for the last call first, so that one wakeup usually covers the whole part.
+		for i := len(calls) - 1; i >= 0; i-- {
 			reusable, one := e.await(ctx, calls[i])
 			if reusable {
 				calls[i].reset()
@@ -70,7 +71,8 @@ func BatchError(errs ...error) error {
 	return first
 }
 
-// asPartlySent returns err, which may be nil, with a fate other than NotSent.
+// asPartlySent changes the fate of err from NotSent to MaybeExecuted, for a batch of which another
+// command was sent. It returns any other error, or nil, unchanged.
 func asPartlySent(err error) error {
 	if FateOf(err) != NotSent {
 		return err
@@ -85,7 +87,7 @@ func asPartlySent(err error) error {
 	return whole
 }
 
-// withoutNotSent matches what its error matches, except ErrNotSent.
+// withoutNotSent wraps an error, and matches every target that the error matches except ErrNotSent.
 type withoutNotSent struct{ error }
 
 func (e withoutNotSent) Is(target error) bool {
@@ -93,10 +95,12 @@ func (e withoutNotSent) Is(target error) bool {
 }
 func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) }
 
-// part keeps the calls of a batch for the next one, which saves two pool operations per command.
+// part holds the calls for one part of a DoBatch. They are kept for the next batch, which saves two
+// sync.Pool operations per command.
 type part struct{ calls []*call }
 
-// trim moves all but n calls to the pool, so that small batches do not pin the memory of a large one.
+// trim returns all but the first n calls to the pool, so that small batches do not pin the memory
+// of a large one.
 func (p *part) trim(e *Engine, n int) {
 	for _, c := range p.calls[n:] {
 		e.calls.Put(c)
@@ -104,7 +108,8 @@ func (p *part) trim(e *Engine, n int) {
 	p.calls = slices.Delete(p.calls, n, len(p.calls))
 }
 
-// beginPart submits as many of cmds as make a part. What cannot be sent has its outcome.
+// beginPart submits the leading commands of cmds, up to partCommands and partBytes, and returns
+// their calls. A rejected command's call is already settled with its error.
 func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call {
 	n := 0
 	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {
@@ -131,7 +136,7 @@ func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call
 	return calls
 }
 
-// rejected gives c, which the queue has not seen, its outcome.
+// rejected settles c, which was never queued, with err.
 func (c *call) rejected(err error) {
 	c.err = err
 	c.state.Store(settled)

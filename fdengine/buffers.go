@@ -8,15 +8,18 @@ import (
 )
 
 const (
-	smallRequest = 16 << 10 // up to this size a request lives in its call's own memory
+	smallRequest = 16 << 10 // a request up to this size is stored in the call's own buffer
 	maxPooledLog = 26
 	maxPooled    = 1 << maxPooledLog // larger buffers are left to the garbage collector
-	maxRefillLog = 20                // up to this size class, a sizeHint refills an empty pool
-	hintLifetime = 1024              // smaller requests in a row, after which a sizeHint expires
+	// maxRefillLog is the largest size class (log2 of the size) for which sizeHint.borrow allocates
+	// a buffer when the pool is empty.
+	maxRefillLog = 20
+	// hintLifetime is the number of consecutive smaller requests after which a sizeHint expires.
+	hintLifetime = 1024
 )
 
-// buffers has a pool for each power of two, shared by all engines. With a single pool, small requests
-// would hold large buffers, and the limits in bytes would not bound memory.
+// buffers has a pool for each power of two, shared by all engines. With a single pool, small
+// requests would hold large buffers, and the limits in bytes would not bound memory.
 var buffers [maxPooledLog + 1]bytebufferpool.Pool
 
 func sizeClass(size int) int { return bits.Len(uint(size - 1)) }
@@ -34,23 +37,26 @@ func borrow(size int) *bytebufferpool.ByteBuffer {
 	return b
 }
 
-// recycle takes back a borrowed buffer that nothing refers to any more. b may be nil.
+// recycle returns a borrowed buffer to its pool. No references to it may remain. b may be nil.
 func recycle(b *bytebufferpool.ByteBuffer) {
 	if b != nil && cap(b.B) <= maxPooled {
-		b.B = b.B[:cap(b.B)] // the pool calibrates itself by length
+		b.B = b.B[:cap(b.B)] // bytebufferpool tracks buffer sizes by length, not capacity
 		buffers[sizeClass(len(b.B))].Put(b)
 	}
 }
 
-// sizeHint is the size class of an engine's largest recent request, or 0 if all were small. The size
-// of a request is unknown before it is encoded, so encoders get a buffer of that class. Concurrent
-// updates may be lost, which costs an allocation.
+// sizeHint is the size class of an engine's largest recent request, or 0 if all were small. The
+// size of a request is unknown before it is encoded, so encoders get a buffer of that class.
+// Concurrent updates may be lost, which costs an allocation.
 type sizeHint struct{ class, lifetime atomic.Int32 }
 
-// borrow returns a buffer to encode into, or nil if none is needed or free.
+// borrow returns a pooled buffer of the hinted size for encoding a request. It returns nil if
+// recent requests were small, or if a very large buffer is needed and none is free.
 func (h *sizeHint) borrow() *bytebufferpool.ByteBuffer {
 	if class := h.class.Load(); class > 0 {
-		if class <= maxRefillLog { // a miss allocates too, and would recur until the hint expires
+		// Allocate if the pool is empty. Otherwise the encoder would allocate, for every request
+		// until the hint expires.
+		if class <= maxRefillLog {
 			return borrow(1 << class)
 		}
 		if b := buffers[class].Get(); cap(b.B) == 1<<class {
@@ -70,8 +76,8 @@ func (h *sizeHint) record(size int) {
 	}
 }
 
-// appendRequest encodes the command into c.request. A result outside the buffer that the encoder was
-// given is copied, because it may be the command's own memory.
+// appendRequest encodes the command into c.request. If the encoder returns a slice outside the
+// buffer that it was given, the bytes are copied, because they may be the command's own memory.
 func (c *call) appendRequest() error {
 	dst, scratch := c.request[:0], c.engine.hint.borrow()
 	if scratch != nil {
@@ -98,13 +104,14 @@ func (c *call) appendRequest() error {
 	return err
 }
 
-// useBuffer swaps the memory of c and b, until returnBuffer.
+// useBuffer makes the first size bytes of b the request of c. b holds the call's own buffer until
+// returnBuffer swaps them back.
 func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
 	c.borrowed, c.request, b.B = b, b.B[:size], c.request
 }
 
-// returnBuffer must only be called on a settled call: the writer may still read the request of one
-// that was cancelled.
+// returnBuffer empties c.request and recycles its borrowed buffer, if any. c must be settled: the
+// writer may still read the request of a canceled call.
 func (c *call) returnBuffer() {
 	if b := c.borrowed; b != nil {
 		c.borrowed, c.request, b.B = nil, b.B, c.request

@@ -13,68 +13,72 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// The state of a call. Every move is one compare-and-swap, so a call has one owner at a time, and
-// one end:
+// The states of a call. Ownership is taken by compare-and-swap, so a call has one owner at a time
+// and gets exactly one outcome:
 //
-//	queued -> sent -> deciding -> settled      the reader takes its reply, then its outcome is decided
-//	   |        '--> ghost                     its caller left: the reply is dropped
-//	   '--> withdrawn                          its caller left before the write: it is never sent
+//	queued -> sent -> deciding -> settled    the reader takes the reply and decides the outcome
+//	   |        '--> orphaned                canceled after the write: the reply is discarded
+//	   '--> withdrawn                        canceled before the write: never sent
 //
-// A cut moves sent back to queued. A refusal that may go again moves deciding back to queued.
+// A retry moves a call back to queued: from sent after a connection failure, and from deciding
+// after a refusal. A call that the engine fails early, as on a timeout, passes through deciding to
+// withdrawn or orphaned.
 const (
-	queued    uint32 = iota // waits for room, or to be written
-	sent                    // is being written, or in flight
-	deciding                // somebody has taken it to give it its outcome
-	settled                 // has its outcome, and the engine has let go of it: it may be used again
-	withdrawn               // has its outcome, but still lies in the queue: left to the garbage collector
-	orphaned                // has its outcome, but its reply is still to come: likewise
+	queued    uint32 = iota // waiting to be accepted or to be written
+	sent                    // being written, or in flight
+	deciding                // owned by the goroutine that decides its outcome
+	settled                 // finished, and no longer referenced by the engine: reusable
+	withdrawn               // finished, but may still be in a queue: never reused
+	orphaned                // finished, but its reply is still expected: never reused
 )
 
-// call is one command from submit to outcome. What the submitter sets is constant until the outcome;
-// the history of the sends belongs to whoever holds the call: writer, reader or lock. A million of them
-// may be under way and each moves between CPUs, so it is three cache lines: a plain command that
-// succeeds writes only the first two.
+// call is the state of one command from submission to outcome. The fields that the submitter sets
+// are constant until the outcome, except that a redirect updates them. The retry history belongs to
+// the call's current owner: the writer, the reader or the holder of the engine's lock.
+//
+// A million calls may be pending and each moves between CPUs, so the struct fits in three cache
+// lines, and a plain command that succeeds writes only the first two.
 type call struct {
 	state  atomic.Uint32
-	sends  atomic.Int32 // that left this process; atomic because a caller who leaves reads it
-	parked atomic.Bool  // its caller waits at ready; see wake.go
+	sends  atomic.Int32 // completed sends; atomic because a canceling caller reads it
+	parked atomic.Bool  // the caller is blocked on the ready channel; see wake.go
 
-	// The history of its sends.
-	charged int32 // sends that count against the budget
-	maybe   bool  // a send may have run
+	// Retry history.
+	charged int32 // sends that count against the retry budget
+	maybe   bool  // an earlier send may have been executed
 
 	// Set by the submitter.
-	hasVerdicter bool // cmd is a Verdicter
-	noSession    bool // there was no connection when it was submitted
-	counted      bool // it was accepted, and is no idle ping; guarded by the engine's lock
-	tail         int32
-	engine       *Engine // where it is accounted for; the one that it moved to
+	hasVerdicter bool    // cmd implements Verdicter
+	noSession    bool    // the engine had no connection at submission
+	counted      bool    // accepted and not an idle ping; guarded by the engine's lock
+	tail         int32   // bytes of request that follow payload on the wire
+	engine       *Engine // the engine that accounts for the call; a redirect changes it
 	cmd          Command
-	done         Completion    // nil for Do and DoBatch, which wait at ready
-	ready        chan struct{} // cap 1. A signal may be stale, so the waiter checks the state
+	done         Completion    // nil for Do and DoBatch, whose callers wait on ready
+	ready        chan struct{} // capacity 1; a signal may be stale, so check state after it
 	spec         compactSpec
-	request      []byte // encoded; in the call's own memory, unless borrowed is set
-	payload      string // of a Splitter; it belongs before the last tail bytes of request
+	request      []byte // the encoded request; a pooled buffer if borrowed is set
+	payload      string // a Splitter's payload, sent before the last tail bytes of request
 
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
-	section  *section // of the stream, since the queue took c
-	deadline int64    // 0 = never
-	*details          // nil until the call is observed, is refused or waits for room
+	section  *section // the Stream's current section when the call was submitted
+	deadline int64    // when the call times out, on the engine's clock; 0 = never
+	*details          // nil until an Observer, a refusal or a blocked Submit needs it
 }
 
 // details is the part of a call that only an Observer, a refusal or a blocked Submit needs.
 type details struct {
-	start int64
-	name  string
+	start int64  // submission time, for the Observer
+	name  string // command name, for the Observer
 
-	waiter *waiter // where its submitter waits for room; guarded by the engine's lock
+	waiter *waiter // set while Submit is blocked on a full queue; guarded by the engine's lock
 
-	refusedAt int64          // for the first time; 0 = never
-	prefix    redirectPrefix // what the last redirect put before the request
-	refusals  uint8          // after which it paused; capped, to bound the backoff
-	moved     bool           // to another engine
+	refusedAt int64          // time of the first refusal; 0 = never refused
+	prefix    redirectPrefix // size of the prefix that the latest redirect added
+	refusals  uint8          // refusals followed by a backoff; capped to bound the backoff
+	moved     bool           // the call was redirected to another engine
 }
 
 func (c *call) needDetails() {
@@ -91,13 +95,14 @@ type compactSpec struct {
 	Opaque, Atomic, FailFast bool
 	Budget                   int32
 	Frames, Skip             int32
-	Preamble                 int32 // leading bytes that have no effect, less than the call's size
+	Preamble                 int32 // leading bytes without effect; less than the size
 }
 
-// size is the length of the request on the wire.
+// size returns the length of the request on the wire, in bytes.
 func (c *call) size() int { return len(c.request) + len(c.payload) }
 
-// redirectPrefix is what a redirect put before a request.
+// redirectPrefix is the size of the requests, such as ASKING, that a redirect puts before a
+// command: their length in bytes and their number of reply frames.
 type redirectPrefix struct{ bytes, frames int32 }
 
 // reset makes a settled call ready for its next use.
@@ -125,8 +130,8 @@ var (
 	errEmpty     = errors.New("fdengine: the encoded request is empty")
 )
 
-// prepare runs the caller's side of a command: ctx, gate, spec and encoder. Nothing is queued; its
-// errors have the fate NotSent.
+// prepare fills in c for cmd on the caller's goroutine: it checks ctx, runs the Gate, reads the
+// Spec and encodes the request. It queues nothing, and its errors have the fate NotSent.
 func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	if cmd == nil {
 		return notSent(nil, errNoCommand)
@@ -168,10 +173,12 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	return nil
 }
 
-// maxDuration is a time that never comes: a later one is none, so that no sum of times overflows.
+// maxDuration is the longest supported timeout. A later deadline is treated as no deadline, so that
+// sums of times cannot overflow.
 const maxDuration = 100 * 365 * 24 * time.Hour
 
-// tightenDeadline makes c end at that time of the engine's clock, unless it ends earlier.
+// tightenDeadline sets the deadline of c to at, a time on the engine's clock, unless c already has
+// an earlier deadline.
 func (c *call) tightenDeadline(at time.Duration) {
 	if at < maxDuration && (c.deadline == 0 || int64(at) < c.deadline) {
 		c.deadline = max(int64(at)+1, 1)
@@ -205,7 +212,8 @@ func (c *call) preamble(spec *Spec) int {
 	return c.size() - 1
 }
 
-// sentAfter classifies a send of c of which the kernel accepted n bytes.
+// sentAfter reports how much of c counts as sent once the kernel has accepted n of its bytes:
+// nothing, only a part without effect, or enough that c may have run.
 func (c *call) sentAfter(n int) carry.Sent {
 	switch {
 	case n == 0:
@@ -216,7 +224,8 @@ func (c *call) sentAfter(n int) carry.Sent {
 	return carry.Whole
 }
 
-// appendTo runs the command's encoder.
+// appendTo appends the encoded request to dst. For a Splitter it leaves out the payload, and stores
+// that in c.payload.
 func (c *call) appendTo(dst []byte) ([]byte, error) {
 	if s, ok := c.cmd.(Splitter); ok && !c.needsWholeRequest() {
 		if request, at, payload := s.AppendSplit(c.cmd, dst); payload != "" {
@@ -227,13 +236,14 @@ func (c *call) appendTo(dst []byte) ([]byte, error) {
 	return c.cmd.AppendRequest(dst)
 }
 
-// needsWholeRequest reports whether user code will read the request, which must then be in one piece.
+// needsWholeRequest reports whether user code will read the encoded request, which therefore must
+// not be split.
 func (c *call) needsWholeRequest() bool {
 	_, declares := c.cmd.(Preambler)
 	return declares || c.engine.opt.OnReply != nil
 }
 
-// complete checks s and fills in the defaults.
+// complete validates s and fills in its defaults from o.
 func (s *Spec) complete(o *Options) error {
 	if s.Frames == 0 {
 		s.Frames = 1
@@ -253,8 +263,9 @@ func (s *Spec) complete(o *Options) error {
 	return nil
 }
 
-// cancel ends a call for its caller, who gives his reason. ok false: somebody has taken it to decide
-// its outcome; the caller is told when there is one, or when it is queued again after all.
+// cancel takes c from the engine on behalf of its waiting caller, and returns the error for that
+// caller. ok is false if c is finished or another goroutine is deciding its outcome. In the second
+// case c.ready is signaled when c is settled or is queued for a retry.
 func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	for {
 		switch c.state.Load() {
@@ -272,7 +283,7 @@ func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	}
 }
 
-// fate is what can be said of a call that ends while nothing of it is in flight.
+// fate returns the fate of c if it fails while it is not in flight.
 func (c *call) fate() carry.Fate {
 	if c.maybe {
 		return carry.MaybeExecuted
@@ -280,10 +291,10 @@ func (c *call) fate() carry.Fate {
 	return carry.NotSent
 }
 
-// onLastSend says whether the next send is the last one that the budget allows.
+// onLastSend reports whether the next send of c is a retry, and the last that its budget allows.
 func (c *call) onLastSend() bool { return c.charged > 0 && c.charged >= c.spec.Budget }
 
-// signal puts a word into a channel that has room for one, if there is such a channel.
+// signal sends on c without blocking. It does nothing if c is full or nil.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

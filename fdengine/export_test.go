@@ -1,6 +1,6 @@
 package fdengine
 
-// Fault makes a goroutine of the engine panic with the lock held.
+// Fault makes a goroutine of the engine panic while it holds the engine's lock.
 func (e *Engine) Fault() { e.start(func() { e.change(func() { panic("a fault of our own") }) }) }
 
 // AddWoken changes the count of callers that were woken and have not run yet.

@@ -15,30 +15,31 @@ func (l *load) sub(other load) {
 	l.bytes -= other.bytes
 }
 
-// fitsLocked says whether there is room for c. A request over the limit in bytes enters alone.
+// fitsLocked reports whether the window and queue limits have room for c. A request over the byte
+// limit fits only when no other call is pending.
 func (e *Engine) fitsLocked(c *call) bool {
 	pending := &e.mu.pending
 	return pending.calls < e.opt.Window+e.opt.Queue &&
 		(pending.calls == 0 || pending.bytes+c.size() <= e.opt.WindowBytes+e.opt.QueueBytes)
 }
 
-// backlogAllowsLocked says whether the completion of c may join those that were not told yet. They have
-// a limit of their own, so that one that blocks does not let them pile up; who waits for a reply is
-// not held up by them.
+// backlogAllowsLocked reports whether the backlog of completions that have yet to run is short
+// enough to accept c. The backlog has its own limit, so that it cannot grow without bound behind a
+// blocked completion. Synchronous calls have no completion and are always allowed.
 func (e *Engine) backlogAllowsLocked(c *call) bool {
 	return c.done == nil || len(e.mu.out.notices) < e.opt.Window+e.opt.Queue
 }
 
-// acceptWaitingLocked accepts those who wait for room, in their order, as far as there is some. Whoever
-// makes room calls it. A Submit that must wait until completions have been told is passed by: one
-// of them may be waiting for the Do behind it.
+// acceptWaitingLocked accepts waiting calls in FIFO order while they fit. Call it after freeing
+// capacity. A Submit that is blocked by the completion backlog moves to the bypassed list, because
+// a completion may itself be waiting for a Do that is behind that Submit.
 func (e *Engine) acceptWaitingLocked() {
 	if len(e.mu.bypassed) > 0 && e.backlogAllowsLocked(e.mu.bypassed[0]) {
 		e.mu.waiting, e.mu.bypassed = append(e.mu.bypassed, e.mu.waiting...), nil
 	}
 	for len(e.mu.waiting) > 0 {
 		c := e.mu.waiting[0]
-		if c.state.Load() == queued { // else its caller left
+		if c.state.Load() == queued { // skip canceled calls
 			if !e.fitsLocked(c) {
 				break
 			}
@@ -60,7 +61,7 @@ func (e *Engine) acceptWaitingLocked() {
 	}
 }
 
-// acceptLocked puts c at the end of the queue.
+// acceptLocked appends c to the queue, counts it as pending and unblocks its Submit, if any.
 func (e *Engine) acceptLocked(c *call) {
 	if c.counted = c.done != (pingCompletion{}); c.counted {
 		e.mu.count.Accepted++
@@ -70,14 +71,14 @@ func (e *Engine) acceptLocked(c *call) {
 	c.notifyWaiterLocked(nil)
 }
 
-// waiter is where a Submit waits for room. Both channels have capacity 1.
+// waiter holds the channels that a blocked Submit waits on. Both have capacity 1.
 type waiter struct {
-	result chan error
-	alert  chan struct{} // the wait may be a deadlock; may be left over from an earlier use
+	result chan error    // receives nil when the call is accepted, or the rejection
+	alert  chan struct{} // asks the submitter to check for a deadlock; the signal may be stale
 }
 
-// notifyWaiterLocked tells the submitter of c who waits for room, if there is one, whether it has
-// found some.
+// notifyWaiterLocked unblocks the Submit that waits for c to be accepted, if there is one. err is
+// nil if c was accepted.
 func (c *call) notifyWaiterLocked(err error) {
 	if c.details != nil && c.waiter != nil {
 		c.waiter.result <- err
@@ -85,9 +86,9 @@ func (c *call) notifyWaiterLocked(err error) {
 	}
 }
 
-// awaitRoom waits until c, a Submit's, was let in by others. An error: it was not, and is not going
-// to be. c may be answered and in use again by then, so its submitter waits at a channel of his
-// own.
+// awaitRoom blocks a Submit until another goroutine accepts its call c. An error means that c was
+// not accepted and never will be. It waits on w rather than on c, because an accepted call may be
+// completed and reused before the submitter wakes.
 func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 	defer e.waiters.Put(w)
 	var self *dispatcher
@@ -106,10 +107,10 @@ func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 		}
 	}
 	e.change(func() {
-		if len(w.result) == 0 { // else it has found room, or was turned away, meanwhile
+		if len(w.result) == 0 { // c has been neither accepted nor rejected meanwhile
 			c.state.Store(withdrawn)
 			c.notifyWaiterLocked(failure)
-			e.acceptWaitingLocked() // a smaller one behind it may fit
+			e.acceptWaitingLocked() // a smaller call behind c may fit
 		}
 	})
 	return <-w.result

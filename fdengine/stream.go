@@ -7,49 +7,54 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Stream is an ordered sequence of commands that stops at a gap. If a command fails without a
-// reply, or is refused (see [Verdict]), those not yet written fail with [ErrStreamBroken] until
-// [Stream.Reset]. A command that is canceled before it is sent, or rejected at submission, does not
-// break the stream.
+// Stream is an ordered sequence of commands that stops at its first failure. If a command fails
+// without a reply, or is refused (see [Verdict]), those not yet written fail with [ErrStreamBroken]
+// until [Stream.Reset]. A command whose context is canceled before it is sent, or that is rejected
+// at submission, does not break the stream.
 //
 // A Stream uses one engine at a time. It is safe for concurrent use; commands are ordered as they
 // enter the queue.
 type Stream struct {
-	pick  func(context.Context, Command) (*Engine, error)               // nil: it stays on its engine
-	trace func(context.Context, Command) (context.Context, func(error)) // nil: not traced
+	// pick selects the engine for a command. It is nil if the stream is bound to one engine.
+	pick func(context.Context, Command) (*Engine, error)
+	// trace is the hook set by Trace, or nil.
+	trace func(context.Context, Command) (context.Context, func(error))
 
 	mu struct {
 		sync.Mutex
-		e       *Engine // nil: none was picked yet
-		pending int     // submitted and not settled
+		e       *Engine // the stream's current engine; nil until one is picked
+		pending int     // commands submitted and not yet completed
 		closed  bool
-		empty   chan struct{} // closed when open becomes 0; made by the first Flush that waits for that
+		empty   chan struct{} // closed when pending reaches 0; Flush creates it on demand
 	}
-	section *section // the current one; guarded by the engine's lock, and changed under both
+	// section holds the stream's state since the last Reset. The engine reads it under the engine's
+	// lock. It is replaced under both locks, or under the stream's lock alone while no command is
+	// pending.
+	section *section
 }
 
-// section is the part of a Stream between two Resets.
+// section is the state shared by the commands that a Stream accepts between two Resets.
 type section struct {
-	broken bool // guarded by the engine's lock
+	broken bool // a command of the section failed; guarded by the engine's lock
 }
 
-// Stream returns a new ordered series. It costs nothing while unused and needs no Close.
+// Stream returns a new [Stream] on e. An unused Stream costs nothing and need not be closed.
 func (e *Engine) Stream() *Stream {
 	s := &Stream{section: new(section)}
 	s.mu.e = e
 	return s
 }
 
-// NewStream returns an ordered series on the engine that pick names for a command. It is asked
-// whenever nothing of the stream is under way; what is submitted meanwhile goes where that is. It may
-// wait for what it needs to know, until ctx ends; that of TrySubmit has ended. Its error rejects the
+// NewStream returns a [Stream] whose engine is selected by pick. pick is called for each command,
+// but the stream switches engines only while it has no pending commands and is not broken. pick may
+// block until ctx is done; for TrySubmit, ctx is already canceled. An error from pick rejects the
 // command.
 func NewStream(pick func(ctx context.Context, cmd Command) (*Engine, error)) *Stream {
 	return &Stream{pick: pick, section: new(section)}
 }
 
-// Trace makes the stream call start before each command, and end with the command's outcome. It
-// must be called before the stream is used.
+// Trace installs a tracing hook. The stream calls start before each command, and calls the function
+// that start returns with the command's result. Call Trace before the stream is first used.
 func (s *Stream) Trace(start func(ctx context.Context, cmd Command) (_ context.Context, end func(error))) {
 	s.trace = start
 }
@@ -65,7 +70,7 @@ func (t tracedCompletion) Complete(cmd Command, err error) {
 	t.end(err)
 }
 
-// Do is Engine.Do in the order of the stream.
+// Do is like [Engine.Do], but sends cmd as part of the stream.
 func (s *Stream) Do(ctx context.Context, cmd Command) (err error) {
 	if s.trace != nil {
 		var end func(error)
@@ -80,12 +85,12 @@ func (s *Stream) Do(ctx context.Context, cmd Command) (err error) {
 	return e.do(ctx, cmd, s)
 }
 
-// Submit is Engine.Submit in the order of the stream.
+// Submit is like [Engine.Submit], but sends cmd as part of the stream.
 func (s *Stream) Submit(ctx context.Context, cmd Command, done Completion) error {
 	return s.submit(ctx, cmd, done, true)
 }
 
-// TrySubmit is Engine.TrySubmit in the order of the stream.
+// TrySubmit is like [Engine.TrySubmit], but sends cmd as part of the stream.
 func (s *Stream) TrySubmit(cmd Command, done Completion) error {
 	return s.submit(context.Background(), cmd, done, false)
 }
@@ -110,7 +115,7 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 		return err
 	}
 	accepted := false
-	defer func() { // also when the command's own code ends this goroutine
+	defer func() { // also runs if the command's code calls Goexit
 		if !accepted {
 			s.leave()
 		}
@@ -120,8 +125,8 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 	return err
 }
 
-// Flush waits until nothing of the stream is under way, or ctx ends; who keeps submitting meanwhile
-// keeps it waiting. It returns ErrStreamBroken when the stream is broken then.
+// Flush waits until the stream has no pending commands or ctx is done. Concurrent submissions
+// prolong the wait. It returns [ErrStreamBroken] if the stream is broken after the wait.
 func (s *Stream) Flush(ctx context.Context) error {
 	if e, empty := s.awaitEmpty(); empty != nil {
 		if err := awaitUnless(ctx, empty, e.inCallback); err != nil {
@@ -136,7 +141,8 @@ func (s *Stream) Flush(ctx context.Context) error {
 	return nil
 }
 
-// brokenLocked says whether there is a gap in the current section.
+// brokenLocked reports whether the stream is broken. The caller holds the stream's lock;
+// brokenLocked takes the engine's.
 func (s *Stream) brokenLocked() bool {
 	if s.mu.e == nil {
 		return false
@@ -146,7 +152,8 @@ func (s *Stream) brokenLocked() bool {
 	return s.section.broken
 }
 
-// awaitEmpty returns the engine, and what is closed when nothing is under way; nil when that is so now.
+// awaitEmpty returns the stream's engine and a channel that is closed once the stream has no
+// pending commands. The channel is nil if it has none now.
 func (s *Stream) awaitEmpty() (*Engine, chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,8 +163,8 @@ func (s *Stream) awaitEmpty() (*Engine, chan struct{}) {
 	return s.mu.e, s.mu.empty
 }
 
-// Reset makes a broken stream usable again: what was under way when it broke has failed, what comes
-// now starts after the gap. It returns ErrClosed when the engine takes nothing any more.
+// Reset makes a broken stream accept commands again. Commands that failed when it broke are not
+// resent. Reset returns [ErrClosed] if the engine is closed or shutting down.
 func (s *Stream) Reset() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,8 +183,8 @@ func (s *Stream) Reset() error {
 	return nil
 }
 
-// Close ends the stream: later submissions return ErrClosed. It waits for nothing; use Flush before
-// it.
+// Close makes later submissions to the stream fail with [ErrClosed]. It does not wait for pending
+// commands; call [Stream.Flush] first for that.
 func (s *Stream) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,14 +192,15 @@ func (s *Stream) Close() error {
 	return nil
 }
 
-// canceledContext is a ctx that has ended.
+// canceledContext is a context that is already canceled, to keep Stream.pick from blocking.
 var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// enter counts one more command under way, and says where.
+// enter counts cmd as pending in the stream and returns the engine to send it to. Each successful
+// call must be paired with leave.
 func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) {
 	if s.pick != nil {
 		if err = panics.Catch("pick", func() error { e, err = s.pick(ctx, cmd); return err }); err != nil {
@@ -202,7 +210,7 @@ func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e != nil && e != s.mu.e && s.mu.pending == 0 && !s.brokenLocked() {
-		s.mu.e, s.section = e, new(section) // nobody else looks at it: nothing is under way
+		s.mu.e, s.section = e, new(section) // no pending call reads s.section
 	}
 	if s.mu.closed {
 		return nil, s.mu.e.reject(notSent(ErrClosed, nil))
@@ -211,7 +219,7 @@ func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) 
 	return s.mu.e, nil
 }
 
-// leave counts one out.
+// leave counts one pending command as completed, and wakes Flush if it was the last.
 func (s *Stream) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,14 +229,15 @@ func (s *Stream) leave() {
 	}
 }
 
-// breakStreamLocked breaks the Stream of c, if it is in one, since c is a gap in it: nothing of it that
-// waits is sent. Whoever finds a gap calls this, in a change, which ends what waits before anything
-// else can be written: once for all Streams, since there may be as many as calls.
+// breakStreamLocked marks the Stream of c, if it has one, as broken by the failure of c. It must be
+// called within Engine.change, which then fails the Stream's unsent calls before anything more can
+// be written. change does that in one pass for all Streams, since there may be as many Streams as
+// calls.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {
 		return
 	}
 	s.broken = true
-	e.mu.streamBroke = !e.mu.closed // else all of it is ended by that
+	e.mu.streamBroke = !e.mu.closed // a closed engine fails all its calls anyway
 }

@@ -34,7 +34,7 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
 	return err
 }
 
-// isDialContext says whether ctx is that of the code that makes a connection for this engine.
+// isDialContext reports whether ctx belongs to a dial or handshake of this engine's Leaser.
 func (e *Engine) isDialContext(ctx context.Context) (yes bool) {
 	if l, ok := e.opt.Leaser.(interface{ Dialing(context.Context) bool }); ok {
 		_ = panics.Isolate("Dialing", func() error { yes = l.Dialing(ctx); return nil })
@@ -42,7 +42,7 @@ func (e *Engine) isDialContext(ctx context.Context) (yes bool) {
 	return yes
 }
 
-// newAwaitedCall returns a new call whose caller is going to wait for it.
+// newAwaitedCall returns an unused call with a ready channel, for a caller that will wait for it.
 func (e *Engine) newAwaitedCall() *call {
 	c := e.calls.Get().(*call)
 	if c.ready == nil {
@@ -51,20 +51,23 @@ func (e *Engine) newAwaitedCall() *call {
 	return c
 }
 
-// await waits for the outcome of c, or leaves it when ctx ends. reusable: no engine refers to c.
+// await waits for the outcome of c, and cancels c if ctx is done or the wait would deadlock.
+// reusable reports that no engine refers to c any more.
 func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) {
 	canceled := ctx.Done()
-	if c.noSession && canceled != nil && e.isDialContext(ctx) { // it would wait for its own caller
+	// A call from this engine's own dial or handshake would wait for itself.
+	if c.noSession && canceled != nil && e.isDialContext(ctx) {
 		if err, ok := c.cancel(ErrReentrant); ok {
 			c.engine.abandon(c, err)
 			return false, err
 		}
 	}
 	for {
-		switch c.state.Load() { // first, since most of a batch has its outcome when its last one has
+		// Check before sleeping: in a batch, most calls are settled once the last one is.
+		switch c.state.Load() {
 		case settled:
 			return !c.hasMoved(), c.err
-		case withdrawn, orphaned: // ended by the sweeper or by Close
+		case withdrawn, orphaned: // failed early, as by a timeout or Close
 			return false, c.err
 		}
 		if e.blocksReader() {
@@ -83,16 +86,17 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 	}
 }
 
-// abandon accounts for a call whose caller has left it with err, and tells him what kept it.
+// abandon records a call that its caller canceled with err. If the call was not in flight, it adds
+// the cause of any outage to err.
 func (e *Engine) abandon(c *call, err *CallError) {
 	e.change(func() {
 		if c.state.Load() == withdrawn {
 			err.Cause = e.mu.outage.explain(err.Cause)
 			if c.maybe {
-				e.breakStreamLocked(c) // nobody will ever know whether it ran
+				e.breakStreamLocked(c) // an earlier send may or may not have run
 			}
 		}
-		if !c.counted { // it waited for room
+		if !c.counted { // canceled before it was accepted
 			e.rejected.Add(1)
 		}
 		e.mu.out.count(c, err.Fate, err)
@@ -100,8 +104,8 @@ func (e *Engine) abandon(c *call, err *CallError) {
 	})
 }
 
-// release puts c back for the next command. One that has moved is left to the garbage collector:
-// the other engine may still point at it.
+// release returns c to the pool for reuse. A call that was redirected is left to the garbage
+// collector, because the other engine may still refer to it.
 func (e *Engine) release(c *call) {
 	if !c.hasMoved() {
 		c.reset()
@@ -152,8 +156,8 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	return nil
 }
 
-// submit hands a prepared call over. at: it has no room yet, and its submitter has to wait
-// there.
+// submit passes a prepared call to admitLocked. If c is an asynchronous call that must wait for
+// queue capacity, it returns the waiter that the submitter must pass to awaitRoom.
 func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	e.change(func() {
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
@@ -168,7 +172,8 @@ func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	return w, err
 }
 
-// admitLocked accepts c, or lets it wait for room behind those who do already.
+// admitLocked accepts or rejects c. If the engine is full and wait is set, it instead adds c to the
+// end of the waiting list.
 func (e *Engine) admitLocked(c *call, wait bool) error {
 	switch {
 	case e.mu.stopping:
@@ -178,7 +183,7 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 	case c.spec.Atomic && e.notAtomicLocked() != nil:
 		return notSent(nil, e.notAtomicLocked())
 	case c.spec.FailFast && e.mu.sess == nil && e.mu.outage.err != nil:
-		e.mu.outage.probe = true // the next one may find a connection
+		e.mu.outage.probe = true // reconnect, so that a later command can succeed
 		return notSent(ErrUnavailable, e.mu.outage.err)
 	}
 	c.noSession = e.mu.sess == nil
@@ -200,13 +205,14 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 	return nil
 }
 
-// reject counts and returns the error of a call that left no trace.
+// reject counts a command that was never accepted, and returns err.
 func (e *Engine) reject(err error) error {
 	e.rejected.Add(1)
 	return err
 }
 
-// closedClassLocked says why the engine takes nothing.
+// closedClassLocked returns the error class for calls that fail because the engine is stopping:
+// ErrBroken after an internal fault, and otherwise ErrClosed.
 func (e *Engine) closedClassLocked() error {
 	if e.mu.broken {
 		return ErrBroken

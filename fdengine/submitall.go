@@ -5,13 +5,14 @@ import (
 	"iter"
 )
 
-// submitAllWindow bounds what SubmitAll has under way.
+// submitAllWindow is the maximum number of commands that SubmitAll has submitted and not yielded.
 const submitAllWindow = 4096
 
-// SubmitAll submits the commands of in to s and yields each with its outcome, in the order of in.
-// At most 4,096 are under way, so memory is bounded whatever the length of in. When a submit fails
-// (ctx ended, engine closed) its error is that command's outcome and the rest is tried all the
-// same. Breaking out of the loop leaves what is under way to the engine.
+// SubmitAll submits the commands of in to s and yields each with its result, in the order of in. At
+// most 4,096 are outstanding, so memory is bounded for any length of in. If a submission fails, for
+// example because ctx is done or the engine is closed, that error is the command's result and the
+// remaining commands are still submitted. Breaking out of the loop does not cancel the outstanding
+// commands.
 func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter.Seq2[C, error] {
 	return func(yield func(C, error) bool) {
 		var pending []*outcome[C] // submitted and not yielded, oldest first
@@ -41,8 +42,9 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 	}
 }
 
-// submitAwaited submits a command whose completion the caller will wait for. If the caller is a
-// callback of t, which may be nil, the engine of t rejects it.
+// submitAwaited submits a command whose completion the caller will wait for. t is the dispatcher
+// that the caller runs on, or nil. If the command reaches the engine of t, it is rejected with
+// ErrReentrant, because the wait would deadlock.
 func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
 	if t != nil {
 		t.inSubmitAll.Store(true)
@@ -51,10 +53,10 @@ func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command
 	return s.Submit(ctx, cmd, done)
 }
 
-// outcome is one command under way in SubmitAll.
+// outcome is the Completion of one command of SubmitAll, and buffers its result.
 type outcome[C Command] struct {
 	cmd C
-	err chan error // cap 1
+	err chan error // capacity 1; receives the command's result
 }
 
 // Complete implements Completion.
