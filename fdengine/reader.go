@@ -12,53 +12,60 @@ import (
 )
 
 const (
-	readBuffer = 64 << 10
-	readKeep   = 2 << 20 // a buffer that grew beyond this for a large reply returns to the pool after it
+	readBuffer = 64 << 10 // initial size of the read buffer
+	readKeep   = 2 << 20  // a larger read buffer is returned to the pool once it is empty
 )
 
-// reader answers the calls of one connection, oldest first, on a goroutine of its own. All of it
-// belongs to that goroutine until over is closed.
+// reader reads the replies on one connection and delivers them to the calls in flight, oldest
+// first. It runs on its own goroutine, which owns all non-atomic fields until done is closed.
 type reader struct {
 	s     *session
 	proto Protocol
-	done  chan struct{}
+	done  chan struct{} // closed when the reader's goroutine exits
 
-	progress atomic.Uint64 // frames looked at; the sweeper reads it
+	progress atomic.Uint64 // counts calls of Protocol.Next; other goroutines detect stalls by it
 
-	borrowed *bytebufferpool.ByteBuffer // holds buf
+	borrowed *bytebufferpool.ByteBuffer // the pooled buffer that backs buf
 
-	buf         []byte
-	r, w        int // unread bytes
-	unsolicited int // bytes from r on that came when nothing was in flight: a reply that begins there is nobody's
+	buf  []byte
+	r, w int // buf[r:w] holds the bytes not yet consumed
+	// unsolicited is the number of bytes from buf[r] on that arrived while no call was in flight. A
+	// reply that starts within them belongs to no call, and is a protocol error.
+	unsolicited int
 
-	calls []*call // the batch that is being answered
-	next  int     // of calls, the oldest one without an answer
+	calls []*call // the batch whose replies are being read
+	next  int     // index in calls of the oldest unanswered call
 
-	// The reply of that one so far: its frames lie one behind the other from r on.
-	frames, replyLen, skip int            // how many, their bytes, and the bytes that are not for the command
-	refusals               []refusedFrame // the refusals among them
+	// The reply to calls[next] received so far is buf[r:r+replyLen], and frames counts its frames.
+	// Its first skip bytes are not passed to DecodeReply.
+	frames, replyLen, skip int
+	refusals               []refusedFrame // the frames of the reply that are refusals
 
-	current  *call  // taken, and its own code may be running
-	boundary string // user code: the border that it is behind
+	current  *call  // the call in state deciding that the reader owns, or nil
+	boundary string // name of the running user code, for panic reports; "" if there is none
 
-	refusedHere bool // the server has refused commands on this connection: what it answers now ends no outage
+	// refusedHere is set once a refusal has retired the connection. Later replies on it are not
+	// counted in goodReplies.
+	refusedHere bool
 
-	out         outcomes // of the replies of one read
-	answered    load     // answered in one read
-	goodReplies int      // of them, real answers
+	out      outcomes // outcomes decided during the current read
+	answered load     // calls answered during the current read
+	// goodReplies counts the replies of the current read that show a working server and thus end an
+	// outage: those with the verdict Deliver.
+	goodReplies int
 }
 
 func newReader(s *session, proto Protocol) *reader {
 	r := &reader{s: s, proto: proto, done: make(chan struct{}), out: outcomes{e: s.e}}
 	r.resize(max(readBuffer, 2*len(s.conn.Unread)))
-	r.w = copy(r.buf, s.conn.Unread) // what the handshake read too much
+	r.w = copy(r.buf, s.conn.Unread) // bytes that the handshake read ahead
 	s.conn.Unread = nil
 	r.unsolicited = r.w
 	return r
 }
 
-// FramingError says that the bytes on a connection are no frames of the protocol, or not those that
-// are due: the connection was cut.
+// FramingError reports that the server sent bytes that are not valid frames, or a frame that was
+// not expected. The connection is closed as a result.
 type FramingError struct{ Err error }
 
 func (e *FramingError) Error() string {
@@ -72,12 +79,12 @@ var (
 	errRefused    = errors.New("fdengine: reconnecting because the server refused a command")
 )
 
-// run reads until the connection dies, or the read is interrupted because it is given back.
+// run reads replies until the connection fails or stopReader interrupts the read.
 func (r *reader) run() {
 	defer close(r.done)
 	r.s.e.readerID.Store(goroutineID())
 	err := panics.ErrGoexit
-	defer func() { // also when user code ends this goroutine
+	defer func() { // also runs if user code calls Goexit
 		if err != nil {
 			r.s.kill(err)
 		}
@@ -109,8 +116,8 @@ func (r *reader) read() error {
 	}
 }
 
-// makeRoom leaves space to read into. The buffer grows with what arrives, not with what is
-// announced.
+// makeRoom ensures that the buffer has free space for the next read. The buffer grows with the
+// bytes received, never with the length that a frame announces.
 func (r *reader) makeRoom() {
 	switch {
 	case r.r == r.w:
@@ -126,11 +133,11 @@ func (r *reader) makeRoom() {
 	}
 }
 
-// answerAll gives every whole reply that has arrived to its call. Meanwhile the writer is not
-// woken: those who are answered are about to submit.
+// answerAll delivers every complete reply in the buffer to its call. Meanwhile the writer holds
+// back small batches, because the woken callers are likely to submit again.
 func (r *reader) answerAll() error {
 	r.s.e.change(r.s.beginDeliveryLocked)
-	defer r.s.endDelivery(r) // also when user code ends this goroutine
+	defer r.s.endDelivery(r) // also runs if user code calls Goexit
 	for {
 		err := panics.Guard("reader", func(p *panics.Error) { r.recoverFrom(p) }, r.answer)
 		if err == nil || !r.recoverFrom(err) {
@@ -139,7 +146,7 @@ func (r *reader) answerAll() error {
 	}
 }
 
-// answer takes frames off the buffer until it needs more bytes.
+// answer parses and handles the frames in the buffer until it needs more bytes.
 func (r *reader) answer() error {
 	for r.r+r.replyLen < r.w {
 		r.progress.Add(1)
@@ -185,7 +192,7 @@ func (r *reader) answer() error {
 	return nil
 }
 
-// head is the oldest call in flight; nil when there is none.
+// head returns the oldest call in flight, or nil if there is none.
 func (r *reader) head() *call {
 	if r.next == len(r.calls) {
 		r.calls, r.next = r.s.nextBatch(r.calls), 0
@@ -196,10 +203,11 @@ func (r *reader) head() *call {
 	return r.calls[r.next]
 }
 
-// push hands out a frame that answers nothing, and closes the gap that it leaves in a reply.
+// push passes a push frame to OnPush and removes it from the buffer, so that the frames of a
+// partial reply stay contiguous.
 func (r *reader) push(frame []byte) {
 	n := len(frame)
-	defer func() { // also when OnPush panics
+	defer func() { // also runs if OnPush panics
 		copy(r.buf[r.r+n:], r.buf[r.r:r.r+r.replyLen])
 		r.r += n
 		r.unsolicited = max(r.unsolicited-n, 0)
@@ -213,8 +221,9 @@ func (r *reader) push(frame []byte) {
 	}
 }
 
-// reply decides what becomes of the oldest call, all frames of whose reply are here. Whoever has
-// left it is not told; its verdict still counts for the connection.
+// reply handles the complete reply to c, the oldest call in flight: it delivers the reply or
+// retries c. If c was canceled, the reply is discarded, but its verdict still applies to the
+// connection.
 func (r *reader) reply(c *call) error {
 	if f := r.s.e.opt.OnReply; f != nil {
 		r.boundary = "OnReply"
@@ -240,7 +249,8 @@ func (r *reader) reply(c *call) error {
 			r.boundary = ""
 		}
 	}
-	if c.spec.Opaque && v.Ran == RanNo { // perhaps the word of user code, which knows nothing of the connection
+	// The refusal may come from a script, and then proves nothing about the connection.
+	if c.spec.Opaque && v.Ran == RanNo {
 		v.Conn = Keep
 	}
 	if partly {
@@ -264,7 +274,7 @@ func (r *reader) reply(c *call) error {
 	return r.applyConnVerdict(v, frames)
 }
 
-// decode gives c its answer.
+// decode passes the reply to the command's DecodeReply and settles c with the result.
 func (r *reader) decode(c *call, reply Reply, refused bool) {
 	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
@@ -276,15 +286,16 @@ func (r *reader) decode(c *call, reply Reply, refused bool) {
 	r.settle(c, fate, err)
 }
 
-// breakStream breaks the Stream of c, if it is in one: c was refused, or its answer is unknown.
+// breakStream breaks the Stream of c, if it has one, because c was refused or its result is
+// unknown.
 func (r *reader) breakStream(c *call) {
 	if c.stream != nil {
 		r.s.e.change(func() { r.s.e.breakStreamLocked(c) })
 	}
 }
 
-// advance moves behind the reply of c, before user code can keep the reader from it: nothing is
-// answered twice.
+// advance consumes the reply to c and moves on to the next call. It must run before DecodeReply, so
+// that a panic there cannot cause the reply to be handled twice.
 func (r *reader) advance(c *call) {
 	r.next++
 	r.r += r.replyLen
@@ -297,7 +308,8 @@ func (r *reader) settle(c *call, fate carry.Fate, err error) {
 	r.out.settle(c, settled, fate, err)
 }
 
-// applyConnVerdict does what a verdict says about the connection.
+// applyConnVerdict carries out v.Conn. It retires the connection for Retire, and for Cut returns an
+// error that makes the reader close it.
 func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
@@ -314,8 +326,8 @@ func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	return nil
 }
 
-// tooLarge ends the session over a frame beyond MaxReply. The command that it answers has its
-// answer, and is not sent again.
+// tooLarge returns the error that closes the connection after a frame over MaxReply. If the frame
+// is a reply, its call fails with ErrTooLarge and the fate Answered, and is not retried.
 func (r *reader) tooLarge(kind Kind, size int) error {
 	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
 	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
@@ -328,8 +340,10 @@ func (r *reader) tooLarge(kind Kind, size int) error {
 	return &FramingError{err}
 }
 
-// recoverFrom says whether the session goes on after a panic: one in the code of a command costs that
-// command, and the connection when the others have their replies; one in OnPush costs nothing.
+// recoverFrom handles err if it is a panic, and reports whether the reader can continue. A panic in
+// user code while the reader owns a call fails that call and retires the connection. A panic in
+// OnPush is only recorded. Any other panic in user code stops the reader, and a panic in the
+// engine's own code closes the engine.
 func (r *reader) recoverFrom(err error) bool {
 	p, ok := err.(*panics.Error)
 	if !ok {
@@ -350,15 +364,15 @@ func (r *reader) recoverFrom(err error) bool {
 	return boundary == "OnPush"
 }
 
-// settlePanicked settles the call whose own code has failed on its reply. Nobody knows what that said, so
-// it breaks a Stream.
+// settlePanicked fails c after user code panicked while handling its reply. The meaning of the
+// reply is unknown, so this also breaks the Stream of c.
 func (r *reader) settlePanicked(c *call, p *panics.Error) {
 	if r.replyLen > 0 {
 		r.advance(c)
 	}
 	r.breakStream(c)
 	fate := carry.Answered
-	if c.maybe { // and this may have been a refusal
+	if c.maybe { // an earlier send may have run, and this reply may be a refusal
 		fate = carry.MaybeExecuted
 	}
 	r.settle(c, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()) + 1, Cause: p})

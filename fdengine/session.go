@@ -12,53 +12,66 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// session is one connection's time with the engine. The writer and the reader, each a goroutine of
-// its own, share what is here: it is guarded by the engine's lock, but for the constants.
+// session is the engine's use of one connection. The writer and reader goroutines share it. Its
+// fields are guarded by the engine's lock, except for the atomic one and for e, conn and reader,
+// which never change.
 type session struct {
 	e      *Engine
-	conn   *pool.Conn // constant
-	reader *reader    // constant
+	conn   *pool.Conn
+	reader *reader
 	stall  stall
 
-	dead   bool   // the connection is closed
-	cause  error  // why it ends; the first one wins
-	ending reason // nothing more is written; what is in flight is still read
+	dead   bool   // the connection is closed or being closed
+	cause  error  // the first error that stopped the session
+	ending reason // if set, nothing more is written, but outstanding replies are still read
 
-	// Batches that were written and not answered, one for each write, oldest first, without the one
-	// that the reader is at. Of the last one it learns when all but its last write is done.
-	inFlight        [][]*call
-	copying         bool    // it has not learned of that yet
-	reading         []*call // the batch that the reader is at
-	unanswered      int     // of reading, how many are not answered; unknown while deliveringSince
-	deliveringSince int64   // since when the reader hands out replies, whose callers are about to submit; 0: it does not
-	inFlightLoad    load    // of all that was written and not answered
-	flightCountedAt int64   // until when the time that it was in flight is counted
+	// inFlight holds the unanswered batches, oldest first, except for the batch in reading. The
+	// writer adds a batch when it takes the calls from the queue.
+	inFlight [][]*call
+	// copying hides the newest batch of inFlight from the reader until the writer has copied all
+	// its requests and only the final write remains.
+	copying    bool
+	reading    []*call // the batch whose replies the reader is processing
+	unanswered int     // calls in reading without a reply; stale during delivery
+	// deliveringSince is when the reader began to deliver the replies of its latest read, or 0 if
+	// it is not delivering. The callers that it wakes are likely to submit again.
+	deliveringSince int64
+	inFlightLoad    load  // all calls that are written and unanswered
+	flightCountedAt int64 // the time up to which Stats.InFlightNanos is counted
 
-	// The writer's wait for more calls; see wake.go.
-	gatherFrom int64  // when it began
-	overdueAt  uint64 // the reader's progress when its time ran out; 0 until then
+	gatherFrom int64  // when the writer began to wait for more calls; see wake.go
+	overdueAt  uint64 // reader.progress when the writer's wait timed out; 0 until then
 
-	slowStart     int   // calls that the server gets at once while it is on trial; 0: it is not
-	writeBegan    int64 // when the write at hand began; 0: there is none
-	writeBy       int64 // when it must have got on, where the connection has no deadlines for that; 0: it has
-	repliedAt     int64 // when the last reply came, or the session began
-	replyDueSince int64 // since when the server owes one; 0: it does not, or the write at hand has not returned
-	began         int64
-	usedAt        int64       // when a command of a user was written last, or the session began
-	pingedAt      int64       // when it was last asked whether it is alive
-	goodReplies   int         // real answers so far
-	interrupted   atomic.Bool // it is given back, and the reader interrupted for that
+	// slowStart is the maximum batch size during slow start, and otherwise 0. In slow start only
+	// one batch is in flight at a time, which isolates a command that breaks the connection.
+	slowStart int
+	// writeBegan is when the current write began, or 0 if the writer is not writing.
+	writeBegan int64
+	// writeBy is the deadline of the current write, enforced by the sweeper, if the connection does
+	// not support write deadlines. Otherwise it is 0.
+	writeBy int64
+	// repliedAt is the time of the last reply, or of the session's start.
+	repliedAt int64
+	// replyDueSince is when the wait for the next reply began, for ReadTimeout. It is 0 if no reply
+	// is expected, and is not set while a write is in progress.
+	replyDueSince int64
+	began         int64       // when the session started
+	usedAt        int64       // time of the last write other than an idle ping; initially began
+	pingedAt      int64       // when an idle ping was last due
+	goodReplies   int         // replies so far that show a working server; see reader.goodReplies
+	interrupted   atomic.Bool // the reader is being stopped so that the connection can be reused
 }
 
-// reason is why a session ends.
+// reason is why a session stops. It determines whether the connection is returned to the Leaser
+// with Put or discarded with Remove.
 type reason uint8
 
 const (
-	reasonNone    reason = iota // at the end of a session: Shutdown, and all is answered: Put
-	reasonIdle                  // nothing to do for IdleRelease: Put
-	reasonRecycle               // MaxHold, or connection reclaimed by the pool: Put
-	reasonRetire                // a refusal, or a decoder that panicked: Remove
-	reasonCut                   // dead, or no longer aligned: Remove
+	reasonNone    reason = iota // the session is running, or Shutdown drained it: Put
+	reasonIdle                  // idle for IdleRelease: Put
+	reasonRecycle               // held for MaxHold, or reclaimed by the pool: Put
+	reasonRetire                // a Retire verdict, or a panic in handling a reply: Remove
+	reasonCut                   // connection failed, or replies are out of step: Remove
 )
 
 func (r reason) String() string {
@@ -73,9 +86,8 @@ var (
 	errNoInterrupt = errors.New("fdengine: the reader could not be stopped without closing the connection")
 )
 
-// lease gets a connection, and who frames and judges what it says. Leaser and Protocol are user
-// code, like all that runs apart here: what panics there, or ends its goroutine, is a failed
-// attempt.
+// lease obtains a connection from the Leaser and creates its Protocol. Both are user code and run
+// on separate goroutines, so a panic or Goexit in them is only a failed attempt.
 func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	ctx, cancel := e.stop, func() {}
 	limit := e.leaseTimeout()
@@ -108,15 +120,18 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	return conn, proto, err
 }
 
-// serve works on conn until its session is over, gives it back, and puts what it owes at the head
-// of the queue. An error: there was not one real answer.
+// serve runs a session on conn until it stops, puts the calls to be retried at the head of the
+// queue, and releases conn. It returns the session's cause if the session counts as a failed
+// attempt: the server gave no good reply although it had work, or the pool reclaimed conn before
+// any use.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}
 	w, r := newWriter(s), newReader(s, proto)
 	s.reader = r
 	e.change(func() { e.beginLocked(s) })
 	e.start(r.run)
-	if err := panics.Isolate("writer", w.run); err != nil { // apart, since the connection's code may end it
+	// Isolate runs the writer on its own goroutine, because conn's methods may call Goexit.
+	if err := panics.Isolate("writer", w.run); err != nil {
 		s.kill(err)
 		if p, ok := err.(*panics.Error); ok && !w.inWrite && p.Value != panics.ErrGoexit {
 			e.fault(p)
@@ -132,7 +147,7 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	return nil
 }
 
-// beginLocked makes s the session.
+// beginLocked makes s the engine's current session and schedules its idle checks.
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
 	s.repliedAt, s.usedAt = s.began, s.began
@@ -151,7 +166,8 @@ func (e *Engine) beginLocked(s *session) {
 	s.observeLocked(Event{Kind: EventSessionStart})
 }
 
-// notAtomicLocked is why the connection at hand takes no Atomic call; nil: it does, or there is none.
+// notAtomicLocked returns the reason why the current connection cannot run Atomic calls. It returns
+// nil if the connection can, or if there is no connection.
 func (e *Engine) notAtomicLocked() error {
 	if e.mu.sess == nil {
 		return nil
@@ -159,26 +175,27 @@ func (e *Engine) notAtomicLocked() error {
 	return e.mu.sess.conn.NotAtomic
 }
 
-// failAtomicLocked ends what the connection at hand does not take: who brings calls that were not
-// submitted to it calls this.
+// failAtomicLocked fails the unsent Atomic calls if the current connection cannot run them. Call it
+// when a session starts and after adopting a call, since admitLocked has not checked such calls
+// against this connection.
 func (e *Engine) failAtomicLocked() {
 	if why := e.notAtomicLocked(); why != nil {
 		e.failUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })
 	}
 }
 
-// observeLocked tells the Observer, if there is one, of an event of this session.
+// observeLocked queues ev, with the server's address added, for the Observer if there is one.
 func (s *session) observeLocked(ev Event) {
 	if o := s.e.opt.Observer; o != nil {
-		of := ev // so that ev need not be allocated where there is none
+		of := ev // copied so that ev is not heap-allocated without an Observer
 		s.e.mu.out.notify(func() {
-			of.Addr = s.conn.RemoteAddr().String() // user code too
+			of.Addr = s.conn.RemoteAddr().String() // RemoteAddr is user code: call it unlocked
 			o.Observe(of)
 		})
 	}
 }
 
-// dueLocked says whether the writer, parked, has something to do.
+// dueLocked reports whether the parked writer has a batch to write or should exit.
 func (s *session) dueLocked() bool {
 	switch e := s.e; {
 	case s.dead || e.mu.closed:
@@ -202,30 +219,31 @@ func (s *session) mayWriteLocked() bool {
 	return s.inFlightLoad.calls == 0 || s.inFlightLoad.calls < e.opt.Window && s.inFlightLoad.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
 }
 
-// retireLocked stops writing on this connection; what is in flight is still read.
+// retireLocked stops further writes on the connection. Outstanding replies are still read.
 func (s *session) retireLocked(why reason, cause error) {
-	if why > s.ending { // one that was to be put back may turn out to be unfit
+	if why > s.ending { // a more severe reason overrides a milder one
 		s.ending = why
-		s.e.sweepByLocked(s.e.now()) // the drain is bounded
+		s.e.sweepByLocked(s.e.now()) // the sweeper limits how long the drain takes
 	}
 	if s.cause == nil {
 		s.cause = cause
 	}
 }
 
-// kill closes the connection, which ends reader and writer. Whoever finds it unfit calls this.
+// kill closes the connection, which makes the reader and the writer exit. Any goroutine that finds
+// the connection unusable may call it.
 func (s *session) kill(cause error) {
 	close := false
 	s.e.change(func() { close = s.markDeadLocked(cause) })
-	if close && s.conn.Abort() != nil { // it may still be open, and the reader in it
+	if close && s.conn.Abort() != nil { // Abort failed, so the reader may still be blocked
 		_ = s.conn.SetDeadline(time.Unix(1, 0))
 	}
 }
 
-// markDeadLocked marks the session as dead. True: the caller must close the connection
-// after that.
+// markDeadLocked marks the session as dead, and reports whether the caller must then close the
+// connection. It does nothing if s is no longer the engine's current session.
 func (s *session) markDeadLocked(cause error) bool {
-	if s.e.mu.sess != s { // it is being given back
+	if s.e.mu.sess != s { // the connection is already being released
 		return false
 	}
 	if s.cause == nil {
@@ -235,8 +253,8 @@ func (s *session) markDeadLocked(cause error) bool {
 	return true
 }
 
-// stopReader stops the reader when the writer has ended. A connection that is still good is not closed
-// for that: the reader is interrupted by a deadline.
+// stopReader makes the reader exit after the writer has exited. If the connection is reusable, it
+// interrupts the read with an expired deadline; otherwise it closes the connection.
 func (s *session) stopReader() {
 	s.e.change(func() { s.interrupted.Store(!s.dead && s.ending != reasonRetire) })
 	if !s.interrupted.Load() {
@@ -246,7 +264,8 @@ func (s *session) stopReader() {
 	}
 }
 
-// releaseConn ends the lease: a connection that is clean is Put, any other one Removed.
+// releaseConn returns the session's connection to the Leaser: with Put if it is reusable, and
+// otherwise closed and with Remove.
 func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
 		err := panics.Isolate("Put", func() error {
@@ -271,8 +290,8 @@ func (e *Engine) remove(c *pool.Conn, why error) {
 	}
 }
 
-// nextBatch gives the reader the oldest batch in flight, in exchange for the one that it has answered.
-// nil: nothing is in flight.
+// nextBatch returns the oldest batch in flight for the reader to process, or nil if no batch is
+// ready. done is the reader's previous, fully answered batch, whose slice is recycled.
 func (s *session) nextBatch(done []*call) []*call {
 	e := s.e
 	e.mu.Lock()
@@ -289,16 +308,18 @@ func (s *session) nextBatch(done []*call) []*call {
 	return s.reading
 }
 
-// maxSpare is how many answered batches are kept, for the queue to grow in.
+// maxSpare is the number of slices of answered batches that the engine keeps to reuse as its queue.
 const maxSpare = 16
 
-// countFlightLocked comes before each change of how many calls are in flight.
+// countFlightLocked brings Stats.InFlightNanos up to date. Call it before each change to the number
+// of calls in flight.
 func (s *session) countFlightLocked(now int64) {
 	s.e.mu.count.InFlightNanos += uint64(now-s.flightCountedAt) * uint64(s.inFlightLoad.calls)
 	s.flightCountedAt = now
 }
 
-// endDelivery accounts for what the reader has answered since.
+// endDelivery runs after the reader has delivered the replies of one read. It updates the counters
+// and the read timeout, passes the reader's outcomes to the engine, and accepts waiting calls.
 func (s *session) endDelivery(r *reader) {
 	e := s.e
 	e.change(func() {
@@ -319,7 +340,7 @@ func (s *session) endDelivery(r *reader) {
 				s.replyDueSince = now
 			}
 		} else if s.replyDueSince > 0 {
-			s.replyDueSince += now - began // that was user code's time, not the server's
+			s.replyDueSince += now - began // time in callbacks does not count toward ReadTimeout
 		}
 		if r.goodReplies > 0 {
 			s.goodReplies += r.goodReplies
@@ -333,9 +354,9 @@ func (s *session) endDelivery(r *reader) {
 	})
 }
 
-// eachInFlightLocked calls f for each call that was written and not answered. While the reader hands
-// out replies that leaves out the batch it is at, unless the engine is closed: then it is all of
-// that, and f must only touch what is still in state sent.
+// eachInFlightLocked calls f for each call that is written and unanswered. While the reader is
+// delivering replies, it skips the reader's current batch, unless the engine is closed. In that
+// case it visits the whole batch, and f must touch only calls that are still in state sent.
 func (s *session) eachInFlightLocked(f func(*call)) {
 	current := s.reading
 	switch {

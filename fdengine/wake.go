@@ -6,46 +6,48 @@ import (
 )
 
 // Callers that were just woken are likely to submit again. The engine counts them, and the writer
-// delays a small batch until they have run: the counted goroutines are runnable, and each leaves the
-// count before it returns to user code. Callers that compute for long would then move in lockstep
-// and leave the CPU idle during each round trip, so the delay has a time limit. Each submit checks
-// it, and the sweeper does when there is none.
+// delays a small batch until they have run: the counted goroutines are runnable, and each subtracts
+// itself before it returns to user code. Callers that compute for long would then move in lockstep
+// and leave the CPU idle during each round trip, so the delay has a time limit. Each submission
+// checks the limit, and the sweeper checks it if nothing is submitted.
 //
-// call.parked pairs the two sides. Whoever clears it to wake a caller counts that caller, and a
-// caller that finds it cleared subtracts itself. Additions reach Engine.woken once per read, so the
-// count may be too low for a moment, which only allows an earlier write.
+// call.parked keeps the count balanced. The goroutine that clears the flag to wake a caller adds
+// one, and a caller that finds the flag cleared subtracts one. Additions reach Engine.woken once
+// per read, so the count may be too low for a moment, which only allows an earlier write.
 
-// A batch is full when it has minBatch calls and a share of all active ones. With three shares the
-// callers, the network and the server can work at the same time.
+// A batch is full when it has at least minBatch calls and 1/batchShares of all active calls. With
+// three shares, the callers, the network and the server can each work on one at the same time.
 const (
 	minBatch    = 32
 	batchShares = 3
 )
 
-// Queued bytes from which the writer does not wait.
+// The writer stops waiting for more calls once this many bytes are queued.
 const (
-	maxGatheredForReader  = 32 << 10  // for the reader, which runs user code
-	maxGatheredForCallers = 128 << 10 // for woken callers
+	maxGatheredForReader  = 32 << 10  // applies while the reader runs callbacks
+	maxGatheredForCallers = 128 << 10 // applies while woken callers have yet to run
 )
 
-// The writer waits for at most gatherTime, plus gatherPerCall for each queued call, which is about
-// the cost of the write that the call saves. Time that it has already waited in excess counts
-// against the next writes, up to maxGatherExcess, so that slow callers on several CPUs are not delayed.
+// The writer waits for more calls for at most gatherTime, plus gatherPerCall for each queued call,
+// which is about the cost of the write that batching saves. Any excess wait, up to maxGatherExcess,
+// is deducted from the next waits, so that slow callers on several CPUs are not delayed.
 const (
 	gatherTime      = 200 * time.Microsecond
 	gatherPerCall   = 15 * time.Microsecond
 	maxGatherExcess = 10 * time.Millisecond
 )
 
-// A yield cannot be cut short. After one that took slowYield times its allowance, the writer does not
-// yield for yieldPause times as long, but at most for maxYieldPause.
+// runtime.Gosched has no time limit. If a yield takes more than slowYield times the writer's
+// allowed wait, the writer stops yielding for yieldPause times that yield's duration, up to
+// maxYieldPause.
 const (
 	slowYield     = 4
 	yieldPause    = 32
 	maxYieldPause = 5 * time.Second
 )
 
-// sleep waits for a signal to c, unless c has its outcome. It returns false if gone is closed first.
+// sleep blocks the caller of c until c.ready is signaled, unless c already has its outcome. It
+// returns false if canceled is closed first.
 func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	signalled = true
 	c.parked.Store(true)
@@ -61,12 +63,13 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 		}
 	}
 	if !c.parked.Swap(false) && e.woken.Add(-1) == 0 {
-		e.change(func() {}) // the writer may be due now
+		e.change(func() {}) // the last woken caller has run, so the writer may proceed
 	}
 	return signalled
 }
 
-// wake signals the caller of c if it sleeps. c may be in use again, which causes a stale signal.
+// wake signals ready, the channel of c, if the caller of c is blocked in sleep. c may already have
+// been reused, in which case its new caller gets a harmless stale signal.
 func (o *outcomes) wake(c *call, ready chan struct{}) {
 	if c.parked.Load() && c.parked.Swap(false) {
 		o.woken++
@@ -80,8 +83,8 @@ func (e *Engine) batchFullLocked() bool {
 	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
 
-// gatheringLocked reports whether the writer should wait for callers that are about to submit. If so,
-// it schedules the sweeper to end the wait.
+// gatheringLocked reports whether the writer should wait for callers that are about to submit. If
+// so, it schedules the sweeper to check the time limit of the wait.
 func (s *session) gatheringLocked() bool {
 	if !s.expectsCallsLocked() {
 		return false
@@ -94,9 +97,9 @@ func (s *session) gatheringLocked() bool {
 	return true
 }
 
-// readerStuckLocked reports whether the reader has stayed at one reply since the writer's time ran
-// out. The queued call may then come from that reply's callback. It could never get its own reply, so
-// it is better left unsent.
+// readerStuckLocked reports whether the reader has stayed at one reply since the writer's wait
+// timed out. A queued call may then come from that reply's callback. Such a call could never
+// receive its own reply, so it is better left unsent.
 func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
@@ -114,13 +117,15 @@ func (s *session) waitsForReaderLocked() bool {
 	return s.deliveringSince > 0 && s.queuedBytesLocked() < maxGatheredForReader
 }
 
-// expectsCallsLocked reports whether the batch is small and more calls are likely to follow at once.
+// expectsCallsLocked reports whether the next batch is small and more calls are likely to be
+// submitted immediately.
 func (s *session) expectsCallsLocked() bool {
 	e := s.e
 	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGatheredForCallers && e.woken.Load() > 0 && !e.batchFullLocked()
 }
 
-// allowanceLocked returns how many nanoseconds of waiting the queued calls are worth.
+// allowanceLocked returns how many nanoseconds the writer may wait for more calls, given the length
+// of the queue.
 func (e *Engine) allowanceLocked() int64 {
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
 }
@@ -133,7 +138,8 @@ func (s *session) beginDeliveryLocked() {
 	}
 }
 
-// chargeGatherLocked deducts the allowance of a batch of n calls from the time that the writer has waited.
+// chargeGatherLocked deducts the allowed wait for a batch of n calls from the time that the writer
+// has waited. The excess, up to maxGatherExcess, shortens the next wait.
 func (s *session) chargeGatherLocked(now int64, n int) {
 	s.overdueAt = 0
 	from := max(s.gatherFrom, now-int64(maxGatherExcess))
@@ -144,11 +150,12 @@ func (s *session) chargeGatherLocked(now int64, n int) {
 // the next batch.
 func (e *Engine) worthYieldingLocked() bool {
 	s := e.mu.sess
-	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked()) // or its time is up
+	// If calls are still expected, the writer's wait has timed out, so it must not yield.
+	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked())
 }
 
-// yield lets runnable goroutines that the engine does not count, such as those that a completion
-// woke, submit before the next write. The writer calls it with the lock released.
+// yield lets other runnable goroutines submit before the next write. It serves goroutines that
+// Engine.woken does not count, such as those woken by a completion. Call it without the lock.
 func (e *Engine) yield() {
 	began := e.now()
 	if began < e.yieldFrom {

@@ -11,26 +11,31 @@ import (
 )
 
 const (
-	maxWrite   = 256 << 10 // bytes of one write, and of one batch unless one request is larger
-	smallPiece = 16 << 10  // where a write cannot be interrupted and go on (TLS), progress is seen piece by piece
+	// maxWrite limits the bytes of one write, and of one batch unless a single request is larger.
+	maxWrite = 256 << 10
+	// smallPiece is the write size for a connection that cannot resume a timed-out write, such as
+	// TLS, or has no deadlines. Small writes let WriteTimeout detect progress.
+	smallPiece = 16 << 10
 )
 
-// writer writes what one connection gets, on a goroutine of its own that the engine goroutine waits
-// for. Nobody else writes there.
+// writer writes the batches of one session, and is the only user of the connection's Write. It runs
+// on its own goroutine, which the main loop waits for.
 type writer struct {
-	s           *session
-	buf         []byte // of the last batch, what the next write sends
-	ends        []int  // where each call of it ends, in bytes of the batch
-	accepted    int    // bytes of it that the kernel has; all that were tried where the connection cannot tell
-	exactWrite  bool   // it can
-	noDeadlines bool   // it has no deadlines
-	inWrite     bool   // the code of the connection is running
-	err         error  // why nothing more is written
+	s    *session
+	buf  []byte // bytes of the current batch for the next write
+	ends []int  // end offset of each call in the current batch, in bytes
+	// accepted is the number of bytes of the current batch that the kernel accepted. Without
+	// exactWrite, all bytes passed to Write count as accepted.
+	accepted    int
+	exactWrite  bool  // Write reports how many bytes the kernel accepted
+	noDeadlines bool  // the connection does not support write deadlines
+	inWrite     bool  // the connection's Write is running, so a panic is not the engine's
+	err         error // the error that stopped the writer
 }
 
 func newWriter(s *session) *writer { return &writer{s: s, exactWrite: s.conn.ExactWrite()} }
 
-// run writes batches until the session is over. An error is why it cannot go on.
+// run writes batches until the session stops or a write fails, and returns the write error.
 func (w *writer) run() error {
 	for w.err == nil {
 		calls := w.s.next()
@@ -42,7 +47,8 @@ func (w *writer) run() error {
 	return w.err
 }
 
-// next waits for something to write and takes it. nil: the session is over for the writer.
+// next blocks until a batch should be written, and takes it from the queue. It returns nil if the
+// writer should exit.
 func (s *session) next() []*call {
 	e := s.e
 	e.mu.Lock()
@@ -66,8 +72,8 @@ func (s *session) next() []*call {
 	}
 }
 
-// retireIfDueLocked retires the connection before anything more is written, if it has been held for
-// too long, or the pool wants it back.
+// retireIfDueLocked retires the connection if it has been held for MaxHold or the pool has asked
+// for it back. The writer calls it before it takes a batch.
 func (s *session) retireIfDueLocked() {
 	if limit := int64(s.e.opt.MaxHold); limit > 0 && s.e.now()-s.began >= limit {
 		s.retireLocked(reasonRecycle, nil)
@@ -76,8 +82,9 @@ func (s *session) retireIfDueLocked() {
 	}
 }
 
-// takeLocked takes what one write can hold from the head of the queue, and one call at least, less
-// those whose callers have left.
+// takeLocked removes the next batch from the head of the queue: as many calls as the window and one
+// write allow, and at least one. It drops canceled calls, so the result may be empty, and moves the
+// others to state sent.
 func (s *session) takeLocked() []*call {
 	e := s.e
 	n, size, limit := 0, 0, e.opt.Window-s.inFlightLoad.calls
@@ -91,7 +98,7 @@ func (s *session) takeLocked() []*call {
 		}
 		size += c.size()
 		if n++; c.onLastSend() {
-			s.slowStart = 1 // it goes alone
+			s.slowStart = 1 // a call on its last attempt is sent alone
 			break
 		}
 	}
@@ -101,8 +108,8 @@ func (s *session) takeLocked() []*call {
 	return live
 }
 
-// dequeueLocked removes the first n calls from the queue. Both slices keep their capacity, so that
-// steady traffic allocates none.
+// dequeueLocked removes and returns the first n calls of the queue. It reuses slices, so that
+// steady traffic does not allocate.
 func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	if last := len(e.mu.spare) - 1; last >= 0 {
 		calls, e.mu.spare = e.mu.spare[last], e.mu.spare[:last]
@@ -123,7 +130,9 @@ func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	return calls
 }
 
-// growSlowStartLocked says how many calls a server on trial gets when the n at hand are answered.
+// growSlowStartLocked updates the slow-start limit after the writer took a batch of n calls. The
+// limit doubles, but stays within safeBatch until safeBatchCalls is used up. Slow start is over
+// once the limit exceeds the window and no retried call is queued.
 func (s *session) growSlowStartLocked(n int) {
 	e := s.e
 	if e.mu.safeBatchCalls > 0 && 2*s.slowStart > e.mu.safeBatch {
@@ -136,8 +145,9 @@ func (s *session) growSlowStartLocked(n int) {
 	}
 }
 
-// filterLiveLocked keeps those of calls that still wait, moves them to state to, and gives the room of the
-// others back: acceptWaitingLocked comes next.
+// filterLiveLocked filters calls in place: it returns those that are still in state queued, and
+// moves them to state to. The others are subtracted from the pending load, so the caller must call
+// acceptWaitingLocked next.
 func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	live := calls[:0]
 	for _, c := range calls {
@@ -151,9 +161,9 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	return live
 }
 
-// write writes one batch. All of it is copied before the reader learns of it, and that is before
-// the write that ends it: so a reply finds its call, and after it nobody looks at the memory of
-// that.
+// write writes one batch. It copies all requests, then makes the batch visible to the reader, and
+// then does the final write. So the reader always finds the call for a reply, and the writer never
+// reads the memory of a call that may have been answered and reused.
 func (w *writer) write(calls []*call) {
 	w.buf, w.ends, w.accepted = w.buf[:0], w.ends[:0], 0
 	size := 0
@@ -161,7 +171,7 @@ func (w *writer) write(calls []*call) {
 		size += c.size()
 		w.ends = append(w.ends, size)
 	}
-	if size > maxWrite && calls[0].spec.Frames > 1 { // copied whole: see add
+	if size > maxWrite && calls[0].spec.Frames > 1 { // buffered in full; see add
 		own, large := w.buf, borrow(size)
 		w.buf = large.B
 		defer func() {
@@ -176,8 +186,9 @@ func (w *writer) write(calls []*call) {
 	w.send(w.buf)
 }
 
-// add copies the request of one call. One that is larger than a write is alone in its batch, and all but
-// its end is sent here: unless it gets several frames, of which the first may come long before that.
+// add copies the request of c to the write buffer. A request over maxWrite is alone in its batch,
+// and add sends all but its last piece. The exception is a request with several reply frames, which
+// is buffered in full, because its first reply may arrive long before the last piece is written.
 func (w *writer) add(c *call) {
 	request, early := c.request, c.spec.Frames == 1
 	if payload := c.payload; payload != "" {
@@ -194,7 +205,8 @@ func (w *writer) add(c *call) {
 	w.buf = append(w.buf, request...)
 }
 
-// addPart appends part to the write buffer. With early, it sends the buffer whenever that would overflow.
+// addPart appends part to the write buffer. If early is set, it sends the buffer whenever the
+// buffer would exceed maxWrite.
 func addPart[T string | []byte](w *writer, part T, early bool) {
 	for early && len(w.buf)+len(part) > maxWrite {
 		n := maxWrite - len(w.buf)
@@ -205,7 +217,8 @@ func addPart[T string | []byte](w *writer, part T, early bool) {
 	w.buf = append(w.buf, part...)
 }
 
-// send writes b. While the kernel takes some of it within WriteTimeout it goes on.
+// send writes b to the connection, and records a failure in w.err. It continues after a timeout as
+// long as the kernel accepts some bytes within each WriteTimeout.
 func (w *writer) send(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		piece := b
@@ -213,7 +226,7 @@ func (w *writer) send(b []byte) {
 		if !w.exactWrite || w.noDeadlines {
 			piece = b[:min(len(b), smallPiece)]
 		}
-		// Code of the connection may panic: until it says how much it took, it took all.
+		// Write may panic, so count the whole piece as accepted until Write reports otherwise.
 		w.accepted += len(piece)
 		w.inWrite = true
 		n, err := w.s.conn.Write(piece)
@@ -234,8 +247,8 @@ func (w *writer) send(b []byte) {
 	}
 }
 
-// setDeadline gives the next write WriteTimeout. A connection without deadlines is watched by the
-// sweeper.
+// setDeadline applies WriteTimeout to the next write. If the connection does not support deadlines,
+// the sweeper enforces the timeout.
 func (w *writer) setDeadline() {
 	e, limit := w.s.e, w.s.e.opt.WriteTimeout
 	switch {
@@ -255,14 +268,15 @@ func isTimeout(err error) bool {
 // from the newest, which is 1.
 func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
-	if i < 0 { // an earlier batch
+	if i < 0 { // c is in an earlier batch, which was written in full
 		return c.size()
 	}
 	start := w.ends[i] - c.size()
 	return min(max(w.accepted-start, 0), c.size())
 }
 
-// markInFlight puts a batch in flight, whose last write is about to begin.
+// markInFlight makes a batch of size bytes visible to the reader and counts it as in flight. The
+// writer calls it just before the batch's final write.
 func (s *session) markInFlight(calls []*call, size int) {
 	e := s.e
 	e.change(func() {
@@ -281,7 +295,7 @@ func (s *session) markInFlight(calls []*call, size int) {
 	})
 }
 
-// wroteLocked notes that the write at hand, if there is one, has returned.
+// wroteLocked records that the current write, if any, has returned, and starts the read timeout.
 func (s *session) wroteLocked() {
 	if s.writeBegan == 0 {
 		return
