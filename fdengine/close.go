@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Report says how the commands that were unsettled when Shutdown began ended.
+// Report counts, by fate, the commands that completed during a call of Shutdown.
 type Report struct {
 	Answered      int
 	NotSent       int
@@ -48,8 +48,8 @@ func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 	}, err
 }
 
-// Flush waits for a moment at which all that was accepted is settled, or until ctx ends; who keeps
-// submitting may keep it waiting.
+// Flush waits until the engine has no pending commands or ctx is done. Concurrent submissions may
+// prolong the wait indefinitely.
 func (e *Engine) Flush(ctx context.Context) error {
 	e.mu.Lock()
 	if e.mu.drained == nil {
@@ -57,11 +57,11 @@ func (e *Engine) Flush(ctx context.Context) error {
 	}
 	drained := e.mu.drained
 	e.mu.Unlock()
-	e.change(func() {}) // it may be so now
+	e.change(func() {}) // closes drained if no call is pending
 	return awaitUnless(ctx, drained, e.onReader)
 }
 
-// stopAcceptingLocked turns away who waits for room.
+// stopAcceptingLocked makes the engine reject new calls, and fails those that wait to be accepted.
 func (e *Engine) stopAcceptingLocked() {
 	e.mu.stopping = true
 	e.failUnsentLocked(e.closedClassLocked(), nil, func(c *call) bool { return !c.counted })
@@ -93,13 +93,15 @@ func (e *Engine) close(broken bool) {
 	e.stopNow()
 }
 
-// fault stops the engine after a panic in its own code: nobody knows what it left half done.
+// fault closes the engine after a panic in its own code, which may have left its state
+// inconsistent.
 func (e *Engine) fault(err error) {
 	e.recordPanic(err)
 	e.close(true)
 }
 
-// finish is the end of the engine goroutine, whatever ended it.
+// finish closes the engine and fails all remaining calls. It runs when the main loop exits, for any
+// reason.
 func (e *Engine) finish() {
 	e.change(func() {
 		e.mu.stopping, e.mu.closed = true, true
@@ -110,8 +112,9 @@ func (e *Engine) finish() {
 	close(e.exited)
 }
 
-// failAllLocked ends everything that is owed, by its fate. What is in flight is ended too when the
-// reader or the writer is kept by code that is not ours; they find their calls decided then.
+// failAllLocked fails all pending calls of a closed engine, each with its own fate. That includes
+// calls in flight, in case user code blocks the reader or the writer; those goroutines later find
+// the calls already finished.
 func (e *Engine) failAllLocked() {
 	class := e.closedClassLocked()
 	e.failUnsentLocked(class, nil, func(*call) bool { return true })
@@ -122,8 +125,10 @@ func (e *Engine) failAllLocked() {
 	}
 }
 
-// failUnsentLocked ends each call that which picks among those that are not on the wire: by its fate,
-// or, if it waits for room, as if it had never come. Whoever takes it out of its list drops it.
+// failUnsentLocked fails each call that is not in flight and for which match returns true, and
+// breaks its Stream. An accepted call fails with its own fate; a call that waits to be accepted is
+// rejected as NotSent. The calls stay in their lists, and are dropped when they are dequeued or
+// pruned.
 func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	if cause = e.mu.outage.explain(cause); class == ErrUnavailable {
 		cause = e.mu.outage.err
@@ -133,7 +138,7 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 			if !match(c) || !c.state.CompareAndSwap(queued, deciding) {
 				continue
 			}
-			if c.counted || !e.mu.stopping { // else nothing comes after it
+			if c.counted || !e.mu.stopping { // a shutdown accepts no later call anyway
 				e.breakStreamLocked(c)
 			}
 			switch {
@@ -150,8 +155,8 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	}
 }
 
-// failInFlightLocked ends a call whose reply may still come; the reader drops that. False: it has an
-// outcome.
+// failInFlightLocked fails c, a call in flight, as MaybeExecuted. The reader discards its reply if
+// one arrives. It returns false, and does nothing, if c is no longer in state sent.
 func (e *Engine) failInFlightLocked(c *call, class, cause error) bool {
 	if !c.state.CompareAndSwap(sent, deciding) {
 		return false

@@ -7,47 +7,52 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// outcomes collects what is decided, until it is counted and told to user code. The reader has one
-// of its own for the replies of one read; the engine's is guarded by its lock.
+// outcomes collects the results of finished calls until they are counted and passed to callbacks.
+// The reader has a private one for the replies of each read, which it merges into the engine's. The
+// engine's is guarded by the engine's lock.
 type outcomes struct {
 	e       *Engine
-	fates   [3]uint64 // by carry.Fate
-	woken   int64     // callers, not yet added to Engine.woken
-	notices []notice
-	samples []Sample // for the Observer
+	fates   [3]uint64 // number of finished calls, indexed by carry.Fate
+	woken   int64     // woken callers that are not yet added to Engine.woken
+	notices []notice  // callbacks that the dispatcher has yet to run
+	samples []Sample  // samples that the Observer has yet to receive
 }
 
-// notice is one thing that user code is to be told: the outcome of a call, or what f says.
+// notice is one callback for the dispatcher to run: the completion of call, or else f, which
+// notifies the Observer.
 type notice struct {
 	call *call
 	f    func()
 }
 
-// settle gives c, which the caller has taken by moving it to deciding, its outcome. final is settled
-// when nothing of the engine points at c any more; the caller must not touch it after that.
+// settle gives c its outcome, and wakes its caller or queues its completion. The calling goroutine
+// must own c by having moved it to state deciding, and must not touch it afterwards. final is the
+// new state: settled if the engine holds no other reference to c, and otherwise withdrawn or
+// orphaned.
 func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
 	ready, done, moved := c.ready, c.done, c.hasMoved()
 	if err != nil {
 		c.err = err
 	}
-	c.state.Store(final) // its caller may run, and use c again, from here on
+	c.state.Store(final) // from here on, the caller of c may run and reuse it
 	switch {
 	case done != nil:
 		o.notices = append(o.notices, notice{call: c})
-	case moved: // its caller waits in another engine
+	case moved: // the caller sleeps in another engine, so do not count it as woken
 		signal(ready)
 	default:
 		o.wake(c, ready)
 	}
 }
 
-// fail is end with an error of our own.
+// fail settles c with a CallError made of fate, class and cause.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
 
-// count accounts for an outcome.
+// count records the outcome of c for Stats and the Observer. It ignores idle pings and calls that
+// were never accepted.
 func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	if !c.counted {
 		return
@@ -58,7 +63,7 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	}
 }
 
-// merge takes over what other has collected, and empties it.
+// merge moves the contents of other into o, and adds the woken callers of both to Engine.woken.
 func (o *outcomes) merge(other *outcomes) {
 	for f, n := range other.fates {
 		o.fates[f] += n
@@ -72,21 +77,25 @@ func (o *outcomes) merge(other *outcomes) {
 	other.fates, other.notices, other.samples = [3]uint64{}, other.notices[:0], other.samples[:0]
 }
 
-// dispatcher is what the goroutine that runs completions is at. It outlives that goroutine when user
-// code ends it.
+// dispatcher runs an engine's completions and Observer calls, in order, on one goroutine. If a
+// callback calls Goexit, a new goroutine continues with the same dispatcher.
 type dispatcher struct {
 	e    *Engine
-	list []notice
-	next int
+	list []notice // notices taken from the engine
+	next int      // index in list of the next notice to run
 
-	waitsFor    *dispatcher // guarded by the lock of tellers
-	inSubmitAll atomic.Bool // its callback is submitting a command whose completion it will wait for
+	// waitsFor is the dispatcher whose backlog blocks a Submit in this dispatcher's callback, or
+	// nil. It is guarded by the lock of the dispatchers registry.
+	waitsFor *dispatcher
+	// inSubmitAll is set while a callback submits through SubmitAll, which will wait for the
+	// command's completion.
+	inSubmitAll atomic.Bool
 }
 
-// run tells user code what there is to tell, in order, until the engine has ended.
+// run runs the queued callbacks in order, until the main loop has exited and none remain.
 func (t *dispatcher) run() {
 	defer t.register()()
-	exited := func(p *panics.Error) { // by user code: another goroutine goes on behind that
+	exited := func(p *panics.Error) { // a callback called Goexit: continue on a new goroutine
 		t.e.recordPanic(p)
 		t.e.start(t.run)
 	}
@@ -117,19 +126,21 @@ func (t *dispatcher) work() error {
 	}
 }
 
-// complete runs one completion. The call is let go of before, so that nothing is told twice.
+// complete runs the completion of c. It releases c first, so that a panic in the completion cannot
+// make it run twice.
 func (t *dispatcher) complete(c *call) {
 	cmd, done, err, stream := c.cmd, c.done, c.err, c.stream
 	if c.state.Load() == settled {
 		t.e.release(c)
 	}
 	if stream != nil {
-		defer stream.leave() // a Flush returns after the completions
+		defer stream.leave() // so that Stream.Flush returns after the completion
 	}
 	done.Complete(cmd, err)
 }
 
-// fetch waits for something to tell. False: the engine has ended, and all of it was told.
+// fetch waits for notices and moves them to t.list. It returns false once the main loop has exited
+// and no notices remain.
 func (t *dispatcher) fetch() bool {
 	e := t.e
 	e.mu.Lock()

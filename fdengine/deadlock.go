@@ -12,17 +12,18 @@ import (
 	"time"
 )
 
-// Callbacks run on two goroutines that other calls depend on: the reader, and the teller, which runs
-// completions. A call that would wait for its own goroutine fails with ErrReentrant. A timeout
-// cannot tell that from a slow callback, so the engine compares goroutine ids. Reading one takes
-// microseconds: a caller does so only when there is a reason for suspicion.
+// Callbacks run on two goroutines that other calls depend on: the reader, and the dispatcher, which
+// runs completions. A call that would wait for its own goroutine fails with ErrReentrant. A timeout
+// cannot distinguish that from a slow callback, so the engine compares goroutine ids. Reading an id
+// takes microseconds, so a caller does so only when a deadlock is plausible.
 
-// deadlockCheckAfter is how long a wait lasts before the waiter checks whether it waits for itself.
+// deadlockCheckAfter is how long a goroutine waits before it checks whether it waits for itself.
 const deadlockCheckAfter = 100 * time.Millisecond
 
 var errReaderBlocked = fmt.Errorf("fdengine: a callback such as OnPush or DecodeReply blocks the reader: %w", os.ErrDeadlineExceeded)
 
-// goroutineID parses the header of a stack trace, "goroutine 7 [running]:". It is 0 if that fails.
+// goroutineID returns the id of the calling goroutine, parsed from the header of its stack trace,
+// "goroutine 7 [running]:". It returns 0 if parsing fails.
 func goroutineID() uint64 {
 	var buf [40]byte
 	header := bytes.TrimPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))
@@ -31,31 +32,34 @@ func goroutineID() uint64 {
 	return id
 }
 
-// onReader reports whether the caller is a callback on the reader.
+// onReader reports whether the caller runs on the reader's goroutine, that is, in a callback.
 func (e *Engine) onReader() bool {
 	id := e.readerID.Load()
 	return id != 0 && id == goroutineID()
 }
 
-// blocksReader is onReader for the hot path: false unless the reader is in OnPush or has stalled.
+// blocksReader is a cheap onReader for the hot path. It returns false without checking unless the
+// reader is in OnPush or has stalled.
 func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
-// stall is the sweeper's record of a reader that makes no progress.
+// stall is the sweeper's last observation of the reader, used to detect a blocked callback.
 type stall struct {
-	progress uint64 // of the reader
-	since    int64
+	progress uint64 // the value of reader.progress
+	since    int64  // when the sweeper first saw that value
 }
 
-// watchReaderLocked schedules a check of the reader if a new call may come from one of its callbacks.
+// watchReaderLocked schedules a stall check if the reader is delivering replies, because a call
+// that is submitted then may come from one of the reader's callbacks.
 func (e *Engine) watchReaderLocked() {
 	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
 		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
 	}
 }
 
-// checkReaderLocked runs while the reader hands out replies. If it has stalled, every waiter checks
-// whether it is the cause. If the stall goes on, as when the callback waits through another
-// goroutine or engine, the calls behind it fail.
+// checkReaderLocked is the sweeper's check of a reader that is delivering replies. If the reader
+// has stalled, each waiting goroutine is woken to check whether it is the reader itself. If the
+// stall continues, as when a callback waits through another goroutine or engine, all calls after
+// the reader's current batch fail.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
 	due(now + int64(deadlockCheckAfter))
@@ -93,14 +97,15 @@ func (c *call) alertLocked() {
 	}
 }
 
-// dispatchers holds the tellers of all engines, because the completions of a cluster's shards submit to
-// each other. Its lock guards teller.waitsFor and is never held together with an engine's.
+// dispatchers is the registry of the dispatchers of all engines. It is global because the
+// completions of one cluster shard may submit to another. Its lock guards dispatcher.waitsFor and
+// is never held together with an engine's lock.
 var dispatchers = struct {
 	sync.Mutex
 	byGoroutine map[uint64]*dispatcher
 }{byGoroutine: map[uint64]*dispatcher{}}
 
-// register records the calling goroutine as t's.
+// register records that the calling goroutine runs t, for currentDispatcher.
 func (t *dispatcher) register() (unregister func()) {
 	id := goroutineID()
 	dispatchers.Lock()
@@ -115,7 +120,8 @@ func (t *dispatcher) register() (unregister func()) {
 	}
 }
 
-// currentDispatcher returns the teller whose callback is the caller, or nil.
+// currentDispatcher returns the dispatcher that runs on the calling goroutine, or nil if the caller
+// is not in a completion or an Observer.
 func currentDispatcher() *dispatcher {
 	id := goroutineID()
 	dispatchers.Lock()
@@ -123,8 +129,9 @@ func currentDispatcher() *dispatcher {
 	return dispatchers.byGoroutine[id]
 }
 
-// waitFor records that t waits for the completions of other; nil ends the wait. It returns false if
-// that would close a cycle. A nil t is any other goroutine, which may always wait.
+// waitFor records that t waits for the completions of other; a nil other clears the record. It
+// returns false if the wait would form a cycle, which is a deadlock. A nil t stands for a goroutine
+// that is not a dispatcher, and may always wait.
 func (t *dispatcher) waitFor(other *dispatcher) bool {
 	if t == nil {
 		return true
@@ -140,10 +147,11 @@ func (t *dispatcher) waitFor(other *dispatcher) bool {
 	return true
 }
 
-// inCallback reports whether the caller is a callback on the reader or the teller of e.
+// inCallback reports whether the caller runs on the reader or the dispatcher of e.
 func (e *Engine) inCallback() bool { return e.onReader() || currentDispatcher() == e.dispatcher }
 
-// awaitUnless waits for done or ctx. If that takes long and deadlocked is true, it returns ErrReentrant.
+// awaitUnless waits until done is closed or ctx is done. After deadlockCheckAfter it calls
+// deadlocked once, and returns ErrReentrant if the result is true.
 func awaitUnless(ctx context.Context, done <-chan struct{}, deadlocked func() bool) error {
 	check := time.NewTimer(deadlockCheckAfter)
 	defer check.Stop()

@@ -10,34 +10,36 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// outage is the time without an answer: it begins with a failed dial, or with a connection that
-// ended before it gave one, and ends with the first real answer. Guarded by the engine's lock.
+// outage tracks a period in which the server gives no usable reply. It begins with a failed
+// attempt, which is a failed dial or a session without a good reply, and ends with the next good
+// reply (see reader.goodReplies). The engine's lock guards all fields.
 type outage struct {
-	since     int64 // 0 = there is none
-	last      int64 // failed attempt
+	since     int64 // when the outage began; 0 if there is no outage
+	last      int64 // time of the last failed attempt
 	deadline  int64 // when waiting calls fail even if a dial is in progress; 0 = none
-	failures  int   // attempts so far
-	err       error // of the last one
-	permanent int   // of the last ones, in a row, that will not heal by trying again
-	idle      bool  // at some time since the last attempt no call was waiting
-	expired   bool  // the deadline has failed the calls that the attempt in progress was made for
-	trusted   bool  // the address is believed: a server was reached there, or MaxOutage was set
-	probe     bool  // a FailFast command asks for an attempt though nothing waits for it
-	loggedAt  int64 // when it was logged last; 0: it was not
+	failures  int   // number of failed attempts in this outage
+	err       error // error of the last failed attempt
+	permanent int   // consecutive attempts that failed with a permanent error
+	idle      bool  // the engine has been idle at some time since the last attempt
+	expired   bool  // the deadline failed the waiting calls during the current attempt
+	trusted   bool  // the address is presumed right: a server was reached, or MaxOutage is set
+	probe     bool  // a rejected FailFast command requests an attempt despite an empty queue
+	loggedAt  int64 // when the outage was last logged; 0 if never
 }
 
-// maxUntrustedOutage is the longest outage of an address at which no server was ever reached: it is wrong.
+// maxUntrustedOutage replaces the default MaxOutage until a server has been reached once, because
+// the address is probably wrong.
 const maxUntrustedOutage = 5 * time.Second
 
-// maxPermanentErrors is how often in a row a server must refuse us for good (a wrong password, a bad
-// certificate) before that is believed: credentials rotate.
+// maxPermanentErrors is the number of consecutive permanent errors, such as a wrong password or a
+// bad certificate, after which waiting calls fail. One is tolerated, because credentials rotate.
 const maxPermanentErrors = 2
 
-// logOutageAfter is how long an outage is not logged. A connection that dies is replaced in less, or the dial
-// fails, which the pool logs.
+// logOutageAfter is how long an outage must last before the engine logs it. A lost connection is
+// normally replaced sooner, and the pool logs failed dials itself.
 const logOutageAfter = time.Second
 
-// maxWait is how long commands wait; 0 = for ever.
+// maxWait returns how many nanoseconds commands may wait during an outage, or 0 for no limit.
 func (o *outage) maxWait(maxOutage time.Duration) int64 {
 	if !o.trusted && maxOutage > maxUntrustedOutage {
 		maxOutage = maxUntrustedOutage
@@ -45,7 +47,8 @@ func (o *outage) maxWait(maxOutage time.Duration) int64 {
 	return int64(maxOutage)
 }
 
-// explain adds to the cause of what ends during an outage why there is no connection.
+// explain adds the error of the last connection attempt to cause, the reason why a call failed.
+// Outside an outage it returns cause unchanged.
 func (o *outage) explain(cause error) error {
 	if o.err == nil {
 		return cause
@@ -53,8 +56,8 @@ func (o *outage) explain(cause error) error {
 	return &unavailableError{cause, o.err}
 }
 
-// leaseTimeout is how long a dial may take, so that it does not outlast MaxOutage; 0 = as long as it
-// wants. In an outage that is older a quarter of that must do.
+// leaseTimeout returns the time limit for the next lease, or 0 for none. It is the remainder of
+// MaxOutage, but at least a quarter of MaxOutage.
 func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	e.change(func() {
 		if timeout = e.opt.MaxOutage; e.mu.outage.since > 0 {
@@ -64,9 +67,10 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	return timeout
 }
 
-// attemptFailed accounts for an attempt that brought no answer: a dial that began then, or a
-// session on conn that ended then. What must not wait any longer ends with its error. It returns the pause
-// before the next attempt, which is made in time for the end of the outage.
+// attemptFailed records an attempt that brought no good reply, and fails the calls that may not
+// wait any longer. began is when the failed dial started or, if conn was used, when its session
+// stopped. It returns the backoff before the next attempt, shortened so that the attempt starts
+// within MaxOutage.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {
@@ -74,7 +78,9 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		o.trusted = o.trusted || reached
 		limit := o.maxWait(e.opt.MaxOutage)
 		if o.since == 0 || o.idle && limit > 0 && began-o.last > limit {
-			o.since = began // also after a long silence, since nobody knows what was then
+			// Start the outage. Restart it after a long idle period, in which the server may have
+			// been up.
+			o.since = began
 		}
 		o.last, o.err, o.idle = now, err, false
 		e.mu.lastFailure = connFailure{err, now}
@@ -98,7 +104,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 			e.sweepByLocked(o.deadline)
 		} else if o.expired {
 			pause = 0
-		} else if limit > 0 { // a new call waits for this pause and one dial: see patience
+		} else if limit > 0 { // a new call waits for this pause plus one leaseTimeout
 			pause = min(pause, time.Duration(limit/2))
 		}
 		o.expired = false
@@ -116,8 +122,9 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 }
 
-// classify asks an error, whose methods may be anybody's, whether it will not heal by trying again,
-// whether it comes from a server of the kind that is wanted, and whether it is that of a pool's dial.
+// classify reports whether err is permanent, whether it shows that a server of the expected kind
+// was reached, and whether it is a pool.DialError. The methods of err are user code, so they run in
+// isolation.
 func classify(err error) (permanent, reached, dial bool) {
 	_ = panics.Isolate("error", func() error {
 		permanent = pool.IsPermanent(err)
@@ -129,8 +136,8 @@ func classify(err error) (permanent, reached, dial bool) {
 	return permanent, reached, dial
 }
 
-// pruneLocked drops those that have their outcome from the queue and from those that wait for
-// later, and gives their room back.
+// pruneLocked removes finished calls, such as canceled ones, from the queue and the delayed,
+// bypassed and waiting lists. It then accepts waiting calls into the freed capacity.
 func (e *Engine) pruneLocked() {
 	e.mu.queue, e.mu.delayed = e.filterLiveLocked(e.mu.queue, queued), e.filterLiveLocked(e.mu.delayed, queued)
 	e.mu.requeued = min(e.mu.requeued, len(e.mu.queue))
@@ -139,8 +146,8 @@ func (e *Engine) pruneLocked() {
 	e.acceptWaitingLocked()
 }
 
-// peer is the server at the other end of a connection, if there is one, for the log. The connection
-// is asked when the line is written: it may be anybody's code.
+// peer logs the remote address of a connection, which may be nil. RemoteAddr is user code, so it is
+// called only when the log line is written.
 type peer struct{ *pool.Conn }
 
 // LogValue implements slog.LogValuer.
@@ -151,7 +158,8 @@ func (p peer) LogValue() slog.Value {
 	return slog.StringValue(p.RemoteAddr().String())
 }
 
-// endOutageLocked ends the outage, with the first real answer.
+// endOutageLocked resets the outage state after a good reply, and logs the recovery if the outage
+// was logged.
 func (e *Engine) endOutageLocked(now int64) {
 	if o := &e.mu.outage; o.loggedAt != 0 {
 		e.opt.Logger.Log(slog.LevelInfo, "the server answers again", "server", peer{e.mu.sess.conn}, "after", time.Duration(now-o.since).Round(time.Second))
@@ -159,8 +167,8 @@ func (e *Engine) endOutageLocked(now int64) {
 	e.mu.outage = outage{trusted: true}
 }
 
-// moves is closed when the leaser learns that connections lead elsewhere from now on, if it can tell:
-// then there is no point in waiting for the old place.
+// moves returns a channel that is closed when the Leaser switches to another server, as after a
+// failover, which makes a backoff pointless. It returns nil if the Leaser has no Moves method.
 func (e *Engine) moves() (moved <-chan struct{}) {
 	if l, ok := e.opt.Leaser.(interface{ Moves() <-chan struct{} }); ok {
 		_ = panics.Isolate("Moves", func() error { moved = l.Moves(); return nil })
@@ -168,7 +176,7 @@ func (e *Engine) moves() (moved <-chan struct{}) {
 	return moved
 }
 
-// pause waits, unless there is nothing left to wait for.
+// pause sleeps for d, or until moved is closed or the engine stops.
 func (e *Engine) pause(d time.Duration, moved <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -7,15 +7,16 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// maxRetryAfter bounds what a server may say in Verdict.After: a command that waits holds its room.
+// maxRetryAfter caps Verdict.After, because a delayed command keeps using queue capacity.
 const maxRetryAfter = time.Minute
 
-// refusedFrame locates a refusal within a reply: its index among the frames, and its bytes.
+// refusedFrame locates a refusal within a reply: its index among the frames, and its byte range.
 type refusedFrame struct{ index, from, to int }
 
-// judgeRefusals returns the Protocol's verdict on the first refusal in the reply to c. partly reports
-// that another request of c may have run, so that the verdict does not hold for the whole command. A
-// Verdicter decides that itself.
+// judgeRefusals returns the Protocol's verdict on the first refusal in the reply to c, with the
+// most severe Conn of all its refusals. partly reports that another request of c may have run, so
+// that RanNo does not hold for the whole command. For a Verdicter, which classifies its whole reply
+// itself, only the first refusal is examined and partly is false.
 func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
 	r.boundary = "Verdict"
 	first := r.refusals[0]
@@ -53,18 +54,20 @@ func (c *call) prefixFrames() int {
 }
 
 // refusedPreamble reports whether the server refused the first request of c, the oldest call in
-// flight. That voids its preamble: after a refused MULTI, the requests that follow run individually.
+// flight. That voids its preamble: after a refused MULTI, the requests that follow run
+// individually.
 func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
 
-// retry sends the refused c once more, as v says, if its class and its budget allow that and it was
-// not refused for too long. False: the refusal is its answer, as it always is in a Stream.
+// retry schedules the refused call c for a retry as v directs, if its class, its budget and
+// MaxOutage allow one. It returns false if the refusal must be delivered as the reply, which is
+// always so in a Stream. It sets v.Conn to Retire if the Rerouter selects this same engine.
 func (r *reader) retry(c *call, v *Verdict) bool {
 	e := r.s.e
 	sent := carry.Whole
 	if v.Ran == RanNo && !c.spec.Opaque {
-		sent = carry.None // as good as that
+		sent = carry.None // a request that did not run counts as unsent
 	}
 	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
 	now := e.now()
@@ -72,15 +75,16 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 		c.refusedAt = now
 	}
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)
-	onNextConn := v.Then == RetryHere && v.Conn == Retire // lasts as long as an outage: see attemptFailed
+	onNextConn := v.Then == RetryHere && v.Conn == Retire // attemptFailed limits these retries
 	willRetry := c.stream == nil && d.Next == carry.Again && (onNextConn || !late) && (v.Then != Reroute || e.opt.Rerouter != nil)
 	var to *Engine
-	if v.Then == Reroute && e.opt.Rerouter != nil { // which learns from those too that do not go again
+	// The Rerouter learns the topology from redirects, so call it even without a retry.
+	if v.Then == Reroute && e.opt.Rerouter != nil {
 		r.boundary = "Reroute"
 		to = e.opt.Rerouter.Reroute(v.Hint)
 		r.boundary = ""
 	}
-	if to == e && (willRetry || !c.spec.Opaque) { // it has this role still, at another address
+	if to == e && (willRetry || !c.spec.Opaque) { // this engine's server has moved: reconnect
 		onNextConn, v.Conn = true, Retire
 	}
 	if !willRetry {
@@ -91,7 +95,8 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
 	pause := min(v.After, maxRetryAfter)
 	if pause <= 0 {
-		pause = e.opt.BackoffMin/2 + e.backoff.Pause(int(c.refusals)) // the server is there: not for long
+		// The server is reachable, so the backoff stays short.
+		pause = e.opt.BackoffMin/2 + e.backoff.Pause(int(c.refusals))
 		if e.opt.MaxOutage > 0 {
 			pause = min(pause, e.opt.MaxOutage-time.Duration(now-c.refusedAt))
 		}
@@ -107,16 +112,17 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 			e.delayLocked(c, pause)
 		}
 		e.mu.count.Refusals++
-		e.mu.pending.add(c) // endDelivery takes out all that were answered
+		e.mu.pending.add(c) // endDelivery subtracts every answered call, including c
 		c.state.Store(queued)
-		signal(c.ready) // its caller, who may leave it now
+		signal(c.ready) // a caller that is waiting to cancel c can do so now
 	})
 	return true
 }
 
-// delayLocked keeps the refused c back for a pause.
+// delayLocked holds back the refused call c for a retry after pause. If other calls are already
+// delayed, c is retried together with them instead.
 func (e *Engine) delayLocked(c *call, pause time.Duration) {
-	if len(e.mu.delayed) == 0 { // all wait for the time that the first one brings
+	if len(e.mu.delayed) == 0 { // the first delayed call sets the time for all
 		e.mu.delayedUntil = e.now() + int64(pause)
 		e.sweepByLocked(min(e.mu.delayedUntil, e.now()+int64(pruneEvery)))
 	}
@@ -124,19 +130,20 @@ func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	c.refusals = min(c.refusals+1, 4)
 }
 
-// requeueLocked puts calls before all that were submitted later: before at of those that came back
-// already.
+// requeueLocked inserts calls into the queue at index at, ahead of all calls that have not been
+// requeued. at must be between 0 and e.mu.requeued.
 func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.queue = slices.Insert(e.mu.queue, at, calls...)
 	e.mu.requeued += len(calls)
 }
 
-// move gives c to another engine. It is never in both, and no lock is held on the way; one that is
-// closed does not take it. From the second move on it pauses there, since two servers may each name
-// the other for a while.
+// move transfers the redirected call c to another engine, or fails it if that engine is closed. c
+// is never in both engines, and no lock is held in between. From its second move on, c is delayed
+// by pause, because two servers may redirect to each other for a while.
 func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
-	from.change(func() { r.calls[r.next-1] = nil }) // Close must not find it here once it is there
+	// Close on this engine must not find c once the other engine owns it.
+	from.change(func() { r.calls[r.next-1] = nil })
 	if !c.moved {
 		pause = 0
 	}
@@ -155,8 +162,9 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from.change(func() { from.mu.count.Moved++ })
 }
 
-// adopt takes a call that another engine has let go of. It goes before all others here but those
-// that came back earlier, and needs no room. False: the engine is closed.
+// adopt accepts a call that another engine has redirected, regardless of the queue limits. If pause
+// is positive, the call is delayed. Otherwise it is queued behind the requeued calls and ahead of
+// all others. adopt returns false if the engine is closed.
 func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	e.change(func() {
 		if ok = !e.mu.closed; !ok {
@@ -179,8 +187,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	return ok
 }
 
-// setPrefix puts before the request what the other server wants to hear first, in place of what an
-// earlier one wanted.
+// setPrefix puts h.Prefix before the request of c, replacing the prefix of any earlier redirect.
 func (c *call) setPrefix(h Hint) {
 	c.request = append(slices.Clone(h.Prefix), c.request[c.prefix.bytes:]...)
 	c.spec.Preamble += int32(len(h.Prefix)) - c.prefix.bytes

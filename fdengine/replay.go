@@ -7,17 +7,19 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// recoverTail decides what becomes of each call that the session left without an answer, oldest first.
-// Those that may go again are the head of the queue: first what was refused here, then what was in
-// flight. The writer and the reader have ended. lost: something is owed, or something that had left
-// was not answered.
+// recoverTail retries or fails each call that the session left unanswered, oldest first. The calls
+// to retry go to the head of the queue: first those that this server refused, then those that were
+// in flight. The writer and the reader must have exited.
+//
+// It returns why the session stopped. lost reports that a call was at least partly sent and got no
+// reply, or that calls are still queued.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {
 		case why == reasonRetire || s.cause == errNoInterrupt:
 			why = reasonRetire
 			e.mu.count.Retired++
-		case s.dead || r.w > r.r: // it died, or said something nobody asked for
+		case s.dead || r.w > r.r: // the connection failed, or has unconsumed bytes
 			why = reasonCut
 			e.mu.count.Cuts++
 		}
@@ -33,7 +35,7 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 				part = carry.Whole
 			}
 			lost = lost || part != carry.None
-			size := c.size() // once it has its outcome it is not ours
+			size := c.size() // read now: once c is settled, its caller may reuse it
 			if !e.carryLocked(c, part, now) {
 				finished.calls++
 				finished.bytes += size
@@ -44,7 +46,8 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 				repeated++
 			}
 		}
-		if s.slowStart > 0 && len(tail) > 1 { // their replies may be too much together: see growSlowStartLocked
+		// The batch may have been too large as a whole; see growSlowStartLocked.
+		if s.slowStart > 0 && len(tail) > 1 {
 			e.mu.safeBatch, e.mu.safeBatchCalls = len(tail)/2, 32
 		}
 		if lost {
@@ -66,7 +69,9 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 	return why, lost
 }
 
-// carryLocked says whether c may go again; else it has its outcome, or its caller has left.
+// carryLocked reports whether c, which was in flight when its session stopped, can be retried, and
+// if so returns it to state queued. If not, c is settled or already canceled. part is how much of c
+// was sent.
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
 		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,
@@ -81,7 +86,7 @@ func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 		return true
 	}
 	owned := c.state.CompareAndSwap(sent, deciding)
-	if owned || d.Maybe { // else its caller withdrew it unsent
+	if owned || d.Maybe { // a call canceled without effect does not break its Stream
 		e.breakStreamLocked(c)
 	}
 	if !owned {

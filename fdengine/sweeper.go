@@ -11,13 +11,20 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// The sweeper looks after time. Whoever makes something that has a time of its own calls sweepByLocked;
-// there is one timer, which fires at the earliest of them, and never twice within a tick.
+// The sweeper is the goroutine that enforces the engine's deadlines and timeouts. Code that sets a
+// deadline calls sweepByLocked. There is one timer, which fires at the earliest deadline.
 const (
-	tick         = 5 * time.Millisecond
-	pruneEvery   = 100 * time.Millisecond // of what nobody is about to take out, for those whose callers left
-	closeGrace   = 100 * time.Millisecond // Close, for user code that keeps the reader or the writer
-	drainTimeout = 5 * time.Second        // a session that ends, for each reply, where there is no ReadTimeout
+	// tick is the minimum delay with which a sweep schedules the next one.
+	tick = 5 * time.Millisecond
+	// pruneEvery is how often canceled calls are removed from lists that the writer is not
+	// draining.
+	pruneEvery = 100 * time.Millisecond
+	// closeGrace is how long after Close the sweeper fails the remaining calls, in case user code
+	// blocks the reader or the writer.
+	closeGrace = 100 * time.Millisecond
+	// drainTimeout stands in for a disabled ReadTimeout while a retired connection is drained, and
+	// in the limit for a stalled reader.
+	drainTimeout = 5 * time.Second
 )
 
 var (
@@ -26,7 +33,7 @@ var (
 	errNoPing       = errors.New("fdengine: Options.Ping is not set")
 )
 
-// sweepByLocked makes the sweeper look at time at.
+// sweepByLocked schedules the sweeper to run no later than at, a time on the engine's clock.
 func (e *Engine) sweepByLocked(at int64) {
 	if e.mu.sweepAt == 0 || at < e.mu.sweepAt {
 		e.mu.sweepAt = at
@@ -42,7 +49,8 @@ func (e *Engine) watchDeadlineLocked(c *call) {
 	}
 }
 
-// sweep is the sweeper's goroutine.
+// sweep is the sweeper's loop. It checks the deadlines each time the timer fires, until the main
+// loop has exited.
 func (e *Engine) sweep() {
 	for {
 		select {
@@ -59,20 +67,21 @@ func (e *Engine) sweep() {
 		})
 		switch {
 		case late != nil:
-			e.start(func() { s.kill(late) }) // to close it may take long
+			e.start(func() { s.kill(late) }) // closing a connection may block
 		case ping:
 			e.idlePing()
 		}
 	}
 }
 
-// sweepLocked ends what is late and sets the timer for the next time. late: the session must end for
-// that.
+// sweepLocked handles all expired deadlines and sets the timer for the next one. If late is not
+// nil, the caller must kill the session with that error. If ping is set, it must send an idle ping.
 func (e *Engine) sweepLocked() (late error, ping bool) {
 	now := e.now()
 	e.mu.sweepAt = 0
 	next := int64(math.MaxInt64)
-	due := func(at int64) bool { // whether at has come; else it is a time to look again
+	// due reports whether the time at has been reached. If not, it schedules a sweep for then.
+	due := func(at int64) bool {
 		if at > now {
 			next = min(next, at)
 		}
@@ -106,7 +115,9 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 	return late, ping
 }
 
-// checkTimeoutsLocked says whether the connection has been silent, stuck or idle for too long.
+// checkTimeoutsLocked checks the session's timeouts. It returns an error if a read or write has
+// timed out, and ping if an idle ping is due. It retires a connection that has been idle for
+// IdleRelease.
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
 	limit := int64(o.ReadTimeout)
@@ -114,7 +125,7 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 		limit = int64(drainTimeout)
 	}
 	if s.deliveringSince > 0 {
-		due(s.e.now() + int64(tick)) // the reader is at calls that nobody else can look at
+		due(s.e.now() + int64(tick)) // the reader's batch cannot be checked now, so retry soon
 	} else if s.replyDueSince > 0 && limit > 0 && due(s.replyDueSince+limit) {
 		return errReadTimeout, false
 	}
@@ -127,14 +138,14 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 		return nil, false
 	}
 	if o.PingEvery > 0 && o.Ping != nil && due(max(s.repliedAt, s.pingedAt)+int64(o.PingEvery)) {
-		s.pingedAt = s.e.now() // not again at once, should it fail
+		s.pingedAt = s.e.now() // so that a failed ping is not repeated at once
 		due(s.pingedAt + int64(o.PingEvery))
 		return nil, idle
 	}
 	return nil, false
 }
 
-// expireLocked ends what was to have its outcome by now.
+// expireLocked fails the calls whose deadline has passed with ErrTimeout.
 func (e *Engine) expireLocked(due func(int64) bool) {
 	if !e.mu.hasDeadlines {
 		return
@@ -150,8 +161,8 @@ func (e *Engine) expireLocked(due func(int64) bool) {
 	}
 }
 
-// idlePing asks a connection that has been idle whether it is still alive: if not, ReadTimeout
-// finds out. Nobody waits for the answer, and it is never sent again.
+// idlePing submits a ping on an idle connection, so that ReadTimeout detects a dead server. No
+// caller waits for the reply, and the ping is not retried once it may have run.
 func (e *Engine) idlePing() {
 	c := e.calls.Get().(*call)
 	c.done = pingCompletion{}
@@ -162,7 +173,7 @@ func (e *Engine) idlePing() {
 	if err != nil {
 		e.recordPanic(err)
 	} else {
-		_, err = e.submit(c, false) // an error: it is idle no more, or closed
+		_, err = e.submit(c, false) // fails only if the engine is busy or stopping
 	}
 	if err != nil {
 		e.release(c)
@@ -171,7 +182,8 @@ func (e *Engine) idlePing() {
 
 type idlePing struct{ Command }
 
-// pingCompletion is told the outcome of an idle ping.
+// pingCompletion is the Completion of an idle ping. It ignores the result, and identifies the call
+// as an idle ping.
 type pingCompletion struct{}
 
 func (pingCompletion) Complete(Command, error) {}
