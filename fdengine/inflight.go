@@ -1,0 +1,87 @@
+package fdengine
+
+import "slices"
+
+// nextBatch returns the oldest batch in flight for the reader to process, or nil if no batch is
+// ready. done is the reader's previous, fully answered batch, whose slice is recycled.
+func (s *session) nextBatch(done []*call) []*call {
+	e := s.e
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if done != nil && len(e.mu.spare) < maxSpare {
+		clear(done)
+		e.mu.spare = append(e.mu.spare, done[:0])
+	}
+	s.reading = nil
+	if n := len(s.inFlight); n > 1 || n == 1 && !s.copying {
+		s.reading = s.inFlight[0]
+		s.inFlight = slices.Delete(s.inFlight, 0, 1)
+	}
+	return s.reading
+}
+
+// maxSpare is the number of slices of answered batches that the engine keeps to reuse as its queue.
+const maxSpare = 16
+
+// countFlightLocked brings Stats.InFlightNanos up to date. Call it before each change to the number
+// of calls in flight.
+func (s *session) countFlightLocked(now int64) {
+	s.e.mu.count.InFlightNanos += uint64(now-s.flightCountedAt) * uint64(s.inFlightLoad.calls)
+	s.flightCountedAt = now
+}
+
+// endDelivery runs after the reader has delivered the replies of one read. It updates the counters
+// and the read timeout, passes the reader's outcomes to the engine, and accepts waiting calls.
+func (s *session) endDelivery(r *reader) {
+	e := s.e
+	e.change(func() {
+		now, began := e.now(), s.deliveringSince
+		s.deliveringSince = 0
+		if e.checkReentry.Load() {
+			e.checkReentry.Store(false)
+		}
+		s.unanswered = len(r.calls) - r.next
+		s.countFlightLocked(now)
+		s.inFlightLoad.sub(r.answered)
+		e.mu.pending.sub(r.answered)
+		e.mu.count.Reads++
+		e.mu.count.Replies += uint64(r.answered.calls)
+		if r.answered.calls > 0 {
+			s.repliedAt, s.replyDueSince = now, 0
+			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
+				s.replyDueSince = now
+			}
+		} else if s.replyDueSince > 0 {
+			s.replyDueSince += now - began // time in callbacks does not count toward ReadTimeout
+		}
+		if r.goodReplies > 0 {
+			s.goodReplies += r.goodReplies
+			if e.mu.outage.failures > 0 || !e.mu.outage.trusted {
+				e.endOutageLocked(s.repliedAt)
+			}
+		}
+		e.mu.out.merge(&r.out)
+		r.answered, r.goodReplies = load{}, 0
+		e.acceptWaitingLocked()
+	})
+}
+
+// eachInFlightLocked calls f for each call that is written and unanswered. While the reader is
+// delivering replies, it skips the reader's current batch, unless the engine is closed. In that
+// case it visits the whole batch, and f must touch only calls that are still in state sent.
+func (s *session) eachInFlightLocked(f func(*call)) {
+	current := s.reading
+	switch {
+	case s.deliveringSince == 0:
+		current = current[len(current)-s.unanswered:]
+	case !s.e.mu.closed:
+		current = nil
+	}
+	for _, calls := range append(s.inFlight, current) {
+		for _, c := range calls {
+			if c != nil {
+				f(c)
+			}
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package fdengine
+
+import (
+	"fmt"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// reply handles the complete reply to c, the oldest call in flight: it delivers the reply or
+// retries c. If c was canceled, the reply is discarded, but its verdict still applies to the
+// connection.
+func (r *reader) reply(c *call) error {
+	if f := r.s.e.opt.OnReply; f != nil {
+		r.boundary = "OnReply"
+		f(c.request)
+		r.boundary = ""
+	}
+	frames := r.buf[r.r : r.r+r.replyLen]
+	refused := len(r.refusals) > 0
+	var v Verdict
+	partly := false
+	if refused {
+		v, partly = r.judgeRefusals(c, frames)
+	}
+	owned := c.state.CompareAndSwap(sent, deciding)
+	if owned {
+		r.current = c
+		if c.hasVerdicter {
+			r.boundary = "Verdict of the command"
+			byProtocol := v
+			if v = c.cmd.(Verdicter).Verdict(frames, c.maybe); v.Then == Reroute && byProtocol.Then == Reroute {
+				v.Hint = byProtocol.Hint
+			}
+			r.boundary = ""
+		}
+	}
+	// The refusal may come from a script, and then proves nothing about the connection.
+	if c.spec.Opaque && v.Ran == RanNo {
+		v.Conn = Keep
+	}
+	if partly {
+		v.Ran = RanMaybe
+	}
+	reply := Reply{Frame: frames[r.skip:], Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}
+	r.advance(c)
+	switch {
+	case v.Then == Deliver:
+		if !r.refusedHere {
+			r.goodReplies++
+		}
+	case owned && r.retry(c, &v):
+		owned = false
+	default:
+		r.breakStream(c)
+	}
+	if owned {
+		r.decode(c, reply, refused)
+	}
+	return r.applyConnVerdict(v, frames)
+}
+
+// decode passes the reply to the command's DecodeReply and settles c with the result.
+func (r *reader) decode(c *call, reply Reply, refused bool) {
+	r.boundary = "DecodeReply"
+	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
+	if err != nil {
+		err = answerError(err, refused, reply.Maybe, reply.Sends)
+		fate = FateOf(err)
+	}
+	r.boundary = ""
+	r.settle(c, fate, err)
+}
+
+// breakStream breaks the Stream of c, if it has one, because c was refused or its result is
+// unknown.
+func (r *reader) breakStream(c *call) {
+	if c.stream != nil {
+		r.s.e.change(func() { r.s.e.breakStreamLocked(c) })
+	}
+}
+
+// advance consumes the reply to c and moves on to the next call. It must run before DecodeReply, so
+// that a panic there cannot cause the reply to be handled twice.
+func (r *reader) advance(c *call) {
+	r.next++
+	r.r += r.replyLen
+	r.frames, r.replyLen, r.skip, r.refusals = 0, 0, 0, r.refusals[:0]
+	r.answered.add(c)
+}
+
+func (r *reader) settle(c *call, fate carry.Fate, err error) {
+	r.current = nil
+	r.out.settle(c, settled, fate, err)
+}
+
+// applyConnVerdict carries out v.Conn. It retires the connection for Retire, and for Cut returns an
+// error that makes the reader close it.
+func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
+	if v.Conn == Keep {
+		return nil
+	}
+	cause := v.Err
+	if cause == nil {
+		cause = fmt.Errorf("%.100q", frames)
+	}
+	if v.Conn == Cut {
+		return fmt.Errorf("%w: %w", errFatalReply, cause)
+	}
+	r.refusedHere = r.refusedHere || v.Then != Deliver
+	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", errRefused, cause)) })
+	return nil
+}
+
+// tooLarge returns the error that closes the connection after a frame over MaxReply. If the frame
+// is a reply, its call fails with ErrTooLarge and the fate Answered, and is not retried.
+func (r *reader) tooLarge(kind Kind, size int) error {
+	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
+	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
+		owned := c.state.CompareAndSwap(sent, deciding)
+		r.advance(c)
+		if owned {
+			r.settle(c, carry.Answered, &CallError{Fate: carry.Answered, Sends: int(c.sends.Load()) + 1, Class: ErrTooLarge, Cause: err})
+		}
+	}
+	return &FramingError{err}
+}
+
+// recoverFrom handles err if it is a panic, and reports whether the reader can continue. A panic in
+// user code while the reader owns a call fails that call and retires the connection. A panic in
+// OnPush is only recorded. Any other panic in user code stops the reader, and a panic in the
+// engine's own code closes the engine.
+func (r *reader) recoverFrom(err error) bool {
+	p, ok := err.(*panics.Error)
+	if !ok {
+		return false
+	}
+	if r.boundary == "" {
+		r.s.e.fault(p)
+		return false
+	}
+	boundary := r.boundary
+	p.Boundary, r.boundary = boundary, ""
+	r.s.e.recordPanic(p)
+	if c := r.current; c != nil {
+		r.settlePanicked(c, p)
+		r.s.e.change(func() { r.s.retireLocked(reasonRetire, p) })
+		return true
+	}
+	return boundary == "OnPush"
+}
+
+// settlePanicked fails c after user code panicked while handling its reply. The meaning of the
+// reply is unknown, so this also breaks the Stream of c.
+func (r *reader) settlePanicked(c *call, p *panics.Error) {
+	if r.replyLen > 0 {
+		r.advance(c)
+	}
+	r.breakStream(c)
+	fate := carry.Answered
+	if c.maybe { // an earlier send may have run, and this reply may be a refusal
+		fate = carry.MaybeExecuted
+	}
+	r.settle(c, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()) + 1, Cause: p})
+}
