@@ -32,6 +32,7 @@ type ExchangeOptions struct {
 
 var (
 	errNoExchangeProtocol = errors.New("fdengine: ExchangeOptions.Protocol is required")
+	errNoExchangeConn     = errors.New("fdengine: the connection of an exchange is nil")
 	errConnBroken         = errors.New("fdengine: the connection failed in an earlier exchange")
 )
 
@@ -113,7 +114,7 @@ func (x *exchange) encode() (err error) {
 	case x.cmd == nil:
 		return errNoCommand
 	case x.conn == nil:
-		return errNoConn
+		return errNoExchangeConn
 	case x.conn.Broken():
 		return errConnBroken
 	case x.Protocol == nil:
