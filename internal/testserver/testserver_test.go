@@ -69,6 +69,9 @@ func (f *fakeTB) play(fn func()) {
 }
 
 func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: no server is started")
+	}
 	start := func(tb testing.TB) {
 		testserver.StartRedis(tb, testserver.RedisOptions{Binary: "no-such-redis-server"})
 	}
@@ -86,6 +89,9 @@ func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
 }
 
 func TestAServerThatCannotStartFailsTheTestWithItsOutput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: no server is started")
+	}
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		testserver.Missing(t, "redis-server is not installed (Debian package redis-server)")
 	}
@@ -107,6 +113,9 @@ func script(t *testing.T, text string) string {
 }
 
 func TestABuildWithoutTLSIsSkipped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: no server is started")
+	}
 	t.Setenv("FULLDUPLEX_REQUIRE_SERVERS", "")
 	f := &fakeTB{TB: t}
 	binary := script(t, "echo 'Bad directive or wrong number of arguments'; exit 1")

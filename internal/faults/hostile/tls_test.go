@@ -23,6 +23,9 @@ func certified(t *testing.T) *tls.Config {
 func trusting() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
 func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnything(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: makes hundreds of TLS handshakes")
+	}
 	secure := certified(t)
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
@@ -45,6 +48,9 @@ func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnyt
 }
 
 func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: makes hundreds of TLS handshakes")
+	}
 	secure := certified(t)
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
