@@ -15,9 +15,10 @@ const (
 	partBytes    = 8 << 20
 )
 
-// DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
-// or as long as cmds; errs[i] receives the result of cmds[i]. ctx applies as in [Engine.Do]. The
-// returned error is [NotSent] only if no command was sent; see [BatchError].
+// DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is
+// optional. If it is not nil, it must be as long as cmds, and errs[i] receives the result of
+// cmds[i]. ctx applies as in [Engine.Do]. The returned error is [NotSent] only if no command was
+// sent; see [BatchError].
 //
 // The commands are independent: a failure does not stop the others. Check errs before retrying any
 // of them.
@@ -60,9 +61,11 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	return first
 }
 
-// BatchError returns the error of a batch whose commands had the given results: the first that is
-// not nil. If that one is [NotSent] but another command was sent, the result has the same class and
-// cause with the fate [MaybeExecuted], because a caller may resend a whole batch that is NotSent.
+// BatchError combines the results of a batch's commands into one error: the first that is not nil.
+//
+// The returned error has the fate [NotSent] only if no command was sent, so that it is then safe to
+// resend the whole batch. Otherwise a NotSent error is reported as [MaybeExecuted], with the same
+// class and cause.
 func BatchError(errs ...error) error {
 	first := cmp.Or(errs...)
 	if first != nil && slices.ContainsFunc(errs, func(err error) bool { return FateOf(err) != NotSent }) {
@@ -71,8 +74,9 @@ func BatchError(errs ...error) error {
 	return first
 }
 
-// asPartlySent changes the fate of err from NotSent to MaybeExecuted, for a batch of which another
-// command was sent. It returns any other error, or nil, unchanged.
+// asPartlySent turns the error of one command into the error of a batch that was partly sent. Such
+// a batch is not safe to resend, so the fate NotSent becomes MaybeExecuted. Any other error, or
+// nil, is returned unchanged.
 func asPartlySent(err error) error {
 	if FateOf(err) != NotSent {
 		return err
@@ -95,12 +99,12 @@ func (e withoutNotSent) Is(target error) bool {
 }
 func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) }
 
-// part holds the calls for one part of a DoBatch. They are kept for the next batch, which saves two
-// sync.Pool operations per command.
+// part holds the calls for the commands that DoBatch submits at one time. A part is reused together
+// with its calls, which saves two sync.Pool operations per command.
 type part struct{ calls []*call }
 
-// trim returns all but the first n calls to the pool, so that small batches do not pin the memory
-// of a large one.
+// trim shrinks p to its first n calls and recycles the rest, so that small batches do not pin the
+// memory of an earlier, large one.
 func (p *part) trim(e *Engine, n int) {
 	for _, c := range p.calls[n:] {
 		e.calls.Put(c)
@@ -108,8 +112,9 @@ func (p *part) trim(e *Engine, n int) {
 	p.calls = slices.Delete(p.calls, n, len(p.calls))
 }
 
-// beginPart submits the leading commands of cmds, up to partCommands and partBytes, and returns
-// their calls. A rejected command's call is already settled with its error.
+// beginPart submits commands from the start of cmds until it reaches the limit partCommands or
+// partBytes, and returns one call for each. If a command is rejected, its call is already finished
+// and holds the error.
 func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call {
 	n := 0
 	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {
@@ -136,7 +141,7 @@ func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call
 	return calls
 }
 
-// rejected settles c, which was never queued, with err.
+// rejected marks c as finished with the error err. c must never have been queued.
 func (c *call) rejected(err error) {
 	c.err = err
 	c.state.Store(settled)

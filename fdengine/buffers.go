@@ -18,8 +18,9 @@ const (
 	hintLifetime = 1024
 )
 
-// buffers has a pool for each power of two, shared by all engines. With a single pool, small
-// requests would hold large buffers, and the limits in bytes would not bound memory.
+// buffers holds the byte buffers that all engines share, in one pool per power-of-two size. With a
+// single pool, a small request could get a large buffer, and the engine's byte limits would no
+// longer bound its memory use.
 var buffers [maxPooledLog + 1]bytebufferpool.Pool
 
 func sizeClass(size int) int { return bits.Len(uint(size - 1)) }
@@ -45,9 +46,9 @@ func recycle(b *bytebufferpool.ByteBuffer) {
 	}
 }
 
-// sizeHint is the size class of an engine's largest recent request, or 0 if all were small. The
-// size of a request is unknown before it is encoded, so encoders get a buffer of that class.
-// Concurrent updates may be lost, which costs an allocation.
+// sizeHint predicts how large a buffer the next request needs, since its size is unknown until it
+// is encoded. class is log2 of the buffer size for the largest recent request, or 0 if all were
+// small. Concurrent updates may be lost, which only costs an allocation.
 type sizeHint struct{ class, lifetime atomic.Int32 }
 
 // borrow returns a pooled buffer of the hinted size for encoding a request. It returns nil if
@@ -104,14 +105,15 @@ func (c *call) appendRequest() error {
 	return err
 }
 
-// useBuffer makes the first size bytes of b the request of c. b holds the call's own buffer until
-// returnBuffer swaps them back.
+// useBuffer sets c.request to the first size bytes of the borrowed buffer b. The call's previous
+// buffer is kept in b.B until returnBuffer swaps the two back.
 func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
 	c.borrowed, c.request, b.B = b, b.B[:size], c.request
 }
 
-// returnBuffer empties c.request and recycles its borrowed buffer, if any. c must be settled: the
-// writer may still read the request of a canceled call.
+// returnBuffer empties c.request and recycles its borrowed buffer, if any. Call it only in state
+// settled, when the engine is done with c. After a mere cancellation, the writer may still be
+// reading the request.
 func (c *call) returnBuffer() {
 	if b := c.borrowed; b != nil {
 		c.borrowed, c.request, b.B = nil, b.B, c.request

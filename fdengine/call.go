@@ -36,48 +36,59 @@ const (
 // are constant until the outcome, except that a redirect updates them. The retry history belongs to
 // the call's current owner: the writer, the reader or the holder of the engine's lock.
 //
-// A million calls may be pending and each moves between CPUs, so the struct fits in three cache
-// lines, and a plain command that succeeds writes only the first two.
+// The layout matters, because a million calls may be pending and each is used on several CPUs. The
+// struct fits in three cache lines, and a plain command that succeeds writes only to the first two.
 type call struct {
 	state  atomic.Uint32
-	sends  atomic.Int32 // completed sends; atomic because a canceling caller reads it
+	sends  atomic.Int32 // number of completed sends; atomic because a canceling caller reads it
 	parked atomic.Bool  // the caller is blocked on the ready channel; see wake.go
 
 	// Retry history.
-	charged int32 // sends that count against the retry budget
+	charged int32 // number of sends so far that count against the retry budget
 	maybe   bool  // an earlier send may have been executed
 
 	// Set by the submitter.
-	hasVerdicter bool    // cmd implements Verdicter
-	noSession    bool    // the engine had no connection at submission
-	counted      bool    // accepted and not an idle ping; guarded by the engine's lock
-	tail         int32   // bytes of request that follow payload on the wire
-	engine       *Engine // the engine that accounts for the call; a redirect changes it
-	cmd          Command
-	done         Completion    // nil for Do and DoBatch, whose callers wait on ready
-	ready        chan struct{} // capacity 1; a signal may be stale, so check state after it
-	spec         compactSpec
-	request      []byte // the encoded request; a pooled buffer if borrowed is set
-	payload      string // a Splitter's payload, sent before the last tail bytes of request
+	hasVerdicter bool // cmd implements Verdicter
+	noSession    bool // the engine had no connection at submission
+	// counted is set if the call counts in Stats: it was accepted, and is not a keepalive ping. The
+	// engine's lock guards it.
+	counted bool
+	tail    int32   // how many bytes at the end of request are written after payload
+	engine  *Engine // the engine that is responsible for the call; a redirect changes it
+	cmd     Command
+	done    Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
+	// ready wakes the caller that waits for the outcome. It has capacity 1. A signal may be left
+	// over from an earlier use, so check state after receiving one.
+	ready   chan struct{}
+	spec    compactSpec
+	request []byte // the encoded request; its memory belongs to a pool if borrowed is set
+	// payload is a large string that the command left out of request to save a copy; see Splitter.
+	// The writer inserts it at offset len(request)-tail.
+	payload string
 
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
-	section  *section // the Stream's current section when the call was submitted
-	deadline int64    // when the call times out, on the engine's clock; 0 = never
-	*details          // nil until an Observer, a refusal or a blocked Submit needs it
+	// section is shared by the calls submitted to stream between two Resets. It records whether one
+	// of them has failed.
+	section  *section
+	deadline int64 // when the call times out, on the engine's clock; 0 = never
+	*details       // rarely needed fields; nil until needDetails allocates them
 }
 
-// details is the part of a call that only an Observer, a refusal or a blocked Submit needs.
+// details holds the fields that most calls do not need. It is allocated only if there is an
+// Observer, the server refuses the command, or Submit has to block.
 type details struct {
 	start int64  // submission time, for the Observer
 	name  string // command name, for the Observer
 
-	waiter *waiter // set while Submit is blocked on a full queue; guarded by the engine's lock
+	// waiter wakes the Submit that is blocked until the queue has room for this call. It is nil if
+	// Submit is not blocked. The engine's lock guards it.
+	waiter *waiter
 
-	refusedAt int64          // time of the first refusal; 0 = never refused
-	prefix    redirectPrefix // size of the prefix that the latest redirect added
-	refusals  uint8          // refusals followed by a backoff; capped to bound the backoff
+	refusedAt int64          // when the server first refused the command; 0 = never
+	prefix    redirectPrefix // size of the requests, such as ASKING, that a redirect prepended
+	refusals  uint8          // number of delayed retries so far; capped to keep backoff short
 	moved     bool           // the call was redirected to another engine
 }
 
@@ -89,13 +100,15 @@ func (c *call) needDetails() {
 
 func (c *call) hasMoved() bool { return c.details != nil && c.moved }
 
-// compactSpec is the compact form of a valid Spec, with the engine's defaults.
+// compactSpec is a validated Spec with its defaults filled in, packed to keep a call small.
 type compactSpec struct {
 	Class                    carry.Class
 	Opaque, Atomic, FailFast bool
 	Budget                   int32
 	Frames, Skip             int32
-	Preamble                 int32 // leading bytes without effect; less than the size
+	// Preamble is how many leading bytes of the request the server can receive without any lasting
+	// effect. It is less than the request's size.
+	Preamble int32
 }
 
 // size returns the length of the request on the wire, in bytes.
@@ -130,8 +143,9 @@ var (
 	errEmpty     = errors.New("fdengine: the encoded request is empty")
 )
 
-// prepare fills in c for cmd on the caller's goroutine: it checks ctx, runs the Gate, reads the
-// Spec and encodes the request. It queues nothing, and its errors have the fate NotSent.
+// prepare makes c ready to be queued for cmd. On the caller's goroutine, it checks ctx, runs
+// Options.Gate, reads the command's Spec and encodes the request. It queues nothing, so its errors
+// have the fate NotSent.
 func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	if cmd == nil {
 		return notSent(nil, errNoCommand)
@@ -201,7 +215,8 @@ func (c *call) encode(spec *Spec) error {
 	return nil
 }
 
-// preamble returns how many bytes of the encoded request can be written without any effect.
+// preamble returns how many leading bytes of the encoded request the server can receive without any
+// lasting effect.
 func (c *call) preamble(spec *Spec) int {
 	if p, ok := c.cmd.(Preambler); ok {
 		return min(max(p.Preamble(c.request), 0), c.size()-1)
@@ -212,8 +227,8 @@ func (c *call) preamble(spec *Spec) int {
 	return c.size() - 1
 }
 
-// sentAfter reports how much of c counts as sent once the kernel has accepted n of its bytes:
-// nothing, only a part without effect, or enough that c may have run.
+// sentAfter classifies a write that stopped after the first n bytes of c's request. It returns None
+// if n is 0, Part if those bytes are too few to have an effect, and Whole if c may have run.
 func (c *call) sentAfter(n int) carry.Sent {
 	switch {
 	case n == 0:
@@ -224,8 +239,8 @@ func (c *call) sentAfter(n int) carry.Sent {
 	return carry.Whole
 }
 
-// appendTo appends the encoded request to dst. For a Splitter it leaves out the payload, and stores
-// that in c.payload.
+// appendTo appends the encoded request to dst. If the command splits off a large payload to save a
+// copy (see Splitter), the payload is stored in c.payload instead of being appended.
 func (c *call) appendTo(dst []byte) ([]byte, error) {
 	if s, ok := c.cmd.(Splitter); ok && !c.needsWholeRequest() {
 		if request, at, payload := s.AppendSplit(c.cmd, dst); payload != "" {
@@ -236,8 +251,8 @@ func (c *call) appendTo(dst []byte) ([]byte, error) {
 	return c.cmd.AppendRequest(dst)
 }
 
-// needsWholeRequest reports whether user code will read the encoded request, which therefore must
-// not be split.
+// needsWholeRequest reports whether the request must be encoded into one slice, with no separate
+// payload, because a Preamble method or Options.OnReply will read it.
 func (c *call) needsWholeRequest() bool {
 	_, declares := c.cmd.(Preambler)
 	return declares || c.engine.opt.OnReply != nil
@@ -263,9 +278,10 @@ func (s *Spec) complete(o *Options) error {
 	return nil
 }
 
-// cancel takes c from the engine on behalf of its waiting caller, and returns the error for that
-// caller. ok is false if c is finished or another goroutine is deciding its outcome. In the second
-// case c.ready is signaled when c is settled or is queued for a retry.
+// cancel cancels c for the caller that waits for it, and returns the error to give that caller.
+//
+// ok is false if it is too late: c is finished, or another goroutine is deciding its outcome. That
+// goroutine signals c.ready once it has finished c or queued it for a retry.
 func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	for {
 		switch c.state.Load() {
@@ -283,7 +299,8 @@ func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	}
 }
 
-// fate returns the fate of c if it fails while it is not in flight.
+// fate returns the fate to report if c fails while it waits to be sent: MaybeExecuted if an earlier
+// send may have run, and otherwise NotSent.
 func (c *call) fate() carry.Fate {
 	if c.maybe {
 		return carry.MaybeExecuted
@@ -291,7 +308,7 @@ func (c *call) fate() carry.Fate {
 	return carry.NotSent
 }
 
-// onLastSend reports whether the next send of c is a retry, and the last that its budget allows.
+// onLastSend reports whether the next send of c is the last retry that its budget allows.
 func (c *call) onLastSend() bool { return c.charged > 0 && c.charged >= c.spec.Budget }
 
 // signal sends on c without blocking. It does nothing if c is full or nil.

@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Report counts, by fate, the commands that completed during a call of Shutdown.
+// Report counts the commands that completed during a call of Shutdown, by their [Fate].
 type Report struct {
 	Answered      int
 	NotSent       int
@@ -68,10 +68,10 @@ func (e *Engine) stopAcceptingLocked() {
 	e.acceptWaitingLocked()
 }
 
-// Close closes the connection and fails all pending commands with [ErrClosed], each with its own
-// fate. They fail within 100 ms even if the connection blocks, except for a command that is blocked
-// in one of its own methods. Close does not wait; use [Engine.Done] for that. Repeated calls are
-// harmless.
+// Close closes the connection and fails all pending commands with [ErrClosed]. [FateOf] reports for
+// each whether it may have been executed. The commands fail within 100 ms even if the connection
+// blocks; only a command that is blocked in one of its own methods takes longer. Close does not
+// wait; use [Engine.Done] for that. Repeated calls are harmless.
 func (e *Engine) Close() error {
 	e.close(false)
 	return nil
@@ -112,9 +112,9 @@ func (e *Engine) finish() {
 	close(e.exited)
 }
 
-// failAllLocked fails all pending calls of a closed engine, each with its own fate. That includes
-// calls in flight, in case user code blocks the reader or the writer; those goroutines later find
-// the calls already finished.
+// failAllLocked fails all pending calls of a closed engine. It also fails the calls in flight,
+// rather than leave them to the reader and the writer, which may be blocked in user code. Those
+// goroutines later find the calls already finished.
 func (e *Engine) failAllLocked() {
 	class := e.closedClassLocked()
 	e.failUnsentLocked(class, nil, func(*call) bool { return true })
@@ -125,10 +125,9 @@ func (e *Engine) failAllLocked() {
 	}
 }
 
-// failUnsentLocked fails each call that is not in flight and for which match returns true, and
-// breaks its Stream. An accepted call fails with its own fate; a call that waits to be accepted is
-// rejected as NotSent. The calls stay in their lists, and are dropped when they are dequeued or
-// pruned.
+// failUnsentLocked fails every call that is waiting to be sent and satisfies match, and marks its
+// Stream, if any, as broken. The fate is NotSent unless an earlier send of the call may have run.
+// The failed calls stay in their lists until they are dequeued or pruned.
 func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	if cause = e.mu.outage.explain(cause); class == ErrUnavailable {
 		cause = e.mu.outage.err

@@ -7,28 +7,30 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// outcomes collects the results of finished calls until they are counted and passed to callbacks.
-// The reader has a private one for the replies of each read, which it merges into the engine's. The
-// engine's is guarded by the engine's lock.
+// outcomes buffers the results of finished calls on their way to Stats and to callbacks. The engine
+// has one, guarded by its lock. The reader fills a private one without locking, and merges it into
+// the engine's after each read.
 type outcomes struct {
 	e       *Engine
 	fates   [3]uint64 // number of finished calls, indexed by carry.Fate
-	woken   int64     // woken callers that are not yet added to Engine.woken
+	woken   int64     // number of callers woken so far; merge adds it to Engine.woken
 	notices []notice  // callbacks that the dispatcher has yet to run
-	samples []Sample  // samples that the Observer has yet to receive
+	samples []Sample  // per-command measurements that the Observer has yet to receive
 }
 
-// notice is one callback for the dispatcher to run: the completion of call, or else f, which
-// notifies the Observer.
+// notice is one callback for the dispatcher goroutine to run. Exactly one field is set: call, to
+// run that call's Completion, or f, to notify the Observer.
 type notice struct {
 	call *call
 	f    func()
 }
 
-// settle gives c its outcome, and wakes its caller or queues its completion. The calling goroutine
-// must own c by having moved it to state deciding, and must not touch it afterwards. final is the
-// new state: settled if the engine holds no other reference to c, and otherwise withdrawn or
-// orphaned.
+// settle finishes c with the given fate and error, and wakes its caller or queues its completion.
+// The calling goroutine must own c, by having moved it to state deciding, and must not touch it
+// afterwards.
+//
+// final is the new state of c. Pass settled, which allows reuse, only if the engine holds no other
+// reference to c. Otherwise pass withdrawn (c may be in a queue) or orphaned (c is in flight).
 func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
 	ready, done, moved := c.ready, c.done, c.hasMoved()
@@ -46,7 +48,7 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	}
 }
 
-// fail settles c with a CallError made of fate, class and cause.
+// fail finishes c as settle does, with a CallError made of fate, class and cause.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
@@ -63,7 +65,8 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	}
 }
 
-// merge moves the contents of other into o, and adds the woken callers of both to Engine.woken.
+// merge moves the contents of other into o. It also flushes both counts of woken callers to
+// Engine.woken, which the writer consults to decide whether more commands are about to arrive.
 func (o *outcomes) merge(other *outcomes) {
 	for f, n := range other.fates {
 		o.fates[f] += n
@@ -81,14 +84,16 @@ func (o *outcomes) merge(other *outcomes) {
 // callback calls Goexit, a new goroutine continues with the same dispatcher.
 type dispatcher struct {
 	e    *Engine
-	list []notice // notices taken from the engine
+	list []notice // callbacks taken from the engine's queue, to be run in order
 	next int      // index in list of the next notice to run
 
-	// waitsFor is the dispatcher whose backlog blocks a Submit in this dispatcher's callback, or
-	// nil. It is guarded by the lock of the dispatchers registry.
+	// waitsFor is used to detect deadlocks between engines. While a callback on this dispatcher is
+	// blocked in Submit until another dispatcher catches up, it points to that dispatcher.
+	// Otherwise it is nil. The lock of the global variable dispatchers guards it.
 	waitsFor *dispatcher
-	// inSubmitAll is set while a callback submits through SubmitAll, which will wait for the
-	// command's completion.
+	// inSubmitAll is set while a callback on this dispatcher submits a command through SubmitAll.
+	// The dispatcher's own engine then rejects the command: SubmitAll would wait forever for a
+	// completion that only this goroutine can run.
 	inSubmitAll atomic.Bool
 }
 
@@ -126,8 +131,8 @@ func (t *dispatcher) work() error {
 	}
 }
 
-// complete runs the completion of c. It releases c first, so that a panic in the completion cannot
-// make it run twice.
+// complete runs the completion callback of c. It recycles c beforehand, if c is reusable, so that a
+// panic in the callback cannot make it run twice.
 func (t *dispatcher) complete(c *call) {
 	cmd, done, err, stream := c.cmd, c.done, c.err, c.stream
 	if c.state.Load() == settled {
@@ -139,8 +144,8 @@ func (t *dispatcher) complete(c *call) {
 	done.Complete(cmd, err)
 }
 
-// fetch waits for notices and moves them to t.list. It returns false once the main loop has exited
-// and no notices remain.
+// fetch waits until the engine has callbacks to run, and moves them to t.list. It returns false
+// once the engine's main loop has exited and no callbacks remain.
 func (t *dispatcher) fetch() bool {
 	e := t.e
 	e.mu.Lock()

@@ -17,7 +17,8 @@ import (
 // cannot distinguish that from a slow callback, so the engine compares goroutine ids. Reading an id
 // takes microseconds, so a caller does so only when a deadlock is plausible.
 
-// deadlockCheckAfter is how long a goroutine waits before it checks whether it waits for itself.
+// deadlockCheckAfter is how long a wait must last before the engine checks for a deadlock, in which
+// a callback waits for work that only its own goroutine can do.
 const deadlockCheckAfter = 100 * time.Millisecond
 
 var errReaderBlocked = fmt.Errorf("fdengine: a callback such as OnPush or DecodeReply blocks the reader: %w", os.ErrDeadlineExceeded)
@@ -32,34 +33,37 @@ func goroutineID() uint64 {
 	return id
 }
 
-// onReader reports whether the caller runs on the reader's goroutine, that is, in a callback.
+// onReader reports whether it is called on the goroutine that reads replies, that is, from a
+// callback such as OnPush or DecodeReply.
 func (e *Engine) onReader() bool {
 	id := e.readerID.Load()
 	return id != 0 && id == goroutineID()
 }
 
-// blocksReader is a cheap onReader for the hot path. It returns false without checking unless the
-// reader is in OnPush or has stalled.
+// blocksReader reports whether the caller is the reader goroutine, so that waiting for a reply
+// would deadlock. To stay cheap on the hot path, it checks only while the reader is in OnPush or
+// has stalled, and returns false at all other times.
 func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
-// stall is the sweeper's last observation of the reader, used to detect a blocked callback.
+// stall records when the reader was last seen to make progress, so that the timeout goroutine (the
+// sweeper) can detect a callback that blocks the reader.
 type stall struct {
-	progress uint64 // the value of reader.progress
-	since    int64  // when the sweeper first saw that value
+	progress uint64 // the reader's progress counter at the last check
+	since    int64  // when a check first saw the counter at its current value
 }
 
-// watchReaderLocked schedules a stall check if the reader is delivering replies, because a call
-// that is submitted then may come from one of the reader's callbacks.
+// watchReaderLocked schedules a check for a stalled reader, if the reader is delivering replies. A
+// call submitted at such a time may come from a callback on the reader's own goroutine, and waiting
+// for its reply there would deadlock.
 func (e *Engine) watchReaderLocked() {
 	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
 		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
 	}
 }
 
-// checkReaderLocked is the sweeper's check of a reader that is delivering replies. If the reader
-// has stalled, each waiting goroutine is woken to check whether it is the reader itself. If the
-// stall continues, as when a callback waits through another goroutine or engine, all calls after
-// the reader's current batch fail.
+// checkReaderLocked detects a callback that blocks the reader, and keeps other calls from waiting
+// for it forever. It runs periodically while the reader delivers replies. due reports whether a
+// time has been reached, and otherwise schedules another check for then.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
 	due(now + int64(deadlockCheckAfter))
@@ -69,6 +73,7 @@ func (s *session) checkReaderLocked(due func(int64) bool) {
 	if !due(s.stall.since + int64(deadlockCheckAfter)) {
 		return
 	}
+	// The reader has stalled. Wake each waiting goroutine, to check whether it is the reader.
 	if !e.checkReentry.Swap(true) {
 		for _, calls := range [][]*call{e.mu.queue, e.mu.bypassed, e.mu.waiting} {
 			for _, c := range calls {
@@ -77,6 +82,8 @@ func (s *session) checkReaderLocked(due func(int64) bool) {
 		}
 		s.eachInFlightLocked((*call).alertLocked)
 	}
+	// If the stall continues, as when a callback waits through another goroutine or engine, fail
+	// all calls after the reader's current batch.
 	limit := max(3*min(cmp.Or(e.opt.ReadTimeout, drainTimeout), maxDuration/3), time.Second)
 	if due(s.stall.since + int64(limit)) {
 		e.failUnsentLocked(nil, errReaderBlocked, func(*call) bool { return true })
@@ -88,7 +95,8 @@ func (s *session) checkReaderLocked(due func(int64) bool) {
 	}
 }
 
-// alertLocked makes the goroutine that waits for c check for a deadlock.
+// alertLocked wakes the goroutine that is blocked on c, if any, so that it checks whether its wait
+// is a deadlock.
 func (c *call) alertLocked() {
 	if c.details != nil && c.waiter != nil {
 		signal(c.waiter.alert)
@@ -97,15 +105,15 @@ func (c *call) alertLocked() {
 	}
 }
 
-// dispatchers is the registry of the dispatchers of all engines. It is global because the
-// completions of one cluster shard may submit to another. Its lock guards dispatcher.waitsFor and
-// is never held together with an engine's lock.
+// dispatchers maps goroutine ids to the dispatchers of all engines, for deadlock detection. It is
+// global because a completion of one engine may submit to another, as in a cluster. Its lock also
+// guards dispatcher.waitsFor, and is never held together with an engine's lock.
 var dispatchers = struct {
 	sync.Mutex
 	byGoroutine map[uint64]*dispatcher
 }{byGoroutine: map[uint64]*dispatcher{}}
 
-// register records that the calling goroutine runs t, for currentDispatcher.
+// register records that t runs on the calling goroutine, so that currentDispatcher can find it.
 func (t *dispatcher) register() (unregister func()) {
 	id := goroutineID()
 	dispatchers.Lock()
@@ -129,9 +137,9 @@ func currentDispatcher() *dispatcher {
 	return dispatchers.byGoroutine[id]
 }
 
-// waitFor records that t waits for the completions of other; a nil other clears the record. It
-// returns false if the wait would form a cycle, which is a deadlock. A nil t stands for a goroutine
-// that is not a dispatcher, and may always wait.
+// waitFor records that t is blocked until other has run its pending callbacks. It returns false if
+// that would deadlock, because other is t or is itself waiting for t. A nil other clears the
+// record. If t is nil, the caller is not a dispatcher and the result is always true.
 func (t *dispatcher) waitFor(other *dispatcher) bool {
 	if t == nil {
 		return true
@@ -147,11 +155,13 @@ func (t *dispatcher) waitFor(other *dispatcher) bool {
 	return true
 }
 
-// inCallback reports whether the caller runs on the reader or the dispatcher of e.
+// inCallback reports whether it is called from one of e's callbacks, that is, on the goroutine that
+// reads replies or the one that runs completions.
 func (e *Engine) inCallback() bool { return e.onReader() || currentDispatcher() == e.dispatcher }
 
-// awaitUnless waits until done is closed or ctx is done. After deadlockCheckAfter it calls
-// deadlocked once, and returns ErrReentrant if the result is true.
+// awaitUnless waits until done is closed or ctx is done, unless the wait is a deadlock. If it is
+// still waiting after deadlockCheckAfter, it calls deadlocked once, and returns ErrReentrant if
+// that reports true.
 func awaitUnless(ctx context.Context, done <-chan struct{}, deadlocked func() bool) error {
 	check := time.NewTimer(deadlockCheckAfter)
 	defer check.Stop()

@@ -16,34 +16,38 @@ type Engine struct {
 	opt        Options
 	backoff    pool.Backoff
 	base       time.Time   // origin of the engine's clock; see now
-	dispatcher *dispatcher // runs completions and the Observer
+	dispatcher *dispatcher // runs the completion and Observer callbacks on one goroutine
 	hint       sizeHint
 
 	readerID atomic.Uint64 // goroutine id of the latest session's reader
-	// checkReentry is set while the reader is in OnPush or has stalled. A goroutine that waits for
-	// the engine then checks whether it is the reader itself, which would deadlock.
+	// checkReentry turns on a costly deadlock check. While it is set, a goroutine that waits for
+	// the engine first checks that it is not the reader, which must deliver the reply. It is set
+	// while the reader is in OnPush or has stalled.
 	checkReentry atomic.Bool
 
 	calls, parts, waiters sync.Pool     // reusable *call, *part and *waiter values
-	rejected, panicked    atomic.Uint64 // Stats.Rejected and Stats.Panics
+	rejected, panicked    atomic.Uint64 // counters reported as Stats.Rejected and Stats.Panics
 
-	wake  chan struct{} // capacity 1; wakes the goroutine that is blocked in park
-	timer *time.Timer   // wakes the sweeper
+	wake  chan struct{} // wakes the idle main loop or writer (see park); capacity 1
+	timer *time.Timer   // wakes the sweeper, the goroutine that enforces all timeouts
 	// stop is canceled when the engine is closed or a Shutdown has drained it. That interrupts
 	// dials and backoffs.
 	stop       context.Context
 	stopNow    context.CancelFunc // cancels stop
-	ready      chan struct{}      // closed when the first session starts
+	ready      chan struct{}      // closed when the engine first has a usable connection
 	readyOnce  sync.Once
 	exited     chan struct{} // closed when the main loop (run) has exited
 	done       chan struct{} // closed when all goroutines of the engine have exited
 	goroutines atomic.Int64  // number of the engine's running goroutines; see start
 
-	woken atomic.Int64 // callers that were woken and have not run yet
-	// mayYield is set if the writer was woken for a small batch, which could grow if the writer
-	// yields the processor first.
+	// woken counts the callers that were woken with their result but have not resumed yet. They are
+	// likely to submit again, so the writer briefly delays a small batch for them.
+	woken atomic.Int64
+	// mayYield tells the writer to call runtime.Gosched when it wakes. It is set if the next batch
+	// is small, so that other goroutines get a chance to add to it.
 	mayYield atomic.Bool
-	// yieldFrom is the earliest time of the next yield. Only the goroutine in park uses it.
+	// yieldFrom is the time before which the writer must not call runtime.Gosched again, because an
+	// earlier call took too long. Only the goroutine that is in Engine.park uses it.
 	yieldFrom int64
 
 	// mu guards all pending calls and the fields below. Code that uses them must unlock in a defer,
@@ -55,46 +59,47 @@ type Engine struct {
 		// requeued is the number of calls at the head of queue that are retried or redirected. They
 		// are written before all other calls.
 		requeued int
-		// bypassed holds blocked Submits that wait for the completion backlog to shrink. Calls
-		// without a completion may overtake them.
+		// bypassed holds the calls whose Submit is blocked because too many completion callbacks
+		// have yet to run. Synchronous calls need no callback, and may overtake them.
 		bypassed []*call
-		// waiting holds calls that are not yet accepted because the engine is full. They are all
-		// newer than the calls in bypassed.
+		// waiting holds the calls that are not yet accepted because the engine is full. They were
+		// all submitted later than the calls in the bypassed list.
 		waiting      []*call
-		delayed      []*call  // refused calls that are retried after a backoff
-		delayedUntil int64    // when all delayed calls return to the queue
-		pending      load     // accepted calls that are queued, in flight or awaiting a retry
+		delayed      []*call  // calls that the server refused, waiting for a retry after a backoff
+		delayedUntil int64    // when the backoff is over and the delayed calls rejoin the queue
+		pending      load     // count and bytes of accepted calls: queued, in flight or to retry
 		resend       []*call  // calls to retry on the next connection
 		sess         *session // the current session; nil without a connection
 		outage       outage
 		lastFailure  connFailure // the latest lost connection or failed attempt
-		out          outcomes    // outcome counts, and notices for the dispatcher
-		noticeReady  *sync.Cond  // signaled when out has work or the main loop has exited
+		out          outcomes    // counts of finished calls, and callbacks that have yet to run
+		noticeReady  *sync.Cond  // wakes the dispatcher to run callbacks or to exit
 		count        Stats
-		parked       bool      // the main loop or the writer is blocked in park
-		sweepAt      int64     // when the sweeper's timer fires; 0 if it is not set
-		spare        [][]*call // empty slices of answered batches, reused for the queue
+		parked       bool      // the main loop or the writer is asleep, waiting for work
+		sweepAt      int64     // when the timer for timeouts next fires; 0 if it is not set
+		spare        [][]*call // empty slices left over from old batches, to reuse for queue
 
-		// hasDeadlines is set once any call with a deadline was submitted. Until then the sweeper
-		// does not search for expired calls.
+		// hasDeadlines is set once any call with a deadline was submitted. Until then, timeout
+		// checks skip the search for expired calls.
 		hasDeadlines bool
 
 		// drained is closed when no call is pending. Flush creates it on demand.
 		drained chan struct{}
-		// streamBroke is set if a Stream broke during the current change. applyChange then fails
-		// the unsent calls of broken Streams.
+		// streamBroke is set when a call of a Stream fails. Before applyChange releases the lock,
+		// it clears the flag and fails the unsent calls of all broken Streams.
 		streamBroke bool
 		// needsSlowStart is set after a connection failed with unanswered calls. The next session
 		// then begins with small batches; see session.slowStart.
 		needsSlowStart bool
-		// safeBatch is half the number of calls that were in flight when a connection last failed
-		// during slow start. The server is assumed to handle a batch of that size.
+		// safeBatch is a batch size that the server is assumed to handle. It is set when a
+		// connection fails during slow start (the growing batches after a reconnect), to half the
+		// number of calls then in flight.
 		safeBatch int
-		// safeBatchCalls is how many more calls slow start sends at its largest size within
-		// safeBatch before the batches may grow again.
+		// safeBatchCalls counts down the calls to send before batches may grow beyond safeBatch
+		// again. It counts only once the batches have grown as far as safeBatch allows.
 		safeBatchCalls int
 		stopping       bool  // Shutdown or Close was called: no new call is accepted
-		closed         bool  // after Close or an internal fault: nothing more is sent
+		closed         bool  // set by Close or an internal fault; nothing more is sent
 		closedAt       int64 // when the engine was closed
 		broken         bool  // the engine was closed by an internal fault
 		exited         bool  // the main loop has exited and no call is pending
@@ -140,7 +145,7 @@ func (e *Engine) Ready() <-chan struct{} { return e.ready }
 // Shutdown or Close. User code that blocks one of them delays this.
 func (e *Engine) Done() <-chan struct{} { return e.done }
 
-// Ping sends Options.Ping and waits for its reply.
+// Ping sends the command that Options.Ping creates, and waits for its reply.
 func (e *Engine) Ping(ctx context.Context) error {
 	ping, err := e.newPing()
 	if err != nil {
@@ -153,9 +158,9 @@ func (e *Engine) Ping(ctx context.Context) error {
 // "not set" in the int64 timestamps of this package.
 func (e *Engine) now() int64 { return int64(time.Since(e.base)) + 1 }
 
-// start runs f on a goroutine that Done waits for. Panics in user code are recovered where that
-// code is called, so a panic that reaches start is an internal fault: the engine closes, and all
-// pending calls fail with ErrBroken, each with its own fate.
+// start runs f on a goroutine that Done waits for. If f panics, the engine closes and all pending
+// calls fail with ErrBroken. Such a panic is a bug in the engine, because panics in user code are
+// recovered where that code is called.
 func (e *Engine) start(f func()) {
 	e.goroutines.Add(1)
 	go func() {
@@ -170,8 +175,9 @@ func (e *Engine) start(f func()) {
 	}()
 }
 
-// run is the engine's main loop. While there is work, it leases a connection, serves it until the
-// session is over, and repeats with the calls that remain. It backs off after a failed attempt.
+// run is the engine's main loop. While there is work, it leases a connection, uses it until it
+// fails or is given up, and repeats with the calls that remain. It backs off after a failed attempt
+// to connect.
 func (e *Engine) run() {
 	defer e.finish()
 	for e.awaitWork() {
@@ -206,8 +212,9 @@ func (e *Engine) shouldExitLocked() bool {
 	return e.mu.closed || e.mu.stopping && e.mu.pending.calls == 0
 }
 
-// park releases the engine's lock, blocks until another goroutine finds dueLocked true and signals
-// e.wake, and locks again. The main loop parks between sessions, and the writer during one.
+// park sleeps until another goroutine signals that there is work to do. The caller must hold the
+// engine's lock, which is released during the sleep. The main loop parks while there is no
+// connection, and the writer while there is one.
 func (e *Engine) park() {
 	e.mu.parked = true
 	if e.mu.pending.calls == 0 {
@@ -221,7 +228,8 @@ func (e *Engine) park() {
 	}
 }
 
-// dueLocked reports whether the parked main loop or writer has work to do.
+// dueLocked reports whether there is work for the writer or, without a connection, for the main
+// loop.
 func (e *Engine) dueLocked() bool {
 	if s := e.mu.sess; s != nil {
 		return s.dueLocked()
@@ -229,8 +237,8 @@ func (e *Engine) dueLocked() bool {
 	return e.shouldExitLocked() || len(e.mu.queue) > 0 || e.mu.outage.probe
 }
 
-// unparkLocked reports whether the caller must signal e.wake to wake the parked main loop or
-// writer. It returns true at most once for each call of park.
+// unparkLocked reports whether the main loop or the writer is asleep in park and now has work. If
+// so, the caller must wake it by signaling e.wake. It returns true at most once per sleep.
 func (e *Engine) unparkLocked() bool {
 	if !e.mu.parked || !e.dueLocked() {
 		return false

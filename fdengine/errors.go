@@ -62,11 +62,11 @@ const (
 	Replay = carry.Replay
 )
 
-// CallError describes a failed command. Under [errors.Is] it matches its Class, its Cause, and
-// [ErrNotSent] or [ErrMaybeExecuted] according to its Fate.
+// CallError describes a failed command. [errors.Is] matches it against the errors in its Class and
+// Cause fields, and against [ErrNotSent] or [ErrMaybeExecuted] if it has that Fate.
 type CallError struct {
 	Fate  carry.Fate
-	Sends int   // how many times the command was sent, including refused sends
+	Sends int   // how many times the command was sent, even if the server refused it
 	Class error // the category: one of this package's Err variables, or nil
 	Cause error // the transport error, context error or server's refusal; may be nil
 }
@@ -91,8 +91,8 @@ func (e *CallError) Error() string {
 	return s
 }
 
-// Is reports whether target is the error's Class or the sentinel for its Fate. Cause is matched
-// through Unwrap.
+// Is supports [errors.Is]. It reports whether target is e.Class, or is ErrNotSent or
+// ErrMaybeExecuted and agrees with e.Fate. errors.Is finds e.Cause through Unwrap.
 func (e *CallError) Is(target error) bool {
 	switch target {
 	case ErrNotSent:
@@ -107,8 +107,8 @@ func (e *CallError) Is(target error) bool {
 
 func (e *CallError) Unwrap() error { return e.Cause }
 
-// fated is an error that reports its own fate, such as a binding's error reply. CallError has a
-// Fate field instead.
+// fated is an error that knows whether its command was executed, such as a server's error reply in
+// a protocol client. CallError does not implement it, because its Fate is a field.
 type fated interface{ Fate() carry.Fate }
 
 // FateOf reports whether the command that returned err may have been executed. It returns
@@ -154,11 +154,13 @@ func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
 }
 
-// answerError attaches a fate to an error from DecodeReply. A refusal after a send that may have
-// run is MaybeExecuted, because refusing the last send does not undo an earlier one. Otherwise an
-// error that has its own fate is returned unchanged, and any other is Answered. answerError calls
-// methods of err, which are user code and may panic.
+// answerError returns err, an error from DecodeReply, in a form that FateOf can classify. An error
+// that has no fate of its own is wrapped as Answered. refused means that the reply is a refusal,
+// and maybe that an earlier send may have run; if both are set, the fate is always MaybeExecuted.
+//
+// It calls methods of err, which are user code and may panic.
 func answerError(err error, refused, maybe bool, sends int) error {
+	// Refusing the last send does not undo an earlier one.
 	if refused && maybe {
 		return &CallError{Fate: carry.MaybeExecuted, Sends: sends, Cause: err}
 	}

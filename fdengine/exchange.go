@@ -15,19 +15,24 @@ import (
 
 // ExchangeOptions configure [Exchange]. Protocol is required.
 type ExchangeOptions struct {
-	// Protocol frames the replies. Use one value per connection if it keeps parser state.
+	// Protocol splits the received bytes into frames. If it keeps parser state, use one value per
+	// connection.
 	Protocol Protocol
-	// OnPush receives the pushes that precede the last reply frame. If it is nil they are dropped.
+	// OnPush receives the out-of-band frames (pushes) that arrive before the reply is complete. If
+	// it is nil, they are dropped.
 	OnPush func(frame []byte)
-	// OnFrame, if set, receives each reply frame as it arrives, and may keep it. An error aborts
-	// the exchange, so that a pipelined handshake need not wait for more replies after a refusal.
+	// OnFrame, if set, receives each reply frame as it arrives, and may keep it. Returning an error
+	// aborts the exchange. A handshake of several requests can thus stop at the first error reply.
 	OnFrame func(frame []byte) error
 
 	MaxFrame int // maximum size of one frame in bytes; default 512 MiB
 
-	// A timeout that is not positive leaves the connection's deadline as it is.
-	ReadTimeout  time.Duration // time limit for reading each reply frame
-	WriteTimeout time.Duration // time limit for writing each 256 KiB of the request
+	// ReadTimeout limits the time to read each reply frame. If it is not positive, the connection's
+	// read deadline is left as it is.
+	ReadTimeout time.Duration
+	// WriteTimeout limits the time to write each 256 KiB of the request. If it is not positive, the
+	// connection's write deadline is left as it is.
+	WriteTimeout time.Duration
 }
 
 var (
@@ -40,16 +45,19 @@ var (
 // in a handshake, and on a leased connection for a command that blocks or changes the connection's
 // state. It never retries. ctx and [Spec.Timeout] bound the whole call.
 //
-// The fate follows the engine's rules, including [Preambler]. The error is that of DecodeReply, of
-// the connection or of ctx, a [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a
-// [CallError], so a handshake can return it without misstating the fate of the waiting commands.
+// The returned Fate reports whether the server may have executed cmd, by the same rules as in an
+// Engine, including [Preambler]. The error comes from DecodeReply, the connection or ctx, or is a
+// [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a [CallError], so a handshake can
+// return it without its fate being mistaken for that of the commands that await the connection.
 //
-// Bytes that follow the reply are left in conn.Unread. If they hold anything but pushes, the next
-// Exchange fails unsent. A command with an empty request only reads, as for a server's greeting.
+// Bytes that follow the reply are left in conn.Unread. If they hold anything but out-of-band frames
+// (pushes), the next Exchange fails without sending. A command with an empty request only reads, as
+// for a server's greeting.
 //
-// After a transport error, a panic, an error of OnFrame or a [Verdict] other than Keep, conn is
-// [pool.Conn.Broken]: further exchanges fail unsent, and [pool.Pool.Put] closes and fences it. If
-// ctx is done during the call, conn is also closed at once.
+// conn is marked [pool.Conn.Broken] after a transport error, a panic, an error from OnFrame, or a
+// reply whose [Verdict] asks to close the connection. Further exchanges then fail without sending,
+// and [pool.Pool.Put] closes conn and has the next handshake kill its session on the server. If ctx
+// is done during the call, conn is also closed at once.
 func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptions) (Fate, error) {
 	x := exchange{ExchangeOptions: o, conn: conn, cmd: cmd, fate: NotSent}
 	if err := panics.Catch("AppendRequest", x.encode); err != nil {
@@ -99,13 +107,13 @@ type exchange struct {
 
 	spec     Spec
 	request  []byte
-	preamble int // leading bytes of request that have no effect
+	preamble int // how many leading bytes of request can be sent without any lasting effect
 
 	reply    []byte   // the reply frames received so far
-	skip     int      // leading bytes of reply that are not for DecodeReply
-	refusals [][]byte // the reply frames that are refusals
+	skip     int      // how many leading bytes of reply to withhold from DecodeReply (Spec.Skip)
+	refusals [][]byte // the frames of reply that are error replies
 
-	fate     Fate // the command's fate if the exchange stopped at this point
+	fate     Fate // the fate to report if the exchange stops now; updated as it proceeds
 	reusable bool // the connection can carry another command
 }
 
@@ -176,7 +184,8 @@ func (x *exchange) roundTrip() error {
 	return nil
 }
 
-// drainUnread consumes the bytes that arrived before the request, which cannot be its reply.
+// drainUnread consumes the bytes that arrived before the request was written, so that they are not
+// taken for its reply. It fails unless they are all out-of-band frames (pushes).
 func (x *exchange) drainUnread() error {
 	for len(x.conn.Unread) > 0 {
 		if err := x.armRead(); err != nil {
@@ -217,7 +226,7 @@ func (x *exchange) write() error {
 	return nil
 }
 
-// accepted records that the server may receive the first n bytes of the request.
+// accepted updates x.fate, given that the first n bytes of the request may reach the server.
 func (x *exchange) accepted(n int) {
 	x.fate = NotSent
 	if n > max(x.preamble, 0) {
@@ -232,7 +241,7 @@ func (x *exchange) armRead() error {
 	return x.conn.SetReadDeadline(time.Now().Add(x.ReadTimeout))
 }
 
-// replyFrame returns the next frame that is not a push.
+// replyFrame returns the next frame of the reply, skipping out-of-band frames (pushes).
 func (x *exchange) replyFrame() ([]byte, error) {
 	if err := x.armRead(); err != nil {
 		return nil, err
@@ -248,8 +257,8 @@ func (x *exchange) replyFrame() ([]byte, error) {
 	}
 }
 
-// frame takes the next frame from conn.Unread, reading more as needed. A push is passed to OnPush
-// before it is returned. Returned bytes are never overwritten.
+// frame returns the next frame from conn.Unread, reading from the connection as needed. An
+// out-of-band frame (a push) is also passed to OnPush. The returned bytes are never overwritten.
 func (x *exchange) frame() ([]byte, Kind, error) {
 	limit := x.MaxFrame
 	if limit <= 0 {
@@ -286,7 +295,8 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 	}
 }
 
-// decode passes the reply to DecodeReply, and sets x.reusable from the verdicts on the reply.
+// decode passes the reply to DecodeReply. It sets x.reusable unless the Protocol or the command
+// classifies the reply as a reason to close the connection.
 func (x *exchange) decode() error {
 	var end ConnEnd
 	if v, ok := x.cmd.(Verdicter); ok {

@@ -2,8 +2,9 @@ package fdengine
 
 import "slices"
 
-// nextBatch returns the oldest batch in flight for the reader to process, or nil if no batch is
-// ready. done is the reader's previous, fully answered batch, whose slice is recycled.
+// nextBatch returns the oldest batch in flight, for the reader to match with replies, or nil if no
+// batch is ready. done is the previous batch, now fully answered, or nil. Its backing array is
+// reused, so the caller must not keep it.
 func (s *session) nextBatch(done []*call) []*call {
 	e := s.e
 	e.mu.Lock()
@@ -20,7 +21,8 @@ func (s *session) nextBatch(done []*call) []*call {
 	return s.reading
 }
 
-// maxSpare is the number of slices of answered batches that the engine keeps to reuse as its queue.
+// maxSpare limits how many backing arrays of finished batches the engine keeps. They are reused for
+// the queue, to save allocations.
 const maxSpare = 16
 
 // countFlightLocked brings Stats.InFlightNanos up to date. Call it before each change to the number
@@ -66,9 +68,11 @@ func (s *session) endDelivery(r *reader) {
 	})
 }
 
-// eachInFlightLocked calls f for each call that is written and unanswered. While the reader is
-// delivering replies, it skips the reader's current batch, unless the engine is closed. In that
-// case it visits the whole batch, and f must touch only calls that are still in state sent.
+// eachInFlightLocked calls f for each call that is written and unanswered.
+//
+// The batch whose replies the reader is delivering at this moment is skipped, unless the engine is
+// closed. A closed engine passes that whole batch to f, including answered calls, so f must touch
+// only calls that are still in state sent.
 func (s *session) eachInFlightLocked(f func(*call)) {
 	current := s.reading
 	switch {

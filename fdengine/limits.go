@@ -15,24 +15,23 @@ func (l *load) sub(other load) {
 	l.bytes -= other.bytes
 }
 
-// fitsLocked reports whether the window and queue limits have room for c. A request over the byte
-// limit fits only when no other call is pending.
+// fitsLocked reports whether the limits on pending commands and bytes leave room for c. A request
+// that exceeds the byte limit by itself fits only when no other call is pending.
 func (e *Engine) fitsLocked(c *call) bool {
 	pending := &e.mu.pending
 	return pending.calls < e.opt.Window+e.opt.Queue &&
 		(pending.calls == 0 || pending.bytes+c.size() <= e.opt.WindowBytes+e.opt.QueueBytes)
 }
 
-// backlogAllowsLocked reports whether the backlog of completions that have yet to run is short
-// enough to accept c. The backlog has its own limit, so that it cannot grow without bound behind a
-// blocked completion. Synchronous calls have no completion and are always allowed.
+// backlogAllowsLocked reports whether few enough completion callbacks are waiting to run for c to
+// be accepted. The limit keeps them from piling up behind a callback that blocks. A synchronous
+// call has no callback and is always allowed.
 func (e *Engine) backlogAllowsLocked(c *call) bool {
 	return c.done == nil || len(e.mu.out.notices) < e.opt.Window+e.opt.Queue
 }
 
-// acceptWaitingLocked accepts waiting calls in FIFO order while they fit. Call it after freeing
-// capacity. A Submit that is blocked by the completion backlog moves to the bypassed list, because
-// a completion may itself be waiting for a Do that is behind that Submit.
+// acceptWaitingLocked moves calls that are waiting for room into the queue, oldest first, for as
+// long as they fit. Call it after freeing capacity.
 func (e *Engine) acceptWaitingLocked() {
 	if len(e.mu.bypassed) > 0 && e.backlogAllowsLocked(e.mu.bypassed[0]) {
 		e.mu.waiting, e.mu.bypassed = append(e.mu.bypassed, e.mu.waiting...), nil
@@ -46,6 +45,8 @@ func (e *Engine) acceptWaitingLocked() {
 			if e.backlogAllowsLocked(c) {
 				e.acceptLocked(c)
 			} else {
+				// Too many completions have yet to run. Let later calls overtake this Submit,
+				// because a completion may itself be blocked in a Do that is behind it.
 				e.mu.bypassed = append(e.mu.bypassed, c)
 				c.alertLocked()
 			}
@@ -73,8 +74,8 @@ func (e *Engine) acceptLocked(c *call) {
 
 // waiter holds the channels that a blocked Submit waits on. Both have capacity 1.
 type waiter struct {
-	result chan error    // receives nil when the call is accepted, or the rejection
-	alert  chan struct{} // asks the submitter to check for a deadlock; the signal may be stale
+	result chan error    // receives nil when the call is accepted, or the error that rejects it
+	alert  chan struct{} // wakes the blocked Submit to check for a deadlock; may be spurious
 }
 
 // notifyWaiterLocked unblocks the Submit that waits for c to be accepted, if there is one. err is
@@ -86,9 +87,9 @@ func (c *call) notifyWaiterLocked(err error) {
 	}
 }
 
-// awaitRoom blocks a Submit until another goroutine accepts its call c. An error means that c was
-// not accepted and never will be. It waits on w rather than on c, because an accepted call may be
-// completed and reused before the submitter wakes.
+// awaitRoom blocks a Submit until there is room in the queue and another goroutine has accepted its
+// call c. An error means that c was not accepted and never will be. The result arrives on w rather
+// than on c, because an accepted call may be completed and reused before the submitter wakes.
 func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 	defer e.waiters.Put(w)
 	var self *dispatcher
@@ -116,7 +117,7 @@ func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 	return <-w.result
 }
 
-// backlogged reports whether Submit has to wait until pending completions have run.
+// backlogged reports whether so many completion callbacks have yet to run that Submit must block.
 func (e *Engine) backlogged() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -18,7 +18,7 @@ type Event struct {
 	Kind     EventKind
 	Commands int
 	Bytes    int
-	Samples  []Sample // valid only during the call of Observe
+	Samples  []Sample // one per completed command; valid only during the call of Observe
 	Addr     string
 	Reason   string
 	Err      error
@@ -39,16 +39,16 @@ const (
 // Sample describes one completed command. It holds the command's name rather than the Command,
 // which its caller may already be reusing.
 type Sample struct {
-	Command string        // the result of NameOf at submission, such as GET
+	Command string        // the command's name, such as GET, as NameOf gave it at submission
 	Took    time.Duration // time from submission to outcome
 	Fate    carry.Fate
 	Sends   int
 	Err     error
 }
 
-// NameOf returns the name of cmd for telemetry: the result of its method Name() string, or ""
-// without one. A command whose Name can contain user data provides a method SafeName() string,
-// which is used in its place.
+// NameOf returns the name of cmd for telemetry. It calls the command's SafeName() string method if
+// there is one, and otherwise its Name() string method. Without either it returns "". A command
+// should provide SafeName if its Name can contain user data.
 func NameOf(cmd Command) string {
 	switch c := cmd.(type) {
 	case interface{ SafeName() string }:

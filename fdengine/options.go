@@ -11,21 +11,25 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Options configure an Engine. Zero fields take the stated default, negative ones mean none (where
-// "none" is stated). Protocol and Leaser are required.
+// Options configure an Engine. Protocol and Leaser are required. A zero field takes its default. A
+// negative value turns a setting off, where the field's comment says so.
 type Options struct {
 	Protocol func() Protocol // creates the reply parser for each connection
 	Leaser   pool.Leaser     // provides connections, usually a *pool.Pool
-	Rerouter Rerouter        // follows redirects; if nil, they are delivered as replies
-	Ping     func() Command  // creates the command for Engine.Ping and idle pings; nil = no pings
+	Rerouter Rerouter        // routes redirected commands; if nil, a redirect is an ordinary reply
+	Ping     func() Command  // creates the command for Engine.Ping and keepalives; nil = no pings
 
-	// Window and WindowBytes limit the commands that are written and unanswered. Queue and
-	// QueueBytes limit the additional commands that wait to be written. When the engine is full,
-	// callers block in FIFO order, and TrySubmit fails.
-	Window      int // commands; default 65,536
-	WindowBytes int // bytes of encoded requests; default 64 MiB
-	Queue       int // commands; default 65,536
-	QueueBytes  int // bytes of encoded requests; default 64 MiB
+	// Window is the maximum number of commands that are written and unanswered. Default 65,536.
+	Window int
+	// WindowBytes is the maximum total size of the requests that are written and unanswered.
+	// Default 64 MiB.
+	WindowBytes int
+	// Queue is how many commands may wait to be written, in addition to Window. Default 65,536.
+	// When the engine is full, callers block in FIFO order, and TrySubmit fails.
+	Queue int
+	// QueueBytes is how many bytes of requests may wait to be written, in addition to WindowBytes.
+	// Default 64 MiB.
+	QueueBytes int
 
 	// ReadTimeout is how long the engine waits for the next complete reply, while one is expected,
 	// before it closes the connection. Default 5 s; negative means none.
@@ -44,11 +48,11 @@ type Options struct {
 	// limit.
 	MaxHold time.Duration
 
-	// Budget is the maximum number of retries of one command after sends that may have been
-	// executed. Default 3; negative means none.
+	// Budget limits how often an idempotent command is resent after an attempt that may have
+	// executed it. Default 3; negative means never.
 	Budget int
-	// BackoffMin is the initial backoff, with full jitter, after a failed connection attempt.
-	// Default 10 ms.
+	// BackoffMin is the initial backoff after a failed connection attempt. The actual pause is
+	// random, up to the current backoff. Default 10 ms.
 	BackoffMin time.Duration
 	// BackoffMax is the upper limit of the backoff. Default 500 ms.
 	BackoffMax time.Duration
@@ -61,15 +65,15 @@ type Options struct {
 	// MaxReply is the maximum size of one reply in bytes. Default 512 MiB.
 	MaxReply int
 
-	// Gate, if set, runs on the caller's goroutine before a command is queued. An error rejects the
-	// command with the fate NotSent.
+	// Gate, if set, can veto a command, as a circuit breaker does. It runs on the caller's
+	// goroutine before the command is queued. If it returns an error, the command fails unsent.
 	Gate func(ctx context.Context, cmd Command) error
 	// Observer, if set, receives events and latencies.
 	Observer Observer
-	// OnPush, if set, receives push frames on the reader's goroutine. frame is valid only during
-	// the call.
+	// OnPush, if set, receives the frames that the server sends out of band, rather than as a
+	// reply. It runs on the goroutine that reads replies. frame is valid only during the call.
 	OnPush func(frame []byte)
-	// Logger, if set, logs outages and panics. Share it with the pool that serves as Leaser.
+	// Logger, if set, logs outages and panics. Use the same Logger for the pool in Leaser.
 	Logger *pool.Logger
 
 	// OnReply receives the encoded request of each command whose reply has arrived, before the

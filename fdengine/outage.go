@@ -10,29 +10,30 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// outage tracks a period in which the server gives no usable reply. It begins with a failed
-// attempt, which is a failed dial or a session without a good reply, and ends with the next good
-// reply (see reader.goodReplies). The engine's lock guards all fields.
+// outage tracks a period in which the server is unusable. It begins with a failed attempt: a dial
+// that fails, or a connection that is lost or refused before any reply shows a working server. It
+// ends with the next such reply (see reader.goodReplies). The engine's lock guards all fields.
 type outage struct {
 	since     int64 // when the outage began; 0 if there is no outage
 	last      int64 // time of the last failed attempt
-	deadline  int64 // when waiting calls fail even if a dial is in progress; 0 = none
+	deadline  int64 // when to fail the waiting calls, even in the middle of a dial; 0 = never
 	failures  int   // number of failed attempts in this outage
 	err       error // error of the last failed attempt
-	permanent int   // consecutive attempts that failed with a permanent error
+	permanent int   // number of consecutive attempts with a permanent error, e.g. a bad password
 	idle      bool  // the engine has been idle at some time since the last attempt
-	expired   bool  // the deadline failed the waiting calls during the current attempt
-	trusted   bool  // the address is presumed right: a server was reached, or MaxOutage is set
-	probe     bool  // a rejected FailFast command requests an attempt despite an empty queue
+	expired   bool  // the deadline passed during the current attempt, and waiting calls were failed
+	trusted   bool  // MaxOutage applies in full: a server was once reached, or the user set it
+	probe     bool  // dial even if the queue is empty; set when a FailFast command is rejected
 	loggedAt  int64 // when the outage was last logged; 0 if never
 }
 
-// maxUntrustedOutage replaces the default MaxOutage until a server has been reached once, because
-// the address is probably wrong.
+// maxUntrustedOutage is how long commands wait for a server that has never been reached, unless the
+// user set Options.MaxOutage. It is short because the address is probably wrong.
 const maxUntrustedOutage = 5 * time.Second
 
 // maxPermanentErrors is the number of consecutive permanent errors, such as a wrong password or a
-// bad certificate, after which waiting calls fail. One is tolerated, because credentials rotate.
+// bad certificate, after which waiting calls fail. A single one is tolerated, because it may be
+// caused by a credential rotation.
 const maxPermanentErrors = 2
 
 // logOutageAfter is how long an outage must last before the engine logs it. A lost connection is
@@ -56,8 +57,8 @@ func (o *outage) explain(cause error) error {
 	return &unavailableError{cause, o.err}
 }
 
-// leaseTimeout returns the time limit for the next lease, or 0 for none. It is the remainder of
-// MaxOutage, but at least a quarter of MaxOutage.
+// leaseTimeout returns the time limit for the next attempt to get a connection, or 0 for none. The
+// limit is what the current outage has left of Options.MaxOutage, but at least a quarter of it.
 func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	e.change(func() {
 		if timeout = e.opt.MaxOutage; e.mu.outage.since > 0 {
@@ -67,10 +68,12 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	return timeout
 }
 
-// attemptFailed records an attempt that brought no good reply, and fails the calls that may not
-// wait any longer. began is when the failed dial started or, if conn was used, when its session
-// stopped. It returns the backoff before the next attempt, shortened so that the attempt starts
-// within MaxOutage.
+// attemptFailed records a failed attempt to reach a working server, and fails the calls that may
+// not wait any longer. It returns how long to pause before the next attempt: the backoff, shortened
+// so that the attempt starts within Options.MaxOutage.
+//
+// If the dial failed, began is when it started. If the connection conn was used and then failed,
+// began is when its use ended.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {
@@ -112,7 +115,8 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 	return pause
 }
 
-// expireOutageLocked fails the waiting calls when the last dial runs past MaxOutage.
+// expireOutageLocked fails the waiting calls if the outage has exceeded Options.MaxOutage while the
+// engine is still trying to connect. due reports whether a given time has been reached.
 func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	if o := &e.mu.outage; o.deadline != 0 && due(o.deadline) {
 		if o.deadline = 0; e.mu.sess == nil {
@@ -122,9 +126,9 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 }
 
-// classify reports whether err is permanent, whether it shows that a server of the expected kind
-// was reached, and whether it is a pool.DialError. The methods of err are user code, so they run in
-// isolation.
+// classify inspects the error of a connection attempt. It reports whether err is permanent, whether
+// it shows that a server of the expected kind was reached, and whether it is a pool.DialError. A
+// panic or Goexit in a method of err, which is user code, is contained.
 func classify(err error) (permanent, reached, dial bool) {
 	_ = panics.Isolate("error", func() error {
 		permanent = pool.IsPermanent(err)
@@ -136,8 +140,8 @@ func classify(err error) (permanent, reached, dial bool) {
 	return permanent, reached, dial
 }
 
-// pruneLocked removes finished calls, such as canceled ones, from the queue and the delayed,
-// bypassed and waiting lists. It then accepts waiting calls into the freed capacity.
+// pruneLocked removes finished calls, such as canceled ones, from the queue and from the lists of
+// calls that wait for a backoff or for room. It then accepts waiting calls into the freed capacity.
 func (e *Engine) pruneLocked() {
 	e.mu.queue, e.mu.delayed = e.filterLiveLocked(e.mu.queue, queued), e.filterLiveLocked(e.mu.delayed, queued)
 	e.mu.requeued = min(e.mu.requeued, len(e.mu.queue))
@@ -146,8 +150,8 @@ func (e *Engine) pruneLocked() {
 	e.acceptWaitingLocked()
 }
 
-// peer logs the remote address of a connection, which may be nil. RemoteAddr is user code, so it is
-// called only when the log line is written.
+// peer is a log value for the remote address of a connection. The connection may be nil. RemoteAddr
+// is user code, so it is called only when the log line is written.
 type peer struct{ *pool.Conn }
 
 // LogValue implements slog.LogValuer.
@@ -158,8 +162,8 @@ func (p peer) LogValue() slog.Value {
 	return slog.StringValue(p.RemoteAddr().String())
 }
 
-// endOutageLocked resets the outage state after a good reply, and logs the recovery if the outage
-// was logged.
+// endOutageLocked resets the outage state once a reply shows that the server works. It logs the
+// recovery if the outage was logged.
 func (e *Engine) endOutageLocked(now int64) {
 	if o := &e.mu.outage; o.loggedAt != 0 {
 		e.opt.Logger.Log(slog.LevelInfo, "the server answers again", "server", peer{e.mu.sess.conn}, "after", time.Duration(now-o.since).Round(time.Second))
@@ -168,7 +172,7 @@ func (e *Engine) endOutageLocked(now int64) {
 }
 
 // moves returns a channel that is closed when the Leaser switches to another server, as after a
-// failover, which makes a backoff pointless. It returns nil if the Leaser has no Moves method.
+// failover. The engine uses it to cut a backoff short. It is nil if the Leaser has no Moves method.
 func (e *Engine) moves() (moved <-chan struct{}) {
 	if l, ok := e.opt.Leaser.(interface{ Moves() <-chan struct{} }); ok {
 		_ = panics.Isolate("Moves", func() error { moved = l.Moves(); return nil })
