@@ -18,9 +18,12 @@ type Protocol interface {
 	// An error means that the stream cannot be parsed, and closes the connection. Next may reorder
 	// buf in place, to return first a push that arrived inside a reply.
 	Next(buf []byte) (n, need int, kind Kind, err error)
-	// Verdict classifies a refusal frame, before DecodeReply. maybe reports that an earlier send of
-	// the command may have run. If a reply has several frames, the first refusal decides what
-	// happens next, but RanNo holds only if every request that has an effect was refused with
+	// Verdict tells the engine how to handle a refusal: a frame that Next reported as KindRefusal.
+	// It is called before the command's DecodeReply. maybe is true if an earlier send of the
+	// command may have run.
+	//
+	// If a reply has several refusals, the first decides whether and where to retry. The command
+	// counts as not executed only if each of its requests that has an effect was refused with
 	// RanNo; see [Preambler].
 	Verdict(frame []byte, maybe bool) Verdict
 }
@@ -34,23 +37,27 @@ const (
 	KindPush                // an out-of-band frame, passed to Options.OnPush
 )
 
-// Verdicter is an optional interface that lets a Command classify its own reply, overriding
-// Protocol.Verdict. It is called for every reply, refusal or not, with all the reply's frames. If
-// both verdicts are Reroute, the Protocol's Hint is used, because the Protocol knows which server
-// refused.
+// Verdicter is an optional interface that lets a Command decide how its own reply is handled,
+// overriding Protocol.Verdict. It is called for every reply, error or not, with all the reply's
+// frames. maybe is true if an earlier send of the command may have run.
+//
+// If the command and the Protocol both ask for a redirect (Reroute), the engine uses the Protocol's
+// Hint, because only the Protocol knows which server refused.
 type Verdicter interface {
 	Verdict(frames []byte, maybe bool) Verdict
 }
 
 // Verdict specifies how the engine handles one reply. The zero value delivers the reply and keeps
-// the connection. Most protocols have three kinds of refusal:
+// the connection. A refusal, which is an error reply, may call for a retry instead. Most protocols
+// need three combinations:
 //
-//	not here    RetryHere, RanNo, Retire   not primary or not ready: reconnect, retry in order
-//	later       RetryHere, RanNo           busy: retry on this engine after a backoff
-//	elsewhere   Reroute, RanNo             retry on the engine that Options.Rerouter selects
+//	refusal                 Then       Ran    Conn    effect
+//	not primary, not ready  RetryHere  RanNo  Retire  reconnect, then retry in order
+//	busy                    RetryHere  RanNo  Keep    retry on this engine after a backoff
+//	redirect                Reroute    RanNo  Keep    retry where Options.Rerouter directs
 //
-// A command in a Stream is not retried: it receives the refusal as its reply, and the Stream
-// breaks.
+// A command in a [Stream] is not retried: it receives the refusal as its reply, and the Stream
+// stops sending.
 type Verdict struct {
 	Then Then
 	Ran  Ran
@@ -58,10 +65,10 @@ type Verdict struct {
 	// After is the retry delay that the server asked for; the engine caps it at one minute. Zero
 	// selects the engine's backoff.
 	After time.Duration
-	// Hint is passed to the Rerouter if Then is Reroute.
+	// Hint describes the target of a redirect. It is passed to the Rerouter if Then is Reroute.
 	Hint Hint
-	// Err is the refusal as an error. If Conn is not Keep, it is reported as the reason for closing
-	// the connection, and as the cause of the commands that fail as a result.
+	// Err is the server's refusal as an error. If the verdict closes the connection (Conn is Retire
+	// or Cut), Err is reported as the reason, also to the commands that fail as a result.
 	Err error
 }
 

@@ -22,7 +22,9 @@ type reader struct {
 	proto Protocol
 	done  chan struct{} // closed when the reader's goroutine exits
 
-	progress atomic.Uint64 // counts calls of Protocol.Next; other goroutines detect stalls by it
+	// progress counts the calls of Protocol.Next. Other goroutines watch it to detect that the
+	// reader is stuck.
+	progress atomic.Uint64
 
 	borrowed *bytebufferpool.ByteBuffer // the pooled buffer that backs buf
 
@@ -35,22 +37,28 @@ type reader struct {
 	calls []*call // the batch whose replies are being read
 	next  int     // index in calls of the oldest unanswered call
 
-	// The reply to calls[next] received so far is buf[r:r+replyLen], and frames counts its frames.
-	// Its first skip bytes are not passed to DecodeReply.
+	// These fields track the reply being assembled, which may span several frames. frames counts
+	// its complete frames so far, and replyLen their bytes, starting at buf[r]. skip is the number
+	// of leading bytes to withhold from DecodeReply.
 	frames, replyLen, skip int
-	refusals               []refusedFrame // the frames of the reply that are refusals
+	// refusals locates the error frames (KindRefusal) within the reply being assembled.
+	refusals []refusedFrame
 
-	current  *call  // the call in state deciding that the reader owns, or nil
-	boundary string // name of the running user code, for panic reports; "" if there is none
+	// current is the call whose outcome the reader is deciding, or nil. The reader owns it, so no
+	// other goroutine can cancel or fail it.
+	current *call
+	// boundary names the user callback that the reader is running, such as "DecodeReply", for panic
+	// reports. It is "" while the reader runs the engine's own code.
+	boundary string
 
-	// refusedHere is set once a refusal has retired the connection. Later replies on it are not
-	// counted in goodReplies.
+	// refusedHere is set once the server has refused a command in a way that makes the engine give
+	// up the connection. Later replies on it no longer count as proof of a working server.
 	refusedHere bool
 
-	out      outcomes // outcomes decided during the current read
-	answered load     // calls answered during the current read
-	// goodReplies counts the replies of the current read that show a working server and thus end an
-	// outage: those with the verdict Deliver.
+	out      outcomes // results of the calls finished since the last Read, not yet reported
+	answered load     // number and request bytes of the calls answered since the last Read
+	// goodReplies counts the replies since the last Read that prove that the server works: those
+	// whose verdict asks for no retry or redirect. One such reply ends an outage.
 	goodReplies int
 }
 
@@ -132,8 +140,8 @@ func (r *reader) makeRoom() {
 	}
 }
 
-// answerAll delivers every complete reply in the buffer to its call. Meanwhile the writer holds
-// back small batches, because the woken callers are likely to submit again.
+// answerAll delivers every complete reply in the buffer to its call. While it runs, the writer
+// delays small batches, because callers that get a reply are likely to submit another command.
 func (r *reader) answerAll() error {
 	r.s.e.change(r.s.beginDeliveryLocked)
 	defer r.s.endDelivery(r) // also runs if user code calls Goexit
@@ -202,8 +210,8 @@ func (r *reader) head() *call {
 	return r.calls[r.next]
 }
 
-// push passes a push frame to OnPush and removes it from the buffer, so that the frames of a
-// partial reply stay contiguous.
+// push passes a push frame, which answers no command, to Options.OnPush. It then removes the frame
+// from the buffer, so that a reply that the push interrupted stays contiguous.
 func (r *reader) push(frame []byte) {
 	n := len(frame)
 	defer func() { // also runs if OnPush panics

@@ -13,14 +13,14 @@ const maxRetryAfter = time.Minute
 // refusedFrame locates a refusal within a reply: its index among the frames, and its byte range.
 type refusedFrame struct{ index, from, to int }
 
-// judgeRefusals returns the Protocol's verdict on the first refusal in the reply to c, with the
-// most severe Conn of all its refusals. partly reports that another request of c may have run, so
-// that RanNo does not hold for the whole command. For a Verdicter, which classifies its whole reply
-// itself, only the first refusal is examined and partly is false.
+// judgeRefusals asks the Protocol how to handle the error frames in the reply to c. v is the
+// verdict on the first one, but with the most severe connection action (v.Conn) of them all. partly
+// is true if c consists of several requests and some may have run, whatever v.Ran says.
 func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
 	r.boundary = "Verdict"
 	first := r.refusals[0]
 	v = r.proto.Verdict(frames[first.from:first.to], c.maybe)
+	// A Verdicter classifies its whole reply itself, so only its first refusal is examined.
 	if c.spec.Frames > 1 && !c.hasVerdicter {
 		from := c.prefixFrames() // the first frame whose request may have an effect
 		if int(c.spec.Preamble) == c.size()-1 && !r.refusedPreamble(c) {
@@ -45,7 +45,8 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 	return v, partly
 }
 
-// prefixFrames returns the number of reply frames that answer the prefix of a redirect.
+// prefixFrames returns how many leading frames of the reply to c answer requests that a redirect
+// put before the command, such as ASKING.
 func (c *call) prefixFrames() int {
 	if c.details == nil {
 		return 0
@@ -53,16 +54,16 @@ func (c *call) prefixFrames() int {
 	return int(c.prefix.frames)
 }
 
-// refusedPreamble reports whether the server refused the first request of c, the oldest call in
-// flight. That voids its preamble: after a refused MULTI, the requests that follow run
-// individually.
+// refusedPreamble reports whether the server refused the first request of c, which must be the
+// oldest call in flight. If so, requests that were declared to have no effect (see Preambler) may
+// have had one: after a refused MULTI, Redis runs the following requests instead of queuing them.
 func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
 
-// retry schedules the refused call c for a retry as v directs, if its class, its budget and
-// MaxOutage allow one. It returns false if the refusal must be delivered as the reply, which is
-// always so in a Stream. It sets v.Conn to Retire if the Rerouter selects this same engine.
+// retry schedules another attempt of c, which the server refused, as the verdict v directs. It
+// returns false if c may not be retried, in which case the caller must deliver the refusal as the
+// reply. If a redirect leads back to this engine, retry sets v.Conn to Retire to force a reconnect.
 func (r *reader) retry(c *call, v *Verdict) bool {
 	e := r.s.e
 	sent := carry.Whole
@@ -76,6 +77,8 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	}
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)
 	onNextConn := v.Then == RetryHere && v.Conn == Retire // attemptFailed limits these retries
+	// A call in a Stream is never retried. Others are limited by their class, their retry budget
+	// and MaxOutage.
 	willRetry := c.stream == nil && d.Next == carry.Again && (onNextConn || !late) && (v.Then != Reroute || e.opt.Rerouter != nil)
 	var to *Engine
 	// The Rerouter learns the topology from redirects, so call it even without a retry.
@@ -119,8 +122,8 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	return true
 }
 
-// delayLocked holds back the refused call c for a retry after pause. If other calls are already
-// delayed, c is retried together with them instead.
+// delayLocked schedules the refused call c to be queued again after pause. All delayed calls share
+// one due time, so pause is ignored if another call is already delayed.
 func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	if len(e.mu.delayed) == 0 { // the first delayed call sets the time for all
 		e.mu.delayedUntil = e.now() + int64(pause)
@@ -130,16 +133,16 @@ func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	c.refusals = min(c.refusals+1, 4)
 }
 
-// requeueLocked inserts calls into the queue at index at, ahead of all calls that have not been
-// requeued. at must be between 0 and e.mu.requeued.
+// requeueLocked inserts retried or redirected calls into the queue at index at. Such calls occupy
+// the first e.mu.requeued places, ahead of new calls, so at must be between 0 and e.mu.requeued.
 func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.queue = slices.Insert(e.mu.queue, at, calls...)
 	e.mu.requeued += len(calls)
 }
 
-// move transfers the redirected call c to another engine, or fails it if that engine is closed. c
-// is never in both engines, and no lock is held in between. From its second move on, c is delayed
-// by pause, because two servers may redirect to each other for a while.
+// move hands the redirected call c over to the engine to, or fails c if that engine is closed. c
+// never belongs to both engines, and no lock is held during the handover. If c was moved before, it
+// first waits for pause, because two servers may redirect to each other for a while.
 func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
 	// Close on this engine must not find c once the other engine owns it.
@@ -162,9 +165,9 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from.change(func() { from.mu.count.Moved++ })
 }
 
-// adopt accepts a call that another engine has redirected, regardless of the queue limits. If pause
-// is positive, the call is delayed. Otherwise it is queued behind the requeued calls and ahead of
-// all others. adopt returns false if the engine is closed.
+// adopt takes over a call that another engine has redirected, even if the queue is full. It returns
+// false if e is closed. If pause is positive, the call waits before it is queued. Otherwise it is
+// queued at once, behind other retries but ahead of new calls.
 func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	e.change(func() {
 		if ok = !e.mu.closed; !ok {
@@ -187,7 +190,8 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	return ok
 }
 
-// setPrefix puts h.Prefix before the request of c, replacing the prefix of any earlier redirect.
+// setPrefix prepends the requests that a redirect requires (h.Prefix, such as ASKING) to the
+// request of c. They replace those of any earlier redirect.
 func (c *call) setPrefix(h Hint) {
 	c.request = append(slices.Clone(h.Prefix), c.request[c.prefix.bytes:]...)
 	c.spec.Preamble += int32(len(h.Prefix)) - c.prefix.bytes

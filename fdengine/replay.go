@@ -7,12 +7,12 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// recoverTail retries or fails each call that the session left unanswered, oldest first. The calls
-// to retry go to the head of the queue: first those that this server refused, then those that were
-// in flight. The writer and the reader must have exited.
+// recoverTail retries or fails each call that the stopped session s left unanswered, oldest first.
+// Retries go to the head of the queue, behind the refused calls that were waiting for a new
+// connection. The writer and the reader must have exited.
 //
-// It returns why the session stopped. lost reports that a call was at least partly sent and got no
-// reply, or that calls are still queued.
+// why is the reason that the session stopped. lost is true if it left work undone: a call was at
+// least partly sent and got no reply, or calls are still queued.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {
@@ -69,9 +69,9 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 	return why, lost
 }
 
-// carryLocked reports whether c, which was in flight when its session stopped, can be retried, and
-// if so returns it to state queued. If not, c is settled or already canceled. part is how much of c
-// was sent.
+// carryLocked decides whether to retry c, which was in flight when its connection was lost. part is
+// how much of c was sent. If c can be retried, carryLocked marks it as queued and returns true; the
+// caller must put it in the queue. Otherwise it fails c, unless c is already canceled.
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
 		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,

@@ -8,8 +8,8 @@ import (
 )
 
 // reply handles the complete reply to c, the oldest call in flight: it delivers the reply or
-// retries c. If c was canceled, the reply is discarded, but its verdict still applies to the
-// connection.
+// retries c. If c was canceled, the reply is discarded, but an error reply can still cause the
+// connection to be closed.
 func (r *reader) reply(c *call) error {
 	if f := r.s.e.opt.OnReply; f != nil {
 		r.boundary = "OnReply"
@@ -60,7 +60,8 @@ func (r *reader) reply(c *call) error {
 	return r.applyConnVerdict(v, frames)
 }
 
-// decode passes the reply to the command's DecodeReply and settles c with the result.
+// decode passes the reply to the command's DecodeReply, and finishes c with the result. refused is
+// true if the reply contains an error frame.
 func (r *reader) decode(c *call, reply Reply, refused bool) {
 	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
@@ -72,8 +73,8 @@ func (r *reader) decode(c *call, reply Reply, refused bool) {
 	r.settle(c, fate, err)
 }
 
-// breakStream breaks the Stream of c, if it has one, because c was refused or its result is
-// unknown.
+// breakStream stops the Stream that c belongs to, if any, from sending further commands. It is
+// called when the server refused c or the result of c is unknown.
 func (r *reader) breakStream(c *call) {
 	if c.stream != nil {
 		r.s.e.change(func() { r.s.e.breakStreamLocked(c) })
@@ -94,8 +95,8 @@ func (r *reader) settle(c *call, fate carry.Fate, err error) {
 	r.out.settle(c, settled, fate, err)
 }
 
-// applyConnVerdict carries out v.Conn. It retires the connection for Retire, and for Cut returns an
-// error that makes the reader close it.
+// applyConnVerdict does to the connection what the verdict v asks for. For Retire, it stops further
+// writes. For Cut, it returns an error, which makes the reader close the connection at once.
 func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
@@ -112,8 +113,9 @@ func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	return nil
 }
 
-// tooLarge returns the error that closes the connection after a frame over MaxReply. If the frame
-// is a reply, its call fails with ErrTooLarge and the fate Answered, and is not retried.
+// tooLarge handles a frame that exceeds Options.MaxReply, and returns the error with which to close
+// the connection. If the frame is the reply to a call, that call fails with ErrTooLarge. It is not
+// retried, since the server did answer it.
 func (r *reader) tooLarge(kind Kind, size int) error {
 	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
 	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
@@ -126,10 +128,13 @@ func (r *reader) tooLarge(kind Kind, size int) error {
 	return &FramingError{err}
 }
 
-// recoverFrom handles err if it is a panic, and reports whether the reader can continue. A panic in
-// user code while the reader owns a call fails that call and retires the connection. A panic in
-// OnPush is only recorded. Any other panic in user code stops the reader, and a panic in the
-// engine's own code closes the engine.
+// recoverFrom handles err if it is a recovered panic, and reports whether the reader can continue.
+// That depends on where the panic occurred:
+//   - In user code that handles the reply to r.current: that call fails, and nothing more is
+//     written on the connection. The reader continues.
+//   - In Options.OnPush: the panic is recorded, and the reader continues.
+//   - In other user code: the reader stops.
+//   - In the engine's own code: the engine closes.
 func (r *reader) recoverFrom(err error) bool {
 	p, ok := err.(*panics.Error)
 	if !ok {
@@ -150,8 +155,8 @@ func (r *reader) recoverFrom(err error) bool {
 	return boundary == "OnPush"
 }
 
-// settlePanicked fails c after user code panicked while handling its reply. The meaning of the
-// reply is unknown, so this also breaks the Stream of c.
+// settlePanicked fails c after user code panicked while handling its reply. If c belongs to a
+// Stream, the Stream stops too, because it is unknown whether c succeeded.
 func (r *reader) settlePanicked(c *call, p *panics.Error) {
 	if r.replyLen > 0 {
 		r.advance(c)

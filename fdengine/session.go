@@ -20,49 +20,56 @@ type session struct {
 	reader *reader
 	stall  stall
 
-	dead   bool   // the connection is closed or being closed
-	cause  error  // the first error that stopped the session
-	ending reason // if set, nothing more is written, but outstanding replies are still read
+	dead  bool  // the connection is closed or being closed
+	cause error // the first error that stopped the session
+	// ending is why the session is winding down, or reasonNone if it is not. Once it is set,
+	// nothing more is written, but outstanding replies are still read.
+	ending reason
 
-	// inFlight holds the unanswered batches, oldest first, except for the batch in reading. The
-	// writer adds a batch when it takes the calls from the queue.
+	// inFlight holds the batches that the writer has taken from the queue and the reader has not
+	// yet started on, oldest first.
 	inFlight [][]*call
-	// copying hides the newest batch of inFlight from the reader until the writer has copied all
-	// its requests and only the final write remains.
-	copying    bool
-	reading    []*call // the batch whose replies the reader is processing
-	unanswered int     // calls in reading without a reply; stale during delivery
-	// deliveringSince is when the reader began to deliver the replies of its latest read, or 0 if
-	// it is not delivering. The callers that it wakes are likely to submit again.
+	// copying is set while the writer copies the requests of the newest batch in inFlight. The
+	// reader must not take that batch until only its final write remains.
+	copying bool
+	reading []*call // the batch whose replies the reader is processing
+	// unanswered is the number of calls at the end of s.reading that have no reply yet. It is out
+	// of date while the reader delivers replies.
+	unanswered int
+	// deliveringSince is when the reader began to hand the replies of its latest Read to their
+	// callers, or 0 if it is not doing so. Meanwhile the writer expects those callers to submit
+	// again, and delays small batches.
 	deliveringSince int64
-	inFlightLoad    load  // all calls that are written and unanswered
-	flightCountedAt int64 // the time up to which Stats.InFlightNanos is counted
+	inFlightLoad    load  // number and request bytes of the written, unanswered calls
+	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
-	gatherFrom int64  // when the writer began to wait for more calls; see wake.go
-	overdueAt  uint64 // reader.progress when the writer's wait timed out; 0 until then
+	gatherFrom int64 // when the writer began to wait for more calls; see wake.go
+	// overdueAt is the value that reader.progress had when the writer's wait for more calls timed
+	// out, or 0 before that. While the two stay equal, the reader is stuck at one reply.
+	overdueAt uint64
 
-	// slowStart is the maximum batch size during slow start, and otherwise 0. In slow start only
-	// one batch is in flight at a time, which isolates a command that breaks the connection.
+	// slowStart, if not 0, limits the calls per batch and allows only one batch in flight. This
+	// mode follows a connection failure, to isolate a command that breaks the connection.
 	slowStart int
 	// writeBegan is when the current write began, or 0 if the writer is not writing.
 	writeBegan int64
-	// writeBy is the deadline of the current write, enforced by the sweeper, if the connection does
-	// not support write deadlines. Otherwise it is 0.
+	// writeBy is the deadline that the engine's own timer enforces for the current write. It is
+	// used only if the connection does not support write deadlines, and is 0 otherwise.
 	writeBy int64
 	// repliedAt is the time of the last reply, or of the session's start.
 	repliedAt int64
-	// replyDueSince is when the wait for the next reply began, for ReadTimeout. It is 0 if no reply
-	// is expected, and is not set while a write is in progress.
+	// replyDueSince is the time from which ReadTimeout is measured, or 0 if no reply is expected.
+	// The measurement does not start while a write is in progress.
 	replyDueSince int64
 	began         int64       // when the session started
-	usedAt        int64       // time of the last write other than an idle ping; initially began
-	pingedAt      int64       // when an idle ping was last due
-	goodReplies   int         // replies so far that show a working server; see reader.goodReplies
+	usedAt        int64       // last write other than an idle ping, or else the session's start
+	pingedAt      int64       // when the engine last considered sending an idle ping
+	goodReplies   int         // number of replies that proved that the server works
 	interrupted   atomic.Bool // the reader is being stopped so that the connection can be reused
 }
 
-// reason is why a session stops. It determines whether the connection is returned to the Leaser
-// with Put or discarded with Remove.
+// reason is why a session stops. It determines whether the connection is kept for reuse
+// (Leaser.Put) or discarded (Leaser.Remove).
 type reason uint8
 
 const (
@@ -119,10 +126,11 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	return conn, proto, err
 }
 
-// serve runs a session on conn until it stops, puts the calls to be retried at the head of the
-// queue, and releases conn. It returns the session's cause if the session counts as a failed
-// attempt: the server gave no good reply although it had work, or the pool reclaimed conn before
-// any use.
+// serve writes commands and reads replies on conn until the session stops. It then requeues the
+// unanswered calls that can be retried, and releases conn.
+//
+// It returns an error only if the session counts as a failed connection attempt: there was work but
+// no reply proved that the server works, or the pool took conn back before it was used.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}
 	w, r := newWriter(s), newReader(s, proto)
@@ -174,9 +182,9 @@ func (e *Engine) notAtomicLocked() error {
 	return e.mu.sess.conn.NotAtomic
 }
 
-// failAtomicLocked fails the unsent Atomic calls if the current connection cannot run them. Call it
-// when a session starts and after adopting a call, since admitLocked has not checked such calls
-// against this connection.
+// failAtomicLocked fails the unsent calls that need all-or-nothing execution (Spec.Atomic) if the
+// current connection cannot provide it. Submission makes the same check, so call this only for
+// calls that missed it: when a session starts, and after a redirect from another engine.
 func (e *Engine) failAtomicLocked() {
 	if why := e.notAtomicLocked(); why != nil {
 		e.failUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })
@@ -194,7 +202,7 @@ func (s *session) observeLocked(ev Event) {
 	}
 }
 
-// dueLocked reports whether the parked writer has a batch to write or should exit.
+// dueLocked reports whether the writer has something to do: write a batch, or exit.
 func (s *session) dueLocked() bool {
 	switch e := s.e; {
 	case s.dead || e.mu.closed:
@@ -263,8 +271,8 @@ func (s *session) stopReader() {
 	}
 }
 
-// releaseConn returns the session's connection to the Leaser: with Put if it is reusable, and
-// otherwise closed and with Remove.
+// releaseConn gives the session's connection back to the Leaser. A reusable connection goes to
+// Leaser.Put. Any other is closed and passed to Leaser.Remove.
 func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
 		err := panics.Isolate("Put", func() error {

@@ -9,9 +9,10 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Stats is a snapshot of an engine's counters and gauges. Counters never decrease. Once no command
-// is pending, Accepted = Settled + Moved, Settled = Answered + NotSent + Maybe, and the gauges are
-// 0. Idle pings are not counted as accepted or settled commands.
+// Stats is a snapshot of an engine's counters and gauges. Counters never decrease. Accepted counts
+// the commands that the engine took on, and Settled those that have finished; neither includes idle
+// pings. Once no command is pending, Accepted = Settled + Moved, Settled = Answered + NotSent +
+// Maybe, and the gauges are 0.
 type Stats struct {
 	// QueueCommands and QueueBytes measure the accepted commands that are not in flight, including
 	// those that wait for a retry.
@@ -24,23 +25,27 @@ type Stats struct {
 	OldestAge time.Duration
 	// InFlightNanos is the total time that commands have spent in flight. Divided by Replies, it
 	// gives the mean round-trip time.
-	InFlightNanos            uint64
-	Accepted, Settled        uint64
-	Answered, NotSent, Maybe uint64 // settled commands, by fate
+	InFlightNanos     uint64
+	Accepted, Settled uint64
+	// Answered, NotSent and Maybe count the finished commands by outcome: the server replied, it
+	// certainly did not run the command, or it may have run it.
+	Answered, NotSent, Maybe uint64
 	Moved                    uint64 // commands redirected to, and accepted by, another engine
 	Rejected                 uint64 // commands never accepted, as when the queue was full
-	Writes, Reads            uint64 // batches written; reads that returned data
+	// Writes counts the batches written, and Reads the connection reads that returned data.
+	Writes, Reads uint64
 	// Sent counts the commands written, including retries, and Replies the replies read.
 	// Sent/Writes is the mean batch size.
-	Sent, Replies         uint64
-	Replays               uint64 // retries after a connection failure
-	Refusals              uint64 // retries on this engine after a refusal
-	Sessions, LeaseErrors uint64 // connections obtained; failed attempts to obtain one
-	// Cuts counts the connections that failed or were aborted. Retired counts those that were
-	// drained and then closed, as after a Retire verdict.
+	Sent, Replies uint64
+	Replays       uint64 // retries after a connection failure
+	Refusals      uint64 // retries on this engine of commands that the server refused
+	// Sessions counts the connections obtained, and LeaseErrors the failed attempts to obtain one.
+	Sessions, LeaseErrors uint64
+	// Cuts counts the connections that failed or were aborted. Retired counts those that the engine
+	// gave up but closed only after reading the outstanding replies, as for a [Retire] verdict.
 	Cuts, Retired uint64
 	Panics        uint64 // recovered panics, normally of user code
-	State         string // idle, leasing, running or closed
+	State         string // "idle", "leasing" (obtaining a connection), "running" or "closed"
 
 	Addr         string        // address of the connected server; empty without a connection
 	SessionAge   time.Duration // how long the engine has used the current connection
@@ -111,12 +116,12 @@ func (e *Engine) recordPanic(err error) {
 	e.opt.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
 }
 
-// maxObserverBacklog limits the notices and the samples that wait for a blocked Observer. Further
-// events and samples are dropped.
+// maxObserverBacklog limits how many events, and how many per-command Samples, are queued for an
+// Observer that is slow or blocked. Further ones are dropped.
 const maxObserverBacklog = 1 << 16
 
-// notify queues f, which calls the Observer, for the dispatcher. It drops f if there is no Observer
-// or the backlog is full.
+// notify queues f, which calls the Observer, to run on the engine's callback goroutine. It drops f
+// if there is no Observer or too many callbacks are already queued.
 func (o *outcomes) notify(f func()) {
 	if o.e.opt.Observer != nil && len(o.notices) < maxObserverBacklog {
 		o.notices = append(o.notices, notice{f: f})

@@ -27,13 +27,14 @@ type Stream struct {
 		closed  bool
 		empty   chan struct{} // closed when pending reaches 0; Flush creates it on demand
 	}
-	// section holds the stream's state since the last Reset. The engine reads it under the engine's
-	// lock. It is replaced under both locks, or under the stream's lock alone while no command is
-	// pending.
+	// section records whether the stream has broken since the last Reset. The engine reads this
+	// pointer under the engine's lock. Replacing it requires both that lock and s.mu, or only s.mu
+	// while no command is pending.
 	section *section
 }
 
-// section is the state shared by the commands that a Stream accepts between two Resets.
+// section is the failure state shared by the commands that a Stream accepts between two Resets.
+// Reset starts a new section, so that a late failure of an older command cannot stop newer ones.
 type section struct {
 	broken bool // a command of the section failed; guarded by the engine's lock
 }
@@ -229,15 +230,16 @@ func (s *Stream) leave() {
 	}
 }
 
-// breakStreamLocked marks the Stream of c, if it has one, as broken by the failure of c. It must be
-// called within Engine.change, which then fails the Stream's unsent calls before anything more can
-// be written. change does that in one pass for all Streams, since there may be as many Streams as
-// calls.
+// breakStreamLocked marks the Stream of the failed call c, if it has one, as broken. Call it only
+// from a function passed to e.change. That method fails the unsent calls of broken Streams before
+// it unlocks, so that none of them can be written.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {
 		return
 	}
 	s.broken = true
+	// The unsent calls of all broken Streams are failed later in one pass, since there may be as
+	// many Streams as calls.
 	e.mu.streamBroke = !e.mu.closed // a closed engine fails all its calls anyway
 }

@@ -51,8 +51,8 @@ func (e *Engine) newAwaitedCall() *call {
 	return c
 }
 
-// await waits for the outcome of c, and cancels c if ctx is done or the wait would deadlock.
-// reusable reports that no engine refers to c any more.
+// await waits for the outcome of c. It cancels c if ctx is done or the wait would deadlock.
+// reusable is true if no engine refers to c any more, so that the caller may recycle it.
 func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) {
 	canceled := ctx.Done()
 	// A call from this engine's own dial or handshake would wait for itself.
@@ -86,8 +86,9 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 	}
 }
 
-// abandon records a call that its caller canceled with err. If the call was not in flight, it adds
-// the cause of any outage to err.
+// abandon does the bookkeeping for a call that its caller has canceled; err is the error that the
+// caller will get. If the call was still waiting to be written during an outage, abandon adds the
+// outage's cause to err, to explain the wait.
 func (e *Engine) abandon(c *call, err *CallError) {
 	e.change(func() {
 		if c.state.Load() == withdrawn {
@@ -104,8 +105,8 @@ func (e *Engine) abandon(c *call, err *CallError) {
 	})
 }
 
-// release returns c to the pool for reuse. A call that was redirected is left to the garbage
-// collector, because the other engine may still refer to it.
+// release recycles c through the engine's sync.Pool. A call that was redirected to another engine
+// is left to the garbage collector instead, because that engine may still refer to it.
 func (e *Engine) release(c *call) {
 	if !c.hasMoved() {
 		c.reset()
@@ -156,8 +157,9 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	return nil
 }
 
-// submit passes a prepared call to admitLocked. If c is an asynchronous call that must wait for
-// queue capacity, it returns the waiter that the submitter must pass to awaitRoom.
+// submit offers the encoded call c to the engine. If the queue is full, c is rejected, or with wait
+// set is put on the waiting list. If an asynchronous call (Submit) has to wait, w is not nil, and
+// the caller must pass it to awaitRoom to block until c is accepted.
 func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	e.change(func() {
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
@@ -211,7 +213,7 @@ func (e *Engine) reject(err error) error {
 	return err
 }
 
-// closedClassLocked returns the error class for calls that fail because the engine is stopping:
+// closedClassLocked returns the sentinel error for calls that fail because the engine is stopping:
 // ErrBroken after an internal fault, and otherwise ErrClosed.
 func (e *Engine) closedClassLocked() error {
 	if e.mu.broken {

@@ -5,7 +5,8 @@ import (
 	"iter"
 )
 
-// submitAllWindow is the maximum number of commands that SubmitAll has submitted and not yielded.
+// submitAllWindow limits how many commands SubmitAll submits ahead of the results that it has
+// yielded to the caller.
 const submitAllWindow = 4096
 
 // SubmitAll submits the commands of in to s and yields each with its result, in the order of in. At
@@ -42,9 +43,10 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 	}
 }
 
-// submitAwaited submits a command whose completion the caller will wait for. t is the dispatcher
-// that the caller runs on, or nil. If the command reaches the engine of t, it is rejected with
-// ErrReentrant, because the wait would deadlock.
+// submitAwaited submits cmd to s for a caller that will then block until done is called. If the
+// caller is running on an engine's callback goroutine, t is that goroutine's dispatcher; otherwise
+// t is nil. That engine rejects cmd with ErrReentrant, because it could never call done while its
+// callback goroutine is blocked.
 func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
 	if t != nil {
 		t.inSubmitAll.Store(true)

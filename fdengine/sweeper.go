@@ -14,16 +14,17 @@ import (
 // The sweeper is the goroutine that enforces the engine's deadlines and timeouts. Code that sets a
 // deadline calls sweepByLocked. There is one timer, which fires at the earliest deadline.
 const (
-	// tick is the minimum delay with which a sweep schedules the next one.
+	// tick is the minimum delay that a sweep sets for the next sweep.
 	tick = 5 * time.Millisecond
-	// pruneEvery is how often canceled calls are removed from lists that the writer is not
-	// draining.
+	// pruneEvery is how often the sweeper removes canceled calls that the writer will not reach
+	// soon, such as those that wait for a retry or a connection.
 	pruneEvery = 100 * time.Millisecond
-	// closeGrace is how long after Close the sweeper fails the remaining calls, in case user code
-	// blocks the reader or the writer.
+	// closeGrace is how long the sweeper waits after Close before it fails the remaining calls
+	// itself. Calls remain that long if user code blocks the reader or the writer.
 	closeGrace = 100 * time.Millisecond
-	// drainTimeout stands in for a disabled ReadTimeout while a retired connection is drained, and
-	// in the limit for a stalled reader.
+	// drainTimeout is used in place of a disabled ReadTimeout where a wait must still end: for the
+	// last replies on a connection that is being given up, and to compute how long a callback may
+	// block the reader.
 	drainTimeout = 5 * time.Second
 )
 
@@ -115,9 +116,9 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 	return late, ping
 }
 
-// checkTimeoutsLocked checks the session's timeouts. It returns an error if a read or write has
-// timed out, and ping if an idle ping is due. It retires a connection that has been idle for
-// IdleRelease.
+// checkTimeoutsLocked checks the session's timeouts. late is not nil if a read or write has timed
+// out, and ping is true if an idle ping should be sent. It also ends a session that has been idle
+// for Options.IdleRelease. due reports whether a time has passed, and if not schedules a new check.
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
 	limit := int64(o.ReadTimeout)
@@ -145,7 +146,8 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 	return nil, false
 }
 
-// expireLocked fails the calls whose deadline has passed with ErrTimeout.
+// expireLocked fails each call whose deadline has passed, with ErrTimeout. due reports whether a
+// time has passed, and if not schedules a new check.
 func (e *Engine) expireLocked(due func(int64) bool) {
 	if !e.mu.hasDeadlines {
 		return

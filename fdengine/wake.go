@@ -15,31 +15,35 @@ import (
 // one, and a caller that finds the flag cleared subtracts one. Additions reach Engine.woken once
 // per read, so the count may be too low for a moment, which only allows an earlier write.
 
-// A batch is full when it has at least minBatch calls and 1/batchShares of all active calls. With
-// three shares, the callers, the network and the server can each work on one at the same time.
+// The writer stops waiting for more calls once the queue holds at least minBatch calls and at least
+// 1/batchShares of the active calls (pending, or just answered and likely to be followed by
+// another). A third lets three batches overlap: one each at the callers, the network and the
+// server.
 const (
 	minBatch    = 32
 	batchShares = 3
 )
 
-// The writer stops waiting for more calls once this many bytes are queued.
+// The writer delays a small batch so that more calls can join it, but only until this many bytes
+// are queued. The limit depends on what the writer is waiting for.
 const (
-	maxGatheredForReader  = 32 << 10  // applies while the reader runs callbacks
-	maxGatheredForCallers = 128 << 10 // applies while woken callers have yet to run
+	maxGatheredForReader  = 32 << 10  // waiting for the reader to finish delivering replies
+	maxGatheredForCallers = 128 << 10 // waiting for callers that just got a reply to run
 )
 
-// The writer waits for more calls for at most gatherTime, plus gatherPerCall for each queued call,
-// which is about the cost of the write that batching saves. Any excess wait, up to maxGatherExcess,
-// is deducted from the next waits, so that slow callers on several CPUs are not delayed.
+// These constants limit how long the writer delays a batch so that more calls can join it. The
+// limit is gatherTime plus gatherPerCall for each queued call, which is about what batching saves
+// in writes. If a wait overruns, the excess, up to maxGatherExcess, is deducted from later waits,
+// so that batching does not hold up slow callers that could run in parallel.
 const (
 	gatherTime      = 200 * time.Microsecond
 	gatherPerCall   = 15 * time.Microsecond
 	maxGatherExcess = 10 * time.Millisecond
 )
 
-// runtime.Gosched has no time limit. If a yield takes more than slowYield times the writer's
-// allowed wait, the writer stops yielding for yieldPause times that yield's duration, up to
-// maxYieldPause.
+// The writer calls runtime.Gosched to let a small batch grow, but that can take arbitrarily long. A
+// yield counts as slow if it exceeds slowYield times the allowed batching delay. After a slow yield
+// of duration d, the writer does not yield again for min(yieldPause*d, maxYieldPause).
 const (
 	slowYield     = 4
 	yieldPause    = 32
@@ -68,8 +72,9 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	return signalled
 }
 
-// wake signals ready, the channel of c, if the caller of c is blocked in sleep. c may already have
-// been reused, in which case its new caller gets a harmless stale signal.
+// wake wakes the goroutine that waits for c, if it is blocked in Engine.sleep. ready is the value
+// of c.ready, passed separately because c may already have been reused. In that case the new caller
+// gets a harmless spurious wakeup.
 func (o *outcomes) wake(c *call, ready chan struct{}) {
 	if c.parked.Load() && c.parked.Swap(false) {
 		o.woken++
@@ -83,8 +88,8 @@ func (e *Engine) batchFullLocked() bool {
 	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
 
-// gatheringLocked reports whether the writer should wait for callers that are about to submit. If
-// so, it schedules the sweeper to check the time limit of the wait.
+// gatheringLocked reports whether the writer should delay the next batch because more calls are
+// about to be submitted. If so, it sets a timer, so that the delay ends even if none arrives.
 func (s *session) gatheringLocked() bool {
 	if !s.expectsCallsLocked() {
 		return false
@@ -97,9 +102,9 @@ func (s *session) gatheringLocked() bool {
 	return true
 }
 
-// readerStuckLocked reports whether the reader has stayed at one reply since the writer's wait
-// timed out. A queued call may then come from that reply's callback. Such a call could never
-// receive its own reply, so it is better left unsent.
+// readerStuckLocked reports whether the reader seems blocked in a callback: it has made no progress
+// since the writer's wait for more calls timed out. The writer then keeps waiting. A queued call
+// may come from that callback, and is better left unsent, as the reader could never read its reply.
 func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
@@ -124,8 +129,8 @@ func (s *session) expectsCallsLocked() bool {
 	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGatheredForCallers && e.woken.Load() > 0 && !e.batchFullLocked()
 }
 
-// allowanceLocked returns how many nanoseconds the writer may wait for more calls, given the length
-// of the queue.
+// allowanceLocked returns how many nanoseconds the writer may delay a batch so that more calls can
+// join it. The longer the queue, the longer the allowed delay.
 func (e *Engine) allowanceLocked() int64 {
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
 }
@@ -138,8 +143,9 @@ func (s *session) beginDeliveryLocked() {
 	}
 }
 
-// chargeGatherLocked deducts the allowed wait for a batch of n calls from the time that the writer
-// has waited. The excess, up to maxGatherExcess, shortens the next wait.
+// chargeGatherLocked restarts the clock that limits the writer's wait for more calls, as a batch of
+// n calls is written. If the writer waited longer than that batch allowed, the excess, up to
+// maxGatherExcess, counts against the next wait.
 func (s *session) chargeGatherLocked(now int64, n int) {
 	s.overdueAt = 0
 	from := max(s.gatherFrom, now-int64(maxGatherExcess))
@@ -154,8 +160,9 @@ func (e *Engine) worthYieldingLocked() bool {
 	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked())
 }
 
-// yield lets other runnable goroutines submit before the next write. It serves goroutines that
-// Engine.woken does not count, such as those woken by a completion. Call it without the lock.
+// yield calls runtime.Gosched, so that runnable goroutines can add their commands to the next
+// batch. This helps those that the writer does not know to wait for, such as goroutines woken by a
+// completion callback. It does nothing if a recent yield was slow. Call it without the lock.
 func (e *Engine) yield() {
 	began := e.now()
 	if began < e.yieldFrom {

@@ -24,12 +24,14 @@ type writer struct {
 	s    *session
 	buf  []byte // bytes of the current batch for the next write
 	ends []int  // end offset of each call in the current batch, in bytes
-	// accepted is the number of bytes of the current batch that the kernel accepted. Without
-	// exactWrite, all bytes passed to Write count as accepted.
-	accepted    int
-	exactWrite  bool  // Write reports how many bytes the kernel accepted
+	// accepted is the number of bytes of the current batch that may have reached the server: those
+	// that the kernel accepted or, if exactWrite is false, all those passed to Write.
+	accepted int
+	// exactWrite is true if even a failed Write reports exactly how many bytes the kernel accepted.
+	// That is not so with TLS, for example.
+	exactWrite  bool
 	noDeadlines bool  // the connection does not support write deadlines
-	inWrite     bool  // the connection's Write is running, so a panic is not the engine's
+	inWrite     bool  // conn.Write is running; a panic now is the connection's fault
 	err         error // the error that stopped the writer
 }
 
@@ -82,9 +84,9 @@ func (s *session) retireIfDueLocked() {
 	}
 }
 
-// takeLocked removes the next batch from the head of the queue: as many calls as the window and one
-// write allow, and at least one. It drops canceled calls, so the result may be empty, and moves the
-// others to state sent.
+// takeLocked removes the next batch from the head of the queue and marks its calls as sent. It
+// takes as many calls as fit in one write and within the limits on calls and bytes in flight, but
+// at least one. Canceled calls are then dropped, so the result may be empty.
 func (s *session) takeLocked() []*call {
 	e := s.e
 	n, size, limit := 0, 0, e.opt.Window-s.inFlightLoad.calls
@@ -130,11 +132,12 @@ func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	return calls
 }
 
-// growSlowStartLocked updates the slow-start limit after the writer took a batch of n calls. The
-// limit doubles, but stays within safeBatch until safeBatchCalls is used up. Slow start is over
-// once the limit exceeds the window and no retried call is queued.
+// growSlowStartLocked doubles the batch size limit that applies after a connection failure (slow
+// start), now that the writer has taken a batch of n calls. The limit is lifted once it exceeds
+// Options.Window and no retried call is queued.
 func (s *session) growSlowStartLocked(n int) {
 	e := s.e
+	// If a batch failed earlier, stay within safeBatch until safeBatchCalls more calls are sent.
 	if e.mu.safeBatchCalls > 0 && 2*s.slowStart > e.mu.safeBatch {
 		e.mu.safeBatchCalls -= n
 	} else if n > 0 {
@@ -145,9 +148,9 @@ func (s *session) growSlowStartLocked(n int) {
 	}
 }
 
-// filterLiveLocked filters calls in place: it returns those that are still in state queued, and
-// moves them to state to. The others are subtracted from the pending load, so the caller must call
-// acceptWaitingLocked next.
+// filterLiveLocked removes the canceled and failed calls from calls, in place, and returns the rest
+// with their state changed from queued to the state to. Removing calls frees queue capacity, so the
+// caller must call acceptWaitingLocked next.
 func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	live := calls[:0]
 	for _, c := range calls {
@@ -186,10 +189,12 @@ func (w *writer) write(calls []*call) {
 	w.send(w.buf)
 }
 
-// add copies the request of c to the write buffer. A request over maxWrite is alone in its batch,
-// and add sends all but its last piece. The exception is a request with several reply frames, which
-// is buffered in full, because its first reply may arrive long before the last piece is written.
+// add copies the request of c to the write buffer. If the request exceeds maxWrite, add may send
+// its leading pieces at once, but it always leaves the last piece in the buffer.
 func (w *writer) add(c *call) {
+	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
+	// reply frames is buffered in full, because its first reply may arrive long before the last
+	// piece is written.
 	request, early := c.request, c.spec.Frames == 1
 	if payload := c.payload; payload != "" {
 		at := len(request) - int(c.tail)
@@ -264,8 +269,8 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// acceptedOf returns how many bytes of c the kernel accepted. c is the nth call in flight, counted
-// from the newest, which is 1.
+// acceptedOf returns how many bytes of the request of c the kernel accepted. n is the position of c
+// among the calls in flight, counting backward: 1 is the newest.
 func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
 	if i < 0 { // c is in an earlier batch, which was written in full
