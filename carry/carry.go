@@ -27,7 +27,7 @@ const (
 type Call struct {
 	Class   Class
 	Budget  int  // maximum number of retries after the first attempt
-	Charged int  // earlier attempts that count against Budget; excludes the failed one
+	Charged int  // number of attempts before the failed one that counted against Budget
 	Maybe   bool // the command may have run in an earlier attempt
 	Sent    Sent // how much of the request the failed attempt wrote
 	Expired bool // the command's deadline has passed
@@ -50,9 +50,13 @@ func (n Next) String() string {
 
 // Decision is the result of [Decide].
 type Decision struct {
-	Next    Next
-	Charged int  // Call.Charged, plus one if the failed attempt counts against the budget
-	Maybe   bool // the command may have run: if it fails now, it is MaybeExecuted, not NotSent
+	Next Next
+	// Charged is the number of attempts that have now counted against the retry budget:
+	// Call.Charged, plus one if the failed attempt counts.
+	Charged int
+	// Maybe is set if the command may have run in this or an earlier attempt. If it is not retried,
+	// its Fate is then MaybeExecuted instead of NotSent.
+	Maybe bool
 }
 
 // Decide determines whether a command is retried after a failed attempt. The first matching rule

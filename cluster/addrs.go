@@ -50,9 +50,9 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 // servers announce for an unknown host. An IPv6 host needs no brackets, since addr always has a
 // port.
 //
-// from is the address of the announcing server, whose host is used if addr has only a port. In all
-// other cases translate, if not nil, maps the address: servers behind NAT or in containers announce
-// addresses that their clients cannot reach.
+// from is the address of the announcing server. If addr has only a port, the host of from is used.
+// Otherwise translate, if not nil, rewrites the address, because servers behind NAT or in
+// containers announce addresses that their clients cannot reach.
 func Announced(addr, from string, translate func(addr string) string) string {
 	if strings.HasPrefix(addr, ":") && !strings.HasPrefix(addr, "::") {
 		host, _, err := net.SplitHostPort(from)
@@ -71,9 +71,8 @@ func Announced(addr, from string, translate func(addr string) string) string {
 	return addr
 }
 
-// parseAddr returns s in canonical host:port form. port is the default port. If it is 0, s must
-// include a port, which follows the last colon even if the host is an IPv6 address without
-// brackets.
+// parseAddr returns s in canonical host:port form, using port if s has none. If port is 0, s must
+// include a port. The text after the last colon is then the port, so "::1:6379" means "[::1]:6379".
 func parseAddr(s string, port uint16) (string, error) {
 	host, digits := s, ""
 	bare := strings.HasSuffix(s, "]") || port != 0 && !strings.HasPrefix(s, "[") && isIP(s)

@@ -16,27 +16,32 @@ import (
 // Breaker itself as the Observer of the same engine. Set the fields before creating the engine. All
 // methods are safe for concurrent use.
 //
-// The breaker opens once dials have failed for the duration After, and closes at the next
-// successful handshake. The engine dials only while commands are waiting, so an open breaker admits
-// one probe command per interval Every. The probe's outcome is irrelevant: the next probe is
-// admitted on schedule even if this one is refused, is canceled or panics.
+// The breaker opens (starts to reject commands) once dials have failed for the duration After. It
+// closes at the next successful handshake. The engine dials only while commands are waiting, so an
+// open breaker lets one command through per interval Every to cause a dial. It keeps to that
+// schedule whatever happens to the command.
 type Breaker struct {
-	After time.Duration     // how long dials must fail before the breaker opens; default 1 s
-	Every time.Duration     // interval between probe commands while open; default 1 s
-	Next  fdengine.Observer // receives every event after the breaker; may be nil
+	// After is how long dials must keep failing before the breaker starts to reject commands. The
+	// default is 1 s.
+	After time.Duration
+	// Every is the interval at which the breaker, while it rejects commands, lets one through so
+	// that the engine dials again. The default is 1 s.
+	Every time.Duration
+	// Next, if not nil, is a further Observer to which the breaker forwards every engine event.
+	Next fdengine.Observer
 
 	open atomic.Bool
 	mu   struct {
 		sync.Mutex
-		failingSince time.Time // first failed dial of the outage; zero if the last dial succeeded
+		failingSince time.Time // when dials began to fail; zero if the last dial succeeded
 		err          error     // error of the most recent failed dial
 		nextProbe    time.Time // when the open breaker admits its next command
 	}
 }
 
-// Gate returns nil if the command may be queued. Otherwise the error matches both
-// fdengine.ErrUnavailable and the error of the last dial, which is ErrClusterNotReady during an
-// election. The engine reports a rejected command as NotSent.
+// Gate implements fdengine.Options.Gate: it returns nil to admit a command, or an error to reject
+// it unsent while the breaker is open. The error wraps both fdengine.ErrUnavailable and the error
+// of the last dial, such as ErrClusterNotReady while the servers elect a primary.
 func (b *Breaker) Gate(context.Context, fdengine.Command) error {
 	if !b.open.Load() {
 		return nil

@@ -20,16 +20,18 @@ type Doer interface {
 // did not run it, and is either unreachable or not accepting work. Equals is safe for concurrent
 // use.
 //
-// A server counts as unreachable when its client gives up: after fdengine.Options.MaxOutage, which
-// should therefore be short, or immediately for a FailFast command.
+// A server counts as unreachable once its client stops waiting for a reconnect. That takes
+// fdengine.Options.MaxOutage, so keep that option short. A command with fdengine.Spec.FailFast does
+// not wait.
 type Equals[C Doer] struct {
 	clients   []C
 	recognise func(error) policy.Reason
 	preferred atomic.Int32 // index in clients of the server that succeeded last
 }
 
-// NewEquals returns a failover group that tries clients in the given order. recognise classifies
-// the servers' error replies; pass beanstalkd.Recognise or redis.Recognise.
+// NewEquals returns a failover group that tries clients in the given order. recognise maps a
+// server's error reply to a reason, which determines whether the next server is tried. Pass
+// beanstalkd.Recognise or redis.Recognise.
 func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
 		return nil, errors.New("cluster: Equals needs at least one server")
@@ -37,8 +39,9 @@ func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equa
 	return &Equals[C]{clients: clients, recognise: recognise}, nil
 }
 
-// Do runs cmd on one of the servers. It returns the client and the error of the last attempt. If
-// err is nil, at is the client of the server that ran cmd, and that holds any job that cmd stored.
+// Do runs cmd on one of the servers, and tries the next after a failure where that is safe. at is
+// the client that was tried last, and err is its error. Use at for follow-up commands, such as
+// deleting a job that cmd stored on that server.
 func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err error) {
 	p := policy.Pool{Size: len(e.clients), First: int(e.preferred.Load())}
 	var attempted []int
@@ -61,10 +64,13 @@ func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err err
 	}
 }
 
-// Classify returns the reason why cmd failed with err. If the reason's kind is policy.FailoverSafe,
-// the command certainly did not run and may be sent to another server, even if it is not
-// idempotent. cmd may be nil unless it is opaque, as a script is. recognise classifies error
-// replies, as in [NewEquals].
+// Classify returns the reason why cmd failed with err, so that the caller can decide whether to try
+// another server. If the reason's Kind is policy.FailoverSafe, the command certainly did not run
+// and may be sent elsewhere, even if it is not idempotent.
+//
+// recognise maps a server's error reply to a reason, as in [NewEquals]. cmd is used only to check
+// fdengine.Spec.Opaque, which marks commands, such as scripts, that may have run despite an error
+// reply. For other commands it may be nil.
 func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reason) policy.Reason {
 	r := policy.Result{Err: err}
 	if err == nil {

@@ -13,16 +13,21 @@ import (
 
 // Role is one server's report of its replication role and of the primary that it follows.
 type Role struct {
-	Primary bool   // the server itself is the primary
-	Master  string // for a replica, the announced address of its primary; "" if it has none
-	Term    uint64 // election term of the primary; 0 if the servers do not use terms
-	// Lineage holds IDs of the server's process and replication history; any may be empty. A server
-	// that shares one with the last primary is preferred to a server that shares none.
+	Primary bool // the server itself is the primary
+	// Master is the address of the primary that this server replicates from, as the server reports
+	// it. It is empty if there is none.
+	Master string
+	// Term is the number of the election that chose the primary, as in Raft. A higher term is more
+	// recent. It is 0 if the servers do not number their elections.
+	Term uint64
+	// Lineage holds up to three IDs that identify the server's process and its replication history.
+	// Unused elements are empty. Servers with an ID in common belong to the same deployment, so a
+	// server that shares one with the last primary is preferred to one that does not.
 	Lineage [3]string
 	// LinkDown is set for a replica whose replication link to Master is not up.
 	LinkDown bool
-	// SyncPending is set for a primary that has accepted a replica and is preparing or sending its
-	// snapshot.
+	// SyncPending is set if the server is a primary that is preparing or sending a full copy of its
+	// data for a replica that has connected to it.
 	SyncPending bool
 }
 
@@ -32,23 +37,32 @@ type MastersOptions struct {
 	// Ask queries the server at addr for its role. It is called concurrently and must return
 	// promptly once ctx is done.
 	Ask func(ctx context.Context, addr string) (Role, error)
-	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
+	// Map, if not nil, rewrites each address that a server reports into one that this client can
+	// dial, for example when the servers are behind NAT. See [Announced].
 	Map func(addr string) string
-	// Moved, if not nil, is called with the new address when the primary changes, before Find
-	// returns that address. It is meant for pool.Pool.Moved, and must not wait for a call of Find.
+	// Moved, if not nil, is called with the new address when the primary changes. It typically
+	// calls pool.Pool.Moved to retire the old connections. Masters.Find returns the new address
+	// only after Moved has returned, so Moved must not wait for Find.
 	Moved func(addr string)
 }
 
 // Masters finds the primary in a list of servers by querying all of them concurrently, on demand.
-// The primary with the highest term wins. Ties go to the previously found primary, then to the one
-// with the most replicas, then to the first in the list. If no listed server is the primary, an
-// unlisted one that a replica follows is used. All methods are safe for concurrent use.
+// All methods are safe for concurrent use.
+//
+// If several servers claim to be the primary, the most recently elected one (highest Role.Term)
+// wins. Ties go to the previously found primary, then to the one with the most replicas, then to
+// the first in the list. If no listed server is the primary, Masters uses an unlisted server that a
+// listed replica reports as its primary.
 type Masters struct {
-	o       MastersOptions
-	poller  poller[string]
-	known   atomic.Pointer[string] // address of the last primary found; "" before the first
-	term    uint64                 // term of the last primary found; owned by the poller
-	lineage [3]string              // Role.Lineage of the last listed primary; owned by the poller
+	o      MastersOptions
+	poller poller[string]
+	known  atomic.Pointer[string] // address of the last primary found; "" before the first
+	// term is the election number (Role.Term) of the last primary found. A primary with a lower one
+	// is outdated and ignored. Only the poller's goroutine uses it.
+	term uint64
+	// lineage holds the process and replication IDs (Role.Lineage) of the last primary found in
+	// o.Addrs, to recognize servers of the same deployment. Only the poller's goroutine uses it.
+	lineage [3]string
 }
 
 // NewMasters starts a Masters. It queries no server until the first call of Find or Refresh.
@@ -62,8 +76,9 @@ func NewMasters(o MastersOptions) *Masters {
 	return m
 }
 
-// Find returns the address of the primary, and implements pool.Options.Find. It returns the cached
-// address if there is one and failed is false; otherwise it queries the servers.
+// Find returns the address of the primary, and implements pool.Options.Find. The caller sets failed
+// if a dial or a connection has failed, so that the cached address may be stale. Find queries the
+// servers in that case, or if no address is cached.
 //
 // The error is ctx.Err(), ErrClosed, ErrClusterNotReady if servers respond but none is the primary,
 // or the errors of the queries if no server responds.
@@ -104,7 +119,8 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	addr, term := pickPrimary(m.o.Addrs, all, known, m.term)
 	if addr != "" {
 		if known != "" && known != addr && m.o.Moved != nil {
-			m.known.Store(new(string)) // a concurrent Find waits for this round instead of using the old address
+			// Clear the cache, so that a concurrent Find waits instead of using the old address.
+			m.known.Store(new(string))
 			if err := panics.Isolate("Moved", func() error { m.o.Moved(addr); return nil }); err != nil {
 				m.known.Store(&known)
 				return "", never, err
@@ -123,8 +139,10 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimaryError(m.o.Addrs, all))
 }
 
-// pickPrimary returns the address and term of the primary, or "" if there is none. all[i] is the
-// result for addrs[i]. Terms below minTerm are ignored, and known, the previous primary, wins ties.
+// pickPrimary chooses the current primary from the servers' answers, and returns its address and
+// election number (Role.Term), or "" if there is none. The highest term wins, and terms below
+// minTerm are ignored as outdated. known, the previous primary, wins ties. all[i] is the result for
+// addrs[i].
 func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
 	// Favor the known primary, so that a lagging replica cannot lead back to an older one.
 	support := map[string]int{known: len(all) + 1}

@@ -11,7 +11,8 @@ import (
 // An address does not identify a server: after a node dies, its address may be given to a node of
 // another deployment. The functions here keep such a node from overriding the known ones.
 
-// errForeign marks the answer of a server that belongs to a different deployment.
+// errForeign marks the answer of a server that belongs to another deployment, such as an unrelated
+// server that was given the address of a dead node.
 var errForeign = fmt.Errorf("%w: the server belongs to another deployment", ErrClusterNotReady)
 
 // HasNode reports whether t contains a master or replica with the given node ID.
@@ -21,8 +22,8 @@ func (t Topology) HasNode(id string) bool {
 	})
 }
 
-// related reports whether other can be a view of the same cluster: they have a node in common, or t
-// has no IDs to compare.
+// related reports whether t and other may describe the same cluster, that is, whether they have a
+// node ID in common. It also returns true if t has no node IDs to compare.
 func (t Topology) related(other Topology) bool {
 	return len(t.shards) == 0 || t.shards[0].Nodes[0].ID == "" || slices.ContainsFunc(other.shards, func(s Shard) bool {
 		return slices.ContainsFunc(s.Nodes, func(n Node) bool { return t.HasNode(n.ID) })
@@ -37,13 +38,9 @@ func (t Topology) addrs() (addrs []string) {
 	return addrs
 }
 
-// replacement reports whether another cluster has replaced old, and returns its topology. Call it
-// after a round that queried the seeds and the known nodes and found no member of old. all[i] is
-// the result for addrs[i].
-//
-// The other cluster is adopted immediately if it answers at a majority of the known node addresses,
-// or if it answers at a seed but at no known node address and no query timed out. In any other case
-// a seed may be just one reused address, so the known nodes get 30 s to come back.
+// replacement detects that the cluster described by old was replaced by one with all new nodes, and
+// returns the new topology. Call it after querying the seeds (the configured addresses) and the
+// nodes of old, if no server that answered belongs to old. all[i] is the result for addrs[i].
 func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topology]) (next Topology, ok bool) {
 	known := old.addrs()
 	timedOut := slices.ContainsFunc(all, func(s result[Topology]) bool {
@@ -60,6 +57,8 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 			}
 		}
 		seed := slices.Contains(r.o.Seeds, addrs[i])
+		// Adopt the other cluster at once if it answers at a majority of the old node addresses. Do
+		// so too if it answers at a seed but at no old node address, and no query timed out.
 		if 2*votes > min(len(known), MaxAddrs) || seed && votes == 0 && !timedOut {
 			return s.answer, true
 		}
@@ -67,13 +66,14 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 			next, ok = s.answer, true
 		}
 	}
+	// The seed may be just one reused address, so give the old nodes 30 s to come back.
 	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 
-// rejectForeign replaces the results of Sentinels of another deployment with errForeign, and
-// updates s.group. A Sentinel is foreign if it reports an unknown master and no Sentinel in
-// s.group. Foreign Sentinels are accepted, as a rebuilt deployment, only if no known Sentinel
-// answers and a majority of the configured addresses does. all[i] is the result for addrs[i].
+// rejectForeign sets the error errForeign on each result that comes from a Sentinel of another
+// deployment. A Sentinel belongs to another deployment if it reports neither a known master nor a
+// known Sentinel. rejectForeign also updates s.group, the list of known Sentinels. all[i] is the
+// result for addrs[i].
 func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	found, _ := splitResults(all)
 	masters, group := s.masters, s.group
@@ -90,6 +90,8 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 			slices.ContainsFunc(m.Sentinels, func(addr string) bool { return slices.Contains(group, addr) })
 	}
 	configured, _ := splitResults(all[:len(s.o.Sentinels)])
+	// If no known Sentinel answers but a majority of the configured addresses does, assume that the
+	// deployment was rebuilt, and accept the unknown Sentinels.
 	rebuilt := !slices.ContainsFunc(found, ours) && 2*len(configured) > len(s.o.Sentinels)
 	var next []string
 	for i, a := range all {
@@ -114,10 +116,10 @@ func (m *Masters) sharesLineage(s result[Role]) bool {
 	})
 }
 
-// rejectForeign replaces the results of unrelated servers with errForeign, as long as a related
-// server answers. A server is related if it shares a Lineage ID with the last primary. If there is
-// no related primary, a server that a related replica synchronizes with is accepted, because a
-// restarted primary looks the same. all[i] is the result for m.o.Addrs[i].
+// rejectForeign sets the error errForeign on each result that comes from a server of another
+// deployment. Such a server has no process or replication ID (Role.Lineage) in common with the last
+// primary. If no answer has such an ID in common, nothing is rejected. all[i] is the result for
+// m.o.Addrs[i].
 func (m *Masters) rejectForeign(all []result[Role]) {
 	if !slices.ContainsFunc(all, m.sharesLineage) {
 		return
@@ -129,6 +131,8 @@ func (m *Masters) rejectForeign(all []result[Role]) {
 		return
 	}
 	for i, s := range all {
+		// A restarted primary has new IDs, like a foreign server. So if this deployment has no
+		// primary, accept a server that one of its replicas synchronizes with.
 		followed := !serving && slices.ContainsFunc(all, func(r result[Role]) bool {
 			return m.sharesLineage(r) && r.answer.Master == m.o.Addrs[i] && (!r.answer.LinkDown || s.answer.SyncPending)
 		})

@@ -17,9 +17,9 @@ import (
 // overlap, and all callers that wait for a round share its result. The poller is idle until the
 // first call of trigger or wait.
 type poller[T any] struct {
-	// poll performs one round. Only the poller's goroutine calls it, so state that only poll uses
-	// needs no lock. Without a trigger, the next round is due after interval, shortened at random
-	// by up to a quarter.
+	// poll queries the servers once. interval is the time until the next periodic call, which the
+	// poller shortens at random by up to a quarter. Only the poller's goroutine calls poll, so
+	// state that only poll uses needs no lock.
 	poll func(ctx context.Context) (answer T, interval time.Duration, err error)
 	// pace returns the minimum gap between the starts of two rounds, and the maximum random delay
 	// added before each round so that many clients do not poll in lockstep.
@@ -28,12 +28,13 @@ type poller[T any] struct {
 	ctx    context.Context // canceled to stop the poller
 	cancel context.CancelFunc
 	done   chan struct{}
-	wake   chan struct{} // capacity 1; holds a value while a round is requested
+	// wake tells the poller's goroutine to poll. Its capacity is 1, so that requests coalesce.
+	wake chan struct{}
 
 	mu struct {
 		sync.Mutex
-		next    *round[T] // the round that starts next; never nil
-		current *round[T] // the round in progress, or nil
+		next    *round[T] // receives the result of the next poll; never nil
+		current *round[T] // receives the result of the running poll; nil if none is running
 	}
 }
 
@@ -53,7 +54,7 @@ func (r *poller[T]) start() {
 	go r.run()
 }
 
-// trigger requests a new round. It never blocks.
+// trigger asks the poller's goroutine to query the servers again. It never blocks.
 func (r *poller[T]) trigger() {
 	select {
 	case r.wake <- struct{}{}:
@@ -61,9 +62,9 @@ func (r *poller[T]) trigger() {
 	}
 }
 
-// wait triggers a round that starts after the call, and returns its result. If joinCurrent is set
-// and a round is in progress, it returns the result of that round instead. Set joinCurrent only if
-// the caller has no earlier result that it suspects to be stale.
+// wait requests a new poll of the servers and returns its result, which is thus newer than the
+// call. If joinCurrent is set and a poll is already running, wait returns the result of that poll
+// instead. Do not set joinCurrent to replace a stale result: the running poll may return it again.
 func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err error) {
 	r.mu.Lock()
 	next := r.mu.current
@@ -130,8 +131,9 @@ type result[T any] struct {
 var errNoAnswer = errors.New("no answer in time")
 
 // askAll calls ask for all addrs concurrently, and returns the results in the order of addrs. It
-// waits at most for limit, and at most 100 ms more once enough returns true for the results so far.
-// Servers that have not replied by then get errNoAnswer.
+// waits no longer than limit. After each reply it passes the results so far to the function enough;
+// once that returns true, the remaining servers get only 100 ms more. Servers that have not replied
+// in time get errNoAnswer.
 //
 // ask may be user code. Each call runs on its own goroutine, which outlives askAll if ask ignores
 // its context.
@@ -175,9 +177,9 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	return all
 }
 
-// splitResults returns the successful answers in all, and a joined error that explains the
-// failures. The error is permanent (see pool.Permanent) only if every server failed permanently;
-// otherwise the permanent errors are left out.
+// splitResults returns the successful answers in all, and the failures joined into one error. That
+// error is permanent (not worth a retry; see pool.Permanent) only if every server failed
+// permanently. In any other case it omits the permanent failures, so that callers keep retrying.
 func splitResults[T any](all []result[T]) (good []T, cause error) {
 	if len(all) == 0 {
 		return nil, pool.Permanent(errors.New("cluster: no address to query"))
@@ -199,14 +201,15 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 	return nil, errors.Join(permanent...)
 }
 
-// debounce delays the acceptance of answers that are worse than the known state. Such answers
-// usually come from servers that have just restarted or are partitioned, so they are accepted only
-// if no better answer arrives for some time.
+// debounce is a timer that delays trusting a suspicious answer, such as a topology with fewer slots
+// than the known one. Such answers usually come from servers that have just restarted or are
+// partitioned, so they are accepted only if they persist for some time.
 type debounce struct{ since time.Time }
 
-// accept records an answer and reports whether to use it. An answer that is not worse is always
-// accepted and resets the timer. A worse one is accepted once all answers have been worse for
-// delay.
+// accept reports whether to use the latest answer from the servers. The caller sets worse if that
+// answer is suspicious, for example older than the known state. accept then returns true only once
+// worse has been set in every call for the duration delay. A call without worse returns true and
+// resets the timer.
 func (d *debounce) accept(worse bool, delay time.Duration) bool {
 	if !worse {
 		d.since = time.Time{}

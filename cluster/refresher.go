@@ -18,37 +18,48 @@ type RefresherOptions struct {
 	// Ask queries the server at addr for its view of the topology, with the addresses as the server
 	// announces them. It is called concurrently and must return promptly once ctx is done.
 	Ask func(ctx context.Context, addr string) (Topology, error)
-	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
+	// Map, if not nil, rewrites each address that a server reports into one that this client can
+	// dial, for example when the servers are behind NAT. See [Announced].
 	Map func(addr string) string
-	// Changed, if not nil, is called with each new topology before Topology or Wait can return it.
-	// Calls never overlap. Wait blocks until Changed returns, so Changed must not wait for a call
-	// of Wait. If Changed panics, the old topology stays in use and the update is retried.
+	// Changed, if not nil, is called with each new topology before it takes effect. Calls never
+	// overlap. Refresher.Wait blocks until Changed returns, so Changed must not wait for it. If
+	// Changed panics, the old topology stays in use and the update is retried.
 	Changed func(old, next Topology)
 }
 
-// Refresher keeps the topology of a Redis Cluster up to date. A single goroutine does all updates,
-// so a slow answer cannot replace a newer one. It polls on request and, after the first request,
-// every 30 s. Each round queries the target of the latest redirect, if any, and then three random
-// nodes unless that answer covers all slots. Rounds are at least 100 ms apart, more in large
-// clusters, with random jitter.
+// Refresher keeps the topology of a Redis Cluster up to date. It reloads the topology on request
+// and, after the first request, every 30 s. A single goroutine does all updates, so a slow answer
+// cannot replace a newer one. All methods are safe for concurrent use.
+//
+// A reload first queries the node that the latest redirect pointed to, if any. Unless that gives a
+// master for every hash slot, it then queries three random nodes. Reloads are at least 100 ms
+// apart, more in large clusters, with random jitter.
 //
 // An answer that covers fewer slots than the current topology comes from a node with a partial
-// view, and is ignored unless no better one has arrived for 10 s. An answer that has no node in
-// common with the current topology comes from another cluster, and is ignored as long as a known
-// node answers. All methods are safe for concurrent use.
+// view. It is used only after 10 s without a better one. An answer that has no node in common with
+// the current topology comes from another cluster, and is ignored as long as a known node answers.
 type Refresher struct {
 	o      RefresherOptions
 	poller poller[Topology]
 
-	// These fields are owned by the poller's goroutine.
-	lessCoverage debounce // delays accepting a topology that covers fewer slots
-	foreignSeed  debounce // delays adopting another cluster that answers at a seed
-	noMember     bool     // no member answered last round, so query the seeds and all known nodes
+	// The next three fields are owned by the poller's goroutine.
+
+	// lessCoverage delays accepting a topology in which fewer hash slots have a master than in the
+	// current one.
+	lessCoverage debounce
+	// foreignSeed delays switching to a different cluster that answers at one of the configured
+	// addresses (o.Seeds), to give the known nodes time to come back.
+	foreignSeed debounce
+	// noMember is set if no node of the known cluster answered the last poll. The next poll then
+	// queries the configured addresses and all known nodes, instead of a sample.
+	noMember bool
 
 	mu struct {
 		sync.Mutex
 		topology Topology
-		redirect string // target address of the latest redirect; "" once a round has taken it
+		// redirect is the address that a server last redirected a command to. The next poll queries
+		// it first and resets it to "".
+		redirect string
 	}
 }
 
@@ -69,8 +80,8 @@ func (r *Refresher) Topology() Topology {
 }
 
 // Refresh requests a background reload of the topology, for example after a redirect, a failed
-// dial, a CLUSTERDOWN error or an overdue reply. addr is the target of the redirect, as [Announced]
-// returns it, or "" if there was no redirect. Refresh never blocks.
+// dial, a CLUSTERDOWN error or an overdue reply. It never blocks. After a redirect, pass its target
+// as addr, converted by [Announced], so that this node is queried first. Otherwise pass "".
 func (r *Refresher) Refresh(addr string) {
 	r.mu.Lock()
 	if addr != "" {
@@ -80,10 +91,11 @@ func (r *Refresher) Refresh(addr string) {
 	r.poller.trigger()
 }
 
-// Wait requests a reload and returns the topology after a round of queries that started after the
-// call. While no topology is known, a round that is already in progress suffices. Concurrent
-// callers share a round. The error is ctx.Err(), ErrClosed, ErrClusterNotReady if no slot has a
-// master, a panic in Changed, or the errors of the queries if no server answered.
+// Wait reloads the topology and returns it. Concurrent callers share one reload. That reload starts
+// after the call, except that while no topology is known, Wait joins one that is running.
+//
+// The error is ctx.Err(), ErrClosed, ErrClusterNotReady if no slot has a master, a panic in the
+// Changed callback, or the errors of the queries if no server answered.
 func (r *Refresher) Wait(ctx context.Context) (Topology, error) {
 	return r.poller.wait(ctx, r.Topology().covered == 0)
 }
@@ -95,9 +107,9 @@ func (r *Refresher) Close() { r.poller.cancel() }
 // Done returns a channel that is closed after Close, once the last Changed callback has returned.
 func (r *Refresher) Done() <-chan struct{} { return r.poller.done }
 
-// pace returns the minimum gap between rounds and the maximum jitter. Both grow with the number of
-// nodes, because thousands of clients may notice a failover at once, and the query costs the
-// servers more in a larger cluster.
+// pace returns the minimum time between two topology reloads, and the maximum random delay before
+// each. Both grow with the number of nodes, because thousands of clients may notice a failover at
+// once, and the query costs the servers more in a larger cluster.
 func (r *Refresher) pace() (gap, jitter time.Duration) {
 	nodes := 0
 	for _, s := range r.Topology().shards {
@@ -110,8 +122,9 @@ func (r *Refresher) pace() (gap, jitter time.Duration) {
 	return gap, gap
 }
 
-// poll queries the cluster once and installs the best acceptable answer. It returns the topology in
-// use afterwards, and the interval until the next periodic round.
+// poll queries the cluster once, and makes the best answer the current topology unless it is
+// suspect (see [Refresher]). It returns the topology in use afterwards, and the time until the next
+// periodic poll.
 func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duration, err error) {
 	r.mu.Lock()
 	old, redirect := r.mu.topology, r.mu.redirect
@@ -175,9 +188,9 @@ func (r *Refresher) install(old, next Topology) error {
 	return nil
 }
 
-// askAll queries addrs for their topologies, waiting at most for limit, and converts the announced
-// node addresses to dialable ones. The result for a topology that is unrelated to old has both the
-// answer and errForeign.
+// askAll queries the servers at addrs for their topologies, and waits no longer than limit. It
+// converts the node addresses in the answers to ones that this client can dial. If an answer
+// describes a different cluster than old, its result has the error errForeign but keeps the answer.
 func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, limit time.Duration) []result[Topology] {
 	return askAll(ctx, addrs, limit, func(ctx context.Context, addr string) (Topology, error) {
 		t, err := r.o.Ask(ctx, addr)
@@ -205,15 +218,16 @@ func hasFullCoverage(all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// pickNodes returns the addresses to query: three random nodes of t, or the seeds if t has no
-// addresses. If no member answered in the last round, it returns all seeds and up to MaxAddrs nodes
-// of t. redirect, which was already queried, is left out unless it is the only candidate.
+// pickNodes returns the addresses to query for the topology, normally those of three random nodes
+// of t. If t has no addresses, it returns the configured ones (r.o.Seeds). The caller has already
+// queried the address redirect, so that is left out unless it is the only candidate.
 func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 	addrs, limit := t.addrs(), 3
 	if len(addrs) == 0 {
 		addrs, limit = slices.Clone(r.o.Seeds), MaxAddrs
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	// No known node answered last time, so widen the search to all seeds and up to MaxAddrs nodes.
 	if r.noMember {
 		addrs = append(addrs[:min(MaxAddrs, len(addrs))], r.o.Seeds...)
 		slices.Sort(addrs)

@@ -19,10 +19,9 @@ func seedVotes(t Topology, all []result[Topology]) (votes int) {
 	return votes
 }
 
-// seedsAgree reports whether some answer covers all slots and has a majority of the seeds, so that
-// there is no need to wait for the others. A seed counts toward the majority if it describes the
-// same cluster, or has not replied yet and is listed in that answer. all[i] is the result for
-// seeds[i].
+// seedsAgree reports whether a majority of the seeds (the configured addresses) belong to one
+// cluster whose complete topology has been received. If so, there is no need to wait for the
+// remaining replies. all[i] is the result for seeds[i].
 func seedsAgree(seeds []string, all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool {
 		if s.err != nil || s.answer.covered < Slots {
@@ -30,6 +29,7 @@ func seedsAgree(seeds []string, all []result[Topology]) bool {
 		}
 		votes, listed := seedVotes(s.answer, all), s.answer.addrs()
 		for i, other := range all {
+			// A seed that has not replied yet counts too, if the topology lists its address.
 			if errors.Is(other.err, errNoAnswer) && slices.Contains(listed, seeds[i]) {
 				votes++
 			}
@@ -38,11 +38,10 @@ func seedsAgree(seeds []string, all []result[Topology]) bool {
 	})
 }
 
-// rejectOutvoted picks one cluster among the seeds' answers, and replaces the results of all other
-// clusters with errForeign. all[i] is the result for seeds[i]. The cluster that most seeds describe
-// wins, then the one that lists the most seeds, then the one with the most nodes. A node without an
-// address counts as a listed seed, because a cluster drops a node's address when a foreign node
-// answers there.
+// rejectOutvoted chooses one cluster if the seeds (the configured addresses) belong to different
+// clusters, and sets the error errForeign on the results from the others. The cluster that most
+// seeds describe wins. Ties go to the one whose topology lists the most seeds, then to the one with
+// the most nodes. all[i] is the result for seeds[i].
 func rejectOutvoted(seeds []string, all []result[Topology]) {
 	var winner Topology
 	var highest []int
@@ -53,6 +52,8 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 		listed, size := 0, 0
 		for _, shard := range s.answer.shards {
 			for _, n := range shard.Nodes {
+				// A node without an address counts as a listed seed, because a cluster drops a
+				// node's address when a foreign node answers there.
 				if size++; n.Addr == "" || slices.Contains(seeds, n.Addr) {
 					listed++
 				}

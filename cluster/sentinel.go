@@ -14,15 +14,17 @@ import (
 
 // Master is one Sentinel's report on a monitored master.
 type Master struct {
-	Addr      string   // the master's address, as the Sentinel announces it
-	Epoch     uint64   // config-epoch of the failover that promoted the master
+	Addr string // the master's address, as the Sentinel announces it
+	// Epoch is the Sentinel's config-epoch for the master: a version number that increases with
+	// each failover, so that the report with the highest is the most recent.
+	Epoch     uint64
 	Down      bool     // the Sentinels agree that the master is down (flag o_down)
 	Sentinels []string // addresses of the other Sentinels that this Sentinel knows
 }
 
 // SentinelOptions configure a Sentinel. Sentinels and Ask are required.
 type SentinelOptions struct {
-	Sentinels []string // initial addresses; the Sentinels that these report are queried too
+	Sentinels []string // initial Sentinel addresses; any other Sentinels they know are queried too
 	// Ask queries the Sentinel at addr for the master. It is called concurrently and must return
 	// promptly once ctx is done. If the Sentinel knows no master yet, the error must match
 	// ErrClusterNotReady. If it does not know the master's name, the error must be marked with
@@ -33,50 +35,67 @@ type SentinelOptions struct {
 	// of all Sentinels. It returns an error if the Sentinel denies the subscription. It must return
 	// promptly once ctx is done. Calls never overlap.
 	Listen func(ctx context.Context, addr string) error
-	// Map, if not nil, translates announced addresses that clients cannot reach; see [Announced].
+	// Map, if not nil, rewrites each address that a server reports into one that this client can
+	// dial, for example when the servers are behind NAT. See [Announced].
 	Map func(addr string) string
-	// Moved, if not nil, is called with the new address when the master changes, before Find
-	// returns that address. Calls never overlap. It is meant for pool.Pool.Moved, and must not wait
-	// for a call of Find.
+	// Moved, if not nil, is called with the new address when the master changes. It typically calls
+	// pool.Pool.Moved to retire the old connections. Calls never overlap. Sentinel.Find returns the
+	// new address only after Moved has returned, so Moved must not wait for Find.
 	Moved func(addr string)
-	// Role, if not nil, queries the data server at addr for its role. It is used when epochs cannot
-	// identify the master: the Sentinels disagree within one epoch, or report a lower epoch than
-	// before. It is called concurrently and must return promptly once ctx is done.
+	// Role, if not nil, asks the Redis server (not Sentinel) at addr whether it is a primary. It is
+	// used when the Sentinels' reports are inconclusive: they name different masters for the same
+	// failover number (Master.Epoch), or that number has decreased. It is called concurrently and
+	// must return promptly once ctx is done.
 	Role func(ctx context.Context, addr string) (Role, error)
 }
 
-// Sentinel finds the current master by querying Redis Sentinels. One goroutine queries all of them
-// concurrently: when Find has no usable cached address, on Refresh, and every 10 s because events
-// can be lost. A second goroutine subscribes to the events of one Sentinel. An event only triggers
-// a query; its content is not used.
+// Sentinel finds the current master by querying Redis Sentinels. It queries all of them
+// concurrently when Find has no usable cached address, on Refresh, and when the one Sentinel that
+// it subscribes to announces a failover. Announcements can be lost, so it also queries every 10 s.
 //
-// The highest epoch wins. An epoch below the known one usually comes from a restarted or
-// partitioned Sentinel, and points to an old master that would lose writes. The known master is
-// therefore kept, unless a majority has reported a lower epoch for a minute, or for 2 s during
-// which the known master was unreachable or demoted. The Sentinels are then assumed to have been
-// rebuilt. A lower epoch is accepted immediately if all Sentinels answer and the master is
-// unchanged.
+// Each report carries an epoch, a number that increases with every failover, and the highest epoch
+// wins. An epoch below the known one usually comes from a restarted or partitioned Sentinel, and
+// points to an old master that would lose writes. It is accepted only if the Sentinels appear to
+// have been rebuilt, that is, in one of these cases:
+//   - A majority has reported a lower epoch for a minute.
+//   - A majority has done so for 2 s, during which the known master was unreachable or demoted.
+//   - All Sentinels answer, and the master is unchanged.
 //
 // All methods are safe for concurrent use.
 type Sentinel struct {
-	o         SentinelOptions
-	poller    poller[[]string]
-	listen    chan string   // capacity 1; passes the next Sentinel address to listenLoop
-	listening atomic.Bool   // set by startListening, cleared when listenLoop is ready again
+	o      SentinelOptions
+	poller poller[[]string]
+	// listen passes listenLoop the address of the next Sentinel whose failover events it should
+	// subscribe to. Its capacity is 1.
+	listen chan string
+	// listening is true from when an address is sent on listen until listenLoop is ready for
+	// another. It ensures that there is only one subscription at a time.
+	listening atomic.Bool
 	done      chan struct{} // closed once the poller and listenLoop have exited
 
 	// The fields below are owned by the poller's goroutine, except known, which Find also uses.
 
-	// learned holds the Sentinels that are not configured but were reported by other Sentinels. The
-	// value is true if that Sentinel answered in the last round.
+	// learned holds the addresses of the Sentinels that are not configured but were reported by
+	// other Sentinels. The value is true if that Sentinel answered the last poll.
 	learned map[string]bool
-	masters []string // accepted master addresses, the most likely first
-	// known is the address that Find returned last. It is reset to "" before Moved is called.
-	known      atomic.Pointer[string]
-	epoch      uint64   // configuration epoch of the accepted masters
-	lowerEpoch debounce // delays accepting a lower epoch that a majority reports
-	masterDead debounce // delays accepting a lower epoch while the known master is unavailable
-	group      []string // this deployment's Sentinel addresses, as they report each other
+	// masters holds the address of the current master. If the Sentinels disagree, it holds all
+	// candidates, the most likely first.
+	masters []string
+	// known caches the master address that Find returned last. It is reset to "" when the master
+	// changes, before the Moved callback runs, so that Find stops returning the old one.
+	known atomic.Pointer[string]
+	// epoch is the failover number (Master.Epoch) that was reported with the addresses in masters.
+	// Reports with a lower one are normally ignored as outdated.
+	epoch uint64
+	// lowerEpoch times how long a majority of the Sentinels has reported an older failover number
+	// (Master.Epoch) than the known one. After a minute their report is accepted.
+	lowerEpoch debounce
+	// masterDead times how long the known master has been unreachable or demoted while a majority
+	// reports an older failover number (Master.Epoch). After 2 s their report is accepted.
+	masterDead debounce
+	// group holds the addresses of the Sentinels known to belong to this deployment. It is used to
+	// detect a Sentinel of another deployment at a reused address.
+	group []string
 }
 
 // NewSentinel starts a Sentinel. It queries no server until the first call of Find or Refresh.
@@ -91,10 +110,13 @@ func NewSentinel(o SentinelOptions) *Sentinel {
 	return s
 }
 
-// Find returns the address of the master, and implements pool.Options.Find. It returns the cached
-// address if there is one and failed is false; otherwise it queries all Sentinels. If they disagree
-// within one epoch and the Role option is nil, successive queries return each candidate in turn,
-// and the caller's handshake must reject replicas.
+// Find returns the address of the master, and implements pool.Options.Find. The caller sets failed
+// if a dial or a connection has failed, so that the cached address may be stale. Find queries all
+// Sentinels in that case, or if no address is cached.
+//
+// Equally recent reports may name different masters. Unless SentinelOptions.Role is set to decide
+// between them, successive queries return each in turn, and the caller's handshake must reject
+// replicas.
 //
 // The error is ctx.Err(), ErrClosed, ErrClusterNotReady during a failover, or the errors of the
 // queries if no Sentinel answered.
@@ -113,8 +135,8 @@ func (s *Sentinel) Find(ctx context.Context, failed bool) (string, error) {
 }
 
 // Refresh requests a background query of all Sentinels, for example after a +switch-master event or
-// after a replica refused a write. It takes no address, because restarted Sentinels repeat old
-// events. It never blocks.
+// after a replica refused a write. It never blocks. The address in such an event cannot be passed
+// in, because it may be outdated: restarted Sentinels repeat old events.
 func (s *Sentinel) Refresh() { s.poller.trigger() }
 
 // Close stops the background goroutines and makes pending calls of Find return ErrClosed. It does
@@ -125,16 +147,17 @@ func (s *Sentinel) Close() { s.poller.cancel() }
 // returned.
 func (s *Sentinel) Done() <-chan struct{} { return s.done }
 
-// listenLoop calls the Listen option for each address received on s.listen, and triggers a refresh
-// when Listen returns nil. It needs no backoff, because only a round of queries supplies the next
-// address, that of a Sentinel that has just answered. That round comes promptly after an event, and
-// within 10 s after a denied subscription.
+// listenLoop waits for failover announcements, so that a new master is found before the next
+// periodic poll. It subscribes to each Sentinel whose address arrives on s.listen by calling
+// SentinelOptions.Listen, and requests a poll when that returns nil.
 func (s *Sentinel) listenLoop() {
 	defer func() { <-s.poller.done; close(s.done) }()
 	for {
 		select {
 		case addr := <-s.listen:
 			if panics.Isolate("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
+				// No backoff is needed: the next address arrives only with the next poll, which
+				// this failure does not trigger. The periodic one is due within 10 s.
 				s.listening.Store(false)
 				continue
 			}
@@ -151,8 +174,9 @@ func (s *Sentinel) listenLoop() {
 	}
 }
 
-// startListening passes a random Sentinel that answered to listenLoop, unless listenLoop is busy or
-// the Listen option is nil. all[i] is the result for addrs[i].
+// startListening has listenLoop subscribe to the failover events of one Sentinel, chosen at random
+// from those that answered. It does nothing if listenLoop is still busy with a subscription, or if
+// SentinelOptions.Listen is nil. all[i] is the result for addrs[i].
 func (s *Sentinel) startListening(addrs []string, all []result[Master]) {
 	for _, i := range rand.Perm(len(all)) {
 		if all[i].err == nil && s.o.Listen != nil {
@@ -251,9 +275,10 @@ func (s *Sentinel) askOne(ctx context.Context, addr string) (Master, error) {
 	return m, nil
 }
 
-// learn replaces s.learned with the unconfigured Sentinels that the answers report, up to MaxAddrs.
-// If the answers report none, it keeps the old set and only updates which of them answered. all[i]
-// is the result for addrs[i].
+// learn records in s.learned the Sentinels that the answers mention but that are not configured, so
+// that later polls query them too. They replace the previous set, and are limited to MaxAddrs. If
+// there are none, learn keeps the previous set and only updates which of them answered. all[i] is
+// the result for addrs[i].
 func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	learned := map[string]bool{}
 	for _, a := range all {
@@ -273,9 +298,10 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	}
 }
 
-// elect returns the highest epoch in found and the masters reported for that epoch, sorted by
-// number of votes. A tie goes to before[0], the previously accepted master. down is true if every
-// Sentinel that voted for masters[0] considers it down. found must not be empty.
+// elect determines the master from the Sentinels' reports in found, which must not be empty. Only
+// the most recent reports count: those with the highest Epoch, which is returned as epoch. masters
+// lists the addresses that they name, the most frequent first. A tie goes to before[0], the
+// previous master. down is true if all of those reports that name masters[0] say that it is down.
 func elect(found []Master, before []string) (masters []string, epoch uint64, down bool) {
 	for _, m := range found {
 		epoch = max(epoch, m.Epoch)

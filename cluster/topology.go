@@ -51,13 +51,16 @@ func (s Shard) firstSlot() int {
 // Topology maps the hash slots of a cluster to shards. It is immutable. The zero value has no
 // shards.
 type Topology struct {
-	shards  []Shard
-	owners  []uint16 // indexed by slot: 1 + the owner's index in shards, or 0 if unassigned
-	covered int      // number of slots whose master has an address
+	shards []Shard
+	// owners[slot] is 1 plus the index in shards of the shard that serves that hash slot, or 0 if
+	// no shard does.
+	owners  []uint16
+	covered int // number of slots whose master has an address
 }
 
-// NewTopology builds a topology from the rows of a server's slot map, given in any order. Rows with
-// the same master are merged into one shard. If two rows claim a slot, the row whose first range
+// NewTopology builds a topology from a server's list of slot assignments, such as the reply to
+// CLUSTER SLOTS. Each element of rows is one entry of that list, in any order. Entries with the
+// same master are merged into one shard. If two entries claim a slot, the one whose first range
 // starts lower wins. Slots that are out of range and nodes with neither ID nor address are ignored.
 // The result shares no memory with rows.
 func NewTopology(rows []Shard) Topology {
@@ -109,15 +112,14 @@ func (t Topology) Shard(slot uint16) int {
 	return int(t.owners[slot]) - 1
 }
 
-// Continue matches each shard of next with the shard of old that it succeeds, so that the caller
-// can keep that shard's engine and queued commands. from[i] is the index in old of the predecessor
-// of shard i of next, or -1 for a new shard. gone lists the shards of old that have no successor.
-// Each old shard has at most one successor.
+// Continue works out which shards of next are the same as shards of old, so that the caller can
+// keep their connections and queued commands after a topology change. from[i] is the index in old
+// of shard i of next, or -1 if that shard is new. gone lists the indexes of the old shards that no
+// longer exist. Each old shard is matched at most once.
 //
-// Two shards match if they have a node in common. If several do, a shard with the same master is
-// preferred, then one whose master was a replica in the old shard. Servers do not list a replica
-// that has received no data yet, so a shard that remains unmatched succeeds the unmatched old shard
-// from which it took the most slots.
+// Shards match if they have a node in common. The best match has the same master, and the next best
+// has a master that was a replica in the old shard. A shard of next that is still unmatched is
+// paired with the unmatched old shard from which it took the most slots.
 func Continue(old, next Topology) (from, gone []int) {
 	at := map[string]int{} // node name to the index of its shard in old
 	for i, s := range old.shards {
@@ -149,6 +151,8 @@ func Continue(old, next Topology) (from, gone []int) {
 		if from[i] >= 0 {
 			continue
 		}
+		// Match by slots. A promoted replica may be missing from old, because servers do not list a
+		// replica that has received no data yet.
 		had, most := make([]int, len(old.shards)+1), 0 // slot counts, indexed by 1 + index in old
 		for _, r := range s.Slots {
 			for slot := int(r.First); slot <= int(r.Last); slot++ {
@@ -171,8 +175,9 @@ func Continue(old, next Topology) (from, gone []int) {
 	return from, gone
 }
 
-// inheritSlots assigns each unassigned slot of t to the successor of the shard that owned it in
-// old. It modifies t's slot table in place, so call it before t is shared.
+// inheritSlots keeps commands routable while t has no shard for some hash slots: each such slot
+// stays with the shard that owned it in old, if t still has that shard (see [Continue]). It
+// modifies t's slot table in place, so call it before t is shared.
 func (t Topology) inheritSlots(old Topology) Topology {
 	from, _ := Continue(old, t)
 	successor := make([]uint16, len(old.shards)+1)
@@ -188,10 +193,10 @@ func (t Topology) inheritSlots(old Topology) Topology {
 	return t
 }
 
-// bestTopology returns the answer that covers the most slots. If redirected is set, answers[0]
-// comes from the target of a redirect, which owns the slot and is up to date, so it wins ties.
-// Other ties go to the answer that most others agree with, because a partitioned node keeps
-// reporting the old masters, and then to the earliest answer.
+// bestTopology returns the answer in which the most hash slots have a master. Set redirected if
+// answers[0] comes from the node that a command was redirected to. That node is up to date, so it
+// wins ties. Other ties go to the answer that most others agree with, because a partitioned node
+// keeps reporting the old masters, and then to the earliest answer.
 func bestTopology(answers []Topology, redirected bool) Topology {
 	var chosen Topology
 	votes := -1

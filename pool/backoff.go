@@ -9,16 +9,17 @@ import (
 // jitter. The zero value uses the defaults. A [Pool] never pauses or retries, so its callers apply
 // the backoff between calls of Lease.
 type Backoff struct {
-	Min time.Duration // upper bound of the first pause, doubled after each failure; default 10 ms
+	// Min is the upper bound of the first pause, whose length is random. The bound doubles after
+	// each failure. The default is 10 ms.
+	Min time.Duration
 	Max time.Duration // upper bound of every pause; default 500 ms
 }
 
 // Pause returns how long to wait after the given number of consecutive failures. It does not sleep.
 //
 // The result is random between 0 and min(Max, Min<<failures), inclusive, so that clients that lose
-// a server together do not reconnect together. Once the bound has been capped at Max, later pauses
-// are exactly Max: the clients are spread out by then, and more jitter would only leave some far
-// behind the others.
+// a server together do not reconnect together. After the first pause for which Min<<failures
+// exceeds Max, all later pauses are exactly Max, because the clients are spread out by then.
 func (b Backoff) Pause(failures int) time.Duration {
 	if b.Min <= 0 {
 		b.Min = 10 * time.Millisecond

@@ -22,12 +22,14 @@ type Leaser interface {
 	// The error is a [*DialError], [ErrClosed], [ErrFull] or ctx.Err(). If [IsPermanent] reports
 	// true for it, as for a wrong password or a bad certificate, retrying will not help.
 	Lease(ctx context.Context) (*Conn, error)
-	// Put ends the lease and returns c for reuse. The connection must be at a frame boundary, with
-	// no unanswered requests.
+	// Put ends the lease and gives c back for reuse. Every request on c must have been written
+	// completely, and every reply read completely.
 	Put(c *Conn)
-	// Remove ends the lease and closes c. If why is not nil, the next handshake is asked to fence
-	// c's session, that is, to kill it on the server (see [Dial.Fence]). The exception is io.EOF,
-	// which needs no fencing. After [Conn.MarkBroken], the session is fenced whatever why is.
+	// Remove ends the lease and closes c. why is the error that made c unusable, or nil.
+	//
+	// After an error the server may still execute requests from c, so the next handshake is asked
+	// to kill c's session on the server (see [Dial.Fence]). That is skipped if why is nil or
+	// io.EOF, unless [Conn.MarkBroken] was called.
 	Remove(c *Conn, why error)
 }
 
@@ -37,14 +39,15 @@ type Leaser interface {
 type Conn struct {
 	net.Conn
 
-	// Session is protocol-specific data that the handshake stores about the server's side of the
-	// connection, such as the Redis client ID. It is kept across leases, and passed to a later
-	// handshake in [Dial.Fence] if the connection fails. A connection with a nil Session is never
-	// fenced.
+	// Session identifies this connection on the server, for example by its Redis client ID. The
+	// handshake sets it, and it is kept across leases. If the connection fails, a later handshake
+	// receives the value in [Dial.Fence] in order to kill the session. If Session is nil, it does
+	// not.
 	Session any
-	// Unread holds bytes that were read from the connection but not yet parsed, such as a push that
-	// followed the last handshake reply. The holder must consume them before it reads from the
-	// connection, and then set Unread to nil. Put closes a connection that has unread bytes.
+	// Unread holds bytes that were read from the connection but not yet parsed, such as an
+	// unsolicited message that followed the last handshake reply. The holder of the lease must
+	// consume them before it reads from the connection, and then set Unread to nil. Put closes a
+	// connection that has unread bytes.
 	Unread []byte
 	// NotAtomic is set by the handshake if the server would run the requests of a transaction
 	// individually instead of all or none. Transactions on this connection then fail with this
@@ -54,11 +57,15 @@ type Conn struct {
 	raw     net.Conn // the transport connection, below any TLS layer
 	addr    string   // the address that was dialed
 	created time.Time
-	handoff *atomic.Bool // set by MarkHandoff; shared by all leases of the connection
-	owner   *Pool        // the Pool that leased the connection, or nil
+	// handoff is true while the holder is asked to return the connection soon (see MarkHandoff). It
+	// is a pointer because all leases of one connection share it.
+	handoff *atomic.Bool
+	owner   *Pool // the Pool that leased the connection, or nil
 
-	broken     bool // MarkBroken was called
-	peerClosed bool // the peer closed or reset the connection, and its session needs fencing
+	broken bool // MarkBroken was called
+	// peerClosed is set if the peer closed or reset the connection, but the server may still
+	// execute its requests. The next handshake must then kill its session.
+	peerClosed bool
 
 	// expiry closes an idle connection at its IdleTimeout or MaxAge. It is guarded by owner.mu and
 	// runs only while the connection is idle.
@@ -139,17 +146,19 @@ func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 }
 
 // MarkBroken records that c must not be used for further requests, and that the server may still
-// execute requests already sent. Put then closes c and has its session fenced (see [Dial.Fence]).
-// So does Remove, even after io.EOF, because a proxy may close the client's side and still deliver
-// requests. Only the holder of the lease may call MarkBroken.
+// execute requests already sent. Only the holder of the lease may call it.
+//
+// Put and Remove then close c and ask the next handshake to kill its session on the server (see
+// [Dial.Fence]). That applies even after io.EOF, because a proxy may close the client's side and
+// still deliver requests.
 func (c *Conn) MarkBroken() { c.broken = true }
 
 // Broken reports whether the holder has called MarkBroken.
 func (c *Conn) Broken() bool { return c.broken }
 
 // MarkHandoff asks the holder of the lease to finish its outstanding requests and Put the
-// connection soon. Put then lets [Options.OnPut] handle the handoff, or closes the connection if
-// that hook is nil. MarkHandoff may be called from any goroutine.
+// connection soon, for example after a failover. Put then closes the connection, unless
+// [Options.OnPut] is set and approves its reuse. MarkHandoff may be called from any goroutine.
 func (c *Conn) MarkHandoff() { c.handoff.Store(true) }
 
 // ShouldHandoff reports whether the holder has been asked to return the connection soon, by a call

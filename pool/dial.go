@@ -21,12 +21,12 @@ type Dial struct {
 	// handshake needs no deadline; any deadline that it sets is cleared afterwards. The handshake
 	// may set the Session, Unread and NotAtomic fields.
 	Conn     *Conn
-	Username string // Username and Password come from Options.Credentials
+	Username string // login name; Options.Credentials supplies it and Password
 	Password string `json:"-"`
-	// Fence lists the [Conn.Session] of each earlier connection to the same address that failed,
-	// including by a reset. The server may still execute requests from these sessions, possibly
-	// after their retries. The handshake must kill the sessions on the server ("fence" them) or
-	// return an error. After an error, the next handshake receives them again.
+	// Fence lists old sessions that the handshake must kill on the server ("fence"), because the
+	// server could otherwise execute their requests late, even after the retries. Each element is
+	// the [Conn.Session] of an earlier connection to the same address that failed or was reset. If
+	// the handshake cannot kill them it must return an error, and the next one receives them again.
 	Fence []any
 
 	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
@@ -46,10 +46,12 @@ func (d Dial) Format(f fmt.State, _ rune) {
 type attempt struct {
 	// ctx is done when the context of Lease is done, the dial timeout expires, the pool is closed,
 	// or cancel is called.
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	progress atomic.Pointer[progress] // also read by Lease, to report where a dial timed out
-	conn     *Conn                    // nil until connected
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// progress holds the dial's address and current phase, for error messages. It is atomic because
+	// Lease reads it after a timeout, while the dial may still be running.
+	progress atomic.Pointer[progress]
+	conn     *Conn // the new connection; nil until DialFunc has returned it
 	err      error
 }
 
@@ -132,11 +134,11 @@ func (p *Pool) abandon(a *attempt) {
 	p.releaseSlotLocked()
 }
 
-// dialError converts err, the failure of dial a, to the error that Lease returns. It counts and
-// logs the failure, unless the caller's ctx or Close interrupted the dial, which is not the
-// server's fault. Deadlines are compared with the clock, because a socket can time out before its
-// context does.
+// dialError converts err, the failure of dial a, to the error that Lease returns. deadline is when
+// the dial timeout expires. The failure is counted and logged, unless the caller's ctx or Close
+// interrupted the dial, which is not the server's fault.
 func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, err error) error {
+	// Compare deadlines with the clock, because a socket can time out before its context does.
 	now := time.Now()
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -219,9 +221,9 @@ func (p *Pool) markDialing(ctx context.Context) context.Context {
 // because a hook of one pool may lease from another.
 type dialingKey struct{ *Pool }
 
-// Dialing reports whether ctx derives from the context that p passed to its Handshake or OnConnect
-// hook. Such a caller should not wait for a connection from p: it could deadlock on the dial that
-// is running the hook, or start dials recursively.
+// Dialing reports whether the caller is running inside p's Handshake or OnConnect hook, that is,
+// whether ctx derives from the context of that hook. Such a caller should not wait for a connection
+// from p: it could deadlock on the dial that is running the hook, or start dials recursively.
 func (p *Pool) Dialing(ctx context.Context) bool { return ctx.Value(dialingKey{p}) != nil }
 
 // run executes f as the given phase of the dial and stores its error in a.err. It does nothing if
@@ -291,12 +293,10 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 	return setTCP(tcp, tcpUserTimeout, int(p.opts.UserTimeout.Milliseconds()))
 }
 
-// handshake calls Options.Handshake with the failed sessions at d's address that it must fence
-// (kill on the server). A session stays pending until a handshake that received it succeeds. Until
-// then no idle connection is leased, so that a retry cannot run before the fence.
-//
-// A successful handshake also drops the pending sessions of other addresses. They cannot be killed
-// through this server, and their commands are not retried on the server that received them.
+// handshake calls Options.Handshake, and passes it in d.Fence the sessions of failed connections to
+// the same address, which it must kill on the server. The sessions stay in p.mu.fences until a
+// handshake that received them succeeds. Meanwhile no idle connection is leased, so that a retry
+// cannot run while its old session is alive.
 func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	p.mu.Lock()
 	given := slices.Clone(p.mu.fences)
@@ -311,6 +311,8 @@ func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// This also drops the sessions of other addresses. They cannot be killed through this server,
+	// and their commands are not retried on the server that received them.
 	fenced := func(c *Conn) bool { return slices.Contains(given, c) }
 	p.mu.fences = slices.DeleteFunc(p.mu.fences, fenced)
 	p.serveLocked()

@@ -42,8 +42,8 @@ const (
 	PhaseOnConnect   Phase = "onconnect"   // Options.OnConnect
 )
 
-// DialError reports a failure to establish a connection. No command other than those of the dial
-// hooks was sent on that connection.
+// DialError reports a failure to establish a connection. No application command was sent on it,
+// only the setup requests of Options.Handshake and Options.OnConnect, if any.
 type DialError struct {
 	Addr  string // the address that was dialed; empty if Options.Find failed
 	Phase Phase

@@ -50,8 +50,9 @@ func (p *Pool) Expire(t time.Time) {
 	}
 }
 
-// acquire waits for one of the pool's Options.Size slots. It returns an idle connection that the
-// caller must still check, or nil if it reserved an empty slot for the caller to dial into.
+// acquire waits until the pool has an idle connection, or room for a new one within Options.Size.
+// It returns the idle connection, which the caller must check before use. A nil connection with a
+// nil error means that room was reserved, and the caller must dial.
 func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -91,13 +92,14 @@ func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
 	return nil, err
 }
 
-// serveLocked passes idle connections and free slots to the waiting Lease calls, oldest first.
-// While failed sessions await fencing, a waiter must dial, so it gets an idle connection only if
-// the pool is full. Lease then closes that connection and reuses its slot.
+// serveLocked gives each waiting Lease call, oldest first, an idle connection or permission to
+// dial, for as long as either is available.
 func (p *Pool) serveLocked() {
 	for p.mu.waiters.Len() > 0 && !p.closedLocked() {
 		var c *Conn
 		switch {
+		// While old sessions must be killed, the waiter has to dial, since only a handshake kills
+		// them. It then gets an idle connection only if the pool is full, and closes it for room.
 		case len(p.mu.idle) > 0 && (len(p.mu.fences) == 0 || p.mu.open == p.opts.Size):
 			c = p.popIdleLocked()
 		case p.mu.open < p.opts.Size:
@@ -121,8 +123,8 @@ func (p *Pool) popIdleLocked() *Conn {
 }
 
 // replace closes c, an idle connection that Lease found unusable, and returns the next idle
-// connection. If there is none, or a failed session must be fenced first, it returns nil and the
-// caller keeps c's slot in the pool for a dial.
+// connection. It returns nil if there is none, or if a new handshake must first kill the session of
+// a failed connection. The caller must then dial, and takes over c's place within Options.Size.
 func (p *Pool) replace(c *Conn, why Reason) *Conn {
 	_ = c.Abort()
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)
@@ -138,7 +140,8 @@ func (p *Pool) replace(c *Conn, why Reason) *Conn {
 	return next
 }
 
-// releaseSlot frees one of the pool's Options.Size slots that was reserved but holds no connection.
+// releaseSlot gives back room for one connection (see Options.Size) that the caller reserved for a
+// dial but did not use.
 func (p *Pool) releaseSlot() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

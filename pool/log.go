@@ -103,9 +103,9 @@ func (l *Logger) dialFailed(o *Options, server string, err *DialError) {
 	}
 }
 
-// connected logs the end of server's outage, if one is in progress. addr is the address that was
-// reached, which differs from server after a failover. A pool calls it for its first successful
-// dial, and for the first success after a failure.
+// connected logs that an outage has ended, if one is recorded for the address server. addr is the
+// address that was reached, which differs from server after a failover. A pool calls connected for
+// its first successful dial, and for the first success after a failure.
 func (l *Logger) connected(o *Options, server, addr string) {
 	if l == nil {
 		return

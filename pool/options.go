@@ -22,8 +22,8 @@ type Options struct {
 	Network string // "tcp" (default), "tcp4", "tcp6", "unix", or any that DialFunc accepts
 	Addr    string // host:port or the path of a Unix socket; resolved again for every dial
 
-	// Find returns the address to dial, for a pool that connects to a role, such as the current
-	// primary, instead of a fixed Addr. It is called at the start of every dial and counts toward
+	// Find looks up the address to dial, for a server whose address can change, such as the current
+	// primary. It replaces Addr. It is called at the start of every dial and counts toward
 	// DialTimeout. If the address has changed, the pool retires its connections to the old one, as
 	// [Pool.Moved] does.
 	//
@@ -57,12 +57,14 @@ type Options struct {
 	// [Permanent] and [ErrForeign]. If Handshake is nil, every open connection counts as usable.
 	Handshake func(ctx context.Context, d *Dial) error
 	// OnConnect is called after Handshake, before the connection's first lease. It may send
-	// requests, but must leave the connection at a frame boundary. An error fails the dial.
+	// requests, but must read their replies completely. An error fails the dial.
 	OnConnect func(ctx context.Context, c *Conn) error
-	// OnPut is called by Put, unless the pool is closed or the connection is marked broken. It runs
-	// on a separate goroutine while Put waits. If c.ShouldHandoff() is true, returning nil confirms
-	// that the handoff is complete and the connection may be reused. An error closes the
-	// connection, like Remove with that error.
+	// OnPut lets the application check or reset a connection before Put keeps it for reuse. An
+	// error closes the connection, like Remove with that error. Returning nil allows reuse, even if
+	// [Conn.MarkHandoff] had asked for the connection back.
+	//
+	// OnPut runs on a separate goroutine while Put waits. It is not called if the pool is closed or
+	// the connection is marked broken.
 	OnPut func(c *Conn) error
 
 	Logger *Logger // logs the start and end of outages; nil disables logging

@@ -49,21 +49,22 @@ import (
 // until its socket is closed. A dial that outlives its Lease call, because DialFunc ignores its
 // context, keeps its slot until it returns. Thus neither sockets nor dials can exceed Size.
 type Pool struct {
-	opts   Options         // with defaults applied; immutable
-	ctx    context.Context // canceled by Close while it holds mu
+	opts   Options         // the options, with defaults applied; immutable
+	ctx    context.Context // done once the pool is closed; Close cancels it under mu
 	cancel context.CancelFunc
 	dials  sync.WaitGroup // counts the running dial goroutines
 	done   chan struct{}
 
 	mu struct {
 		sync.Mutex
-		open    int       // occupied slots: dials, idle and leased connections
+		open    int       // dials plus idle and leased connections; at most opts.Size
 		idle    []*Conn   // idle connections, most recently used last
 		waiters list.List // one chan *Conn per waiting Lease call, oldest first
 		leased  map[*Conn]struct{}
 
-		// fences holds the failed connections whose sessions the next handshake must kill. No idle
-		// connection is leased while it is not empty.
+		// fences holds failed connections whose requests the server might still execute. The next
+		// handshake must kill their sessions on the server. No idle connection is leased while
+		// fences is not empty.
 		fences []*Conn
 
 		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.
@@ -71,16 +72,19 @@ type Pool struct {
 
 		expireBefore time.Time // connections created before this time are not reused
 
-		roleAddr   string             // the latest address from Options.Find or Pool.Moved
-		moveCtx    context.Context    // canceled and replaced when roleAddr changes
-		signalMove context.CancelFunc // cancels moveCtx
+		// roleAddr is the server's current address, as last reported by Options.Find or Pool.Moved.
+		roleAddr string
+		// moveCtx signals a failover to running dials and to callers of Pool.Moves. It is canceled
+		// and replaced whenever the server's address (roleAddr) changes.
+		moveCtx    context.Context
+		signalMove context.CancelFunc // cancels moveCtx, to signal a change of address
 
 		// failed is true if a dial or a leased connection has failed since the last successful
 		// dial. It is passed to Options.Find.
 		failed bool
 		// lastAddr is the address of the last successful dial.
 		lastAddr string
-		// outageAddr is the server address under which the current run of failed dials is logged.
+		// outageAddr is the address that identifies the server in the log while dials keep failing.
 		// It is empty if the last dial succeeded.
 		outageAddr string
 	}

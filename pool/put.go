@@ -12,9 +12,12 @@ import (
 // for the next Lease. It blocks while OnPut runs; DialTimeout and Close interrupt the hook's I/O by
 // closing the connection.
 //
-// Put closes the connection instead if it is marked broken, OnPut fails, a handoff was requested
-// and there is no OnPut, bytes remain in Unread, the deadlines cannot be cleared, it is older than
-// MaxAge, a failover made its address stale, or the pool is closed.
+// Put closes the connection instead in these cases:
+//   - It is marked broken, or OnPut fails.
+//   - [Conn.MarkHandoff] was called and there is no OnPut.
+//   - Bytes remain in [Conn.Unread], or its deadlines cannot be cleared.
+//   - It is older than MaxAge, or a failover made its address stale.
+//   - The pool is closed.
 //
 // A Put or Remove of a lease that has already ended, or of another pool's connection, only
 // increments Stats.Ignored. It cannot affect the next holder or the connection limit.
@@ -52,7 +55,8 @@ func (p *Pool) Put(c *Conn) {
 }
 
 // Remove implements [Leaser]. It closes the underlying socket without blocking, which makes room
-// for another connection. See [Leaser.Remove] for the effect of why on fencing.
+// for another connection. why is the error that made c unusable, or nil. It determines whether the
+// next handshake must kill c's session on the server; see [Leaser.Remove].
 func (p *Pool) Remove(c *Conn, why error) {
 	if !p.endLease(c) {
 		return
@@ -103,9 +107,9 @@ func (p *Pool) onPut(c *Conn) error {
 	return err
 }
 
-// discard closes c, which must be neither leased nor in the idle list, and releases its slot in the
-// pool. If the server may still execute requests from c, it queues c's session for the next
-// handshake to fence.
+// discard closes c, which must be neither leased nor in the idle list, and makes room for another
+// connection. If the server may still execute requests from c, discard records c's session so that
+// the next handshake kills it on the server.
 func (p *Pool) discard(c *Conn, why Reason) {
 	_ = c.Abort()
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)

@@ -16,10 +16,10 @@ var errMoved = errors.New("canceled by a failover to another server")
 // Moved reports a failover to addr that was discovered outside the pool. It is for pools with
 // [Options.Find], and does nothing if addr is already the current address.
 //
-// Moved closes idle connections to other addresses, marks leased ones for handoff, cancels dials to
-// the old address, and closes the channel returned by [Pool.Moves]. If abort is true, it also
-// closes those leased connections; use that when replies from the old server can no longer be
-// trusted.
+// Moved closes idle connections to other addresses, and asks the holders of leased ones to return
+// them (see [Conn.MarkHandoff]). It cancels dials to the old address, and closes the channel
+// returned by [Pool.Moves]. If abort is true, it also closes those leased connections; use that
+// when replies from the old server can no longer be trusted.
 //
 // Moved may be called from any goroutine and does not wait for the holders. It also applies to
 // leases that are still active after Close.
@@ -36,9 +36,9 @@ func (p *Pool) Moved(addr string, abort bool) {
 	}
 }
 
-// Evict closes the idle connections created before t and marks the leased ones for handoff. Use it
-// when the pool's address now resolves to another server, as after a DNS change. It does not wait
-// for the holders.
+// Evict retires the connections created before t. It closes the idle ones, and asks the holders of
+// the leased ones to return them (see [Conn.MarkHandoff]), without waiting. Use it when the pool's
+// address now resolves to another server, as after a DNS change.
 func (p *Pool) Evict(t time.Time) {
 	var idle []*Conn
 	p.mu.Lock()
@@ -101,8 +101,9 @@ func (p *Pool) Moves() <-chan struct{} {
 	return p.mu.moveCtx.Done()
 }
 
-// find calls Options.Find and makes the result the pool's current address; on failure it sets
-// a.err. Until stop is called, a further change of address cancels the dial a.
+// find calls Options.Find for the dial a, and makes the result the pool's current address. On
+// failure it sets a.err. If the address changes again, the dial is canceled; the caller calls stop
+// when the dial has finished, to end that monitoring.
 func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	a.progress.Store(&progress{"", PhaseFind})
 	p.mu.Lock()

@@ -9,12 +9,14 @@ type Stats struct {
 	Idle    int // connections available for reuse
 	Leased  int // connections that are leased, or being dialed or checked for a Lease call
 	Waiting int // Lease calls that are waiting because the pool is full
-	Fences  int // sessions of failed connections that the next handshake must kill
+	// Fences is the number of failed connections whose sessions the next handshake must kill on the
+	// server (see [Dial.Fence]).
+	Fences int
 
 	Dials        uint64            // dials started
-	DialFailures map[Phase]uint64  // failed dials, except those stopped by the caller or Close
-	Reuses       uint64            // leases of an idle connection
-	Removed      map[Reason]uint64 // connections closed after at least one lease
+	DialFailures map[Phase]uint64  // failed dials by phase, unless the caller or Close ended them
+	Reuses       uint64            // Lease calls that reused an idle connection
+	Removed      map[Reason]uint64 // closed connections by reason; excludes failed dials
 	Ignored      uint64            // Put and Remove calls without an active lease (caller bugs)
 }
 

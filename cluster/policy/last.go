@@ -37,8 +37,9 @@ func LoadLast(file string) (name string, err error) {
 	return l.Last, nil
 }
 
-// StoreLast saves the name of the last successful member in file, so that the caller can choose
-// Pool.First for the next [Run]. It creates missing directories.
+// StoreLast saves name, which identifies the server or process that succeeded last, in file. A
+// later process can read it with [LoadLast] and try that one first. StoreLast creates missing
+// directories.
 //
 // The file is replaced atomically: it holds either the old or the new content, even if the process
 // or the machine crashes. If several processes store concurrently, the last writer wins.

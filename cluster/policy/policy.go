@@ -10,7 +10,8 @@ import (
 	"slices"
 )
 
-// Mode selects the failures after which the next member of a pool is tried.
+// Mode selects which failures cause a failover, that is, another attempt on the next of several
+// interchangeable servers or processes.
 type Mode uint8
 
 const (
@@ -32,7 +33,8 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("%q is no failover mode: want off, safe-only or always", s)
 }
 
-// Kind groups each [Reason] by whether a failover to another member is useful and safe.
+// Kind is the category of a [Reason]. It indicates whether trying another server or process after
+// the attempt is useful and safe.
 type Kind uint8
 
 const (
@@ -87,12 +89,13 @@ func (r Reason) Kind() Kind {
 	return Terminal
 }
 
-// builtinReasons are the reasons that Classify derives from a Result. A caller's own error
-// classifier cannot assign them.
+// builtinReasons are the reasons that only Classify may assign, based on the fields of a Result.
+// Callers cannot supply them when they classify an error themselves.
 var builtinReasons = []Reason{UserInterrupted, InDoubt, StartupTimeout, Succeeded}
 
-// ParseReason parses the name of a reason that a caller's error classifier may assign. It rejects
-// UserInterrupted, InDoubt, StartupTimeout and Succeeded, which only [Classify] assigns.
+// ParseReason returns the Reason with the name s, such as "rate_limited", for callers that classify
+// errors themselves. It rejects the names of UserInterrupted, InDoubt, StartupTimeout and
+// Succeeded, which only [Classify] assigns.
 func ParseReason(s string) (Reason, error) {
 	var names []string
 	for i, name := range reasons {
@@ -107,7 +110,8 @@ func ParseReason(s string) (Reason, error) {
 	return 0, fmt.Errorf("%q is no reason: want one of %q", s, names)
 }
 
-// Result holds the facts about a finished attempt that do not depend on the protocol or tool.
+// Result describes how one attempt on a server or process ended, in terms that apply to any
+// protocol or program. [Classify] converts it to a Reason.
 type Result struct {
 	Err         error // nil if the attempt reported success
 	TimedOut    bool  // the attempt was aborted because it showed no activity in time
@@ -144,7 +148,8 @@ func (m Mode) Next(r Reason) bool {
 	return m == Always || r.Kind() == FailoverSafe
 }
 
-// Pool describes a group of interchangeable members, numbered from 0 to Size-1.
+// Pool describes a failover group: interchangeable servers or processes, called members and
+// numbered from 0 to Size-1. It is not a connection pool.
 type Pool struct {
 	Size  int
 	First int // index of the member to try first

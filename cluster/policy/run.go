@@ -5,11 +5,11 @@ import (
 	"errors"
 )
 
-// Attempt records the outcome of trying one member.
+// Attempt records the outcome of trying one member (server or process) of a [Pool].
 type Attempt struct {
 	Member int
 	Reason Reason
-	Err    error // the Err of the attempt's Result
+	Err    error // the error that the attempt reported in Result.Err; nil if none
 }
 
 // End is the reason why [Run] stopped trying members.
@@ -33,8 +33,8 @@ type Outcome struct {
 	Attempts []Attempt // in chronological order
 }
 
-// Selected returns the member that succeeded; ok is false if none did. Only a successful member
-// should be saved for choosing the next Pool.First.
+// Selected returns the index of the pool member whose attempt succeeded; ok is false if none did. A
+// caller that remembers where to start the next [Run] should save only this member.
 func (o Outcome) Selected() (member int, ok bool) {
 	if o.End != Done {
 		return 0, false
@@ -45,12 +45,13 @@ func (o Outcome) Selected() (member int, ok bool) {
 // ErrNoMembers is returned by Run for an empty pool.
 var ErrNoMembers = errors.New("the pool has no members")
 
-// Run tries the members of p in turn, until one succeeds, m forbids a failover or all have failed.
+// Run tries the members (servers or processes) of p in turn. It stops when one succeeds, when all
+// have failed, or after a failure for which mode m allows no further attempt.
 //
-// try makes one attempt and blocks until it finishes. It returns the result and the reason that the
-// caller recognised in a failure; see [Classify]. An error from try means that the attempt could
-// not be started, because of a configuration problem. Run then returns that error together with the
-// earlier attempts.
+// try makes one attempt on the given member and blocks until it finishes. It returns the result
+// and, for a failure, its own classification of the cause, which Run passes to [Classify]. An error
+// from try means that a configuration problem kept the attempt from starting. Run then returns that
+// error together with the earlier attempts.
 //
 // onAttempt, if not nil, is called after each attempt. Cancellation of ctx counts as an interrupt
 // by the user: no further attempt is started.
@@ -89,7 +90,8 @@ func Run(ctx context.Context, p Pool, m Mode,
 	}
 }
 
-// endFor returns the End of a run that stops in mode m after an attempt with reason r.
+// endFor returns the value of Outcome.End, the explanation of why Run stopped, given the failover
+// mode m and the outcome r of the last attempt.
 func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:
