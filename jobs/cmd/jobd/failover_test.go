@@ -110,6 +110,7 @@ func submitOver(c *nodes, count int) (o outcome) {
 	for _, j := range c.list() {
 		there[j.ID]++
 	}
+	c.t.Logf("the faults took %v, and reading the jobs back %v", o.took.Round(time.Second), (time.Since(began) - o.took).Round(time.Second))
 	for _, s := range all {
 		o.acked += len(s.acked)
 		o.again += s.again
