@@ -15,13 +15,13 @@ const (
 	partBytes    = 8 << 20
 )
 
-// DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is
-// optional. If it is not nil, it must be as long as cmds, and errs[i] receives the result of
-// cmds[i]. ctx applies as in [Engine.Do]. The returned error is [NotSent] only if no command was
-// sent; see [BatchError].
+// DoBatch pipelines cmds in order, waits for all of them and returns the first error. That error
+// has the fate [NotSent] only if no command was sent; see [BatchError]. ctx applies as in
+// [Engine.Do].
 //
-// The commands are independent: a failure does not stop the others. Check errs before retrying any
-// of them.
+// The commands are independent: a failure does not stop the others. To learn which ones failed, as
+// you must before retrying any, pass an errs slice as long as cmds: errs[i] receives the result of
+// cmds[i]. Otherwise errs may be nil.
 func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) error {
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))
@@ -61,11 +61,11 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	return first
 }
 
-// BatchError combines the results of a batch's commands into one error: the first that is not nil.
+// BatchError returns the first non-nil error in errs, which are the results of a batch's commands.
 //
-// The returned error has the fate [NotSent] only if no command was sent, so that it is then safe to
-// resend the whole batch. Otherwise a NotSent error is reported as [MaybeExecuted], with the same
-// class and cause.
+// The error has the fate [NotSent] only if no command was sent, so that the whole batch is safe to
+// resend. For example, if one command succeeded and the next was not sent, BatchError returns the
+// second command's error with its fate changed to [MaybeExecuted].
 func BatchError(errs ...error) error {
 	first := cmp.Or(errs...)
 	if first != nil && slices.ContainsFunc(errs, func(err error) bool { return FateOf(err) != NotSent }) {
@@ -91,7 +91,8 @@ func asPartlySent(err error) error {
 	return whole
 }
 
-// withoutNotSent wraps an error, and matches every target that the error matches except ErrNotSent.
+// withoutNotSent wraps an error so that errors.Is no longer finds ErrNotSent in it. All other
+// matches still work.
 type withoutNotSent struct{ error }
 
 func (e withoutNotSent) Is(target error) bool {

@@ -11,8 +11,8 @@ const (
 	smallRequest = 16 << 10 // a request up to this size is stored in the call's own buffer
 	maxPooledLog = 26
 	maxPooled    = 1 << maxPooledLog // larger buffers are left to the garbage collector
-	// maxRefillLog is the largest size class (log2 of the size) for which sizeHint.borrow allocates
-	// a buffer when the pool is empty.
+	// maxRefillLog limits the buffers that are allocated in advance, on a guess of the next
+	// request's size, to 1<<maxRefillLog bytes.
 	maxRefillLog = 20
 	// hintLifetime is the number of consecutive smaller requests after which a sizeHint expires.
 	hintLifetime = 1024
@@ -46,14 +46,14 @@ func recycle(b *bytebufferpool.ByteBuffer) {
 	}
 }
 
-// sizeHint predicts how large a buffer the next request needs, since its size is unknown until it
-// is encoded. class is log2 of the buffer size for the largest recent request, or 0 if all were
-// small. Concurrent updates may be lost, which only costs an allocation.
+// sizeHint predicts how large a buffer the next request needs, by remembering the largest recent
+// request. Concurrent updates may be lost, which only costs an allocation.
 type sizeHint struct{ class, lifetime atomic.Int32 }
 
 // borrow returns a pooled buffer of the hinted size for encoding a request. It returns nil if
 // recent requests were small, or if a very large buffer is needed and none is free.
 func (h *sizeHint) borrow() *bytebufferpool.ByteBuffer {
+	// class is log2 of the buffer size to use, or 0 if all recent requests were small.
 	if class := h.class.Load(); class > 0 {
 		// Allocate if the pool is empty. Otherwise the encoder would allocate, for every request
 		// until the hint expires.
@@ -77,8 +77,7 @@ func (h *sizeHint) record(size int) {
 	}
 }
 
-// appendRequest encodes the command into c.request. If the encoder returns a slice outside the
-// buffer that it was given, the bytes are copied, because they may be the command's own memory.
+// appendRequest encodes the call's command into c.request.
 func (c *call) appendRequest() error {
 	dst, scratch := c.request[:0], c.engine.hint.borrow()
 	if scratch != nil {
@@ -86,6 +85,7 @@ func (c *call) appendRequest() error {
 	}
 	request, err := c.appendTo(dst)
 	size := len(request)
+	// A result outside dst is copied below, because it may be the command's own memory.
 	inPlace := size > 0 && cap(dst) > 0 && &request[0] == &dst[:1][0]
 	switch {
 	case err != nil:
@@ -105,9 +105,9 @@ func (c *call) appendRequest() error {
 	return err
 }
 
-// useBuffer sets c.request to the first size bytes of the borrowed buffer b. The call's previous
-// buffer is kept in b.B until returnBuffer swaps the two back.
+// useBuffer makes the call store its request, which is size bytes long, in the pooled buffer b.
 func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
+	// Keep the call's own buffer in b.B until returnBuffer swaps the two back.
 	c.borrowed, c.request, b.B = b, b.B[:size], c.request
 }
 

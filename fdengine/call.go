@@ -41,11 +41,11 @@ const (
 type call struct {
 	state  atomic.Uint32
 	sends  atomic.Int32 // number of completed sends; atomic because a canceling caller reads it
-	parked atomic.Bool  // the caller is blocked on the ready channel; see wake.go
+	parked atomic.Bool  // the caller is asleep, waiting for this call's result
 
 	// Retry history.
 	charged int32 // number of sends so far that count against the retry budget
-	maybe   bool  // an earlier send may have been executed
+	maybe   bool  // the server may have executed an earlier send of this command
 
 	// Set by the submitter.
 	hasVerdicter bool // cmd implements Verdicter
@@ -69,15 +69,15 @@ type call struct {
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
-	// section is shared by the calls submitted to stream between two Resets. It records whether one
-	// of them has failed.
+	// section records whether the call's Stream is broken. All calls submitted between two calls of
+	// Stream.Reset share one section.
 	section  *section
 	deadline int64 // when the call times out, on the engine's clock; 0 = never
 	*details       // rarely needed fields; nil until needDetails allocates them
 }
 
-// details holds the fields that most calls do not need. It is allocated only if there is an
-// Observer, the server refuses the command, or Submit has to block.
+// details holds the fields of a call that are rarely needed. They are allocated on demand, to keep
+// the call struct small.
 type details struct {
 	start int64  // submission time, for the Observer
 	name  string // command name, for the Observer
@@ -87,8 +87,8 @@ type details struct {
 	waiter *waiter
 
 	refusedAt int64          // when the server first refused the command; 0 = never
-	prefix    redirectPrefix // size of the requests, such as ASKING, that a redirect prepended
-	refusals  uint8          // number of delayed retries so far; capped to keep backoff short
+	prefix    redirectPrefix // size of what a redirect put before the request (Redis: ASKING)
+	refusals  uint8          // counts the server's refusals, up to 4, to scale the backoff
 	moved     bool           // the call was redirected to another engine
 }
 
@@ -114,8 +114,9 @@ type compactSpec struct {
 // size returns the length of the request on the wire, in bytes.
 func (c *call) size() int { return len(c.request) + len(c.payload) }
 
-// redirectPrefix is the size of the requests, such as ASKING, that a redirect puts before a
-// command: their length in bytes and their number of reply frames.
+// redirectPrefix measures the extra requests that are sent ahead of a command when it is redirected
+// to another server, such as ASKING in Redis Cluster. It holds their length in bytes and the number
+// of reply frames that they produce.
 type redirectPrefix struct{ bytes, frames int32 }
 
 // reset makes a settled call ready for its next use.
@@ -191,8 +192,8 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 // sums of times cannot overflow.
 const maxDuration = 100 * 365 * 24 * time.Hour
 
-// tightenDeadline sets the deadline of c to at, a time on the engine's clock, unless c already has
-// an earlier deadline.
+// tightenDeadline gives the call a deadline, unless it already has an earlier one. The argument is
+// a time on the engine's clock (see Engine.now).
 func (c *call) tightenDeadline(at time.Duration) {
 	if at < maxDuration && (c.deadline == 0 || int64(at) < c.deadline) {
 		c.deadline = max(int64(at)+1, 1)
@@ -227,8 +228,8 @@ func (c *call) preamble(spec *Spec) int {
 	return c.size() - 1
 }
 
-// sentAfter classifies a write that stopped after the first n bytes of c's request. It returns None
-// if n is 0, Part if those bytes are too few to have an effect, and Whole if c may have run.
+// sentAfter reports how far the call's request got if writing stopped after n bytes of it: None
+// (nothing was written), Part (too little to have an effect) or Whole (the server may have run it).
 func (c *call) sentAfter(n int) carry.Sent {
 	switch {
 	case n == 0:
@@ -278,10 +279,8 @@ func (s *Spec) complete(o *Options) error {
 	return nil
 }
 
-// cancel cancels c for the caller that waits for it, and returns the error to give that caller.
-//
-// ok is false if it is too late: c is finished, or another goroutine is deciding its outcome. That
-// goroutine signals c.ready once it has finished c or queued it for a retry.
+// cancel cancels the call, and returns the error for the goroutine that waits for its result. ok is
+// false if it is too late to cancel.
 func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	for {
 		switch c.state.Load() {
@@ -294,13 +293,15 @@ func (c *call) cancel(cause error) (err *CallError, ok bool) {
 				return &CallError{Fate: carry.MaybeExecuted, Sends: int(c.sends.Load()) + 1, Cause: cause}, true
 			}
 		default:
+			// c is finished, or another goroutine is deciding its outcome. That goroutine signals
+			// c.ready once it has finished c or queued it for a retry.
 			return nil, false
 		}
 	}
 }
 
-// fate returns the fate to report if c fails while it waits to be sent: MaybeExecuted if an earlier
-// send may have run, and otherwise NotSent.
+// fate returns the fate to report if the call fails while it is queued. That is NotSent, unless the
+// call is a retry and the server may have executed an earlier attempt: then it is MaybeExecuted.
 func (c *call) fate() carry.Fate {
 	if c.maybe {
 		return carry.MaybeExecuted

@@ -13,12 +13,16 @@ type Report struct {
 	MaybeExecuted int
 }
 
-// Shutdown rejects new commands and drains the accepted ones, reconnecting if necessary. If ctx is
-// done first, it fails the rest as [Engine.Close] does and returns the context's error; completions
-// may then run until [Engine.Done] is closed. Calls may be repeated and concurrent.
+// Shutdown closes the engine gracefully. It rejects new commands and waits for the accepted ones to
+// finish, reconnecting if necessary. It may be called repeatedly and concurrently.
 //
-// Called from a callback with a ctx that cannot be canceled, it starts the drain and returns
-// [ErrReentrant].
+// If ctx is done first, Shutdown fails the remaining commands as [Engine.Close] does and returns
+// the context's error. Their completion callbacks may run after it returns; [Engine.Done] waits for
+// them.
+//
+// Shutdown also waits for the engine's callbacks, so a callback that calls it would wait for itself
+// until ctx is done. If ctx can never be done, Shutdown instead starts the shutdown and returns
+// [ErrReentrant] at once.
 func (e *Engine) Shutdown(ctx context.Context) (Report, error) {
 	var before [3]uint64
 	e.change(func() {
@@ -125,13 +129,13 @@ func (e *Engine) failAllLocked() {
 	}
 }
 
-// failUnsentLocked fails every call that is waiting to be sent and satisfies match, and marks its
-// Stream, if any, as broken. The fate is NotSent unless an earlier send of the call may have run.
-// The failed calls stay in their lists until they are dequeued or pruned.
+// failUnsentLocked fails each call that is waiting to be sent and for which match returns true.
+// class and cause become the fields of its CallError.
 func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	if cause = e.mu.outage.explain(cause); class == ErrUnavailable {
 		cause = e.mu.outage.err
 	}
+	// The failed calls stay in these lists until they are dequeued or pruned.
 	for _, calls := range [][]*call{e.mu.resend, e.mu.queue, e.mu.delayed, e.mu.bypassed, e.mu.waiting} {
 		for _, c := range calls {
 			if !match(c) || !c.state.CompareAndSwap(queued, deciding) {
@@ -141,7 +145,7 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 				e.breakStreamLocked(c)
 			}
 			switch {
-			case c.counted:
+			case c.counted: // NotSent, unless an earlier send may have run
 				e.mu.out.fail(c, withdrawn, c.fate(), class, cause)
 			case c.done == nil:
 				e.rejected.Add(1)
@@ -154,8 +158,9 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	}
 }
 
-// failInFlightLocked fails c, a call in flight, as MaybeExecuted. The reader discards its reply if
-// one arrives. It returns false, and does nothing, if c is no longer in state sent.
+// failInFlightLocked fails a call that was sent and not yet answered, with the fate MaybeExecuted.
+// The reader discards the reply if one arrives. It returns false, and does nothing, if the call has
+// meanwhile left the "sent" state, for example by being canceled.
 func (e *Engine) failInFlightLocked(c *call, class, cause error) bool {
 	if !c.state.CompareAndSwap(sent, deciding) {
 		return false

@@ -24,33 +24,34 @@ type Command interface {
 // engine may call AppendSplit first, and does not call AppendRequest if AppendSplit returns a
 // payload.
 type Splitter interface {
-	// AppendSplit is like AppendRequest, but returns one large part of the request as payload
-	// instead of appending it. The engine sends request[:at], payload and request[at:], in that
-	// order. It may read payload even after a canceled call has returned.
+	// AppendSplit is like AppendRequest, but leaves out one large string, such as the value of a
+	// SET, and returns it as payload. The engine sends request[:at], payload and request[at:], in
+	// that order. It may read payload even after a canceled call has returned. An empty payload
+	// makes the engine use AppendRequest instead.
 	//
-	// Return an empty payload to make the engine use AppendRequest. Always do so if submitted, the
-	// command that the engine was given, is not the receiver. It is then a wrapper that embeds the
-	// receiver, and may encode differently.
+	// The submitted argument is the Command that the engine was given. If it is not your command
+	// but a wrapper that embeds it, return an empty payload: the wrapper may encode differently.
 	AppendSplit(submitted Command, dst []byte) (request []byte, at int, payload string)
 }
 
-// Preambler is an optional interface for a Command that consists of several requests. It lets the
-// engine decide whether a partly written command may have run, by declaring the preamble: the
-// leading bytes that have no lasting effect on the server.
+// Preambler is an optional interface for a Command that consists of several requests, such as a
+// transaction. If the connection fails partway through writing such a command, the engine normally
+// reports [MaybeExecuted], because the first requests may have run. With a Preambler it reports
+// [NotSent] if only a harmless beginning, the preamble, was written.
 //
-// Without it, a partly written command is [NotSent] if it has one reply frame. With several it is
-// [MaybeExecuted], because its first requests may have run.
+// A command with one reply frame does not need this: it is NotSent until its last byte is written.
 //
 // The engine calls Preamble once per submission, on the caller's goroutine, after AppendRequest.
 type Preambler interface {
-	// Preamble returns how many leading bytes of request the server can receive without an effect
-	// that outlasts the connection.
+	// Preamble is given the bytes that AppendRequest produced. It returns how many of them can be
+	// written and still leave the server unchanged if the connection then closes.
 	//
-	// Return len(request)-1 if nothing takes effect until the final request, such as the EXEC of a
-	// transaction. If the server refuses that final request, the whole command counts as refused.
+	// For example, a Redis transaction (MULTI ... EXEC) does nothing until the last byte of EXEC
+	// arrives. Every byte but that one is harmless, so it returns len(request)-1. That value also
+	// tells the engine that nothing ran if the server refuses the final EXEC.
 	//
-	// Return 0 if request is not what the receiver encoded. That happens when another command
-	// embeds the receiver, inherits this method and adds requests of its own.
+	// A type that embeds your command inherits this method, but may encode more requests. Return 0
+	// if the bytes are not the ones that your own AppendRequest produced.
 	Preamble(request []byte) int
 }
 
@@ -71,14 +72,14 @@ type Spec struct {
 	// Class determines whether a command that may have been executed is resent: never with NoRetry
 	// (the default), and up to Budget times with Replay.
 	Class carry.Class
-	// Opaque marks a command, such as a script, that can make up its own error replies on the
-	// server. The engine does not trust such a reply when it claims that the command did not run
-	// (RanNo). It assumes that the command may have run, and ignores any request in the reply's
-	// Verdict to close the connection.
+	// Opaque marks a command whose error replies cannot be trusted, such as a script, which can
+	// change data and then return any error. Even if the error says that the command did not run
+	// ([RanNo]), the engine assumes that it may have. Nor does the engine close the connection
+	// because of such an error.
 	Opaque bool
-	// Atomic marks a command, such as a transaction, whose requests must run all or not at all. If
-	// the handshake found that the connection cannot guarantee this, the command is not sent, and
-	// fails with the error that the handshake stored in pool.Conn.NotAtomic.
+	// Atomic marks a command, such as a transaction, whose requests must run all or not at all. A
+	// handshake can declare a connection unfit for this by storing an error in pool.Conn.NotAtomic.
+	// The command then fails with that error, without being sent.
 	Atomic bool
 	// FailFast makes the command fail with ErrUnavailable during an outage, instead of waiting for
 	// the engine to reconnect.

@@ -25,12 +25,10 @@ type notice struct {
 	f    func()
 }
 
-// settle finishes c with the given fate and error, and wakes its caller or queues its completion.
-// The calling goroutine must own c, by having moved it to state deciding, and must not touch it
-// afterwards.
-//
-// final is the new state of c. Pass settled, which allows reuse, only if the engine holds no other
-// reference to c. Otherwise pass withdrawn (c may be in a queue) or orphaned (c is in flight).
+// settle gives a call its result, and wakes its caller or queues its completion callback. The
+// calling goroutine must own the call (by having moved it to the "deciding" state), and must not
+// touch it afterwards. final is the call's new state; pass "settled", which allows reuse, only if
+// the call is no longer in a queue or in flight.
 func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
 	ready, done, moved := c.ready, c.done, c.hasMoved()
@@ -48,7 +46,7 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	}
 }
 
-// fail finishes c as settle does, with a CallError made of fate, class and cause.
+// fail finishes a call with a CallError built from the arguments. The rules of settle apply.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
@@ -65,12 +63,12 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	}
 }
 
-// merge moves the contents of other into o. It also flushes both counts of woken callers to
-// Engine.woken, which the writer consults to decide whether more commands are about to arrive.
+// merge moves the results collected in other into o, leaving other empty.
 func (o *outcomes) merge(other *outcomes) {
 	for f, n := range other.fates {
 		o.fates[f] += n
 	}
+	// Tell the writer how many callers were woken: they are likely to submit more commands soon.
 	o.e.woken.Add(o.woken + other.woken)
 	o.woken, other.woken = 0, 0
 	o.notices = append(o.notices, other.notices...)
@@ -87,9 +85,9 @@ type dispatcher struct {
 	list []notice // callbacks taken from the engine's queue, to be run in order
 	next int      // index in list of the next notice to run
 
-	// waitsFor is used to detect deadlocks between engines. While a callback on this dispatcher is
-	// blocked in Submit until another dispatcher catches up, it points to that dispatcher.
-	// Otherwise it is nil. The lock of the global variable dispatchers guards it.
+	// waitsFor is the dispatcher that this one is waiting for, or nil. Such a wait happens when a
+	// callback submits to an engine that has too many callbacks left to run. A cycle of these
+	// pointers would be a deadlock. The global dispatchers lock guards the field.
 	waitsFor *dispatcher
 	// inSubmitAll is set while a callback on this dispatcher submits a command through SubmitAll.
 	// The dispatcher's own engine then rejects the command: SubmitAll would wait forever for a
@@ -131,10 +129,10 @@ func (t *dispatcher) work() error {
 	}
 }
 
-// complete runs the completion callback of c. It recycles c beforehand, if c is reusable, so that a
-// panic in the callback cannot make it run twice.
+// complete runs the call's completion callback.
 func (t *dispatcher) complete(c *call) {
 	cmd, done, err, stream := c.cmd, c.done, c.err, c.stream
+	// Recycle c first, so that a panic in the callback cannot make it run twice.
 	if c.state.Load() == settled {
 		t.e.release(c)
 	}

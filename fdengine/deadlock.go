@@ -40,9 +40,9 @@ func (e *Engine) onReader() bool {
 	return id != 0 && id == goroutineID()
 }
 
-// blocksReader reports whether the caller is the reader goroutine, so that waiting for a reply
-// would deadlock. To stay cheap on the hot path, it checks only while the reader is in OnPush or
-// has stalled, and returns false at all other times.
+// blocksReader reports whether it is called on the goroutine that reads replies, where waiting for
+// a reply would deadlock. Identifying a goroutine is slow, so it simply returns false unless the
+// engine already suspects such a deadlock.
 func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
 // stall records when the reader was last seen to make progress, so that the timeout goroutine (the
@@ -52,20 +52,20 @@ type stall struct {
 	since    int64  // when a check first saw the counter at its current value
 }
 
-// watchReaderLocked schedules a check for a stalled reader, if the reader is delivering replies. A
-// call submitted at such a time may come from a callback on the reader's own goroutine, and waiting
-// for its reply there would deadlock.
+// watchReaderLocked schedules a deadlock check when a call is submitted while the reader is
+// delivering replies. The call may come from a callback on the reader's own goroutine, which would
+// then wait forever for the reply.
 func (e *Engine) watchReaderLocked() {
 	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
 		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
 	}
 }
 
-// checkReaderLocked detects a callback that blocks the reader, and keeps other calls from waiting
-// for it forever. It runs periodically while the reader delivers replies. due reports whether a
-// time has been reached, and otherwise schedules another check for then.
+// checkReaderLocked detects a callback that blocks the goroutine that reads replies, and keeps
+// other calls from waiting for it forever. It runs periodically while replies are being delivered.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
+	// due(t) reports whether the time t has come. If not, it schedules another check for then.
 	due(now + int64(deadlockCheckAfter))
 	if progress := s.reader.progress.Load(); progress != s.stall.progress || s.stall.since < s.deliveringSince {
 		s.stall = stall{progress, now}
@@ -137,11 +137,11 @@ func currentDispatcher() *dispatcher {
 	return dispatchers.byGoroutine[id]
 }
 
-// waitFor records that t is blocked until other has run its pending callbacks. It returns false if
-// that would deadlock, because other is t or is itself waiting for t. A nil other clears the
-// record. If t is nil, the caller is not a dispatcher and the result is always true.
+// waitFor records that this dispatcher is about to wait for another one. It returns false if the
+// wait would deadlock, because it would close a cycle of waiting dispatchers. waitFor(nil) records
+// that the wait is over.
 func (t *dispatcher) waitFor(other *dispatcher) bool {
-	if t == nil {
+	if t == nil { // the caller is not a dispatcher, so it cannot be part of a cycle
 		return true
 	}
 	dispatchers.Lock()
@@ -159,9 +159,9 @@ func (t *dispatcher) waitFor(other *dispatcher) bool {
 // reads replies or the one that runs completions.
 func (e *Engine) inCallback() bool { return e.onReader() || currentDispatcher() == e.dispatcher }
 
-// awaitUnless waits until done is closed or ctx is done, unless the wait is a deadlock. If it is
-// still waiting after deadlockCheckAfter, it calls deadlocked once, and returns ErrReentrant if
-// that reports true.
+// awaitUnless waits until the done channel is closed or ctx ends. If that takes longer than
+// deadlockCheckAfter, it calls deadlocked() once, and gives up with ErrReentrant if the result is
+// true.
 func awaitUnless(ctx context.Context, done <-chan struct{}, deadlocked func() bool) error {
 	check := time.NewTimer(deadlockCheckAfter)
 	defer check.Stop()

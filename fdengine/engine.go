@@ -20,20 +20,20 @@ type Engine struct {
 	hint       sizeHint
 
 	readerID atomic.Uint64 // goroutine id of the latest session's reader
-	// checkReentry turns on a costly deadlock check. While it is set, a goroutine that waits for
-	// the engine first checks that it is not the reader, which must deliver the reply. It is set
-	// while the reader is in OnPush or has stalled.
+	// checkReentry turns on a costly deadlock check: before waiting for a reply, a goroutine makes
+	// sure that it is not itself the one that reads replies. It is set while that goroutine is in
+	// OnPush, or has been stuck in a callback for a while.
 	checkReentry atomic.Bool
 
 	calls, parts, waiters sync.Pool     // reusable *call, *part and *waiter values
 	rejected, panicked    atomic.Uint64 // counters reported as Stats.Rejected and Stats.Panics
 
-	wake  chan struct{} // wakes the idle main loop or writer (see park); capacity 1
+	wake  chan struct{} // wakes the main loop or the writer when there is work; capacity 1
 	timer *time.Timer   // wakes the sweeper, the goroutine that enforces all timeouts
 	// stop is canceled when the engine is closed or a Shutdown has drained it. That interrupts
 	// dials and backoffs.
 	stop       context.Context
-	stopNow    context.CancelFunc // cancels stop
+	stopNow    context.CancelFunc // cancels the context in Engine.stop
 	ready      chan struct{}      // closed when the engine first has a usable connection
 	readyOnce  sync.Once
 	exited     chan struct{} // closed when the main loop (run) has exited
@@ -46,8 +46,8 @@ type Engine struct {
 	// mayYield tells the writer to call runtime.Gosched when it wakes. It is set if the next batch
 	// is small, so that other goroutines get a chance to add to it.
 	mayYield atomic.Bool
-	// yieldFrom is the time before which the writer must not call runtime.Gosched again, because an
-	// earlier call took too long. Only the goroutine that is in Engine.park uses it.
+	// yieldFrom is the earliest time at which the writer may call runtime.Gosched again. It is set
+	// after a Gosched that took too long. Only the goroutine in Engine.park uses it.
 	yieldFrom int64
 
 	// mu guards all pending calls and the fields below. Code that uses them must unlock in a defer,
@@ -60,7 +60,8 @@ type Engine struct {
 		// are written before all other calls.
 		requeued int
 		// bypassed holds the calls whose Submit is blocked because too many completion callbacks
-		// have yet to run. Synchronous calls need no callback, and may overtake them.
+		// have yet to run. They wait apart so that Do and DoBatch, which need no callback, can
+		// overtake them.
 		bypassed []*call
 		// waiting holds the calls that are not yet accepted because the engine is full. They were
 		// all submitted later than the calls in the bypassed list.
@@ -85,18 +86,19 @@ type Engine struct {
 
 		// drained is closed when no call is pending. Flush creates it on demand.
 		drained chan struct{}
-		// streamBroke is set when a call of a Stream fails. Before applyChange releases the lock,
-		// it clears the flag and fails the unsent calls of all broken Streams.
+		// streamBroke means that a command of some Stream has just failed, so the unsent commands
+		// of that Stream must fail too. applyChange fails them, and clears the flag, before it
+		// releases the lock.
 		streamBroke bool
 		// needsSlowStart is set after a connection failed with unanswered calls. The next session
 		// then begins with small batches; see session.slowStart.
 		needsSlowStart bool
-		// safeBatch is a batch size that the server is assumed to handle. It is set when a
-		// connection fails during slow start (the growing batches after a reconnect), to half the
-		// number of calls then in flight.
+		// safeBatch temporarily limits the number of calls per batch after a reconnect, in case a
+		// large batch is what broke the connection. It is half the number of calls that were in
+		// flight at that failure.
 		safeBatch int
-		// safeBatchCalls counts down the calls to send before batches may grow beyond safeBatch
-		// again. It counts only once the batches have grown as far as safeBatch allows.
+		// safeBatchCalls is how many more calls must be sent at the limited batch size (safeBatch)
+		// before batches may grow again.
 		safeBatchCalls int
 		stopping       bool  // Shutdown or Close was called: no new call is accepted
 		closed         bool  // set by Close or an internal fault; nothing more is sent
@@ -228,8 +230,8 @@ func (e *Engine) park() {
 	}
 }
 
-// dueLocked reports whether there is work for the writer or, without a connection, for the main
-// loop.
+// dueLocked reports whether the engine has work to do now. The writer does that work if there is a
+// connection, and otherwise the main loop does.
 func (e *Engine) dueLocked() bool {
 	if s := e.mu.sess; s != nil {
 		return s.dueLocked()

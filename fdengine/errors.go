@@ -111,9 +111,9 @@ func (e *CallError) Unwrap() error { return e.Cause }
 // a protocol client. CallError does not implement it, because its Fate is a field.
 type fated interface{ Fate() carry.Fate }
 
-// FateOf reports whether the command that returned err may have been executed. It returns
-// [Answered] for nil, and the fate of a [*CallError] or of an error with a Fate method, such as an
-// error reply. For any other error it returns [MaybeExecuted].
+// FateOf reports whether the command that returned err may have been executed. A nil error gives
+// [Answered]. A [*CallError], or any error with a Fate method, gives the fate that it carries. Any
+// other error gives [MaybeExecuted].
 func FateOf(err error) carry.Fate {
 	if err == nil {
 		return carry.Answered
@@ -129,9 +129,9 @@ func FateOf(err error) carry.Fate {
 	return carry.MaybeExecuted
 }
 
-// unavailableError is the cause of a call that failed during an outage. cause, which may be nil, is
-// the immediate reason, such as a canceled context or a timeout. dial is the error of the last
-// connection attempt.
+// unavailableError explains why a call failed while the server was unreachable. It combines the
+// immediate reason, such as a timeout (the cause field, which may be nil), with the error of the
+// last connection attempt (the dial field).
 type unavailableError struct{ cause, dial error }
 
 func (e *unavailableError) Error() string {
@@ -154,20 +154,17 @@ func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
 }
 
-// answerError returns err, an error from DecodeReply, in a form that FateOf can classify. An error
-// that has no fate of its own is wrapped as Answered. refused means that the reply is a refusal,
-// and maybe that an earlier send may have run; if both are set, the fate is always MaybeExecuted.
-//
-// It calls methods of err, which are user code and may panic.
+// answerError attaches a fate (see FateOf) to an error from DecodeReply, normally Answered. It
+// calls methods of err, which are user code and may panic.
 func answerError(err error, refused, maybe bool, sends int) error {
-	// Refusing the last send does not undo an earlier one.
+	// The server refused this send, but may have executed an earlier one.
 	if refused && maybe {
 		return &CallError{Fate: carry.MaybeExecuted, Sends: sends, Cause: err}
 	}
 	var f fated
 	var ce *CallError
 	if errors.As(err, &ce) || errors.As(err, &f) {
-		return err
+		return err // it has a fate of its own
 	}
 	return &CallError{Fate: carry.Answered, Sends: sends, Cause: err}
 }

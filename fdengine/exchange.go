@@ -43,22 +43,23 @@ var (
 
 // Exchange writes cmd to conn, reads its reply and decodes it, all on the calling goroutine. Use it
 // in a handshake, and on a leased connection for a command that blocks or changes the connection's
-// state. It never retries. ctx and [Spec.Timeout] bound the whole call.
+// state. It never retries. ctx and [Spec.Timeout] bound the whole call. A command with an empty
+// request only reads, as for a server's greeting.
 //
 // The returned Fate reports whether the server may have executed cmd, by the same rules as in an
 // Engine, including [Preambler]. The error comes from DecodeReply, the connection or ctx, or is a
-// [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a [CallError], so a handshake can
-// return it without its fate being mistaken for that of the commands that await the connection.
+// [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a [CallError].
 //
 // Bytes that follow the reply are left in conn.Unread. If they hold anything but out-of-band frames
-// (pushes), the next Exchange fails without sending. A command with an empty request only reads, as
-// for a server's greeting.
+// (pushes), the next Exchange fails without sending.
 //
-// conn is marked [pool.Conn.Broken] after a transport error, a panic, an error from OnFrame, or a
-// reply whose [Verdict] asks to close the connection. Further exchanges then fail without sending,
-// and [pool.Pool.Put] closes conn and has the next handshake kill its session on the server. If ctx
-// is done during the call, conn is also closed at once.
+// A transport error, a panic, an error from OnFrame, or a reply whose [Verdict] asks to close the
+// connection marks conn as [pool.Conn.Broken]. Further exchanges then fail without sending.
+// [pool.Pool.Put] closes a broken connection, and asks the next handshake to end the old session on
+// the server. If ctx is done during the call, conn is closed at once.
 func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptions) (Fate, error) {
+	// Errors are not wrapped in a CallError, because a handshake may return them. Their fate would
+	// then be mistaken for that of the commands that are waiting for the connection.
 	x := exchange{ExchangeOptions: o, conn: conn, cmd: cmd, fate: NotSent}
 	if err := panics.Catch("AppendRequest", x.encode); err != nil {
 		return NotSent, err
@@ -226,7 +227,8 @@ func (x *exchange) write() error {
 	return nil
 }
 
-// accepted updates x.fate, given that the first n bytes of the request may reach the server.
+// accepted records that the first n bytes of the request may have reached the server. If those are
+// enough to have an effect, the command's fate is MaybeExecuted; otherwise it is NotSent.
 func (x *exchange) accepted(n int) {
 	x.fate = NotSent
 	if n > max(x.preamble, 0) {

@@ -2,9 +2,9 @@ package fdengine
 
 import "slices"
 
-// nextBatch returns the oldest batch in flight, for the reader to match with replies, or nil if no
-// batch is ready. done is the previous batch, now fully answered, or nil. Its backing array is
-// reused, so the caller must not keep it.
+// nextBatch returns the oldest batch of calls in flight, for the reader to match with replies, or
+// nil if none is ready. The reader passes in the batch that it has just finished, if any, and must
+// not use that slice again: it is recycled.
 func (s *session) nextBatch(done []*call) []*call {
 	e := s.e
 	e.mu.Lock()
@@ -68,11 +68,9 @@ func (s *session) endDelivery(r *reader) {
 	})
 }
 
-// eachInFlightLocked calls f for each call that is written and unanswered.
-//
-// The batch whose replies the reader is delivering at this moment is skipped, unless the engine is
-// closed. A closed engine passes that whole batch to f, including answered calls, so f must touch
-// only calls that are still in state sent.
+// eachInFlightLocked calls f for each call that is written and unanswered. While the reader is
+// delivering replies, its current batch is skipped. Once the engine is closed nothing is skipped,
+// and f may also see answered calls, so f must check that a call's state is still "sent".
 func (s *session) eachInFlightLocked(f func(*call)) {
 	current := s.reading
 	switch {

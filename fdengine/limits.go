@@ -23,10 +23,10 @@ func (e *Engine) fitsLocked(c *call) bool {
 		(pending.calls == 0 || pending.bytes+c.size() <= e.opt.WindowBytes+e.opt.QueueBytes)
 }
 
-// backlogAllowsLocked reports whether few enough completion callbacks are waiting to run for c to
-// be accepted. The limit keeps them from piling up behind a callback that blocks. A synchronous
-// call has no callback and is always allowed.
+// backlogAllowsLocked reports whether the backlog of completion callbacks is short enough to accept
+// another call. The limit keeps callbacks from piling up behind one that blocks.
 func (e *Engine) backlogAllowsLocked(c *call) bool {
+	// A call from Do or DoBatch has no callback, so it is always allowed.
 	return c.done == nil || len(e.mu.out.notices) < e.opt.Window+e.opt.Queue
 }
 
@@ -87,9 +87,8 @@ func (c *call) notifyWaiterLocked(err error) {
 	}
 }
 
-// awaitRoom blocks a Submit until there is room in the queue and another goroutine has accepted its
-// call c. An error means that c was not accepted and never will be. The result arrives on w rather
-// than on c, because an accepted call may be completed and reused before the submitter wakes.
+// awaitRoom blocks a Submit that found the queue full. It returns nil once there is room and the
+// call has been added to the queue. An error means that the call was not queued and never will be.
 func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 	defer e.waiters.Put(w)
 	var self *dispatcher
@@ -97,6 +96,8 @@ func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 	var failure error
 	for failure == nil {
 		select {
+		// The result arrives on w rather than on c, because a queued call may be completed and
+		// reused before this goroutine wakes.
 		case err := <-w.result:
 			return err
 		case <-ctx.Done():

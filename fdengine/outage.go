@@ -10,9 +10,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// outage tracks a period in which the server is unusable. It begins with a failed attempt: a dial
-// that fails, or a connection that is lost or refused before any reply shows a working server. It
-// ends with the next such reply (see reader.goodReplies). The engine's lock guards all fields.
+// outage tracks a period in which the server is unusable. It begins when a dial fails, or when a
+// new connection fails before it gets a good reply. It ends with the next reply that shows a
+// working server. The engine's lock guards all fields.
 type outage struct {
 	since     int64 // when the outage began; 0 if there is no outage
 	last      int64 // time of the last failed attempt
@@ -20,9 +20,9 @@ type outage struct {
 	failures  int   // number of failed attempts in this outage
 	err       error // error of the last failed attempt
 	permanent int   // number of consecutive attempts with a permanent error, e.g. a bad password
-	idle      bool  // the engine has been idle at some time since the last attempt
-	expired   bool  // the deadline passed during the current attempt, and waiting calls were failed
-	trusted   bool  // MaxOutage applies in full: a server was once reached, or the user set it
+	idle      bool  // the engine ran out of work at some point since it last tried to connect
+	expired   bool  // the waiting calls timed out during the current connection attempt
+	trusted   bool  // a server has been reached before, or the user set Options.MaxOutage
 	probe     bool  // dial even if the queue is empty; set when a FailFast command is rejected
 	loggedAt  int64 // when the outage was last logged; 0 if never
 }
@@ -57,11 +57,12 @@ func (o *outage) explain(cause error) error {
 	return &unavailableError{cause, o.err}
 }
 
-// leaseTimeout returns the time limit for the next attempt to get a connection, or 0 for none. The
-// limit is what the current outage has left of Options.MaxOutage, but at least a quarter of it.
+// leaseTimeout returns the time limit for the next attempt to get a connection, or 0 for none. It
+// is Options.MaxOutage, less the time that the server has already been unreachable.
 func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	e.change(func() {
 		if timeout = e.opt.MaxOutage; e.mu.outage.since > 0 {
+			// Allow at least a quarter of MaxOutage, so that a late attempt can still succeed.
 			timeout = max(timeout-time.Duration(e.now()-e.mu.outage.since), timeout/4)
 		}
 	})
@@ -69,17 +70,14 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 }
 
 // attemptFailed records a failed attempt to reach a working server, and fails the calls that may
-// not wait any longer. It returns how long to pause before the next attempt: the backoff, shortened
-// so that the attempt starts within Options.MaxOutage.
-//
-// If the dial failed, began is when it started. If the connection conn was used and then failed,
-// began is when its use ended.
+// not wait any longer. It returns how long to pause before the next attempt.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {
 		o, now := &e.mu.outage, e.now()
 		o.trusted = o.trusted || reached
 		limit := o.maxWait(e.opt.MaxOutage)
+		// began is when the failed dial started or, if conn was obtained, when conn failed.
 		if o.since == 0 || o.idle && limit > 0 && began-o.last > limit {
 			// Start the outage. Restart it after a long idle period, in which the server may have
 			// been up.
@@ -101,6 +99,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		e.failUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
 		e.pruneLocked()
 		pause, o.deadline = e.backoff.Pause(o.failures), 0
+		// Shorten the backoff if needed, so that the next attempt starts within Options.MaxOutage.
 		if limit > elapsed {
 			pause = min(pause, time.Duration(limit-elapsed))
 			o.deadline = o.since + min(limit, int64(maxDuration)) + int64(tick)
@@ -115,8 +114,8 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 	return pause
 }
 
-// expireOutageLocked fails the waiting calls if the outage has exceeded Options.MaxOutage while the
-// engine is still trying to connect. due reports whether a given time has been reached.
+// expireOutageLocked fails the waiting calls if the engine has been trying to connect for longer
+// than Options.MaxOutage. due(t) reports whether the time t has come.
 func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	if o := &e.mu.outage; o.deadline != 0 && due(o.deadline) {
 		if o.deadline = 0; e.mu.sess == nil {
@@ -126,10 +125,11 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 }
 
-// classify inspects the error of a connection attempt. It reports whether err is permanent, whether
-// it shows that a server of the expected kind was reached, and whether it is a pool.DialError. A
-// panic or Goexit in a method of err, which is user code, is contained.
+// classify inspects the error of a connection attempt. It reports whether the error is permanent
+// (such as a wrong password), whether the right kind of server was reached, and whether the error
+// is a pool.DialError.
 func classify(err error) (permanent, reached, dial bool) {
+	// The methods of err are user code, and may panic or call Goexit.
 	_ = panics.Isolate("error", func() error {
 		permanent = pool.IsPermanent(err)
 		var d *pool.DialError
@@ -172,7 +172,8 @@ func (e *Engine) endOutageLocked(now int64) {
 }
 
 // moves returns a channel that is closed when the Leaser switches to another server, as after a
-// failover. The engine uses it to cut a backoff short. It is nil if the Leaser has no Moves method.
+// failover, so that the engine can cut a backoff short. The channel is nil if the Leaser does not
+// report such switches.
 func (e *Engine) moves() (moved <-chan struct{}) {
 	if l, ok := e.opt.Leaser.(interface{ Moves() <-chan struct{} }); ok {
 		_ = panics.Isolate("Moves", func() error { moved = l.Moves(); return nil })
@@ -180,7 +181,8 @@ func (e *Engine) moves() (moved <-chan struct{}) {
 	return moved
 }
 
-// pause sleeps for d, or until moved is closed or the engine stops.
+// pause waits out a backoff of length d. It returns early if the engine stops, or if the moved
+// channel is closed, which means that there is a new server to try.
 func (e *Engine) pause(d time.Duration, moved <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()
