@@ -2,29 +2,30 @@ package fdengine
 
 import "time"
 
-// Protocol splits the bytes received on one connection into frames, and classifies error replies.
-// The engine creates a new value for each connection, so it may keep parser state between calls.
-// Both methods run on the reader's goroutine; a panic in either closes the connection.
+// Protocol splits the bytes received on one connection into frames (complete messages from the
+// server), and classifies error replies. Each connection gets its own Protocol, which may therefore
+// keep parser state. Both methods run on the goroutine that reads the connection; a panic in either
+// closes the connection.
 type Protocol interface {
 	// Next looks for one complete frame at the start of buf. If there is one, it returns the
 	// frame's length n and its kind.
 	//
-	// If the frame is incomplete, Next returns n = 0 and sets need to the best known lower bound of
-	// the frame's length (need > len(buf)), so that a frame over Options.MaxReply is rejected
-	// before it is buffered. kind must already be KindPush for an incomplete push, so that an
-	// oversized push is not taken for a command's reply. The next call receives the same bytes
-	// followed by more, possibly at another address.
+	// If the frame is incomplete, Next returns n = 0, and is called again when more bytes have
+	// arrived. The earlier bytes are then still in buf, but may have moved in memory. With n = 0,
+	// the other results let the engine reject a frame over Options.MaxReply early: need is the
+	// least length that the frame can have (more than len(buf)), and kind must be KindPush if the
+	// frame is a push, which is a message that answers no command.
 	//
-	// An error means that the stream cannot be parsed, and closes the connection. Next may reorder
-	// buf in place, to return first a push that arrived inside a reply.
+	// If a push arrives in the middle of a reply, Next may move it to the front of buf and return
+	// it first. An error from Next closes the connection.
 	Next(buf []byte) (n, need int, kind Kind, err error)
-	// Verdict tells the engine how to handle a refusal: a frame that Next reported as KindRefusal.
-	// It is called before the command's DecodeReply. maybe is true if an earlier send of the
-	// command may have run.
+	// Verdict tells the engine how to handle an error reply, that is, a frame that Next reported as
+	// KindRefusal. It is called before the command's DecodeReply. maybe is true if the command was
+	// sent before and may have run then.
 	//
-	// If a reply has several refusals, the first decides whether and where to retry. The command
-	// counts as not executed only if each of its requests that has an effect was refused with
-	// RanNo; see [Preambler].
+	// A command made of several requests can get several error replies. The verdict on the first
+	// decides whether and where to retry. Such a command counts as not executed only if every
+	// request that could have an effect (see [Preambler]) gets the verdict RanNo.
 	Verdict(frame []byte, maybe bool) Verdict
 }
 
@@ -39,7 +40,7 @@ const (
 
 // Verdicter is an optional interface that lets a Command decide how its own reply is handled,
 // overriding Protocol.Verdict. It is called for every reply, error or not, with all the reply's
-// frames. maybe is true if an earlier send of the command may have run.
+// frames. maybe is true if the command was sent before and may have run then.
 //
 // If the command and the Protocol both ask for a redirect (Reroute), the engine uses the Protocol's
 // Hint, because only the Protocol knows which server refused.
@@ -47,9 +48,10 @@ type Verdicter interface {
 	Verdict(frames []byte, maybe bool) Verdict
 }
 
-// Verdict specifies how the engine handles one reply. The zero value delivers the reply and keeps
-// the connection. A refusal, which is an error reply, may call for a retry instead. Most protocols
-// need three combinations:
+// Verdict specifies how the engine handles one reply: what to do with the command (Then), whether
+// the server may have run it (Ran), and what to do with the connection (Conn). The zero value
+// delivers the reply and keeps the connection. A refusal, which is an error reply, may call for a
+// retry instead. Most protocols need three combinations:
 //
 //	refusal                 Then       Ran    Conn    effect
 //	not primary, not ready  RetryHere  RanNo  Retire  reconnect, then retry in order
@@ -67,8 +69,8 @@ type Verdict struct {
 	After time.Duration
 	// Hint describes the target of a redirect. It is passed to the Rerouter if Then is Reroute.
 	Hint Hint
-	// Err is the server's refusal as an error. If the verdict closes the connection (Conn is Retire
-	// or Cut), Err is reported as the reason, also to the commands that fail as a result.
+	// Err is the server's error reply as a Go error. If the verdict closes the connection, Err is
+	// reported as the cause, including to other commands that fail as a result.
 	Err error
 }
 
@@ -102,20 +104,22 @@ const (
 type Hint struct {
 	Addr string // the address that the server redirected to; empty if it gave none
 	Term uint64 // the election term (epoch) of the redirecting server; 0 if unknown
-	// Prefix holds encoded requests, such as ASKING, to send before the command on the new server.
-	// They must have no lasting effect. The engine copies the bytes.
+	// Prefix holds encoded requests to send before the command on the new server, such as the
+	// ASKING of Redis Cluster. They must have no lasting effect. The engine copies the bytes.
 	Prefix []byte
 	// Frames is the number of reply frames that Prefix causes. The engine skips them.
 	Frames int
 }
 
-// Rerouter selects the engine for a redirected command. Reroute is called on the reader's goroutine
-// for each command with a Reroute verdict, even one that will not be retried, and must not block.
+// Rerouter selects the engine that retries a command after the server has redirected it, as with a
+// Redis MOVED reply. The result of Reroute decides what happens:
 //
-// If Reroute returns another engine, the command moves to the head of that engine's queue with its
-// remaining budget. If it returns the calling engine, that engine retries the command on its next
-// connection. If it returns nil, no target is known yet, and the calling engine retries the command
-// after a backoff.
+//	another engine   the command moves there, ahead of new commands, with its remaining retries
+//	the same engine  the engine reconnects and then retries the command
+//	nil              no target is known yet; the same engine retries after a backoff
+//
+// Reroute is called for every redirect, even if the command will not be retried. It runs on the
+// goroutine that reads the connection, and must not block.
 type Rerouter interface {
 	Reroute(h Hint) *Engine
 }

@@ -22,24 +22,24 @@ type reader struct {
 	proto Protocol
 	done  chan struct{} // closed when the reader's goroutine exits
 
-	// progress counts the calls of Protocol.Next. Other goroutines watch it to detect that the
-	// reader is stuck.
+	// progress is incremented each time the reader tries to parse a frame. Other goroutines watch
+	// it to detect that the reader is stuck.
 	progress atomic.Uint64
 
 	borrowed *bytebufferpool.ByteBuffer // the pooled buffer that backs buf
 
 	buf  []byte
 	r, w int // buf[r:w] holds the bytes not yet consumed
-	// unsolicited is the number of bytes from buf[r] on that arrived while no call was in flight. A
-	// reply that starts within them belongs to no call, and is a protocol error.
+	// unsolicited is how many of the unconsumed bytes arrived while no call was waiting for a
+	// reply. If a reply starts in those bytes, it is a protocol error.
 	unsolicited int
 
 	calls []*call // the batch whose replies are being read
 	next  int     // index in calls of the oldest unanswered call
 
-	// These fields track the reply being assembled, which may span several frames. frames counts
-	// its complete frames so far, and replyLen their bytes, starting at buf[r]. skip is the number
-	// of leading bytes to withhold from DecodeReply.
+	// These fields track a reply of several frames while it arrives. frames and replyLen are the
+	// number and total size of the frames parsed so far. skip is how many bytes at the start of the
+	// reply are hidden from DecodeReply; see Spec.Skip.
 	frames, replyLen, skip int
 	// refusals locates the error frames (KindRefusal) within the reply being assembled.
 	refusals []refusedFrame
@@ -51,14 +51,14 @@ type reader struct {
 	// reports. It is "" while the reader runs the engine's own code.
 	boundary string
 
-	// refusedHere is set once the server has refused a command in a way that makes the engine give
-	// up the connection. Later replies on it no longer count as proof of a working server.
+	// refusedHere is set once the server has rejected a command with an error, such as "not the
+	// primary", that makes the engine reconnect. Later replies no longer count in goodReplies.
 	refusedHere bool
 
 	out      outcomes // results of the calls finished since the last Read, not yet reported
 	answered load     // number and request bytes of the calls answered since the last Read
-	// goodReplies counts the replies since the last Read that prove that the server works: those
-	// whose verdict asks for no retry or redirect. One such reply ends an outage.
+	// goodReplies counts the replies since the last Read that asked for no retry or redirect. Such
+	// a reply shows that the server works, and so ends an outage.
 	goodReplies int
 }
 
@@ -210,8 +210,8 @@ func (r *reader) head() *call {
 	return r.calls[r.next]
 }
 
-// push passes a push frame, which answers no command, to Options.OnPush. It then removes the frame
-// from the buffer, so that a reply that the push interrupted stays contiguous.
+// push passes a frame that answers no command to Options.OnPush. It then cuts the frame out of the
+// buffer, because it may have arrived between two frames of one reply.
 func (r *reader) push(frame []byte) {
 	n := len(frame)
 	defer func() { // also runs if OnPush panics

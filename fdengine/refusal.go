@@ -10,19 +10,21 @@ import (
 // maxRetryAfter caps Verdict.After, because a delayed command keeps using queue capacity.
 const maxRetryAfter = time.Minute
 
-// refusedFrame locates a refusal within a reply: its index among the frames, and its byte range.
+// refusedFrame locates an error frame in a reply: its index among the frames, and its byte range.
 type refusedFrame struct{ index, from, to int }
 
-// judgeRefusals asks the Protocol how to handle the error frames in the reply to c. v is the
-// verdict on the first one, but with the most severe connection action (v.Conn) of them all. partly
-// is true if c consists of several requests and some may have run, whatever v.Ran says.
+// judgeRefusals asks the Protocol how to handle the error frames in the reply to c, and combines
+// the answers into one verdict. partly is true if c consists of several requests and the server may
+// have run some of them.
 func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
 	r.boundary = "Verdict"
+	// The first error decides whether and where to retry.
 	first := r.refusals[0]
 	v = r.proto.Verdict(frames[first.from:first.to], c.maybe)
 	// A Verdicter classifies its whole reply itself, so only its first refusal is examined.
 	if c.spec.Frames > 1 && !c.hasVerdicter {
 		from := c.prefixFrames() // the first frame whose request may have an effect
+		// In a transaction that the server agreed to open, only the last request has an effect.
 		if int(c.spec.Preamble) == c.size()-1 && !r.refusedPreamble(c) {
 			from = int(c.spec.Frames) - 1
 		}
@@ -31,6 +33,7 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 			each := v
 			if i > 0 {
 				each = r.proto.Verdict(frames[f.from:f.to], c.maybe)
+				// The connection gets the most severe action that any of the errors calls for.
 				if each.Conn > v.Conn {
 					v.Conn, v.Err = each.Conn, each.Err
 				}
@@ -45,8 +48,8 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 	return v, partly
 }
 
-// prefixFrames returns how many leading frames of the reply to c answer requests that a redirect
-// put before the command, such as ASKING.
+// prefixFrames returns how many frames at the start of c's reply do not belong to the command. They
+// answer extra requests that a redirect made the engine send first, such as Redis's ASKING.
 func (c *call) prefixFrames() int {
 	if c.details == nil {
 		return 0
@@ -54,16 +57,15 @@ func (c *call) prefixFrames() int {
 	return int(c.prefix.frames)
 }
 
-// refusedPreamble reports whether the server refused the first request of c, which must be the
-// oldest call in flight. If so, requests that were declared to have no effect (see Preambler) may
-// have had one: after a refused MULTI, Redis runs the following requests instead of queuing them.
+// refusedPreamble reports whether the server refused the first request of c, the oldest call in
+// flight. This matters for transactions: if Redis refuses MULTI, it runs the requests that follow
+// at once instead of holding them until EXEC.
 func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
 
-// retry schedules another attempt of c, which the server refused, as the verdict v directs. It
-// returns false if c may not be retried, in which case the caller must deliver the refusal as the
-// reply. If a redirect leads back to this engine, retry sets v.Conn to Retire to force a reconnect.
+// retry schedules another attempt of a call that the server refused, as the verdict directs. It
+// returns false if the call may not be retried; the caller must then deliver the error reply.
 func (r *reader) retry(c *call, v *Verdict) bool {
 	e := r.s.e
 	sent := carry.Whole
@@ -87,7 +89,9 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 		to = e.opt.Rerouter.Reroute(v.Hint)
 		r.boundary = ""
 	}
-	if to == e && (willRetry || !c.spec.Opaque) { // this engine's server has moved: reconnect
+	// A redirect back to this engine means that its server has moved. Change the caller's verdict
+	// to force a reconnect.
+	if to == e && (willRetry || !c.spec.Opaque) {
 		onNextConn, v.Conn = true, Retire
 	}
 	if !willRetry {
@@ -122,8 +126,8 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	return true
 }
 
-// delayLocked schedules the refused call c to be queued again after pause. All delayed calls share
-// one due time, so pause is ignored if another call is already delayed.
+// delayLocked sets aside a call that the server refused, to be queued again after pause. If other
+// calls are already set aside, c is queued together with them instead.
 func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	if len(e.mu.delayed) == 0 { // the first delayed call sets the time for all
 		e.mu.delayedUntil = e.now() + int64(pause)
@@ -133,20 +137,21 @@ func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	c.refusals = min(c.refusals+1, 4)
 }
 
-// requeueLocked inserts retried or redirected calls into the queue at index at. Such calls occupy
-// the first e.mu.requeued places, ahead of new calls, so at must be between 0 and e.mu.requeued.
+// requeueLocked puts retried or redirected calls into the queue, ahead of all new calls. Pass 0 as
+// the index to put them first, or e.mu.requeued (the maximum) to put them after earlier retries.
 func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.queue = slices.Insert(e.mu.queue, at, calls...)
 	e.mu.requeued += len(calls)
 }
 
-// move hands the redirected call c over to the engine to, or fails c if that engine is closed. c
-// never belongs to both engines, and no lock is held during the handover. If c was moved before, it
-// first waits for pause, because two servers may redirect to each other for a while.
+// move hands a redirected call over to another engine, or fails the call if that engine is closed.
 func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
-	// Close on this engine must not find c once the other engine owns it.
+	// Let go of c first, so that it never belongs to both engines and Close on this one cannot find
+	// it. No lock is held during the handover.
 	from.change(func() { r.calls[r.next-1] = nil })
+	// Follow the first redirect at once. Pause before later ones, because two servers may redirect
+	// to each other for a while.
 	if !c.moved {
 		pause = 0
 	}
@@ -165,9 +170,8 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from.change(func() { from.mu.count.Moved++ })
 }
 
-// adopt takes over a call that another engine has redirected, even if the queue is full. It returns
-// false if e is closed. If pause is positive, the call waits before it is queued. Otherwise it is
-// queued at once, behind other retries but ahead of new calls.
+// adopt takes over a call that another engine has redirected, and queues it after pause, even if
+// the queue is full. It returns false if e is closed.
 func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	e.change(func() {
 		if ok = !e.mu.closed; !ok {
@@ -179,7 +183,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		if pause > 0 {
 			e.delayLocked(c, pause)
 		} else {
-			e.requeueLocked(e.mu.requeued, c)
+			e.requeueLocked(e.mu.requeued, c) // behind other retries, ahead of new calls
 		}
 		e.watchDeadlineLocked(c)
 		c.state.Store(queued)
@@ -190,8 +194,8 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	return ok
 }
 
-// setPrefix prepends the requests that a redirect requires (h.Prefix, such as ASKING) to the
-// request of c. They replace those of any earlier redirect.
+// setPrefix puts h.Prefix in front of the request of c, replacing any earlier prefix. A prefix is
+// an extra request that a redirect requires, such as Redis's ASKING.
 func (c *call) setPrefix(h Hint) {
 	c.request = append(slices.Clone(h.Prefix), c.request[c.prefix.bytes:]...)
 	c.spec.Preamble += int32(len(h.Prefix)) - c.prefix.bytes

@@ -7,12 +7,9 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// recoverTail retries or fails each call that the stopped session s left unanswered, oldest first.
-// Retries go to the head of the queue, behind the refused calls that were waiting for a new
-// connection. The writer and the reader must have exited.
-//
-// why is the reason that the session stopped. lost is true if it left work undone: a call was at
-// least partly sent and got no reply, or calls are still queued.
+// recoverTail retries or fails each call that a stopped session left unanswered. It returns why the
+// session stopped, and whether it left work undone (lost). The session's writer and reader must
+// have exited.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {
@@ -34,6 +31,7 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 			if i == 0 && r.refusedPreamble(c) {
 				part = carry.Whole
 			}
+			// Work is undone if a call was at least partly sent and got no reply.
 			lost = lost || part != carry.None
 			size := c.size() // read now: once c is settled, its caller may reuse it
 			if !e.carryLocked(c, part, now) {
@@ -41,6 +39,7 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 				finished.bytes += size
 				continue
 			}
+			// Retry in the original order, behind refused calls that await a new connection.
 			e.mu.resend = append(e.mu.resend, c)
 			if part != carry.None {
 				repeated++
@@ -64,14 +63,14 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 			s.observeLocked(Event{Kind: EventRetried, Commands: repeated})
 		}
 		s.observeLocked(Event{Kind: EventSessionEnd, Reason: why.String(), Err: s.cause})
-		lost = lost || len(e.mu.queue) > 0
+		lost = lost || len(e.mu.queue) > 0 // queued calls are undone work too
 	})
 	return why, lost
 }
 
-// carryLocked decides whether to retry c, which was in flight when its connection was lost. part is
-// how much of c was sent. If c can be retried, carryLocked marks it as queued and returns true; the
-// caller must put it in the queue. Otherwise it fails c, unless c is already canceled.
+// carryLocked decides whether to retry a call whose connection was lost, given how much of it was
+// sent. If it returns true, the caller must put the call back in the queue. Otherwise the call has
+// been failed or was already canceled.
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
 		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,

@@ -95,8 +95,8 @@ func (r *reader) settle(c *call, fate carry.Fate, err error) {
 	r.out.settle(c, settled, fate, err)
 }
 
-// applyConnVerdict does to the connection what the verdict v asks for. For Retire, it stops further
-// writes. For Cut, it returns an error, which makes the reader close the connection at once.
+// applyConnVerdict stops using the connection if the verdict says so. It either stops further
+// writes (Retire), or returns an error that makes the reader close the connection at once (Cut).
 func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
@@ -129,17 +129,14 @@ func (r *reader) tooLarge(kind Kind, size int) error {
 }
 
 // recoverFrom handles err if it is a recovered panic, and reports whether the reader can continue.
-// That depends on where the panic occurred:
-//   - In user code that handles the reply to r.current: that call fails, and nothing more is
-//     written on the connection. The reader continues.
-//   - In Options.OnPush: the panic is recorded, and the reader continues.
-//   - In other user code: the reader stops.
-//   - In the engine's own code: the engine closes.
+// It can continue only if the panic came from Options.OnPush or from user code that was handling
+// one call's reply.
 func (r *reader) recoverFrom(err error) bool {
 	p, ok := err.(*panics.Error)
 	if !ok {
 		return false
 	}
+	// A panic in the engine's own code closes the engine.
 	if r.boundary == "" {
 		r.s.e.fault(p)
 		return false
@@ -147,6 +144,7 @@ func (r *reader) recoverFrom(err error) bool {
 	boundary := r.boundary
 	p.Boundary, r.boundary = boundary, ""
 	r.s.e.recordPanic(p)
+	// Fail the call whose reply was being handled, and write nothing more on this connection.
 	if c := r.current; c != nil {
 		r.settlePanicked(c, p)
 		r.s.e.change(func() { r.s.retireLocked(reasonRetire, p) })

@@ -29,8 +29,8 @@ type session struct {
 	// inFlight holds the batches that the writer has taken from the queue and the reader has not
 	// yet started on, oldest first.
 	inFlight [][]*call
-	// copying is set while the writer copies the requests of the newest batch in inFlight. The
-	// reader must not take that batch until only its final write remains.
+	// copying is set while the writer is still copying the newest batch in inFlight to its write
+	// buffer. The reader must leave that batch alone meanwhile.
 	copying bool
 	reading []*call // the batch whose replies the reader is processing
 	// unanswered is the number of calls at the end of s.reading that have no reply yet. It is out
@@ -43,13 +43,14 @@ type session struct {
 	inFlightLoad    load  // number and request bytes of the written, unanswered calls
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
-	gatherFrom int64 // when the writer began to wait for more calls; see wake.go
-	// overdueAt is the value that reader.progress had when the writer's wait for more calls timed
-	// out, or 0 before that. While the two stay equal, the reader is stuck at one reply.
+	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
+	// overdueAt is a snapshot of reader.progress, taken when the writer has waited too long for the
+	// reader to finish delivering replies; 0 if none was taken. If reader.progress still has this
+	// value later, the reader is stuck.
 	overdueAt uint64
 
-	// slowStart, if not 0, limits the calls per batch and allows only one batch in flight. This
-	// mode follows a connection failure, to isolate a command that breaks the connection.
+	// slowStart is the maximum number of calls per batch after a connection failure, or 0 in normal
+	// operation. Sending small batches, one at a time, finds a command that breaks the connection.
 	slowStart int
 	// writeBegan is when the current write began, or 0 if the writer is not writing.
 	writeBegan int64
@@ -58,13 +59,13 @@ type session struct {
 	writeBy int64
 	// repliedAt is the time of the last reply, or of the session's start.
 	repliedAt int64
-	// replyDueSince is the time from which ReadTimeout is measured, or 0 if no reply is expected.
-	// The measurement does not start while a write is in progress.
+	// replyDueSince is when the engine began to wait for the next reply, or 0 if it expects none.
+	// ReadTimeout counts from this time. The wait does not begin until the write has returned.
 	replyDueSince int64
 	began         int64       // when the session started
-	usedAt        int64       // last write other than an idle ping, or else the session's start
+	usedAt        int64       // time of the last write, ignoring idle pings, or of the start
 	pingedAt      int64       // when the engine last considered sending an idle ping
-	goodReplies   int         // number of replies that proved that the server works
+	goodReplies   int         // replies that asked for no retry, and so show a working server
 	interrupted   atomic.Bool // the reader is being stopped so that the connection can be reused
 }
 
@@ -92,8 +93,8 @@ var (
 	errNoInterrupt = errors.New("fdengine: the reader could not be stopped without closing the connection")
 )
 
-// lease obtains a connection from the Leaser and creates its Protocol. Both are user code and run
-// on separate goroutines, so a panic or Goexit in them is only a failed attempt.
+// lease obtains a connection from the Leaser and creates its Protocol. Both steps call user code,
+// so a panic or Goexit in them is caught and returned as an error.
 func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	ctx, cancel := e.stop, func() {}
 	limit := e.leaseTimeout()
@@ -127,10 +128,8 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 }
 
 // serve writes commands and reads replies on conn until the session stops. It then requeues the
-// unanswered calls that can be retried, and releases conn.
-//
-// It returns an error only if the session counts as a failed connection attempt: there was work but
-// no reply proved that the server works, or the pool took conn back before it was used.
+// unanswered calls that can be retried, and releases conn. It returns an error if the connection
+// was of no use, so that the engine treats it like a failed dial.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}
 	w, r := newWriter(s), newReader(s, proto)
@@ -148,6 +147,8 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	<-r.done
 	why, lost := e.recoverTail(s, w, r)
 	e.releaseConn(s, why)
+	// The connection was of no use if the pool took it back before any write, or if there was work
+	// but no reply showed that the server works.
 	if why == reasonRecycle && s.usedAt == s.began || s.goodReplies == 0 && (lost || r.refusedHere) {
 		return s.cause
 	}
@@ -183,8 +184,8 @@ func (e *Engine) notAtomicLocked() error {
 }
 
 // failAtomicLocked fails the unsent calls that need all-or-nothing execution (Spec.Atomic) if the
-// current connection cannot provide it. Submission makes the same check, so call this only for
-// calls that missed it: when a session starts, and after a redirect from another engine.
+// current connection cannot provide it. It catches calls that were submitted before this connection
+// existed, or to another engine.
 func (e *Engine) failAtomicLocked() {
 	if why := e.notAtomicLocked(); why != nil {
 		e.failUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })
@@ -260,8 +261,8 @@ func (s *session) markDeadLocked(cause error) bool {
 	return true
 }
 
-// stopReader makes the reader exit after the writer has exited. If the connection is reusable, it
-// interrupts the read with an expired deadline; otherwise it closes the connection.
+// stopReader makes the reader exit; the writer must have exited already. If the connection is
+// reusable, it interrupts the read with an expired deadline. Otherwise it closes the connection.
 func (s *session) stopReader() {
 	s.e.change(func() { s.interrupted.Store(!s.dead && s.ending != reasonRetire) })
 	if !s.interrupted.Load() {

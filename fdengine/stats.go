@@ -9,10 +9,15 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Stats is a snapshot of an engine's counters and gauges. Counters never decrease. Accepted counts
-// the commands that the engine took on, and Settled those that have finished; neither includes idle
-// pings. Once no command is pending, Accepted = Settled + Moved, Settled = Answered + NotSent +
-// Maybe, and the gauges are 0.
+// Stats is a snapshot of an engine's activity. The uint64 fields are counters that never decrease;
+// the others describe the present state.
+//
+// Accepted counts the commands that the engine has queued, and Settled those that have finished.
+// Neither includes the engine's own pings. Once no command is pending, the queue and in-flight
+// sizes are 0, and:
+//
+//	Accepted = Settled + Moved
+//	Settled  = Answered + NotSent + Maybe
 type Stats struct {
 	// QueueCommands and QueueBytes measure the accepted commands that are not in flight, including
 	// those that wait for a retry.
@@ -42,7 +47,7 @@ type Stats struct {
 	// Sessions counts the connections obtained, and LeaseErrors the failed attempts to obtain one.
 	Sessions, LeaseErrors uint64
 	// Cuts counts the connections that failed or were aborted. Retired counts those that the engine
-	// gave up but closed only after reading the outstanding replies, as for a [Retire] verdict.
+	// stopped writing to and then closed in an orderly way, for example to switch servers.
 	Cuts, Retired uint64
 	Panics        uint64 // recovered panics, normally of user code
 	State         string // "idle", "leasing" (obtaining a connection), "running" or "closed"
@@ -54,8 +59,8 @@ type Stats struct {
 	LastErrorAge time.Duration // time since LastError occurred
 }
 
-// Stats returns a snapshot of the engine's statistics. The replies of one read are counted together
-// after they are all delivered, so a command that has just returned may not be included yet.
+// Stats returns a snapshot of the engine's statistics. Replies are counted in groups, shortly after
+// they are delivered, so a command that has just returned may not be included yet.
 func (e *Engine) Stats() Stats {
 	s, conn, last := e.stats()
 	if conn != nil { // the methods of connections and errors are user code

@@ -7,10 +7,11 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Stream is an ordered sequence of commands that stops at its first failure. If a command fails
-// without a reply, or is refused (see [Verdict]), those not yet written fail with [ErrStreamBroken]
-// until [Stream.Reset]. A command whose context is canceled before it is sent, or that is rejected
-// at submission, does not break the stream.
+// Stream is an ordered sequence of commands that stops at its first failure. The stream breaks when
+// a command fails without a reply, or the server refuses it (see [Verdict]). Commands that are not
+// yet written, and new ones, then fail with [ErrStreamBroken] until [Stream.Reset] is called. A
+// command that is rejected at submission, or whose context is canceled before it is sent, does not
+// break the stream.
 //
 // A Stream uses one engine at a time. It is safe for concurrent use; commands are ordered as they
 // enter the queue.
@@ -27,14 +28,15 @@ type Stream struct {
 		closed  bool
 		empty   chan struct{} // closed when pending reaches 0; Flush creates it on demand
 	}
-	// section records whether the stream has broken since the last Reset. The engine reads this
-	// pointer under the engine's lock. Replacing it requires both that lock and s.mu, or only s.mu
+	// section records whether the stream has broken since the last Reset. Reading the pointer
+	// requires the engine's lock or s.mu. Writing it requires both, except that s.mu is enough
 	// while no command is pending.
 	section *section
 }
 
-// section is the failure state shared by the commands that a Stream accepts between two Resets.
-// Reset starts a new section, so that a late failure of an older command cannot stop newer ones.
+// section records whether any command has failed in one stretch of a Stream, from one Reset to the
+// next. Each stretch has its own, so that a late failure of an old command cannot stop the commands
+// submitted after a Reset.
 type section struct {
 	broken bool // a command of the section failed; guarded by the engine's lock
 }
@@ -46,16 +48,19 @@ func (e *Engine) Stream() *Stream {
 	return s
 }
 
-// NewStream returns a [Stream] whose engine is selected by pick. pick is called for each command,
-// but the stream switches engines only while it has no pending commands and is not broken. pick may
-// block until ctx is done; for TrySubmit, ctx is already canceled. An error from pick rejects the
-// command.
+// NewStream returns a [Stream] that calls pick to choose an engine for each command, for example by
+// the command's key. To preserve order, the stream stays on its current engine, whichever one pick
+// returns, while earlier commands are pending or a failure has not been cleared by [Stream.Reset].
+//
+// An error from pick rejects the command. pick may block until ctx is done; TrySubmit passes it a
+// ctx that is already canceled.
 func NewStream(pick func(ctx context.Context, cmd Command) (*Engine, error)) *Stream {
 	return &Stream{pick: pick, section: new(section)}
 }
 
-// Trace installs a tracing hook. The stream calls start before each command, and calls the function
-// that start returns with the command's result. Call Trace before the stream is first used.
+// Trace installs a tracing hook. The stream calls start before each command, for example to open a
+// span, and later passes the command's result to the end function that start returned. Call Trace
+// before the stream is first used.
 func (s *Stream) Trace(start func(ctx context.Context, cmd Command) (_ context.Context, end func(error))) {
 	s.trace = start
 }
@@ -127,7 +132,7 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 }
 
 // Flush waits until the stream has no pending commands or ctx is done. Concurrent submissions
-// prolong the wait. It returns [ErrStreamBroken] if the stream is broken after the wait.
+// prolong the wait. It returns [ErrStreamBroken] if a failed command has stopped the stream.
 func (s *Stream) Flush(ctx context.Context) error {
 	if e, empty := s.awaitEmpty(); empty != nil {
 		if err := awaitUnless(ctx, empty, e.inCallback); err != nil {
@@ -142,8 +147,8 @@ func (s *Stream) Flush(ctx context.Context) error {
 	return nil
 }
 
-// brokenLocked reports whether the stream is broken. The caller holds the stream's lock;
-// brokenLocked takes the engine's.
+// brokenLocked reports whether a failed command has stopped the stream. The caller must hold the
+// stream's lock but not the engine's.
 func (s *Stream) brokenLocked() bool {
 	if s.mu.e == nil {
 		return false
@@ -164,8 +169,8 @@ func (s *Stream) awaitEmpty() (*Engine, chan struct{}) {
 	return s.mu.e, s.mu.empty
 }
 
-// Reset makes a broken stream accept commands again. Commands that failed when it broke are not
-// resent. Reset returns [ErrClosed] if the engine is closed or shutting down.
+// Reset makes the stream accept commands again after a failure has stopped it. Failed commands are
+// not resent. Reset returns [ErrClosed] if the engine is closed or shutting down.
 func (s *Stream) Reset() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,9 +235,8 @@ func (s *Stream) leave() {
 	}
 }
 
-// breakStreamLocked marks the Stream of the failed call c, if it has one, as broken. Call it only
-// from a function passed to e.change. That method fails the unsent calls of broken Streams before
-// it unlocks, so that none of them can be written.
+// breakStreamLocked stops the Stream that the failed call c belongs to, if any. It must be called
+// inside Engine.change, which then fails the Stream's unsent calls before they can be written.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {

@@ -86,12 +86,12 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 	}
 }
 
-// abandon does the bookkeeping for a call that its caller has canceled; err is the error that the
-// caller will get. If the call was still waiting to be written during an outage, abandon adds the
-// outage's cause to err, to explain the wait.
+// abandon updates the engine's counters and queue after a caller has canceled c. err is the error
+// that the caller will get; abandon may add detail to it.
 func (e *Engine) abandon(c *call, err *CallError) {
 	e.change(func() {
 		if c.state.Load() == withdrawn {
+			// The call was waiting to be written. If an outage held it up, say so.
 			err.Cause = e.mu.outage.explain(err.Cause)
 			if c.maybe {
 				e.breakStreamLocked(c) // an earlier send may or may not have run
@@ -115,8 +115,8 @@ func (e *Engine) release(c *call) {
 }
 
 // Submit queues cmd and returns without waiting for the reply. If it returns nil, done is called
-// exactly once with the result, and the engine owns cmd until then. Otherwise nothing was queued
-// and the fate is [NotSent].
+// exactly once with the result, and the engine owns cmd until then. If it returns an error, the
+// command is never sent ([NotSent]) and done is not called.
 //
 // While the queue is full, callers block in FIFO order until ctx is done. A deadline of ctx also
 // applies to the queued command.
@@ -157,11 +157,12 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 	return nil
 }
 
-// submit offers the encoded call c to the engine. If the queue is full, c is rejected, or with wait
-// set is put on the waiting list. If an asynchronous call (Submit) has to wait, w is not nil, and
-// the caller must pass it to awaitRoom to block until c is accepted.
+// submit offers an encoded call to the engine. If the queue is full, it rejects the call or, if
+// wait is true, puts it on a waiting list. It never blocks: if it returns a waiter, the caller must
+// pass that to awaitRoom to wait for space in the queue.
 func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	e.change(func() {
+		// Only Submit needs a waiter. Do waits for the call's outcome anyway.
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
 			w = e.waiters.Get().(*waiter)
 			c.needDetails()
@@ -174,8 +175,8 @@ func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	return w, err
 }
 
-// admitLocked accepts or rejects c. If the engine is full and wait is set, it instead adds c to the
-// end of the waiting list.
+// admitLocked adds c to the queue, or returns the reason why it cannot. If the queue is full and
+// wait is true, it puts c at the end of the waiting list and returns nil.
 func (e *Engine) admitLocked(c *call, wait bool) error {
 	switch {
 	case e.mu.stopping:

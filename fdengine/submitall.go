@@ -9,11 +9,16 @@ import (
 // yielded to the caller.
 const submitAllWindow = 4096
 
-// SubmitAll submits the commands of in to s and yields each with its result, in the order of in. At
-// most 4,096 are outstanding, so memory is bounded for any length of in. If a submission fails, for
-// example because ctx is done or the engine is closed, that error is the command's result and the
-// remaining commands are still submitted. Breaking out of the loop does not cancel the outstanding
-// commands.
+// SubmitAll pipelines a sequence of commands, and yields each with its result in the original
+// order:
+//
+//	for cmd, err := range SubmitAll(ctx, engine, slices.Values(cmds)) {
+//		fmt.Println(cmd, err)
+//	}
+//
+// At most 4,096 commands are outstanding at a time, so the sequence may be of any length. If a
+// command cannot be submitted, for example because ctx is done, it is yielded with that error and
+// SubmitAll goes on to the next. Breaking out of the loop does not cancel outstanding commands.
 func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter.Seq2[C, error] {
 	return func(yield func(C, error) bool) {
 		var pending []*outcome[C] // submitted and not yielded, oldest first
@@ -43,12 +48,12 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 	}
 }
 
-// submitAwaited submits cmd to s for a caller that will then block until done is called. If the
-// caller is running on an engine's callback goroutine, t is that goroutine's dispatcher; otherwise
-// t is nil. That engine rejects cmd with ErrReentrant, because it could never call done while its
-// callback goroutine is blocked.
+// submitAwaited calls s.Submit for SubmitAll, and guards against a deadlock: a callback cannot wait
+// for a result that its own goroutine would have to deliver. The receiver is the dispatcher whose
+// callback called SubmitAll, or nil if the caller is not a callback.
 func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
 	if t != nil {
+		// While this flag is set, the dispatcher's own engine rejects cmd with ErrReentrant.
 		t.inSubmitAll.Store(true)
 		defer t.inSubmitAll.Store(false)
 	}

@@ -22,9 +22,9 @@ const (
 	// closeGrace is how long the sweeper waits after Close before it fails the remaining calls
 	// itself. Calls remain that long if user code blocks the reader or the writer.
 	closeGrace = 100 * time.Millisecond
-	// drainTimeout is used in place of a disabled ReadTimeout where a wait must still end: for the
-	// last replies on a connection that is being given up, and to compute how long a callback may
-	// block the reader.
+	// drainTimeout stands in for ReadTimeout, if that is disabled, in waits that must still end.
+	// One is the wait for the last replies before a connection is closed; the other is the wait for
+	// a callback that blocks the reader.
 	drainTimeout = 5 * time.Second
 )
 
@@ -75,8 +75,9 @@ func (e *Engine) sweep() {
 	}
 }
 
-// sweepLocked handles all expired deadlines and sets the timer for the next one. If late is not
-// nil, the caller must kill the session with that error. If ping is set, it must send an idle ping.
+// sweepLocked handles all expired deadlines and sets the timer for the next one. It leaves two jobs
+// to the caller, because they need the lock released: closing the connection if it has timed out
+// (late is the error), and sending a ping if it is idle (ping is true).
 func (e *Engine) sweepLocked() (late error, ping bool) {
 	now := e.now()
 	e.mu.sweepAt = 0
@@ -116,9 +117,9 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 	return late, ping
 }
 
-// checkTimeoutsLocked checks the session's timeouts. late is not nil if a read or write has timed
-// out, and ping is true if an idle ping should be sent. It also ends a session that has been idle
-// for Options.IdleRelease. due reports whether a time has passed, and if not schedules a new check.
+// checkTimeoutsLocked returns an error if a read or write has timed out, and reports whether the
+// connection is idle and needs a ping. due(t) reports whether time t has passed, and if not,
+// schedules another check for then.
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
 	limit := int64(o.ReadTimeout)
@@ -134,6 +135,7 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 		return errWriteTimeout, false
 	}
 	idle := s.inFlightLoad.calls == 0 && len(s.e.mu.queue) == 0
+	// Give back a connection that has been idle for too long.
 	if o.IdleRelease > 0 && due(s.usedAt+int64(o.IdleRelease)) && idle {
 		s.retireLocked(reasonIdle, nil)
 		return nil, false
@@ -146,8 +148,8 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 	return nil, false
 }
 
-// expireLocked fails each call whose deadline has passed, with ErrTimeout. due reports whether a
-// time has passed, and if not schedules a new check.
+// expireLocked fails each call whose deadline has passed, with ErrTimeout. due(t) reports whether
+// time t has passed, and if not, schedules another check for then.
 func (e *Engine) expireLocked(due func(int64) bool) {
 	if !e.mu.hasDeadlines {
 		return
@@ -163,8 +165,8 @@ func (e *Engine) expireLocked(due func(int64) bool) {
 	}
 }
 
-// idlePing submits a ping on an idle connection, so that ReadTimeout detects a dead server. No
-// caller waits for the reply, and the ping is not retried once it may have run.
+// idlePing sends a ping on an idle connection, so that a dead server is noticed when no reply
+// arrives within ReadTimeout. It does not wait for the reply.
 func (e *Engine) idlePing() {
 	c := e.calls.Get().(*call)
 	c.done = pingCompletion{}
@@ -182,6 +184,8 @@ func (e *Engine) idlePing() {
 	}
 }
 
+// idlePing wraps the ping command to hide its Spec, so that the ping is never retried once it may
+// have run.
 type idlePing struct{ Command }
 
 // pingCompletion is the Completion of an idle ping. It ignores the result, and identifies the call

@@ -15,43 +15,41 @@ import (
 // one, and a caller that finds the flag cleared subtracts one. Additions reach Engine.woken once
 // per read, so the count may be too low for a moment, which only allows an earlier write.
 
-// The writer stops waiting for more calls once the queue holds at least minBatch calls and at least
-// 1/batchShares of the active calls (pending, or just answered and likely to be followed by
-// another). A third lets three batches overlap: one each at the callers, the network and the
-// server.
+// The writer delays a small batch so that more calls can join it. A batch is large enough once it
+// has minBatch calls and a third (1/batchShares) of all calls in progress. Three batches can then
+// overlap: one being submitted, one on the network and one at the server.
 const (
 	minBatch    = 32
 	batchShares = 3
 )
 
-// The writer delays a small batch so that more calls can join it, but only until this many bytes
-// are queued. The limit depends on what the writer is waiting for.
+// Callers that get a reply often submit another command at once, so the writer delays a small batch
+// to include those commands. It stops waiting once this many bytes are queued.
 const (
-	maxGatheredForReader  = 32 << 10  // waiting for the reader to finish delivering replies
-	maxGatheredForCallers = 128 << 10 // waiting for callers that just got a reply to run
+	maxGatheredForReader  = 32 << 10  // limit while the reader is still handing out replies
+	maxGatheredForCallers = 128 << 10 // limit while the woken callers have yet to run
 )
 
-// These constants limit how long the writer delays a batch so that more calls can join it. The
-// limit is gatherTime plus gatherPerCall for each queued call, which is about what batching saves
-// in writes. If a wait overruns, the excess, up to maxGatherExcess, is deducted from later waits,
-// so that batching does not hold up slow callers that could run in parallel.
+// The writer may delay a batch so that more calls can join it. The delay is limited to gatherTime
+// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. If the writer waits
+// longer than that, it shortens later delays to make up for it, by at most maxGatherExcess.
 const (
 	gatherTime      = 200 * time.Microsecond
 	gatherPerCall   = 15 * time.Microsecond
 	maxGatherExcess = 10 * time.Millisecond
 )
 
-// The writer calls runtime.Gosched to let a small batch grow, but that can take arbitrarily long. A
-// yield counts as slow if it exceeds slowYield times the allowed batching delay. After a slow yield
-// of duration d, the writer does not yield again for min(yieldPause*d, maxYieldPause).
+// Before it sends a small batch, the writer calls runtime.Gosched so that other goroutines can add
+// to it. On a busy machine that can take too long, so after a slow yield it stops yielding for a
+// while.
 const (
-	slowYield     = 4
-	yieldPause    = 32
-	maxYieldPause = 5 * time.Second
+	slowYield     = 4               // a yield is slow if it takes this many times the allowed delay
+	yieldPause    = 32              // the pause is this many times as long as the slow yield
+	maxYieldPause = 5 * time.Second // upper limit of the pause
 )
 
-// sleep blocks the caller of c until c.ready is signaled, unless c already has its outcome. It
-// returns false if canceled is closed first.
+// sleep blocks until the engine signals c.ready, and returns false if the canceled channel is
+// closed first. It returns at once if c has already finished.
 func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	signalled = true
 	c.parked.Store(true)
@@ -72,10 +70,11 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	return signalled
 }
 
-// wake wakes the goroutine that waits for c, if it is blocked in Engine.sleep. ready is the value
-// of c.ready, passed separately because c may already have been reused. In that case the new caller
-// gets a harmless spurious wakeup.
+// wake wakes the goroutine that is waiting for c in Engine.sleep, if there is one. The caller must
+// read c.ready before it finishes c and pass it here, because a finished call may be reused at
+// once.
 func (o *outcomes) wake(c *call, ready chan struct{}) {
+	// If c has been reused, its new caller gets a harmless spurious wakeup.
 	if c.parked.Load() && c.parked.Swap(false) {
 		o.woken++
 		signal(ready)
@@ -85,6 +84,7 @@ func (o *outcomes) wake(c *call, ready chan struct{}) {
 // batchFullLocked reports whether the queue holds enough calls for an efficient write.
 func (e *Engine) batchFullLocked() bool {
 	n := len(e.mu.queue)
+	// A caller that just got its reply counts as a call in progress: it is likely to submit again.
 	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
 
@@ -102,13 +102,15 @@ func (s *session) gatheringLocked() bool {
 	return true
 }
 
-// readerStuckLocked reports whether the reader seems blocked in a callback: it has made no progress
-// since the writer's wait for more calls timed out. The writer then keeps waiting. A queued call
-// may come from that callback, and is better left unsent, as the reader could never read its reply.
+// readerStuckLocked reports whether the reader seems to be blocked in a user callback. The writer
+// then holds back the queued calls: one may come from that callback, and its reply could never be
+// read.
 func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
 	}
+	// The first check after the writer's delay runs out takes a snapshot. The reader counts as
+	// stuck until it moves past that snapshot.
 	progress := s.reader.progress.Load()
 	if s.overdueAt == 0 {
 		s.overdueAt = progress
@@ -132,6 +134,7 @@ func (s *session) expectsCallsLocked() bool {
 // allowanceLocked returns how many nanoseconds the writer may delay a batch so that more calls can
 // join it. The longer the queue, the longer the allowed delay.
 func (e *Engine) allowanceLocked() int64 {
+	// Each call earns roughly the time that a separate write for it would cost.
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
 }
 
@@ -143,11 +146,12 @@ func (s *session) beginDeliveryLocked() {
 	}
 }
 
-// chargeGatherLocked restarts the clock that limits the writer's wait for more calls, as a batch of
-// n calls is written. If the writer waited longer than that batch allowed, the excess, up to
-// maxGatherExcess, counts against the next wait.
+// chargeGatherLocked records that a batch of n calls is being written. If the writer delayed that
+// batch for longer than allowed, waiting for more calls, its next delay is shortened to compensate.
 func (s *session) chargeGatherLocked(now int64, n int) {
 	s.overdueAt = 0
+	// Leaving gatherFrom in the past shortens the next delay. Otherwise slow callers, which could
+	// run in parallel, would be held up by every batch.
 	from := max(s.gatherFrom, now-int64(maxGatherExcess))
 	s.gatherFrom = min(from+int64(gatherTime)+int64(n)*int64(gatherPerCall), now)
 }
@@ -160,14 +164,14 @@ func (e *Engine) worthYieldingLocked() bool {
 	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked())
 }
 
-// yield calls runtime.Gosched, so that runnable goroutines can add their commands to the next
-// batch. This helps those that the writer does not know to wait for, such as goroutines woken by a
-// completion callback. It does nothing if a recent yield was slow. Call it without the lock.
+// yield calls runtime.Gosched, so that other goroutines can add their commands to the next batch.
+// It does nothing if a recent yield took too long. The caller must not hold the engine's lock.
 func (e *Engine) yield() {
 	began := e.now()
 	if began < e.yieldFrom {
 		return
 	}
+	// This helps goroutines that Engine.woken does not count, such as those woken by a completion.
 	runtime.Gosched()
 	now := e.now()
 	if took := now - began; took > slowYield*int64(gatherTime) {

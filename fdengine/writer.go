@@ -24,8 +24,8 @@ type writer struct {
 	s    *session
 	buf  []byte // bytes of the current batch for the next write
 	ends []int  // end offset of each call in the current batch, in bytes
-	// accepted is the number of bytes of the current batch that may have reached the server: those
-	// that the kernel accepted or, if exactWrite is false, all those passed to Write.
+	// accepted is how many bytes of the current batch may have reached the server. If a Write fails
+	// and the connection cannot tell how much it sent, all bytes of that Write count.
 	accepted int
 	// exactWrite is true if even a failed Write reports exactly how many bytes the kernel accepted.
 	// That is not so with TLS, for example.
@@ -84,15 +84,15 @@ func (s *session) retireIfDueLocked() {
 	}
 }
 
-// takeLocked removes the next batch from the head of the queue and marks its calls as sent. It
-// takes as many calls as fit in one write and within the limits on calls and bytes in flight, but
-// at least one. Canceled calls are then dropped, so the result may be empty.
+// takeLocked removes the next batch from the head of the queue and marks its calls as sent.
+// Canceled calls are dropped, so the result may be empty.
 func (s *session) takeLocked() []*call {
 	e := s.e
 	n, size, limit := 0, 0, e.opt.Window-s.inFlightLoad.calls
 	if s.slowStart > 0 {
 		limit = min(limit, s.slowStart)
 	}
+	// Take what fits in one write and within the in-flight limits. The first call may be any size.
 	for n < len(e.mu.queue) && n < limit {
 		c := e.mu.queue[n]
 		if n > 0 && (size+c.size() > min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes) || c.onLastSend()) {
@@ -132,9 +132,8 @@ func (e *Engine) dequeueLocked(n int) (calls []*call) {
 	return calls
 }
 
-// growSlowStartLocked doubles the batch size limit that applies after a connection failure (slow
-// start), now that the writer has taken a batch of n calls. The limit is lifted once it exceeds
-// Options.Window and no retried call is queued.
+// growSlowStartLocked doubles the limit on calls per batch, after the writer has taken a batch of n
+// calls. The limit starts at 1 after a connection failure, and is removed when it is large enough.
 func (s *session) growSlowStartLocked(n int) {
 	e := s.e
 	// If a batch failed earlier, stay within safeBatch until safeBatchCalls more calls are sent.
@@ -143,14 +142,15 @@ func (s *session) growSlowStartLocked(n int) {
 	} else if n > 0 {
 		s.slowStart *= 2
 	}
+	// Keep the limit while retries are queued: one of them may have broken the last connection.
 	if s.slowStart > e.opt.Window && e.mu.requeued == 0 {
 		s.slowStart = 0
 	}
 }
 
-// filterLiveLocked removes the canceled and failed calls from calls, in place, and returns the rest
-// with their state changed from queued to the state to. Removing calls frees queue capacity, so the
-// caller must call acceptWaitingLocked next.
+// filterLiveLocked drops the canceled and failed calls from a slice of queued calls, in place, and
+// sets the remaining ones to the given state. This frees room in the queue, so the caller must call
+// acceptWaitingLocked next.
 func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	live := calls[:0]
 	for _, c := range calls {
@@ -164,9 +164,7 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 	return live
 }
 
-// write writes one batch. It copies all requests, then makes the batch visible to the reader, and
-// then does the final write. So the reader always finds the call for a reply, and the writer never
-// reads the memory of a call that may have been answered and reused.
+// write copies the requests of one batch into the write buffer and sends them.
 func (w *writer) write(calls []*call) {
 	w.buf, w.ends, w.accepted = w.buf[:0], w.ends[:0], 0
 	size := 0
@@ -185,12 +183,14 @@ func (w *writer) write(calls []*call) {
 	for _, c := range calls {
 		w.add(c)
 	}
+	// Hand the batch to the reader after copying, because an answered call may be reused at once.
+	// Do so before the final write, so that the reader finds the call for every reply.
 	w.s.markInFlight(calls, size)
 	w.send(w.buf)
 }
 
-// add copies the request of c to the write buffer. If the request exceeds maxWrite, add may send
-// its leading pieces at once, but it always leaves the last piece in the buffer.
+// add copies the request of c to the write buffer. A request larger than maxWrite may be sent in
+// pieces as it is copied, but the last piece always stays in the buffer.
 func (w *writer) add(c *call) {
 	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
 	// reply frames is buffered in full, because its first reply may arrive long before the last
@@ -210,8 +210,8 @@ func (w *writer) add(c *call) {
 	w.buf = append(w.buf, request...)
 }
 
-// addPart appends part to the write buffer. If early is set, it sends the buffer whenever the
-// buffer would exceed maxWrite.
+// addPart appends part of a request to the write buffer. If early is true, it sends the buffer each
+// time it fills up to maxWrite; otherwise the buffer grows as needed.
 func addPart[T string | []byte](w *writer, part T, early bool) {
 	for early && len(w.buf)+len(part) > maxWrite {
 		n := maxWrite - len(w.buf)
@@ -222,8 +222,8 @@ func addPart[T string | []byte](w *writer, part T, early bool) {
 	w.buf = append(w.buf, part...)
 }
 
-// send writes b to the connection, and records a failure in w.err. It continues after a timeout as
-// long as the kernel accepts some bytes within each WriteTimeout.
+// send writes b to the connection, and records a failure in w.err. A slow write is not a failure,
+// as long as some bytes are sent within each WriteTimeout.
 func (w *writer) send(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		piece := b
@@ -269,8 +269,8 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// acceptedOf returns how many bytes of the request of c the kernel accepted. n is the position of c
-// among the calls in flight, counting backward: 1 is the newest.
+// acceptedOf returns how many bytes of the request of c may have reached the server. c must be the
+// nth newest call in flight: n is 1 for the call written last.
 func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
 	if i < 0 { // c is in an earlier batch, which was written in full
