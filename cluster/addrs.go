@@ -45,14 +45,16 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 	return addrs, dropped
 }
 
-// Announced converts addr, which a server announced in a redirect, slot map or Sentinel reply, to
-// an address to dial. It returns "" if addr is unusable, for example if its host is "?", which
-// servers announce for an unknown host. An IPv6 host needs no brackets, since addr always has a
-// port.
+// Announced converts an address that a server announced, in a redirect, slot map or Sentinel reply,
+// to one that this client can dial. The from argument is the address of that server. It returns ""
+// if the address is unusable. For a server at 10.0.0.1:6379:
 //
-// from is the address of the announcing server. If addr has only a port, the host of from is used.
-// Otherwise translate, if not nil, rewrites the address, because servers behind NAT or in
-// containers announce addresses that their clients cannot reach.
+//	":7000"     becomes "10.0.0.1:7000"  (no host means the server's own)
+//	"::1:7000"  becomes "[::1]:7000"     (IPv6 needs no brackets)
+//	"?:7000"    becomes ""               (the server does not know the host)
+//
+// The translate function, if not nil, rewrites every announced address that has a host. Use it for
+// servers behind NAT or in containers, which announce addresses that their clients cannot reach.
 func Announced(addr, from string, translate func(addr string) string) string {
 	if strings.HasPrefix(addr, ":") && !strings.HasPrefix(addr, "::") {
 		host, _, err := net.SplitHostPort(from)
@@ -71,10 +73,11 @@ func Announced(addr, from string, translate func(addr string) string) string {
 	return addr
 }
 
-// parseAddr returns s in canonical host:port form, using port if s has none. If port is 0, s must
-// include a port. The text after the last colon is then the port, so "::1:6379" means "[::1]:6379".
+// parseAddr returns an address in canonical host:port form, adding the given default port if it has
+// none. A default of 0 makes the port mandatory.
 func parseAddr(s string, port uint16) (string, error) {
 	host, digits := s, ""
+	// If the port is mandatory, it follows the last colon, so "::1:6379" means "[::1]:6379".
 	bare := strings.HasSuffix(s, "]") || port != 0 && !strings.HasPrefix(s, "[") && isIP(s)
 	if colon := strings.LastIndexByte(s, ':'); colon >= 0 && !bare {
 		host, digits = s[:colon], s[colon+1:]

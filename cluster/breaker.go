@@ -16,10 +16,10 @@ import (
 // Breaker itself as the Observer of the same engine. Set the fields before creating the engine. All
 // methods are safe for concurrent use.
 //
-// The breaker opens (starts to reject commands) once dials have failed for the duration After. It
-// closes at the next successful handshake. The engine dials only while commands are waiting, so an
-// open breaker lets one command through per interval Every to cause a dial. It keeps to that
-// schedule whatever happens to the command.
+// The breaker opens (starts to reject commands) once dials have kept failing for some time (After).
+// It closes at the next successful handshake. The engine dials only while commands are waiting, so
+// an open breaker lets one command through at a fixed interval (Every) to cause a dial. What
+// happens to that command does not affect the interval.
 type Breaker struct {
 	// After is how long dials must keep failing before the breaker starts to reject commands. The
 	// default is 1 s.

@@ -39,9 +39,9 @@ func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equa
 	return &Equals[C]{clients: clients, recognise: recognise}, nil
 }
 
-// Do runs cmd on one of the servers, and tries the next after a failure where that is safe. at is
-// the client that was tried last, and err is its error. Use at for follow-up commands, such as
-// deleting a job that cmd stored on that server.
+// Do runs cmd on one of the servers, and moves on to the next after a failure where that is safe.
+// It returns the client that it tried last, and that client's error. Send follow-up commands to the
+// same client, for example to delete a job that cmd stored there.
 func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err error) {
 	p := policy.Pool{Size: len(e.clients), First: int(e.preferred.Load())}
 	var attempted []int
@@ -68,9 +68,10 @@ func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err err
 // another server. If the reason's Kind is policy.FailoverSafe, the command certainly did not run
 // and may be sent elsewhere, even if it is not idempotent.
 //
-// recognise maps a server's error reply to a reason, as in [NewEquals]. cmd is used only to check
-// fdengine.Spec.Opaque, which marks commands, such as scripts, that may have run despite an error
-// reply. For other commands it may be nil.
+// The recognise function maps a server's error reply to a reason, as in [NewEquals].
+//
+// The command matters only if it sets fdengine.Spec.Opaque, as a script does, because it may then
+// have run despite an error reply. For other commands, cmd may be nil.
 func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reason) policy.Reason {
 	r := policy.Result{Err: err}
 	if err == nil {

@@ -26,8 +26,8 @@ type Role struct {
 	Lineage [3]string
 	// LinkDown is set for a replica whose replication link to Master is not up.
 	LinkDown bool
-	// SyncPending is set if the server is a primary that is preparing or sending a full copy of its
-	// data for a replica that has connected to it.
+	// SyncPending is set if the server is a primary that is giving a replica a full copy of its
+	// data, or is preparing to.
 	SyncPending bool
 }
 
@@ -139,12 +139,12 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimaryError(m.o.Addrs, all))
 }
 
-// pickPrimary chooses the current primary from the servers' answers, and returns its address and
-// election number (Role.Term), or "" if there is none. The highest term wins, and terms below
-// minTerm are ignored as outdated. known, the previous primary, wins ties. all[i] is the result for
-// addrs[i].
+// pickPrimary returns the address and election number (Role.Term) of the most recently elected
+// primary in the servers' answers, or "" if there is none. It ignores elections older than minTerm.
+// all[i] is the result for addrs[i].
 func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
-	// Favor the known primary, so that a lagging replica cannot lead back to an older one.
+	// Support breaks ties between equal terms. Favor the previous primary (known), so that a
+	// lagging replica cannot lead back to an older one.
 	support := map[string]int{known: len(all) + 1}
 	for _, s := range all {
 		if s.err == nil {

@@ -38,9 +38,9 @@ func (t Topology) addrs() (addrs []string) {
 	return addrs
 }
 
-// replacement detects that the cluster described by old was replaced by one with all new nodes, and
-// returns the new topology. Call it after querying the seeds (the configured addresses) and the
-// nodes of old, if no server that answered belongs to old. all[i] is the result for addrs[i].
+// replacement checks whether the known cluster has been replaced by one with all new nodes, and if
+// so returns the new topology. Call it only when neither the configured addresses nor the old nodes
+// gave an answer from the old cluster. all[i] is the result for addrs[i].
 func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topology]) (next Topology, ok bool) {
 	known := old.addrs()
 	timedOut := slices.ContainsFunc(all, func(s result[Topology]) bool {
@@ -70,10 +70,9 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 
-// rejectForeign sets the error errForeign on each result that comes from a Sentinel of another
-// deployment. A Sentinel belongs to another deployment if it reports neither a known master nor a
-// known Sentinel. rejectForeign also updates s.group, the list of known Sentinels. all[i] is the
-// result for addrs[i].
+// rejectForeign keeps an unrelated Sentinel, such as one that took over the address of a dead one,
+// from choosing the master. It compares each answer with what earlier polls found, and sets the
+// error errForeign on those from another deployment. all[i] is the result for addrs[i].
 func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	found, _ := splitResults(all)
 	masters, group := s.masters, s.group
@@ -85,6 +84,7 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 			}
 		}
 	}
+	// A Sentinel is ours if it names a master or a fellow Sentinel that we already know.
 	ours := func(m Master) bool {
 		return len(group) == 0 || slices.Contains(masters, m.Addr) ||
 			slices.ContainsFunc(m.Sentinels, func(addr string) bool { return slices.Contains(group, addr) })
@@ -93,6 +93,7 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	// If no known Sentinel answers but a majority of the configured addresses does, assume that the
 	// deployment was rebuilt, and accept the unknown Sentinels.
 	rebuilt := !slices.ContainsFunc(found, ours) && 2*len(configured) > len(s.o.Sentinels)
+	// Reject the strangers, and remember the Sentinels in the other answers for the next poll.
 	var next []string
 	for i, a := range all {
 		switch {
@@ -116,13 +117,12 @@ func (m *Masters) sharesLineage(s result[Role]) bool {
 	})
 }
 
-// rejectForeign sets the error errForeign on each result that comes from a server of another
-// deployment. Such a server has no process or replication ID (Role.Lineage) in common with the last
-// primary. If no answer has such an ID in common, nothing is rejected. all[i] is the result for
-// m.o.Addrs[i].
+// rejectForeign keeps an unrelated server, such as one that took over the address of a dead one,
+// from being chosen as primary. It sets the error errForeign on answers that share no ID
+// (Role.Lineage) with the last primary. all[i] is the result for m.o.Addrs[i].
 func (m *Masters) rejectForeign(all []result[Role]) {
 	if !slices.ContainsFunc(all, m.sharesLineage) {
-		return
+		return // no server of the known deployment answered, so there is none to prefer
 	}
 	serving := slices.ContainsFunc(all, func(s result[Role]) bool { return m.sharesLineage(s) && s.answer.Primary })
 	// If the last primary answers but was demoted, the switch to another server is deliberate.

@@ -62,9 +62,9 @@ func (r *poller[T]) trigger() {
 	}
 }
 
-// wait requests a new poll of the servers and returns its result, which is thus newer than the
-// call. If joinCurrent is set and a poll is already running, wait returns the result of that poll
-// instead. Do not set joinCurrent to replace a stale result: the running poll may return it again.
+// wait requests a new poll of the servers and returns its result. With joinCurrent, it settles for
+// a poll that is already running. Leave that false to replace a stale result, because the running
+// poll may return the same one.
 func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err error) {
 	r.mu.Lock()
 	next := r.mu.current
@@ -130,13 +130,9 @@ type result[T any] struct {
 // errNoAnswer is the result of a server that had not replied when askAll returned.
 var errNoAnswer = errors.New("no answer in time")
 
-// askAll calls ask for all addrs concurrently, and returns the results in the order of addrs. It
-// waits no longer than limit. After each reply it passes the results so far to the function enough;
-// once that returns true, the remaining servers get only 100 ms more. Servers that have not replied
-// in time get errNoAnswer.
-//
-// ask may be user code. Each call runs on its own goroutine, which outlives askAll if ask ignores
-// its context.
+// askAll calls ask for all addrs concurrently, and returns the results in the same order. Servers
+// that do not reply within limit get the error errNoAnswer. It stops waiting early once the enough
+// callback reports that the results so far are sufficient.
 func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	ask func(ctx context.Context, addr string) (T, error), enough func([]result[T]) bool) []result[T] {
 	const grace = 100 * time.Millisecond
@@ -150,6 +146,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	all := make([]result[T], len(addrs))
 	for i, addr := range addrs {
 		all[i].err = fmt.Errorf("%s: %w", addr, errNoAnswer)
+		// ask may be user code. If it ignores its context, this goroutine outlives askAll.
 		go func() {
 			o := outcome{i: i}
 			o.err = panics.Isolate("Ask", func() (err error) { o.answer, err = ask(ctx, addr); return err })
@@ -166,7 +163,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 		case o := <-outcomes:
 			all[o.i] = o.result
 			if graceOver == nil && enough(all) {
-				graceOver = time.After(grace)
+				graceOver = time.After(grace) // give the remaining servers a last chance
 			}
 		case <-graceOver:
 			return all
@@ -177,9 +174,8 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	return all
 }
 
-// splitResults returns the successful answers in all, and the failures joined into one error. That
-// error is permanent (not worth a retry; see pool.Permanent) only if every server failed
-// permanently. In any other case it omits the permanent failures, so that callers keep retrying.
+// splitResults separates the successful answers from the failures, which it joins into one error.
+// That error is permanent (see pool.Permanent) only if every server failed permanently.
 func splitResults[T any](all []result[T]) (good []T, cause error) {
 	if len(all) == 0 {
 		return nil, pool.Permanent(errors.New("cluster: no address to query"))
@@ -195,6 +191,7 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 			transient = append(transient, s.err)
 		}
 	}
+	// Omit the permanent failures while another server may work, so that callers keep retrying.
 	if len(transient)+len(good) > 0 {
 		return good, errors.Join(transient...)
 	}
@@ -206,10 +203,9 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 // partitioned, so they are accepted only if they persist for some time.
 type debounce struct{ since time.Time }
 
-// accept reports whether to use the latest answer from the servers. The caller sets worse if that
-// answer is suspicious, for example older than the known state. accept then returns true only once
-// worse has been set in every call for the duration delay. A call without worse returns true and
-// resets the timer.
+// accept reports whether to use the latest answer from the servers. A normal answer is accepted at
+// once. A suspicious one, marked by setting worse, is accepted only when all answers have been
+// suspicious for at least the given delay.
 func (d *debounce) accept(worse bool, delay time.Duration) bool {
 	if !worse {
 		d.since = time.Time{}

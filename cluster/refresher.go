@@ -31,9 +31,9 @@ type RefresherOptions struct {
 // and, after the first request, every 30 s. A single goroutine does all updates, so a slow answer
 // cannot replace a newer one. All methods are safe for concurrent use.
 //
-// A reload first queries the node that the latest redirect pointed to, if any. Unless that gives a
-// master for every hash slot, it then queries three random nodes. Reloads are at least 100 ms
-// apart, more in large clusters, with random jitter.
+// A reload first queries the node that the latest redirect pointed to, if any. If that node reports
+// a master for every hash slot, its answer is enough. Otherwise three random nodes are queried.
+// Reloads are at least 100 ms apart, more in large clusters, with random jitter.
 //
 // An answer that covers fewer slots than the current topology comes from a node with a partial
 // view. It is used only after 10 s without a better one. An answer that has no node in common with
@@ -80,8 +80,10 @@ func (r *Refresher) Topology() Topology {
 }
 
 // Refresh requests a background reload of the topology, for example after a redirect, a failed
-// dial, a CLUSTERDOWN error or an overdue reply. It never blocks. After a redirect, pass its target
-// as addr, converted by [Announced], so that this node is queried first. Otherwise pass "".
+// dial, a CLUSTERDOWN error or an overdue reply. It never blocks.
+//
+// addr is a node to query first, or "" for none. After a redirect such as "MOVED 3999
+// 10.0.0.7:6379", pass the address in it, converted by [Announced].
 func (r *Refresher) Refresh(addr string) {
 	r.mu.Lock()
 	if addr != "" {
@@ -91,11 +93,15 @@ func (r *Refresher) Refresh(addr string) {
 	r.poller.trigger()
 }
 
-// Wait reloads the topology and returns it. Concurrent callers share one reload. That reload starts
-// after the call, except that while no topology is known, Wait joins one that is running.
+// Wait reloads the topology and returns it. Concurrent callers share one reload. Wait normally
+// waits for a reload that starts after the call, so that the result is fresh. If no topology is
+// known yet, a reload that is already running will do.
 //
-// The error is ctx.Err(), ErrClosed, ErrClusterNotReady if no slot has a master, a panic in the
-// Changed callback, or the errors of the queries if no server answered.
+// The error is one of:
+//   - ctx.Err() or ErrClosed
+//   - ErrClusterNotReady, if no slot has a master
+//   - a *panics.Error, if the Changed callback panicked
+//   - the errors of the queries, if no server answered
 func (r *Refresher) Wait(ctx context.Context) (Topology, error) {
 	return r.poller.wait(ctx, r.Topology().covered == 0)
 }
@@ -122,9 +128,9 @@ func (r *Refresher) pace() (gap, jitter time.Duration) {
 	return gap, gap
 }
 
-// poll queries the cluster once, and makes the best answer the current topology unless it is
-// suspect (see [Refresher]). It returns the topology in use afterwards, and the time until the next
-// periodic poll.
+// poll reloads the topology once: it asks a few nodes, and adopts the answer that covers the most
+// hash slots. It returns the topology in use afterwards, which may still be the old one, and the
+// time until the next periodic poll.
 func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duration, err error) {
 	r.mu.Lock()
 	old, redirect := r.mu.topology, r.mu.redirect
@@ -161,6 +167,7 @@ func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duratio
 	if next.covered == 0 {
 		return old, retryInterval, fmt.Errorf("%w: no slot has a master", ErrClusterNotReady)
 	}
+	// Losing slots usually means that the node has a partial view, so wait for a better answer.
 	if !r.lessCoverage.accept(next.covered < old.covered, 10*time.Second) {
 		return old, retryInterval, nil
 	}
@@ -188,15 +195,15 @@ func (r *Refresher) install(old, next Topology) error {
 	return nil
 }
 
-// askAll queries the servers at addrs for their topologies, and waits no longer than limit. It
-// converts the node addresses in the answers to ones that this client can dial. If an answer
-// describes a different cluster than old, its result has the error errForeign but keeps the answer.
+// askAll queries the servers at addrs for their topologies, and waits no longer than limit. A
+// server that belongs to a different cluster than the old topology gets the error errForeign.
 func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, limit time.Duration) []result[Topology] {
 	return askAll(ctx, addrs, limit, func(ctx context.Context, addr string) (Topology, error) {
 		t, err := r.o.Ask(ctx, addr)
 		if err != nil {
 			return t, err
 		}
+		// Convert the announced addresses to ones that this client can dial.
 		rows := slices.Clone(t.shards)
 		for i, s := range rows {
 			rows[i].Nodes = slices.Clone(s.Nodes)
@@ -205,7 +212,7 @@ func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, li
 			}
 		}
 		if t = NewTopology(rows); !old.related(t) {
-			return t, errForeign
+			return t, errForeign // keep the answer, in case the whole cluster was replaced
 		}
 		return t, nil
 	}, func(all []result[Topology]) bool {
@@ -218,9 +225,8 @@ func hasFullCoverage(all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// pickNodes returns the addresses to query for the topology, normally those of three random nodes
-// of t. If t has no addresses, it returns the configured ones (r.o.Seeds). The caller has already
-// queried the address redirect, so that is left out unless it is the only candidate.
+// pickNodes returns the addresses to query for the topology: normally three random nodes of the
+// known topology, or the configured addresses if no node is known.
 func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 	addrs, limit := t.addrs(), 3
 	if len(addrs) == 0 {
@@ -233,6 +239,7 @@ func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 		slices.Sort(addrs)
 		addrs, limit = slices.Compact(addrs), len(addrs)
 	}
+	// The caller has already queried the target of the redirect, so skip it if there are others.
 	if len(addrs) > 1 {
 		addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == redirect })
 	}

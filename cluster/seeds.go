@@ -19,9 +19,9 @@ func seedVotes(t Topology, all []result[Topology]) (votes int) {
 	return votes
 }
 
-// seedsAgree reports whether a majority of the seeds (the configured addresses) belong to one
-// cluster whose complete topology has been received. If so, there is no need to wait for the
-// remaining replies. all[i] is the result for seeds[i].
+// seedsAgree reports whether the first topology load can stop waiting for replies. It can once a
+// complete topology has arrived and most of the configured addresses (seeds) belong to that
+// cluster. all[i] is the result for seeds[i].
 func seedsAgree(seeds []string, all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool {
 		if s.err != nil || s.answer.covered < Slots {
@@ -38,10 +38,9 @@ func seedsAgree(seeds []string, all []result[Topology]) bool {
 	})
 }
 
-// rejectOutvoted chooses one cluster if the seeds (the configured addresses) belong to different
-// clusters, and sets the error errForeign on the results from the others. The cluster that most
-// seeds describe wins. Ties go to the one whose topology lists the most seeds, then to the one with
-// the most nodes. all[i] is the result for seeds[i].
+// rejectOutvoted handles configured addresses (seeds) that lead to different clusters. It keeps the
+// cluster that most of them belong to, and sets the error errForeign on the other results. all[i]
+// is the result for seeds[i].
 func rejectOutvoted(seeds []string, all []result[Topology]) {
 	var winner Topology
 	var highest []int
@@ -59,6 +58,7 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 				}
 			}
 		}
+		// Ties go to the topology that lists the most seeds, then to the one with the most nodes.
 		if score := []int{seedVotes(s.answer, all), listed, size}; slices.Compare(score, highest) > 0 {
 			winner, highest = s.answer, score
 		}

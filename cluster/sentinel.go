@@ -68,8 +68,8 @@ type Sentinel struct {
 	// listen passes listenLoop the address of the next Sentinel whose failover events it should
 	// subscribe to. Its capacity is 1.
 	listen chan string
-	// listening is true from when an address is sent on listen until listenLoop is ready for
-	// another. It ensures that there is only one subscription at a time.
+	// listening is true while listenLoop is busy with a subscription or has been sent an address
+	// for one. It ensures that there is only one subscription at a time.
 	listening atomic.Bool
 	done      chan struct{} // closed once the poller and listenLoop have exited
 
@@ -87,11 +87,12 @@ type Sentinel struct {
 	// epoch is the failover number (Master.Epoch) that was reported with the addresses in masters.
 	// Reports with a lower one are normally ignored as outdated.
 	epoch uint64
-	// lowerEpoch times how long a majority of the Sentinels has reported an older failover number
-	// (Master.Epoch) than the known one. After a minute their report is accepted.
+	// lowerEpoch measures how long most Sentinels have been reporting a failover number
+	// (Master.Epoch) that went backwards. After a minute, their report is believed.
 	lowerEpoch debounce
-	// masterDead times how long the known master has been unreachable or demoted while a majority
-	// reports an older failover number (Master.Epoch). After 2 s their report is accepted.
+	// masterDead measures how long the known master has been unreachable or demoted. After 2 s, a
+	// majority of the Sentinels is believed even if its report looks outdated (a lower
+	// Master.Epoch).
 	masterDead debounce
 	// group holds the addresses of the Sentinels known to belong to this deployment. It is used to
 	// detect a Sentinel of another deployment at a reused address.
@@ -114,9 +115,9 @@ func NewSentinel(o SentinelOptions) *Sentinel {
 // if a dial or a connection has failed, so that the cached address may be stale. Find queries all
 // Sentinels in that case, or if no address is cached.
 //
-// Equally recent reports may name different masters. Unless SentinelOptions.Role is set to decide
-// between them, successive queries return each in turn, and the caller's handshake must reject
-// replicas.
+// During a failover the Sentinels may disagree about the master. SentinelOptions.Role, if set,
+// settles that. Without it, each query returns the next candidate in turn, so the caller's
+// handshake must reject a server that turns out to be a replica.
 //
 // The error is ctx.Err(), ErrClosed, ErrClusterNotReady during a failover, or the errors of the
 // queries if no Sentinel answered.
@@ -135,8 +136,8 @@ func (s *Sentinel) Find(ctx context.Context, failed bool) (string, error) {
 }
 
 // Refresh requests a background query of all Sentinels, for example after a +switch-master event or
-// after a replica refused a write. It never blocks. The address in such an event cannot be passed
-// in, because it may be outdated: restarted Sentinels repeat old events.
+// after a replica refused a write. It never blocks. It takes no address, because the one in an
+// event may be outdated: restarted Sentinels repeat old events.
 func (s *Sentinel) Refresh() { s.poller.trigger() }
 
 // Close stops the background goroutines and makes pending calls of Find return ErrClosed. It does
@@ -148,8 +149,8 @@ func (s *Sentinel) Close() { s.poller.cancel() }
 func (s *Sentinel) Done() <-chan struct{} { return s.done }
 
 // listenLoop waits for failover announcements, so that a new master is found before the next
-// periodic poll. It subscribes to each Sentinel whose address arrives on s.listen by calling
-// SentinelOptions.Listen, and requests a poll when that returns nil.
+// periodic poll. It subscribes to one Sentinel at a time, and requests a poll when that Sentinel
+// announces a failover or the connection is lost.
 func (s *Sentinel) listenLoop() {
 	defer func() { <-s.poller.done; close(s.done) }()
 	for {
@@ -275,10 +276,8 @@ func (s *Sentinel) askOne(ctx context.Context, addr string) (Master, error) {
 	return m, nil
 }
 
-// learn records in s.learned the Sentinels that the answers mention but that are not configured, so
-// that later polls query them too. They replace the previous set, and are limited to MaxAddrs. If
-// there are none, learn keeps the previous set and only updates which of them answered. all[i] is
-// the result for addrs[i].
+// learn remembers the Sentinels that the answers mention beyond the configured ones, so that later
+// polls query them too. all[i] is the result for addrs[i].
 func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	learned := map[string]bool{}
 	for _, a := range all {
@@ -289,6 +288,7 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 			}
 		}
 	}
+	// Replace the previous set, unless the answers mention no further Sentinel at all.
 	if len(learned) > 0 {
 		s.learned = learned
 		return
@@ -298,10 +298,9 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	}
 }
 
-// elect determines the master from the Sentinels' reports in found, which must not be empty. Only
-// the most recent reports count: those with the highest Epoch, which is returned as epoch. masters
-// lists the addresses that they name, the most frequent first. A tie goes to before[0], the
-// previous master. down is true if all of those reports that name masters[0] say that it is down.
+// elect determines the master from the Sentinels' reports, of which there must be at least one.
+// Only the most recent reports count, those with the highest Epoch. They may disagree, so it
+// returns every address that they name, the most frequent first.
 func elect(found []Master, before []string) (masters []string, epoch uint64, down bool) {
 	for _, m := range found {
 		epoch = max(epoch, m.Epoch)
@@ -317,9 +316,11 @@ func elect(found []Master, before []string) (masters []string, epoch uint64, dow
 		votes[m.Addr] += 2
 		up[m.Addr] = up[m.Addr] || !m.Down
 	}
+	// Half a vote for the previous master breaks a tie in its favor.
 	if len(before) > 0 && votes[before[0]] > 0 {
 		votes[before[0]]++
 	}
 	slices.SortStableFunc(masters, func(a, b string) int { return cmp.Compare(votes[b], votes[a]) })
+	// The winner counts as down only if every report that voted for it says so.
 	return masters, epoch, !up[masters[0]]
 }

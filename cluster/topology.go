@@ -59,10 +59,11 @@ type Topology struct {
 }
 
 // NewTopology builds a topology from a server's list of slot assignments, such as the reply to
-// CLUSTER SLOTS. Each element of rows is one entry of that list, in any order. Entries with the
-// same master are merged into one shard. If two entries claim a slot, the one whose first range
-// starts lower wins. Slots that are out of range and nodes with neither ID nor address are ignored.
-// The result shares no memory with rows.
+// CLUSTER SLOTS. The rows may be in any order, and those with the same master are merged into one
+// shard. The result shares no memory with them.
+//
+// Inconsistent input is tolerated. Slots that are out of range are ignored, as are nodes with
+// neither ID nor address. A slot that two rows claim goes to the row that starts at the lower slot.
 func NewTopology(rows []Shard) Topology {
 	rows = slices.Clone(rows)
 	slices.SortStableFunc(rows, func(a, b Shard) int { return a.firstSlot() - b.firstSlot() })
@@ -112,14 +113,18 @@ func (t Topology) Shard(slot uint16) int {
 	return int(t.owners[slot]) - 1
 }
 
-// Continue works out which shards of next are the same as shards of old, so that the caller can
-// keep their connections and queued commands after a topology change. from[i] is the index in old
-// of shard i of next, or -1 if that shard is new. gone lists the indexes of the old shards that no
-// longer exist. Each old shard is matched at most once.
+// Continue matches the shards of a new topology (next) with those of the previous one (old), so
+// that the caller can keep their connections and queued commands. For example, if old has the
+// shards A, B, C and next has C, A, D, it returns from = [2 0 -1] and gone = [1].
 //
-// Shards match if they have a node in common. The best match has the same master, and the next best
-// has a master that was a replica in the old shard. A shard of next that is still unmatched is
-// paired with the unmatched old shard from which it took the most slots.
+// from has one element per new shard: its index in the old topology, or -1 if it has no match. gone
+// lists the indexes of the old shards that have no match. No old shard is matched twice.
+//
+// Two shards match if, in order of preference:
+//   - They have the same master.
+//   - The new master was a replica in the old shard.
+//   - They have any other node in common.
+//   - The new shard took more slots from that old shard than from any other unmatched one.
 func Continue(old, next Topology) (from, gone []int) {
 	at := map[string]int{} // node name to the index of its shard in old
 	for i, s := range old.shards {
@@ -175,9 +180,9 @@ func Continue(old, next Topology) (from, gone []int) {
 	return from, gone
 }
 
-// inheritSlots keeps commands routable while t has no shard for some hash slots: each such slot
-// stays with the shard that owned it in old, if t still has that shard (see [Continue]). It
-// modifies t's slot table in place, so call it before t is shared.
+// inheritSlots gives each unassigned hash slot back to the shard that owned it in the old topology,
+// so that its commands can still be routed. It modifies the receiver's slot table in place, so call
+// it before the topology is shared.
 func (t Topology) inheritSlots(old Topology) Topology {
 	from, _ := Continue(old, t)
 	successor := make([]uint16, len(old.shards)+1)
@@ -187,16 +192,15 @@ func (t Topology) inheritSlots(old Topology) Topology {
 	successor[0] = 0 // slots that were unassigned in old stay unassigned
 	for slot, owner := range old.owners {
 		if t.owners[slot] == 0 {
-			t.owners[slot] = successor[owner]
+			t.owners[slot] = successor[owner] // stays unassigned if the old shard is gone
 		}
 	}
 	return t
 }
 
-// bestTopology returns the answer in which the most hash slots have a master. Set redirected if
-// answers[0] comes from the node that a command was redirected to. That node is up to date, so it
-// wins ties. Other ties go to the answer that most others agree with, because a partitioned node
-// keeps reporting the old masters, and then to the earliest answer.
+// bestTopology returns the answer in which the most hash slots have a master. Set redirected if the
+// first answer comes from the node that a command was redirected to. That node is up to date, so it
+// wins ties.
 func bestTopology(answers []Topology, redirected bool) Topology {
 	var chosen Topology
 	votes := -1
@@ -210,6 +214,8 @@ func bestTopology(answers []Topology, redirected bool) Topology {
 		if redirected && i == 0 {
 			agree = len(answers) + 1
 		}
+		// Other ties go to the answer that most nodes agree with, because a partitioned node keeps
+		// reporting the old masters, and then to the earliest answer.
 		if a.covered > chosen.covered || a.covered == chosen.covered && agree > votes {
 			chosen, votes = a, agree
 		}

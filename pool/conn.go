@@ -27,9 +27,9 @@ type Leaser interface {
 	Put(c *Conn)
 	// Remove ends the lease and closes c. why is the error that made c unusable, or nil.
 	//
-	// After an error the server may still execute requests from c, so the next handshake is asked
-	// to kill c's session on the server (see [Dial.Fence]). That is skipped if why is nil or
-	// io.EOF, unless [Conn.MarkBroken] was called.
+	// After an error the server may still execute requests that were sent on c. The next handshake
+	// is therefore asked to kill c's session on the server (see [Dial.Fence]). The errors nil and
+	// io.EOF count as an orderly end, which needs no kill unless [Conn.MarkBroken] was called.
 	Remove(c *Conn, why error)
 }
 
@@ -41,8 +41,8 @@ type Conn struct {
 
 	// Session identifies this connection on the server, for example by its Redis client ID. The
 	// handshake sets it, and it is kept across leases. If the connection fails, a later handshake
-	// receives the value in [Dial.Fence] in order to kill the session. If Session is nil, it does
-	// not.
+	// receives the value in [Dial.Fence] in order to kill the session. A nil Session is never
+	// passed on.
 	Session any
 	// Unread holds bytes that were read from the connection but not yet parsed, such as an
 	// unsolicited message that followed the last handshake reply. The holder of the lease must
@@ -63,8 +63,9 @@ type Conn struct {
 	owner   *Pool // the Pool that leased the connection, or nil
 
 	broken bool // MarkBroken was called
-	// peerClosed is set if the peer closed or reset the connection, but the server may still
-	// execute its requests. The next handshake must then kill its session.
+	// peerClosed is set if the connection was closed or reset from the other end, possibly by a
+	// proxy. The server may then still execute requests that were sent on it, so the next handshake
+	// must kill its session.
 	peerClosed bool
 
 	// expiry closes an idle connection at its IdleTimeout or MaxAge. It is guarded by owner.mu and
@@ -104,10 +105,12 @@ func (c *Conn) Addr() string { return c.addr }
 // Created returns the time at which the connection was opened.
 func (c *Conn) Created() time.Time { return c.created }
 
-// ExactWrite reports whether the byte count returned by a failed Write is exactly the number of
-// bytes that the kernel accepted. That is true for *net.TCPConn and *net.UnixConn, except on
-// Windows, and for a connection whose own ExactWrite() bool method returns true. It is false for
-// TLS, where a whole record may be lost after it was counted.
+// ExactWrite reports whether the byte count of a failed Write can be trusted to be exactly what the
+// kernel accepted.
+//
+// It is true for *net.TCPConn and *net.UnixConn, except on Windows. It is false for TLS, which may
+// lose a whole record after counting it. Other connection types can opt in with an ExactWrite()
+// bool method of their own.
 func (c *Conn) ExactWrite() bool {
 	switch v := c.Conn.(type) {
 	case *net.TCPConn, *net.UnixConn:
@@ -161,6 +164,6 @@ func (c *Conn) Broken() bool { return c.broken }
 // [Options.OnPut] is set and approves its reuse. MarkHandoff may be called from any goroutine.
 func (c *Conn) MarkHandoff() { c.handoff.Store(true) }
 
-// ShouldHandoff reports whether the holder has been asked to return the connection soon, by a call
-// of [Conn.MarkHandoff] that no Put has handled yet.
+// ShouldHandoff reports whether the holder of the lease has been asked to return the connection
+// soon (see [Conn.MarkHandoff]). The request stands until Put handles it.
 func (c *Conn) ShouldHandoff() bool { return c.handoff.Load() }

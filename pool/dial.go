@@ -23,10 +23,12 @@ type Dial struct {
 	Conn     *Conn
 	Username string // login name; Options.Credentials supplies it and Password
 	Password string `json:"-"`
-	// Fence lists old sessions that the handshake must kill on the server ("fence"), because the
-	// server could otherwise execute their requests late, even after the retries. Each element is
-	// the [Conn.Session] of an earlier connection to the same address that failed or was reset. If
-	// the handshake cannot kill them it must return an error, and the next one receives them again.
+	// Fence lists the [Conn.Session] values of earlier connections to this address that failed or
+	// were reset. The handshake must kill ("fence") these sessions on the server. Otherwise a
+	// request sent on an old connection could still run after its retry on the new one.
+	//
+	// If the handshake cannot kill them, it must return an error. The next handshake then receives
+	// them again.
 	Fence []any
 
 	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
@@ -61,9 +63,8 @@ type progress struct {
 	phase Phase
 }
 
-// dial opens a new connection and leases it. The caller must have reserved one of the pool's
-// Options.Size slots. On error the slot is released, at the latest when the dialing goroutine
-// exits.
+// dial opens a new connection and leases it. The caller must have reserved room for it within
+// Options.Size. If the dial fails, that room is released, possibly after dial has returned.
 func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	p.mu.Lock()
 	if p.closedLocked() {
@@ -123,7 +124,7 @@ func (p *Pool) recordSuccess(addr string) {
 }
 
 // abandon cleans up after a dial that failed or whose caller stopped waiting. It closes the
-// connection, if there is one, and releases the dial's slot in the pool.
+// connection, if there is one, and makes room in the pool for another.
 func (p *Pool) abandon(a *attempt) {
 	if a.conn != nil {
 		_ = a.conn.Abort()
@@ -134,10 +135,10 @@ func (p *Pool) abandon(a *attempt) {
 	p.releaseSlotLocked()
 }
 
-// dialError converts err, the failure of dial a, to the error that Lease returns. deadline is when
-// the dial timeout expires. The failure is counted and logged, unless the caller's ctx or Close
-// interrupted the dial, which is not the server's fault.
+// dialError turns the failure of a dial into the error that Lease returns, and counts and logs the
+// failure. The deadline argument is the time at which Options.DialTimeout expires.
 func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, err error) error {
+	// A dial that the caller or Close interrupted is not the server's fault, so it is not counted.
 	// Compare deadlines with the clock, because a socket can time out before its context does.
 	now := time.Now()
 	if ctx.Err() != nil {
@@ -165,9 +166,8 @@ func (p *Pool) dialError(ctx context.Context, a *attempt, deadline time.Time, er
 	return e
 }
 
-// establish runs all phases of a dial, from Find to OnConnect, and either leaves a usable
-// connection in a.conn or sets a.err. Every connection of the pool is set up here. The dial timeout
-// is enforced by closing the connection, because not every connection supports deadlines.
+// establish runs all phases of a dial, from Find to OnConnect. It either leaves a usable connection
+// in a.conn or sets a.err. Every connection of the pool is set up here.
 func (p *Pool) establish(a *attempt) {
 	addr := p.opts.Addr
 	if p.opts.Find != nil {
@@ -179,6 +179,7 @@ func (p *Pool) establish(a *attempt) {
 	if a.err != nil {
 		return
 	}
+	// Enforce the dial timeout by closing the connection, since not every one supports deadlines.
 	stop := context.AfterFunc(a.ctx, func() { _ = a.conn.Abort() })
 	defer stop()
 	if config := p.opts.TLS; config != nil {
@@ -221,19 +222,19 @@ func (p *Pool) markDialing(ctx context.Context) context.Context {
 // because a hook of one pool may lease from another.
 type dialingKey struct{ *Pool }
 
-// Dialing reports whether the caller is running inside p's Handshake or OnConnect hook, that is,
-// whether ctx derives from the context of that hook. Such a caller should not wait for a connection
-// from p: it could deadlock on the dial that is running the hook, or start dials recursively.
+// Dialing reports whether ctx comes from this pool's Handshake or OnConnect hook. Code that runs
+// inside those hooks should not wait for a connection from the same pool. It could end up waiting
+// for its own dial, or start dials recursively.
 func (p *Pool) Dialing(ctx context.Context) bool { return ctx.Value(dialingKey{p}) != nil }
 
-// run executes f as the given phase of the dial and stores its error in a.err. It does nothing if
-// an earlier phase failed. Because f calls user code, it runs on a separate goroutine, where a
-// panic or runtime.Goexit becomes an error.
+// run performs one phase of the dial by calling f, and stores the error in a.err. It does nothing
+// if an earlier phase failed.
 func (a *attempt) run(phase Phase, f func() error) {
 	if a.err != nil {
 		return
 	}
 	a.progress.Store(&progress{a.progress.Load().addr, phase})
+	// f calls user code, so run it on a goroutine where a panic or Goexit becomes an error.
 	a.err = panics.Isolate(string(phase), f)
 	if a.err == nil {
 		a.err = context.Cause(a.ctx) // f may have ignored the context
@@ -293,12 +294,12 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 	return setTCP(tcp, tcpUserTimeout, int(p.opts.UserTimeout.Milliseconds()))
 }
 
-// handshake calls Options.Handshake, and passes it in d.Fence the sessions of failed connections to
-// the same address, which it must kill on the server. The sessions stay in p.mu.fences until a
-// handshake that received them succeeds. Meanwhile no idle connection is leased, so that a retry
-// cannot run while its old session is alive.
+// handshake runs Options.Handshake on a new connection. It tells the hook which sessions of failed
+// connections to kill on the server (see [Dial.Fence]).
 func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	p.mu.Lock()
+	// The sessions stay in the list until a handshake that received them succeeds. Until then no
+	// idle connection is leased, so that a retry cannot run while its old session is alive.
 	given := slices.Clone(p.mu.fences)
 	p.mu.Unlock()
 	for _, c := range given {

@@ -113,9 +113,10 @@ func IsPermanent(err error) bool {
 	})
 }
 
-// isPeerClosed reports whether err shows that the peer closed or reset the connection. It excludes
-// io.ErrUnexpectedEOF, which may come from a parser, and errors that were the value of a panic.
+// isPeerClosed reports whether err shows that the peer closed or reset the connection.
 func isPeerClosed(err error) bool {
+	// io.ErrUnexpectedEOF does not count, because it may come from a parser. Nor does an error that
+	// user code panicked with.
 	return isReset(err) || safeCheck(func() bool { return !is[*panics.Error](err) && errors.Is(err, io.EOF) })
 }
 

@@ -122,15 +122,16 @@ func (p *Pool) popIdleLocked() *Conn {
 	return c
 }
 
-// replace closes c, an idle connection that Lease found unusable, and returns the next idle
-// connection. It returns nil if there is none, or if a new handshake must first kill the session of
-// a failed connection. The caller must then dial, and takes over c's place within Options.Size.
+// replace closes an idle connection that Lease found unusable, and returns another idle connection
+// to try. If it returns nil, the caller must dial instead; room for that dial is already reserved.
 func (p *Pool) replace(c *Conn, why Reason) *Conn {
 	_ = c.Abort()
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.counts.Removed[why]++
+	// Old sessions can only be killed by a handshake, so they force a dial too. The dial takes over
+	// the room of the closed connection, which is why open is not decremented.
 	if len(p.mu.idle) == 0 || len(p.mu.fences) > 0 {
 		return nil
 	}

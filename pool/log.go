@@ -81,8 +81,8 @@ func (l *Logger) write() {
 	}
 }
 
-// dialFailed records a failed dial by a pool that has lost its connection to server. It logs the
-// start of the outage, and then at most one reminder per minute.
+// dialFailed reports a failed dial to the server at the given address. It logs the first failure of
+// an outage, and then at most one reminder per minute.
 func (l *Logger) dialFailed(o *Options, server string, err *DialError) {
 	if l == nil {
 		return
@@ -103,9 +103,9 @@ func (l *Logger) dialFailed(o *Options, server string, err *DialError) {
 	}
 }
 
-// connected logs that an outage has ended, if one is recorded for the address server. addr is the
-// address that was reached, which differs from server after a failover. A pool calls connected for
-// its first successful dial, and for the first success after a failure.
+// connected logs the end of an outage after a successful dial. server is the address that was
+// unreachable, and addr is the one that answered; they differ after a failover. It does nothing if
+// that server has no ongoing outage.
 func (l *Logger) connected(o *Options, server, addr string) {
 	if l == nil {
 		return

@@ -34,24 +34,23 @@ func (c *Conn) Quiet() bool {
 	return !ok || err != nil && wouldBlock(err)
 }
 
-// wouldBlock reports whether the read error err only means that no data has arrived yet. It accepts
-// any timeout, since not every connection returns os.ErrDeadlineExceeded, except for ETIMEDOUT,
-// which indicates a dead connection.
+// wouldBlock reports whether a read error only means that no data has arrived yet.
 func wouldBlock(err error) bool {
 	return safeCheck(func() bool {
 		var e interface{ Timeout() bool }
+		// Accept any timeout, since not every connection returns os.ErrDeadlineExceeded. The
+		// exception is ETIMEDOUT, which means that the connection is dead.
 		return errors.As(err, &e) && e.Timeout() && !errors.Is(err, syscall.ETIMEDOUT)
 	})
 }
 
-// peek checks raw for pending data, and returns the result that a non-blocking one-byte Read would.
-// If raw is not a socket that can be peeked, it does a real Read with a deadline of one
-// millisecond. That may consume a byte, which is harmless because the caller closes a connection
-// that has data.
+// peek checks a connection for pending data, and returns what a non-blocking one-byte Read would.
+// It may consume that byte, so the caller must close a connection that has data.
 func peek(raw net.Conn) (n int, err error) {
 	if n, ok, err := peekSocket(raw); ok {
 		return n, err
 	}
+	// This connection cannot be peeked, so do a real Read with a very short deadline.
 	if err := raw.SetReadDeadline(time.Now().Add(time.Millisecond)); err != nil {
 		return 0, err
 	}

@@ -8,10 +8,8 @@ import (
 	"syscall"
 )
 
-// peekSocket checks raw for one byte of pending data, without consuming it, blocking or needing a
-// deadline. It returns io.EOF if the peer closed the connection; ok is false if raw is not a
-// socket. It uses RawConn.Control, because RawConn.Read is subject to the read deadline and waits
-// for other readers.
+// peekSocket checks whether a socket has a byte to read, without consuming it or blocking. It
+// returns io.EOF if the peer closed the connection. ok is false if the connection is not a socket.
 func peekSocket(raw net.Conn) (n int, ok bool, err error) {
 	s, ok := raw.(syscall.Conn)
 	if !ok {
@@ -22,6 +20,7 @@ func peekSocket(raw net.Conn) (n int, ok bool, err error) {
 		return 0, false, nil
 	}
 	var peeked error
+	// Use Control, because rc.Read is subject to the read deadline and waits for other readers.
 	err = rc.Control(func(fd uintptr) {
 		for peeked = syscall.EINTR; peeked == syscall.EINTR; {
 			n, _, peeked = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK|syscall.MSG_DONTWAIT)

@@ -84,7 +84,7 @@ type Pool struct {
 		failed bool
 		// lastAddr is the address of the last successful dial.
 		lastAddr string
-		// outageAddr is the address that identifies the server in the log while dials keep failing.
+		// outageAddr is the server address under which the current run of failed dials is logged.
 		// It is empty if the last dial succeeded.
 		outageAddr string
 	}

@@ -13,13 +13,13 @@ import (
 // errMoved fails a dial whose address became stale because of a failover.
 var errMoved = errors.New("canceled by a failover to another server")
 
-// Moved reports a failover to addr that was discovered outside the pool. It is for pools with
+// Moved tells the pool that its server has failed over to a new address. It is for pools with
 // [Options.Find], and does nothing if addr is already the current address.
 //
-// Moved closes idle connections to other addresses, and asks the holders of leased ones to return
-// them (see [Conn.MarkHandoff]). It cancels dials to the old address, and closes the channel
-// returned by [Pool.Moves]. If abort is true, it also closes those leased connections; use that
-// when replies from the old server can no longer be trusted.
+// Dials to the old address are canceled, and idle connections to it are closed. The holders of
+// leased connections are asked to return them (see [Conn.MarkHandoff]). Set abort to close those
+// connections at once as well, if replies from the old server can no longer be trusted. Moved also
+// closes the channel returned by [Pool.Moves].
 //
 // Moved may be called from any goroutine and does not wait for the holders. It also applies to
 // leases that are still active after Close.
@@ -61,9 +61,9 @@ func (p *Pool) Evict(t time.Time) {
 	}
 }
 
-// move makes addr the pool's current address and signals the change. It returns the connections to
-// other addresses: the idle ones, which it removes from the idle list for the caller to close, and
-// the leased ones. It does nothing if the address is unchanged.
+// move switches the pool to a new server address. It returns the idle and the leased connections
+// that still lead to an old address. The caller must close the idle ones, which are no longer in
+// the idle list.
 func (p *Pool) move(addr string) (idle, leased []*Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +71,7 @@ func (p *Pool) move(addr string) (idle, leased []*Conn) {
 		return nil, nil
 	}
 	p.mu.roleAddr = addr
-	p.mu.signalMove()
+	p.mu.signalMove() // cancels running dials and wakes the callers of Moves
 	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
 	for _, c := range p.mu.idle {
 		if p.staleAddrLocked(c) {
@@ -101,9 +101,9 @@ func (p *Pool) Moves() <-chan struct{} {
 	return p.mu.moveCtx.Done()
 }
 
-// find calls Options.Find for the dial a, and makes the result the pool's current address. On
-// failure it sets a.err. If the address changes again, the dial is canceled; the caller calls stop
-// when the dial has finished, to end that monitoring.
+// find asks Options.Find which address to dial, and makes it the pool's current address. It also
+// arranges for a later failover to cancel this dial. Call the returned function when the dial ends,
+// to undo that arrangement.
 func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	a.progress.Store(&progress{"", PhaseFind})
 	p.mu.Lock()
@@ -111,7 +111,7 @@ func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	p.mu.Unlock()
 	a.run(PhaseFind, func() (err error) { addr, err = p.opts.Find(a.ctx, failed); return err })
 	if a.err != nil {
-		return "", func() bool { return true }
+		return "", func() bool { return true } // the failure is in a.err; nothing to undo
 	}
 	a.progress.Store(&progress{addr, PhaseConnect})
 	p.Moved(addr, false)

@@ -14,7 +14,7 @@ type Stats struct {
 	Fences int
 
 	Dials        uint64            // dials started
-	DialFailures map[Phase]uint64  // failed dials by phase, unless the caller or Close ended them
+	DialFailures map[Phase]uint64  // failed dials by phase; excludes ones canceled by ctx or Close
 	Reuses       uint64            // Lease calls that reused an idle connection
 	Removed      map[Reason]uint64 // closed connections by reason; excludes failed dials
 	Ignored      uint64            // Put and Remove calls without an active lease (caller bugs)

@@ -119,10 +119,11 @@ type Result struct {
 	InDoubt     bool  // the attempt failed, but may have done work that must not be repeated
 }
 
-// Classify returns the reason for the outcome of an attempt. recognised is the reason that the
-// caller's error classifier assigned to the failure, or Unclassified if there is no classifier or
-// it is unsure. The facts in r take precedence: recognised is used only for a failure that is not
-// interrupted, timed out or in doubt.
+// Classify returns the reason for the outcome of an attempt. The Result decides first: an attempt
+// that succeeded, was interrupted, timed out or is in doubt gets the corresponding reason.
+//
+// Any other failure gets the reason passed as recognised, which is the caller's own diagnosis of
+// the error, such as RateLimited. Pass Unclassified if there is none.
 func Classify(r Result, recognised Reason) Reason {
 	switch {
 	case r.Err == nil && !r.TimedOut:

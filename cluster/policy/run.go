@@ -48,10 +48,11 @@ var ErrNoMembers = errors.New("the pool has no members")
 // Run tries the members (servers or processes) of p in turn. It stops when one succeeds, when all
 // have failed, or after a failure for which mode m allows no further attempt.
 //
-// try makes one attempt on the given member and blocks until it finishes. It returns the result
-// and, for a failure, its own classification of the cause, which Run passes to [Classify]. An error
-// from try means that a configuration problem kept the attempt from starting. Run then returns that
-// error together with the earlier attempts.
+// The try function makes one attempt on the given member and blocks until it finishes. It returns:
+//   - the Result of the attempt
+//   - for a failed attempt, its own diagnosis of the cause, which Run passes to [Classify]
+//   - an error only if a configuration problem kept the attempt from starting; Run then stops and
+//     returns that error with the earlier attempts
 //
 // onAttempt, if not nil, is called after each attempt. Cancellation of ctx counts as an interrupt
 // by the user: no further attempt is started.
@@ -90,8 +91,7 @@ func Run(ctx context.Context, p Pool, m Mode,
 	}
 }
 
-// endFor returns the value of Outcome.End, the explanation of why Run stopped, given the failover
-// mode m and the outcome r of the last attempt.
+// endFor explains why Run stopped, given the failover mode and the outcome of the last attempt.
 func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:
