@@ -43,9 +43,6 @@ func (f *facts) addFlags(t *testing.T, command string) {
 }
 
 func TestReleasedCommandsFlagsAndDefaultsRemain(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: builds the commands")
-	}
 	var f facts
 	for name := range packages {
 		f.addFlags(t, name)

@@ -49,6 +49,9 @@ func TestMain(m *testing.M) {
 // binary builds a command on first use and returns its path.
 func binary(t *testing.T, name string) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("-short: builds the commands")
+	}
 	dir, err := binDir()
 	require.NoError(t, err)
 	path := filepath.Join(dir, name)

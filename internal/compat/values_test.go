@@ -26,9 +26,6 @@ func (f *facts) addAccepted(t *testing.T, dir, line, label string, values ...str
 }
 
 func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: builds the commands")
-	}
 	dir := t.TempDir()
 	write(t, dir, "in", `{"payload":1}`+"\n")
 	write(t, dir, "secret", "0123456789abcdef")
