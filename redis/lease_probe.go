@@ -75,7 +75,7 @@ func (p *masterProbe) check(ctx context.Context, addr string) bool {
 	if stop() && (err == nil || err == errFallback) {
 		p.pool.Put(conn)
 	} else {
-		p.pool.Remove(conn, nil)
+		p.pool.Remove(conn, err)
 	}
 	return master && agrees
 }
