@@ -25,7 +25,7 @@ type cluster struct {
 	t     *testing.T
 	peers []string
 	dirs  map[string]string
-	disks map[string]vfs.FS // default the real one
+	disks map[string]vfs.FS                             // default the real one
 	taps  atomic.Pointer[func(link, net.Conn) net.Conn] // wraps the dialer's end of new connections
 	wg    sync.WaitGroup
 	mu    struct {
