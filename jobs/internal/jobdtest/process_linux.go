@@ -8,7 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -87,11 +87,15 @@ func remoteSocket(conn net.Conn) string {
 
 // owns reports whether the process has the socket open.
 func (p *Process) owns(socket string) bool {
-	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", p.cmd.Process.Pid))
-	for _, fd := range fds {
-		if target, err := os.Readlink(fd); err == nil && target == socket {
-			return true
-		}
+	dir, err := os.Open(fmt.Sprintf("/proc/%d/fd", p.cmd.Process.Pid))
+	if err != nil {
+		return false
 	}
-	return false
+	defer dir.Close()
+	fds, _ := dir.Readdirnames(-1) // the process may exit meanwhile
+	target := make([]byte, 64)
+	return slices.ContainsFunc(fds, func(fd string) bool {
+		n, err := unix.Readlinkat(int(dir.Fd()), fd, target)
+		return err == nil && string(target[:n]) == socket
+	})
 }

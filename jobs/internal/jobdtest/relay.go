@@ -47,8 +47,14 @@ const tlsHandshake = 0x16 // the first byte of a TLS connection
 
 // link is a relayed connection.
 type link struct {
-	requests, replies Flow
-	cut               context.CancelFunc
+	requests func() Flow // with TLS, the first call searches /proc
+	cut      context.CancelFunc
+}
+
+func (l *link) replies() Flow {
+	f := l.requests()
+	f.Reply = true
+	return f
 }
 
 // Hold stalls matching flows, present and future, until release is called. As with TCP across a
@@ -73,19 +79,19 @@ func (w *Network) add(r *rule) (remove func()) {
 // Cut closes every connection that has a matching flow and discards the data held for it.
 func (w *Network) Cut(match Filter) {
 	for key := range w.links.Range {
-		if l := key.(*link); match(l.requests) || match(l.replies) {
+		if l := key.(*link); match(l.requests()) || match(l.replies()) {
 			l.cut()
 		}
 	}
 }
 
 // impairment returns whether that many bytes of a flow are held, and else how long they take.
-func (w *Network) impairment(f Flow, size int) (held bool, delay time.Duration) {
+func (w *Network) impairment(f func() Flow, size int) (held bool, delay time.Duration) {
 	for key := range w.rules.Range {
 		switch r := key.(*rule); {
-		case r.rate == 0 && size > r.above && r.match(f):
+		case r.rate == 0 && size > r.above && r.match(f()):
 			return true, 0
-		case r.rate > 0 && r.match(f):
+		case r.rate > 0 && r.match(f()):
 			delay = max(delay, time.Duration(size)*time.Second/time.Duration(r.rate))
 		}
 	}
@@ -120,11 +126,11 @@ func (w *Network) relay(ctx context.Context, front net.Conn, target *Node) {
 
 	flow := Flow{Target: target, Serial: w.serial.Add(1), Peer: first[0] == '>'}
 	flow.Dialer = sync.OnceValue(func() *Node { return w.dialer(front) })
-	if first[0] == tlsHandshake { // hides the protocol
-		flow.Peer = flow.Dialer() != nil
-	}
-	l := &link{requests: flow, replies: flow, cut: cut}
-	l.replies.Reply = true
+	encrypted := first[0] == tlsHandshake
+	l := &link{cut: cut, requests: sync.OnceValue(func() Flow {
+		flow.Peer = flow.Peer || encrypted && flow.Dialer() != nil
+		return flow
+	})}
 	w.links.Store(l, nil)
 	defer w.links.Delete(l)
 	w.wg.Go(func() {
@@ -134,7 +140,7 @@ func (w *Network) relay(ctx context.Context, front net.Conn, target *Node) {
 	w.forward(ctx, front, back, l.replies)
 }
 
-func (w *Network) forward(ctx context.Context, to io.Writer, from io.Reader, f Flow) {
+func (w *Network) forward(ctx context.Context, to io.Writer, from io.Reader, f func() Flow) {
 	buf := make([]byte, 16<<10)
 	for {
 		n, err := from.Read(buf)
