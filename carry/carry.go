@@ -25,9 +25,11 @@ const (
 // Call is the input of [Decide]: the state of a command after an attempt failed, because the
 // connection was lost or the server refused the command.
 type Call struct {
-	Class   Class
-	Budget  int  // maximum number of retries after the first attempt
-	Charged int  // number of attempts before the failed one that counted against Budget
+	Class  Class
+	Budget int // maximum number of retries after the first attempt
+	// Charged is how much of Budget was used before this attempt. Each attempt uses one unit,
+	// unless it wrote nothing or the server refused it without running it.
+	Charged int
 	Maybe   bool // the command may have run in an earlier attempt
 	Sent    Sent // how much of the request the failed attempt wrote
 	Expired bool // the command's deadline has passed
@@ -51,19 +53,20 @@ func (n Next) String() string {
 // Decision is the result of [Decide].
 type Decision struct {
 	Next Next
-	// Charged is the number of attempts that have now counted against the retry budget:
-	// Call.Charged, plus one if the failed attempt counts.
+	// Charged is how much of the retry budget is now used. It is Call.Charged plus one for the
+	// attempt just made, or unchanged if Call.Sent is None.
 	Charged int
-	// Maybe is set if the command may have run in this or an earlier attempt. If it is not retried,
-	// its Fate is then MaybeExecuted instead of NotSent.
+	// Maybe is set if the command may have run in this or an earlier attempt. If the command now
+	// fails, its caller must be told MaybeExecuted instead of NotSent.
 	Maybe bool
 }
 
-// Decide determines whether a command is retried after a failed attempt. The first matching rule
-// applies:
+// Decide determines whether a command is retried after a failed attempt. A command of class NoRetry
+// must never run twice, and every command has a budget of retries (Call.Budget). The first matching
+// rule applies:
 //
 //	the deadline has passed               fail
-//	NoRetry, and it may have run          fail
+//	it is NoRetry and may have run        fail
 //	nothing was sent                      retry, without using the budget
 //	the retry budget is exhausted         fail
 //	otherwise                             retry

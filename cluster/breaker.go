@@ -24,8 +24,9 @@ type Breaker struct {
 	// After is how long dials must keep failing before the breaker starts to reject commands. The
 	// default is 1 s.
 	After time.Duration
-	// Every is the interval at which the breaker, while it rejects commands, lets one through so
-	// that the engine dials again. The default is 1 s.
+	// Every is how often the breaker lets one command through while it rejects the others. A client
+	// dials only when it has a command to send, so this is how it finds that the server is back.
+	// The default is 1 s.
 	Every time.Duration
 	// Next, if not nil, is a further Observer to which the breaker forwards every engine event.
 	Next fdengine.Observer

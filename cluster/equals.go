@@ -20,13 +20,15 @@ type Doer interface {
 // did not run it, and is either unreachable or not accepting work. Equals is safe for concurrent
 // use.
 //
-// A server counts as unreachable once its client stops waiting for a reconnect. That takes
+// A server counts as unreachable once its client stops waiting for a reconnect. The wait lasts for
 // fdengine.Options.MaxOutage, so keep that option short. A command with fdengine.Spec.FailFast does
 // not wait.
 type Equals[C Doer] struct {
 	clients   []C
 	recognise func(error) policy.Reason
-	preferred atomic.Int32 // index in clients of the server that succeeded last
+	// preferred is the index of the client to try first: the last one to run a command
+	// successfully.
+	preferred atomic.Int32
 }
 
 // NewEquals returns a failover group that tries clients in the given order. recognise maps a
@@ -70,8 +72,8 @@ func (e *Equals[C]) Do(ctx context.Context, cmd fdengine.Command) (at C, err err
 //
 // The recognise function maps a server's error reply to a reason, as in [NewEquals].
 //
-// The command matters only if it sets fdengine.Spec.Opaque, as a script does, because it may then
-// have run despite an error reply. For other commands, cmd may be nil.
+// The cmd argument is needed only for a command that may have changed data despite an error reply,
+// such as a script; those set fdengine.Spec.Opaque. For any other command, cmd may be nil.
 func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reason) policy.Reason {
 	r := policy.Result{Err: err}
 	if err == nil {

@@ -14,15 +14,16 @@ import (
 // Role is one server's report of its replication role and of the primary that it follows.
 type Role struct {
 	Primary bool // the server itself is the primary
-	// Master is the address of the primary that this server replicates from, as the server reports
-	// it. It is empty if there is none.
+	// Master is the address of the primary (in Redis terms, the master) that this server replicates
+	// from, as the server reports it. It is empty if there is none.
 	Master string
 	// Term is the number of the election that chose the primary, as in Raft. A higher term is more
 	// recent. It is 0 if the servers do not number their elections.
 	Term uint64
-	// Lineage holds up to three IDs that identify the server's process and its replication history.
-	// Unused elements are empty. Servers with an ID in common belong to the same deployment, so a
-	// server that shares one with the last primary is preferred to one that does not.
+	// Lineage holds IDs that show which deployment the server belongs to. For Redis they are its
+	// run ID and its current and previous replication IDs. Unused elements are empty. When Masters
+	// chooses a primary, it prefers a server that shares an ID with the last one, so as not to pick
+	// an unrelated server at a reused address.
 	Lineage [3]string
 	// LinkDown is set for a replica whose replication link to Master is not up.
 	LinkDown bool
@@ -60,8 +61,9 @@ type Masters struct {
 	// term is the election number (Role.Term) of the last primary found. A primary with a lower one
 	// is outdated and ignored. Only the poller's goroutine uses it.
 	term uint64
-	// lineage holds the process and replication IDs (Role.Lineage) of the last primary found in
-	// o.Addrs, to recognize servers of the same deployment. Only the poller's goroutine uses it.
+	// lineage holds the IDs of the last primary found among the configured addresses: for Redis,
+	// its run ID and two replication IDs. A server that shares one is in the same deployment. Only
+	// the poller's goroutine uses it.
 	lineage [3]string
 }
 
@@ -100,9 +102,9 @@ func (m *Masters) Close() { m.poller.cancel() }
 // Done returns a channel that is closed once the background goroutine has exited.
 func (m *Masters) Done() <-chan struct{} { return m.poller.done }
 
-// poll queries all servers once and records the primary, calling Moved if it has changed. It
-// returns the primary's address and a practically infinite interval, since Masters polls only on
-// demand.
+// poll queries all servers once and returns the primary's address. If the primary has changed, it
+// calls the MastersOptions.Moved hook. The duration that it returns is the time until the next
+// periodic poll, which is practically infinite because Masters polls only on demand.
 func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	const never = 1000 * time.Hour
 	all := askAll(ctx, m.o.Addrs, 2*time.Second, func(ctx context.Context, addr string) (Role, error) {

@@ -39,8 +39,8 @@ func (t Topology) addrs() (addrs []string) {
 }
 
 // replacement checks whether the known cluster has been replaced by one with all new nodes, and if
-// so returns the new topology. Call it only when neither the configured addresses nor the old nodes
-// gave an answer from the old cluster. all[i] is the result for addrs[i].
+// so returns the new topology. Call it only if no node of the old cluster was found, either at the
+// configured addresses or at the nodes' last known addresses. all[i] is the result for addrs[i].
 func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topology]) (next Topology, ok bool) {
 	known := old.addrs()
 	timedOut := slices.ContainsFunc(all, func(s result[Topology]) bool {
@@ -109,8 +109,8 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	}
 }
 
-// sharesLineage reports whether s is an answer from the last known primary, or from a server that
-// shares its replication history.
+// sharesLineage reports whether the server that gave the role report s belongs to the known
+// deployment, that is, has an ID in common with the last primary (see Role.Lineage).
 func (m *Masters) sharesLineage(s result[Role]) bool {
 	return s.err == nil && slices.ContainsFunc(s.answer.Lineage[:], func(id string) bool {
 		return id != "" && slices.Contains(m.lineage[:], id)
@@ -118,8 +118,9 @@ func (m *Masters) sharesLineage(s result[Role]) bool {
 }
 
 // rejectForeign keeps an unrelated server, such as one that took over the address of a dead one,
-// from being chosen as primary. It sets the error errForeign on answers that share no ID
-// (Role.Lineage) with the last primary. all[i] is the result for m.o.Addrs[i].
+// from being chosen as primary. all[i] is what the server at m.o.Addrs[i] reported about its role,
+// including its run and replication IDs (Role.Lineage). If none of them matches an ID of the last
+// primary, the report is marked as failed by setting all[i].err to errForeign.
 func (m *Masters) rejectForeign(all []result[Role]) {
 	if !slices.ContainsFunc(all, m.sharesLineage) {
 		return // no server of the known deployment answered, so there is none to prefer

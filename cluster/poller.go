@@ -21,8 +21,8 @@ type poller[T any] struct {
 	// poller shortens at random by up to a quarter. Only the poller's goroutine calls poll, so
 	// state that only poll uses needs no lock.
 	poll func(ctx context.Context) (answer T, interval time.Duration, err error)
-	// pace returns the minimum gap between the starts of two rounds, and the maximum random delay
-	// added before each round so that many clients do not poll in lockstep.
+	// pace returns the minimum gap between the starts of two polls, and the maximum random delay
+	// added before each poll so that many clients do not poll in lockstep.
 	pace func() (gap, jitter time.Duration)
 
 	ctx    context.Context // canceled to stop the poller

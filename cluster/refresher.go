@@ -47,8 +47,9 @@ type Refresher struct {
 	// lessCoverage delays accepting a topology in which fewer hash slots have a master than in the
 	// current one.
 	lessCoverage debounce
-	// foreignSeed delays switching to a different cluster that answers at one of the configured
-	// addresses (o.Seeds), to give the known nodes time to come back.
+	// foreignSeed is used when no known node answers, but a different cluster does at one of the
+	// configured addresses (o.Seeds). It delays the switch to that cluster, in case the known nodes
+	// come back.
 	foreignSeed debounce
 	// noMember is set if no node of the known cluster answered the last poll. The next poll then
 	// queries the configured addresses and all known nodes, instead of a sample.

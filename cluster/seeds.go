@@ -19,9 +19,9 @@ func seedVotes(t Topology, all []result[Topology]) (votes int) {
 	return votes
 }
 
-// seedsAgree reports whether the first topology load can stop waiting for replies. It can once a
-// complete topology has arrived and most of the configured addresses (seeds) belong to that
-// cluster. all[i] is the result for seeds[i].
+// seedsAgree reports whether the configured addresses (seeds) have answered well enough to choose a
+// cluster at startup, without waiting for the rest. That is so once one answer covers all hash
+// slots, and most seeds belong to the cluster that it describes. all[i] is the result for seeds[i].
 func seedsAgree(seeds []string, all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool {
 		if s.err != nil || s.answer.covered < Slots {

@@ -31,9 +31,10 @@ type SentinelOptions struct {
 	// pool.Permanent; Find fails permanently only if every Sentinel returns such an error.
 	Ask func(ctx context.Context, addr string) (Master, error)
 	// Listen, if not nil, subscribes to the events of the Sentinel at addr. It blocks until a
-	// failover is announced or the connection is lost, and then returns nil, which triggers a query
-	// of all Sentinels. It returns an error if the Sentinel denies the subscription. It must return
-	// promptly once ctx is done. Calls never overlap.
+	// failover is announced, or the Sentinel stops answering or drops the connection. A new master
+	// is possible in each case, so it returns nil, which triggers a query of all Sentinels. If the
+	// dial or the subscription is refused, it returns an error, and a subscription is tried again
+	// after the next query. It must return promptly once ctx is done. Calls never overlap.
 	Listen func(ctx context.Context, addr string) error
 	// Map, if not nil, rewrites each address that a server reports into one that this client can
 	// dial, for example when the servers are behind NAT. See [Announced].
@@ -43,9 +44,9 @@ type SentinelOptions struct {
 	// new address only after Moved has returned, so Moved must not wait for Find.
 	Moved func(addr string)
 	// Role, if not nil, asks the Redis server (not Sentinel) at addr whether it is a primary. It is
-	// used when the Sentinels' reports are inconclusive: they name different masters for the same
-	// failover number (Master.Epoch), or that number has decreased. It is called concurrently and
-	// must return promptly once ctx is done.
+	// used when the Sentinels' reports are inconclusive: they name different masters with the same
+	// config-epoch (Master.Epoch), or their epoch is lower than one seen before. It is called
+	// concurrently and must return promptly once ctx is done.
 	Role func(ctx context.Context, addr string) (Role, error)
 }
 
@@ -55,8 +56,8 @@ type SentinelOptions struct {
 //
 // Each report carries an epoch, a number that increases with every failover, and the highest epoch
 // wins. An epoch below the known one usually comes from a restarted or partitioned Sentinel, and
-// points to an old master that would lose writes. It is accepted only if the Sentinels appear to
-// have been rebuilt, that is, in one of these cases:
+// may point to an old master that would lose writes. But epochs also start over when all Sentinels
+// are set up afresh. A lower epoch is therefore accepted in these cases only:
 //   - A majority has reported a lower epoch for a minute.
 //   - A majority has done so for 2 s, during which the known master was unreachable or demoted.
 //   - All Sentinels answer, and the master is unchanged.
@@ -68,8 +69,8 @@ type Sentinel struct {
 	// listen passes listenLoop the address of the next Sentinel whose failover events it should
 	// subscribe to. Its capacity is 1.
 	listen chan string
-	// listening is true while listenLoop is busy with a subscription or has been sent an address
-	// for one. It ensures that there is only one subscription at a time.
+	// listening is true from when a subscription to a Sentinel's failover events is requested until
+	// it has ended. It ensures that there is only one at a time.
 	listening atomic.Bool
 	done      chan struct{} // closed once the poller and listenLoop have exited
 
@@ -84,15 +85,16 @@ type Sentinel struct {
 	// known caches the master address that Find returned last. It is reset to "" when the master
 	// changes, before the Moved callback runs, so that Find stops returning the old one.
 	known atomic.Pointer[string]
-	// epoch is the failover number (Master.Epoch) that was reported with the addresses in masters.
-	// Reports with a lower one are normally ignored as outdated.
+	// epoch is the Master.Epoch that the Sentinels reported for the current master. Reports with a
+	// lower one are ignored as outdated, except in the cases listed in the type's comment.
 	epoch uint64
-	// lowerEpoch measures how long most Sentinels have been reporting a failover number
-	// (Master.Epoch) that went backwards. After a minute, their report is believed.
+	// lowerEpoch times the period in which a majority of the Sentinels reports an epoch below
+	// s.epoch. Such reports look outdated and are ignored at first. After a minute, the Sentinels
+	// are assumed to have been reset, and are believed.
 	lowerEpoch debounce
-	// masterDead measures how long the known master has been unreachable or demoted. After 2 s, a
-	// majority of the Sentinels is believed even if its report looks outdated (a lower
-	// Master.Epoch).
+	// masterDead measures how long the known master has been unreachable or demoted. After 2 s, the
+	// master that a majority of the Sentinels names is accepted even if their epoch is below
+	// s.epoch, which would normally mark it as outdated.
 	masterDead debounce
 	// group holds the addresses of the Sentinels known to belong to this deployment. It is used to
 	// detect a Sentinel of another deployment at a reused address.
@@ -112,12 +114,12 @@ func NewSentinel(o SentinelOptions) *Sentinel {
 }
 
 // Find returns the address of the master, and implements pool.Options.Find. The caller sets failed
-// if a dial or a connection has failed, so that the cached address may be stale. Find queries all
-// Sentinels in that case, or if no address is cached.
+// after a dial or a connection has failed, which suggests that the cached address is stale. Find
+// queries all Sentinels in that case, or if no address is cached.
 //
 // During a failover the Sentinels may disagree about the master. SentinelOptions.Role, if set,
-// settles that. Without it, each query returns the next candidate in turn, so the caller's
-// handshake must reject a server that turns out to be a replica.
+// settles that. Without it, successive calls of Find with failed set return the candidates in turn,
+// so the caller's handshake must reject a server that turns out to be a replica.
 //
 // The error is ctx.Err(), ErrClosed, ErrClusterNotReady during a failover, or the errors of the
 // queries if no Sentinel answered.
@@ -175,9 +177,10 @@ func (s *Sentinel) listenLoop() {
 	}
 }
 
-// startListening has listenLoop subscribe to the failover events of one Sentinel, chosen at random
-// from those that answered. It does nothing if listenLoop is still busy with a subscription, or if
-// SentinelOptions.Listen is nil. all[i] is the result for addrs[i].
+// startListening picks a random Sentinel among those that answered, and tells listenLoop to
+// subscribe to its failover events. It does nothing if listenLoop is still busy with a
+// subscription, or if SentinelOptions.Listen is nil. all[i] is the answer or error from the
+// Sentinel at addrs[i].
 func (s *Sentinel) startListening(addrs []string, all []result[Master]) {
 	for _, i := range rand.Perm(len(all)) {
 		if all[i].err == nil && s.o.Listen != nil {
@@ -298,9 +301,10 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	}
 }
 
-// elect determines the master from the Sentinels' reports, of which there must be at least one.
-// Only the most recent reports count, those with the highest Epoch. They may disagree, so it
-// returns every address that they name, the most frequent first.
+// elect ranks the candidates for master in the Sentinels' reports, of which there must be at least
+// one. Only the reports with the highest Epoch count. It returns the addresses that they name, the
+// most frequent first, and that epoch. before is the previous ranking, whose winner wins a tie.
+// down is true if the reports that name the new winner all say that it is down.
 func elect(found []Master, before []string) (masters []string, epoch uint64, down bool) {
 	for _, m := range found {
 		epoch = max(epoch, m.Epoch)

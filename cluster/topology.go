@@ -198,9 +198,9 @@ func (t Topology) inheritSlots(old Topology) Topology {
 	return t
 }
 
-// bestTopology returns the answer in which the most hash slots have a master. Set redirected if the
-// first answer comes from the node that a command was redirected to. That node is up to date, so it
-// wins ties.
+// bestTopology chooses, among the topologies that several nodes reported, the one in which the most
+// hash slots have a master. The caller passes redirected as true if answers[0] comes from the node
+// that a command was redirected to. That node is up to date, so it wins ties.
 func bestTopology(answers []Topology, redirected bool) Topology {
 	var chosen Topology
 	votes := -1

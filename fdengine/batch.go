@@ -16,7 +16,7 @@ const (
 )
 
 // DoBatch pipelines cmds in order, waits for all of them and returns the first error. That error
-// has the fate [NotSent] only if no command was sent; see [BatchError]. ctx applies as in
+// matches [ErrNotSent] only if no command was sent; see [BatchError]. ctx applies as in
 // [Engine.Do].
 //
 // The commands are independent: a failure does not stop the others. To learn which ones failed, as
@@ -63,9 +63,9 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 
 // BatchError returns the first non-nil error in errs, which are the results of a batch's commands.
 //
-// The error has the fate [NotSent] only if no command was sent, so that the whole batch is safe to
+// The error matches [ErrNotSent] only if no command was sent, so that the whole batch is safe to
 // resend. For example, if one command succeeded and the next was not sent, BatchError returns the
-// second command's error with its fate changed to [MaybeExecuted].
+// second command's error, changed to match [ErrMaybeExecuted] instead.
 func BatchError(errs ...error) error {
 	first := cmp.Or(errs...)
 	if first != nil && slices.ContainsFunc(errs, func(err error) bool { return FateOf(err) != NotSent }) {
@@ -100,8 +100,9 @@ func (e withoutNotSent) Is(target error) bool {
 }
 func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) }
 
-// part holds the calls for the commands that DoBatch submits at one time. A part is reused together
-// with its calls, which saves two sync.Pool operations per command.
+// part is one chunk of a batch; DoBatch submits a large batch a chunk at a time. It holds one call
+// struct, the state of a pending command, per command in the chunk. A part is reused together with
+// its calls, which saves two sync.Pool operations per command.
 type part struct{ calls []*call }
 
 // trim shrinks p to its first n calls and recycles the rest, so that small batches do not pin the
@@ -113,9 +114,10 @@ func (p *part) trim(e *Engine, n int) {
 	p.calls = slices.Delete(p.calls, n, len(p.calls))
 }
 
-// beginPart submits commands from the start of cmds until it reaches the limit partCommands or
-// partBytes, and returns one call for each. If a command is rejected, its call is already finished
-// and holds the error.
+// beginPart submits the next chunk of a batch: the leading commands of cmds, until there are
+// partCommands of them or their size reaches partBytes. It returns a call for each command in the
+// chunk, reusing the structs in p. If a command is rejected, its call is already finished and holds
+// the error.
 func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call {
 	n := 0
 	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {

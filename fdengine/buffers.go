@@ -47,7 +47,9 @@ func recycle(b *bytebufferpool.ByteBuffer) {
 }
 
 // sizeHint predicts how large a buffer the next request needs, by remembering the largest recent
-// request. Concurrent updates may be lost, which only costs an allocation.
+// request. class is log2 of that buffer size, or 0 if recent requests were small. lifetime counts
+// down the smaller requests until the prediction is dropped. Concurrent updates may be lost, which
+// only costs an allocation.
 type sizeHint struct{ class, lifetime atomic.Int32 }
 
 // borrow returns a pooled buffer of the hinted size for encoding a request. It returns nil if

@@ -33,44 +33,49 @@ const (
 )
 
 // call is the state of one command from submission to outcome. The fields that the submitter sets
-// are constant until the outcome, except that a redirect updates them. The retry history belongs to
-// the call's current owner: the writer, the reader or the holder of the engine's lock.
+// are constant until the outcome, except that a redirect updates them. The retry history (charged
+// and maybe) belongs to the call's current owner: the writer, the reader or the holder of the
+// engine's lock.
 //
 // The layout matters, because a million calls may be pending and each is used on several CPUs. The
 // struct fits in three cache lines, and a plain command that succeeds writes only to the first two.
 type call struct {
-	state  atomic.Uint32
-	sends  atomic.Int32 // number of completed sends; atomic because a canceling caller reads it
-	parked atomic.Bool  // the caller is asleep, waiting for this call's result
+	state atomic.Uint32
+	// sends is how many times the request was written, over all retries, not counting a write that
+	// still awaits its reply. It is atomic because a caller that cancels reads it.
+	sends  atomic.Int32
+	parked atomic.Bool // the caller is asleep, waiting for this call's result
 
-	// Retry history.
-	charged int32 // number of sends so far that count against the retry budget
-	maybe   bool  // the server may have executed an earlier send of this command
+	// charged is how many sends so far count against the limit on retries (Spec.Budget).
+	charged int32
+	maybe   bool // the server may have executed an earlier send of this command
 
-	// Set by the submitter.
-	hasVerdicter bool // cmd implements Verdicter
+	// The submitter sets the fields in this group.
+	hasVerdicter bool // cmd has a Verdict method, to classify its own reply
 	noSession    bool // the engine had no connection at submission
 	// counted is set if the call counts in Stats: it was accepted, and is not a keepalive ping. The
 	// engine's lock guards it.
 	counted bool
-	tail    int32   // how many bytes at the end of request are written after payload
-	engine  *Engine // the engine that is responsible for the call; a redirect changes it
-	cmd     Command
-	done    Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
+	// tail is used when a large value is kept in a separate string (c.payload) and spliced into
+	// c.request on the wire. It is how many bytes of c.request come after that value.
+	tail   int32
+	engine *Engine // the engine that is responsible for the call; a redirect changes it
+	cmd    Command
+	done   Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
 	// ready wakes the caller that waits for the outcome. It has capacity 1. A signal may be left
 	// over from an earlier use, so check state after receiving one.
 	ready   chan struct{}
 	spec    compactSpec
 	request []byte // the encoded request; its memory belongs to a pool if borrowed is set
-	// payload is a large string that the command left out of request to save a copy; see Splitter.
-	// The writer inserts it at offset len(request)-tail.
+	// payload is a large value, such as that of a SET, that is kept outside c.request to save a
+	// copy (see Splitter). The writer splices it in before the last c.tail bytes of c.request.
 	payload string
 
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
-	// section records whether the call's Stream is broken. All calls submitted between two calls of
-	// Stream.Reset share one section.
+	// section points to the flag that is set when a command of this call's Stream fails, so that
+	// the later ones are not sent. Stream.Reset starts a new flag for new commands.
 	section  *section
 	deadline int64 // when the call times out, on the engine's clock; 0 = never
 	*details       // rarely needed fields; nil until needDetails allocates them
@@ -86,10 +91,14 @@ type details struct {
 	// Submit is not blocked. The engine's lock guards it.
 	waiter *waiter
 
-	refusedAt int64          // when the server first refused the command; 0 = never
-	prefix    redirectPrefix // size of what a redirect put before the request (Redis: ASKING)
-	refusals  uint8          // counts the server's refusals, up to 4, to scale the backoff
-	moved     bool           // the call was redirected to another engine
+	refusedAt int64 // when the server first refused the command; 0 = never
+	// prefix is the size, in bytes and in reply frames, of the extra requests that the engine sends
+	// ahead of a redirected command, such as Redis's ASKING.
+	prefix redirectPrefix
+	// refusals counts the error replies that led to a delayed retry. The backoff grows with the
+	// count, which is capped at 4.
+	refusals uint8
+	moved    bool // the call was redirected to another engine
 }
 
 func (c *call) needDetails() {
@@ -106,8 +115,9 @@ type compactSpec struct {
 	Opaque, Atomic, FailFast bool
 	Budget                   int32
 	Frames, Skip             int32
-	// Preamble is how many leading bytes of the request the server can receive without any lasting
-	// effect. It is less than the request's size.
+	// Preamble is how many leading bytes of the request can be written without running anything,
+	// should the connection then close. For a transaction, that is all but the last byte of EXEC.
+	// It is always less than the request's size.
 	Preamble int32
 }
 
@@ -216,8 +226,9 @@ func (c *call) encode(spec *Spec) error {
 	return nil
 }
 
-// preamble returns how many leading bytes of the encoded request the server can receive without any
-// lasting effect.
+// preamble returns how many leading bytes of the request can be written without running anything,
+// should the connection then close. For a plain command that is all but the last byte, because a
+// server does not run an incomplete request.
 func (c *call) preamble(spec *Spec) int {
 	if p, ok := c.cmd.(Preambler); ok {
 		return min(max(p.Preamble(c.request), 0), c.size()-1)
@@ -252,8 +263,9 @@ func (c *call) appendTo(dst []byte) ([]byte, error) {
 	return c.cmd.AppendRequest(dst)
 }
 
-// needsWholeRequest reports whether the request must be encoded into one slice, with no separate
-// payload, because a Preamble method or Options.OnReply will read it.
+// needsWholeRequest reports whether user code will be shown the encoded request, through Preambler
+// or Options.OnReply. The request must then be one slice, so a large value cannot be kept in a
+// separate string to save a copy.
 func (c *call) needsWholeRequest() bool {
 	_, declares := c.cmd.(Preambler)
 	return declares || c.engine.opt.OnReply != nil
@@ -279,8 +291,8 @@ func (s *Spec) complete(o *Options) error {
 	return nil
 }
 
-// cancel cancels the call, and returns the error for the goroutine that waits for its result. ok is
-// false if it is too late to cancel.
+// cancel cancels the call and returns the error that its caller should get. ok is false if the call
+// has already finished, or if another goroutine is deciding its outcome.
 func (c *call) cancel(cause error) (err *CallError, ok bool) {
 	for {
 		switch c.state.Load() {
@@ -309,7 +321,8 @@ func (c *call) fate() carry.Fate {
 	return carry.NotSent
 }
 
-// onLastSend reports whether the next send of c is the last retry that its budget allows.
+// onLastSend reports whether c is waiting for its final retry: if that fails too, Spec.Budget
+// allows no more.
 func (c *call) onLastSend() bool { return c.charged > 0 && c.charged >= c.spec.Budget }
 
 // signal sends on c without blocking. It does nothing if c is full or nil.

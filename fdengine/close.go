@@ -74,8 +74,9 @@ func (e *Engine) stopAcceptingLocked() {
 
 // Close closes the connection and fails all pending commands with [ErrClosed]. [FateOf] reports for
 // each whether it may have been executed. The commands fail within 100 ms even if the connection
-// blocks; only a command that is blocked in one of its own methods takes longer. Close does not
-// wait; use [Engine.Done] for that. Repeated calls are harmless.
+// blocks. The exception is a command whose own code, such as DecodeReply, is running: it completes
+// when that code returns. Close does not wait; use [Engine.Done] for that. Repeated calls are
+// harmless.
 func (e *Engine) Close() error {
 	e.close(false)
 	return nil

@@ -9,28 +9,28 @@ import (
 
 // Command encodes a request and receives its reply. The engine calls AppendRequest once per
 // submission, on the caller's goroutine, and DecodeReply at most once. It does not use the command
-// after Do has returned or the completion has run.
+// after Do has returned or the callback given to Submit has run.
 type Command interface {
-	// AppendRequest appends the whole encoded request to dst and returns the result. An error
-	// rejects the call with fate NotSent; nothing is queued. It must not keep dst.
+	// AppendRequest appends the whole encoded request to dst and returns the result. If it returns
+	// an error, the command fails and nothing is sent. It must not keep dst.
 	AppendRequest(dst []byte) ([]byte, error)
 	// DecodeReply receives the reply on the reader's goroutine, never after Do has returned or the
-	// completion has run. It must not block, because all later replies on the connection wait for
-	// it. Its error becomes the call's error.
+	// callback given to Submit has run. It must not block, because all later replies on the
+	// connection wait for it. Its error becomes the call's error.
 	DecodeReply(r Reply) error
 }
 
 // Splitter is an optional interface that lets a Command avoid one copy of a large string. The
-// engine may call AppendSplit first, and does not call AppendRequest if AppendSplit returns a
-// payload.
+// engine may then encode the command with AppendSplit instead of AppendRequest.
 type Splitter interface {
 	// AppendSplit is like AppendRequest, but leaves out one large string, such as the value of a
 	// SET, and returns it as payload. The engine sends request[:at], payload and request[at:], in
-	// that order. It may read payload even after a canceled call has returned. An empty payload
-	// makes the engine use AppendRequest instead.
+	// that order. If the command is canceled, the engine may still read payload after Do has
+	// returned. An empty payload makes the engine use AppendRequest instead.
 	//
-	// The submitted argument is the Command that the engine was given. If it is not your command
-	// but a wrapper that embeds it, return an empty payload: the wrapper may encode differently.
+	// submitted is the Command that the engine was given. It differs from the receiver when another
+	// type embeds yours and so inherits this method. Return an empty payload in that case, because
+	// the outer type may encode a different request.
 	AppendSplit(submitted Command, dst []byte) (request []byte, at int, payload string)
 }
 
@@ -39,7 +39,8 @@ type Splitter interface {
 // reports [MaybeExecuted], because the first requests may have run. With a Preambler it reports
 // [NotSent] if only a harmless beginning, the preamble, was written.
 //
-// A command with one reply frame does not need this: it is NotSent until its last byte is written.
+// A command that is a single request does not need this, because a server does not run a request
+// until its last byte arrives.
 //
 // The engine calls Preamble once per submission, on the caller's goroutine, after AppendRequest.
 type Preambler interface {
@@ -47,19 +48,22 @@ type Preambler interface {
 	// written and still leave the server unchanged if the connection then closes.
 	//
 	// For example, a Redis transaction (MULTI ... EXEC) does nothing until the last byte of EXEC
-	// arrives. Every byte but that one is harmless, so it returns len(request)-1. That value also
-	// tells the engine that nothing ran if the server refuses the final EXEC.
+	// arrives. Every byte but that one is harmless, so Preamble returns len(request)-1. From that
+	// value the engine infers that only the last request has an effect. So if the server accepts
+	// MULTI but refuses EXEC, the engine knows that nothing ran.
 	//
-	// A type that embeds your command inherits this method, but may encode more requests. Return 0
-	// if the bytes are not the ones that your own AppendRequest produced.
+	// A type that embeds your command inherits this method, and may add requests of its own. So
+	// check that request is what your own AppendRequest produces, and return 0 if it is not.
 	Preamble(request []byte) int
 }
 
 // Reply is the server's reply to a command, as passed to DecodeReply.
 type Reply struct {
-	Frame []byte // the reply's frames, minus the first Spec.Skip; valid only during DecodeReply
-	Sends int    // how many times the command was sent, including this time
-	Maybe bool   // an earlier send of the command may also have been executed
+	// Frame holds the bytes of the reply. If Spec.Skip is n, the first n frames are left out. It is
+	// valid only during DecodeReply.
+	Frame []byte
+	Sends int  // how many times the command was sent, including this time
+	Maybe bool // an earlier send of the command may also have been executed
 }
 
 // Speccer is an optional interface that lets a Command provide its [Spec]. Other commands get the
@@ -73,13 +77,13 @@ type Spec struct {
 	// (the default), and up to Budget times with Replay.
 	Class carry.Class
 	// Opaque marks a command whose error replies cannot be trusted, such as a script, which can
-	// change data and then return any error. Even if the error says that the command did not run
-	// ([RanNo]), the engine assumes that it may have. Nor does the engine close the connection
-	// because of such an error.
+	// change data and then return any error. The engine assumes that such a command may have run,
+	// even if the error says that it did not. The engine also keeps the connection, although an
+	// error such as "not the primary" would normally make it reconnect.
 	Opaque bool
-	// Atomic marks a command, such as a transaction, whose requests must run all or not at all. A
-	// handshake can declare a connection unfit for this by storing an error in pool.Conn.NotAtomic.
-	// The command then fails with that error, without being sent.
+	// Atomic marks a command, such as a transaction, whose requests must run all or not at all.
+	// Some connections cannot guarantee that, as when the user may not run MULTI. The handshake
+	// then sets pool.Conn.NotAtomic, and the command fails with that error without being sent.
 	Atomic bool
 	// FailFast makes the command fail with ErrUnavailable during an outage, instead of waiting for
 	// the engine to reconnect.

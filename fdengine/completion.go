@@ -11,11 +11,13 @@ import (
 // has one, guarded by its lock. The reader fills a private one without locking, and merges it into
 // the engine's after each read.
 type outcomes struct {
-	e       *Engine
-	fates   [3]uint64 // number of finished calls, indexed by carry.Fate
-	woken   int64     // number of callers woken so far; merge adds it to Engine.woken
-	notices []notice  // callbacks that the dispatcher has yet to run
-	samples []Sample  // per-command measurements that the Observer has yet to receive
+	e     *Engine
+	fates [3]uint64 // number of finished calls, indexed by carry.Fate
+	// woken counts the goroutines woken with their result since the last outcomes.merge, which adds
+	// the count to Engine.woken. The writer waits briefly for them to submit again.
+	woken   int64
+	notices []notice // callbacks waiting for the engine's callback goroutine
+	samples []Sample // per-command measurements that the Observer has yet to receive
 }
 
 // notice is one callback for the dispatcher goroutine to run. Exactly one field is set: call, to
@@ -26,9 +28,12 @@ type notice struct {
 }
 
 // settle gives a call its result, and wakes its caller or queues its completion callback. The
-// calling goroutine must own the call (by having moved it to the "deciding" state), and must not
-// touch it afterwards. final is the call's new state; pass "settled", which allows reuse, only if
-// the call is no longer in a queue or in flight.
+// calling goroutine must have exclusive ownership of c, which it takes by setting c.state to
+// deciding. It must not touch c afterwards.
+//
+// final is the new c.state. Pass settled if the engine holds no other reference to c; the struct
+// may then be reused for another command. Pass withdrawn if c may still be in a queue, or orphaned
+// if its reply is still expected.
 func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
 	ready, done, moved := c.ready, c.done, c.hasMoved()
@@ -46,7 +51,9 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	}
 }
 
-// fail finishes a call with a CallError built from the arguments. The rules of settle apply.
+// fail finishes c with a CallError: class is one of this package's Err variables and cause is the
+// underlying error; either may be nil. As with settle, final is the new c.state, and the calling
+// goroutine must own c and not touch it afterwards.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
@@ -89,9 +96,9 @@ type dispatcher struct {
 	// callback submits to an engine that has too many callbacks left to run. A cycle of these
 	// pointers would be a deadlock. The global dispatchers lock guards the field.
 	waitsFor *dispatcher
-	// inSubmitAll is set while a callback on this dispatcher submits a command through SubmitAll.
-	// The dispatcher's own engine then rejects the command: SubmitAll would wait forever for a
-	// completion that only this goroutine can run.
+	// inSubmitAll is set while a callback is submitting a command with SubmitAll, which then waits
+	// for the result. Callbacks run one at a time, and the result arrives in a later one. So if the
+	// command goes to the engine that is running the callback, it is rejected to avoid a deadlock.
 	inSubmitAll atomic.Bool
 }
 

@@ -49,23 +49,28 @@ func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReade
 // sweeper) can detect a callback that blocks the reader.
 type stall struct {
 	progress uint64 // the reader's progress counter at the last check
-	since    int64  // when a check first saw the counter at its current value
+	// since is when the reader was first seen at its current position. The longer ago that is, the
+	// longer the reader has been stuck.
+	since int64
 }
 
-// watchReaderLocked schedules a deadlock check when a call is submitted while the reader is
-// delivering replies. The call may come from a callback on the reader's own goroutine, which would
-// then wait forever for the reply.
+// watchReaderLocked is called for a newly submitted call. If the reader is delivering replies, it
+// schedules a deadlock check: a callback on the reader's goroutine might have submitted the call,
+// and would then wait forever for the reply.
 func (e *Engine) watchReaderLocked() {
 	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
 		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
 	}
 }
 
-// checkReaderLocked detects a callback that blocks the goroutine that reads replies, and keeps
-// other calls from waiting for it forever. It runs periodically while replies are being delivered.
+// checkReaderLocked checks whether a callback is blocking the reader, so that no replies are read.
+// After a short stall it wakes the waiting callers, and a caller that is the callback itself gets
+// ErrReentrant. After a long stall it fails the calls behind the reader's current batch.
+//
+// It runs periodically during delivery. due reports whether a time on the engine's clock has come.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
-	// due(t) reports whether the time t has come. If not, it schedules another check for then.
+	// Passing a future time to due schedules the next check.
 	due(now + int64(deadlockCheckAfter))
 	if progress := s.reader.progress.Load(); progress != s.stall.progress || s.stall.since < s.deliveringSince {
 		s.stall = stall{progress, now}
@@ -137,9 +142,10 @@ func currentDispatcher() *dispatcher {
 	return dispatchers.byGoroutine[id]
 }
 
-// waitFor records that this dispatcher is about to wait for another one. It returns false if the
-// wait would deadlock, because it would close a cycle of waiting dispatchers. waitFor(nil) records
-// that the wait is over.
+// waitFor records that t, the goroutine that runs one engine's callbacks, is about to wait for
+// other. That happens when a callback submits to an engine with too many callbacks left to run. It
+// returns false if the wait would deadlock, because other is t or is waiting for t, directly or
+// not. waitFor(nil) records that the wait is over.
 func (t *dispatcher) waitFor(other *dispatcher) bool {
 	if t == nil { // the caller is not a dispatcher, so it cannot be part of a cycle
 		return true

@@ -20,9 +20,9 @@ type Engine struct {
 	hint       sizeHint
 
 	readerID atomic.Uint64 // goroutine id of the latest session's reader
-	// checkReentry turns on a costly deadlock check: before waiting for a reply, a goroutine makes
-	// sure that it is not itself the one that reads replies. It is set while that goroutine is in
-	// OnPush, or has been stuck in a callback for a while.
+	// checkReentry is set while the reader is in OnPush, or has been stuck in another callback for
+	// a while. A command that waits for a reply from inside such a callback would deadlock.
+	// Detecting that is costly, so callers check for it only while this flag is set.
 	checkReentry atomic.Bool
 
 	calls, parts, waiters sync.Pool     // reusable *call, *part and *waiter values
@@ -59,12 +59,13 @@ type Engine struct {
 		// requeued is the number of calls at the head of queue that are retried or redirected. They
 		// are written before all other calls.
 		requeued int
-		// bypassed holds the calls whose Submit is blocked because too many completion callbacks
-		// have yet to run. They wait apart so that Do and DoBatch, which need no callback, can
-		// overtake them.
+		// bypassed holds the calls whose Submit is blocked until the backlog of completion
+		// callbacks shrinks. Do and DoBatch need no callback, so these calls are moved out of the
+		// waiting list to let them pass.
 		bypassed []*call
-		// waiting holds the calls that are not yet accepted because the engine is full. They were
-		// all submitted later than the calls in the bypassed list.
+		// waiting holds the calls whose callers are blocked until the engine has room. A call that
+		// is held up only by a backlog of callbacks moves from the head of this list to
+		// e.mu.bypassed, so the calls there are older than those here.
 		waiting      []*call
 		delayed      []*call  // calls that the server refused, waiting for a retry after a backoff
 		delayedUntil int64    // when the backoff is over and the delayed calls rejoin the queue
@@ -86,19 +87,20 @@ type Engine struct {
 
 		// drained is closed when no call is pending. Flush creates it on demand.
 		drained chan struct{}
-		// streamBroke means that a command of some Stream has just failed, so the unsent commands
-		// of that Stream must fail too. applyChange fails them, and clears the flag, before it
-		// releases the lock.
+		// streamBroke is set when a failed command has just stopped a Stream. Before Engine.change
+		// releases the engine's lock, it fails the unsent commands of every stopped Stream and
+		// clears the flag.
 		streamBroke bool
-		// needsSlowStart is set after a connection failed with unanswered calls. The next session
-		// then begins with small batches; see session.slowStart.
+		// needsSlowStart is set after a connection failed with unanswered calls. The next
+		// connection then starts with one call per batch and doubles that, to isolate a command
+		// that breaks connections; see session.slowStart.
 		needsSlowStart bool
-		// safeBatch temporarily limits the number of calls per batch after a reconnect, in case a
-		// large batch is what broke the connection. It is half the number of calls that were in
-		// flight at that failure.
+		// safeBatch pauses the doubling of the batch size after a reconnect, in case it was the
+		// size of a batch that broke the connection. It is the number of calls per batch to stay
+		// within: half of those in flight at that failure.
 		safeBatch int
-		// safeBatchCalls is how many more calls must be sent at the limited batch size (safeBatch)
-		// before batches may grow again.
+		// safeBatchCalls counts down the calls to send before batches may grow past safeBatch.
+		// Batches are kept that small for a while after a larger one failed with its connection.
 		safeBatchCalls int
 		stopping       bool  // Shutdown or Close was called: no new call is accepted
 		closed         bool  // set by Close or an internal fault; nothing more is sent
@@ -230,8 +232,9 @@ func (e *Engine) park() {
 	}
 }
 
-// dueLocked reports whether the engine has work to do now. The writer does that work if there is a
-// connection, and otherwise the main loop does.
+// dueLocked reports whether the goroutine that sends commands has a reason to wake up. With a
+// connection, that is a batch to write or the end of the session. Without one, it is a need to dial
+// or to shut down.
 func (e *Engine) dueLocked() bool {
 	if s := e.mu.sess; s != nil {
 		return s.dueLocked()

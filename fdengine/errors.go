@@ -7,16 +7,17 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Classes of errors, for errors.Is. Every error of a command also has a fate: see FateOf.
+// Categories of errors, for errors.Is. To learn whether a failed command may have run on the
+// server, use FateOf.
 var (
 	// ErrClosed means that the engine or stream is closed or shutting down.
 	ErrClosed = errors.New("engine closed")
 	// ErrQueueFull is returned by TrySubmit when the queue is full. The command was not sent.
 	ErrQueueFull = errors.New("queue full")
-	// ErrNotSent matches every CallError with the fate NotSent. Retrying is safe.
+	// ErrNotSent matches every CallError of a command that did not run. Retrying is safe.
 	ErrNotSent = errors.New("not sent: the server cannot have run it")
-	// ErrMaybeExecuted matches every CallError with the fate MaybeExecuted. A retry may execute the
-	// command twice.
+	// ErrMaybeExecuted matches every CallError of a command that may have run. A retry may execute
+	// the command twice.
 	ErrMaybeExecuted = errors.New("maybe executed: the server may have run it")
 	// ErrBudget means that a command has used all its retries; see Options.Budget.
 	ErrBudget = errors.New("retry budget spent")
@@ -28,12 +29,13 @@ var (
 	ErrUnavailable = errors.New("no usable connection")
 	// ErrStreamBroken means that an earlier command of the Stream failed; see Stream.Reset.
 	ErrStreamBroken = errors.New("stream broken by an earlier failure")
-	// ErrTooLarge means that a request exceeds Options.MaxRequest (NotSent) or a reply exceeds
-	// Options.MaxReply (Answered).
+	// ErrTooLarge means that a request exceeds Options.MaxRequest, and so was not sent, or that the
+	// server's reply exceeds Options.MaxReply.
 	ErrTooLarge = errors.New("too large")
 	// ErrBroken means that an internal fault has stopped the engine. Create a new one.
 	ErrBroken = errors.New("engine stopped after an internal fault")
-	// ErrReentrant means that a call from a callback or connect hook would wait for itself.
+	// ErrReentrant means that a callback or connect hook called the engine in a way that would
+	// deadlock: the result could arrive only after that callback or hook had returned.
 	ErrReentrant = errors.New("called from a callback or connect hook: would deadlock")
 	// ErrTimeout means that Spec.Timeout or the deadline of Submit's ctx has expired.
 	ErrTimeout = errors.New("command timed out")
@@ -91,8 +93,8 @@ func (e *CallError) Error() string {
 	return s
 }
 
-// Is supports [errors.Is]. It reports whether target is e.Class, or is ErrNotSent or
-// ErrMaybeExecuted and agrees with e.Fate. errors.Is finds e.Cause through Unwrap.
+// Is supports [errors.Is]. The error matches its category, the Err variable in e.Class. It also
+// matches ErrNotSent if e.Fate is NotSent, and ErrMaybeExecuted if e.Fate is MaybeExecuted.
 func (e *CallError) Is(target error) bool {
 	switch target {
 	case ErrNotSent:
@@ -108,7 +110,8 @@ func (e *CallError) Is(target error) bool {
 func (e *CallError) Unwrap() error { return e.Cause }
 
 // fated is an error that knows whether its command was executed, such as a server's error reply in
-// a protocol client. CallError does not implement it, because its Fate is a field.
+// a protocol client. CallError has a Fate field instead of this method, so code must check for both
+// types.
 type fated interface{ Fate() carry.Fate }
 
 // FateOf reports whether the command that returned err may have been executed. A nil error gives
@@ -154,8 +157,10 @@ func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
 }
 
-// answerError attaches a fate (see FateOf) to an error from DecodeReply, normally Answered. It
-// calls methods of err, which are user code and may panic.
+// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran;
+// normally FateOf then gives Answered. refused is true if the server refused the command, maybe is
+// true if an earlier attempt may have run, and sends counts the attempts. answerError calls methods
+// of err, which are user code and may panic.
 func answerError(err error, refused, maybe bool, sends int) error {
 	// The server refused this send, but may have executed an earlier one.
 	if refused && maybe {

@@ -46,17 +46,22 @@ var (
 // state. It never retries. ctx and [Spec.Timeout] bound the whole call. A command with an empty
 // request only reads, as for a server's greeting.
 //
-// The returned Fate reports whether the server may have executed cmd, by the same rules as in an
-// Engine, including [Preambler]. The error comes from DecodeReply, the connection or ctx, or is a
-// [*FramingError], or matches [ErrTooLarge]. It is not wrapped in a [CallError].
+// The returned Fate reports whether the server may have executed cmd. As in an Engine, a write that
+// fails within the harmless beginning of the request (see [Preambler]) gives [NotSent]. Unlike an
+// Engine, Exchange reads nothing after a failed write. It therefore trusts a Preambler even if the
+// server refused the first request, such as MULTI, and so may have run the following ones.
+//
+// The error comes from DecodeReply, the connection or ctx, or is a [*FramingError], or matches
+// [ErrTooLarge]. It is not wrapped in a [CallError].
 //
 // Bytes that follow the reply are left in conn.Unread. If they hold anything but out-of-band frames
 // (pushes), the next Exchange fails without sending.
 //
 // A transport error, a panic, an error from OnFrame, or a reply whose [Verdict] asks to close the
-// connection marks conn as [pool.Conn.Broken]. Further exchanges then fail without sending.
-// [pool.Pool.Put] closes a broken connection, and asks the next handshake to end the old session on
-// the server. If ctx is done during the call, conn is closed at once.
+// connection marks conn as [pool.Conn.Broken]. Further exchanges then fail without sending. The
+// server may still run requests that it received on a broken connection, so [pool.Pool.Put] closes
+// it and has the next handshake kill it on the server too (see [pool.Dial.Fence]). If ctx is done
+// during the call, conn is closed at once.
 func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptions) (Fate, error) {
 	// Errors are not wrapped in a CallError, because a handshake may return them. Their fate would
 	// then be mistaken for that of the commands that are waiting for the connection.
@@ -106,15 +111,19 @@ type exchange struct {
 	conn *pool.Conn
 	cmd  Command
 
-	spec     Spec
-	request  []byte
-	preamble int // how many leading bytes of request can be sent without any lasting effect
+	spec    Spec
+	request []byte
+	// preamble is how many leading bytes of x.request are too few for the server to run anything.
+	// If the write fails within them, the command is reported as not sent.
+	preamble int
 
 	reply    []byte   // the reply frames received so far
 	skip     int      // how many leading bytes of reply to withhold from DecodeReply (Spec.Skip)
-	refusals [][]byte // the frames of reply that are error replies
+	refusals [][]byte // the error messages among the frames received so far
 
-	fate     Fate // the fate to report if the exchange stops now; updated as it proceeds
+	// fate is what Exchange would tell its caller if it stopped now: the command was not sent, may
+	// have run, or was answered.
+	fate     Fate
 	reusable bool // the connection can carry another command
 }
 
@@ -227,8 +236,9 @@ func (x *exchange) write() error {
 	return nil
 }
 
-// accepted records that the first n bytes of the request may have reached the server. If those are
-// enough to have an effect, the command's fate is MaybeExecuted; otherwise it is NotSent.
+// accepted records that the first n bytes of the request may have reached the server. If that is
+// too little for the server to run anything (x.preamble), the command still counts as not sent.
+// Otherwise it may have run.
 func (x *exchange) accepted(n int) {
 	x.fate = NotSent
 	if n > max(x.preamble, 0) {
@@ -297,8 +307,9 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 	}
 }
 
-// decode passes the reply to DecodeReply. It sets x.reusable unless the Protocol or the command
-// classifies the reply as a reason to close the connection.
+// decode passes the reply to DecodeReply. It also decides whether the connection can carry another
+// command (x.reusable). It cannot if the Verdict method of the command, or else of the Protocol,
+// asks to close it.
 func (x *exchange) decode() error {
 	var end ConnEnd
 	if v, ok := x.cmd.(Verdicter); ok {

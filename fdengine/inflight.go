@@ -33,7 +33,8 @@ func (s *session) countFlightLocked(now int64) {
 }
 
 // endDelivery runs after the reader has delivered the replies of one read. It updates the counters
-// and the read timeout, passes the reader's outcomes to the engine, and accepts waiting calls.
+// and the read timeout, and hands the finished calls to the engine for Stats and callbacks. Their
+// room in the queue then goes to calls that were blocked because the engine was full.
 func (s *session) endDelivery(r *reader) {
 	e := s.e
 	e.change(func() {
@@ -68,14 +69,16 @@ func (s *session) endDelivery(r *reader) {
 	})
 }
 
-// eachInFlightLocked calls f for each call that is written and unanswered. While the reader is
-// delivering replies, its current batch is skipped. Once the engine is closed nothing is skipped,
-// and f may also see answered calls, so f must check that a call's state is still "sent".
+// eachInFlightLocked calls f for the written calls that the engine may fail, as on a timeout. It
+// leaves out the batch that the reader is delivering, unless the engine is closed. f may see calls
+// that have finished, so it must check that a call's state is still "sent".
 func (s *session) eachInFlightLocked(f func(*call)) {
 	current := s.reading
 	switch {
 	case s.deliveringSince == 0:
 		current = current[len(current)-s.unanswered:]
+	// The reader is working through this batch, so leave it alone. After Close, include all of it,
+	// even the answered calls, because the reader may be stuck in a callback.
 	case !s.e.mu.closed:
 		current = nil
 	}

@@ -62,7 +62,8 @@ func (e *Engine) acceptWaitingLocked() {
 	}
 }
 
-// acceptLocked appends c to the queue, counts it as pending and unblocks its Submit, if any.
+// acceptLocked appends c to the queue and counts it as pending. If a goroutine is blocked in
+// Submit, waiting for room for c, it is woken.
 func (e *Engine) acceptLocked(c *call) {
 	if c.counted = c.done != (pingCompletion{}); c.counted {
 		e.mu.count.Accepted++
@@ -74,8 +75,10 @@ func (e *Engine) acceptLocked(c *call) {
 
 // waiter holds the channels that a blocked Submit waits on. Both have capacity 1.
 type waiter struct {
-	result chan error    // receives nil when the call is accepted, or the error that rejects it
-	alert  chan struct{} // wakes the blocked Submit to check for a deadlock; may be spurious
+	result chan error // receives nil when the call is accepted, or the error that rejects it
+	// alert wakes the blocked Submit so that it checks whether it was called from a callback that
+	// must return before there can be room. The signal may be spurious.
+	alert chan struct{}
 }
 
 // notifyWaiterLocked unblocks the Submit that waits for c to be accepted, if there is one. err is

@@ -12,8 +12,9 @@ import (
 // Observer the engine measures no latencies.
 type Observer interface{ Observe(Event) }
 
-// Event is a notification to an Observer. There is one event per batch, not per command. Kind
-// determines which other fields are set.
+// Event notifies an Observer of a change in the connection, or of commands being written, retried
+// or completed. Commands that are handled together share one event. Kind determines which other
+// fields are set.
 type Event struct {
 	Kind     EventKind
 	Commands int

@@ -16,19 +16,22 @@ import (
 type Options struct {
 	Protocol func() Protocol // creates the reply parser for each connection
 	Leaser   pool.Leaser     // provides connections, usually a *pool.Pool
-	Rerouter Rerouter        // routes redirected commands; if nil, a redirect is an ordinary reply
-	Ping     func() Command  // creates the command for Engine.Ping and keepalives; nil = no pings
+	// Rerouter picks the engine that retries a command which the server redirected. If it is nil,
+	// the redirect, such as Redis's MOVED error, goes to the command's DecodeReply.
+	Rerouter Rerouter
+	Ping     func() Command // creates the command for Engine.Ping and keepalives; nil = no pings
 
 	// Window is the maximum number of commands that are written and unanswered. Default 65,536.
 	Window int
 	// WindowBytes is the maximum total size of the requests that are written and unanswered.
 	// Default 64 MiB.
 	WindowBytes int
-	// Queue is how many commands may wait to be written, in addition to Window. Default 65,536.
-	// When the engine is full, callers block in FIFO order, and TrySubmit fails.
+	// Queue is the room for commands that wait to be written. The engine holds at most Window+Queue
+	// commands in all, written or not. Default 65,536. When the engine is full, callers block in
+	// FIFO order, and TrySubmit fails.
 	Queue int
-	// QueueBytes is how many bytes of requests may wait to be written, in addition to WindowBytes.
-	// Default 64 MiB.
+	// QueueBytes is the room, in bytes, for requests that wait to be written. The engine holds at
+	// most WindowBytes+QueueBytes in all, written or not. Default 64 MiB.
 	QueueBytes int
 
 	// ReadTimeout is how long the engine waits for the next complete reply, while one is expected,
@@ -56,9 +59,10 @@ type Options struct {
 	BackoffMin time.Duration
 	// BackoffMax is the upper limit of the backoff. Default 500 ms.
 	BackoffMax time.Duration
-	// MaxOutage is how long commands wait for a server that does not reply, or that keeps asking
-	// for a later retry. The default is 30 s, or 5 s until a server has been reached once. Negative
-	// means no limit.
+	// MaxOutage is how long commands wait, across reconnects and retries, for a server that is
+	// unreachable or unusable, such as one that keeps replying that it is still loading. The
+	// default is 30 s, but only 5 s if the engine has never reached a server. Negative means no
+	// limit.
 	MaxOutage time.Duration
 	// MaxRequest is the maximum size of one encoded request in bytes. Default 512 MiB.
 	MaxRequest int
@@ -73,7 +77,8 @@ type Options struct {
 	// OnPush, if set, receives the frames that the server sends out of band, rather than as a
 	// reply. It runs on the goroutine that reads replies. frame is valid only during the call.
 	OnPush func(frame []byte)
-	// Logger, if set, logs outages and panics. Use the same Logger for the pool in Leaser.
+	// Logger, if set, logs outages and panics. If the Leaser field holds a pool.Pool, give that
+	// pool the same Logger.
 	Logger *pool.Logger
 
 	// OnReply receives the encoded request of each command whose reply has arrived, before the
@@ -92,7 +97,8 @@ const (
 // or nil if New would accept the options.
 func (o Options) Validate() error { return o.complete() }
 
-// complete validates o and fills in the defaults. A negative value that means "none" becomes 0.
+// complete validates o and fills in the defaults. A setting that the user turned off with a
+// negative value is stored as 0.
 func (o *Options) complete() error {
 	var faults []error
 	fault := func(bad bool, format string, args ...any) {

@@ -11,8 +11,8 @@ import (
 )
 
 // outage tracks a period in which the server is unusable. It begins when a dial fails, or when a
-// new connection fails before it gets a good reply. It ends with the next reply that shows a
-// working server. The engine's lock guards all fields.
+// new connection fails before the server has served a command. It ends with the next reply that
+// does not call for a retry or redirect. The engine's lock guards all fields.
 type outage struct {
 	since     int64 // when the outage began; 0 if there is no outage
 	last      int64 // time of the last failed attempt
@@ -20,11 +20,19 @@ type outage struct {
 	failures  int   // number of failed attempts in this outage
 	err       error // error of the last failed attempt
 	permanent int   // number of consecutive attempts with a permanent error, e.g. a bad password
-	idle      bool  // the engine ran out of work at some point since it last tried to connect
-	expired   bool  // the waiting calls timed out during the current connection attempt
-	trusted   bool  // a server has been reached before, or the user set Options.MaxOutage
-	probe     bool  // dial even if the queue is empty; set when a FailFast command is rejected
-	loggedAt  int64 // when the outage was last logged; 0 if never
+	// idle is set if, at some point since the last attempt to connect, no command was pending.
+	idle bool
+	// expired is set if MaxOutage ran out during the current connection attempt, so that all unsent
+	// calls were failed then.
+	expired bool
+	// trusted lets commands wait for the full Options.MaxOutage instead of the short
+	// maxUntrustedOutage. It is set once a server has been reached, which shows that the address is
+	// right, or from the start if the user chose the limit.
+	trusted bool
+	// probe requests a dial although the queue is empty. FailFast commands are rejected during an
+	// outage without being queued, so otherwise they would never cause a reconnect.
+	probe    bool
+	loggedAt int64 // when the outage was last logged; 0 if never
 }
 
 // maxUntrustedOutage is how long commands wait for a server that has never been reached, unless the
@@ -69,8 +77,9 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	return timeout
 }
 
-// attemptFailed records a failed attempt to reach a working server, and fails the calls that may
-// not wait any longer. It returns how long to pause before the next attempt.
+// attemptFailed records a failed attempt to reach a working server. It fails the unsent FailFast
+// calls, or all unsent calls if the outage has exceeded Options.MaxOutage or a permanent error has
+// repeated. It returns how long to pause before the next attempt.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {
@@ -125,9 +134,9 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 }
 
-// classify inspects the error of a connection attempt. It reports whether the error is permanent
-// (such as a wrong password), whether the right kind of server was reached, and whether the error
-// is a pool.DialError.
+// classify inspects the error of a connection attempt. permanent means that retrying will not help,
+// as with a wrong password. reached means that a server accepted the connection and was not found
+// to be foreign (pool.ErrForeign). dial means that err is a pool.DialError.
 func classify(err error) (permanent, reached, dial bool) {
 	// The methods of err are user code, and may panic or call Goexit.
 	_ = panics.Isolate("error", func() error {
@@ -140,8 +149,8 @@ func classify(err error) (permanent, reached, dial bool) {
 	return permanent, reached, dial
 }
 
-// pruneLocked removes finished calls, such as canceled ones, from the queue and from the lists of
-// calls that wait for a backoff or for room. It then accepts waiting calls into the freed capacity.
+// pruneLocked removes finished calls, such as canceled ones, from the lists of unsent calls. That
+// can make room in a full engine, so it then queues the calls that were blocked for lack of room.
 func (e *Engine) pruneLocked() {
 	e.mu.queue, e.mu.delayed = e.filterLiveLocked(e.mu.queue, queued), e.filterLiveLocked(e.mu.delayed, queued)
 	e.mu.requeued = min(e.mu.requeued, len(e.mu.queue))
@@ -150,8 +159,9 @@ func (e *Engine) pruneLocked() {
 	e.acceptWaitingLocked()
 }
 
-// peer is a log value for the remote address of a connection. The connection may be nil. RemoteAddr
-// is user code, so it is called only when the log line is written.
+// peer is a log value for the remote address of a connection. The connection may be nil. A custom
+// net.Conn may block or panic in RemoteAddr, so that is called only when the log line is written,
+// not under the engine's lock.
 type peer struct{ *pool.Conn }
 
 // LogValue implements slog.LogValuer.

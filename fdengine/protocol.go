@@ -11,21 +11,25 @@ type Protocol interface {
 	// frame's length n and its kind.
 	//
 	// If the frame is incomplete, Next returns n = 0, and is called again when more bytes have
-	// arrived. The earlier bytes are then still in buf, but may have moved in memory. With n = 0,
-	// the other results let the engine reject a frame over Options.MaxReply early: need is the
-	// least length that the frame can have (more than len(buf)), and kind must be KindPush if the
-	// frame is a push, which is a message that answers no command.
+	// arrived. The earlier bytes are then still in buf, but may have moved in memory.
 	//
-	// If a push arrives in the middle of a reply, Next may move it to the front of buf and return
-	// it first. An error from Next closes the connection.
+	// For an incomplete frame, also set need to the least length that it can have, which is more
+	// than len(buf). That lets the engine reject a frame over Options.MaxReply early. Set kind to
+	// KindPush if the frame is a push, a message that answers no command, so that no command is
+	// blamed for its size.
+	//
+	// Some servers send a push between the elements of an unfinished reply. Next may then rearrange
+	// buf so that the push comes first, and return the push. An error from Next closes the
+	// connection.
 	Next(buf []byte) (n, need int, kind Kind, err error)
 	// Verdict tells the engine how to handle an error reply, that is, a frame that Next reported as
 	// KindRefusal. It is called before the command's DecodeReply. maybe is true if the command was
 	// sent before and may have run then.
 	//
-	// A command made of several requests can get several error replies. The verdict on the first
-	// decides whether and where to retry. Such a command counts as not executed only if every
-	// request that could have an effect (see [Preambler]) gets the verdict RanNo.
+	// A command that holds several requests, such as a transaction, can get several error replies,
+	// and Verdict is called for each. The first error decides whether and where to retry. But the
+	// engine assumes that the command may have run, unless every request that could change data was
+	// answered with an error whose verdict says "not executed" ([RanNo]).
 	Verdict(frame []byte, maybe bool) Verdict
 }
 
@@ -42,19 +46,25 @@ const (
 // overriding Protocol.Verdict. It is called for every reply, error or not, with all the reply's
 // frames. maybe is true if the command was sent before and may have run then.
 //
-// If the command and the Protocol both ask for a redirect (Reroute), the engine uses the Protocol's
-// Hint, because only the Protocol knows which server refused.
+// If the command and the Protocol both ask for a redirect, the engine takes the details
+// (Verdict.Hint) from the Protocol. They can depend on which server replied, and only the Protocol
+// knows that.
+//
+// A type that embeds a Verdicter inherits this method. If it adds requests of its own, it must
+// override the method, which would otherwise judge replies that it knows nothing about.
 type Verdicter interface {
 	Verdict(frames []byte, maybe bool) Verdict
 }
 
 // Verdict specifies how the engine handles one reply: what to do with the command (Then), whether
 // the server may have run it (Ran), and what to do with the connection (Conn). The zero value
-// delivers the reply and keeps the connection. A refusal, which is an error reply, may call for a
-// retry instead. Most protocols need three combinations:
+// delivers the reply and keeps the connection. Some error replies call for a retry instead, because
+// the server declined to run the command (RanNo). The command can be retried on the same engine
+// (RetryHere) or another (Reroute), and the connection kept (Keep) or replaced (Retire). Most
+// protocols need three combinations:
 //
 //	refusal                 Then       Ran    Conn    effect
-//	not primary, not ready  RetryHere  RanNo  Retire  reconnect, then retry in order
+//	not primary, not ready  RetryHere  RanNo  Retire  reconnect, then retry in the original order
 //	busy                    RetryHere  RanNo  Keep    retry on this engine after a backoff
 //	redirect                Reroute    RanNo  Keep    retry where Options.Rerouter directs
 //
@@ -67,14 +77,16 @@ type Verdict struct {
 	// After is the retry delay that the server asked for; the engine caps it at one minute. Zero
 	// selects the engine's backoff.
 	After time.Duration
-	// Hint describes the target of a redirect. It is passed to the Rerouter if Then is Reroute.
+	// Hint says where a redirect points. Options.Rerouter uses it to pick the engine for the retry.
+	// It matters only in a verdict that asks for Reroute.
 	Hint Hint
 	// Err is the server's error reply as a Go error. If the verdict closes the connection, Err is
 	// reported as the cause, including to other commands that fail as a result.
 	Err error
 }
 
-// Then is the action that a Verdict selects for the answered command.
+// A Then value says what the engine does with a command once its reply has arrived: deliver the
+// reply, or retry the command.
 type Then uint8
 
 const (
@@ -83,7 +95,8 @@ const (
 	Reroute               // retry on the engine that Options.Rerouter selects, if set; else Deliver
 )
 
-// Ran reports whether the server may have executed a refused command.
+// A Ran value says what an error reply reveals about its command: that the server certainly did not
+// execute it, or that it may have, at least in part.
 type Ran uint8
 
 const (
@@ -91,7 +104,8 @@ const (
 	RanNo               // not executed: any command may be retried, without using its budget
 )
 
-// ConnEnd is the action that a Verdict selects for the connection.
+// ConnEnd says whether a reply ends the use of its connection: the engine can keep the connection,
+// close it after the outstanding replies, or close it at once.
 type ConnEnd uint8
 
 const (
@@ -104,10 +118,12 @@ const (
 type Hint struct {
 	Addr string // the address that the server redirected to; empty if it gave none
 	Term uint64 // the election term (epoch) of the redirecting server; 0 if unknown
-	// Prefix holds encoded requests to send before the command on the new server, such as the
-	// ASKING of Redis Cluster. They must have no lasting effect. The engine copies the bytes.
+	// Prefix holds encoded requests to send just before the redirected command, such as the ASKING
+	// of Redis Cluster. They may affect how the server treats that command, but must change no data
+	// and be safe to repeat. The engine copies the bytes.
 	Prefix []byte
-	// Frames is the number of reply frames that Prefix causes. The engine skips them.
+	// Frames is how many replies the server sends to the extra requests in the Prefix field: 1 for
+	// ASKING. The engine does not pass them to the command.
 	Frames int
 }
 

@@ -41,7 +41,7 @@ type reader struct {
 	// number and total size of the frames parsed so far. skip is how many bytes at the start of the
 	// reply are hidden from DecodeReply; see Spec.Skip.
 	frames, replyLen, skip int
-	// refusals locates the error frames (KindRefusal) within the reply being assembled.
+	// refusals locates the error messages among the frames of the reply being assembled.
 	refusals []refusedFrame
 
 	// current is the call whose outcome the reader is deciding, or nil. The reader owns it, so no
@@ -51,14 +51,17 @@ type reader struct {
 	// reports. It is "" while the reader runs the engine's own code.
 	boundary string
 
-	// refusedHere is set once the server has rejected a command with an error, such as "not the
-	// primary", that makes the engine reconnect. Later replies no longer count in goodReplies.
+	// refusedHere is set once an error reply, such as "not the primary", has made the engine decide
+	// to reconnect. Later successes on this connection are then not taken as proof that the server
+	// is usable, so they do not end an outage.
 	refusedHere bool
 
-	out      outcomes // results of the calls finished since the last Read, not yet reported
-	answered load     // number and request bytes of the calls answered since the last Read
-	// goodReplies counts the replies since the last Read that asked for no retry or redirect. Such
-	// a reply shows that the server works, and so ends an outage.
+	// out holds the results of the calls finished since the last conn.Read, until endDelivery hands
+	// them to the engine for Stats and callbacks.
+	out      outcomes
+	answered load // number and request bytes of the calls answered since the last Read
+	// goodReplies counts the replies in the latest conn.Read, except for errors that call for a
+	// retry or redirect. A counted reply shows that the server works, and so ends an outage.
 	goodReplies int
 }
 
@@ -211,7 +214,8 @@ func (r *reader) head() *call {
 }
 
 // push passes a frame that answers no command to Options.OnPush. It then cuts the frame out of the
-// buffer, because it may have arrived between two frames of one reply.
+// buffer. A command of several requests gets several reply frames, which must end up adjacent even
+// if a push arrived between them.
 func (r *reader) push(frame []byte) {
 	n := len(frame)
 	defer func() { // also runs if OnPush panics

@@ -10,12 +10,14 @@ import (
 // maxRetryAfter caps Verdict.After, because a delayed command keeps using queue capacity.
 const maxRetryAfter = time.Minute
 
-// refusedFrame locates an error frame in a reply: its index among the frames, and its byte range.
+// refusedFrame locates one error in the reply to a command. A command of several requests, such as
+// a transaction, gets one frame for each. index is the error's position among those frames, and
+// from and to are its byte offsets in the reply.
 type refusedFrame struct{ index, from, to int }
 
-// judgeRefusals asks the Protocol how to handle the error frames in the reply to c, and combines
-// the answers into one verdict. partly is true if c consists of several requests and the server may
-// have run some of them.
+// judgeRefusals decides how to handle a reply that contains errors (refusals). It calls
+// Protocol.Verdict for them and combines the results. The second result is true if c consists of
+// several requests and the server may have run some of them.
 func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) {
 	r.boundary = "Verdict"
 	// The first error decides whether and where to retry.
@@ -126,8 +128,9 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	return true
 }
 
-// delayLocked sets aside a call that the server refused, to be queued again after pause. If other
-// calls are already set aside, c is queued together with them instead.
+// delayLocked sets aside a call that the server refused, to be queued again after pause. All calls
+// that are set aside share one timer, so if there are others already, pause is ignored and c is
+// queued when their pause ends.
 func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	if len(e.mu.delayed) == 0 { // the first delayed call sets the time for all
 		e.mu.delayedUntil = e.now() + int64(pause)
@@ -137,8 +140,9 @@ func (e *Engine) delayLocked(c *call, pause time.Duration) {
 	c.refusals = min(c.refusals+1, 4)
 }
 
-// requeueLocked puts retried or redirected calls into the queue, ahead of all new calls. Pass 0 as
-// the index to put them first, or e.mu.requeued (the maximum) to put them after earlier retries.
+// requeueLocked puts retried or redirected calls into the queue, ahead of all new calls. at is the
+// position in the queue. It ranges from 0, the very front, to e.mu.requeued, which is just behind
+// the retries that are already queued.
 func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.queue = slices.Insert(e.mu.queue, at, calls...)
 	e.mu.requeued += len(calls)

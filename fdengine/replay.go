@@ -8,8 +8,8 @@ import (
 )
 
 // recoverTail retries or fails each call that a stopped session left unanswered. It returns why the
-// session stopped, and whether it left work undone (lost). The session's writer and reader must
-// have exited.
+// session stopped. The result lost is true if a call was at least partly written and got no reply,
+// or if calls remain in the queue. The session's writer and reader must have exited.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {

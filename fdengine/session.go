@@ -33,24 +33,27 @@ type session struct {
 	// buffer. The reader must leave that batch alone meanwhile.
 	copying bool
 	reading []*call // the batch whose replies the reader is processing
-	// unanswered is the number of calls at the end of s.reading that have no reply yet. It is out
-	// of date while the reader delivers replies.
+	// unanswered is how many calls of the reader's current batch (s.reading) still lack a reply;
+	// they are the last ones in that slice. It is updated only after the reader has delivered all
+	// replies of a Read, so it is valid only while deliveringSince is 0.
 	unanswered int
 	// deliveringSince is when the reader began to hand the replies of its latest Read to their
-	// callers, or 0 if it is not doing so. Meanwhile the writer expects those callers to submit
-	// again, and delays small batches.
+	// callers, or 0 if it is not doing so. Callers tend to send their next command as soon as they
+	// get a reply, so during a delivery the writer holds back small batches.
 	deliveringSince int64
 	inFlightLoad    load  // number and request bytes of the written, unanswered calls
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
 	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
-	// overdueAt is a snapshot of reader.progress, taken when the writer has waited too long for the
-	// reader to finish delivering replies; 0 if none was taken. If reader.progress still has this
-	// value later, the reader is stuck.
+	// overdueAt is a position of the reader (its count of parse attempts, reader.progress), not a
+	// time. The writer holds back a small batch while replies are being delivered, and notes the
+	// position if that takes too long; 0 means none is noted. The reader counts as stuck until it
+	// moves on.
 	overdueAt uint64
 
 	// slowStart is the maximum number of calls per batch after a connection failure, or 0 in normal
-	// operation. Sending small batches, one at a time, finds a command that breaks the connection.
+	// operation. One of the retried commands may be what broke the connection. Small batches, sent
+	// one at a time, isolate it so that the others can succeed.
 	slowStart int
 	// writeBegan is when the current write began, or 0 if the writer is not writing.
 	writeBegan int64
@@ -62,11 +65,17 @@ type session struct {
 	// replyDueSince is when the engine began to wait for the next reply, or 0 if it expects none.
 	// ReadTimeout counts from this time. The wait does not begin until the write has returned.
 	replyDueSince int64
-	began         int64       // when the session started
-	usedAt        int64       // time of the last write, ignoring idle pings, or of the start
-	pingedAt      int64       // when the engine last considered sending an idle ping
-	goodReplies   int         // replies that asked for no retry, and so show a working server
-	interrupted   atomic.Bool // the reader is being stopped so that the connection can be reused
+	began         int64 // when the session started
+	// usedAt is when a command other than an idle ping was last written. Before the first one, it
+	// is the time at which the session began.
+	usedAt int64
+	// pingedAt is when the keepalive interval (Options.PingEvery) last ran out. A ping was sent
+	// then only if the connection was idle.
+	pingedAt int64
+	// goodReplies counts the replies that show a working server, which excludes errors that call
+	// for a retry or redirect.
+	goodReplies int
+	interrupted atomic.Bool // the reader is being stopped so that the connection can be reused
 }
 
 // reason is why a session stops. It determines whether the connection is kept for reuse
@@ -129,7 +138,8 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 
 // serve writes commands and reads replies on conn until the session stops. It then requeues the
 // unanswered calls that can be retried, and releases conn. It returns an error if the connection
-// was of no use, so that the engine treats it like a failed dial.
+// ended without getting any of the waiting work done, so that the engine backs off as after a
+// failed dial.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}
 	w, r := newWriter(s), newReader(s, proto)
@@ -184,8 +194,8 @@ func (e *Engine) notAtomicLocked() error {
 }
 
 // failAtomicLocked fails the unsent calls that need all-or-nothing execution (Spec.Atomic) if the
-// current connection cannot provide it. It catches calls that were submitted before this connection
-// existed, or to another engine.
+// current connection cannot provide it. Submission makes the same check, but misses a call that was
+// queued before this connection existed, and one that a redirect brought here from another engine.
 func (e *Engine) failAtomicLocked() {
 	if why := e.notAtomicLocked(); why != nil {
 		e.failUnsentLocked(nil, why, func(c *call) bool { return c.spec.Atomic })

@@ -12,9 +12,9 @@ import (
 // Stats is a snapshot of an engine's activity. The uint64 fields are counters that never decrease;
 // the others describe the present state.
 //
-// Accepted counts the commands that the engine has queued, and Settled those that have finished.
-// Neither includes the engine's own pings. Once no command is pending, the queue and in-flight
-// sizes are 0, and:
+// Accepted counts the commands that the engine has queued. Settled counts those that finished here,
+// rather than being redirected to another engine (Moved). Neither includes the engine's own pings.
+// Once no command is pending, the queue and in-flight sizes are 0, and:
 //
 //	Accepted = Settled + Moved
 //	Settled  = Answered + NotSent + Maybe
@@ -25,8 +25,8 @@ type Stats struct {
 	// InFlightCommands and InFlightBytes measure the commands that are written and unanswered,
 	// including canceled ones.
 	InFlightCommands, InFlightBytes int
-	// OldestAge is how long the engine has waited for the next reply: the time since the oldest
-	// command in flight was written or since the last reply, whichever is shorter.
+	// OldestAge is how long the engine has been waiting for the reply to the oldest command in
+	// flight. That wait begins once the command is written and the previous reply has arrived.
 	OldestAge time.Duration
 	// InFlightNanos is the total time that commands have spent in flight. Divided by Replies, it
 	// gives the mean round-trip time.
@@ -43,11 +43,13 @@ type Stats struct {
 	// Sent/Writes is the mean batch size.
 	Sent, Replies uint64
 	Replays       uint64 // retries after a connection failure
-	Refusals      uint64 // retries on this engine of commands that the server refused
+	// Refusals counts the error replies, such as "busy" or "not the primary", after which this
+	// engine retried the command itself. Commands passed to another engine count in Moved.
+	Refusals uint64
 	// Sessions counts the connections obtained, and LeaseErrors the failed attempts to obtain one.
 	Sessions, LeaseErrors uint64
-	// Cuts counts the connections that failed or were aborted. Retired counts those that the engine
-	// stopped writing to and then closed in an orderly way, for example to switch servers.
+	// Cuts is the number of connections that failed or were aborted. Retired is the number that the
+	// engine closed after waiting for their last replies, for example to switch servers.
 	Cuts, Retired uint64
 	Panics        uint64 // recovered panics, normally of user code
 	State         string // "idle", "leasing" (obtaining a connection), "running" or "closed"

@@ -28,9 +28,11 @@ type Stream struct {
 		closed  bool
 		empty   chan struct{} // closed when pending reaches 0; Flush creates it on demand
 	}
-	// section records whether the stream has broken since the last Reset. Reading the pointer
-	// requires the engine's lock or s.mu. Writing it requires both, except that s.mu is enough
-	// while no command is pending.
+	// section points to the flag that stops the stream after a command fails. Pending commands
+	// share the flag, so Reset installs a new one instead of clearing it.
+	//
+	// Hold s.mu or the engine's lock to read the pointer, and both to change it. If no command is
+	// pending, s.mu alone is enough to change it.
 	section *section
 }
 
@@ -38,7 +40,9 @@ type Stream struct {
 // next. Each stretch has its own, so that a late failure of an old command cannot stop the commands
 // submitted after a Reset.
 type section struct {
-	broken bool // a command of the section failed; guarded by the engine's lock
+	// broken is set once a command has failed, to keep the Stream from sending the commands that
+	// follow it until the next Reset. The engine's lock guards it.
+	broken bool
 }
 
 // Stream returns a new [Stream] on e. An unused Stream costs nothing and need not be closed.
@@ -49,8 +53,8 @@ func (e *Engine) Stream() *Stream {
 }
 
 // NewStream returns a [Stream] that calls pick to choose an engine for each command, for example by
-// the command's key. To preserve order, the stream stays on its current engine, whichever one pick
-// returns, while earlier commands are pending or a failure has not been cleared by [Stream.Reset].
+// the command's key. To preserve order, the stream ignores that choice and keeps its current engine
+// while earlier commands are pending, or while a failure has not been cleared by [Stream.Reset].
 //
 // An error from pick rejects the command. pick may block until ctx is done; TrySubmit passes it a
 // ctx that is already canceled.
@@ -235,8 +239,9 @@ func (s *Stream) leave() {
 	}
 }
 
-// breakStreamLocked stops the Stream that the failed call c belongs to, if any. It must be called
-// inside Engine.change, which then fails the Stream's unsent calls before they can be written.
+// breakStreamLocked stops the Stream that the failed call c belongs to, if any. Call it only from a
+// function passed to Engine.change. When that function returns, change fails the Stream's unsent
+// calls before it releases the lock, so they are never written.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {

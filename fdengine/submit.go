@@ -34,7 +34,8 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
 	return err
 }
 
-// isDialContext reports whether ctx belongs to a dial or handshake of this engine's Leaser.
+// isDialContext reports whether ctx belongs to a dial or handshake that this engine's connection
+// pool (Options.Leaser) is running.
 func (e *Engine) isDialContext(ctx context.Context) (yes bool) {
 	if l, ok := e.opt.Leaser.(interface{ Dialing(context.Context) bool }); ok {
 		_ = panics.Isolate("Dialing", func() error { yes = l.Dialing(ctx); return nil })

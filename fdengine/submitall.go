@@ -48,9 +48,10 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 	}
 }
 
-// submitAwaited calls s.Submit for SubmitAll, and guards against a deadlock: a callback cannot wait
-// for a result that its own goroutine would have to deliver. The receiver is the dispatcher whose
-// callback called SubmitAll, or nil if the caller is not a callback.
+// submitAwaited calls s.Submit on behalf of SubmitAll, which will wait for the result. If SubmitAll
+// was called from an engine's callback, t is what runs that engine's callbacks; otherwise t is nil.
+// A command for that same engine fails with ErrReentrant, because its result could be delivered
+// only after the callback had returned.
 func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
 	if t != nil {
 		// While this flag is set, the dispatcher's own engine rejects cmd with ErrReentrant.
@@ -60,7 +61,8 @@ func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command
 	return s.Submit(ctx, cmd, done)
 }
 
-// outcome is the Completion of one command of SubmitAll, and buffers its result.
+// outcome holds the result of one command until SubmitAll yields it. It implements the Completion
+// interface, through which it receives that result.
 type outcome[C Command] struct {
 	cmd C
 	err chan error // capacity 1; receives the command's result

@@ -118,8 +118,10 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 }
 
 // checkTimeoutsLocked returns an error if a read or write has timed out, and reports whether the
-// connection is idle and needs a ping. due(t) reports whether time t has passed, and if not,
-// schedules another check for then.
+// connection is idle and needs a ping.
+//
+// It passes each deadline, a time on the engine's clock, to due, which reports whether the deadline
+// has passed. For a future deadline, due also sets the timer so that this check runs again.
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
 	limit := int64(o.ReadTimeout)
@@ -184,8 +186,9 @@ func (e *Engine) idlePing() {
 	}
 }
 
-// idlePing wraps the ping command to hide its Spec, so that the ping is never retried once it may
-// have run.
+// idlePing wraps the ping command and exposes only the methods of Command. That hides any Spec
+// method, by which the ping could declare itself safe to retry. It thus gets the default treatment,
+// and is not resent once it may have run.
 type idlePing struct{ Command }
 
 // pingCompletion is the Completion of an idle ping. It ignores the result, and identifies the call

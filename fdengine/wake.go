@@ -24,15 +24,17 @@ const (
 )
 
 // Callers that get a reply often submit another command at once, so the writer delays a small batch
-// to include those commands. It stops waiting once this many bytes are queued.
+// to include those commands. It waits first for the reader to hand out the replies, and then for
+// the callers that got them to run. Each wait ends early once enough bytes are queued.
 const (
-	maxGatheredForReader  = 32 << 10  // limit while the reader is still handing out replies
-	maxGatheredForCallers = 128 << 10 // limit while the woken callers have yet to run
+	maxGatheredForReader  = 32 << 10  // bytes that end the wait for the reader
+	maxGatheredForCallers = 128 << 10 // bytes that end the wait for the callers
 )
 
-// The writer may delay a batch so that more calls can join it. The delay is limited to gatherTime
-// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. If the writer waits
-// longer than that, it shortens later delays to make up for it, by at most maxGatherExcess.
+// The writer may delay a batch so that more calls can join it. It aims to wait at most gatherTime
+// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. It can overshoot by
+// milliseconds if nothing wakes it in time. The excess is deducted from later delays, and at most
+// maxGatherExcess in total is carried forward.
 const (
 	gatherTime      = 200 * time.Microsecond
 	gatherPerCall   = 15 * time.Microsecond
@@ -43,7 +45,9 @@ const (
 // to it. On a busy machine that can take too long, so after a slow yield it stops yielding for a
 // while.
 const (
-	slowYield     = 4               // a yield is slow if it takes this many times the allowed delay
+	// slowYield defines a slow yield: one that takes this many times as long as the writer may
+	// delay a batch (see Engine.allowanceLocked).
+	slowYield     = 4
 	yieldPause    = 32              // the pause is this many times as long as the slow yield
 	maxYieldPause = 5 * time.Second // upper limit of the pause
 )
@@ -70,9 +74,9 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	return signalled
 }
 
-// wake wakes the goroutine that is waiting for c in Engine.sleep, if there is one. The caller must
-// read c.ready before it finishes c and pass it here, because a finished call may be reused at
-// once.
+// wake wakes the goroutine that is waiting for c in Engine.sleep, if there is one. ready must be a
+// copy of the field c.ready, taken before c was marked as finished, because a finished call may be
+// reused at once.
 func (o *outcomes) wake(c *call, ready chan struct{}) {
 	// If c has been reused, its new caller gets a harmless spurious wakeup.
 	if c.parked.Load() && c.parked.Swap(false) {
@@ -88,8 +92,9 @@ func (e *Engine) batchFullLocked() bool {
 	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
 
-// gatheringLocked reports whether the writer should delay the next batch because more calls are
-// about to be submitted. If so, it sets a timer, so that the delay ends even if none arrives.
+// gatheringLocked reports whether the writer should delay the next batch because callers are just
+// getting their replies, and are likely to submit again. If so, it sets a timer, so that the delay
+// ends even if none arrives.
 func (s *session) gatheringLocked() bool {
 	if !s.expectsCallsLocked() {
 		return false
@@ -103,8 +108,9 @@ func (s *session) gatheringLocked() bool {
 }
 
 // readerStuckLocked reports whether the reader seems to be blocked in a user callback. The writer
-// then holds back the queued calls: one may come from that callback, and its reply could never be
-// read.
+// then sends nothing, because that callback may be waiting for one of the queued calls, whose reply
+// the blocked reader could never read. If such a call is still unsent when the deadlock is
+// detected, it can fail without having run.
 func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
@@ -132,7 +138,8 @@ func (s *session) expectsCallsLocked() bool {
 }
 
 // allowanceLocked returns how many nanoseconds the writer may delay a batch so that more calls can
-// join it. The longer the queue, the longer the allowed delay.
+// join it. Each queued call adds to the allowance, because a growing queue shows that waiting is
+// saving writes.
 func (e *Engine) allowanceLocked() int64 {
 	// Each call earns roughly the time that a separate write for it would cost.
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
@@ -146,8 +153,9 @@ func (s *session) beginDeliveryLocked() {
 	}
 }
 
-// chargeGatherLocked records that a batch of n calls is being written. If the writer delayed that
-// batch for longer than allowed, waiting for more calls, its next delay is shortened to compensate.
+// chargeGatherLocked accounts for the time that the writer spent gathering a batch of n calls, that
+// is, waiting for more calls to join it. Each batch has a time allowance for that (see
+// Engine.allowanceLocked). Any time beyond it is charged to the next batch, which waits less.
 func (s *session) chargeGatherLocked(now int64, n int) {
 	s.overdueAt = 0
 	// Leaving gatherFrom in the past shortens the next delay. Otherwise slow callers, which could
@@ -165,7 +173,9 @@ func (e *Engine) worthYieldingLocked() bool {
 }
 
 // yield calls runtime.Gosched, so that other goroutines can add their commands to the next batch.
-// It does nothing if a recent yield took too long. The caller must not hold the engine's lock.
+// On a busy machine, the goroutine may not get the CPU back until long after the batch was due.
+// After such a yield (see slowYield), this function does nothing for a while. The caller must not
+// hold the engine's lock.
 func (e *Engine) yield() {
 	began := e.now()
 	if began < e.yieldFrom {

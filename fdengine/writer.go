@@ -22,7 +22,7 @@ const (
 // on its own goroutine, which the main loop waits for.
 type writer struct {
 	s    *session
-	buf  []byte // bytes of the current batch for the next write
+	buf  []byte // the part of the current batch that is copied but not yet written
 	ends []int  // end offset of each call in the current batch, in bytes
 	// accepted is how many bytes of the current batch may have reached the server. If a Write fails
 	// and the connection cannot tell how much it sent, all bytes of that Write count.
@@ -74,8 +74,9 @@ func (s *session) next() []*call {
 	}
 }
 
-// retireIfDueLocked retires the connection if it has been held for MaxHold or the pool has asked
-// for it back. The writer calls it before it takes a batch.
+// retireIfDueLocked stops further writes if the connection has been held for MaxHold or the pool
+// has asked for it back. The connection goes back to the pool once its outstanding replies are
+// read. The writer calls this before it takes more calls from the queue.
 func (s *session) retireIfDueLocked() {
 	if limit := int64(s.e.opt.MaxHold); limit > 0 && s.e.now()-s.began >= limit {
 		s.retireLocked(reasonRecycle, nil)
@@ -210,8 +211,8 @@ func (w *writer) add(c *call) {
 	w.buf = append(w.buf, request...)
 }
 
-// addPart appends part of a request to the write buffer. If early is true, it sends the buffer each
-// time it fills up to maxWrite; otherwise the buffer grows as needed.
+// addPart appends part of a request to the write buffer. With early set, the buffer is sent and
+// emptied whenever it would exceed maxWrite bytes. Otherwise the buffer grows as needed.
 func addPart[T string | []byte](w *writer, part T, early bool) {
 	for early && len(w.buf)+len(part) > maxWrite {
 		n := maxWrite - len(w.buf)
@@ -253,7 +254,7 @@ func (w *writer) send(b []byte) {
 }
 
 // setDeadline applies WriteTimeout to the next write. If the connection does not support deadlines,
-// the sweeper enforces the timeout.
+// the engine's own timer enforces the timeout by closing the connection.
 func (w *writer) setDeadline() {
 	e, limit := w.s.e, w.s.e.opt.WriteTimeout
 	switch {
@@ -269,8 +270,9 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// acceptedOf returns how many bytes of the request of c may have reached the server. c must be the
-// nth newest call in flight: n is 1 for the call written last.
+// acceptedOf returns how many bytes of the request of c may have reached the server. n locates c
+// among the calls in flight, counting back from the newest, which is 1. c itself supplies only the
+// size of the request.
 func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
 	if i < 0 { // c is in an earlier batch, which was written in full

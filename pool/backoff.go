@@ -17,12 +17,12 @@ type Backoff struct {
 
 // Pause returns how long to wait after the given number of consecutive failures. It does not sleep.
 //
-// The pause is random, so that clients that lose a server together do not reconnect together. It
-// lies between 0 and min(Max, Min<<failures), inclusive. With the defaults, that is up to 10 ms for
-// 0 failures, up to 20 ms for 1, and so on, up to 500 ms for 6.
+// At first the pause is random, so that clients that lose a server together do not reconnect
+// together. It lies between 0 and min(Max, Min<<failures), inclusive. With the defaults, that is up
+// to 10 ms for 0 failures, up to 20 ms for 1, and so on, up to 500 ms for 6.
 //
-// Once Max has capped one pause, all later pauses are exactly Max, because the clients are spread
-// out by then. With the defaults, that applies from 7 failures on.
+// For failure counts beyond the first at which Min<<failures exceeds Max, the pause is exactly Max,
+// because the clients are spread out by then. With the defaults, that is from 7 failures on.
 func (b Backoff) Pause(failures int) time.Duration {
 	if b.Min <= 0 {
 		b.Min = 10 * time.Millisecond

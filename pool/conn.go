@@ -40,25 +40,26 @@ type Conn struct {
 	net.Conn
 
 	// Session identifies this connection on the server, for example by its Redis client ID. The
-	// handshake sets it, and it is kept across leases. If the connection fails, a later handshake
-	// receives the value in [Dial.Fence] in order to kill the session. A nil Session is never
-	// passed on.
+	// handshake sets it, and it is kept across leases. If the connection fails, the pool passes
+	// this value to the next handshake, as an element of [Dial.Fence]. That handshake kills the old
+	// connection on the server, so that its requests cannot run late. If Session is nil, nothing is
+	// killed.
 	Session any
 	// Unread holds bytes that were read from the connection but not yet parsed, such as an
 	// unsolicited message that followed the last handshake reply. The holder of the lease must
 	// consume them before it reads from the connection, and then set Unread to nil. Put closes a
 	// connection that has unread bytes.
 	Unread []byte
-	// NotAtomic is set by the handshake if the server would run the requests of a transaction
-	// individually instead of all or none. Transactions on this connection then fail with this
-	// error, without being sent.
+	// NotAtomic is nil if the connection supports transactions, and otherwise the reason why not.
+	// The handshake sets it, for example if the user may not run MULTI, so that the server would
+	// run the requests one by one. Transactions then fail with this error, without being sent.
 	NotAtomic error
 
 	raw     net.Conn // the transport connection, below any TLS layer
 	addr    string   // the address that was dialed
 	created time.Time
-	// handoff is true while the holder is asked to return the connection soon (see MarkHandoff). It
-	// is a pointer because all leases of one connection share it.
+	// handoff is set by MarkHandoff, when the pool wants the connection back, as after a failover.
+	// It is a pointer because all leases of one connection share it.
 	handoff *atomic.Bool
 	owner   *Pool // the Pool that leased the connection, or nil
 
@@ -108,9 +109,9 @@ func (c *Conn) Created() time.Time { return c.created }
 // ExactWrite reports whether the byte count of a failed Write can be trusted to be exactly what the
 // kernel accepted.
 //
-// It is true for *net.TCPConn and *net.UnixConn, except on Windows. It is false for TLS, which may
-// lose a whole record after counting it. Other connection types can opt in with an ExactWrite()
-// bool method of their own.
+// It is true for *net.TCPConn and *net.UnixConn, except on Windows. It is false for TLS, which
+// counts whole records, not the bytes that the kernel took. Other connection types can opt in with
+// an ExactWrite() bool method of their own.
 func (c *Conn) ExactWrite() bool {
 	switch v := c.Conn.(type) {
 	case *net.TCPConn, *net.UnixConn:
@@ -151,9 +152,9 @@ func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
 // MarkBroken records that c must not be used for further requests, and that the server may still
 // execute requests already sent. Only the holder of the lease may call it.
 //
-// Put and Remove then close c and ask the next handshake to kill its session on the server (see
-// [Dial.Fence]). That applies even after io.EOF, because a proxy may close the client's side and
-// still deliver requests.
+// Put and Remove then close c. To stop those requests, the handshake of the pool's next connection
+// is asked to kill c on the server as well (see [Dial.Fence]). That applies even after io.EOF,
+// because a proxy may close the client's side and still deliver requests.
 func (c *Conn) MarkBroken() { c.broken = true }
 
 // Broken reports whether the holder has called MarkBroken.
@@ -165,5 +166,6 @@ func (c *Conn) Broken() bool { return c.broken }
 func (c *Conn) MarkHandoff() { c.handoff.Store(true) }
 
 // ShouldHandoff reports whether the holder of the lease has been asked to return the connection
-// soon (see [Conn.MarkHandoff]). The request stands until Put handles it.
+// soon (see [Conn.MarkHandoff]). It stays true until Put closes the connection, or [Options.OnPut]
+// approves its reuse.
 func (c *Conn) ShouldHandoff() bool { return c.handoff.Load() }

@@ -21,8 +21,8 @@ type Dial struct {
 	// handshake needs no deadline; any deadline that it sets is cleared afterwards. The handshake
 	// may set the Session, Unread and NotAtomic fields.
 	Conn     *Conn
-	Username string // login name; Options.Credentials supplies it and Password
-	Password string `json:"-"`
+	Username string // login name from Options.Credentials
+	Password string `json:"-"` // password from Options.Credentials
 	// Fence lists the [Conn.Session] values of earlier connections to this address that failed or
 	// were reset. The handshake must kill ("fence") these sessions on the server. Otherwise a
 	// request sent on an old connection could still run after its retry on the new one.
@@ -34,8 +34,9 @@ type Dial struct {
 	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
 }
 
-// PeerClosed reports whether the connection of Fence[i] was closed or reset by the peer. If so, the
-// server may have restarted and assigned that session's ID to another client.
+// PeerClosed reports whether the other end closed or reset the failed connection that d.Fence[i]
+// identifies. If so, the server may have restarted and given the same ID to another client. The
+// handshake must then take care not to kill that client's connection by mistake.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.
@@ -111,8 +112,8 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	}
 }
 
-// recordSuccess records a successful dial to addr, and notifies the Logger if that may end an
-// outage.
+// recordSuccess records a successful dial to addr. It tells the Logger, which logs the end of an
+// outage, if the previous dial failed or this is the pool's first connection.
 func (p *Pool) recordSuccess(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,7 +219,8 @@ func (p *Pool) markDialing(ctx context.Context) context.Context {
 	return context.WithValue(ctx, dialingKey{p}, true)
 }
 
-// dialingKey is the context key that marks the dial hooks of one pool. It includes the pool,
+// dialingKey is the key of a value in the context that a pool passes to its Handshake and OnConnect
+// hooks. It lets Pool.Dialing detect calls made from inside those hooks. It includes the pool,
 // because a hook of one pool may lease from another.
 type dialingKey struct{ *Pool }
 
@@ -294,8 +296,9 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 	return setTCP(tcp, tcpUserTimeout, int(p.opts.UserTimeout.Milliseconds()))
 }
 
-// handshake runs Options.Handshake on a new connection. It tells the hook which sessions of failed
-// connections to kill on the server (see [Dial.Fence]).
+// handshake runs Options.Handshake on a new connection. It gives the hook the IDs of earlier
+// connections that failed (see [Dial.Fence]). The hook kills those on the server, so that a request
+// sent on one of them cannot run after its retry.
 func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 	p.mu.Lock()
 	// The sessions stay in the list until a handshake that received them succeeds. Until then no

@@ -50,11 +50,13 @@ type Options struct {
 	// once per dial, after the connection is open, so that short-lived secrets are fresh. It
 	// requires a Handshake.
 	Credentials func(ctx context.Context) (username, password string, err error)
-	// Handshake prepares each new connection before it is leased: it authenticates, restores
-	// session state and kills the old sessions in [Dial.Fence]. It must end with a request that the
-	// server answers, because the connection counts as usable once Handshake returns nil. It must
-	// store any bytes read beyond the last reply in [Conn.Unread]. An error fails the dial; see
-	// [Permanent] and [ErrForeign]. If Handshake is nil, every open connection counts as usable.
+	// Handshake prepares each new connection before it is leased: it authenticates and restores
+	// settings such as the selected database. It also kills, on the server, the failed connections
+	// listed in [Dial.Fence], so that their requests cannot run late. It must end with a request
+	// that the server answers, because the connection counts as usable once Handshake returns nil.
+	// It must store any bytes read beyond the last reply in [Conn.Unread]. An error fails the dial;
+	// see [Permanent] and [ErrForeign]. If Handshake is nil, every open connection counts as
+	// usable.
 	Handshake func(ctx context.Context, d *Dial) error
 	// OnConnect is called after Handshake, before the connection's first lease. It may send
 	// requests, but must read their replies completely. An error fails the dial.

@@ -62,9 +62,10 @@ type Pool struct {
 		waiters list.List // one chan *Conn per waiting Lease call, oldest first
 		leased  map[*Conn]struct{}
 
-		// fences holds failed connections whose requests the server might still execute. The next
-		// handshake must kill their sessions on the server. No idle connection is leased while
-		// fences is not empty.
+		// fences holds failed connections whose requests the server might still execute. The
+		// handshake of the next new connection must kill them on the server. Until then no idle
+		// connection is leased, because a retry sent on it could be followed by the original
+		// request.
 		fences []*Conn
 
 		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.
@@ -72,7 +73,8 @@ type Pool struct {
 
 		expireBefore time.Time // connections created before this time are not reused
 
-		// roleAddr is the server's current address, as last reported by Options.Find or Pool.Moved.
+		// roleAddr is the address of the server that now holds the role, such as primary, that the
+		// pool connects to. Options.Find or Pool.Moved changes it after a failover.
 		roleAddr string
 		// moveCtx signals a failover to running dials and to callers of Pool.Moves. It is canceled
 		// and replaced whenever the server's address (roleAddr) changes.
@@ -84,8 +86,9 @@ type Pool struct {
 		failed bool
 		// lastAddr is the address of the last successful dial.
 		lastAddr string
-		// outageAddr is the server address under which the current run of failed dials is logged.
-		// It is empty if the last dial succeeded.
+		// outageAddr names the server in the log lines about the current outage. It is normally the
+		// last address that worked, and stays the same even if the dials try others. It is empty if
+		// the last dial succeeded.
 		outageAddr string
 	}
 }

@@ -14,7 +14,7 @@ import (
 //
 // Put closes the connection instead in these cases:
 //   - It is marked broken, or OnPut fails.
-//   - [Conn.MarkHandoff] was called and there is no OnPut.
+//   - [Conn.MarkHandoff] asked for it back, and there is no OnPut hook to approve its reuse.
 //   - Bytes remain in [Conn.Unread], or its deadlines cannot be cleared.
 //   - It is older than MaxAge, or a failover made its address stale.
 //   - The pool is closed.
@@ -108,8 +108,9 @@ func (p *Pool) onPut(c *Conn) error {
 }
 
 // discard closes c, which must be neither leased nor in the idle list, and makes room for another
-// connection. If the server may still execute requests from c, discard records c's session so that
-// the next handshake kills it on the server.
+// connection. If the server may still execute requests from c, discard remembers c. The handshake
+// of the next new connection then kills c on the server too, so that those requests cannot run
+// after their retries.
 func (p *Pool) discard(c *Conn, why Reason) {
 	_ = c.Abort()
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)

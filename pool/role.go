@@ -101,9 +101,9 @@ func (p *Pool) Moves() <-chan struct{} {
 	return p.mu.moveCtx.Done()
 }
 
-// find asks Options.Find which address to dial, and makes it the pool's current address. It also
-// arranges for a later failover to cancel this dial. Call the returned function when the dial ends,
-// to undo that arrangement.
+// find asks Options.Find which address to dial, and makes it the pool's current address. If a
+// failover changes that address during the dial, the dial is canceled. Call stop when the dial
+// ends, to stop watching for a failover.
 func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	a.progress.Store(&progress{"", PhaseFind})
 	p.mu.Lock()

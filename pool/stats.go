@@ -9,8 +9,8 @@ type Stats struct {
 	Idle    int // connections available for reuse
 	Leased  int // connections that are leased, or being dialed or checked for a Lease call
 	Waiting int // Lease calls that are waiting because the pool is full
-	// Fences is the number of failed connections whose sessions the next handshake must kill on the
-	// server (see [Dial.Fence]).
+	// Fences is the number of failed connections whose requests the server might still run. To
+	// prevent that, the next new connection kills them on the server (see [Dial.Fence]).
 	Fences int
 
 	Dials        uint64            // dials started

@@ -33,8 +33,8 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("%q is no failover mode: want off, safe-only or always", s)
 }
 
-// Kind is the category of a [Reason]. It indicates whether trying another server or process after
-// the attempt is useful and safe.
+// Kind sorts the outcomes of running a piece of work on one of several interchangeable servers. It
+// says whether the work succeeded and, if not, whether trying the next server is useful and safe.
 type Kind uint8
 
 const (
@@ -78,7 +78,8 @@ var reasons = []string{
 
 func (r Reason) String() string { return reasons[r] }
 
-// Kind reports whether r is a success, a failure that allows a failover, or a terminal failure.
+// Kind reports whether an attempt that ended for reason r succeeded, failed in a way that makes it
+// safe to try the next server, or failed for good.
 func (r Reason) Kind() Kind {
 	switch {
 	case r == Succeeded:
@@ -114,16 +115,17 @@ func ParseReason(s string) (Reason, error) {
 // protocol or program. [Classify] converts it to a Reason.
 type Result struct {
 	Err         error // nil if the attempt reported success
-	TimedOut    bool  // the attempt was aborted because it showed no activity in time
+	TimedOut    bool  // aborted because it gave no output or reply before a startup timeout
 	Interrupted bool  // the user interrupted the attempt
 	InDoubt     bool  // the attempt failed, but may have done work that must not be repeated
 }
 
-// Classify returns the reason for the outcome of an attempt. The Result decides first: an attempt
-// that succeeded, was interrupted, timed out or is in doubt gets the corresponding reason.
+// Classify returns the reason for the outcome of an attempt. It looks at r first, which shows
+// whether the attempt succeeded, was interrupted, timed out, or may have done work that must not be
+// repeated. Each of those has its own reason.
 //
-// Any other failure gets the reason passed as recognised, which is the caller's own diagnosis of
-// the error, such as RateLimited. Pass Unclassified if there is none.
+// For any other failure it returns its second argument, the caller's own diagnosis of the error,
+// such as RateLimited. Pass Unclassified if there is none.
 func Classify(r Result, recognised Reason) Reason {
 	switch {
 	case r.Err == nil && !r.TimedOut:
@@ -149,15 +151,17 @@ func (m Mode) Next(r Reason) bool {
 	return m == Always || r.Kind() == FailoverSafe
 }
 
-// Pool describes a failover group: interchangeable servers or processes, called members and
-// numbered from 0 to Size-1. It is not a connection pool.
+// Pool describes a failover group: interchangeable members, any of which can do a piece of work.
+// They are servers, or for the fleet command, alternative programs to run. Members are numbered
+// from 0 to Size-1. It is not a connection pool.
 type Pool struct {
 	Size  int
 	First int // index of the member to try first
 }
 
-// PickNext returns the first member that is not in attempted, in round-robin order from p.First. ok
-// is false if every member has been attempted.
+// PickNext chooses which member of a failover group, such as a server, to try next. It goes round
+// the group from p.First, and skips the indexes in attempted, which were already tried for this
+// piece of work. ok is false if none is left.
 func PickNext(p Pool, attempted []int) (member int, ok bool) {
 	for i := range p.Size {
 		if member = (p.First + i) % p.Size; !slices.Contains(attempted, member) {

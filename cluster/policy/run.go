@@ -5,11 +5,12 @@ import (
 	"errors"
 )
 
-// Attempt records the outcome of trying one member (server or process) of a [Pool].
+// Attempt records how one member of a failover group, such as a server, fared with the work that
+// [Run] gave it.
 type Attempt struct {
 	Member int
 	Reason Reason
-	Err    error // the error that the attempt reported in Result.Err; nil if none
+	Err    error // why the attempt failed; nil if it reported no error
 }
 
 // End is the reason why [Run] stopped trying members.
@@ -33,8 +34,8 @@ type Outcome struct {
 	Attempts []Attempt // in chronological order
 }
 
-// Selected returns the index of the pool member whose attempt succeeded; ok is false if none did. A
-// caller that remembers where to start the next [Run] should save only this member.
+// Selected returns the index of the member, such as a server, that did the work successfully; ok is
+// false if none did. Use it as Pool.First next time, so as not to start with one that failed.
 func (o Outcome) Selected() (member int, ok bool) {
 	if o.End != Done {
 		return 0, false
@@ -45,12 +46,14 @@ func (o Outcome) Selected() (member int, ok bool) {
 // ErrNoMembers is returned by Run for an empty pool.
 var ErrNoMembers = errors.New("the pool has no members")
 
-// Run tries the members (servers or processes) of p in turn. It stops when one succeeds, when all
-// have failed, or after a failure for which mode m allows no further attempt.
+// Run gives a piece of work to the members of the failover group p, such as servers, one after
+// another. It stops when one succeeds, when all have failed, or after a kind of failure that the
+// failover policy m does not allow to be retried elsewhere.
 //
 // The try function makes one attempt on the given member and blocks until it finishes. It returns:
 //   - the Result of the attempt
-//   - for a failed attempt, its own diagnosis of the cause, which Run passes to [Classify]
+//   - a Reason that diagnoses a failure; [Classify] uses it unless the Result itself shows the
+//     cause, such as a timeout
 //   - an error only if a configuration problem kept the attempt from starting; Run then stops and
 //     returns that error with the earlier attempts
 //
@@ -91,7 +94,8 @@ func Run(ctx context.Context, p Pool, m Mode,
 	}
 }
 
-// endFor explains why Run stopped, given the failover mode and the outcome of the last attempt.
+// endFor returns the End value to report when no further member of the group may be tried. r is the
+// outcome of the last attempt, and m is the policy that decides which failures allow another.
 func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:
