@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -117,7 +118,9 @@ func (c *Client) allowBare() {
 		o := c.options
 		o.Engine.Logger, o.tracks = nil, c.cache != nil // a failure here is no outage
 		o.peer = o.newPeer()
-		_, err := ask(ctx, o, *c.primary.Load(), func(*struct{}) []step { return nil })
+		_, err := ask(ctx, o, *c.primary.Load(), func(*struct{}) []step {
+			return []step{fence(&Session{ID: math.MaxInt64}, new(traits))} // no client has this id
+		})
 		return err == nil
 	}
 }

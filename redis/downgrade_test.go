@@ -146,3 +146,21 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
 	require.Positive(t, c.Stats().Handshake.Downgrades)
 }
+
+// The check of a guess must include the fence, or it would withdraw a correct guess for ever.
+func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
+	var lost atomic.Bool
+	so := scripted.Options{
+		OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+			return scripted.Action{DropBefore: req.Verb() == "CLIENT" && req.Token() == "KILL"}
+		},
+		Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
+			return scripted.Action{Mute: !lost.Swap(true)} // the timeout calls for a fence
+		},
+	}
+	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		require.NoError(t, r.Do(bg, Echo("replayed")))
+		require.Equal(t, 1, r.Stats().Handshake.Downgraded)
+	})
+}
