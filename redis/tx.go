@@ -22,14 +22,17 @@ import (
 //
 // If the ACL denies MULTI, Do returns a [*TxError] and no command is executed. The permission is
 // checked once per connection, so a grant takes effect after a reconnect. If it is revoked on an
-// open connection, the server runs the commands individually, and the TxError reports that.
+// open connection, the server runs the commands individually, and the TxError reports that. Should
+// the connection also fail partway through that Tx, the commands that arrived can run again.
 type Tx struct {
 	cmds    []*Cmd
 	vouched bool
 	fast    bool
 	budget  int
 	timeout time.Duration
-	encoded int // the length of the last request
+
+	encoded  int  // the length of the last request
+	extended bool // a command that embeds the Tx has added to that request
 }
 
 const (
@@ -100,13 +103,13 @@ func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
 			return dst, fmt.Errorf("redis: command %d of a transaction: %w", i, err)
 		}
 	}
-	t.encoded = len(out) + len(execRequest) - len(dst)
+	t.encoded, t.extended = len(out)+len(execRequest)-len(dst), false
 	return append(out, execRequest...), nil
 }
 
 // Preamble implements fdengine.Preambler: the server discards a transaction that lacks its EXEC.
 func (t *Tx) Preamble(request []byte) int {
-	if len(request) != t.encoded {
+	if t.extended = len(request) != t.encoded; t.extended {
 		return 0
 	}
 	return len(request) - 1
@@ -214,6 +217,9 @@ func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	}
 	if x.ran {
 		return fdengine.Verdict{Conn: v.Conn, Err: v.Err}
+	}
+	if t.extended {
+		v.Ran = fdengine.RanMaybe
 	}
 	return v
 }

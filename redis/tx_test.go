@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
 const queued = "+QUEUED\r\n"
@@ -161,4 +162,35 @@ func TestRepliesThatAreNotThoseOfATransactionFailAllItsCommands(t *testing.T) {
 		require.Equal(t, err, a.Err(), name)
 		require.Equal(t, err, b.Err(), name)
 	}
+}
+
+// countedTx is a user's command that sends a request of its own before a transaction.
+type countedTx struct{ *Tx }
+
+func (c countedTx) Spec() fdengine.Spec {
+	s := c.Tx.Spec()
+	s.Frames++
+	return s
+}
+
+func (c countedTx) AppendRequest(dst []byte) ([]byte, error) {
+	return c.Tx.AppendRequest(scripted.AppendRequest(dst, "INCR", "count"))
+}
+
+func TestEmbeddedTxDoesNotVouchForAddedRequests(t *testing.T) {
+	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		switch req.Verb() {
+		case "SET":
+			return scripted.Refuse("TRYAGAIN")
+		case "EXEC":
+			return scripted.Refuse("EXECABORT")
+		}
+		return scripted.Action{}
+	}}
+	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
+		err := r.Do(bg, countedTx{NewTx(Set("k", "v"))})
+		require.Error(t, err)
+		require.NotEqual(t, fdengine.NotSent, fdengine.FateOf(err))
+		require.Equal(t, 1, r.server.Executions("count"))
+	})
 }
