@@ -83,8 +83,8 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 		return w.fail(err, 1)
 	}
 	switch {
-	case isRedirect(reply) && usesScript(r): // the script may have returned this itself
-		return w.fail(&fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errRedirected.Cause}, 1)
+	case isRedirect(reply) && runsScript(r):
+		return w.fail(errScriptRedirected, 1)
 	case isRedirect(reply):
 		return w.fail(errRedirected, 1)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -92,4 +93,15 @@ func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
 	}
 	over.Store(true)
 	all.Wait()
+}
+
+// A request this large runs on a dedicated connection, which follows redirects itself.
+func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
+	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true, ErrorReplies: true}
+	d.Options.Engine.MaxOutage = time.Second
+	t.Cleanup(func() { _ = d.Close() })
+	c := dial(t, d, nodes.Addrs()[0])
+	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // no spaces
+	require.Contains(t, c.ask("EVAL", script, "1", "runs", strings.Repeat("x", maxShared)), "-UNCERTAIN")
+	c.do([]string{"GET runs"}, "$1 1")
 }

@@ -17,6 +17,9 @@ import (
 var (
 	errLinkLost   = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errors.New("the dedicated connection was lost")}
 	errRedirected = &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: errors.New("no master serves the slot")}
+
+	// errScriptRedirected replaces a redirect that a script may have returned after it ran.
+	errScriptRedirected = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errRedirected.Cause}
 )
 
 // onLink runs one request on the held link, or on a borrowed one. Any failure closes the virtual
@@ -103,6 +106,11 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 			l.dirty.Store(true)
 		}
 		redirected := v.Then == fdengine.Reroute && w.cluster
+		if redirected && w.scriptMayHaveRun(l, x) {
+			w.release(l)
+			x.reply, x.got = x.reply[:0], 0
+			return nil, errScriptRedirected
+		}
 		if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 			w.backend.client.RefreshTopology()
 		}
@@ -133,6 +141,17 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 			w.writes.note(w.backend.client, master)
 		}
 	}
+}
+
+// scriptMayHaveRun reports whether the redirect that answered x may be the return value of a NoRetry
+// script. The server's own redirect also answers another command on the script's key.
+func (w *worker) scriptMayHaveRun(l *link, x *exchange) bool {
+	if r := parse(x.request); !runsScript(&r) || x.spec.Class == fdengine.Replay {
+		return false
+	}
+	probe := single("EXISTS", string(x.key))
+	probe.asking = x.asking
+	return x.key == nil || w.roundTrip(l, probe) != nil || !isRedirect(probe.reply)
 }
 
 // redirectTarget returns the master that a redirect names; nil if there is none.

@@ -26,6 +26,11 @@ func usesScript(r *redis.Request) bool {
 	return strings.HasPrefix(r.Name, "EVAL") || r.Name == "SCRIPT|LOAD" || r.Name == "SCRIPT|FLUSH"
 }
 
+// runsScript reports whether the reply to r may come from user code.
+func runsScript(r *redis.Request) bool {
+	return strings.HasPrefix(r.Name, "EVAL") || strings.HasPrefix(r.Name, "FCALL")
+}
+
 func digestOf(r *redis.Request) string { return strings.ToLower(string(argument(r, 1))) }
 
 func (w *worker) observeScript(r *redis.Request, reply []byte) {
