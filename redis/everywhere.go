@@ -68,8 +68,9 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replic
 		indexes []int // in errs
 	}
 	parts := map[*Client]*part{}
+	shards := r.shards.Load() // one map for all, so that the commands on a key stay in one part
 	for i, cmd := range cmds {
-		master, err := r.client(cmd)
+		master, err := r.clientIn(shards, cmd)
 		if errs[i] = err; err != nil {
 			continue
 		}

@@ -39,6 +39,11 @@ type keyed interface{ Key() (key []byte, ok bool) }
 
 // client is that of the master which serves cmd. One without a key is served by any that is there.
 func (r *router) client(cmd fdengine.Command) (*Client, error) {
+	return r.clientIn(r.shards.Load(), cmd)
+}
+
+// clientIn is client for a given slot map.
+func (r *router) clientIn(s *shards, cmd fdengine.Command) (*Client, error) {
 	if r.closing.Load() {
 		return nil, notSent(fdengine.ErrClosed, nil)
 	}
@@ -47,11 +52,11 @@ func (r *router) client(cmd fdengine.Command) (*Client, error) {
 	}
 	if k, ok := cmd.(keyed); ok {
 		if key, ok := k.Key(); ok {
-			return r.at(key), nil
+			return s.at(key), nil
 		}
 	}
 	if c, ok := cmd.(*Cmd); ok && !c.entry.known && c.args.count() > 1 {
-		return r.at(c.args.bytes(1)), nil // a module may keep an index or cursor of that name on one node
+		return s.at(c.args.bytes(1)), nil // a module may keep an index or cursor of that name on one node
 	}
 	return r.any(), nil
 }
@@ -79,10 +84,9 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 }
 
 // at is the client of the master that has a key.
-func (r *router) at(key []byte) *Client {
-	s := r.shards.Load()
-	return s.clients[max(s.Shard(cluster.Slot(key)), 0)]
-}
+func (r *router) at(key []byte) *Client { return r.shards.Load().at(key) }
+
+func (s *shards) at(key []byte) *Client { return s.clients[max(s.Shard(cluster.Slot(key)), 0)] }
 
 // any is a client whose master serves, as far as is known.
 func (r *router) any() *Client {
