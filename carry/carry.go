@@ -54,7 +54,7 @@ func (n Next) String() string {
 type Decision struct {
 	Next Next
 	// Charged is how much of the retry budget is now used. It is Call.Charged plus one for the
-	// attempt just made, or unchanged if Call.Sent is None.
+	// attempt just made, or unchanged if no byte of that attempt was written.
 	Charged int
 	// Maybe is set if the command may have run in this or an earlier attempt. If the command now
 	// fails, its caller must be told MaybeExecuted instead of NotSent.

@@ -62,9 +62,9 @@ func (r *poller[T]) trigger() {
 	}
 }
 
-// wait requests a new poll of the servers and returns its result. With joinCurrent, it settles for
-// a poll that is already running. Leave that false to replace a stale result, because the running
-// poll may return the same one.
+// wait requests a new poll of the servers and returns its result. With joinCurrent, it accepts the
+// result of a poll that is already running. A caller whose last result was stale must pass false,
+// because a poll that started earlier may be just as stale.
 func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err error) {
 	r.mu.Lock()
 	next := r.mu.current

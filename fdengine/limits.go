@@ -76,8 +76,9 @@ func (e *Engine) acceptLocked(c *call) {
 // waiter holds the channels that a blocked Submit waits on. Both have capacity 1.
 type waiter struct {
 	result chan error // receives nil when the call is accepted, or the error that rejects it
-	// alert wakes the blocked Submit so that it checks whether it was called from a callback that
-	// must return before there can be room. The signal may be spurious.
+	// alert wakes a Submit that is blocked on a full queue, so that it checks for a deadlock: if it
+	// was called from one of the engine's callbacks, the queue may never drain. The signal may be
+	// spurious.
 	alert chan struct{}
 }
 

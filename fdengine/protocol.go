@@ -50,8 +50,8 @@ const (
 // (Verdict.Hint) from the Protocol. They can depend on which server replied, and only the Protocol
 // knows that.
 //
-// A type that embeds a Verdicter inherits this method. If it adds requests of its own, it must
-// override the method, which would otherwise judge replies that it knows nothing about.
+// A type that embeds a Verdicter inherits this method. If its AppendRequest encodes further
+// requests, it must override the method, which knows nothing about their replies.
 type Verdicter interface {
 	Verdict(frames []byte, maybe bool) Verdict
 }

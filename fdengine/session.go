@@ -45,10 +45,9 @@ type session struct {
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
 	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
-	// overdueAt is a position of the reader (its count of parse attempts, reader.progress), not a
-	// time. The writer holds back a small batch while replies are being delivered, and notes the
-	// position if that takes too long; 0 means none is noted. The reader counts as stuck until it
-	// moves on.
+	// overdueAt is the reader's progress counter at the moment when the writer had delayed a batch
+	// for as long as it may, or 0 before that moment. While the counter stays at this value, the
+	// reader may be blocked in a callback, and the writer keeps the batch back.
 	overdueAt uint64
 
 	// slowStart is the maximum number of calls per batch after a connection failure, or 0 in normal

@@ -52,8 +52,8 @@ const (
 	maxYieldPause = 5 * time.Second // upper limit of the pause
 )
 
-// sleep blocks until the engine signals c.ready, and returns false if the canceled channel is
-// closed first. It returns at once if c has already finished.
+// sleep blocks until the engine signals c.ready. It returns false if the caller's context is done
+// first; canceled is that context's Done channel. It returns at once if c has already finished.
 func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 	signalled = true
 	c.parked.Store(true)
@@ -94,7 +94,7 @@ func (e *Engine) batchFullLocked() bool {
 
 // gatheringLocked reports whether the writer should delay the next batch because callers are just
 // getting their replies, and are likely to submit again. If so, it sets a timer, so that the delay
-// ends even if none arrives.
+// ends even if no command is submitted.
 func (s *session) gatheringLocked() bool {
 	if !s.expectsCallsLocked() {
 		return false

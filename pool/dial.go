@@ -34,9 +34,11 @@ type Dial struct {
 	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
 }
 
-// PeerClosed reports whether the other end closed or reset the failed connection that d.Fence[i]
-// identifies. If so, the server may have restarted and given the same ID to another client. The
-// handshake must then take care not to kill that client's connection by mistake.
+// PeerClosed reports whether the old connection that d.Fence[i] describes was closed or reset by
+// the other end, which may mean that the server has restarted.
+//
+// A handshake asks the server to drop old connections, as with Redis's CLIENT KILL ID. A restarted
+// server reuses connection IDs, so in this case an ID alone could name another client's connection.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.

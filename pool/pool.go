@@ -64,8 +64,8 @@ type Pool struct {
 
 		// fences holds failed connections whose requests the server might still execute. The
 		// handshake of the next new connection must kill them on the server. Until then no idle
-		// connection is leased, because a retry sent on it could be followed by the original
-		// request.
+		// connection is leased, because the server could run a retry from it first, and
+		// the original request later.
 		fences []*Conn
 
 		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.

@@ -14,7 +14,7 @@ import (
 //
 // Put closes the connection instead in these cases:
 //   - It is marked broken, or OnPut fails.
-//   - [Conn.MarkHandoff] asked for it back, and there is no OnPut hook to approve its reuse.
+//   - It was marked for replacement ([Conn.MarkHandoff]), and no OnPut hook can make it usable again.
 //   - Bytes remain in [Conn.Unread], or its deadlines cannot be cleared.
 //   - It is older than MaxAge, or a failover made its address stale.
 //   - The pool is closed.
