@@ -47,9 +47,9 @@ type Refresher struct {
 	// lessCoverage delays accepting a topology in which fewer hash slots have a master than in the
 	// current one.
 	lessCoverage debounce
-	// foreignSeed is used when no known node answers, but a different cluster does at one of the
-	// configured addresses (o.Seeds). It delays the switch to that cluster, in case the known nodes
-	// come back.
+	// foreignSeed delays a switch to a different cluster, in case the known nodes come back. It
+	// applies when all known nodes are unreachable and one of the configured addresses (o.Seeds)
+	// now belongs to another cluster.
 	foreignSeed debounce
 	// noMember is set if no node of the known cluster answered the last poll. The next poll then
 	// queries the configured addresses and all known nodes, instead of a sample.

@@ -51,9 +51,9 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	}
 }
 
-// fail finishes c with a CallError: class is one of this package's Err variables and cause is the
-// underlying error; either may be nil. As with settle, final is the new c.state, and the calling
-// goroutine must own c and not touch it afterwards.
+// fail finishes c with a CallError that has the given fate, class and cause, and sets c.state to
+// final. Class and cause may be nil. The caller must first have claimed c by setting its state to
+// deciding, and must not touch it afterwards.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }

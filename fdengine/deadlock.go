@@ -54,9 +54,9 @@ type stall struct {
 	since int64
 }
 
-// watchReaderLocked is called for a newly submitted call. If the reader is delivering replies, it
-// schedules a deadlock check: a callback on the reader's goroutine might have submitted the call,
-// and would then wait forever for the reply.
+// watchReaderLocked schedules a deadlock check if a call is submitted while the reader is running
+// callbacks such as DecodeReply. If such a callback has called Do, it blocks the very goroutine
+// that would read its reply.
 func (e *Engine) watchReaderLocked() {
 	if s := e.mu.sess; s != nil && s.deliveringSince > 0 {
 		e.sweepByLocked(s.deliveringSince + int64(deadlockCheckAfter))
@@ -64,10 +64,11 @@ func (e *Engine) watchReaderLocked() {
 }
 
 // checkReaderLocked checks whether a callback is blocking the reader, so that no replies are read.
-// After a short stall it wakes the waiting callers, and a caller that is the callback itself gets
-// ErrReentrant. After a long stall it fails the calls behind the reader's current batch.
+// After a short stall it wakes all goroutines that wait in Do or Submit; if one of them is the
+// reader's own goroutine, its call fails with ErrReentrant. After a long stall it fails all pending
+// calls, except those in the batch whose replies the reader is processing.
 //
-// It runs periodically during delivery. due reports whether a time on the engine's clock has come.
+// It runs periodically while callbacks run. due reports whether the given time has passed.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
 	// Passing a future time to due schedules the next check.

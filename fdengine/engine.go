@@ -95,9 +95,9 @@ type Engine struct {
 		// connection then starts with one call per batch and doubles that, to isolate a command
 		// that breaks connections; see session.slowStart.
 		needsSlowStart bool
-		// safeBatch pauses the doubling of the batch size after a reconnect, in case it was the
-		// size of a batch that broke the connection. It is the number of calls per batch to stay
-		// within: half of those in flight at that failure.
+		// safeBatch is a temporary limit on the calls per batch. After a connection failure, batches
+		// start at one call and double each time. If the connection then fails again, the batch may
+		// have been too large, so the limit becomes half of the calls that were in flight.
 		safeBatch int
 		// safeBatchCalls counts down the calls to send before batches may grow past safeBatch.
 		// Batches are kept that small for a while after a larger one failed with its connection.

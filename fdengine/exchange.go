@@ -329,8 +329,8 @@ func (x *exchange) decode() error {
 	return err
 }
 
-// finish clears the deadlines that the exchange set if the connection is reusable, and otherwise
-// marks the connection as broken.
+// finish marks the connection as broken, unless it is reusable. In that case it clears the
+// deadlines that the exchange has set.
 func (x *exchange) finish() {
 	if x.reusable && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
 		(x.WriteTimeout <= 0 || x.conn.SetWriteDeadline(time.Time{}) == nil) {

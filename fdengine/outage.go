@@ -25,8 +25,8 @@ type outage struct {
 	// expired is set if MaxOutage ran out during the current connection attempt, so that all unsent
 	// calls were failed then.
 	expired bool
-	// trusted lets commands wait for the full Options.MaxOutage instead of the short
-	// maxUntrustedOutage. It is set once a server has been reached, which shows that the address is
+	// trusted makes commands wait for a connection for the full Options.MaxOutage, instead of the
+	// short maxUntrustedOutage. It is set once a server has been reached, which shows that the address is
 	// right, or from the start if the user chose the limit.
 	trusted bool
 	// probe requests a dial although the queue is empty. FailFast commands are rejected during an

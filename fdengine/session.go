@@ -136,8 +136,8 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 }
 
 // serve writes commands and reads replies on conn until the session stops. It then requeues the
-// unanswered calls that can be retried, and releases conn. It returns an error if the connection
-// ended without getting any of the waiting work done, so that the engine backs off as after a
+// unanswered calls that can be retried, and releases conn. It returns an error if commands were
+// waiting but the connection ended before it answered any, so that the engine backs off as after a
 // failed dial.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn}

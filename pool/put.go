@@ -55,8 +55,9 @@ func (p *Pool) Put(c *Conn) {
 }
 
 // Remove implements [Leaser]. It closes the underlying socket without blocking, which makes room
-// for another connection. why is the error that made c unusable, or nil. It determines whether the
-// next handshake must kill c's session on the server; see [Leaser.Remove].
+// for another connection. The argument why is the error that made c unusable, or nil. After an
+// error the server may still hold requests from c, so the handshake of the next new connection is
+// asked to make the server drop them; see [Leaser.Remove].
 func (p *Pool) Remove(c *Conn, why error) {
 	if !p.endLease(c) {
 		return
