@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 
 	"github.com/hashicorp/raft"
 
@@ -111,6 +112,11 @@ func (s *Store) Stage(backup io.Reader) (*queue.State, error) {
 // Create makes an Empty directory a node: a founder with a seed, or a joiner without one. After a
 // crash the directory is complete or Empty.
 func (s *Store) Create(id Identity, seed *Seed) (err error) {
+	defer func() {
+		if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrWrite) {
+			err = s.failWrite(err)
+		}
+	}()
 	if err := s.beginCreation(); err != nil {
 		return err
 	}
