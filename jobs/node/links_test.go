@@ -190,3 +190,25 @@ func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
 		require.NoError(t, a.Ready())
 	})
 }
+
+// An append that has waited in the network says nothing about the leader's present commit index.
+func TestADelayedAppendDoesNotMakeAFollowerReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs = 8
+		c, setDelay := slowLinks(t)
+		release := time.Now().Add(7 * time.Second)
+		setDelay(func(l link, size int) time.Duration {
+			if l.to != "c" {
+				return 0
+			}
+			return max(0, time.Until(release)) + thin(100_000, "c")(l, size)
+		})
+		time.Sleep(tickInterval)
+		for i := range jobs {
+			c.commit(sized(i, 300_000))
+		}
+		time.Sleep(time.Until(release))
+		c.ready("c")
+		require.Equal(t, jobs, c.jobsOn("c"))
+	})
+}

@@ -141,7 +141,7 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, failed: broken}
 	n.transport = transport.New(transport.Options{
 		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Fill: n.store.Fill, Logger: logger(o.Log),
-		Applied: n.machine.applied.Load,
+		Applied: n.machine.applied.Load, DiskWait: n.store.Stalled,
 		Dial: func(ctx context.Context, node, addr string) (net.Conn, error) {
 			return n.client().DialRaft(ctx, node, addr)
 		},

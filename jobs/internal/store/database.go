@@ -123,6 +123,7 @@ func (s *Store) use(f func(*pebble.DB) error) error {
 
 // write commits one batch. Adding to a batch without an index cannot fail.
 func (s *Store) write(o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
+	defer s.pending.begin()()
 	return s.use(func(db *pebble.DB) error {
 		b := db.NewBatchWithSize(size+size/64+1024, pebble.WithMaxRetainedSizeBytes(3*batchBytes))
 		defer b.Close()

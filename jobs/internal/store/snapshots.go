@@ -95,7 +95,7 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 	}
 	err := c.WriteLocal(io.MultiWriter(sum, counter{&meta.Size}))
 	if err = cmp.Or(err, s.checkSpace("a snapshot", meta.Size)); err == nil {
-		err = s.writeFile(name, c.WriteLocal)
+		err = s.writeInSteps(name, c.WriteLocal)
 	}
 	if exhausted(err) { // the node can keep running: the log still has everything
 		return errors.Join(err, s.remove(name))

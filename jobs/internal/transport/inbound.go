@@ -30,13 +30,20 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 	}
 }
 
+// maxDiskWait is the time after which a disk operation stops the work counter.
+const maxDiskWait = time.Second
+
 // work returns a counter that changes while this node receives entries, applies them or installs a
-// snapshot. It stands still while the node waits for its link, or for its disk to store entries.
+// snapshot. It stands still while the node waits for its link or its disk, even if the leader's
+// retries keep arriving.
 func (t *Transport) work() uint64 {
-	if t.installing.Load() {
-		t.installTicks.Add(1)
+	if t.o.DiskWait() <= maxDiskWait {
+		if t.installing.Load() {
+			t.installTicks.Add(1)
+		}
+		t.lastWork.Store(t.streams.received.Load() + t.installTicks.Load() + uint64(t.o.Applied()))
 	}
-	return t.streams.arrivals.bytes.Load() + t.installTicks.Load() + uint64(t.o.Applied())
+	return t.lastWork.Load()
 }
 
 var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}

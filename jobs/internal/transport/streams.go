@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,7 +23,7 @@ func target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 type streams struct {
 	o        Options
 	progress func(raft.ServerID) Progress
-	arrivals arrivals
+	received atomic.Uint64 // bytes of large requests, on all accepted connections
 	accepted chan net.Conn
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -73,7 +74,7 @@ func (s *streams) offer(conn net.Conn, from string) {
 		s.o.Hangup(from)
 	}
 	select {
-	case s.accepted <- own(s.ctx, &incoming{Conn: conn, arrivals: &s.arrivals}, closed):
+	case s.accepted <- own(s.ctx, &incoming{Conn: conn, received: &s.received}, closed):
 	case <-s.ctx.Done():
 	}
 }

@@ -24,6 +24,7 @@ type Options struct {
 	Hangup        func(from string)     // an incoming connection has closed; must not block
 	SnapshotIndex func() uint64         // of this node
 	Applied       func() int64          // index of this node's latest applied entry
+	DiskWait      func() time.Duration  // how long this node has been waiting for one disk operation
 	Fill          func(*raft.Log) error // loads the data of an entry that has none
 	Logger        hclog.Logger
 }
@@ -37,6 +38,7 @@ type Transport struct {
 	commits      commits
 	installing   atomic.Bool   // Raft is working on a snapshot, and not waiting for its data
 	installTicks atomic.Uint64 // heartbeats during that work
+	lastWork     atomic.Uint64 // as last reported
 	resigned     atomic.Pointer[resignation]
 	wg           sync.WaitGroup
 	mu           struct {
