@@ -26,32 +26,45 @@ func (r *run) requireService(ctx context.Context) error {
 	return nil
 }
 
-// lasting returns a fault of the leader that is repaired only after the others have accepted a job.
-// It must be alone in its round.
-func lasting(name string, cause func(*run, *jobdtest.Node) (repair func(), err error)) kind {
+// lasting returns a fault of the leader or a follower that is repaired only after the others have
+// accepted a job. It must be alone in its round.
+func lasting(name string, ofLeader bool, cause func(*run, *jobdtest.Node) (repair func(), err error)) kind {
 	return kind{name, func(r *run, ctx context.Context, f fault) error {
-		leader, err := r.cluster.AwaitVoters(ctx, r.roster.members())
+		n, err := r.cluster.AwaitVoters(ctx, r.roster.members())
 		if err != nil {
 			return err
 		}
-		r.log.Printf("%s: %s", f.name, leader)
-		repair, err := cause(r, leader)
+		if !ofLeader {
+			n = jobdtest.Without(r.targets(ctx, f), n)[0]
+		}
+		r.log.Printf("%s: %s", f.name, n)
+		repair, err := cause(r, n)
 		if err != nil {
 			return err
 		}
 		defer repair()
+		if !ofLeader {
+			jobdtest.Sleep(ctx, 3*jobdtest.Failover) // until the follower could have disturbed the others
+		}
 		return r.requireService(ctx)
 	}}
 }
 
 var lastingKinds = []kind{
-	lasting("leader's syncs hang", func(_ *run, n *jobdtest.Node) (func(), error) {
-		return func() { withdraw(n) }, order(n, faultdisk.Order{Effect: faultdisk.Stall})
-	}),
-	lasting("leader loses large packets", func(r *run, n *jobdtest.Node) (func(), error) {
-		return r.cluster.Network.HoldLarge(peersOf(n)), nil
-	}),
-	lasting("leader is cut off", func(r *run, n *jobdtest.Node) (func(), error) {
-		return r.cluster.Network.Hold(peersOf(n)), nil
-	}),
+	lasting("leader's syncs hang", true, hangSyncs),
+	lasting("leader loses large packets", true, holdLargePackets),
+	lasting("leader is cut off", true, cutOff),
+	lasting("follower's syncs hang", false, hangSyncs),
+	lasting("follower loses large packets", false, holdLargePackets),
+	lasting("follower is cut off", false, cutOff),
 }
+
+func hangSyncs(_ *run, n *jobdtest.Node) (func(), error) {
+	return func() { withdraw(n) }, order(n, faultdisk.Order{Effect: faultdisk.Stall})
+}
+
+func holdLargePackets(r *run, n *jobdtest.Node) (func(), error) {
+	return r.cluster.Network.HoldLarge(peersOf(n)), nil
+}
+
+func cutOff(r *run, n *jobdtest.Node) (func(), error) { return r.cluster.Network.Hold(peersOf(n)), nil }

@@ -26,7 +26,7 @@ func TestAShortRunLosesNothing(t *testing.T) {
 	var out strings.Builder
 	o := options{seed: 1, faults: 40, gap: 500 * time.Millisecond, verbose: true}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
-	require.Regexp(t, `\nchaos: seed=1 faults=4\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())
+	require.Regexp(t, `\nchaos: seed=1 faults=[45]\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())
 }
 
 func TestTheRevertsStillApplyAndCompile(t *testing.T) {

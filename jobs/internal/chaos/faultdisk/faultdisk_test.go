@@ -9,7 +9,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestOnlySyncedWritesSurvive(t *testing.T) {
 	for _, effect := range []Effect{Fail, PowerCut} {
