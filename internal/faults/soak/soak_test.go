@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
 	"github.com/fdengine/fullduplex/internal/faults/tally"
 )
 
@@ -59,10 +58,6 @@ func oneRound(t *testing.T, round uint64) {
 	} {
 		require.Equal(t, s.accepted, s.settled)
 		require.Zero(t, s.left)
-	}
-	// Old connections are gone, and what their servers were still doing is done.
-	for _, s := range r.sites {
-		s.proxy.Each(func(l *proxy.Link) { l.Reset(proxy.BothSides) })
 	}
 	r.alone()
 	wrongs := r.judge()

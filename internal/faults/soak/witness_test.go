@@ -7,17 +7,24 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
 // The servers are asked directly, not through their proxies, and by no code of the library.
 
-// alone waits until nobody but the one who asks is connected to either server: what there was of old connections has
-// been carried out then.
+// alone resets the clients' connections, and waits until each server has only the witness's left.
+// The servers have then finished with all requests from the old connections.
 func (r *rig) alone() {
 	r.t.Helper()
 	w := r.cache.Witness()
+	reset := func() { // repeatedly, because a reset that meets an idle ping makes the client redial
+		for _, s := range r.sites {
+			s.proxy.Each(func(l *proxy.Link) { l.Reset(proxy.BothSides) })
+		}
+	}
 	r.until("the redis-server to be left alone", func() bool {
+		reset()
 		v, err := w.Do("INFO", "clients")
 		require.NoError(r.t, err)
 		return strings.Contains(v.(string), "connected_clients:1\r\n")
@@ -25,7 +32,10 @@ func (r *rig) alone() {
 	require.NoError(r.t, w.Close())
 
 	tubes := testserver.AskTubes(r.t, r.tubes.Addr())
-	r.until("the beanstalkd to be left alone", func() bool { return tubes.Stat("stats", "current-connections") == 1 })
+	r.until("the beanstalkd to be left alone", func() bool {
+		reset()
+		return tubes.Stat("stats", "current-connections") == 1
+	})
 }
 
 // entries reads a stream of the redis-server.
