@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/faults/tally"
 )
 
@@ -51,14 +52,12 @@ func oneRound(t *testing.T, round uint64) {
 	}
 	r.stopLoad()
 
+	// A caller can return before the reader has added its outcome to the counters.
+	r.until("all accepted commands to be counted as settled", func() bool {
+		even := func(s fdengine.Stats) bool { return s.Accepted == s.Settled && s.QueueCommands == 0 }
+		return even(r.redis.Stats().Engine) && even(r.tube.Usage().Engine)
+	})
 	stats, usage := r.redis.Stats(), r.tube.Usage()
-	for _, s := range []struct{ accepted, settled, left uint64 }{
-		{stats.Engine.Accepted, stats.Engine.Settled, uint64(stats.Engine.QueueCommands)},
-		{usage.Engine.Accepted, usage.Engine.Settled, uint64(usage.Engine.QueueCommands)},
-	} {
-		require.Equal(t, s.accepted, s.settled)
-		require.Zero(t, s.left)
-	}
 	r.alone()
 	wrongs := r.judge()
 	told := r.sums()
