@@ -94,7 +94,7 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 	if c.Timeout <= 0 {
 		c.Timeout = 30 * time.Second
 	}
-	t := &tester[C]{Config: c, ctx: ctx, prefix: "k" + strings.ToLower(rand.Text()[:12])}
+	t := &tester[C]{Config: c, ctx: ctx, prefix: "k" + strings.ToLower(rand.Text()[:12]), suspect: "AppendRequest"}
 	if err := t.concurrent(false, nil); err != nil {
 		return fmt.Errorf("bindingtest: on a healthy connection: %w", err)
 	}
@@ -107,6 +107,9 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 		}
 	}
 	for _, side := range []side{request, reply} {
+		if t.suspect = "Spec.Frames and Preamble"; side == reply {
+			t.suspect = "Spec.Class"
+		}
 		for at, reached := 0, true; reached; at++ {
 			var err error
 			if reached, err = t.cut(side, at); err != nil {
@@ -125,6 +128,15 @@ type tester[C io.Closer] struct {
 	ctx    context.Context
 	prefix string // of all keys
 	keys   int    // handed out so far
+
+	suspect string // the likely cause of a duplicate in the current phase
+}
+
+func outcome(err error) string {
+	if err == nil {
+		return "reported success"
+	}
+	return "failed with: " + err.Error()
 }
 
 // call is one execution of the command.
@@ -189,7 +201,7 @@ func (t *tester[C]) check(c call) error {
 	case err != nil:
 		return fmt.Errorf("Config.Witness(%q): %w", c.key, err)
 	case !t.ReadOnly && runs > 1:
-		return fmt.Errorf("the command for %s ran %d times (check Spec.Class, Spec.Frames and Preamble); its error is %v", c.key, runs, c.err)
+		return fmt.Errorf("the command for %s ran %d times (check %s) and %s", c.key, runs, t.suspect, outcome(c.err))
 	case !t.ReadOnly && runs > 0 && (fate == fdengine.NotSent || errors.Is(c.err, fdengine.ErrNotSent)):
 		return fmt.Errorf("the command for %s had an effect but is reported as NotSent (check Preamble): %w", c.key, c.err)
 	case c.err != nil:

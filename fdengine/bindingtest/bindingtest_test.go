@@ -185,8 +185,8 @@ func TestBrokenBindingsFail(t *testing.T) {
 		"too many Frames": {binding{
 			command: command{format: incr.format, spec: incrEcho.spec}, options: fdengine.Options{ReadTimeout: 50 * time.Millisecond},
 		}, `healthy.*Spec\.Frames`},
-		"false Replay":   {binding{command: command{format: incr.format, spec: fdengine.Spec{Class: fdengine.Replay}}}, "reply cut after 0 bytes.*ran 2 times"},
-		"false Preamble": {binding{command: incrEcho, wrap: claims}, "request cut after 26 bytes.*ran 2 times"},
+		"false Replay":   {binding{command: command{format: incr.format, spec: fdengine.Spec{Class: fdengine.Replay}}}, "reply cut after 0 bytes.*ran 2 times.*Spec.Class.*reported success"},
+		"false Preamble": {binding{command: incrEcho, wrap: claims}, "request cut after 26 bytes.*ran 2 times.*Preamble"},
 		"false Preamble without retries": {
 			binding{command: incrEcho, wrap: claims, options: fdengine.Options{Budget: -1}}, "request cut after 26 bytes.*NotSent",
 		},
