@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Doer is the client interface that [Equals] requires.
+// Doer is a client of one server, through which [Equals] tries a command there. Do must send cmd,
+// wait for the result, and return an error from which [fdengine.FateOf] can tell whether cmd ran.
 type Doer interface {
 	Do(ctx context.Context, cmd fdengine.Command) error
 }
@@ -31,9 +32,10 @@ type Equals[C Doer] struct {
 	preferred atomic.Int32
 }
 
-// NewEquals returns a failover group that tries clients in the given order. recognise maps a
-// server's error reply to a reason, which determines whether the next server is tried. Pass
-// beanstalkd.Recognise or redis.Recognise.
+// NewEquals returns an [Equals] over clients whose servers can all do the same work. It tries them
+// in the given order, moving on when a server certainly did not run a command and is unreachable or
+// not accepting work. recognise tells which error replies mean that; pass beanstalkd.Recognise or
+// redis.Recognise.
 func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
 		return nil, errors.New("cluster: Equals needs at least one server")

@@ -13,7 +13,7 @@ import (
 
 // Role is one server's report of its replication role and of the primary that it follows.
 type Role struct {
-	Primary bool // the server itself is the primary
+	Primary bool // the server that was queried says that it is the primary
 	// Master is the address of the primary (in Redis terms, the master) that this server replicates
 	// from, as the server reports it. It is empty if there is none.
 	Master string
@@ -99,7 +99,8 @@ func (m *Masters) Refresh() { m.poller.trigger() }
 // Close stops the background goroutine and makes pending calls of Find return ErrClosed.
 func (m *Masters) Close() { m.poller.cancel() }
 
-// Done returns a channel that is closed once the background goroutine has exited.
+// Done returns a channel that is closed after Close, once Masters has stopped polling. Wait for it
+// to be sure that MastersOptions.Moved is not running and will not be called again.
 func (m *Masters) Done() <-chan struct{} { return m.poller.done }
 
 // poll queries all servers once and returns the primary's address. If the primary has changed, it
@@ -143,7 +144,8 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 
 // pickPrimary returns the address and election number (Role.Term) of the most recently elected
 // primary in the servers' answers, or "" if there is none. It ignores elections older than minTerm.
-// all[i] is the result for addrs[i].
+// known is the address of the previous primary, or "", and wins a tie. all[i] is the result for
+// addrs[i].
 func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
 	// Support breaks ties between equal terms. Favor the previous primary (known), so that a
 	// lagging replica cannot lead back to an older one.

@@ -33,7 +33,9 @@ type poller[T any] struct {
 
 	mu struct {
 		sync.Mutex
-		next    *round[T] // receives the result of the next poll; never nil
+		// next is where the next poll to start will store its result. Callers that need a fresh
+		// answer take this pointer and wait for its done channel. It is never nil.
+		next    *round[T]
 		current *round[T] // receives the result of the running poll; nil if none is running
 	}
 }
@@ -83,8 +85,8 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	}
 }
 
-// run is the poller's goroutine. It starts a round whenever one is requested or due, until r.ctx is
-// canceled.
+// run is the poller's goroutine. It queries the servers on request and periodically, and publishes
+// each result to the callers that wait for it, until r.ctx is canceled.
 func (r *poller[T]) run() {
 	defer close(r.done)
 	var began time.Time

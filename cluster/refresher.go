@@ -47,9 +47,10 @@ type Refresher struct {
 	// lessCoverage delays accepting a topology in which fewer hash slots have a master than in the
 	// current one.
 	lessCoverage debounce
-	// foreignSeed delays a switch to a different cluster, in case the known nodes come back. It
-	// applies when all known nodes are unreachable and one of the configured addresses (o.Seeds)
-	// now belongs to another cluster.
+	// foreignSeed measures how long all known nodes have been unreachable while a configured
+	// address (o.Seeds) answers for a different cluster. The Refresher adopts that cluster's
+	// topology after 30 s of this, which gives the known nodes time to come back. Clearer cases
+	// skip the wait; see Refresher.replacement.
 	foreignSeed debounce
 	// noMember is set if no node of the known cluster answered the last poll. The next poll then
 	// queries the configured addresses and all known nodes, instead of a sample.
@@ -226,8 +227,10 @@ func hasFullCoverage(all []result[Topology]) bool {
 	return slices.ContainsFunc(all, func(s result[Topology]) bool { return s.err == nil && s.answer.covered == Slots })
 }
 
-// pickNodes returns the addresses to query for the topology: normally three random nodes of the
-// known topology, or the configured addresses if no node is known.
+// pickNodes returns the addresses to query for the topology: three random nodes of t, or the
+// configured addresses if t has none. If no known node answered the last poll, it returns the
+// configured addresses and up to MaxAddrs nodes. redirect is an address that this poll has already
+// queried, or ""; it is left out unless it is the only one.
 func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 	addrs, limit := t.addrs(), 3
 	if len(addrs) == 0 {

@@ -9,7 +9,9 @@ import (
 // Until the first topology is loaded no node ID is known, so the seed addresses vote on which
 // cluster is the intended one.
 
-// seedVotes counts the answers that describe the same cluster as t.
+// seedVotes counts how many of the configured addresses, whose answers are in all, belong to the
+// same cluster as t, that is, report a node ID that t has too. At startup, the cluster with the
+// most votes is the one that the client uses.
 func seedVotes(t Topology, all []result[Topology]) (votes int) {
 	for _, s := range all {
 		if s.err == nil && t.related(s.answer) {

@@ -92,9 +92,9 @@ type Sentinel struct {
 	// s.epoch. Such reports look outdated and are ignored at first. After a minute, the Sentinels
 	// are assumed to have been reset, and are believed.
 	lowerEpoch debounce
-	// masterDead measures how long the known master has been unreachable or demoted. After 2 s, the
-	// master that a majority of the Sentinels names is accepted even if their epoch is below
-	// s.epoch, which would normally mark it as outdated.
+	// masterDead measures how long the known master has been unreachable or demoted while most
+	// Sentinels report a lower epoch (failover number) than the one accepted before. Such reports
+	// are normally ignored as outdated, but after 2 s of this they are believed.
 	masterDead debounce
 	// group holds the addresses of the Sentinels known to belong to this deployment. It is used to
 	// detect a Sentinel of another deployment at a reused address.
@@ -146,8 +146,9 @@ func (s *Sentinel) Refresh() { s.poller.trigger() }
 // not wait for a running Moved callback; use Done for that.
 func (s *Sentinel) Close() { s.poller.cancel() }
 
-// Done returns a channel that is closed after Close, once the last Moved and Listen callbacks have
-// returned.
+// Done returns a channel that is closed after Close, once the background goroutines have exited.
+// From then on, the user's SentinelOptions.Moved and SentinelOptions.Listen functions are not
+// running and will not be called again.
 func (s *Sentinel) Done() <-chan struct{} { return s.done }
 
 // listenLoop waits for failover announcements, so that a new master is found before the next

@@ -13,7 +13,9 @@ import (
 // the same names choose the same server, and adding or removing a name moves only that server's
 // share of the keys. Shards is immutable and safe for concurrent use.
 type Shards[C any] struct {
-	seeds   []uint64 // hashes of the sorted server names; seeds[i] belongs to clients[i]
+	// seeds[i] is the hash of the name of clients[i]'s server. It is mixed with a key's hash to
+	// score that server for the key; the highest score gets the key. Both are in name order.
+	seeds   []uint64
 	clients []C
 }
 

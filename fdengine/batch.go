@@ -91,8 +91,8 @@ func asPartlySent(err error) error {
 	return whole
 }
 
-// withoutNotSent wraps an error so that errors.Is no longer finds ErrNotSent in it. All other
-// matches still work.
+// withoutNotSent hides ErrNotSent from errors.Is, and leaves all other matches intact. The error of
+// a partly sent batch needs that, or the caller would think it safe to resend the whole batch.
 type withoutNotSent struct{ error }
 
 func (e withoutNotSent) Is(target error) bool {
@@ -105,8 +105,8 @@ func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) 
 // its calls, which saves two sync.Pool operations per command.
 type part struct{ calls []*call }
 
-// trim shrinks p to its first n calls and recycles the rest, so that small batches do not pin the
-// memory of an earlier, large one.
+// trim keeps the first n of the call structs that DoBatch reuses, and recycles the rest, so that
+// small batches do not pin the memory of an earlier, large one.
 func (p *part) trim(e *Engine, n int) {
 	for _, c := range p.calls[n:] {
 		e.calls.Put(c)

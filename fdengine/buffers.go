@@ -113,9 +113,9 @@ func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
 	c.borrowed, c.request, b.B = b, b.B[:size], c.request
 }
 
-// returnBuffer empties c.request and recycles its borrowed buffer, if any. Call it only in state
-// settled, when the engine is done with c. After a mere cancellation, the writer may still be
-// reading the request.
+// returnBuffer empties c.request. If a large request took its memory from the shared buffer pools,
+// that memory goes back. Call it only when the engine holds no reference to c. A cancellation does
+// not ensure that: the writer may still be reading the request.
 func (c *call) returnBuffer() {
 	if b := c.borrowed; b != nil {
 		c.borrowed, c.request, b.B = nil, b.B, c.request

@@ -50,9 +50,14 @@ type call struct {
 	charged int32
 	maybe   bool // the server may have executed an earlier send of this command
 
-	// The submitter sets the fields in this group.
-	hasVerdicter bool // cmd has a Verdict method, to classify its own reply
-	noSession    bool // the engine had no connection at submission
+	// The submitter sets the fields from here through payload.
+	//
+	// hasVerdicter is set if cmd implements Verdicter, and so decides for itself whether its reply
+	// calls for a retry.
+	hasVerdicter bool
+	// noSession is set if the engine had no connection at submission. The call may then come from
+	// the engine's own dial or handshake and deadlock, so the caller checks that before it waits.
+	noSession bool
 	// counted is set if the call counts in Stats: it was accepted, and is not a keepalive ping. The
 	// engine's lock guards it.
 	counted bool
@@ -129,7 +134,7 @@ func (c *call) size() int { return len(c.request) + len(c.payload) }
 // of reply frames that they produce.
 type redirectPrefix struct{ bytes, frames int32 }
 
-// reset makes a settled call ready for its next use.
+// reset clears c for use with another command. The engine must hold no reference to c any more.
 func (c *call) reset() {
 	c.returnBuffer()
 	c.cmd, c.done = nil, nil
@@ -321,8 +326,8 @@ func (c *call) fate() carry.Fate {
 	return carry.NotSent
 }
 
-// onLastSend reports whether c is waiting for its final retry: if that fails too, Spec.Budget
-// allows no more.
+// onLastSend reports whether the retry of c that is queued or in flight is the last one that
+// Spec.Budget allows.
 func (c *call) onLastSend() bool { return c.charged > 0 && c.charged >= c.spec.Budget }
 
 // signal sends on c without blocking. It does nothing if c is full or nil.

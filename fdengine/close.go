@@ -159,9 +159,10 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 	}
 }
 
-// failInFlightLocked fails a call that was sent and not yet answered, with the fate MaybeExecuted.
-// The reader discards the reply if one arrives. It returns false, and does nothing, if the call has
-// meanwhile left the "sent" state, for example by being canceled.
+// failInFlightLocked fails a call that was sent and not yet answered, as MaybeExecuted. The reader
+// discards the reply if one arrives. class is the error's category, such as ErrTimeout, and cause
+// is the underlying error; either may be nil. It returns false, and does nothing, if c no longer
+// awaits its reply, for example because it was canceled.
 func (e *Engine) failInFlightLocked(c *call, class, cause error) bool {
 	if !c.state.CompareAndSwap(sent, deciding) {
 		return false

@@ -59,8 +59,9 @@ type Preambler interface {
 
 // Reply is the server's reply to a command, as passed to DecodeReply.
 type Reply struct {
-	// Frame holds the bytes of the reply. If Spec.Skip is n, the first n frames are left out. It is
-	// valid only during DecodeReply.
+	// Frame holds the bytes of the reply, which are valid only during DecodeReply. A command of
+	// several requests, such as a transaction, gets their replies back to back. Spec.Skip leaves
+	// out leading ones that are of no interest, such as the OK to MULTI.
 	Frame []byte
 	Sends int  // how many times the command was sent, including this time
 	Maybe bool // an earlier send of the command may also have been executed
@@ -82,8 +83,8 @@ type Spec struct {
 	// error such as "not the primary" would normally make it reconnect.
 	Opaque bool
 	// Atomic marks a command, such as a transaction, whose requests must run all or not at all.
-	// Some connections cannot guarantee that, as when the user may not run MULTI. The handshake
-	// then sets pool.Conn.NotAtomic, and the command fails with that error without being sent.
+	// Some connections cannot guarantee that, as when the user may not run MULTI. The command then
+	// fails unsent, with the error that the handshake stored in pool.Conn.NotAtomic.
 	Atomic bool
 	// FailFast makes the command fail with ErrUnavailable during an outage, instead of waiting for
 	// the engine to reconnect.

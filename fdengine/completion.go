@@ -13,8 +13,8 @@ import (
 type outcomes struct {
 	e     *Engine
 	fates [3]uint64 // number of finished calls, indexed by carry.Fate
-	// woken counts the goroutines woken with their result since the last outcomes.merge, which adds
-	// the count to Engine.woken. The writer waits briefly for them to submit again.
+	// woken counts the callers woken with their result and not yet added to the engine's total,
+	// Engine.woken. The writer waits briefly for such callers, to batch their next commands.
 	woken   int64
 	notices []notice // callbacks waiting for the engine's callback goroutine
 	samples []Sample // per-command measurements that the Observer has yet to receive
@@ -51,15 +51,19 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	}
 }
 
-// fail finishes c with a CallError that has the given fate, class and cause, and sets c.state to
-// final. Class and cause may be nil. The caller must first have claimed c by setting its state to
-// deciding, and must not touch it afterwards.
+// fail finishes c with a CallError. fate says whether the server may have run the command, class is
+// a category such as ErrTimeout, and cause is the underlying error; both errors may be nil. final
+// is the new c.state: withdrawn if c may still be in a queue, orphaned if its reply is still
+// expected, and otherwise settled.
+//
+// The caller must have taken sole ownership of c, by setting c.state to deciding, and must not
+// touch c afterwards.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
 	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
 }
 
-// count records the outcome of c for Stats and the Observer. It ignores idle pings and calls that
-// were never accepted.
+// count records the outcome of c for Stats and the Observer. It ignores the engine's own keepalive
+// pings, and calls that never got into the engine's queue.
 func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	if !c.counted {
 		return
@@ -90,7 +94,7 @@ func (o *outcomes) merge(other *outcomes) {
 type dispatcher struct {
 	e    *Engine
 	list []notice // callbacks taken from the engine's queue, to be run in order
-	next int      // index in list of the next notice to run
+	next int      // index in dispatcher.list of the next callback to run
 
 	// waitsFor is the dispatcher that this one is waiting for, or nil. Such a wait happens when a
 	// callback submits to an engine that has too many callbacks left to run. A cycle of these

@@ -41,16 +41,19 @@ func (e *Engine) onReader() bool {
 }
 
 // blocksReader reports whether it is called on the goroutine that reads replies, where waiting for
-// a reply would deadlock. Identifying a goroutine is slow, so it simply returns false unless the
-// engine already suspects such a deadlock.
+// a reply would deadlock. The check is slow, so it is made only while that goroutine is in OnPush
+// or has been stuck in a callback for deadlockCheckAfter. Otherwise the result is false; callers
+// that go on to wait are woken to ask again if the reader gets stuck.
 func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
 // stall records when the reader was last seen to make progress, so that the timeout goroutine (the
 // sweeper) can detect a callback that blocks the reader.
 type stall struct {
-	progress uint64 // the reader's progress counter at the last check
-	// since is when the reader was first seen at its current position. The longer ago that is, the
-	// longer the reader has been stuck.
+	// progress is how many times the reader had tried to parse a frame when it was last looked at.
+	// If that count has not changed by the next look, the reader may be stuck.
+	progress uint64
+	// since is when the reader was last seen to have done any work, in nanoseconds on the engine's
+	// clock (Engine.now).
 	since int64
 }
 
@@ -119,7 +122,8 @@ var dispatchers = struct {
 	byGoroutine map[uint64]*dispatcher
 }{byGoroutine: map[uint64]*dispatcher{}}
 
-// register records that t runs on the calling goroutine, so that currentDispatcher can find it.
+// register marks the calling goroutine as the one on which t runs an engine's callbacks. Deadlock
+// detection uses the mark to recognize calls that are made from such a callback.
 func (t *dispatcher) register() (unregister func()) {
 	id := goroutineID()
 	dispatchers.Lock()

@@ -19,22 +19,27 @@ type Engine struct {
 	dispatcher *dispatcher // runs the completion and Observer callbacks on one goroutine
 	hint       sizeHint
 
-	readerID atomic.Uint64 // goroutine id of the latest session's reader
+	// readerID is the id of the goroutine that reads replies, or that did so last. It lets the
+	// engine recognize a call made from a callback on that goroutine, which could deadlock.
+	readerID atomic.Uint64
 	// checkReentry is set while the reader is in OnPush, or has been stuck in another callback for
 	// a while. A command that waits for a reply from inside such a callback would deadlock.
 	// Detecting that is costly, so callers check for it only while this flag is set.
 	checkReentry atomic.Bool
 
-	calls, parts, waiters sync.Pool     // reusable *call, *part and *waiter values
+	// These pools save allocations. They recycle the state of a command (*call), of a chunk of a
+	// DoBatch (*part), and of a Submit that is blocked on a full queue (*waiter).
+	calls, parts, waiters sync.Pool
 	rejected, panicked    atomic.Uint64 // counters reported as Stats.Rejected and Stats.Panics
 
 	wake  chan struct{} // wakes the main loop or the writer when there is work; capacity 1
 	timer *time.Timer   // wakes the sweeper, the goroutine that enforces all timeouts
-	// stop is canceled when the engine is closed or a Shutdown has drained it. That interrupts
-	// dials and backoffs.
-	stop       context.Context
-	stopNow    context.CancelFunc // cancels the context in Engine.stop
-	ready      chan struct{}      // closed when the engine first has a usable connection
+	// stop is the context of dials and of the pauses between them.
+	stop context.Context
+	// stopNow interrupts any dial or pause between dials by canceling Engine.stop. It is called
+	// when the engine is closed, or when a Shutdown has no commands left to wait for.
+	stopNow    context.CancelFunc
+	ready      chan struct{} // closed when the engine first has a usable connection
 	readyOnce  sync.Once
 	exited     chan struct{} // closed when the main loop (run) has exited
 	done       chan struct{} // closed when all goroutines of the engine have exited
@@ -46,8 +51,9 @@ type Engine struct {
 	// mayYield tells the writer to call runtime.Gosched when it wakes. It is set if the next batch
 	// is small, so that other goroutines get a chance to add to it.
 	mayYield atomic.Bool
-	// yieldFrom is the earliest time at which the writer may call runtime.Gosched again. It is set
-	// after a Gosched that took too long. Only the goroutine in Engine.park uses it.
+	// yieldFrom is the earliest time at which the writer may again call runtime.Gosched to let
+	// other goroutines add commands to a small batch. It moves into the future when a Gosched takes
+	// too long. It needs no lock: only one goroutine at a time yields.
 	yieldFrom int64
 
 	// mu guards all pending calls and the fields below. Code that uses them must unlock in a defer,
@@ -59,27 +65,29 @@ type Engine struct {
 		// requeued is the number of calls at the head of queue that are retried or redirected. They
 		// are written before all other calls.
 		requeued int
-		// bypassed holds the calls whose Submit is blocked until the backlog of completion
-		// callbacks shrinks. Do and DoBatch need no callback, so these calls are moved out of the
-		// waiting list to let them pass.
+		// bypassed holds the calls whose Submit is blocked because too many completion callbacks
+		// have yet to run. They are set aside here so that they do not hold up Do and DoBatch,
+		// which add no callback. All are older than the calls in e.mu.waiting.
 		bypassed []*call
-		// waiting holds the calls whose callers are blocked until the engine has room. A call that
-		// is held up only by a backlog of callbacks moves from the head of this list to
-		// e.mu.bypassed, so the calls there are older than those here.
-		waiting      []*call
-		delayed      []*call  // calls that the server refused, waiting for a retry after a backoff
-		delayedUntil int64    // when the backoff is over and the delayed calls rejoin the queue
+		// waiting holds the calls whose callers are blocked until the engine has room for more
+		// commands. They enter the queue in order.
+		waiting []*call
+		delayed []*call // calls that the server refused, waiting for a retry after a backoff
+		// delayedUntil is when to retry the commands that the server refused for now, as with a
+		// "busy" reply. All calls in e.mu.delayed rejoin the queue at that time.
+		delayedUntil int64
 		pending      load     // count and bytes of accepted calls: queued, in flight or to retry
 		resend       []*call  // calls to retry on the next connection
 		sess         *session // the current session; nil without a connection
 		outage       outage
 		lastFailure  connFailure // the latest lost connection or failed attempt
-		out          outcomes    // counts of finished calls, and callbacks that have yet to run
-		noticeReady  *sync.Cond  // wakes the dispatcher to run callbacks or to exit
-		count        Stats
-		parked       bool      // the main loop or the writer is asleep, waiting for work
-		sweepAt      int64     // when the timer for timeouts next fires; 0 if it is not set
-		spare        [][]*call // empty slices left over from old batches, to reuse for queue
+		// out collects the results of finished calls until Stats and the callbacks use them.
+		out         outcomes
+		noticeReady *sync.Cond // wakes the dispatcher to run callbacks or to exit
+		count       Stats
+		parked      bool      // the main loop or the writer is asleep, waiting for work
+		sweepAt     int64     // when the timer for timeouts next fires; 0 if it is not set
+		spare       [][]*call // empty slices left over from old batches, to reuse for queue
 
 		// hasDeadlines is set once any call with a deadline was submitted. Until then, timeout
 		// checks skip the search for expired calls.
@@ -95,12 +103,13 @@ type Engine struct {
 		// connection then starts with one call per batch and doubles that, to isolate a command
 		// that breaks connections; see session.slowStart.
 		needsSlowStart bool
-		// safeBatch is a temporary limit on the calls per batch. After a connection failure, batches
-		// start at one call and double each time. If the connection then fails again, the batch may
-		// have been too large, so the limit becomes half of the calls that were in flight.
+		// safeBatch limits the calls per batch while the engine recovers from repeated connection
+		// failures, in case a large batch caused them. It is half the number of calls that such a
+		// failure left unanswered, and applies until safeBatchCalls runs out.
 		safeBatch int
-		// safeBatchCalls counts down the calls to send before batches may grow past safeBatch.
-		// Batches are kept that small for a while after a larger one failed with its connection.
+		// safeBatchCalls is how many more calls to send in small batches, of at most safeBatch
+		// calls each, before trying larger ones again. A larger batch was in flight when a
+		// connection failed, and may have been the cause.
 		safeBatchCalls int
 		stopping       bool  // Shutdown or Close was called: no new call is accepted
 		closed         bool  // set by Close or an internal fault; nothing more is sent

@@ -69,7 +69,7 @@ const (
 type CallError struct {
 	Fate  carry.Fate
 	Sends int   // how many times the command was sent, even if the server refused it
-	Class error // the category: one of this package's Err variables, or nil
+	Class error // the category, such as ErrTimeout; nil if none fits and Cause tells the reason
 	Cause error // the transport error, context error or server's refusal; may be nil
 }
 
@@ -157,10 +157,10 @@ func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
 }
 
-// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran;
-// normally FateOf then gives Answered. refused is true if the server refused the command, maybe is
-// true if an earlier attempt may have run, and sends counts the attempts. answerError calls methods
-// of err, which are user code and may panic.
+// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran. The
+// fate is MaybeExecuted if the server refused this attempt (refused) but may have run an earlier
+// one (maybe). Otherwise it is the fate that err already carries, or else Answered. sends only
+// fills in CallError.Sends. The methods of err are user code, so answerError may panic.
 func answerError(err error, refused, maybe bool, sends int) error {
 	// The server refused this send, but may have executed an earlier one.
 	if refused && maybe {

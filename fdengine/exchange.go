@@ -46,10 +46,10 @@ var (
 // state. It never retries. ctx and [Spec.Timeout] bound the whole call. A command with an empty
 // request only reads, as for a server's greeting.
 //
-// The returned Fate reports whether the server may have executed cmd. As in an Engine, a write that
-// fails within the harmless beginning of the request (see [Preambler]) gives [NotSent]. Unlike an
-// Engine, Exchange reads nothing after a failed write. It therefore trusts a Preambler even if the
-// server refused the first request, such as MULTI, and so may have run the following ones.
+// The returned Fate reports whether the server may have executed cmd. It is [NotSent] if the write
+// failed too early to have an effect, such as before the end of a transaction's EXEC (see
+// [Preambler]). That assumes that the server accepted MULTI: Exchange reads nothing after a failed
+// write, so it cannot notice if MULTI was refused and the commands after it ran one by one.
 //
 // The error comes from DecodeReply, the connection or ctx, or is a [*FramingError], or matches
 // [ErrTooLarge]. It is not wrapped in a [CallError].
@@ -105,7 +105,7 @@ func contextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// exchange is the state of one call of Exchange.
+// exchange tracks one command while Exchange writes it to a connection and reads its reply.
 type exchange struct {
 	ExchangeOptions
 	conn *pool.Conn
@@ -113,8 +113,9 @@ type exchange struct {
 
 	spec    Spec
 	request []byte
-	// preamble is how many leading bytes of x.request are too few for the server to run anything.
-	// If the write fails within them, the command is reported as not sent.
+	// preamble is how many bytes of the request can be written before the server may run any of it.
+	// For a single request, that is all but the last byte. If the write fails without getting
+	// further, the command is reported as not sent.
 	preamble int
 
 	reply    []byte   // the reply frames received so far
@@ -236,9 +237,9 @@ func (x *exchange) write() error {
 	return nil
 }
 
-// accepted records that the first n bytes of the request may have reached the server. If that is
-// too little for the server to run anything (x.preamble), the command still counts as not sent.
-// Otherwise it may have run.
+// accepted updates whether the command may have run, given that the first n bytes of its request
+// may have reached the server. A server does not run an incomplete request or transaction, so a
+// short enough beginning still counts as not sent.
 func (x *exchange) accepted(n int) {
 	x.fate = NotSent
 	if n > max(x.preamble, 0) {

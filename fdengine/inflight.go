@@ -25,8 +25,9 @@ func (s *session) nextBatch(done []*call) []*call {
 // the queue, to save allocations.
 const maxSpare = 16
 
-// countFlightLocked brings Stats.InFlightNanos up to date. Call it before each change to the number
-// of calls in flight.
+// countFlightLocked adds to Stats.InFlightNanos the time since its last update, multiplied by the
+// number of calls in flight. That number must have been constant meanwhile, so call this before
+// each change to it.
 func (s *session) countFlightLocked(now int64) {
 	s.e.mu.count.InFlightNanos += uint64(now-s.flightCountedAt) * uint64(s.inFlightLoad.calls)
 	s.flightCountedAt = now

@@ -2,7 +2,8 @@ package fdengine
 
 import "context"
 
-// load counts commands and the bytes of their requests.
+// load measures a set of commands, such as those in flight, by their number and the bytes of their
+// requests. The engine checks it against limits such as Options.Window and Options.WindowBytes.
 type load struct{ calls, bytes int }
 
 func (l *load) add(c *call) {

@@ -17,15 +17,15 @@ type Observer interface{ Observe(Event) }
 // fields are set.
 type Event struct {
 	Kind     EventKind
-	Commands int
-	Bytes    int
+	Commands int      // how many commands were completed, written or retried
+	Bytes    int      // size of the batch, for EventWrote
 	Samples  []Sample // one per completed command; valid only during the call of Observe
-	Addr     string
-	Reason   string
-	Err      error
+	Addr     string   // the server, for EventWrote, EventSessionStart and EventSessionEnd
+	Reason   string   // for EventSessionEnd: "graceful", "idle", "recycle", "retire" or "cut"
+	Err      error    // the cause, if any, for EventSessionEnd and EventLeaseFailed
 }
 
-// EventKind identifies the type of an Event.
+// EventKind tells an Observer what happened, and so which fields of the [Event] are set.
 type EventKind uint8
 
 const (
@@ -37,13 +37,13 @@ const (
 	EventLeaseFailed                   // the engine could not get a connection; sets Err
 )
 
-// Sample describes one completed command. It holds the command's name rather than the Command,
-// which its caller may already be reusing.
+// Sample describes one completed command to the [Observer], in Event.Samples. It holds the
+// command's name rather than the Command, which its caller may already be reusing.
 type Sample struct {
 	Command string        // the command's name, such as GET, as NameOf gave it at submission
 	Took    time.Duration // time from submission to outcome
-	Fate    carry.Fate
-	Sends   int
+	Fate    carry.Fate    // whether the command was answered, not sent or maybe executed
+	Sends   int           // times it was sent, not counting a send whose reply it was given
 	Err     error
 }
 

@@ -57,7 +57,8 @@ type Options struct {
 	// BackoffMin is the initial backoff after a failed connection attempt. The actual pause is
 	// random, up to the current backoff. Default 10 ms.
 	BackoffMin time.Duration
-	// BackoffMax is the upper limit of the backoff. Default 500 ms.
+	// BackoffMax limits the backoff, which grows with each failure. It applies between attempts to
+	// connect, and between retries of a command that the server refused. Default 500 ms.
 	BackoffMax time.Duration
 	// MaxOutage is how long commands wait, across reconnects and retries, for a server that is
 	// unreachable or unusable, such as one that keeps replying that it is still loading. The
@@ -72,7 +73,8 @@ type Options struct {
 	// Gate, if set, can veto a command, as a circuit breaker does. It runs on the caller's
 	// goroutine before the command is queued. If it returns an error, the command fails unsent.
 	Gate func(ctx context.Context, cmd Command) error
-	// Observer, if set, receives events and latencies.
+	// Observer, if set, is told when connections start and end, when commands are written or
+	// retried, and how long each command took. Use it to collect metrics.
 	Observer Observer
 	// OnPush, if set, receives the frames that the server sends out of band, rather than as a
 	// reply. It runs on the goroutine that reads replies. frame is valid only during the call.

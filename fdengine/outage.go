@@ -20,14 +20,16 @@ type outage struct {
 	failures  int   // number of failed attempts in this outage
 	err       error // error of the last failed attempt
 	permanent int   // number of consecutive attempts with a permanent error, e.g. a bad password
-	// idle is set if, at some point since the last attempt to connect, no command was pending.
+	// idle is set if, at some point since the last attempt to connect, no command was pending. The
+	// server may have been up unnoticed then, so after a long gap the next failure restarts the
+	// outage's clock.
 	idle bool
 	// expired is set if MaxOutage ran out during the current connection attempt, so that all unsent
 	// calls were failed then.
 	expired bool
 	// trusted makes commands wait for a connection for the full Options.MaxOutage, instead of the
-	// short maxUntrustedOutage. It is set once a server has been reached, which shows that the address is
-	// right, or from the start if the user chose the limit.
+	// short maxUntrustedOutage. It is set once a server has been reached, which shows that the
+	// address is right, or from the start if the user chose the limit.
 	trusted bool
 	// probe requests a dial although the queue is empty. FailFast commands are rejected during an
 	// outage without being queued, so otherwise they would never cause a reconnect.
@@ -48,7 +50,9 @@ const maxPermanentErrors = 2
 // normally replaced sooner, and the pool logs failed dials itself.
 const logOutageAfter = time.Second
 
-// maxWait returns how many nanoseconds commands may wait during an outage, or 0 for no limit.
+// maxWait returns how many nanoseconds commands may wait for a usable connection, or 0 for no
+// limit. That is maxOutage, but the default is shortened if no server was ever reached, because the
+// address is then probably wrong.
 func (o *outage) maxWait(maxOutage time.Duration) int64 {
 	if !o.trusted && maxOutage > maxUntrustedOutage {
 		maxOutage = maxUntrustedOutage
@@ -77,9 +81,12 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 	return timeout
 }
 
-// attemptFailed records a failed attempt to reach a working server. It fails the unsent FailFast
-// calls, or all unsent calls if the outage has exceeded Options.MaxOutage or a permanent error has
-// repeated. It returns how long to pause before the next attempt.
+// attemptFailed records a failed attempt to reach a working server, and returns how long to pause
+// before the next. It fails the unsent FailFast calls, or all unsent calls if the outage has
+// exceeded Options.MaxOutage or a permanent error has repeated.
+//
+// If the dial failed, began is when it started. If the dial succeeded but the connection proved
+// useless, began is when it ended, and conn supplies its address for the log. conn may be nil.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {
@@ -134,9 +141,11 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 }
 
-// classify inspects the error of a connection attempt. permanent means that retrying will not help,
-// as with a wrong password. reached means that a server accepted the connection and was not found
-// to be foreign (pool.ErrForeign). dial means that err is a pool.DialError.
+// classify inspects the error of a connection attempt:
+//   - permanent: retrying will not help, as with a wrong password.
+//   - reached: a server accepted the connection and did not turn out to speak another protocol. The
+//     address is probably right, so commands may wait longer for it.
+//   - dial: err is a pool.DialError. The pool logs those, so the engine need not.
 func classify(err error) (permanent, reached, dial bool) {
 	// The methods of err are user code, and may panic or call Goexit.
 	_ = panics.Isolate("error", func() error {
@@ -164,7 +173,7 @@ func (e *Engine) pruneLocked() {
 // not under the engine's lock.
 type peer struct{ *pool.Conn }
 
-// LogValue implements slog.LogValuer.
+// LogValue returns the server's address for a log line, or an empty value without a connection.
 func (p peer) LogValue() slog.Value {
 	if p.Conn == nil {
 		return slog.Value{}

@@ -117,7 +117,9 @@ const (
 // Hint holds the details of a redirect, for a Rerouter.
 type Hint struct {
 	Addr string // the address that the server redirected to; empty if it gave none
-	Term uint64 // the election term (epoch) of the redirecting server; 0 if unknown
+	// Term is the number of the latest leader election that the redirecting server knows of, or 0
+	// if unknown. A Rerouter can use it to spot an outdated redirect; the engine ignores it.
+	Term uint64
 	// Prefix holds encoded requests to send just before the redirected command, such as the ASKING
 	// of Redis Cluster. They may affect how the server treats that command, but must change no data
 	// and be safe to repeat. The engine copies the bytes.

@@ -41,7 +41,8 @@ type reader struct {
 	// number and total size of the frames parsed so far. skip is how many bytes at the start of the
 	// reply are hidden from DecodeReply; see Spec.Skip.
 	frames, replyLen, skip int
-	// refusals locates the error messages among the frames of the reply being assembled.
+	// refusals locates the server's error replies to the current command, which decide whether it
+	// is retried. There may be several, because each request of a transaction gets its own reply.
 	refusals []refusedFrame
 
 	// current is the call whose outcome the reader is deciding, or nil. The reader owns it, so no

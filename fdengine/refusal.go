@@ -10,9 +10,9 @@ import (
 // maxRetryAfter caps Verdict.After, because a delayed command keeps using queue capacity.
 const maxRetryAfter = time.Minute
 
-// refusedFrame locates one error in the reply to a command. A command of several requests, such as
-// a transaction, gets one frame for each. index is the error's position among those frames, and
-// from and to are its byte offsets in the reply.
+// refusedFrame locates one error reply from the server, so that Protocol.Verdict can judge it once
+// the command's whole reply has arrived. A transaction gets one reply frame per request. index is
+// the error's position among those frames, and from and to are its byte offsets in the reply.
 type refusedFrame struct{ index, from, to int }
 
 // judgeRefusals decides how to handle a reply that contains errors (refusals). It calls
@@ -59,9 +59,9 @@ func (c *call) prefixFrames() int {
 	return int(c.prefix.frames)
 }
 
-// refusedPreamble reports whether the server refused the first request of c, the oldest call in
-// flight. This matters for transactions: if Redis refuses MULTI, it runs the requests that follow
-// at once instead of holding them until EXEC.
+// refusedPreamble reports whether the server sent an error reply to the request that opens c, such
+// as the MULTI of a transaction. Redis then runs the requests that follow at once, instead of
+// holding them until EXEC. c must be the oldest call in flight.
 func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
@@ -148,7 +148,9 @@ func (e *Engine) requeueLocked(at int, calls ...*call) {
 	e.mu.requeued += len(calls)
 }
 
-// move hands a redirected call over to another engine, or fails the call if that engine is closed.
+// move hands a redirected call over to the engine to, or fails the call if that engine is closed. h
+// supplies any requests to send ahead of it, such as ASKING. pause is how long to wait before
+// resending a call that was redirected before.
 func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
 	// Let go of c first, so that it never belongs to both engines and Close on this one cannot find

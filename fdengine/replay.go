@@ -7,9 +7,12 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// recoverTail retries or fails each call that a stopped session left unanswered. It returns why the
-// session stopped. The result lost is true if a call was at least partly written and got no reply,
-// or if calls remain in the queue. The session's writer and reader must have exited.
+// recoverTail retries or fails each call that a closing connection left unanswered, and returns why
+// the session stopped. The session's writer and reader must have exited.
+//
+// lost reports that work was left undone: a call was at least partly written and got no reply, or
+// calls are still queued. If the connection also served no command, the engine backs off before it
+// dials again.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
 		switch why = s.ending; {

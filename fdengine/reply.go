@@ -60,8 +60,9 @@ func (r *reader) reply(c *call) error {
 	return r.applyConnVerdict(v, frames)
 }
 
-// decode passes the reply to the command's DecodeReply, and finishes c with the result. refused is
-// true if the reply contains an error frame.
+// decode passes the reply to the command's DecodeReply, and finishes c with the result. refused
+// says that the server replied with an error. If so, and an earlier attempt may have run, an error
+// from DecodeReply is reported as MaybeExecuted.
 func (r *reader) decode(c *call, reply Reply, refused bool) {
 	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
@@ -81,8 +82,9 @@ func (r *reader) breakStream(c *call) {
 	}
 }
 
-// advance consumes the reply to c and moves on to the next call. It must run before DecodeReply, so
-// that a panic there cannot cause the reply to be handled twice.
+// advance moves the reader's positions past c in the batch and past its reply in the buffer. The
+// reply's bytes stay valid for DecodeReply. Call advance first, so that a panic in DecodeReply
+// cannot cause the reply to be handled twice.
 func (r *reader) advance(c *call) {
 	r.next++
 	r.r += r.replyLen

@@ -33,9 +33,9 @@ type session struct {
 	// buffer. The reader must leave that batch alone meanwhile.
 	copying bool
 	reading []*call // the batch whose replies the reader is processing
-	// unanswered is how many calls of the reader's current batch (s.reading) still lack a reply;
-	// they are the last ones in that slice. It is updated only after the reader has delivered all
-	// replies of a Read, so it is valid only while deliveringSince is 0.
+	// unanswered is how many calls at the end of the reader's current batch (s.reading) still lack
+	// a reply. It is out of date while the reader is handing replies to callers, so do not use it
+	// then (s.deliveringSince > 0).
 	unanswered int
 	// deliveringSince is when the reader began to hand the replies of its latest Read to their
 	// callers, or 0 if it is not doing so. Callers tend to send their next command as soon as they
@@ -45,9 +45,10 @@ type session struct {
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
 	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
-	// overdueAt is the reader's progress counter at the moment when the writer had delayed a batch
-	// for as long as it may, or 0 before that moment. While the counter stays at this value, the
-	// reader may be blocked in a callback, and the writer keeps the batch back.
+	// overdueAt helps to tell a slow reader from one that is blocked in a callback. It is a
+	// snapshot of reader.progress, a count of parse attempts, taken when the writer's wait for more
+	// calls runs out; 0 before then. The writer sends nothing until that count moves on, so that a
+	// command on which the callback is deadlocked can fail without having run.
 	overdueAt uint64
 
 	// slowStart is the maximum number of calls per batch after a connection failure, or 0 in normal
@@ -183,8 +184,9 @@ func (e *Engine) beginLocked(s *session) {
 	s.observeLocked(Event{Kind: EventSessionStart})
 }
 
-// notAtomicLocked returns the reason why the current connection cannot run Atomic calls. It returns
-// nil if the connection can, or if there is no connection.
+// notAtomicLocked returns the reason why the current connection cannot run all-or-nothing commands
+// (Spec.Atomic), for example because the user may not run MULTI. It returns nil if the connection
+// can, or if there is no connection.
 func (e *Engine) notAtomicLocked() error {
 	if e.mu.sess == nil {
 		return nil
@@ -224,7 +226,9 @@ func (s *session) dueLocked() bool {
 	}
 }
 
-// mayWriteLocked reports whether the next batch should be written now.
+// mayWriteLocked reports whether there are queued calls to write now. They are held back while more
+// are about to join the batch, or while too much is in flight. After a connection failure, and for
+// a call's last attempt, all earlier replies must have arrived first.
 func (s *session) mayWriteLocked() bool {
 	e := s.e
 	switch {
@@ -281,8 +285,9 @@ func (s *session) stopReader() {
 	}
 }
 
-// releaseConn gives the session's connection back to the Leaser. A reusable connection goes to
-// Leaser.Put. Any other is closed and passed to Leaser.Remove.
+// releaseConn gives the session's connection back to the Leaser. why is the reason that the session
+// ended. A connection that failed or was retired is closed and passed to Leaser.Remove. Any other,
+// such as an idle one, goes to Leaser.Put for reuse.
 func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
 		err := panics.Isolate("Put", func() error {

@@ -48,8 +48,8 @@ type Stats struct {
 	Refusals uint64
 	// Sessions counts the connections obtained, and LeaseErrors the failed attempts to obtain one.
 	Sessions, LeaseErrors uint64
-	// Cuts is the number of connections that failed or were aborted. Retired is the number that the
-	// engine closed after waiting for their last replies, for example to switch servers.
+	// Cuts counts the connections that failed or were aborted. Retired counts other connections:
+	// those that the engine closed after reading their last replies, as when it switches servers.
 	Cuts, Retired uint64
 	Panics        uint64 // recovered panics, normally of user code
 	State         string // "idle", "leasing" (obtaining a connection), "running" or "closed"

@@ -18,15 +18,21 @@ import (
 type Stream struct {
 	// pick selects the engine for a command. It is nil if the stream is bound to one engine.
 	pick func(context.Context, Command) (*Engine, error)
-	// trace is the hook set by Trace, or nil.
+	// trace, if not nil, runs before each command, for example to open a tracing span. The command
+	// uses the context that it returns, and the returned func later receives the command's result.
 	trace func(context.Context, Command) (context.Context, func(error))
 
 	mu struct {
 		sync.Mutex
-		e       *Engine // the stream's current engine; nil until one is picked
-		pending int     // commands submitted and not yet completed
+		// e is the engine that the stream sends to. A stream from NewStream has none at first, and
+		// follows Stream.pick, which may choose by a command's key. It switches engines only while
+		// no command is pending and no failure has stopped the stream.
+		e       *Engine
+		pending int // commands submitted and not yet completed
 		closed  bool
-		empty   chan struct{} // closed when pending reaches 0; Flush creates it on demand
+		// empty wakes Flush: it is closed when all of the stream's commands have completed. It is
+		// nil until a Flush has to wait.
+		empty chan struct{}
 	}
 	// section points to the flag that stops the stream after a command fails. Pending commands
 	// share the flag, so Reset installs a new one instead of clearing it.
@@ -40,8 +46,9 @@ type Stream struct {
 // next. Each stretch has its own, so that a late failure of an old command cannot stop the commands
 // submitted after a Reset.
 type section struct {
-	// broken is set once a command has failed, to keep the Stream from sending the commands that
-	// follow it until the next Reset. The engine's lock guards it.
+	// broken is set when a Stream's command fails. From then on, no command that shares this flag
+	// is sent. It is never cleared: Stream.Reset gives later commands a new flag. The engine's lock
+	// guards it.
 	broken bool
 }
 
@@ -74,7 +81,8 @@ type tracedCompletion struct {
 	end  func(error)
 }
 
-// Complete implements Completion.
+// Complete reports the command's result to the stream's tracing hook, and then runs the callback
+// that was given to Submit.
 func (t tracedCompletion) Complete(cmd Command, err error) {
 	defer t.next.Complete(cmd, err) // even if end panics
 	t.end(err)
@@ -202,7 +210,8 @@ func (s *Stream) Close() error {
 	return nil
 }
 
-// canceledContext is a context that is already canceled, to keep Stream.pick from blocking.
+// canceledContext is what TrySubmit, which must not block, passes to the function that chooses a
+// stream's engine. That function might otherwise wait, for example for a cluster's topology.
 var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -239,9 +248,9 @@ func (s *Stream) leave() {
 	}
 }
 
-// breakStreamLocked stops the Stream that the failed call c belongs to, if any. Call it only from a
-// function passed to Engine.change. When that function returns, change fails the Stream's unsent
-// calls before it releases the lock, so they are never written.
+// breakStreamLocked keeps the Stream of the failed call c, if it has one, from sending any more
+// commands. Call it only inside Engine.change, the helper that runs a function under the engine's
+// lock. Before that helper unlocks, it gives the Stream's unsent calls ErrStreamBroken.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
 	if s == nil || s.broken {

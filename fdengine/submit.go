@@ -87,8 +87,9 @@ func (e *Engine) await(ctx context.Context, c *call) (reusable bool, err error) 
 	}
 }
 
-// abandon updates the engine's counters and queue after a caller has canceled c. err is the error
-// that the caller will get; abandon may add detail to it.
+// abandon does the bookkeeping after a caller has canceled c: it counts the outcome in Stats, and
+// lets in any blocked callers that c was holding up. c itself is removed later. err is the error
+// that the caller will get; if c was queued during an outage, abandon adds the connection error.
 func (e *Engine) abandon(c *call, err *CallError) {
 	e.change(func() {
 		if c.state.Load() == withdrawn {

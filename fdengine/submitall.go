@@ -68,5 +68,5 @@ type outcome[C Command] struct {
 	err chan error // capacity 1; receives the command's result
 }
 
-// Complete implements Completion.
+// Complete passes the command's result to the SubmitAll loop, which yields it. It never blocks.
 func (o *outcome[C]) Complete(_ Command, err error) { o.err <- err }

@@ -34,7 +34,8 @@ var (
 	errNoPing       = errors.New("fdengine: Options.Ping is not set")
 )
 
-// sweepByLocked schedules the sweeper to run no later than at, a time on the engine's clock.
+// sweepByLocked makes the engine check its timeouts no later than at, a time on the engine's clock.
+// All deadlines share one timer, so code that sets one must call this to have it enforced.
 func (e *Engine) sweepByLocked(at int64) {
 	if e.mu.sweepAt == 0 || at < e.mu.sweepAt {
 		e.mu.sweepAt = at
@@ -42,7 +43,8 @@ func (e *Engine) sweepByLocked(at int64) {
 	}
 }
 
-// watchDeadlineLocked schedules the sweeper for the deadline of c, if it has one.
+// watchDeadlineLocked arranges for c to fail with ErrTimeout if it has a deadline and is still
+// unfinished by then.
 func (e *Engine) watchDeadlineLocked(c *call) {
 	if c.deadline != 0 {
 		e.mu.hasDeadlines = true
@@ -191,8 +193,9 @@ func (e *Engine) idlePing() {
 // and is not resent once it may have run.
 type idlePing struct{ Command }
 
-// pingCompletion is the Completion of an idle ping. It ignores the result, and identifies the call
-// as an idle ping.
+// pingCompletion is the callback of the keepalive ping that the engine sends on an idle connection.
+// It ignores the result. The engine also uses it to tell such pings from users' commands: they skip
+// Options.Gate, and count neither as accepted commands nor as use of the connection.
 type pingCompletion struct{}
 
 func (pingCompletion) Complete(Command, error) {}

@@ -45,8 +45,8 @@ const (
 // to it. On a busy machine that can take too long, so after a slow yield it stops yielding for a
 // while.
 const (
-	// slowYield defines a slow yield: one that takes this many times as long as the writer may
-	// delay a batch (see Engine.allowanceLocked).
+	// A yield is slow if it lasts more than slowYield times the longest wait that the writer aims
+	// for when it fills a batch.
 	slowYield     = 4
 	yieldPause    = 32              // the pause is this many times as long as the slow yield
 	maxYieldPause = 5 * time.Second // upper limit of the pause
@@ -130,8 +130,9 @@ func (s *session) waitsForReaderLocked() bool {
 	return s.deliveringSince > 0 && s.queuedBytesLocked() < maxGatheredForReader
 }
 
-// expectsCallsLocked reports whether the next batch is small and more calls are likely to be
-// submitted immediately.
+// expectsCallsLocked reports whether delaying the next write is likely to gain a larger batch. That
+// is so while callers are getting their replies, since they tend to submit again at once, unless
+// the queue already holds enough for an efficient write.
 func (s *session) expectsCallsLocked() bool {
 	e := s.e
 	return s.waitsForReaderLocked() || s.queuedBytesLocked() < maxGatheredForCallers && e.woken.Load() > 0 && !e.batchFullLocked()
@@ -145,7 +146,9 @@ func (e *Engine) allowanceLocked() int64 {
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
 }
 
-// beginDeliveryLocked records that the reader starts to deliver the replies of one read.
+// beginDeliveryLocked notes the time at which the reader starts to hand replies to their callers.
+// Until it is done, the writer delays small batches so that the callers' next commands can join.
+// The time also serves to detect a callback that blocks the reader.
 func (s *session) beginDeliveryLocked() {
 	s.deliveringSince, s.overdueAt = s.e.now(), 0
 	if s.e.woken.Load() <= 0 { // otherwise the wait for the callers of an earlier read continues

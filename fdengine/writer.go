@@ -27,8 +27,9 @@ type writer struct {
 	// accepted is how many bytes of the current batch may have reached the server. If a Write fails
 	// and the connection cannot tell how much it sent, all bytes of that Write count.
 	accepted int
-	// exactWrite is true if even a failed Write reports exactly how many bytes the kernel accepted.
-	// That is not so with TLS, for example.
+	// exactWrite is true if even a failed Write reports exactly how many bytes the kernel accepted,
+	// which is not so with TLS. The count shows which commands were certainly not sent, and where
+	// to resume a write that timed out.
 	exactWrite  bool
 	noDeadlines bool  // the connection does not support write deadlines
 	inWrite     bool  // conn.Write is running; a panic now is the connection's fault
@@ -190,8 +191,9 @@ func (w *writer) write(calls []*call) {
 	w.send(w.buf)
 }
 
-// add copies the request of c to the write buffer. A request larger than maxWrite may be sent in
-// pieces as it is copied, but the last piece always stays in the buffer.
+// add copies the request of c to the write buffer, and may send the leading pieces of a large one
+// right away. It leaves the last piece for writer.write to send, because the reader must be told
+// about c before its reply can arrive.
 func (w *writer) add(c *call) {
 	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
 	// reply frames is buffered in full, because its first reply may arrive long before the last
@@ -270,9 +272,9 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// acceptedOf returns how many bytes of the request of c may have reached the server. n locates c
-// among the calls in flight, counting back from the newest, which is 1. c itself supplies only the
-// size of the request.
+// acceptedOf returns how many bytes of c's request may have reached the server. After a connection
+// failure, that decides whether c may have run. A call does not know its place on the wire, so n
+// gives it: 1 for the newest call in flight, 2 for the one before, and so on.
 func (w *writer) acceptedOf(c *call, n int) int {
 	i := len(w.ends) - n
 	if i < 0 { // c is in an earlier batch, which was written in full
@@ -282,8 +284,9 @@ func (w *writer) acceptedOf(c *call, n int) int {
 	return min(max(w.accepted-start, 0), c.size())
 }
 
-// markInFlight makes a batch of size bytes visible to the reader and counts it as in flight. The
-// writer calls it just before the batch's final write.
+// markInFlight hands a batch of calls to the reader and counts them as in flight. size is their
+// total length in bytes. Call it after copying the requests, because an answered call may be reused
+// at once, but before sending the last bytes, so that every reply finds its call.
 func (s *session) markInFlight(calls []*call, size int) {
 	e := s.e
 	e.change(func() {

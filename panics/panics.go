@@ -17,7 +17,7 @@ var ErrGoexit = errors.New("runtime.Goexit called")
 
 // Error reports that a callback panicked or called runtime.Goexit.
 type Error struct {
-	Boundary string // name of the callback, a constant such as "DecodeReply"
+	Boundary string // name of the callback that panicked or exited, such as "DecodeReply"
 	Value    any    // the argument of panic, or ErrGoexit
 	Stack    []byte // stack trace of the panic, in the format of debug.Stack
 }

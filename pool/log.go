@@ -22,7 +22,9 @@ type Logger struct {
 		sync.Mutex
 		outages map[string]*outage // the latest outage of each server address
 		lines   []func()           // queued log calls, oldest first
-		writing bool               // a goroutine is running Logger.write
+		// writing is set while a goroutine is passing the queued lines to the log handler. It keeps
+		// a second one from starting, so that the lines stay in order.
+		writing bool
 	}
 }
 
@@ -32,7 +34,8 @@ type outage struct {
 	endedAt         time.Time // zero while the outage lasts
 }
 
-// NewLogger returns a Logger that writes to log.
+// NewLogger returns a Logger that reports server outages and recoveries to log. Set it as
+// Options.Logger in each pool that should use it.
 func NewLogger(log *slog.Logger) *Logger {
 	l := &Logger{log: log}
 	l.mu.outages = map[string]*outage{}

@@ -14,7 +14,7 @@ import (
 //
 // Put closes the connection instead in these cases:
 //   - It is marked broken, or OnPut fails.
-//   - It was marked for replacement ([Conn.MarkHandoff]), and no OnPut hook can make it usable again.
+//   - It was marked for replacement ([Conn.MarkHandoff]), and no OnPut hook can make it reusable.
 //   - Bytes remain in [Conn.Unread], or its deadlines cannot be cleared.
 //   - It is older than MaxAge, or a failover made its address stale.
 //   - The pool is closed.

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 )
 
-// lastRecord is the JSON content of the file that StoreLast writes.
+// lastRecord is the JSON file format for remembering, across runs, which server or process to try
+// first. Last is the name of the one that succeeded most recently.
 type lastRecord struct {
 	Last string `json:"last"`
 }
@@ -19,7 +20,8 @@ type lastRecord struct {
 // [StoreLast] writes.
 var ErrCorrupt = errors.New("corrupt")
 
-// LoadLast returns the name that [StoreLast] saved in file, or "" if the file does not exist.
+// LoadLast returns the name of the server or process that succeeded last, so that the caller can
+// try it first. It reads the file that [StoreLast] wrote, and returns "" if there is no such file.
 func LoadLast(file string) (name string, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -25,7 +25,9 @@ var modes = []string{SafeOnly: "safe-only", Off: "off", Always: "always"}
 // String returns the mode's name, as accepted by [ParseMode].
 func (m Mode) String() string { return modes[m] }
 
-// ParseMode parses "off", "safe-only" or "always".
+// ParseMode parses a setting for when to try the next server after a failure: "off" (never),
+// "safe-only" (if that is known to be harmless and may help) or "always" (unless the user
+// interrupted the work or it may already have been done).
 func ParseMode(s string) (Mode, error) {
 	if i := slices.Index(modes, s); i >= 0 {
 		return Mode(i), nil
@@ -114,10 +116,15 @@ func ParseReason(s string) (Reason, error) {
 // Result describes how one attempt on a server or process ended, in terms that apply to any
 // protocol or program. [Classify] converts it to a Reason.
 type Result struct {
-	Err         error // nil if the attempt reported success
-	TimedOut    bool  // aborted because it gave no output or reply before a startup timeout
-	Interrupted bool  // the user interrupted the attempt
-	InDoubt     bool  // the attempt failed, but may have done work that must not be repeated
+	// Err is the error that the server or process failed with, or nil if it reported success.
+	Err error
+	// TimedOut is set if the caller gave up because the server or process showed no sign of life,
+	// such as a reply or any output, within the time allowed for it to start.
+	TimedOut bool
+	// Interrupted is set if the user stopped the work, by Ctrl-C or by canceling the context of
+	// [Run]. No other server or process is tried then.
+	Interrupted bool
+	InDoubt     bool // the attempt failed, but may have done work that must not be repeated
 }
 
 // Classify returns the reason for the outcome of an attempt. It looks at r first, which shows
@@ -142,7 +149,8 @@ func Classify(r Result, recognised Reason) Reason {
 	return recognised
 }
 
-// Next reports whether mode m allows trying another member after an attempt with reason r.
+// Next reports whether mode m allows giving the work to the next server or process, after the
+// attempt on the previous one ended for reason r.
 func (m Mode) Next(r Reason) bool {
 	switch {
 	case m == Off, r == Succeeded, r == UserInterrupted, r == InDoubt:
@@ -151,9 +159,8 @@ func (m Mode) Next(r Reason) bool {
 	return m == Always || r.Kind() == FailoverSafe
 }
 
-// Pool describes a failover group: interchangeable members, any of which can do a piece of work.
-// They are servers, or for the fleet command, alternative programs to run. Members are numbered
-// from 0 to Size-1. It is not a connection pool.
+// Pool describes a group of interchangeable servers or programs, any of which can do a piece of
+// work if another fails. These members are numbered from 0 to Size-1. It is not a connection pool.
 type Pool struct {
 	Size  int
 	First int // index of the member to try first

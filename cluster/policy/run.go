@@ -43,7 +43,7 @@ func (o Outcome) Selected() (member int, ok bool) {
 	return o.Attempts[len(o.Attempts)-1].Member, true
 }
 
-// ErrNoMembers is returned by Run for an empty pool.
+// ErrNoMembers is returned by [Run] if it has no server or process to try: Pool.Size is 0.
 var ErrNoMembers = errors.New("the pool has no members")
 
 // Run gives a piece of work to the members of the failover group p, such as servers, one after
@@ -94,8 +94,8 @@ func Run(ctx context.Context, p Pool, m Mode,
 	}
 }
 
-// endFor returns the End value to report when no further member of the group may be tried. r is the
-// outcome of the last attempt, and m is the policy that decides which failures allow another.
+// endFor tells why Run stops after an attempt that ended for reason r: the work succeeded, the user
+// interrupted it, mode m turns failover off, or the failure rules out trying another server.
 func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:

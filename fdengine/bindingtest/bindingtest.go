@@ -44,8 +44,8 @@ type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 
 // Config describes one command of a client of type C. Open, Do and Witness are required.
 //
-// Each execution gets a new key of 20 lowercase letters and digits. Keep the command small: there is
-// one trial, with a new client, for each byte of its request and reply.
+// Each execution gets a new key of 20 lowercase letters and digits. Keep the command small: there
+// is one trial, with a new client, for each byte of its request and reply.
 type Config[C io.Closer] struct {
 	// Open returns a new client that makes all its connections with dial. Run closes it.
 	Open func(dial DialFunc) (C, error)
@@ -68,8 +68,9 @@ type Config[C io.Closer] struct {
 	// ReadOnly means that the command has no effect, so that Witness's runs is ignored.
 	ReadOnly bool
 
-	// BadKeys are passed to Do in the midst of other calls. They may fail, but must not give another
-	// call a wrong reply or fate. Include keys that are empty, too long or contain delimiters.
+	// BadKeys are passed to Do in the midst of other calls. They may fail, but must not give
+	// another call a wrong reply or fate. Include keys that are empty, too long or contain
+	// delimiters.
 	BadKeys []string
 
 	// Timeout bounds each call of Do, and each wait for the server to close. The default is 30 s.
@@ -148,8 +149,8 @@ type call struct {
 }
 
 // trial runs f with a new client that has made one call already, and so has finished its handshake.
-// Then it waits until the server has seen all that was sent, and checks the n calls given to f. Those
-// that f does not need must get an empty key.
+// Then it waits until the server has seen all that was sent, and checks the n calls given to f.
+// Those that f does not need must get an empty key.
 func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) {
 	if err := t.ctx.Err(); err != nil {
 		return nil, err
@@ -214,7 +215,8 @@ func (t *tester[C]) check(c call) error {
 	return nil
 }
 
-// concurrent pipelines many calls, some of them with badKey if that is set, and then makes a last one.
+// concurrent pipelines many calls, some of them with badKey if that is set, and then makes a last
+// one.
 func (t *tester[C]) concurrent(drip bool, badKey *string) error {
 	const callers, each = 16, 4
 	_, err := t.trial(callers*each+1, func(client C, nw *network, calls []call) {

@@ -115,8 +115,8 @@ type halfCloser interface {
 	CloseWrite() error
 }
 
-// conn is the client's view of a connection. Requests go straight to the socket. Replies pass through
-// a pipe, so that the socket can be read to its end after the client has gone.
+// conn is the client's view of a connection. Requests go straight to the socket. Replies pass
+// through a pipe, so that the socket can be read to its end after the client has gone.
 type conn struct {
 	net.Conn          // the client's end of the pipe
 	feed     net.Conn // the other end
