@@ -3,8 +3,6 @@ package fdengine
 import (
 	"context"
 	"time"
-
-	"github.com/fdengine/fullduplex/carry"
 )
 
 // Command encodes a request and receives its reply. The engine calls AppendRequest once per
@@ -76,7 +74,7 @@ type Speccer interface{ Spec() Spec }
 type Spec struct {
 	// Class determines whether a command that may have been executed is resent: never with NoRetry
 	// (the default), and up to Budget times with Replay.
-	Class carry.Class
+	Class Class
 	// Opaque marks a command whose error replies cannot be trusted, such as a script, which can
 	// change data and then return any error. The engine assumes that such a command may have run,
 	// even if the error says that it did not. The engine also keeps the connection, although an

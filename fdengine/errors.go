@@ -67,7 +67,7 @@ const (
 // CallError describes a failed command. [errors.Is] matches it against the errors in its Class and
 // Cause fields, and against [ErrNotSent] or [ErrMaybeExecuted] if it has that Fate.
 type CallError struct {
-	Fate  carry.Fate
+	Fate  Fate
 	Sends int   // how many times the command was sent, even if the server refused it
 	Class error // the category, such as ErrTimeout; nil if none fits and Cause tells the reason
 	Cause error // the transport error, context error or server's refusal; may be nil
@@ -117,7 +117,7 @@ type fated interface{ Fate() carry.Fate }
 // FateOf reports whether the command that returned err may have been executed. A nil error gives
 // [Answered]. A [*CallError], or any error with a Fate method, gives the fate that it carries. Any
 // other error gives [MaybeExecuted].
-func FateOf(err error) carry.Fate {
+func FateOf(err error) Fate {
 	if err == nil {
 		return carry.Answered
 	}

@@ -3,8 +3,6 @@ package fdengine
 import (
 	"strings"
 	"time"
-
-	"github.com/fdengine/fullduplex/carry"
 )
 
 // Observer receives an engine's events, one at a time, on the goroutine that runs completions. If
@@ -42,7 +40,7 @@ const (
 type Sample struct {
 	Command string        // the command's name, such as GET, as NameOf gave it at submission
 	Took    time.Duration // time from submission to outcome
-	Fate    carry.Fate    // whether the command was answered, not sent or maybe executed
+	Fate    Fate          // whether the command was answered, not sent or maybe executed
 	Sends   int           // times it was sent, not counting a send whose reply it was given
 	Err     error
 }
