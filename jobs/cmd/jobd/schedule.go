@@ -43,7 +43,9 @@ by id, so restarts and redundant schedulers in the same time zone are safe. FILE
 
 After a pause, an outage or a clock jump, a running scheduler catches up on the runs of the last 24 hours. It skips older
 runs, and runs whose id the server may have forgotten, since those could be duplicates. Both are reported on standard
-error. When the clock is set back, no run is submitted again.`,
+error. When the clock is set back, no run is submitted again.
+
+SIGINT and SIGTERM stop the scheduler. SIGHUP is logged and otherwise ignored.`,
 		Args: cobra.ExactArgs(1),
 	}
 	where := to(c)
@@ -71,8 +73,21 @@ error. When the clock is set back, no run is submitted again.`,
 			}
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
-		defer stop()
 		outliveLogReader()
+		hangups := catchHangups()
+		var logging sync.WaitGroup
+		defer logging.Wait()
+		defer stop()
+		logging.Go(func() {
+			for {
+				select {
+				case <-hangups:
+					fmt.Fprintf(s.err, "jobd: ignoring SIGHUP: restart the scheduler to read %s again\n", args[0])
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
 		return schedule(ctx, o, all, s)
 	}
 	return c
