@@ -52,7 +52,7 @@ func ReadStored(from io.Reader, storage Storage, put func([]byte) (Ref, error)) 
 		r.err = cmp.Or(r.err, err)
 	}
 	if err := r.finish(format, s.version); err != nil {
-		return nil, fmt.Errorf("not a jobd snapshot or backup, or damaged: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 	}
 	if s.version > Version {
 		return nil, newer(int64(s.version), Version)

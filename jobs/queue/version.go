@@ -21,6 +21,9 @@ const Version = 3
 // ErrNewerVersion matches the error for an entry or snapshot from a later release.
 var ErrNewerVersion = errors.New("a later version of jobd wrote it")
 
+// ErrBadSnapshot means that a snapshot could not be read to its end. The error also wraps the cause.
+var ErrBadSnapshot = errors.New("not a jobd snapshot or backup, or damaged")
+
 // These constants decide the result of replaying a log, so they are part of the stored format.
 // Changing one takes a new Version. Durations are in milliseconds.
 const (

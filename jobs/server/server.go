@@ -19,6 +19,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -78,6 +79,9 @@ func Start(o Options) (*Server, error) {
 	if o.Listen == "" {
 		o.Listen = o.Addr
 	}
+	if err := checkListen(o.Listen); err != nil && o.Listen != "" {
+		return nil, incurable.Mark(err)
+	}
 	if err := errors.Join(mayListen(o), incurable.Mark(hostguard.Validate(o.AllowHosts))); err != nil {
 		return nil, err
 	}
@@ -109,6 +113,18 @@ func Start(o Options) (*Server, error) {
 	return s, nil
 }
 
+// checkListen checks the form of an address. It does not resolve the host, which may fail only for now.
+func checkListen(addr string) error {
+	_, port, err := net.SplitHostPort(addr)
+	if err == nil {
+		_, err = net.LookupPort("tcp", port)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot listen on %q: %w", addr, err)
+	}
+	return nil
+}
+
 // mayListen refuses to serve strangers.
 func mayListen(o Options) error {
 	if o.TLS != nil && o.Secret != "" {
@@ -116,13 +132,11 @@ func mayListen(o Options) error {
 	}
 	host, _, err := net.SplitHostPort(o.Listen)
 	if err != nil {
-		return err
+		return incurable.Mark(err)
 	}
 	addrs, err := net.DefaultResolver.LookupIPAddr(context.Background(), host)
-	for _, a := range addrs {
-		if !a.IP.IsLoopback() {
-			err = incurable.Mark(errors.New("not a loopback address; set --tls-cert, --tls-key and --secret-file"))
-		}
+	if host == "" || slices.ContainsFunc(addrs, func(a net.IPAddr) bool { return !a.IP.IsLoopback() }) {
+		err = incurable.Mark(errors.New("not a loopback address; set --tls-cert, --tls-key and --secret-file"))
 	}
 	if err != nil || len(addrs) == 0 {
 		return fmt.Errorf("cannot listen on %q without TLS and a secret: %w", o.Listen, err)

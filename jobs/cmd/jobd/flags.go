@@ -19,6 +19,8 @@ import (
 // defaultPort is where a node listens when no port is given.
 const defaultPort = 9991
 
+const noRestartFlag = "no-restart-exit-code"
+
 var defaultAddr = fmt.Sprintf("127.0.0.1:%d", defaultPort)
 
 // flags are the options of a node.
@@ -31,7 +33,6 @@ type flags struct {
 	restore               string
 	failover              time.Duration
 	limits                limitFlags
-	noRestartCode         uint8
 	tls                   tlsFiles // set by options
 }
 
@@ -49,7 +50,7 @@ func (f *flags) add(c *cobra.Command) {
 	fs.StringSliceVar(&f.allowHosts, "allow-host", nil, "additional `NAMES` to accept in the HTTP Host header when there is no secret")
 	fs.StringVar(&f.restore, "restore", "", "start a new cluster from the backup `FILE`; the directories of all nodes must be empty")
 	fs.DurationVar(&f.failover, "failover", time.Second, "election timeout for an unresponsive leader; if its process exits, the election starts immediately")
-	fs.Uint8Var(&f.noRestartCode, "no-restart-exit-code", exitFailed, "exit with `CODE` when a restart cannot help: the node was removed, its directory is damaged, or a flag is invalid")
+	fs.Uint8(noRestartFlag, exitFailed, "exit with `CODE` when a restart cannot help: the node was removed, its directory is damaged, or a flag is invalid")
 	f.limits.add(c)
 }
 
@@ -80,7 +81,7 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	}
 	if f.secret != "" {
 		if o.Secret, err = jobs.ReadSecret(f.secret); err != nil {
-			errs = append(errs, fmt.Errorf("--secret-file: %w", err))
+			errs = append(errs, fmt.Errorf("--secret-file: %w", markBadFile(err)))
 		}
 	}
 	if f.cert != "" || f.key != "" || f.ca != "" {

@@ -42,10 +42,10 @@ func run(args []string, s std) int {
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
-	if err := root.Execute(); err != nil {
+	if c, err := root.ExecuteC(); err != nil {
 		fmt.Fprintf(s.err, "jobd: %v\n", err)
-		if incurable.Is(err) {
-			return int(f.noRestartCode)
+		if c == root && incurable.Is(err) {
+			return noRestartCode(args)
 		}
 		return exitFailed
 	}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
+	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -27,7 +29,12 @@ func serve(ctx context.Context, f *flags, s std) error {
 	f.announce(s.err)
 	limitMemory()
 	node, err := server.Start(o)
-	if err != nil {
+	switch {
+	case errors.Is(err, queue.ErrBadSnapshot) && f.restore != "":
+		return markBadFile(err)
+	case errors.Is(err, syscall.ENOTDIR), err != nil && f.dir == "":
+		return incurable.Mark(err)
+	case err != nil:
 		return err
 	}
 	fmt.Fprintf(s.out, "jobd serves at %s, everything is in %s\n", node.Addr(), f.dir)

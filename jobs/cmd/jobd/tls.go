@@ -10,6 +10,7 @@ import (
 	"log/slog"
 
 	"github.com/fdengine/fullduplex/jobs/internal/certs"
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 )
 
 // tlsFiles are the files of --tls-cert, --tls-key and --tls-ca. The zero value has none.
@@ -26,10 +27,17 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 		err = errors.New("both flags are required for TLS")
 	}
 	if err != nil {
+		// A key that does not match is not incurable: a renewal replaces one file after the other.
+		if cert == "" || key == "" || lacksPEM(cert, "CERTIFICATE") || lacksPEM(key, "PRIVATE KEY") {
+			err = incurable.Mark(err)
+		}
 		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
 	if ca != "" {
 		if t.ca, err = certs.OpenCA(ca); err != nil {
+			if lacksPEM(ca, "CERTIFICATE") {
+				err = incurable.Mark(err)
+			}
 			return nil, fmt.Errorf("--tls-ca: %w", err)
 		}
 	}

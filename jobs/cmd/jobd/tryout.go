@@ -13,8 +13,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 )
 
 // exitNoRestart is the --no-restart-exit-code of the nodes: EX_CONFIG of sysexits.h.
@@ -31,14 +34,14 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 	outliveLogReader()
 	host, text, err := net.SplitHostPort(f.addr)
 	if err != nil {
-		return fmt.Errorf("--addr: %w", err)
+		return incurable.Mark(fmt.Errorf("--addr: %w", err))
 	}
 	port, err := strconv.Atoi(text)
 	if err != nil {
-		return fmt.Errorf("--addr is %q: want a numeric port", f.addr)
+		return incurable.Mark(fmt.Errorf("--addr is %q: want a numeric port", f.addr))
 	}
 	if f.nodes > 9 || len(f.peers) > 0 || f.id != 0 || f.restore != "" {
-		return fmt.Errorf("--nodes is %d: want at most 9, and neither --peers, --id nor --restore", f.nodes)
+		return incurable.Mark(fmt.Errorf("--nodes is %d: want at most 9, and neither --peers, --id nor --restore", f.nodes))
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -52,6 +55,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 	all := strings.Join(peers, ",")
 	fmt.Fprintf(s.out, "clients connect to %s\n", all)
 	var wg sync.WaitGroup
+	var notStarted atomic.Bool
 	for i := range peers {
 		args := []string{
 			"--id", strconv.Itoa(i + 1), "--peers", all, "--failover", f.failover.String(),
@@ -68,6 +72,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 				endWithParent(cmd)
 				if err := cmd.Start(); err != nil {
 					fmt.Fprintf(s.err, "jobd: node %d: %v\n", i+1, err)
+					notStarted.Store(true)
 					return
 				}
 				fmt.Fprintf(s.out, "node %d at %s is process %d\n", i+1, peers[i], cmd.Process.Pid)
@@ -87,8 +92,11 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 			}
 		})
 	}
-	if wg.Wait(); ctx.Err() == nil {
-		return errors.New("no node is left")
+	if wg.Wait(); ctx.Err() != nil {
+		return nil
 	}
-	return nil
+	if err = errors.New("no node is left"); notStarted.Load() {
+		return err
+	}
+	return incurable.Mark(err)
 }
