@@ -110,6 +110,17 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 	return do(ctx, c, wire.Get{ID: id}, wire.ReadJob)
 }
 
+// BriefGet is [Client.Get] without Payload and Output. Only an older server still sends them.
+func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
+	j, err := do(ctx, c, wire.GetBrief{ID: id}, wire.ReadJob)
+	if errors.Is(err, ErrInvalid) { // an older server
+		if j, err = c.Get(ctx, id); j != nil {
+			j.Payload, j.Output = nil, nil
+		}
+	}
+	return j, err
+}
+
 // List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. Only the
 // last page is short, unless q.Full is set.
 // An unknown q.State is an error.
@@ -119,7 +130,7 @@ func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 	}
 	q.Count = cmp.Or(q.Count, 100)
 	for {
-		part, err := do(ctx, c, q, wire.ReadPage)
+		part, err := c.listOnce(ctx, q)
 		if err != nil {
 			return Page{}, err
 		}
@@ -129,6 +140,18 @@ func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 			return page, nil
 		}
 	}
+}
+
+func (c *Client) listOnce(ctx context.Context, q Query) (Page, error) {
+	p, err := do(ctx, c, q, wire.ReadPage)
+	if q.NoOutput && errors.Is(err, ErrInvalid) { // an older server
+		q.NoOutput = false
+		p, err = do(ctx, c, q, wire.ReadPage)
+		for i := range p.Jobs {
+			p.Jobs[i].Output = nil
+		}
+	}
+	return p, err
 }
 
 // All yields the jobs of all pages. An error is the last thing it yields.

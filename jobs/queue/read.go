@@ -25,6 +25,15 @@ func (s *State) BeginGet(id string) (finish func() *wire.Record) {
 	return func() *wire.Record { return &r.load()[0] }
 }
 
+// GetBrief returns the job without payload and output, or nil. It does not use the [Storage].
+func (s *State) GetBrief(id string) *wire.Record {
+	j := s.find(id)
+	if j == nil {
+		return nil
+	}
+	return new(j.record(j.queue.Name))
+}
+
 // Len returns the number of jobs, including ended ones that are still retained.
 func (s *State) Len() int { return s.len() }
 
@@ -39,7 +48,7 @@ func (s *State) List(q wire.List) wire.Page { return s.BeginList(q)() }
 
 // BeginList is [State.List] in two steps, like [State.BeginGet].
 func (s *State) BeginList(q wire.List) (finish func() wire.Page) {
-	r, matches, count := &reading{storage: s.storage}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
+	r, matches, count := &reading{storage: s.storage, noOutput: q.NoOutput}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
 	var next uint64
 	for at, rest := matches.next(q.After), s.jobs; at != 0; at = matches.next(at) {
 		if len(r.records) == count || r.size > maxLeased {

@@ -11,11 +11,12 @@ type batchLoader interface {
 
 // reading is a list of records whose stored values have yet to be loaded.
 type reading struct {
-	storage Storage
-	records []wire.Record
-	size    int // of all values
-	refs    []Ref
-	targets []target // of refs
+	noOutput bool
+	storage  Storage
+	records  []wire.Record
+	size     int // of all values
+	refs     []Ref
+	targets  []target // of refs
 }
 
 type target struct{ record, which int }
@@ -32,6 +33,9 @@ func (r *reading) add(j *job, full bool) {
 }
 
 func (r *reading) addValue(j *job, which, skip int) {
+	if which == output && r.noOutput {
+		return
+	}
 	ref, to := j.ref(which), target{len(r.records) - 1, which}
 	switch r.size += int(ref.Size) - skip; {
 	case ref.Size == 0:

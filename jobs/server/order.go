@@ -31,9 +31,12 @@ type deferred struct {
 
 func (o *order) add(q wire.Request, r reply) deferred {
 	o.deferred++
-	if get, ok := q.(wire.Get); ok {
-		*o.slot(get.ID) = o.deferred
-	} else {
+	switch q := q.(type) {
+	case wire.Get:
+		*o.slot(q.ID) = o.deferred
+	case wire.GetBrief:
+		*o.slot(q.ID) = o.deferred
+	default:
 		o.all = o.deferred
 	}
 	return deferred{r, o}

@@ -149,6 +149,9 @@ func (r read) append(dst []byte) []byte {
 		case wire.Get:
 			job := s.BeginGet(q.ID)
 			return func() { dst = wire.AppendJob(dst, job()) }
+		case wire.GetBrief:
+			job := s.GetBrief(q.ID)
+			return func() { dst = wire.AppendJob(dst, job) }
 		case wire.List:
 			page := s.BeginList(q)
 			return func() { dst = wire.AppendPage(dst, page()) }

@@ -150,7 +150,7 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 		return 0, fmt.Errorf("%s: %w", t.name, err)
 	}
 	expired = int64(max(stats.Last, after) - after)
-	for j, err := range c.All(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true}) {
+	for j, err := range c.All(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true, NoOutput: true}) {
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", t.name, err)
 		}

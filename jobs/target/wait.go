@@ -106,7 +106,7 @@ func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error)
 	var mu sync.Mutex
 	all := slices.Collect(maps.Keys(ids))
 	return inParallel(len(all), func(i int) error {
-		j, err := c.Get(ctx, all[i])
+		j, err := c.BriefGet(ctx, all[i])
 		if err != nil && !errors.Is(err, jobs.ErrInvalid) { // no job has an invalid id
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
@@ -211,7 +211,7 @@ func (w *waiting) states(ctx context.Context, indexes []uint64) ([]wire.State, e
 	states := make([]wire.State, len(indexes))
 	return states, inParallel(len(starts)-1, func(page int) error {
 		ours := indexes[starts[page]:starts[page+1]]
-		p, err := w.client.List(ctx, wire.List{After: ours[0] - 1, Count: int(ours[len(ours)-1]-ours[0]) + 1})
+		p, err := w.client.List(ctx, wire.List{After: ours[0] - 1, Count: int(ours[len(ours)-1]-ours[0]) + 1, NoOutput: true})
 		for _, j := range p.Jobs {
 			if i, found := slices.BinarySearch(ours, j.Index); found {
 				states[starts[page]+i] = j.State

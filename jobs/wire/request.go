@@ -26,6 +26,8 @@ type (
 		After uint64 // the Next of the page before; 0 = from the oldest on
 		Count int    // at most; 0 = 100
 		Full  bool   // with payloads and whole outputs; a page ends when it has some megabytes of them
+		// NoOutput omits outputs, also with Full; older servers refuse it as Invalid.
+		NoOutput bool
 	}
 	Cancel struct{ ID string }
 	Retry  struct{ ID string }
@@ -59,6 +61,8 @@ type (
 	}
 	Join      struct{ Member }
 	Heartbeat struct{}
+	// GetBrief is Get without payload and output; older servers refuse it as Invalid.
+	GetBrief struct{ ID string }
 	// GetStats asks for Stats. Brief omits Queues, Members and Paused; older servers refuse it as Invalid.
 	GetStats struct{ Brief bool }
 )
@@ -92,6 +96,10 @@ func (q GetStats) Append(dst []byte) []byte {
 	return begin(dst, 1, "STATS")
 }
 func (q Get) Append(dst []byte) []byte { return resp.AppendBulkString(begin(dst, 2, "GET"), q.ID) }
+func (q GetBrief) Append(dst []byte) []byte {
+	dst = resp.AppendBulkString(begin(dst, 4, "GET"), q.ID)
+	return appendInt(resp.AppendBulkString(dst, "BRIEF"), 1)
+}
 func (q Cancel) Append(dst []byte) []byte {
 	return resp.AppendBulkString(begin(dst, 2, "CANCEL"), q.ID)
 }
@@ -123,7 +131,12 @@ func (q Submit) Append(dst []byte) []byte {
 }
 
 func (q List) Append(dst []byte) []byte {
-	dst = resp.AppendBulkString(resp.AppendBulkString(begin(dst, 11, "LIST"), "QUEUE"), q.Queue)
+	if q.NoOutput {
+		dst = appendInt(resp.AppendBulkString(begin(dst, 13, "LIST"), "NOOUTPUT"), 1)
+	} else {
+		dst = begin(dst, 11, "LIST")
+	}
+	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "QUEUE"), q.Queue)
 	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "STATE"), string(q.State))
 	dst = resp.AppendBulkUint(resp.AppendBulkString(dst, "AFTER"), q.After)
 	dst = appendInt(resp.AppendBulkString(dst, "COUNT"), int64(q.Count))
@@ -222,7 +235,14 @@ func read(word string, f *fields) (q Request, known bool) {
 		}
 		return j, true
 	case "GET":
-		return Get{f.text()}, true
+		id, brief := f.text(), false
+		if f.left == 2 {
+			f.options([]option{{"BRIEF", func() { brief = f.int() != 0 }}})
+		}
+		if brief {
+			return GetBrief{id}, true
+		}
+		return Get{id}, true
 	case "LIST":
 		var l List
 		f.options([]option{
@@ -231,6 +251,7 @@ func read(word string, f *fields) (q Request, known bool) {
 			{"AFTER", func() { l.After = f.uint() }},
 			{"COUNT", func() { l.Count = int(f.int()) }},
 			{"FULL", func() { l.Full = f.int() != 0 }},
+			{"NOOUTPUT", func() { l.NoOutput = f.int() != 0 }},
 		})
 		return l, true
 	case "CANCEL":
