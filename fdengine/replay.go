@@ -87,11 +87,9 @@ func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	if d.Next == carry.Again && (c.section == nil || !c.section.broken) && c.state.CompareAndSwap(sent, queued) {
 		return true
 	}
-	owned := c.state.CompareAndSwap(sent, deciding)
-	if owned || d.Maybe { // a call canceled without effect does not break its Stream
-		e.breakStreamLocked(c)
-	}
-	if !owned {
+	// A canceled call is a gap too, even if none of it was written: its caller got MaybeExecuted.
+	e.breakStreamLocked(c)
+	if !c.state.CompareAndSwap(sent, deciding) {
 		return false
 	}
 	var class, cause error = nil, e.mu.sess.cause

@@ -303,3 +303,22 @@ func TestManyStreamsBreakQuickly(t *testing.T) {
 	})
 	require.Less(t, time.Since(from), 20*time.Second)
 }
+
+// The caller was told that the command may have run. If later commands ran, it would conclude that
+// this one has too.
+func TestCancelDuringFailedWriteBreaksStream(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		out := r.conn(0).Out()
+		out.SetBuffer(1)
+		out.Freeze()
+		s := r.Stream()
+		ctx, cancel := context.WithTimeout(bg, time.Millisecond)
+		defer cancel()
+		failsAs(t, s.Do(ctx, scripted.Echo("gap")), carry.MaybeExecuted, context.DeadlineExceeded)
+		require.NoError(t, r.conn(0).Reset())
+		pass(time.Second)
+		failsAs(t, s.Do(bg, scripted.Echo("after")), carry.NotSent, fdengine.ErrStreamBroken)
+		require.Zero(t, r.server.Executions("gap")+r.server.Executions("after"))
+	})
+}
