@@ -302,10 +302,11 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 	}
 }
 
-// elect ranks the candidates for master in the Sentinels' reports, of which there must be at least
-// one. Only the reports with the highest Epoch count. It returns the addresses that they name, the
-// most frequent first, and that epoch. before is the previous ranking, whose winner wins a tie.
-// down is true if the reports that name the new winner all say that it is down.
+// elect decides which master the Sentinels agree on. found holds their reports and must not be
+// empty. Only the most recent reports count: those with the highest Epoch.
+//
+// It returns the addresses that they name, most votes first. In a tie, the master chosen last time
+// (before[0]) stays first. down is true if every vote for the first address says that it is down.
 func elect(found []Master, before []string) (masters []string, epoch uint64, down bool) {
 	for _, m := range found {
 		epoch = max(epoch, m.Epoch)

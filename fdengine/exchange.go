@@ -237,9 +237,8 @@ func (x *exchange) write() error {
 	return nil
 }
 
-// accepted updates whether the command may have run, given that the first n bytes of its request
-// may have reached the server. A server does not run an incomplete request or transaction, so a
-// short enough beginning still counts as not sent.
+// accepted sets x.fate for the case that the connection fails after n bytes were written: NotSent
+// if the server cannot act on so few bytes (at most x.preamble), and MaybeExecuted otherwise.
 func (x *exchange) accepted(n int) {
 	x.fate = NotSent
 	if n > max(x.preamble, 0) {

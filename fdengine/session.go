@@ -33,9 +33,8 @@ type session struct {
 	// buffer. The reader must leave that batch alone meanwhile.
 	copying bool
 	reading []*call // the batch whose replies the reader is processing
-	// unanswered is how many calls at the end of the reader's current batch (s.reading) still lack
-	// a reply. It is out of date while the reader is handing replies to callers, so do not use it
-	// then (s.deliveringSince > 0).
+	// unanswered is how many calls of the batch that the reader is working on still lack a reply.
+	// The reader updates it after each network read, so it is stale while replies are being delivered.
 	unanswered int
 	// deliveringSince is when the reader began to hand the replies of its latest Read to their
 	// callers, or 0 if it is not doing so. Callers tend to send their next command as soon as they

@@ -35,8 +35,8 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("%q is no failover mode: want off, safe-only or always", s)
 }
 
-// Kind sorts the outcomes of running a piece of work on one of several interchangeable servers. It
-// says whether the work succeeded and, if not, whether trying the next server is useful and safe.
+// Kind classifies the outcome of one attempt, such as a request to one of several equivalent
+// servers: it succeeded, it failed but another server may be tried, or it failed for good.
 type Kind uint8
 
 const (
