@@ -24,7 +24,7 @@ func TestBriefReadsFallBack(t *testing.T) {
 	require.Equal(t, job.Index, stats.Last)
 	require.Empty(t, stats.Queues)
 
-	page, err := c.List(t.Context(), jobs.Query{Full: true, NoOutput: true})
+	page, err := c.ListNoOutput(t.Context(), jobs.Query{Full: true})
 	require.NoError(t, err)
 	job.Output = nil
 	require.Equal(t, []wire.Record{job}, page.Jobs)

@@ -125,12 +125,31 @@ func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 // last page is short, unless q.Full is set.
 // An unknown q.State is an error.
 func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
+	return fillPage(q, func(q Query) (Page, error) { return do(ctx, c, q, wire.ReadPage) })
+}
+
+// ListNoOutput is [Client.List] without the outputs of the jobs. Only an older server still sends them.
+func (c *Client) ListNoOutput(ctx context.Context, q Query) (Page, error) {
+	return fillPage(q, func(q Query) (Page, error) {
+		p, err := do(ctx, c, wire.ListNoOutput(q), wire.ReadPage)
+		if errors.Is(err, ErrInvalid) { // an older server
+			p, err = do(ctx, c, q, wire.ReadPage)
+			for i := range p.Jobs {
+				p.Jobs[i].Output = nil
+			}
+		}
+		return p, err
+	})
+}
+
+// fillPage repeats request until the page is full, because a server may return fewer jobs.
+func fillPage(q Query, request func(Query) (Page, error)) (page Page, err error) {
 	if s := q.State; s != "" && s != Waiting && s != Running && !s.HasEnded() {
 		return Page{}, wire.Refuse(wire.Invalid, "state is %.20q: want waiting (includes delayed jobs), running, done, failed or canceled", s)
 	}
 	q.Count = cmp.Or(q.Count, 100)
 	for {
-		part, err := c.listOnce(ctx, q)
+		part, err := request(q)
 		if err != nil {
 			return Page{}, err
 		}
@@ -140,18 +159,6 @@ func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 			return page, nil
 		}
 	}
-}
-
-func (c *Client) listOnce(ctx context.Context, q Query) (Page, error) {
-	p, err := do(ctx, c, q, wire.ReadPage)
-	if q.NoOutput && errors.Is(err, ErrInvalid) { // an older server
-		q.NoOutput = false
-		p, err = do(ctx, c, q, wire.ReadPage)
-		for i := range p.Jobs {
-			p.Jobs[i].Output = nil
-		}
-	}
-	return p, err
 }
 
 // All yields the jobs of all pages. An error is the last thing it yields.

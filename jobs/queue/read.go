@@ -47,8 +47,13 @@ func (s *State) Size() int { return 200 * s.len() }
 func (s *State) List(q wire.List) wire.Page { return s.BeginList(q)() }
 
 // BeginList is [State.List] in two steps, like [State.BeginGet].
-func (s *State) BeginList(q wire.List) (finish func() wire.Page) {
-	r, matches, count := &reading{storage: s.storage, noOutput: q.NoOutput}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
+func (s *State) BeginList(q wire.List) (finish func() wire.Page) { return s.beginList(q, false) }
+
+// BeginListNoOutput is [State.BeginList] without the outputs of the jobs.
+func (s *State) BeginListNoOutput(q wire.List) (finish func() wire.Page) { return s.beginList(q, true) }
+
+func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) {
+	r, matches, count := &reading{storage: s.storage, noOutput: noOutput}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
 	var next uint64
 	for at, rest := matches.next(q.After), s.jobs; at != 0; at = matches.next(at) {
 		if len(r.records) == count || r.size > maxLeased {

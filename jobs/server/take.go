@@ -152,6 +152,9 @@ func (r read) append(dst []byte) []byte {
 		case wire.GetBrief:
 			job := s.GetBrief(q.ID)
 			return func() { dst = wire.AppendJob(dst, job) }
+		case wire.ListNoOutput:
+			page := s.BeginListNoOutput(wire.List(q))
+			return func() { dst = wire.AppendPage(dst, page()) }
 		case wire.List:
 			page := s.BeginList(q)
 			return func() { dst = wire.AppendPage(dst, page()) }

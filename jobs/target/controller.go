@@ -150,15 +150,18 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 		return 0, fmt.Errorf("%s: %w", t.name, err)
 	}
 	expired = int64(max(stats.Last, after) - after)
-	for j, err := range c.All(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true, NoOutput: true}) {
+	for more := true; more; {
+		page, err := c.ListNoOutput(ctx, wire.List{After: after, Count: wire.MaxCount, Full: true})
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", t.name, err)
 		}
-		if j.Index > stats.Last {
-			break
+		for _, j := range page.Jobs {
+			if j.Index <= stats.Last {
+				expired--
+				visit(&j)
+			}
 		}
-		expired--
-		visit(&j)
+		after, more = page.Next, page.Next != 0 && page.Next < stats.Last
 	}
 	if time.Since(t.began) < wire.Keep {
 		return 0, nil

@@ -211,7 +211,7 @@ func (w *waiting) states(ctx context.Context, indexes []uint64) ([]wire.State, e
 	states := make([]wire.State, len(indexes))
 	return states, inParallel(len(starts)-1, func(page int) error {
 		ours := indexes[starts[page]:starts[page+1]]
-		p, err := w.client.List(ctx, wire.List{After: ours[0] - 1, Count: int(ours[len(ours)-1]-ours[0]) + 1, NoOutput: true})
+		p, err := w.client.ListNoOutput(ctx, wire.List{After: ours[0] - 1, Count: int(ours[len(ours)-1]-ours[0]) + 1})
 		for _, j := range p.Jobs {
 			if i, found := slices.BinarySearch(ours, j.Index); found {
 				states[starts[page]+i] = j.State

@@ -22,6 +22,8 @@ func check(q Request) error {
 	switch q := q.(type) {
 	case Submit:
 		return q.Validate()
+	case ListNoOutput:
+		return check(List(q))
 	case List:
 		return within("COUNT", int64(q.Count), 0, MaxCount)
 	case Lease:

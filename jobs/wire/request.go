@@ -26,8 +26,6 @@ type (
 		After uint64 // the Next of the page before; 0 = from the oldest on
 		Count int    // at most; 0 = 100
 		Full  bool   // with payloads and whole outputs; a page ends when it has some megabytes of them
-		// NoOutput omits outputs, also with Full; older servers refuse it as Invalid.
-		NoOutput bool
 	}
 	Cancel struct{ ID string }
 	Retry  struct{ ID string }
@@ -63,6 +61,8 @@ type (
 	Heartbeat struct{}
 	// GetBrief is Get without payload and output; older servers refuse it as Invalid.
 	GetBrief struct{ ID string }
+	// ListNoOutput is List without outputs, also with Full; older servers refuse it as Invalid.
+	ListNoOutput List
 	// GetStats asks for Stats. Brief omits Queues, Members and Paused; older servers refuse it as Invalid.
 	GetStats struct{ Brief bool }
 )
@@ -130,12 +130,13 @@ func (q Submit) Append(dst []byte) []byte {
 	return dst
 }
 
-func (q List) Append(dst []byte) []byte {
-	if q.NoOutput {
-		dst = appendInt(resp.AppendBulkString(begin(dst, 13, "LIST"), "NOOUTPUT"), 1)
-	} else {
-		dst = begin(dst, 11, "LIST")
-	}
+func (q List) Append(dst []byte) []byte { return q.appendOptions(begin(dst, 11, "LIST")) }
+
+func (q ListNoOutput) Append(dst []byte) []byte {
+	return List(q).appendOptions(appendInt(resp.AppendBulkString(begin(dst, 13, "LIST"), "NOOUTPUT"), 1))
+}
+
+func (q List) appendOptions(dst []byte) []byte {
 	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "QUEUE"), q.Queue)
 	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "STATE"), string(q.State))
 	dst = resp.AppendBulkUint(resp.AppendBulkString(dst, "AFTER"), q.After)
@@ -245,14 +246,18 @@ func read(word string, f *fields) (q Request, known bool) {
 		return Get{id}, true
 	case "LIST":
 		var l List
+		var noOutput bool
 		f.options([]option{
 			{"QUEUE", func() { l.Queue = f.text() }},
 			{"STATE", func() { l.State = State(f.text()) }},
 			{"AFTER", func() { l.After = f.uint() }},
 			{"COUNT", func() { l.Count = int(f.int()) }},
 			{"FULL", func() { l.Full = f.int() != 0 }},
-			{"NOOUTPUT", func() { l.NoOutput = f.int() != 0 }},
+			{"NOOUTPUT", func() { noOutput = f.int() != 0 }},
 		})
+		if noOutput {
+			return ListNoOutput(l), true
+		}
 		return l, true
 	case "CANCEL":
 		return Cancel{f.text()}, true

@@ -20,8 +20,8 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 	job := Job{ID: "a", Queue: "mail", Payload: []byte("x\r\n\x00"), Priority: -3, Due: moment, Tries: 4, Backoff: time.Minute}
 	for _, q := range []Request{
 		Hello{}, Hello{"pass word"}, Ping{}, Submit{job, moment},
-		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte{}}}, Get{"a"}, GetBrief{"a"}, List{Full: true, NoOutput: true},
-		List{}, List{Queue: "mail", State: Failed, After: 7, Count: 20, Full: true}, Cancel{"a"}, Retry{"a"}, Lease{"mail", "w1", 10, time.Minute, time.Second},
+		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte{}}}, Get{"a"}, GetBrief{"a"}, ListNoOutput{Full: true},
+		List{}, List{"mail", Failed, 7, 20, true}, Cancel{"a"}, Retry{"a"}, Lease{"mail", "w1", 10, time.Minute, time.Second},
 		Renew{"a", 9, time.Minute}, Finish{"a", 9, false, []byte("42")}, Finish{"a", 9, true, []byte("exit 1")},
 		Join{Member{"w1", "host=a pid=3", []string{"mail"}, []string{"mail", "web"}}}, Heartbeat{}, GetStats{},
 	} {
