@@ -47,10 +47,9 @@ type Refresher struct {
 	// lessCoverage delays accepting a topology in which fewer hash slots have a master than in the
 	// current one.
 	lessCoverage debounce
-	// foreignSeed measures how long all known nodes have been unreachable while a configured
-	// address (o.Seeds) answers for a different cluster. The Refresher adopts that cluster's
-	// topology after 30 s of this, which gives the known nodes time to come back. Clearer cases
-	// skip the wait; see Refresher.replacement.
+	// foreignSeed delays a switch to a different cluster that answers at a configured address
+	// (o.Seeds) while all known nodes are unreachable. The delay of 30 s gives those nodes time to
+	// come back. Refresher.replacement has the exceptions.
 	foreignSeed debounce
 	// noMember is set if no node of the known cluster answered the last poll. The next poll then
 	// queries the configured addresses and all known nodes, instead of a sample.

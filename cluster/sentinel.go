@@ -92,9 +92,9 @@ type Sentinel struct {
 	// s.epoch. Such reports look outdated and are ignored at first. After a minute, the Sentinels
 	// are assumed to have been reset, and are believed.
 	lowerEpoch debounce
-	// masterDead measures how long the known master has been unreachable or demoted while most
-	// Sentinels report a lower epoch (failover number) than the one accepted before. Such reports
-	// are normally ignored as outdated, but after 2 s of this they are believed.
+	// masterDead delays trust in Sentinel reports that look outdated, because their epoch (failover
+	// number) is lower than one seen before. They are accepted once most Sentinels have sent them
+	// for 2 s while the known master was unreachable or demoted.
 	masterDead debounce
 	// group holds the addresses of the Sentinels known to belong to this deployment. It is used to
 	// detect a Sentinel of another deployment at a reused address.

@@ -55,8 +55,8 @@ type call struct {
 	// hasVerdicter is set if cmd implements Verdicter, and so decides for itself whether its reply
 	// calls for a retry.
 	hasVerdicter bool
-	// noSession is set if the engine had no connection at submission. The call may then come from
-	// the engine's own dial or handshake and deadlock, so the caller checks that before it waits.
+	// noSession is set if the engine had no connection at submission. Only such a call can come
+	// from a connect hook, which would wait for its own dial forever; Do checks for that case.
 	noSession bool
 	// counted is set if the call counts in Stats: it was accepted, and is not a keepalive ping. The
 	// engine's lock guards it.

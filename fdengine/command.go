@@ -46,9 +46,10 @@ type Preambler interface {
 	// written and still leave the server unchanged if the connection then closes.
 	//
 	// For example, a Redis transaction (MULTI ... EXEC) does nothing until the last byte of EXEC
-	// arrives. Every byte but that one is harmless, so Preamble returns len(request)-1. From that
-	// value the engine infers that only the last request has an effect. So if the server accepts
-	// MULTI but refuses EXEC, the engine knows that nothing ran.
+	// arrives. Every byte but that one is harmless, so Preamble returns len(request)-1.
+	//
+	// That value also affects error replies. If the server accepts MULTI but refuses EXEC, the
+	// whole command counts as refused, and may be retried.
 	//
 	// A type that embeds your command inherits this method, and may add requests of its own. So
 	// check that request is what your own AppendRequest produces, and return 0 if it is not.

@@ -41,9 +41,9 @@ func (e *Engine) onReader() bool {
 }
 
 // blocksReader reports whether it is called on the goroutine that reads replies, where waiting for
-// a reply would deadlock. The check is slow, so it is made only while that goroutine is in OnPush
-// or has been stuck in a callback for deadlockCheckAfter. Otherwise the result is false; callers
-// that go on to wait are woken to ask again if the reader gets stuck.
+// a reply would deadlock. The check is slow, so it is skipped, with the result false, unless that
+// goroutine is in OnPush or seems to be stuck. A Do that was let through is woken to check again
+// once the reader does get stuck.
 func (e *Engine) blocksReader() bool { return e.checkReentry.Load() && e.onReader() }
 
 // stall records when the reader was last seen to make progress, so that the timeout goroutine (the
@@ -66,12 +66,13 @@ func (e *Engine) watchReaderLocked() {
 	}
 }
 
-// checkReaderLocked checks whether a callback is blocking the reader, so that no replies are read.
-// After a short stall it wakes all goroutines that wait in Do or Submit; if one of them is the
-// reader's own goroutine, its call fails with ErrReentrant. After a long stall it fails all pending
-// calls, except those in the batch whose replies the reader is processing.
+// checkReaderLocked detects a callback that blocks the reader, so that no replies are read. After a
+// short stall it wakes each goroutine that waits in Do or Submit. Each checks whether it is the
+// reader itself, and if so fails with ErrReentrant. After a long stall all pending calls fail,
+// except those in the batch that the reader is processing.
 //
-// It runs periodically while callbacks run. due reports whether the given time has passed.
+// The engine's timer goroutine calls it. due(t) reports whether time t has passed, and otherwise
+// schedules another check for t.
 func (s *session) checkReaderLocked(due func(int64) bool) {
 	e, now := s.e, s.e.now()
 	// Passing a future time to due schedules the next check.

@@ -65,9 +65,9 @@ type Engine struct {
 		// requeued is the number of calls at the head of queue that are retried or redirected. They
 		// are written before all other calls.
 		requeued int
-		// bypassed holds the calls whose Submit is blocked because too many completion callbacks
-		// have yet to run. They are set aside here so that they do not hold up Do and DoBatch,
-		// which add no callback. All are older than the calls in e.mu.waiting.
+		// bypassed holds blocked Submit calls that wait for the backlog of completion callbacks to
+		// shrink. They left the FIFO list of blocked calls (waiting) so that Do and DoBatch, which
+		// need no callback, can pass them. They are older than all calls in that list.
 		bypassed []*call
 		// waiting holds the calls whose callers are blocked until the engine has room for more
 		// commands. They enter the queue in order.

@@ -47,9 +47,8 @@ var (
 // request only reads, as for a server's greeting.
 //
 // The returned Fate reports whether the server may have executed cmd. It is [NotSent] if the write
-// failed too early to have an effect, such as before the end of a transaction's EXEC (see
-// [Preambler]). That assumes that the server accepted MULTI: Exchange reads nothing after a failed
-// write, so it cannot notice if MULTI was refused and the commands after it ran one by one.
+// failed too early to have an effect (see [Preambler]). Unlike an Engine, Exchange reads nothing
+// after a failed write, so it trusts a Preambler even if the server refused the first request.
 //
 // The error comes from DecodeReply, the connection or ctx, or is a [*FramingError], or matches
 // [ErrTooLarge]. It is not wrapped in a [CallError].

@@ -41,7 +41,7 @@ type Sample struct {
 	Command string        // the command's name, such as GET, as NameOf gave it at submission
 	Took    time.Duration // time from submission to outcome
 	Fate    Fate          // whether the command was answered, not sent or maybe executed
-	Sends   int           // times it was sent, not counting a send whose reply it was given
+	Sends   int           // attempts other than the one that was answered; 0 for a plain success
 	Err     error
 }
 

@@ -20,9 +20,9 @@ type outage struct {
 	failures  int   // number of failed attempts in this outage
 	err       error // error of the last failed attempt
 	permanent int   // number of consecutive attempts with a permanent error, e.g. a bad password
-	// idle is set if, at some point since the last attempt to connect, no command was pending. The
-	// server may have been up unnoticed then, so after a long gap the next failure restarts the
-	// outage's clock.
+	// idle is set if the engine has run out of commands, and so stopped dialing, since its last
+	// attempt. If the next attempt comes more than MaxOutage later, it starts a new outage, because
+	// the server may have been up in between.
 	idle bool
 	// expired is set if MaxOutage ran out during the current connection attempt, so that all unsent
 	// calls were failed then.
@@ -85,8 +85,9 @@ func (e *Engine) leaseTimeout() (timeout time.Duration) {
 // before the next. It fails the unsent FailFast calls, or all unsent calls if the outage has
 // exceeded Options.MaxOutage or a permanent error has repeated.
 //
-// If the dial failed, began is when it started. If the dial succeeded but the connection proved
-// useless, began is when it ended, and conn supplies its address for the log. conn may be nil.
+// An outage that starts with this attempt counts from began: the start of a failed dial, or the end
+// of a connection that answered nothing. In the second case conn supplies the address for the log;
+// otherwise it is nil.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
 	permanent, reached, dial := classify(err)
 	e.change(func() {

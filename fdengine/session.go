@@ -44,11 +44,9 @@ type session struct {
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
 	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
-	// overdueAt helps to tell a slow reader from one that is blocked in a callback. It is a
-	// snapshot of reader.progress, a count of parse attempts, taken when the writer's wait for more
-	// calls runs out; 0 before then. The writer sends nothing until that count moves on, so that a
-	// command on which the callback is deadlocked can fail without having run.
-	overdueAt uint64
+	// readerMark is a snapshot of reader.progress, or 0. The writer compares the two to tell
+	// whether the reader is still moving or is blocked in a callback.
+	readerMark uint64
 
 	// slowStart is the maximum number of calls per batch after a connection failure, or 0 in normal
 	// operation. One of the retried commands may be what broke the connection. Small batches, sent
@@ -225,9 +223,9 @@ func (s *session) dueLocked() bool {
 	}
 }
 
-// mayWriteLocked reports whether there are queued calls to write now. They are held back while more
-// are about to join the batch, or while too much is in flight. After a connection failure, and for
-// a call's last attempt, all earlier replies must have arrived first.
+// mayWriteLocked reports whether queued calls should be written now. They are held back while more
+// are about to join the batch, or while too much is in flight. A call that may have broken the
+// previous connection is isolated: it waits until nothing else is in flight.
 func (s *session) mayWriteLocked() bool {
 	e := s.e
 	switch {

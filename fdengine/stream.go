@@ -24,9 +24,8 @@ type Stream struct {
 
 	mu struct {
 		sync.Mutex
-		// e is the engine that the stream sends to. A stream from NewStream has none at first, and
-		// follows Stream.pick, which may choose by a command's key. It switches engines only while
-		// no command is pending and no failure has stopped the stream.
+		// e is the engine that the stream sends to. For a stream from NewStream it is nil until the
+		// first command, and may change while no command is pending and the stream is not broken.
 		e       *Engine
 		pending int // commands submitted and not yet completed
 		closed  bool
@@ -34,11 +33,11 @@ type Stream struct {
 		// nil until a Flush has to wait.
 		empty chan struct{}
 	}
-	// section points to the flag that stops the stream after a command fails. Pending commands
-	// share the flag, so Reset installs a new one instead of clearing it.
+	// section records whether the stream is broken. Each pending command keeps a pointer to it.
+	// Reset installs a new one, so that the commands from before the Reset still fail.
 	//
-	// Hold s.mu or the engine's lock to read the pointer, and both to change it. If no command is
-	// pending, s.mu alone is enough to change it.
+	// While commands are pending, changing the pointer takes both s.mu and the engine's lock.
+	// Otherwise s.mu is enough. Either lock allows reading it.
 	section *section
 }
 

@@ -48,10 +48,10 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 	}
 }
 
-// submitAwaited calls s.Submit on behalf of SubmitAll, which will wait for the result. If SubmitAll
-// was called from an engine's callback, t is what runs that engine's callbacks; otherwise t is nil.
-// A command for that same engine fails with ErrReentrant, because its result could be delivered
-// only after the callback had returned.
+// submitAwaited calls s.Submit for SubmitAll, which will wait for the result. It guards against a
+// deadlock: a completion callback cannot wait for another completion of the same engine, so such a
+// command fails with ErrReentrant. t is the dispatcher that is running the calling callback, or nil
+// outside a callback.
 func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command, done Completion) error {
 	if t != nil {
 		// While this flag is set, the dispatcher's own engine rejects cmd with ErrReentrant.

@@ -32,9 +32,9 @@ const (
 )
 
 // The writer may delay a batch so that more calls can join it. It aims to wait at most gatherTime
-// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. It can overshoot by
-// milliseconds if nothing wakes it in time. The excess is deducted from later delays, and at most
-// maxGatherExcess in total is carried forward.
+// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. The limit is checked on
+// each submission, so slow callers make it wait longer. It then skips later delays until it has
+// made up for that time, or for maxGatherExcess.
 const (
 	gatherTime      = 200 * time.Microsecond
 	gatherPerCall   = 15 * time.Microsecond
@@ -45,8 +45,8 @@ const (
 // to it. On a busy machine that can take too long, so after a slow yield it stops yielding for a
 // while.
 const (
-	// A yield is slow if it lasts more than slowYield times the longest wait that the writer aims
-	// for when it fills a batch.
+	// A yield is slow if it lasts this many times as long as the writer may delay a batch, which is
+	// 200 microseconds or a little more.
 	slowYield     = 4
 	yieldPause    = 32              // the pause is this many times as long as the slow yield
 	maxYieldPause = 5 * time.Second // upper limit of the pause
@@ -108,9 +108,8 @@ func (s *session) gatheringLocked() bool {
 }
 
 // readerStuckLocked reports whether the reader seems to be blocked in a user callback. The writer
-// then sends nothing, because that callback may be waiting for one of the queued calls, whose reply
-// the blocked reader could never read. If such a call is still unsent when the deadlock is
-// detected, it can fail without having run.
+// then sends nothing. If the callback itself called Do, that command will fail as a deadlock, and
+// NotSent is a more useful result than MaybeExecuted.
 func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
@@ -118,10 +117,10 @@ func (s *session) readerStuckLocked() bool {
 	// The first check after the writer's delay runs out takes a snapshot. The reader counts as
 	// stuck until it moves past that snapshot.
 	progress := s.reader.progress.Load()
-	if s.overdueAt == 0 {
-		s.overdueAt = progress
+	if s.readerMark == 0 {
+		s.readerMark = progress
 	}
-	return progress == s.overdueAt
+	return progress == s.readerMark
 }
 
 func (s *session) queuedBytesLocked() int { return s.e.mu.pending.bytes - s.inFlightLoad.bytes }
@@ -150,7 +149,7 @@ func (e *Engine) allowanceLocked() int64 {
 // Until it is done, the writer delays small batches so that the callers' next commands can join.
 // The time also serves to detect a callback that blocks the reader.
 func (s *session) beginDeliveryLocked() {
-	s.deliveringSince, s.overdueAt = s.e.now(), 0
+	s.deliveringSince, s.readerMark = s.e.now(), 0
 	if s.e.woken.Load() <= 0 { // otherwise the wait for the callers of an earlier read continues
 		s.gatherFrom = s.deliveringSince
 	}
@@ -160,7 +159,7 @@ func (s *session) beginDeliveryLocked() {
 // is, waiting for more calls to join it. Each batch has a time allowance for that (see
 // Engine.allowanceLocked). Any time beyond it is charged to the next batch, which waits less.
 func (s *session) chargeGatherLocked(now int64, n int) {
-	s.overdueAt = 0
+	s.readerMark = 0
 	// Leaving gatherFrom in the past shortens the next delay. Otherwise slow callers, which could
 	// run in parallel, would be held up by every batch.
 	from := max(s.gatherFrom, now-int64(maxGatherExcess))

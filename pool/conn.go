@@ -64,9 +64,9 @@ type Conn struct {
 	owner   *Pool // the Pool that leased the connection, or nil
 
 	broken bool // MarkBroken was called
-	// peerClosed is set if the connection was closed or reset from the other end, possibly by a
-	// proxy. The server may then still execute requests that were sent on it, so the next handshake
-	// must kill its session.
+	// peerClosed is set if the other end, possibly a proxy, closed or reset the connection while
+	// the server may still hold requests from it. The pool then asks the handshake of its next new
+	// connection to make the server discard them.
 	peerClosed bool
 
 	// expiry closes an idle connection at its IdleTimeout or MaxAge. It is guarded by owner.mu and

@@ -34,11 +34,11 @@ type Dial struct {
 	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
 }
 
-// PeerClosed reports whether the old connection that d.Fence[i] describes was closed or reset by
-// the other end, which may mean that the server has restarted.
+// PeerClosed reports whether the peer closed or reset the failed connection d.Fence[i], one of
+// those that this handshake should tell the server to drop.
 //
-// A handshake asks the server to drop old connections, as with Redis's CLIENT KILL ID. A restarted
-// server reuses connection IDs, so in this case an ID alone could name another client's connection.
+// If so, the server may have restarted and given that connection's ID to another client. Identify
+// the connection by more than its ID, such as its address too, or skip it.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.
