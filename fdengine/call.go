@@ -55,8 +55,9 @@ type call struct {
 	// hasVerdicter is set if cmd implements Verdicter, and so decides for itself whether its reply
 	// calls for a retry.
 	hasVerdicter bool
-	// noSession is set if the engine had no connection at submission. Only such a call can come
-	// from a connect hook, which would wait for its own dial forever; Do checks for that case.
+	// noSession is set if the engine had no connection at submission. The caller may
+	// then be the connect hook itself, whose call would wait forever for the connection it is
+	// holding up. Do detects that and fails the call.
 	noSession bool
 	// counted is set if the call counts in Stats: it was accepted, and is not a keepalive ping. The
 	// engine's lock guards it.

@@ -48,8 +48,8 @@ type Preambler interface {
 	// For example, a Redis transaction (MULTI ... EXEC) does nothing until the last byte of EXEC
 	// arrives. Every byte but that one is harmless, so Preamble returns len(request)-1.
 	//
-	// That value also affects error replies. If the server accepts MULTI but refuses EXEC, the
-	// whole command counts as refused, and may be retried.
+	// Returning len(request)-1 also declares that only the last request has an effect. If the
+	// server accepts MULTI but refuses EXEC, the engine may therefore retry the whole command.
 	//
 	// A type that embeds your command inherits this method, and may add requests of its own. So
 	// check that request is what your own AppendRequest produces, and return 0 if it is not.
@@ -63,7 +63,7 @@ type Reply struct {
 	// out leading ones that are of no interest, such as the OK to MULTI.
 	Frame []byte
 	Sends int  // how many times the command was sent, including this time
-	Maybe bool // an earlier send of the command may also have been executed
+	Maybe bool // the command was retried, and an earlier attempt may have run too
 }
 
 // Speccer is an optional interface that lets a Command provide its [Spec]. Other commands get the

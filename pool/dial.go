@@ -31,7 +31,7 @@ type Dial struct {
 	// them again.
 	Fence []any
 
-	peerClosed []bool // peerClosed[i] is true if the peer closed or reset Fence[i]'s connection
+	peerClosed []bool // results of the PeerClosed method
 }
 
 // PeerClosed reports whether the peer closed or reset the failed connection d.Fence[i], one of
