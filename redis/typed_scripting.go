@@ -18,7 +18,7 @@ var opScriptArgs = &opcode{entry: table["EVALSHA"]}
 // [Client.With]. On a Conn or custom Doer it sends the source.
 func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args ...any) (Reply, error) {
 	if c.shared == nil {
-		return invoke(ctx, c, s.bySource(keys, args), (*decoder).reply)
+		return invoke(ctx, c, s.bySource(s.opcode().begin(keepFrame), keys, args), (*decoder).reply)
 	}
 	encoded := opScriptArgs.begin(keepFrame).scalars(args)
 	defer encoded.release()
@@ -41,15 +41,19 @@ func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args
 // RunScript queues [Client.RunScript]. It sends the source, because a retry after NOSCRIPT would
 // run out of order.
 func (p *Pipeline) RunScript(s *Script, keys []string, args ...any) *Result[Reply] {
-	return enqueue(p, s.bySource(keys, args), (*decoder).reply)
+	return enqueue(p, s.bySource(s.opcode().beginIn(p, keepFrame), keys, args), (*decoder).reply)
 }
 
-func (s *Script) bySource(keys []string, args []any) *typedCall {
-	op := opEVAL
+// opcode is the command that runs the script from its source.
+func (s *Script) opcode() *opcode {
 	if s.read {
-		op = opEVALRO
+		return opEVALRO
 	}
-	c := op.begin(keepFrame).str(s.source).count(len(keys)).strs(keys).scalars(args)
+	return opEVAL
+}
+
+func (s *Script) bySource(c *typedCall, keys []string, args []any) *typedCall {
+	c.str(s.source).count(len(keys)).strs(keys).scalars(args)
 	c.cmd.WithClass(s.class)
 	return c
 }
