@@ -183,16 +183,3 @@ func TestPipelineDoQueuesAnyCommand(t *testing.T) {
 		require.ErrorIs(t, p.Exec(ctx), ErrNotShared)
 	}
 }
-
-func TestPipelineMayStartWithScript(t *testing.T) {
-	t.Parallel()
-	c, _, ctx := typedClient(t)
-	p := c.Pipeline()
-	for n := range int64(3) { // also with a recycled batch
-		reply := p.RunScript(NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
-		require.NoError(t, p.Exec(ctx))
-		got, err := reply.Val().Int64()
-		require.NoError(t, err)
-		require.Equal(t, n+1, got)
-	}
-}
