@@ -94,15 +94,15 @@ fuzz: ## Run each fuzz target (FUZZTIME=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Compares this library with other clients in about twelve minutes, and updates docs/PERFORMANCE.md and its chart.
+# Compares this library with other clients in about fifteen minutes, and updates docs/PERFORMANCE.md and its chart.
 # QUICK=1 runs short rounds and BARS=W,C selects targets; both only print.
-peers: servers ## Benchmark against other clients (QUICK=1, BARS=)
-	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS))
+peers: servers ## Benchmark against other clients (QUICK=1, BARS=, ROUNDS=)
+	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 # Clients of a Redis Cluster side by side, at work and while a master is killed, in about ten minutes, into their place in
 # docs/PERFORMANCE.md. QUICK=1 for short rounds, which only print.
-peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1)
-	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster -write ../.. $(if $(QUICK),-quick)
+peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1, ROUNDS=)
+	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster -write ../.. $(if $(QUICK),-quick) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 # 100,000 random programs on the engine, held against its promises. FIRST=n for other ones.
 .PHONY: model

@@ -88,6 +88,7 @@ func runAll() error {
 	only := flag.String("bars", "", "these bars only, such as W,C")
 	root := flag.String("write", "", "after a full run, write the results to docs/ below this directory")
 	clustered := flag.Bool("cluster", false, "clients of a cluster instead")
+	rounds := flag.Int("rounds", 0, "rounds of each load, in place of the default")
 	flag.Parse()
 	r := run{bars: bars, rounds: 15, length: 300 * time.Millisecond, begun: time.Now(), spins: calibrate(), results: results{}}
 	if *clustered {
@@ -95,6 +96,9 @@ func runAll() error {
 	}
 	if *quick {
 		r.rounds, r.length = 3, 150*time.Millisecond
+	}
+	if *rounds > 0 {
+		r.rounds = *rounds
 	}
 	if *quick || *only != "" { // they only print
 		*root = ""
