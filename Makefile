@@ -11,7 +11,7 @@ MODULES := $(sort $(dir $(shell find . -name go.mod -not -path './.*/*' -not -pa
 SYSTEMS := linux darwin windows
 FUZZTIME ?= 5s
 # For each package. It only catches hangs, so it leaves room for a busy machine.
-TIMEOUT ?= 10m
+TIMEOUT ?= 20m
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached
 

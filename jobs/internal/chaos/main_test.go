@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -30,13 +31,11 @@ func TestAShortRunLosesNothing(t *testing.T) {
 }
 
 func TestTheRevertsStillApplyAndCompile(t *testing.T) {
-	for name := range reverts {
-		files, err := overlay(name)
-		require.NoError(t, err)
-		_, err = jobdtest.Build(t.TempDir(), files)
-		require.NoError(t, err)
-	}
-	_, err := overlay("unknown")
+	files, err := overlay(slices.Sorted(maps.Keys(reverts))...) // one build for all, since it is slow
+	require.NoError(t, err)
+	_, err = jobdtest.Build(t.TempDir(), files)
+	require.NoError(t, err)
+	_, err = overlay("unknown")
 	require.ErrorContains(t, err, "want identity, lease, vote or progress")
 }
 

@@ -38,11 +38,15 @@ var reverts = map[string][]patch{
 }
 
 // overlay returns the sources that differ from the product's: the clock, the disk, and the named
-// revert if any.
-func overlay(revert string) (jobdtest.Overlay, error) {
-	patches, known := reverts[revert]
-	if !known && revert != "" {
-		return nil, fmt.Errorf("-revert is %q: want identity, lease, vote or progress", revert)
+// reverts. An empty name is ignored.
+func overlay(names ...string) (jobdtest.Overlay, error) {
+	var patches []patch
+	for _, name := range names {
+		more, known := reverts[name]
+		if !known && name != "" {
+			return nil, fmt.Errorf("-revert is %q: want identity, lease, vote or progress", name)
+		}
+		patches = append(patches, more...)
 	}
 	module, err := jobdtest.ModuleDir()
 	if err != nil {
