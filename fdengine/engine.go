@@ -2,6 +2,7 @@ package fdengine
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,10 +52,6 @@ type Engine struct {
 	// mayYield tells the writer to call runtime.Gosched when it wakes. It is set if the next batch
 	// is small, so that other goroutines get a chance to add to it.
 	mayYield atomic.Bool
-	// yieldFrom is the earliest time at which the writer may again call runtime.Gosched to let
-	// other goroutines add commands to a small batch. It moves into the future when a Gosched takes
-	// too long. It needs no lock: only one goroutine at a time yields.
-	yieldFrom int64
 
 	// mu guards all pending calls and the fields below. Code that uses them must unlock in a defer,
 	// and must not hold mu across I/O, a blocking channel operation or user code. The lists of
@@ -237,7 +234,7 @@ func (e *Engine) park() {
 	defer e.mu.Lock()
 	<-e.wake
 	if e.mayYield.Load() {
-		e.yield()
+		runtime.Gosched() // lets other goroutines add to a small batch
 	}
 }
 

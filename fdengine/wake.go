@@ -1,9 +1,6 @@
 package fdengine
 
-import (
-	"runtime"
-	"time"
-)
+import "time"
 
 // Callers that were just woken are likely to submit again. The engine counts them, and the writer
 // delays a small batch until they have run: the counted goroutines are runnable, and each subtracts
@@ -32,24 +29,13 @@ const (
 )
 
 // The writer may delay a batch so that more calls can join it. It aims to wait at most gatherTime
-// plus gatherPerCall for each queued call: 350 microseconds for 10 calls. The limit is checked on
+// plus gatherPerCall for each queued call: 700 microseconds for 10 calls. The limit is checked on
 // each submission, so slow callers make it wait longer. It then skips later delays until it has
 // made up for that time, or for maxGatherExcess.
 const (
 	gatherTime      = 200 * time.Microsecond
-	gatherPerCall   = 15 * time.Microsecond
-	maxGatherExcess = 10 * time.Millisecond
-)
-
-// Before it sends a small batch, the writer calls runtime.Gosched so that other goroutines can add
-// to it. On a busy machine that can take too long, so after a slow yield it stops yielding for a
-// while.
-const (
-	// A yield is slow if it lasts this many times as long as the writer may delay a batch, which is
-	// 200 microseconds or a little more.
-	slowYield     = 4
-	yieldPause    = 32              // the pause is this many times as long as the slow yield
-	maxYieldPause = 5 * time.Second // upper limit of the pause
+	gatherPerCall   = 50 * time.Microsecond
+	maxGatherExcess = 500 * time.Microsecond
 )
 
 // sleep blocks until the engine signals c.ready. It returns false if the caller's context is done
@@ -141,7 +127,7 @@ func (s *session) expectsCallsLocked() bool {
 // join it. Each queued call adds to the allowance, because a growing queue shows that waiting is
 // saving writes.
 func (e *Engine) allowanceLocked() int64 {
-	// Each call earns roughly the time that a separate write for it would cost.
+	// Each call earns roughly the time that a separate write costs the client and the server.
 	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
 }
 
@@ -172,25 +158,4 @@ func (e *Engine) worthYieldingLocked() bool {
 	s := e.mu.sess
 	// If calls are still expected, the writer's wait has timed out, so it must not yield.
 	return !e.batchFullLocked() && (s == nil || !s.expectsCallsLocked())
-}
-
-// yield calls runtime.Gosched, so that other goroutines can add their commands to the next batch.
-// On a busy machine, the goroutine may not get the CPU back until long after the batch was due.
-// After such a yield (see slowYield), this function does nothing for a while. The caller must not
-// hold the engine's lock.
-func (e *Engine) yield() {
-	began := e.now()
-	if began < e.yieldFrom {
-		return
-	}
-	// This helps goroutines that Engine.woken does not count, such as those woken by a completion.
-	runtime.Gosched()
-	now := e.now()
-	if took := now - began; took > slowYield*int64(gatherTime) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if took > slowYield*e.allowanceLocked() {
-			e.yieldFrom = now + min(yieldPause*took, int64(maxYieldPause))
-		}
-	}
 }
