@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/otel
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20261225213631-247f2f3171d1
+	github.com/fdengine/fullduplex v0.0.0-20261225222216-8b96f7dfdb2d
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
