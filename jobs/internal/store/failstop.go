@@ -76,7 +76,20 @@ func (fs failStopFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 			return nil, err
 		}
 	}
+	if strings.HasPrefix(filepath.Base(name), markerPrefix) {
+		// Pebble creates a manifest, creates the marker that names it and removes the old marker, and
+		// only then syncs the directory. A file system may persist those changes in any order.
+		fs.syncDatabaseDir()
+		defer fs.syncDatabaseDir()
+	}
 	return fs.create(name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
+}
+
+// markerPrefix begins the empty files whose names hold Pebble's current manifest and format.
+const markerPrefix = "marker."
+
+func (fs failStopFS) syncDatabaseDir() {
+	_ = fs.change(func() error { return fs.s.syncDir(databaseDir) })
 }
 
 func (fs failStopFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {

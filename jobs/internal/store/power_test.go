@@ -3,6 +3,7 @@ package store
 import (
 	"flag"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -78,6 +79,34 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 			r.requireHistory(o.acked)
 			require.NoError(t, r.Close())
 		}
+	}
+}
+
+// Each start switches to a new manifest. Any subset of the directory's unsynced entries must open.
+func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	r := found(t, openOn(t, disk, "/"))
+	r.advance(5)
+	require.NoError(t, r.Close())
+
+	var outages []*vfs.MemFS
+	rnd := rand.New(rand.NewPCG(1, 1))
+	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpRemove && strings.Contains(op.Path, markerPrefix+"manifest") {
+			for range 24 {
+				outages = append(outages, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rnd}))
+			}
+		}
+		return nil
+	}))
+	require.NoError(t, openOn(t, watched, "/").Close())
+
+	require.NotEmpty(t, outages)
+	for _, disk := range outages {
+		r := replay(t, openOn(t, disk, "/"))
+		r.requireHistory(5)
+		require.NoError(t, r.Close())
 	}
 }
 
