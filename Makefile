@@ -123,7 +123,7 @@ killrun: servers ## Submit jobs while Redis and beanstalkd are killed
 	cd jobs && $(GO) test -v -timeout 10m -run Kill9 ./target -args -kill.jobs=200000 -kill.count=5
 
 # 300,000 jobs and more submitted to three nodes of jobd, while primaries are killed with -9, halted and told to end, and
-# at times all nodes killed at once: in a few minutes. Each acknowledged job must be there, once,
+# at times all nodes killed at once: in under four minutes. Each acknowledged job must be there, once,
 # and without the check of ids the same run must find duplicates.
 .PHONY: failover
 failover: ## Submit jobs while jobd leaders are killed
