@@ -1,15 +1,14 @@
 package fdengine
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"os"
-	"runtime"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/goroutine"
 )
 
 // Callbacks run on two goroutines that other calls depend on: the reader, and the dispatcher, which
@@ -23,21 +22,11 @@ const deadlockCheckAfter = 100 * time.Millisecond
 
 var errReaderBlocked = fmt.Errorf("fdengine: a callback such as OnPush or DecodeReply blocks the reader: %w", os.ErrDeadlineExceeded)
 
-// goroutineID returns the id of the calling goroutine, parsed from the header of its stack trace,
-// "goroutine 7 [running]:". It returns 0 if parsing fails.
-func goroutineID() uint64 {
-	var buf [40]byte
-	header := bytes.TrimPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))
-	number, _, _ := bytes.Cut(header, []byte(" "))
-	id, _ := strconv.ParseUint(string(number), 10, 64)
-	return id
-}
-
 // onReader reports whether it is called on the goroutine that reads replies, that is, from a
 // callback such as OnPush or DecodeReply.
 func (e *Engine) onReader() bool {
 	id := e.readerID.Load()
-	return id != 0 && id == goroutineID()
+	return id != 0 && id == goroutine.ID()
 }
 
 // blocksReader reports whether it is called on the goroutine that reads replies, where waiting for
@@ -126,7 +115,7 @@ var dispatchers = struct {
 // register marks the calling goroutine as the one on which t runs an engine's callbacks. Deadlock
 // detection uses the mark to recognize calls that are made from such a callback.
 func (t *dispatcher) register() (unregister func()) {
-	id := goroutineID()
+	id := goroutine.ID()
 	dispatchers.Lock()
 	defer dispatchers.Unlock()
 	if id != 0 {
@@ -142,7 +131,7 @@ func (t *dispatcher) register() (unregister func()) {
 // currentDispatcher returns the dispatcher that runs on the calling goroutine, or nil if the caller
 // is not in a completion or an Observer.
 func currentDispatcher() *dispatcher {
-	id := goroutineID()
+	id := goroutine.ID()
 	dispatchers.Lock()
 	defer dispatchers.Unlock()
 	return dispatchers.byGoroutine[id]

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/bytebufferpool"
 
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -93,7 +94,7 @@ var (
 // run reads replies until the connection fails or stopReader interrupts the read.
 func (r *reader) run() {
 	defer close(r.done)
-	r.s.e.readerID.Store(goroutineID())
+	r.s.e.readerID.Store(goroutine.ID())
 	err := panics.ErrGoexit
 	defer func() { // also runs if user code calls Goexit
 		if err != nil {
