@@ -28,6 +28,8 @@ type Client struct {
 	done    chan struct{}
 	primary *atomic.Pointer[string] // the address discovered last; nil for a cluster
 
+	producers *producerSet
+
 	// Set in the shallow copy that WithTracer makes, so no field may change after construction.
 	tracer   Tracer
 	untraced *Client
@@ -38,7 +40,7 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{})}
+	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{}), producers: new(producerSet)}
 	c.shared = c
 	c.pool.router, _ = o.Engine.Rerouter.(*router)
 	c.options.peer = cmp.Or(o.peer, o.newPeer())
@@ -225,8 +227,10 @@ func (c *Client) any() *Client {
 
 // Shutdown ends the subscriptions, takes no more commands, waits until those accepted have settled,
 // or ctx ends and the rest is failed, and reports how they ended. A command that blocks on the
-// server is waited for like any other. It may be called again and by several goroutines.
+// server is waited for like any other. Producers with unfinished jobs are shut down first. It may be
+// called again and by several goroutines.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
+	undrained := c.producers.shutdown(ctx)
 	var r fdengine.Report
 	var err error
 	if c.router != nil {
@@ -235,12 +239,13 @@ func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 		c.leases.close()
 		r, err = c.engine.Shutdown(ctx)
 	}
-	return r, errors.Join(err, c.leases.drain(ctx, &r))
+	return r, errors.Join(cmp.Or(err, undrained), c.leases.drain(ctx, &r))
 }
 
 // Close fails all pending commands and closes the client without waiting. [Client.Shutdown] drains
 // them first.
 func (c *Client) Close() error {
+	c.producers.close()
 	c.leases.close()
 	c.leases.kill()
 	if c.router != nil {

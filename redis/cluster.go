@@ -52,7 +52,7 @@ func NewCluster(o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o.sealed(), done: make(chan struct{})}
+	c := &Client{options: o.sealed(), done: make(chan struct{}), producers: new(producerSet)}
 	c.shared = c
 	c.options.peer = o.newPeer()
 	c.options.cursors, c.options.fires = new(cursorLog), new(fireState)

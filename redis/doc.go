@@ -34,6 +34,18 @@
 // they fail with an error that matches [fdengine.ErrMaybeExecuted]. [fdengine.FateOf] classifies
 // any error. [Client.With] overrides the retry policy and the timeout.
 //
+// # Enqueuing jobs
+//
+// A [ListProducer] or [StreamProducer] appends jobs without that doubt. It sends them in numbered
+// batches, which the server deduplicates, so a lost connection causes neither an error nor a
+// duplicate. With Replicas in [ProducerOptions], a call also waits until replicas hold its job.
+//
+//	p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "jobs"})
+//	if err != nil {
+//		return err
+//	}
+//	err = p.Push(ctx, payload)
+//
 // # Pipelines and transactions
 //
 // [Client.Pipeline] sends several commands without waiting for each reply:

@@ -16,17 +16,7 @@ import (
 // omitempty. What cannot be sent fails the command when it is submitted, and the error names the
 // field.
 func (c *Cmd) Fields(fieldsAndValues ...any) *Cmd {
-	pairs, err := fieldsAndValues, error(nil)
-	if len(pairs) == 1 {
-		pairs, err = pairsOf(pairs[0])
-	}
-	switch {
-	case err != nil:
-	case len(pairs) == 0:
-		err = errors.New("no field was given")
-	case len(pairs)%2 != 0:
-		err = fmt.Errorf("%d fields and values, the last field has no value", len(pairs))
-	}
+	pairs, err := fieldPairs(fieldsAndValues)
 	for ; err == nil && len(pairs) > 0; pairs = pairs[2:] {
 		if err = errors.Join(c.add(pairs[0]), c.add(pairs[1])); err != nil {
 			err = fmt.Errorf("field %v: %w", pairs[0], err)
@@ -36,6 +26,21 @@ func (c *Cmd) Fields(fieldsAndValues ...any) *Cmd {
 		c.args.refuse(fmt.Errorf("redis: %s: %w", c.Name(), err))
 	}
 	return c
+}
+
+// fieldPairs returns the arguments of Cmd.Fields as alternating fields and values.
+func fieldPairs(fieldsAndValues []any) (pairs []any, err error) {
+	if pairs = fieldsAndValues; len(pairs) == 1 {
+		pairs, err = pairsOf(pairs[0])
+	}
+	switch {
+	case err != nil:
+	case len(pairs) == 0:
+		err = errors.New("no field was given")
+	case len(pairs)%2 != 0:
+		err = fmt.Errorf("%d fields and values, the last field has no value", len(pairs))
+	}
+	return pairs, err
 }
 
 // pairsOf takes a map, slice or struct apart; anything else is a field without a value.

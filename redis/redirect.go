@@ -91,13 +91,22 @@ func (r *router) reach(ctx context.Context, addr string) {
 	}
 }
 
-// Reroute implements fdengine.Rerouter. MOVED changes the slot map; ASK does not.
+// Reroute implements fdengine.Rerouter.
 func (r *router) Reroute(h fdengine.Hint) *fdengine.Engine {
+	if c := r.redirect(h); c != nil {
+		return c.engine
+	}
+	return nil
+}
+
+// redirect returns the client that a redirect leads to, or nil if there is none yet. MOVED changes
+// the slot map; ASK does not.
+func (r *router) redirect(h fdengine.Hint) *Client {
 	if len(h.Prefix) == 0 {
 		r.refresher.Refresh(cluster.Announced(h.Addr, "", r.options.Map))
 	}
 	if c, exists := r.target(h.Addr); exists {
-		return c.engine
+		return c
 	}
 	return nil
 }

@@ -14,8 +14,9 @@ import (
 )
 
 var (
-	// ErrUnconfirmed means that the write of DoAndWait ran on the master but did not get the requested
-	// acknowledgements. It is not rolled back, and a failover may lose it. Its fate is Answered.
+	// ErrUnconfirmed means that the write of DoAndWait, or a producer's job, ran on the master but did
+	// not get the requested acknowledgements. It is not rolled back, and a failover may lose it. Its
+	// fate is Answered, or MaybeExecuted if a producer's caller gave up first.
 	ErrUnconfirmed = errors.New("redis: the write ran but is not confirmed")
 	// ErrWaitWithoutWrite refuses a WAIT or WAITAOF on a connection that its holder has not written on.
 	ErrWaitWithoutWrite = errors.New("redis: WAIT and WAITAOF cover only the writes of their own connection; " +
@@ -110,24 +111,39 @@ func (o WaitOptions) wait(ctx context.Context, conn *Conn) (acks Acks, err error
 	if o.Timeout >= 0 {
 		millis = max(cmp.Or(o.Timeout, 5*time.Second).Milliseconds(), 1)
 	}
-	cmd := Build("WAIT")
-	if o.LocalFsync {
-		cmd = Build("WAITAOF").ArgInt(1)
-	} else if o.ReplicaFsync {
-		cmd = Build("WAITAOF").ArgInt(0)
-	}
-	if err := conn.Do(ctx, cmd.ArgInt(int64(o.Replicas)).ArgInt(millis)); err != nil {
+	cmd := o.command(millis)
+	if err := conn.Do(ctx, cmd); err != nil {
 		return acks, err
 	}
-	switch acks, err = As(cmd, readAcks); {
-	case err != nil:
+	if acks, err = As(cmd, readAcks); err != nil {
 		return Acks{}, err
-	case acks.Replicas < o.Replicas:
-		return acks, errors.Join(fmt.Errorf("%d of %d replicas acknowledged it", acks.Replicas, o.Replicas), ctx.Err())
-	case o.LocalFsync && !acks.LocalFsync:
-		return acks, errors.Join(errors.New("the master has not synced it"), ctx.Err())
+	}
+	if err := o.check(acks); err != nil {
+		return acks, errors.Join(err, ctx.Err())
 	}
 	return acks, nil
+}
+
+// command returns the WAIT or WAITAOF that waits for o, for at most millis.
+func (o WaitOptions) command(millis int64) *Cmd {
+	cmd := Build("WAIT")
+	if o.LocalFsync {
+		cmd.Reset("WAITAOF").ArgInt(1)
+	} else if o.ReplicaFsync {
+		cmd.Reset("WAITAOF").ArgInt(0)
+	}
+	return cmd.ArgInt(int64(o.Replicas)).ArgInt(millis)
+}
+
+// check returns an error unless acks satisfy o.
+func (o WaitOptions) check(acks Acks) error {
+	switch {
+	case acks.Replicas < o.Replicas:
+		return fmt.Errorf("%d of %d replicas acknowledged it", acks.Replicas, o.Replicas)
+	case o.LocalFsync && !acks.LocalFsync:
+		return errors.New("the master has not synced it")
+	}
+	return nil
 }
 
 func readAcks(r *resp.Reader) (Acks, error) {

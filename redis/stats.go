@@ -93,6 +93,7 @@ type Stats struct {
 	Cache  CacheStats     // of Cached
 
 	Fire      FireStats
+	Producers ProducerStats // the sum over the client's producers
 	Replicas  ReplicaStats
 	Handshake HandshakeStats // zero for the Masters of a cluster, which counts them together
 }
@@ -101,11 +102,13 @@ type Stats struct {
 // its masters.
 func (c *Client) Stats() Stats {
 	if c.router != nil {
-		return c.router.stats()
+		s := c.router.stats()
+		s.Producers = c.producers.stats()
+		return s
 	}
 	s := Stats{
 		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats(),
-		Fire: c.options.fires.stats(), Replicas: c.options.replicas.stats(),
+		Fire: c.options.fires.stats(), Producers: c.producers.stats(), Replicas: c.options.replicas.stats(),
 	}
 	if c.pool.router == nil {
 		s.Handshake = c.options.peer.stats()

@@ -1,0 +1,189 @@
+package batcher
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Batch is a group of jobs that is sent as one. Until it is sealed, jobs can join and leave it.
+type Batch struct {
+	Created time.Time
+
+	queue       *Queue
+	done        chan struct{} // closed when result is set
+	unconfirmed atomic.Int32  // leading jobs known to be appended while the batch is still being sent
+
+	// The queue's lock guards these until the batch is sealed. Then its worker owns them.
+	*buffer
+	size      int   // what the jobs count against the limits, including withdrawn ones
+	live      int   // jobs that were not withdrawn
+	callbacks int   // jobs with a callback
+	withdrawn []int // positions in jobs, ascending
+	pinned    bool  // the buffer must not be reused
+	result    Result
+
+	stage stage // guarded by the queue's lock
+}
+
+type stage uint8
+
+const (
+	filling stage = iota
+	sealed
+	finished
+)
+
+// buffer is the memory of a batch, which is reused.
+type buffer struct {
+	body []byte // the words of all jobs, as bulk strings
+	jobs []job
+}
+
+type job struct {
+	end, words int // offset in body; number of bulk strings
+	done       Callback
+}
+
+var buffers = sync.Pool{New: func() any { return new(buffer) }}
+
+// Size returns what a job counts against the limits. It exceeds the job's encoded size.
+func Size(words []string) int {
+	const perJob, perWord = int(unsafe.Sizeof(job{})), len("$1234567890\r\n\r\n")
+	size := perJob
+	for _, w := range words {
+		size += len(w) + perWord
+	}
+	return size
+}
+
+// add copies a job into the batch and returns its position.
+func (b *Batch) add(words []string, size int, done Callback) int {
+	body := b.body
+	if cap(body)-len(body) < size {
+		body = slices.Grow(body, max(size, len(body)))
+	}
+	for _, w := range words {
+		body = resp.AppendBulkString(body, w)
+	}
+	b.body, b.jobs = body, append(b.jobs, job{len(body), len(words), done})
+	b.size += size
+	b.live++
+	if done != nil {
+		b.callbacks++
+	}
+	return len(b.jobs) - 1
+}
+
+// Content is the jobs of a sealed batch.
+type Content struct {
+	// Body is the encoded words. Its memory is reused after Sender.Send returns, unless Pin was called.
+	Body        string
+	Jobs, Words int
+}
+
+// Seal fixes the jobs of the batch, which from now on may be executed. It reports false if there is
+// nothing to send, because all jobs were withdrawn or the queue was closed.
+func (b *Batch) Seal() (Content, bool) {
+	if !b.queue.seal(b) {
+		return Content{}, false
+	}
+	c, body, start := Content{Jobs: b.live}, b.body[:0], 0
+	for i, j := range b.jobs {
+		if _, gone := b.position(i); !gone {
+			if c.Words += j.words; len(body) == start {
+				body = b.body[:j.end]
+			} else {
+				body = append(body, b.body[start:j.end]...)
+			}
+		}
+		start = j.end
+	}
+	c.Body = unsafe.String(unsafe.SliceData(body), len(body))
+	return c, true
+}
+
+// position returns where job i is among the jobs that were not withdrawn.
+func (b *Batch) position(i int) (at int, withdrawn bool) {
+	if b.withdrawn == nil {
+		return i, false
+	}
+	before, withdrawn := slices.BinarySearch(b.withdrawn, i)
+	return i - before, withdrawn
+}
+
+// Pin leaves the batch's Content to the garbage collector, because it may still be read.
+func (b *Batch) Pin() { b.pinned = true }
+
+// SetUnconfirmed records how many leading jobs are appended and await their confirmation.
+func (b *Batch) SetUnconfirmed(n int) { b.unconfirmed.Store(int32(n)) }
+
+// recycle gives up the buffer of a batch that is no longer needed.
+func (b *Batch) recycle(maxBytes int) {
+	if !b.pinned && cap(b.body) <= 3*maxBytes {
+		clear(b.jobs)
+		b.body, b.jobs = b.body[:0], b.jobs[:0]
+		buffers.Put(b.buffer)
+	}
+	b.buffer = nil
+}
+
+// Result is the outcome of a batch's jobs.
+type Result struct {
+	Added       int      // how many leading jobs were appended
+	IDs         []string // of those, if they have ids
+	Unconfirmed error    // of those; nil if they succeeded
+	Err         error    // of all others
+}
+
+// outcome returns the id and the error of job i of a finished batch.
+func (b *Batch) outcome(i int) (id string, err error) {
+	r := &b.result
+	if i, _ = b.position(i); i >= r.Added {
+		return "", r.Err
+	}
+	if r.IDs != nil {
+		id = r.IDs[i]
+	}
+	return id, r.Unconfirmed
+}
+
+// Ticket identifies an accepted job that has no callback.
+type Ticket struct {
+	batch *Batch
+	index int
+}
+
+// Status is how far a job had got when [Ticket.Wait] returned.
+type Status uint8
+
+const (
+	Sealed      Status = iota // its batch goes on, and may append it
+	Unconfirmed               // likewise, and it was appended without a confirmation so far
+	Withdrawn                 // it will never be sent
+	Finished                  // it has an outcome
+)
+
+// Wait waits for the job's outcome. If ctx is done first, it withdraws the job if it still can. Call
+// it once.
+func (t Ticket) Wait(ctx context.Context) (_ Status, id string, err error) {
+	b := t.batch
+	if canceled := ctx.Done(); canceled == nil {
+		<-b.done
+	} else {
+		select {
+		case <-b.done:
+		case <-canceled:
+			if status := b.queue.withdraw(b, t.index); status != Finished {
+				return status, "", nil
+			}
+		}
+	}
+	id, err = b.outcome(t.index)
+	return Finished, id, err
+}

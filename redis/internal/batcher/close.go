@@ -1,0 +1,80 @@
+package batcher
+
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Drain rejects new jobs, and waits for the accepted ones and their callbacks. If ctx is done first,
+// it closes the queue. The report counts the jobs that ended meanwhile; those that are cut off count
+// by the fate that they have then. In a callback, Drain returns fdengine.ErrReentrant without waiting.
+func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
+	q.mu.Lock()
+	before := q.mu.report
+	q.stopLocked()
+	q.mu.Unlock()
+	if q.inCallback() {
+		return r, fdengine.ErrReentrant
+	}
+	select {
+	case <-q.done:
+	case <-ctx.Done():
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.cancel(); q.jobsLocked() > 0 {
+		err = ctx.Err()
+	}
+	return fdengine.Report{
+		Answered:      q.mu.report.Answered - before.Answered,
+		NotSent:       q.mu.report.NotSent - before.NotSent + q.mu.jobs[filling],
+		MaybeExecuted: q.mu.report.MaybeExecuted - before.MaybeExecuted + q.mu.jobs[sealed],
+	}, err
+}
+
+// Stop rejects new jobs, and lets the accepted ones go on.
+func (q *Queue) Stop() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.stopLocked()
+}
+
+// Stopped reports whether the queue rejects new jobs.
+func (q *Queue) Stopped() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.stopped
+}
+
+// Close rejects new jobs and cancels the context of Sender.Send, which must then fail each batch
+// promptly. It does not wait.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.cancel()
+	q.stopLocked()
+}
+
+// Done is closed after Drain or Close, once no Send or callback is running or will run.
+func (q *Queue) Done() <-chan struct{} { return q.done }
+
+func (q *Queue) stopLocked() {
+	if !q.mu.stopped {
+		q.mu.stopped = true
+		close(q.stopped)
+	}
+	q.endIfDrainedLocked()
+}
+
+// endIfDrainedLocked ends a stopped queue that has no jobs left.
+func (q *Queue) endIfDrainedLocked() {
+	if !q.mu.stopped || q.mu.ended || q.jobsLocked() > 0 {
+		return
+	}
+	q.cancel() // a worker may still be preparing to send jobs that were withdrawn
+	if q.mu.goroutines == 0 {
+		q.mu.ended = true
+		close(q.done)
+	}
+}

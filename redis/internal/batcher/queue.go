@@ -1,0 +1,248 @@
+// Package batcher groups the jobs of concurrent callers into batches, bounds their memory, and
+// delivers their outcomes. It knows nothing about lanes or connections: a [Sender] sends the batches.
+//
+// There is no timer. A batch fills until a worker is ready to send it, so batches grow with the load.
+// Workers, and the goroutine that runs callbacks, exist only while they have work.
+package batcher
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Limits bound a [Queue]. Bytes are counted by [Size]. A job over a limit in bytes is alone in its
+// batch, or in the queue.
+type Limits struct {
+	Workers    int // batches being sent
+	BatchJobs  int
+	BatchBytes int
+	Bytes      int // of all unfinished jobs
+}
+
+// Sender is the user of a [Queue]. Wake, Rest and Count run under the queue's lock.
+type Sender interface {
+	// Send seals and sends b, or fails it unsealed. Batches are passed in the order of acceptance.
+	// worker is below Limits.Workers, and identifies one call at a time. ctx ends with Close.
+	Send(ctx context.Context, worker int, b *Batch) Result
+	// Wake is called before an idle queue accepts a job, and may refuse it.
+	Wake() bool
+	// Rest is called when the queue is idle again.
+	Rest()
+	// Count reports finished jobs, before their callers learn of it.
+	Count(Tally)
+	// Panicked reports a panic or Goexit in Send or a callback.
+	Panicked(error)
+}
+
+// Callback receives the outcome of a job.
+type Callback interface{ Done(id string, err error) }
+
+// Tally counts jobs by outcome.
+type Tally struct{ Added, Unconfirmed, Refused, NotSent, Maybe int }
+
+// Queue holds the unfinished jobs of one producer. It is safe for concurrent use.
+type Queue struct {
+	limits Limits
+	sender Sender
+
+	ctx     context.Context // of Send; canceled under mu
+	cancel  context.CancelFunc
+	stopped chan struct{} // closed when no more jobs are accepted
+	done    chan struct{} // closed when, after that, the last goroutine has ended
+
+	turn chan struct{} // holds a value while a blocked caller is first in line
+	room chan struct{} // wakes that caller
+
+	dispatcher atomic.Uint64 // the id of the goroutine that runs callbacks, or 0
+
+	mu struct {
+		sync.Mutex
+		open    *Batch   // takes new jobs; nil: none
+		waiting []*Batch // for a worker, oldest first
+		free    []int    // workers that are not running; the last one starts next
+		due     []*Batch // finished, with callbacks left to run
+
+		jobs       [finished + 1]int // by the stage of their batch, until their callbacks have run
+		bytes      int
+		blocked    int // callers waiting for room
+		goroutines int
+		dispatch   bool // one of them runs callbacks
+		stopped    bool
+		ended      bool // done is closed
+		report     fdengine.Report
+	}
+}
+
+// New returns an idle queue.
+func New(limits Limits, sender Sender) *Queue {
+	q := &Queue{
+		limits: limits, sender: sender,
+		stopped: make(chan struct{}), done: make(chan struct{}), turn: make(chan struct{}, 1), room: make(chan struct{}, 1),
+	}
+	q.ctx, q.cancel = context.WithCancel(context.Background())
+	for worker := range limits.Workers {
+		q.mu.free = append(q.mu.free, worker)
+	}
+	return q
+}
+
+// Add copies a job into the queue. size is Size(words). The outcome goes to done or, if that is nil,
+// to the ticket. While the queue is full, callers block in FIFO order. The error is that of ctx,
+// fdengine.ErrClosed, or fdengine.ErrReentrant if a callback would have to wait.
+func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback) (Ticket, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.mu.blocked > 0 || !q.fitsLocked(size) {
+		if err := q.awaitRoomLocked(ctx, size); err != nil {
+			return Ticket{}, err
+		}
+	}
+	if q.mu.stopped || q.mu.goroutines == 0 && !q.sender.Wake() {
+		return Ticket{}, fdengine.ErrClosed
+	}
+	b := q.mu.open
+	if b == nil || len(b.jobs) == q.limits.BatchJobs || b.size+size > q.limits.BatchBytes {
+		b = q.openLocked()
+	}
+	q.mu.jobs[filling]++
+	q.mu.bytes += size
+	return Ticket{b, b.add(words, size, done)}, nil
+}
+
+func (q *Queue) fitsLocked(size int) bool {
+	return q.mu.bytes == 0 || q.mu.bytes+size <= q.limits.Bytes
+}
+
+// awaitRoomLocked waits until it is the caller's turn and size bytes fit. It releases the lock meanwhile.
+func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
+	q.mu.blocked++
+	q.mu.Unlock()
+	if q.inCallback() {
+		err = fdengine.ErrReentrant
+	} else {
+		select {
+		case q.turn <- struct{}{}:
+			defer func() { <-q.turn }()
+		case <-q.stopped:
+			err = fdengine.ErrClosed
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	for q.mu.Lock(); err == nil && !q.fitsLocked(size); q.mu.Lock() {
+		q.mu.Unlock()
+		select {
+		case <-q.room:
+		case <-q.stopped:
+			err = fdengine.ErrClosed
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	q.mu.blocked--
+	if err == fdengine.ErrReentrant && q.fitsLocked(size) { // a callback may pass the line
+		return nil
+	}
+	return err
+}
+
+// openLocked starts a new batch, and a worker for it if one is free.
+func (q *Queue) openLocked() *Batch {
+	b := &Batch{Created: time.Now(), queue: q, done: make(chan struct{}), buffer: buffers.Get().(*buffer)}
+	q.mu.open = b
+	if last := len(q.mu.free) - 1; last >= 0 {
+		worker := q.mu.free[last]
+		q.mu.free = q.mu.free[:last]
+		q.mu.goroutines++
+		go q.work(worker, b)
+	} else {
+		q.mu.waiting = append(q.mu.waiting, b)
+	}
+	return b
+}
+
+// seal is the locked part of Batch.Seal.
+func (q *Queue) seal(b *Batch) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.mu.open == b {
+		q.mu.open = nil
+	}
+	if b.live == 0 || q.ctx.Err() != nil {
+		return false
+	}
+	q.advanceLocked(b, sealed)
+	return true
+}
+
+// advanceLocked moves b to a later stage.
+func (q *Queue) advanceLocked(b *Batch, to stage) {
+	if q.mu.open == b {
+		q.mu.open = nil
+	}
+	q.mu.jobs[b.stage] -= b.live
+	q.mu.jobs[to] += b.live
+	b.stage = to
+}
+
+// withdraw takes job i out of b, unless b is sealed.
+func (q *Queue) withdraw(b *Batch, i int) Status {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch at, _ := b.position(i); {
+	case b.stage == finished:
+		return Finished
+	case b.stage == sealed && at < int(b.unconfirmed.Load()):
+		return Unconfirmed
+	case b.stage == sealed:
+		return Sealed
+	default:
+		b.withdrawn = slices.Insert(b.withdrawn, i-at, i)
+	}
+	b.live--
+	q.mu.jobs[filling]--
+	q.countLocked(Tally{NotSent: 1})
+	if b.live == 0 {
+		if at := slices.Index(q.mu.waiting, b); at >= 0 {
+			q.mu.waiting = slices.Delete(q.mu.waiting, at, at+1)
+			q.advanceLocked(b, finished)
+			q.releaseLocked(b)
+		}
+	}
+	q.endIfDrainedLocked()
+	return Withdrawn
+}
+
+// releaseLocked frees the room of a finished batch.
+func (q *Queue) releaseLocked(b *Batch) {
+	q.mu.jobs[finished] -= b.live
+	q.mu.bytes -= b.size
+	b.recycle(q.limits.BatchBytes)
+	if q.mu.blocked > 0 {
+		select {
+		case q.room <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (q *Queue) countLocked(t Tally) {
+	q.mu.report.Answered += t.Added + t.Unconfirmed + t.Refused
+	q.mu.report.NotSent += t.NotSent
+	q.mu.report.MaybeExecuted += t.Maybe
+	q.sender.Count(t)
+}
+
+// Load returns the number of unfinished jobs and what they count against Limits.Bytes.
+func (q *Queue) Load() (jobs, bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.jobsLocked(), q.mu.bytes
+}
+
+func (q *Queue) jobsLocked() int { return q.mu.jobs[filling] + q.mu.jobs[sealed] + q.mu.jobs[finished] }

@@ -1,0 +1,136 @@
+package batcher
+
+import (
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/goroutine"
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// work sends b, which may be nil, and then the waiting batches until there are none.
+func (q *Queue) work(worker int, b *Batch) {
+	exited := func(p *panics.Error) { go q.work(worker, q.abort(worker, b, p)) }
+	for b != nil {
+		var r Result
+		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, worker, b); return nil })
+		if err != nil {
+			b = q.abort(worker, b, err)
+		} else {
+			b = q.finish(worker, b, r)
+		}
+	}
+}
+
+// abort is finish for a batch whose Send did not return.
+func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
+	q.sender.Panicked(cause)
+	b.Pin()
+	err := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: cause}
+	if b.stage == filling { // only this worker changes the stage
+		err.Fate = fdengine.NotSent
+	}
+	return q.finish(worker, b, Result{Err: err})
+}
+
+// finish gives the jobs of b their outcome, and returns the worker's next batch. If there is none,
+// the worker is free before any caller wakes, so that a lone caller keeps using one worker.
+func (q *Queue) finish(worker int, b *Batch, r Result) (next *Batch) {
+	defer close(b.done)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	b.result = r
+	q.advanceLocked(b, finished)
+	q.countLocked(tally(r, b.live))
+	if b.callbacks == 0 {
+		q.releaseLocked(b)
+	} else if q.mu.due = append(q.mu.due, b); !q.mu.dispatch {
+		q.mu.dispatch = true
+		q.mu.goroutines++
+		go q.dispatch(shift(&q.mu.due), 0)
+	}
+	if next = shift(&q.mu.waiting); next == nil {
+		q.mu.free = append(q.mu.free, worker)
+		q.exitLocked()
+	}
+	return next
+}
+
+func tally(r Result, jobs int) (t Tally) {
+	if r.Unconfirmed != nil {
+		t.Unconfirmed = r.Added
+	} else {
+		t.Added = r.Added
+	}
+	switch failed := jobs - r.Added; fdengine.FateOf(r.Err) {
+	case fdengine.Answered:
+		t.Refused = failed
+	case fdengine.NotSent:
+		t.NotSent = failed
+	default:
+		t.Maybe = failed
+	}
+	return t
+}
+
+// shift removes and returns the first batch of a list, or nil if it is empty.
+func shift(list *[]*Batch) (first *Batch) {
+	switch all := *list; len(all) {
+	case 0:
+	case 1: // keeps the capacity
+		first, all[0], *list = all[0], nil, all[:0]
+	default:
+		first, all[0], *list = all[0], nil, all[1:]
+	}
+	return first
+}
+
+// dispatch runs the callbacks of b, starting with job i, and then those of the other due batches.
+func (q *Queue) dispatch(b *Batch, i int) {
+	q.dispatcher.Store(goroutine.ID())
+	exited := func(p *panics.Error) {
+		q.sender.Panicked(p)
+		go q.dispatch(b, i+1)
+	}
+	run := func() error {
+		for ; i < len(b.jobs); i++ {
+			if done := b.jobs[i].done; done != nil {
+				done.Done(b.outcome(i))
+			}
+		}
+		return nil
+	}
+	for b != nil {
+		if err := panics.Guard("producer callback", exited, run); err != nil {
+			q.sender.Panicked(err)
+			i++
+		} else {
+			b, i = q.dispatched(b), 0
+		}
+	}
+}
+
+// dispatched releases b, whose callbacks have run, and returns the next due batch.
+func (q *Queue) dispatched(b *Batch) (next *Batch) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.releaseLocked(b)
+	if next = shift(&q.mu.due); next == nil {
+		q.mu.dispatch = false
+		q.dispatcher.Store(0)
+		q.exitLocked()
+	}
+	return next
+}
+
+// inCallback reports whether it is called from one of the queue's callbacks.
+func (q *Queue) inCallback() bool {
+	id := q.dispatcher.Load()
+	return id != 0 && id == goroutine.ID()
+}
+
+// exitLocked records the end of one of the queue's goroutines.
+func (q *Queue) exitLocked() {
+	if q.mu.goroutines--; q.mu.goroutines == 0 {
+		q.sender.Rest()
+	}
+	q.endIfDrainedLocked()
+}

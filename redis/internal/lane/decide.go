@@ -1,0 +1,97 @@
+package lane
+
+// Outcome is what one attempt to send a batch has shown. The zero value is the cautious answer.
+type Outcome uint8
+
+const (
+	// Unknown means that the batch may have run and a resend cannot tell, as after an error that the
+	// script does not expect.
+	Unknown Outcome = iota
+	// NoReply means that the batch may have run, and a resend will tell.
+	NoReply
+	// Unavailable means that the attempt had no effect, because no server could take it.
+	Unavailable
+	// Misrouted means that the attempt had no effect, because its shard has left the cluster.
+	Misrouted
+	// Refused means that the server declined the attempt, which had no effect.
+	Refused
+	// Gone means that the attempt had no effect, because the lane is missing.
+	Gone
+	// Applied means that the reply holds the batch's [Result], and needs no further confirmation.
+	Applied
+	// Short means that the reply holds the batch's Result, but too few confirmations.
+	Short
+	// Unconfirmable means that the reply holds the batch's Result, and the server refuses to confirm it.
+	Unconfirmable
+)
+
+// HasResult reports whether the attempt returned the batch's [Result].
+func (o Outcome) HasResult() bool { return o >= Applied }
+
+// Attempt is the input of [Decide]. It may stand for several sends, because the engine retries too.
+type Attempt struct {
+	Outcome Outcome
+	Maybe   bool // one of the sends before the last may have run
+	Fast    bool // it was in the fast form
+	Last    bool // no attempt may follow: the deadline has passed, or the producer is closed
+}
+
+// State is what a batch remembers between attempts. The zero value is a batch that was never sent.
+type State struct {
+	// Maybe is set once an attempt has run or may have, and is never cleared. A job that fails is then
+	// MaybeExecuted, whatever the last attempt says about it.
+	Maybe bool
+	// Unconfirmed is set while the last reply that says anything about the batch is a Result without
+	// its confirmation.
+	Unconfirmed bool
+}
+
+// Next is the action after an attempt. The zero value fails the batch.
+type Next uint8
+
+const (
+	Fail              Next = iota // fail all jobs
+	Settle                        // report the Result
+	SettleUnconfirmed             // report the last Result, with the added jobs as unconfirmed
+	Resend                        // send the batch again in the script form, under the same number
+	Reopen                        // move the jobs to a new lane
+)
+
+// Decide returns what to do with a batch after an attempt, and the batch's new state.
+func Decide(s State, a Attempt) (Next, State) {
+	s.Maybe = s.Maybe || a.Maybe
+	next := Fail
+	switch a.Outcome {
+	case Applied:
+		return Settle, State{Maybe: s.Maybe}
+	case Short:
+		next, s = Resend, State{Maybe: true, Unconfirmed: true}
+	case Unconfirmable:
+		s = State{Maybe: true, Unconfirmed: true}
+	case NoReply:
+		next, s.Maybe = Resend, true
+	case Misrouted:
+		next = Resend
+	case Unavailable:
+		if s.Maybe { // only a resend can remove the doubt
+			next = Resend
+		}
+	case Refused:
+		if s.Unconfirmed = false; a.Fast { // the script form needs fewer rights
+			next = Resend
+		}
+	case Gone:
+		if s.Unconfirmed = false; !s.Maybe {
+			next = Reopen
+		}
+	default:
+		s = State{Maybe: true}
+	}
+	switch {
+	case next != Fail && !a.Last:
+		return next, s
+	case s.Unconfirmed:
+		return SettleUnconfirmed, s
+	}
+	return Fail, s
+}

@@ -1,0 +1,84 @@
+// Package lane is the deduplication protocol of the Redis producers: the state of a lane, the
+// scripts and requests that append a batch, and the decision after each attempt. It does no I/O and
+// reads no clock.
+//
+// A lane is a string key next to the queue. It holds the number and the result of the last batch
+// that was sent through it, and the server appends a batch only if its number is higher. These rules
+// make a resend safe:
+//
+//   - A lane carries one batch at a time, and a number is never used for other jobs.
+//   - Only the producer creates a lane, once, under a fresh name. A missing lane is therefore a lost
+//     one, and no copy of a batch can be appended through it.
+//   - The script records the number before it appends.
+//   - Jobs that may have been appended never move to another lane; see [Decide].
+package lane
+
+import (
+	"strings"
+	"time"
+)
+
+const (
+	// TTL is how long a lane outlives its last batch.
+	TTL = 10 * time.Minute
+	// MaxTimeout bounds the time for which a batch is resent, so that its lane cannot expire meanwhile.
+	MaxTimeout = TTL / 5
+
+	// Initial is the value of a new lane.
+	Initial = "0 0"
+	// Probe is the number of an empty batch that checks a new lane. The server takes it for a repeat,
+	// which needs the same rights and confirmation as the resend of a real batch.
+	Probe = 0
+)
+
+// Lane is the producer's view of one lane. The zero value is a lane that does not exist yet.
+type Lane struct {
+	Name    string
+	Probed  bool // the probe succeeded, so the lane may carry jobs
+	InDoubt bool // the last batch ended without a certain result
+
+	renewed time.Time // the key's TTL began no earlier than this
+	last    uint64    // the highest number given out
+	acked   uint64    // of the last batch with a job that was reported as added; 0: none
+}
+
+// New returns a lane for the queue at key, which the caller creates at now or later. random must be
+// unique. The name starts with key, for ACL patterns, and is in the same cluster slot unless
+// [SharesSlot] is false.
+func New(key, random string, now time.Time) Lane {
+	tag := "{" + key + "}:"
+	if hasTag(key) {
+		tag = ""
+	}
+	return Lane{Name: key + ":producer:" + tag + random, renewed: now}
+}
+
+// SharesSlot reports whether the lanes of key are in its cluster slot.
+func SharesSlot(key string) bool { return hasTag(key) || !strings.ContainsAny(key, "{}") }
+
+func hasTag(key string) bool {
+	_, rest, _ := strings.Cut(key, "{")
+	return strings.IndexByte(rest, '}') > 0
+}
+
+// Usable reports whether the lane was created and has at least half of its TTL left.
+func (l *Lane) Usable(now time.Time) bool { return l.Name != "" && now.Sub(l.renewed) < TTL/2 }
+
+// Next returns the number for a new batch.
+func (l *Lane) Next() uint64 {
+	l.last++
+	return l.last
+}
+
+// Applied records the result of a batch that was sent at the given time. It reports whether the
+// result proves that the server has lost acknowledged jobs, and does so once per loss.
+func (l *Lane) Applied(r Result, sent time.Time) (loss bool) {
+	l.renewed = sent
+	if loss = r.Previous < l.acked; loss {
+		l.acked = 0
+	}
+	return loss
+}
+
+// Acknowledge records that jobs of the current batch are reported as added.
+func (l *Lane) Acknowledge() { l.acked = l.last }

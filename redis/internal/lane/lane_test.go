@@ -1,0 +1,127 @@
+package lane
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/cluster"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestNameKeepsSlotAndPrefix(t *testing.T) {
+	require.Equal(t, "jobs:producer:{jobs}:R", New("jobs", "R", time.Time{}).Name)
+	require.Equal(t, "q:{a}:producer:R", New("q:{a}", "R", time.Time{}).Name)
+	for key, shares := range map[string]bool{
+		"jobs": true, "{a}b": true, "}{a}": true, "{{a}}": true, "a{": false, "a}b": false, "{}a": false, "{}{a}": false,
+	} {
+		name := New(key, "R", time.Time{}).Name
+		require.True(t, strings.HasPrefix(name, key))
+		require.Equal(t, shares, SharesSlot(key), key)
+		require.Equal(t, shares, cluster.Slot([]byte(key)) == cluster.Slot([]byte(name)), key)
+	}
+}
+
+func TestLaneIsUsableForHalfItsTTL(t *testing.T) {
+	now := time.Now()
+	require.False(t, new(Lane).Usable(now))
+	l := New("k", "R", now)
+	require.True(t, l.Usable(now.Add(TTL/2-1)))
+	require.False(t, l.Usable(now.Add(TTL/2)))
+	l.Applied(Result{}, now.Add(time.Minute))
+	require.True(t, l.Usable(now.Add(TTL/2)))
+}
+
+func TestOnlyAcknowledgedBatchesCountAsLost(t *testing.T) {
+	l := New("k", "R", time.Time{})
+	l.Next()
+	l.Acknowledge()
+	l.Next() // fails
+	require.False(t, l.Applied(Result{Previous: 1}, time.Time{}))
+	require.True(t, l.Applied(Result{Previous: 0}, time.Time{}))
+	require.False(t, l.Applied(Result{Previous: 0}, time.Time{}), "the same loss, seen by a resend")
+}
+
+func TestDecide(t *testing.T) {
+	var (
+		fresh       = State{}
+		maybe       = State{Maybe: true}
+		unconfirmed = State{Maybe: true, Unconfirmed: true}
+	)
+	for i, c := range []struct {
+		before  State
+		attempt Attempt
+		next    Next
+		after   State
+	}{
+		{fresh, Attempt{Outcome: Applied, Last: true}, Settle, fresh},
+		{unconfirmed, Attempt{Outcome: Applied}, Settle, maybe},
+		{fresh, Attempt{Outcome: Short}, Resend, unconfirmed},
+		{fresh, Attempt{Outcome: Short, Last: true}, SettleUnconfirmed, unconfirmed},
+		{fresh, Attempt{Outcome: Unconfirmable}, SettleUnconfirmed, unconfirmed},
+		{fresh, Attempt{Outcome: NoReply}, Resend, maybe},
+		{fresh, Attempt{Outcome: NoReply, Last: true}, Fail, maybe},
+		{unconfirmed, Attempt{Outcome: NoReply, Last: true}, SettleUnconfirmed, unconfirmed},
+		{fresh, Attempt{Outcome: Unavailable}, Fail, fresh},
+		{maybe, Attempt{Outcome: Unavailable}, Resend, maybe},
+		{fresh, Attempt{Outcome: Misrouted}, Resend, fresh},
+		{fresh, Attempt{Outcome: Refused}, Fail, fresh},
+		{fresh, Attempt{Outcome: Refused, Fast: true}, Resend, fresh},
+		{fresh, Attempt{Outcome: Refused, Maybe: true}, Fail, maybe},
+		{unconfirmed, Attempt{Outcome: Refused}, Fail, maybe},
+		{fresh, Attempt{Outcome: Gone}, Reopen, fresh},
+		{fresh, Attempt{Outcome: Gone, Last: true}, Fail, fresh},
+		{fresh, Attempt{Outcome: Gone, Maybe: true}, Fail, maybe},
+		{maybe, Attempt{Outcome: Gone}, Fail, maybe},
+		{unconfirmed, Attempt{Outcome: Gone}, Fail, maybe},
+		{fresh, Attempt{}, Fail, maybe},
+	} {
+		next, after := Decide(c.before, c.attempt)
+		require.Equal(t, c.next, next, "case %d", i)
+		require.Equal(t, c.after, after, "case %d", i)
+	}
+}
+
+func TestParse(t *testing.T) {
+	list, stream := Request{Verb: RPush, Jobs: 2}, Request{Verb: XAdd, Jobs: 2}
+	for _, c := range []struct {
+		request Request
+		reply   string
+		outcome Outcome
+		result  Result
+	}{
+		{list, "ran 4 ok", Applied, Result{Previous: 4, Added: 2}},
+		{list, "again 4 -WRONGTYPE a - b", Applied, Result{Repeat: true, Previous: 4, Err: "WRONGTYPE a - b"}},
+		{list, "ran 4 -@user_script: 9: -OOM no\r\n", Applied, Result{Previous: 4, Err: "OOM no"}},
+		{stream, "ran 0 1-0 1-1", Applied, Result{Added: 2, IDs: []string{"1-0", "1-1"}}},
+		{stream, "ran 0 1-0 -ERR x", Applied, Result{Added: 1, IDs: []string{"1-0"}, Err: "ERR x"}},
+		{Request{Verb: XAdd}, "again 0", Applied, Result{Repeat: true}},
+		{list, "gone", Gone, Result{}},
+		{Request{Fast: true}, "undone", Refused, Result{}},
+		{Request{Fast: true}, "stale", NoReply, Result{}},
+		{list, "stale", Unknown, Result{}},
+		{list, "again 4 ?", Unknown, Result{}},
+		{list, "again 4", Unknown, Result{}},
+		{list, "ran x ok", Unknown, Result{}},
+		{stream, "ran 0 1-0", Unknown, Result{}},
+		{stream, "ran 0 1-0 1-1 1-2", Unknown, Result{}},
+	} {
+		outcome, result := c.request.Parse(c.reply)
+		require.Equal(t, c.outcome, outcome, c.reply)
+		require.Equal(t, c.result, result, c.reply)
+	}
+}
+
+func TestOverheadBoundsEveryForm(t *testing.T) {
+	const wait = len("*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$19\r\n9223372036854775807\r\n$6\r\n120000\r\n")
+	for _, key := range []string{"k", strings.Repeat("k", 10000)} {
+		for _, r := range []Request{{Verb: XAdd}, {Verb: RPush}, {Verb: RPush, Fast: true}} {
+			r.Key, r.Lane, r.Number, r.Jobs, r.Words = key, New(key, strings.Repeat("R", 64), time.Time{}).Name, 1<<63, MaxJobs, MaxBytes
+			require.LessOrEqual(t, len(r.AppendTail(r.AppendHead(nil)))+wait, Overhead(key))
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package lane
+
+import (
+	"strconv"
+	"strings"
+)
+
+// Result is what the server did with a batch.
+type Result struct {
+	Repeat   bool     // an earlier send had run, and this is its stored result
+	Previous uint64   // the number that the lane held before the batch
+	Added    int      // how many of the leading jobs were appended
+	IDs      []string // of the appended stream entries
+	Err      string   // the error reply that stopped the others
+}
+
+// Parse reads a script's reply to r. The outcome is Applied if there is a result.
+func (r *Request) Parse(reply string) (Outcome, Result) {
+	status, rest, _ := strings.Cut(reply, " ")
+	switch {
+	case status == "gone":
+		return Gone, Result{}
+	case r.Fast && status == "undone":
+		return Refused, Result{}
+	case r.Fast && status == "stale": // a proxy has sent it twice
+		return NoReply, Result{}
+	case status != "ran" && status != "again":
+		return Unknown, Result{}
+	}
+	previous, appended, _ := strings.Cut(rest, " ")
+	result := Result{Repeat: status == "again"}
+	var err error
+	if result.Previous, err = strconv.ParseUint(previous, 10, 64); err != nil {
+		return Unknown, Result{}
+	}
+	if text, failed := strings.CutPrefix(appended, "-"); failed {
+		appended, result.Err = "", cleanError(text)
+	} else if ids, text, failed := strings.Cut(appended, " -"); failed {
+		appended, result.Err = ids, cleanError(text)
+	}
+	switch {
+	case appended == "?": // the script stopped after it had recorded the number
+		return Unknown, Result{}
+	case appended == "":
+	case r.Verb == XAdd:
+		result.IDs = strings.Split(appended, " ")
+		result.Added = len(result.IDs)
+	default:
+		result.Added = r.Jobs
+	}
+	if result.Added > r.Jobs || (result.Added < r.Jobs) != (result.Err != "") {
+		return Unknown, Result{}
+	}
+	return Applied, result
+}
+
+// Refusal recognizes the error reply of a script that changed nothing. It returns the command that
+// the server refused and the server's own error.
+func Refusal(reply string) (command, text string, ok bool) {
+	text, command, ok = strings.Cut(reply, refusalMark)
+	return command, cleanError(text), ok
+}
+
+// cleanError removes what Redis 6.2 puts around an error in a script: "@user_script: 5: -TEXT\r\n".
+func cleanError(text string) string {
+	if rest, ok := strings.CutPrefix(text, "@user_script: "); ok {
+		_, text, _ = strings.Cut(rest, ": ")
+	}
+	return strings.TrimSpace(strings.TrimPrefix(text, "-"))
+}

@@ -1,0 +1,104 @@
+package lane
+
+import "github.com/fdengine/fullduplex/proto/resp"
+
+// The limits of a batch. Lua's unpack fails near 8,000 values, and 1 MiB is the lowest limit that a
+// server can set for a request.
+const (
+	MaxJobs  = 1000
+	MaxBytes = 1 << 20
+	MaxWords = 7000 // fields and values of one stream entry
+)
+
+// Verb is the command that appends a producer's jobs.
+type Verb string
+
+// The verbs.
+const (
+	RPush Verb = "RPUSH"
+	LPush Verb = "LPUSH"
+	XAdd  Verb = "XADD"
+)
+
+// Request is one attempt to send a batch, without the encoded jobs, which go between its head and
+// its tail. A list job is one bulk string. A stream job is a count, followed by that many arguments
+// of XADD after the key.
+//
+// The script form is one EVAL. The fast form, for lists, keeps the jobs out of Lua:
+//
+//	MULTI
+//	LTRIM key 0 -1
+//	RPUSH key jobs...
+//	EVAL checkScript
+//	EXEC
+//
+// The first LTRIM changes nothing. It makes the server discard the transaction if the script would
+// lack the right to take the jobs back.
+type Request struct {
+	Key    string
+	Verb   Verb
+	Lane   string
+	Number uint64
+	Jobs   int
+	Words  int // bulk strings of all jobs
+	Fast   bool
+}
+
+// The number of commands in the fast form's transaction, and the positions of their results.
+const (
+	FastCommands = 3
+	FastPush     = 1
+	FastCheck    = 2
+)
+
+// Overhead bounds the size of a request for key without its jobs, including a WAIT.
+func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
+
+// Frames returns the number of replies to r.
+func (r *Request) Frames() int {
+	if r.Fast {
+		return FastCommands + 2
+	}
+	return 1
+}
+
+// AppendHead appends what precedes the jobs.
+func (r *Request) AppendHead(dst []byte) []byte {
+	if r.Fast {
+		dst = appendCommand(appendCommand(dst, 0, "MULTI"), 0, "LTRIM", r.Key, "0", "-1")
+		return appendCommand(dst, r.Words, string(r.Verb), r.Key)
+	}
+	script := pushScript
+	if r.Verb == XAdd {
+		script = addScript
+	}
+	return resp.AppendBulkString(r.appendEval(dst, script, 1+r.Words), string(r.Verb))
+}
+
+// AppendTail appends what follows the jobs.
+func (r *Request) AppendTail(dst []byte) []byte {
+	if !r.Fast {
+		return dst
+	}
+	first, last := 0, -1-r.Jobs
+	if r.Verb == LPush {
+		first, last = r.Jobs, -1
+	}
+	dst = resp.AppendBulkInt(resp.AppendBulkInt(r.appendEval(dst, checkScript, 2), int64(first)), int64(last))
+	return appendCommand(dst, 0, "EXEC")
+}
+
+// appendEval starts an EVAL that has more arguments after those that all scripts take.
+func (r *Request) appendEval(dst []byte, script string, more int) []byte {
+	dst = appendCommand(dst, 2+more, "EVAL", script, "2", r.Key, r.Lane)
+	return resp.AppendBulkInt(resp.AppendBulkUint(dst, r.Number), TTL.Milliseconds())
+}
+
+// appendCommand starts a command that has more arguments after words.
+func appendCommand(dst []byte, more int, words ...string) []byte {
+	dst = resp.AppendArrayHeader(dst, len(words)+more)
+	for _, w := range words {
+		dst = resp.AppendBulkString(dst, w)
+	}
+	return dst
+}

@@ -1,0 +1,74 @@
+package lane
+
+// The scripts have no shebang, which Redis 6.2 rejects and which would make later servers refuse even
+// a repeat at maxmemory. KEYS are the queue and the lane, in that order because a sharding proxy
+// routes by the first. ARGV starts with the batch's number and the lane's TTL in milliseconds.
+//
+// A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS is the number that the batch found there. RESULT
+// has a word for each append that succeeded, then "-" and the error if one failed. A script replies
+// "gone", "stale", "ran PREVIOUS RESULT" or "again PREVIOUS RESULT".
+
+// refusalMark follows the text of an error that a script got before it changed anything, and precedes
+// the name of the refused command.
+const refusalMark = " -- producer: "
+
+// begin ends the script unless the batch is new, and then records its number. That is the first
+// write, so a server that takes no writes refuses it and no job is appended without it. A repeat
+// renews the lane: WAIT on a new connection would succeed at once if the script wrote nothing.
+const begin = `redis.replicate_commands()
+local key, lane, number, ttl = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
+local function refusal(name, r)
+ return type(r) == 'table' and r.err and {err = r.err .. '` + refusalMark + `' .. name}
+end
+local held = redis.pcall('GET', lane)
+if not held then return 'gone' end
+if held.err then return refusal('GET', held) end
+local last = string.match(held, '^%d+')
+if number - last < 0 then return 'stale' end
+if number == last then
+ return refusal('PEXPIRE', redis.pcall('PEXPIRE', lane, ttl)) or 'again' .. string.sub(held, #last + 1)
+end
+local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. last .. ' ?', 'PX', ttl))
+if refused then return refused end
+`
+
+// finish stores and returns the result.
+const finish = `redis.pcall('SET', lane, number .. ' ' .. last .. ' ' .. result, 'PX', ttl)
+return 'ran ' .. last .. ' ' .. result`
+
+// pushScript appends to a list. The rest of ARGV is the verb and the jobs.
+const pushScript = begin + `local r = redis.pcall(ARGV[3], key, unpack(ARGV, 4))
+local result = type(r) == 'table' and '-' .. r.err or 'ok'
+` + finish
+
+// addScript appends to a stream. The rest of ARGV is the verb and, for each job, a count and that
+// many arguments.
+const addScript = begin + `local argv, call, unpack, ids, at = ARGV, redis.pcall, unpack, {}, 4
+for i = 1, #argv do
+ if not argv[at] then break end
+ local stop = at + argv[at]
+ local r = call('XADD', key, unpack(argv, at + 1, stop))
+ if r.err then ids[i] = '-' .. r.err break end
+ ids[i], at = r, stop + 1
+end
+local result = table.concat(ids, ' ')
+` + finish
+
+// checkScript is the end of the fast form. It follows a plain push in a transaction, and takes the jobs
+// back unless it has recorded the batch as new. LLEN fails if the push did, on a key of another type.
+// The rest of ARGV is the range of the list without the jobs. "undone" means that a command failed.
+const checkScript = `redis.replicate_commands()
+local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
+local result
+local ok, reply = pcall(function()
+ redis.call('LLEN', key)
+ local held = redis.call('GET', lane)
+ if not held then return 'gone' end
+ local last = string.match(held, '^%d+')
+ if number - last <= 0 then return 'stale' end
+ redis.call('SET', lane, number .. ' ' .. last .. ' ok', 'PX', ARGV[2])
+ result = 'ran ' .. last .. ' ok'
+end)
+if result then return result end
+redis.call('LTRIM', key, ARGV[3], ARGV[4])
+return ok and reply or 'undone'`

@@ -1,0 +1,278 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
+)
+
+// attempt is the outcome of one command that a producer gave to the engine.
+type attempt struct {
+	lane.Attempt
+	result       lane.Result // if the outcome has one
+	sends        int
+	class, cause error // of the CallError, should this attempt fail the batch
+	fastFailed   bool  // the fast form does not work with this server or user
+}
+
+const (
+	// batchBudget is so high that the deadline ends a batch. A probe or an outsized job gets smallBudget,
+	// because it may be what makes a proxy or the server disconnect.
+	batchBudget, smallBudget = 1000, 8
+	// fastFrom is the size in bytes from which the fast form is cheaper than the script form.
+	fastFrom = 1 << 10
+)
+
+// attempt sends d once more. earlier is the number of attempts before.
+func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) attempt {
+	left, size := d.deadline.Sub(now), len(d.content.Body)
+	if left <= 0 {
+		return failedAttempt(notSent(fdengine.ErrTimeout, context.DeadlineExceeded))
+	}
+	cmd := &batchCmd{key: s.key, body: d.content.Body, confirm: s.options.confirmation(), Request: lane.Request{
+		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
+		Fast: earlier == 0 && s.useFast(size, now),
+	}}
+	cmd.spec = fdengine.Spec{
+		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: left,
+		FailFast: s.options.FailFast && !d.state.Maybe,
+	}
+	if cmd.Fast {
+		cmd.spec.Class, cmd.spec.Atomic = fdengine.NoRetry, true
+	}
+	if d.batch == nil || size > lane.MaxBytes {
+		cmd.spec.Budget = smallBudget
+	}
+	if cmd.confirms() {
+		cmd.spec.Frames++
+		cmd.wait = cmd.confirm.command(max(min(s.waitTime(earlier), left).Milliseconds(), 1))
+	}
+	if err := s.client.sendBatchCmd(ctx, cmd); err != nil {
+		if d.batch != nil {
+			d.batch.Pin() // the engine's writer may still be copying it
+		}
+		cmd.outcome = failedAttempt(err)
+		if _, ok := errors.AsType[*TxError](err); ok && cmd.Fast && cmd.outcome.Outcome == lane.Unavailable {
+			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true // MULTI is denied
+		}
+	}
+	cmd.outcome.Fast = cmd.Fast
+	return cmd.outcome
+}
+
+// useFast reports whether a batch of size bytes should first be sent in the fast form.
+func (s *sender) useFast(size int, now time.Time) bool {
+	if s.verb == lane.XAdd || s.options.ScriptOnly || size < fastFrom || size > lane.MaxBytes {
+		return false
+	}
+	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < refusalsLast {
+		return false
+	}
+	return !s.client.options.peer.load().bare // that handshake has not tried MULTI
+}
+
+// failedAttempt classifies the error of a command that got no reply.
+func failedAttempt(err error) attempt {
+	e, ok := errors.AsType[*fdengine.CallError](err)
+	if !ok {
+		e = &fdengine.CallError{Cause: err}
+	}
+	a := attempt{sends: e.Sends, class: e.Class, cause: e.Cause}
+	if errors.Is(a.cause, fdengine.ErrNotSent) || errors.Is(a.cause, fdengine.ErrMaybeExecuted) {
+		a.cause = errors.New(a.cause.Error()) // from a Gate or OnConnect; the jobs may get another fate
+	}
+	a.Last = errors.Is(err, fdengine.ErrBudget) || errors.Is(err, fdengine.ErrTooLarge)
+	switch {
+	case e.Fate != fdengine.NotSent:
+		a.Outcome = lane.NoReply
+	case e.Class == fdengine.ErrClosed, errors.Is(err, pool.ErrClosed):
+		a.Outcome = lane.Misrouted // unless the whole client is closed, which the caller checks
+	default:
+		a.Outcome = lane.Unavailable
+	}
+	return a
+}
+
+// refusedAttempt classifies an error reply to a whole command. Only known errors prove that it had no
+// effect: a proxy reports a lost connection with an error reply too.
+func refusedAttempt(command string, e *ServerError) attempt {
+	a := attempt{cause: refusedBy(command, e)}
+	switch v := judge(e, ""); {
+	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // the latter from fdproxy
+		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
+	case v.Ran == fdengine.RanNo, forbidden(e), e.Code == "OOM", e.Code == "MISCONF", e.Code == "CROSSSLOT":
+		a.Outcome = lane.Refused
+	case e.Code != "UNCERTAIN" && strings.Contains(e.Message, "script"):
+		a.Outcome = lane.Unknown
+	default:
+		a.Outcome = lane.NoReply
+	}
+	return a
+}
+
+// forbidden reports whether e says that the user may not run a command, or that the server lacks it.
+func forbidden(e *ServerError) bool {
+	return e.Code == "NOPERM" || e.Code == "ERR" && (hasPrefixFold(e.Message, "unknown command") ||
+		hasPrefixFold(e.Message, "unsupported command") || hasPrefixFold(e.Message, "command is not allowed"))
+}
+
+func refusedBy(command string, e *ServerError) error {
+	return fmt.Errorf("the server refused %s: %w", command, e)
+}
+
+// batchCmd is one attempt as a command: the batch, and a WAIT if it is to be confirmed.
+type batchCmd struct {
+	lane.Request
+	key     []byte
+	body    string
+	confirm WaitOptions
+	wait    *Cmd // nil unless it confirms
+	spec    fdengine.Spec
+	outcome attempt // of the last reply
+}
+
+func (c *batchCmd) confirms() bool { return c.confirm != WaitOptions{} }
+
+// Key selects the shard.
+func (c *batchCmd) Key() ([]byte, bool) { return c.key, true }
+
+// Name labels the command in metrics.
+func (c *batchCmd) Name() string { return "PRODUCER" }
+
+// Spec implements fdengine.Speccer.
+func (c *batchCmd) Spec() fdengine.Spec { return c.spec }
+
+// AppendRequest implements fdengine.Command.
+func (c *batchCmd) AppendRequest(dst []byte) ([]byte, error) {
+	return c.appendEnd(append(c.AppendHead(dst), c.body...)), nil
+}
+
+// AppendSplit implements fdengine.Splitter, which saves a copy of the jobs.
+func (c *batchCmd) AppendSplit(_ fdengine.Command, dst []byte) (request []byte, at int, payload string) {
+	dst = c.AppendHead(dst)
+	return c.appendEnd(dst), len(dst), c.body
+}
+
+func (c *batchCmd) appendEnd(dst []byte) []byte {
+	if dst = c.AppendTail(dst); c.wait != nil {
+		dst = c.wait.appendTo(dst)
+	}
+	return dst
+}
+
+// Verdict implements fdengine.Verdicter. It ignores the reply to WAIT, which a demotion turns into an
+// error after the batch has run.
+func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
+	all, err := rest(resp.NewReader(frames))
+	if err != nil || len(all) < c.spec.Frames {
+		c.outcome = attempt{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
+		return v
+	}
+	all = all[len(all)-c.spec.Frames:] // without the reply to ASKING
+	var acks []byte
+	if c.confirms() {
+		acks = all[len(all)-1]
+	}
+	if c.Fast {
+		v = c.readTx(frames[:len(frames)-len(acks)])
+	} else {
+		v = c.readScript(all[0])
+	}
+	if a := &c.outcome; c.confirms() && a.Outcome == lane.Applied && (a.result.Added > 0 || c.Jobs == 0) {
+		c.readWait(acks)
+	}
+	return v
+}
+
+// DecodeReply implements fdengine.Command. Verdict has read the reply.
+func (c *batchCmd) DecodeReply(r fdengine.Reply) error {
+	c.outcome.sends, c.outcome.Maybe = r.Sends, r.Maybe
+	return nil
+}
+
+// readScript sets the outcome from a script's reply.
+func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
+	r := resp.NewReader(frame)
+	text, err := r.Text()
+	if reply, ok := errors.AsType[resp.Error](err); ok {
+		command, inner, ours := lane.Refusal(string(reply))
+		if !ours {
+			command, inner = "EVAL", string(reply)
+		}
+		e := newServerError(resp.Error(inner))
+		if c.outcome = refusedAttempt(command, e); ours && c.outcome.Outcome != lane.Unavailable {
+			c.outcome.Outcome = lane.Refused
+		}
+		return judge(e, "")
+	}
+	c.outcome = attempt{}
+	switch c.outcome.Outcome, c.outcome.result = c.Parse(text); c.outcome.Outcome {
+	case lane.Applied:
+	case lane.Gone:
+		c.outcome.class = ErrLaneLost
+	default:
+		c.outcome.cause = fmt.Errorf("redis: the producer's script replied %.60q", frame)
+	}
+	return fdengine.Verdict{}
+}
+
+// readTx sets the outcome from the replies to the fast form.
+func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
+	var commands [lane.FastCommands]*Cmd
+	tx := Tx{cmds: commands[:]}
+	x, err := tx.split(frames)
+	results := x.queued // if MULTI was refused, the commands ran one by one
+	if err == nil && x.cause == nil {
+		results, err = tx.results(x.exec)
+	} else if err == nil {
+		v = tx.Verdict(frames, false)
+	}
+	switch {
+	case err != nil:
+		c.outcome = attempt{cause: err}
+	case x.cause != nil && !x.ran:
+		c.outcome = refusedAttempt("MULTI", x.cause)
+		switch discarded := errorOf(x.exec).Code == "EXECABORT"; {
+		case c.outcome.Outcome == lane.Unavailable:
+		case discarded:
+			c.outcome.Outcome = lane.Refused
+		case c.outcome.Outcome == lane.Unknown:
+			c.outcome.Outcome = lane.NoReply
+		}
+	case errorOf(results[lane.FastPush]) != nil:
+		e := errorOf(results[lane.FastPush])
+		c.outcome = attempt{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
+	case errorOf(results[lane.FastCheck]) != nil: // the jobs may be in the list without a record: never resend them
+		c.outcome = attempt{cause: refusedBy("EVAL", errorOf(results[lane.FastCheck]))}
+	default:
+		c.readScript(results[lane.FastCheck])
+	}
+	c.outcome.fastFailed = x.ran || c.outcome.Outcome == lane.Refused || c.outcome.Outcome == lane.Unknown
+	return v
+}
+
+// readWait changes the outcome Applied unless the reply to WAIT confirms it.
+func (c *batchCmd) readWait(frame []byte) {
+	a, r := &c.outcome, resp.NewReader(frame)
+	acks, err := readAcks(&r)
+	if err == nil {
+		err = c.confirm.check(acks)
+	}
+	if err == nil {
+		return
+	}
+	a.Outcome, a.cause = lane.Short, err
+	if e := errorOf(frame); e != nil {
+		a.cause = refusedBy(c.wait.Name(), e)
+		if forbidden(e) || strings.Contains(e.Message, "appendonly is disabled") || strings.Contains(e.Message, "NOPERM") {
+			a.Outcome = lane.Unconfirmable
+		}
+	}
+}

@@ -1,0 +1,277 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// awaitWait returns when a WAIT is blocked on s.
+func awaitWait(t *testing.T, s *testserver.Redis) {
+	pollUntil(t, func() bool { return !strings.Contains(s.Text("INFO", "clients"), "blocked_clients:0") })
+}
+
+func TestProducerWaitsForReplicas(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	for _, form := range []producerForm{fastForm, streamForm} {
+		master.Text("FLUSHALL")
+		r := newProducerRig(t, master, form, Options{})
+		r.reopen(ProducerOptions{Replicas: 1})
+		require.NoError(t, r.add("a"))
+		require.Equal(t, []string{"a"}, form.stored(t, replica))
+
+		// The first send runs on another connection, so only a write in the resend makes WAIT cover it.
+		replica.Stop()
+		r.onNextBatch(func(w producerRequest) bool {
+			w.raw = w.raw[:strings.LastIndex(string(w.raw), "*3\r\n$4\r\nWAIT")]
+			r.deliver(w)
+			return true
+		})
+		result := make(chan error, 1)
+		require.NoError(t, r.async("b", func(err error) { result <- err }))
+		pollUntil(t, func() bool {
+			return len(result) > 0 || !strings.Contains(master.Text("INFO", "clients"), "blocked_clients:0")
+		})
+		require.NoError(t, r.client.Ping(bg))
+		require.Empty(t, result, "a halted replica cannot have confirmed it")
+		require.Equal(t, 1, r.client.Stats().Lent.Leased, "WAIT has a connection of its own")
+		replica.Cont()
+		require.NoError(t, <-result)
+		require.Equal(t, []string{"a", "b"}, form.stored(t, replica))
+	}
+}
+
+func TestProducerReportsUnconfirmedJobs(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	r := newProducerRig(t, master, streamForm, Options{})
+	r.reopen(ProducerOptions{Replicas: 1})
+	require.NoError(t, r.add("a"))
+	r.awaitIdle()
+	replica.Stop()
+	defer replica.Cont()
+
+	r.sender.options.Timeout = 200 * time.Millisecond
+	var id string
+	var err error
+	pollUntil(t, func() bool { // on a slow machine the deadline can precede the first reply
+		id, err = r.push(bg, "b")
+		return fdengine.FateOf(err) == fdengine.Answered
+	})
+	require.ErrorIs(t, err, ErrUnconfirmed)
+	require.ErrorContains(t, err, "0 of 1 replicas")
+	require.Len(t, r.do("XRANGE", "jobs", id, id), 1)
+	require.EqualValues(t, 1, r.Stats().Unconfirmed)
+
+	// An answered attempt counts as one that ran: its jobs stay on the lane, and in doubt without it.
+	r.awaitIdle()
+	r.sender.options.Timeout = time.Minute
+	ctx, cancel := context.WithCancel(bg)
+	defer cancel()
+	canceled, sends := make(chan struct{}), 0
+	r.intercept(func(w producerRequest) bool {
+		if w.hasJobs() && strings.Contains(string(w.raw), "\nc.") {
+			if sends++; sends == 2 {
+				cancel()
+				<-canceled
+				r.evict()
+			}
+		}
+		return false
+	})
+	_, err = r.push(ctx, "c")
+	close(canceled)
+	requireFate(t, fdengine.MaybeExecuted, err)
+	require.ErrorIs(t, err, ErrUnconfirmed)
+	require.ErrorIs(t, err, context.Canceled)
+	r.awaitIdle()
+	require.EqualValues(t, 1, r.Stats().LanesLost)
+	require.EqualValues(t, 1, r.Stats().LanesOpened)
+	require.Equal(t, 1, strings.Count(strings.Join(r.stored(), ""), "c"))
+}
+
+func TestProducerSendsNoJobThatCannotBeConfirmed(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	r := newProducerRig(t, s, fastForm, Options{})
+	refused := func(o ProducerOptions, cause string) {
+		t.Helper()
+		r.reopen(o)
+		for _, call := range []func() error{func() error { return r.Check(bg) }, func() error { return r.add("a") }} {
+			pollUntil(t, func() bool {
+				err := call()
+				requireFate(t, fdengine.NotSent, err)
+				require.NotErrorIs(t, err, ErrUnconfirmed)
+				return strings.Contains(err.Error(), cause) // else a short Timeout came first
+			})
+		}
+		require.Empty(t, r.stored())
+	}
+	refused(ProducerOptions{Replicas: 1, Timeout: 100 * time.Millisecond}, "0 of 1 replicas")
+	if s.Has("WAITAOF") {
+		refused(ProducerOptions{LocalFsync: true}, "appendonly is disabled")
+	} else {
+		refused(ProducerOptions{LocalFsync: true}, "refused WAITAOF: redis: ERR unknown command")
+	}
+	r.do("ACL", "SETUSER", "app", "-wait")
+	refused(ProducerOptions{Replicas: 1}, "refused WAIT: redis: NOPERM")
+
+	s = start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EVAL", "HIDDEN"}})
+	r = newProducerRig(t, s, fastForm, Options{})
+	refused(ProducerOptions{}, "refused EVAL: redis: ERR unknown command")
+}
+
+func TestProducerStopsAppendingWhenWaitIsRevoked(t *testing.T) {
+	topologyTest(t)
+	master, _ := replicatedPair(t)
+	r := newProducerRig(t, master, fastForm, Options{})
+	r.reopen(ProducerOptions{Replicas: 1})
+	require.NoError(t, r.Check(bg))
+	require.Empty(t, r.lanes())
+	require.NoError(t, r.add("a"))
+	r.do("ACL", "SETUSER", "app", "-wait")
+	err := r.add("b")
+	requireFate(t, fdengine.Answered, err)
+	require.ErrorIs(t, err, ErrUnconfirmed)
+	requireFate(t, fdengine.NotSent, r.add("c"))
+	require.Equal(t, []string{"a", "b"}, r.stored())
+}
+
+func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
+	s.Need(t, "WAITAOF")
+	r := newProducerRig(t, s, fastForm, Options{})
+	r.reopen(ProducerOptions{LocalFsync: true})
+	r.onNextBatch(func(w producerRequest) bool {
+		if !strings.Contains(string(w.raw), "WAITAOF\r\n$1\r\n1\r\n$1\r\n0\r\n") {
+			t.Errorf("no WAITAOF for the primary in %q", w.raw)
+		}
+		return false
+	})
+	require.NoError(t, r.add("a"))
+	s.Kill9()
+	s.Restart()
+	require.Equal(t, []string{"a"}, r.stored())
+}
+
+// A demotion answers WAIT with UNBLOCKED, after the batch has run.
+func TestProducerKeepsDoubtAfterAnUnblockedWait(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	r := newProducerRig(t, master, fastForm, Options{})
+	r.reopen(ProducerOptions{Replicas: 1})
+	require.NoError(t, r.add("a"))
+	replica.Stop()
+	resent := make(chan struct{})
+	r.onNextBatch(func(producerRequest) bool {
+		r.onNextBatch(func(producerRequest) bool { <-resent; return false })
+		return false
+	})
+	result := make(chan error, 1)
+	require.NoError(t, r.async("b", func(err error) { result <- err }))
+	pollUntil(t, func() bool { return len(r.stored()) == 2 })
+	makeReplica(master, replica)
+	master.Text("REPLICAOF", "NO", "ONE")
+	r.evict()
+	close(resent)
+	replica.Cont()
+	requireFate(t, fdengine.MaybeExecuted, <-result)
+	require.Equal(t, []string{"a", "b"}, r.stored())
+}
+
+// produceDuring adds jobs from several goroutines before, during and after fault, and returns their names.
+func produceDuring(t *testing.T, p testProducer, fault func()) (jobs []string) {
+	var next atomic.Int64
+	var stop atomic.Bool
+	var all sync.WaitGroup
+	defer func() {
+		stop.Store(true)
+		all.Wait()
+		for i := range next.Load() {
+			jobs = append(jobs, fmt.Sprint(i+1))
+		}
+	}()
+	for range 4 {
+		all.Go(func() {
+			for ; !stop.Load(); time.Sleep(5 * time.Millisecond) { // keeps the list short
+				if err := p.add(fmt.Sprint(next.Add(1))); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	awaitJobs(t, p)
+	fault()
+	awaitJobs(t, p)
+	return nil
+}
+
+// awaitJobs waits until p has added some more jobs.
+func awaitJobs(t *testing.T, p testProducer) {
+	from := p.Stats().Added
+	pollUntil(t, func() bool { return p.Stats().Added > from+20 || t.Failed() })
+}
+
+// requireEachOnce checks that stored holds exactly the jobs, in any order.
+func requireEachOnce(t *testing.T, jobs, stored []string) {
+	t.Helper()
+	require.Equal(t, slices.Sorted(slices.Values(jobs)), slices.Sorted(slices.Values(stored)))
+}
+
+func TestProducerFollowsItsSlot(t *testing.T) {
+	topologyTest(t)
+	nodes, connect := stableCluster(t)
+	slot := slotOfKey("jobs")
+	home := nodes.Master(slot)
+	for _, o := range []ProducerOptions{{Lanes: 1}, {Lanes: 1, Replicas: 1}} {
+		c := connect()
+		p := fastForm.open(t, c, o)
+		jobs := produceDuring(t, p, func() {
+			finish := beginMove(nodes, "jobs")
+			home.Text("CONFIG", "RESETSTAT")
+			migrateKey(nodes, "jobs") // apart from its lane, which stalls the producer
+			pollUntil(t, func() bool { return strings.Contains(home.Text("INFO", "errorstats"), "errorstat_ASK") })
+			lanes, err := home.Do("KEYS", "jobs:producer:*")
+			require.NoError(t, err)
+			migrateKey(nodes, lanes.([]any)[0].(string))
+			awaitJobs(t, p) // each batch follows an ASK
+			finish()
+		})
+		requireEachOnce(t, jobs, fastForm.stored(t, nodes.Master(slot)))
+		require.Equal(t, o.Replicas, c.MasterOf([]byte("jobs")).Stats().Lent.Leased, "WAIT has its own connection after a redirect")
+		nodes.Master(slot).Text("FLUSHALL")
+		nodes.MoveSlots(slot, slot, nodes.Master(slot), home)
+	}
+	_, err := NewListProducer(connect(), ProducerOptions{Key: "a{}b"})
+	require.ErrorContains(t, err, "hash tag")
+}
+
+func TestProducerLosesNoConfirmedJobInAFailover(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	other := testserver.StartRedis(t, testserver.RedisOptions{}) // confirms for the new primary
+	makeReplica(other, replica)
+	c := connect(t, Options{Addrs: []string{master.Addr(), replica.Addr()}})
+	jobs := produceDuring(t, fastForm.open(t, c, ProducerOptions{Replicas: 1}), func() {
+		master.Text("ACL", "SETUSER", "default", "-psync", "-sync")
+		master.Text("CLIENT", "KILL", "TYPE", "replica")
+		awaitWait(t, master)
+		master.Kill9()
+		replica.Text("REPLICAOF", "NO", "ONE")
+	})
+	requireEachOnce(t, jobs, fastForm.stored(t, replica))
+	require.Zero(t, c.Stats().Producers.Losses)
+}

@@ -1,0 +1,353 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
+)
+
+func TestProducerDeduplicatesAfterALostReply(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var spans spanLog
+		p := r.form.open(t, r.client.WithTracer(&spans), ProducerOptions{})
+		require.NoError(t, p.add("a"))
+		call := p.sender.callName()
+		require.Equal(t, []string{"PRODUCER OPEN", "PRODUCER BATCH", call}, spans.take())
+
+		name := r.lanes()[0]
+		r.loseNextReply(func() { r.do("PERSIST", name) })
+		id, err := p.push(bg, "b")
+		require.NoError(t, err)
+		require.Equal(t, []string{"a", "b"}, r.stored())
+		require.Positive(t, r.server.Int("PTTL", name), "a repeat must write, or WAIT would not cover it")
+		if r.form.stream {
+			require.Len(t, r.do("XRANGE", "jobs", id, id), 1)
+		}
+		require.Equal(t, []string{"PRODUCER BATCH > PRODUCER DEDUPLICATED", "PRODUCER BATCH", call}, spans.take())
+		want := ProducerStats{Added: 2, Batches: 2, Deduplicated: 1, LanesOpened: 1}
+		require.Equal(t, want, p.Stats())
+		require.Equal(t, want, r.client.Stats().Producers)
+	})
+}
+
+func TestProducerDropsALateCopy(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var late producerRequest
+		r.onNextBatch(func(w producerRequest) bool { late = w; return true })
+		require.NoError(t, r.add("a"))
+		r.deliver(late)
+		require.NoError(t, r.add("b"))
+		r.deliver(late)
+		r.evict()
+		r.deliver(late)
+		require.Equal(t, []string{"a", "b"}, r.stored())
+		require.Empty(t, r.lanes(), "only the producer creates a lane")
+
+		r.do("DEL", "jobs") // workers have drained it
+		r.deliver(late)
+		require.Empty(t, r.keys("*"))
+	})
+}
+
+func TestProducerMovesOnlyCertainJobsToANewLane(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var spans spanLog
+		p := r.form.open(t, r.client.WithTracer(&spans), ProducerOptions{})
+		require.NoError(t, p.add("a"))
+		spans.take()
+		r.evict()
+		require.NoError(t, p.add("b"))
+		require.Subset(t, spans.take(), []string{"PRODUCER BATCH > PRODUCER LANE LOST failed", "PRODUCER BATCH > PRODUCER OPEN"})
+
+		r.loseNextReply(r.evict)
+		err := p.add("c")
+		requireFate(t, fdengine.MaybeExecuted, err)
+		require.ErrorIs(t, err, ErrLaneLost)
+		require.NoError(t, p.add("d"))
+		require.Equal(t, []string{"a", "b", "c", "d"}, r.stored())
+		require.Equal(t, ProducerStats{Added: 3, Maybe: 1, Batches: 4, LanesOpened: 3, LanesLost: 2}, p.Stats())
+	})
+}
+
+// A late SET could bring back an evicted lane, which would then accept a batch for the second time.
+func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var late producerRequest
+		r.intercept(func(w producerRequest) bool {
+			late = w
+			r.loseNextReply(func() {
+				r.evict()
+				r.deliver(late)
+			})
+			return true
+		})
+		requireFate(t, fdengine.MaybeExecuted, r.add("a"))
+		require.Equal(t, "create", late.kind)
+		require.Equal(t, []string{"a"}, r.stored())
+	})
+}
+
+// The late copy of a refused batch must not pass for the next batch.
+func TestProducerNeverReusesANumber(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var late producerRequest
+		r.onNextBatch(func(w producerRequest) bool {
+			late = w
+			r.do("CONFIG", "SET", "maxmemory", "1")
+			return true
+		})
+		err := r.add("a")
+		requireFate(t, fdengine.MaybeExecuted, err)
+		require.Equal(t, "OOM", codeOf(err))
+		r.do("CONFIG", "SET", "maxmemory", "0")
+		r.deliver(late)
+		require.NoError(t, r.add("b"))
+		require.Equal(t, []string{"a", "b"}, r.stored())
+	})
+}
+
+func TestProducerAnswersARepeatAtMaxmemory(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.loseNextReply(func() { r.do("CONFIG", "SET", "maxmemory", "1") })
+		require.NoError(t, r.add("a"))
+		require.Equal(t, []string{"a"}, r.stored())
+	})
+}
+
+func TestProducerDetectsARollback(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	var spans spanLog
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), fastForm, logTo(&log))
+	p := r.form.open(t, r.client.WithTracer(&spans), ProducerOptions{})
+	require.NoError(t, p.add("a"))
+	name := r.lanes()[0]
+	replicated := r.server.Text("GET", name)
+	require.NoError(t, p.add("b"))
+	r.do("SET", name, replicated)
+	r.loseNextReply(func() {}) // the evidence survives that
+	require.NoError(t, p.add("c"))
+	require.NoError(t, p.add("d"))
+	require.EqualValues(t, 1, p.Stats().Losses)
+	require.Contains(t, spans.take(), "PRODUCER BATCH > PRODUCER LOSS failed")
+	pollUntil(t, func() bool { return strings.Contains(log.text(), "lost acknowledged jobs") })
+}
+
+func TestProducerRefusalsNameTheirCause(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		verb := string(r.sender.verb)
+		for _, c := range []struct {
+			fault string
+			open  bool // the lane is open before the fault
+			fate  fdengine.Fate
+			cause string
+		}{
+			{"SET jobs text", false, fdengine.Answered, "WRONGTYPE"},
+			{"CONFIG SET maxmemory 1", false, fdengine.NotSent, "refused SET: redis: OOM"},
+			{"CONFIG SET maxmemory 1", true, fdengine.Answered, "refused SET: redis: OOM"},
+			{"ACL SETUSER app -set", false, fdengine.NotSent, "refused SET"},
+			{"ACL SETUSER app -set", true, fdengine.Answered, "refused SET"},
+			{"ACL SETUSER app -get", false, fdengine.NotSent, "refused GET"},
+			{"ACL SETUSER app -get", true, fdengine.Answered, "refused GET"},
+			{"ACL SETUSER app -pexpire", false, fdengine.NotSent, "refused PEXPIRE"},
+			{"ACL SETUSER app -eval", false, fdengine.NotSent, "refused EVAL: redis: NOPERM"},
+			{"ACL SETUSER app -eval", true, fdengine.Answered, "refused EVAL: redis: NOPERM"},
+			{"ACL SETUSER app -" + verb, false, fdengine.Answered, "refused " + verb},
+			{"ACL SETUSER app resetkeys ~jobs", false, fdengine.NotSent, "refused SET: redis: NOPERM"},
+		} {
+			r.do("FLUSHALL")
+			r.reopen(ProducerOptions{})
+			if c.open {
+				require.NoError(t, r.add("first"))
+				r.do("DEL", "jobs")
+			}
+			r.do(strings.Fields(c.fault)...)
+			for range 3 {
+				err := r.add("refused")
+				requireFate(t, c.fate, err)
+				require.ErrorContains(t, err, c.cause, c.fault)
+				require.ErrorAs(t, err, new(*ServerError))
+			}
+			require.LessOrEqual(t, len(r.lanes()), 1, "each failure leaves a lane")
+			r.do("CONFIG", "SET", "maxmemory", "0")
+			r.do("ACL", "SETUSER", "app", "+@all", "resetkeys", "~jobs*")
+			if c.cause == "WRONGTYPE" {
+				r.do("DEL", "jobs")
+			}
+			require.NoError(t, r.add("last"), c.fault)
+			require.Equal(t, []string{"last"}, r.stored(), c.fault)
+		}
+	})
+}
+
+// The stored result of a batch that met another type must not pass for a success.
+func TestProducerWrongTypeSurvivesALostReply(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.do("SET", "jobs", "text")
+		r.loseNextReply(func() {})
+		require.Equal(t, "WRONGTYPE", codeOf(r.add("a")))
+	})
+}
+
+func TestProducerUsesTheScriptWithoutTheRightsOfTheFastForm(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	for _, right := range []string{"-multi", "-ltrim", "-llen"} {
+		s.Text("FLUSHALL")
+		r := newProducerRig(t, s, fastForm, Options{})
+		require.NoError(t, r.add("a"))
+		r.do("ACL", "SETUSER", "app", right)
+		if right == "-multi" { // the handshake checks that one
+			r.do("CLIENT", "KILL", "USER", "app")
+			require.NoError(t, r.client.Ping(bg))
+		}
+		r.evict() // the fast form would have to take the jobs back
+		require.NoError(t, r.add("b"), right)
+		r.onNextBatch(func(w producerRequest) bool { r.deliver(w); return w.kind == "script" })
+		require.NoError(t, r.add("c"), right)
+		require.Equal(t, []string{"a", "b", "c"}, r.stored(), right)
+	}
+}
+
+func TestProducerReportsEachJobOfAPartialBatch(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), streamForm, Options{})
+	r.do("XADD", "jobs", "18446744073709551615-18446744073709551612", "job", "old") // three ids are left
+	held, release := r.holdNextBatch()
+	errs := make(chan error, 5)
+	for _, job := range []string{"a", "b", "c", "d", "e"} {
+		require.NoError(t, r.async(job, func(err error) { errs <- err }))
+		<-held
+	}
+	release()
+	for range 3 {
+		require.NoError(t, <-errs)
+	}
+	for range 2 {
+		err := <-errs
+		requireFate(t, fdengine.Answered, err)
+		require.ErrorContains(t, err, "exhausted")
+	}
+	require.Equal(t, []string{"old", "a", "b", "c"}, r.stored())
+}
+
+func TestProducerGivesUpOnLanesThatKeepVanishing(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	r.intercept(func(producerRequest) bool { r.evict(); return false })
+	err := r.add("a")
+	requireFate(t, fdengine.NotSent, err)
+	require.ErrorContains(t, err, "evicts")
+}
+
+func TestProducerReplacesAnIdleLaneBeforeUse(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	require.NoError(t, r.add("a"))
+	r.awaitIdle()
+	r.sender.lanes[0].Applied(lane.Result{Previous: 1}, r.sender.succeeded.Load().Add(-lane.TTL))
+	r.evict()
+	r.loseNextReply(func() {})
+	require.NoError(t, r.add("b"))
+	require.Equal(t, []string{"a", "b"}, r.stored())
+	require.Zero(t, r.Stats().LanesLost)
+}
+
+// A proxy reports a lost connection with an error reply, which proves nothing about the batch.
+func TestProducerResendsAfterAProxyError(t *testing.T) {
+	for _, reply := range []string{"UNCERTAIN the server may have run this script", "ERR Connection reset by peer"} {
+		for _, fast := range []bool{false, true} {
+			cmd := &batchCmd{Request: lane.Request{Verb: lane.RPush, Jobs: 1, Fast: fast}}
+			cmd.spec.Frames = cmd.Frames()
+			frames := "-" + reply + "\r\n"
+			if fast {
+				frames = ok + strings.Repeat("+QUEUED\r\n", lane.FastCommands) + frames
+			}
+			require.Equal(t, fdengine.RanMaybe, cmd.Verdict([]byte(frames), false).Ran)
+			require.Equal(t, lane.NoReply, cmd.outcome.Outcome, frames)
+		}
+	}
+}
+
+func TestProducerWorksBehindTwemproxy(t *testing.T) {
+	topologyTest(t)
+	s := start(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: twemproxy(t, s)})
+	for _, form := range producerForms {
+		s.Text("FLUSHALL")
+		p := form.open(t, c, ProducerOptions{})
+		require.NoError(t, errors.Join(p.add("a"), p.add("b")))
+		require.Equal(t, []string{"a", "b"}, form.stored(t, s))
+	}
+	require.Zero(t, c.Stats().Engine.Cuts, "it hangs up at MULTI")
+}
+
+func TestProducerSurvivesCutsUnderLoad(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		const callers, each = 16, 40
+		p := r.form.open(t, r.client, ProducerOptions{})
+		writes := 0
+		r.intercept(func(w producerRequest) bool {
+			if writes++; writes%8 != 0 {
+				return false
+			}
+			r.deliver(w)
+			return true
+		})
+		var all sync.WaitGroup
+		for caller := range callers {
+			all.Go(func() {
+				for i := range each {
+					if err := p.add(fmt.Sprint(caller, " ", i)); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		all.Wait()
+		var next [callers]int
+		for _, job := range r.stored() {
+			var caller, i int
+			_, err := fmt.Sscan(job, &caller, &i)
+			require.NoError(t, err)
+			require.Equal(t, next[caller], i, "the jobs of caller %d", caller)
+			next[caller]++
+		}
+		require.Len(t, r.stored(), callers*each)
+		require.Positive(t, p.Stats().Deduplicated)
+	})
+}
+
+func TestProducerWaitsOutADemotion(t *testing.T) {
+	topologyTest(t)
+	s := start(t, testserver.RedisOptions{})
+	nobody, err := net.Listen("tcp", "127.0.0.1:0") // a primary that never answers
+	require.NoError(t, err)
+	defer nobody.Close()
+	host, port, _ := net.SplitHostPort(nobody.Addr().String())
+	for _, form := range producerForms {
+		s.Text("FLUSHALL")
+		r := newProducerRig(t, s, form, Options{})
+		require.NoError(t, r.add("a"))
+		r.do("REPLICAOF", host, port)
+		sends := 0
+		r.intercept(func(producerRequest) bool {
+			if sends++; sends == 3 {
+				r.do("REPLICAOF", "NO", "ONE")
+				r.evict() // READONLY left no doubt, so the job may move
+			}
+			return false
+		})
+		require.NoError(t, r.add("b"), form.name)
+		require.Equal(t, []string{"a", "b"}, r.stored())
+	}
+}

@@ -1,0 +1,237 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+var (
+	producerSeed   = flag.Uint64("producer.seed", 1, "the first seed of the producer's model test")
+	producerSeeds  = flag.Uint64("producer.seeds", 3, "how many seeds to run")
+	producerRounds = flag.Int("producer.rounds", 60, "rounds of jobs per seed")
+)
+
+// Under any faults, no job is duplicated, no job that was reported as not added exists, and a success
+// is missing only after a rollback. Lost replies and late copies alone cause no error.
+func TestProducerModel(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		for seed := *producerSeed; seed < *producerSeed+*producerSeeds; seed++ {
+			r.do("FLUSHALL")
+			r.reopen(ProducerOptions{})
+			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}
+			m.logf("seed %d", seed)
+			r.intercept(m.meddle)
+			for range *producerRounds {
+				m.round()
+			}
+			for len(m.late) > 0 {
+				m.deliverLate()
+			}
+			m.verify()
+		}
+	})
+}
+
+// producerModel injects faults between a producer and its server, and knows what they excuse. Faults
+// happen between rounds or just before a write, so the server never runs anything else meanwhile.
+type producerModel struct {
+	*producerRig
+	lock sync.Mutex // guards the rest during a round
+	rng  *rand.Rand
+	log  []string
+
+	jobs       []string
+	outcomes   []error
+	rolledBack map[string]bool
+	late       []producerRequest
+	snapshot   map[string]string // for a rollback: the DUMP of each key
+
+	faults    int    // left in this round
+	cancel    func() // of this round's last job
+	disturbed bool   // in this round, by a fault that may fail a job
+	suspect   bool   // the lane may be gone
+}
+
+func (m *producerModel) logf(format string, args ...any) {
+	m.log = append(m.log, fmt.Sprintf(format, args...))
+}
+
+func (m *producerModel) history() string { return strings.Join(m.log, "\n") }
+
+// round submits a few jobs, the last one with a context, and waits until the producer is idle.
+func (m *producerModel) round() {
+	ctx, cancel := context.WithCancel(bg)
+	defer cancel()
+	m.lock.Lock()
+	first, n := len(m.jobs), 1+m.rng.IntN(3)
+	m.faults, m.cancel, m.disturbed = m.rng.IntN(5), cancel, false
+	calm := m.faults == 0
+	if !calm && m.rng.IntN(4) == 0 {
+		m.upset(nil)
+	}
+	m.lock.Unlock()
+
+	outcomes := make([]error, n)
+	for i := range n {
+		job := fmt.Sprintf("job%04d", first+i)
+		if m.jobs = append(m.jobs, job); i == n-1 {
+			_, outcomes[i] = m.push(ctx, job)
+		} else {
+			require.NoError(m.t, m.async(job, func(err error) { outcomes[i] = err }))
+		}
+	}
+	m.awaitIdle()
+
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	m.outcomes = append(m.outcomes, outcomes...)
+	for i, err := range outcomes {
+		m.logf("%s: %v", m.jobs[first+i], err)
+		if calm || !m.disturbed && !m.suspect {
+			require.NoError(m.t, err, m.history())
+		}
+	}
+	if m.disturbed {
+		m.heal()
+	} else if outcomes[n-1] == nil {
+		m.suspect = false
+	}
+	if m.rng.IntN(6) == 0 {
+		m.takeSnapshot()
+	}
+}
+
+// meddle decides the fate of one request.
+func (m *producerModel) meddle(w producerRequest) (cut bool) {
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	if m.faults == 0 {
+		return false
+	}
+	m.faults--
+	switch m.rng.IntN(5) {
+	case 0, 1:
+		m.logf("the reply to a %s request is lost", w.kind)
+		m.deliver(w)
+		cut = true
+	case 2, 3:
+		m.logf("a %s request is delayed", w.kind)
+		m.late, cut = append(m.late, w), true
+	}
+	for m.rng.IntN(2) == 0 {
+		m.upset(w.raw)
+	}
+	return cut
+}
+
+// upset changes the server or cancels a job. sending is the request that awaits its reply, if any.
+func (m *producerModel) upset(sending []byte) {
+	fault := m.rng.IntN(12)
+	if fault < 4 {
+		m.deliverLate()
+		return
+	}
+	m.disturbed = true
+	switch fault {
+	case 4, 5:
+		m.logf("the lanes are evicted")
+		m.evict()
+		m.suspect = true
+	case 6:
+		m.logf("maxmemory is reached")
+		m.do("CONFIG", "SET", "maxmemory", "1")
+	case 7:
+		m.logf("the last job is canceled")
+		m.cancel()
+	case 8:
+		m.rollBack(sending)
+		m.suspect = true
+	case 9:
+		m.heal()
+	default:
+		rights := []string{"-set", "-set", "-get", "-pexpire", "-eval", "-rpush -lpush -xadd", "-ltrim", "-llen"}
+		revoked := rights[m.rng.IntN(len(rights))]
+		m.logf("ACL %s", revoked)
+		m.do(append([]string{"ACL", "SETUSER", "app"}, strings.Fields(revoked)...)...)
+	}
+}
+
+func (m *producerModel) heal() {
+	m.logf("memory and rights are restored")
+	m.do("CONFIG", "SET", "maxmemory", "0")
+	m.do("ACL", "SETUSER", "app", "+@all")
+	m.sender.fastRefused.Store(nil) // as after a minute
+}
+
+func (m *producerModel) deliverLate() {
+	if len(m.late) == 0 {
+		return
+	}
+	i := max(m.rng.IntN(len(m.late)), m.rng.IntN(len(m.late))) // recent ones are more dangerous
+	m.logf("a delayed %s request arrives", m.late[i].kind)
+	m.deliver(m.late[i])
+	m.late = slices.Delete(m.late, i, i+1)
+}
+
+func (m *producerModel) takeSnapshot() {
+	m.logf("a replica has everything so far")
+	m.snapshot = map[string]string{}
+	for _, key := range m.keys("*") {
+		m.snapshot[key], _ = m.do("DUMP", key).(string)
+	}
+}
+
+// rollBack returns to the snapshot, as a failover to a lagging replica does. That excuses the loss of
+// finished jobs, but not of those being sent.
+func (m *producerModel) rollBack(sending []byte) {
+	m.logf("the server is rolled back")
+	before := m.stored()
+	m.do("CONFIG", "SET", "maxmemory", "0")
+	m.do("FLUSHALL")
+	for key, dump := range m.snapshot {
+		m.do("RESTORE", key, "0", dump)
+	}
+	after := m.stored()
+	for _, job := range before {
+		if !slices.Contains(after, job) && !bytes.Contains(sending, []byte(job)) {
+			m.rolledBack[job] = true
+		}
+	}
+}
+
+func (m *producerModel) verify() {
+	stored := m.stored()
+	count := map[string]int{}
+	for _, job := range stored {
+		count[job]++
+	}
+	succeeded := map[string]bool{}
+	for i, job := range m.jobs {
+		switch err := m.outcomes[i]; {
+		case count[job] > 1:
+			m.t.Fatalf("%s is duplicated\n%s", job, m.history())
+		case err == nil && count[job] == 0 && !m.rolledBack[job]:
+			m.t.Fatalf("%s succeeded and is missing\n%s", job, m.history())
+		case err != nil && fdengine.FateOf(err) != fdengine.MaybeExecuted && count[job] > 0:
+			m.t.Fatalf("%s exists after %v\n%s", job, err, m.history())
+		default:
+			succeeded[job] = err == nil && !m.rolledBack[job]
+		}
+	}
+	stored = slices.DeleteFunc(stored, func(job string) bool { return !succeeded[job] })
+	require.True(m.t, slices.IsSorted(stored), "out of order: %v\n%s", stored, m.history())
+	stats := m.Stats()
+	require.Zero(m.t, stats.QueueJobs+stats.QueueBytes)
+	m.t.Logf("%+v", stats)
+}

@@ -1,0 +1,337 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/batcher"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
+)
+
+// sender sends the batches of one producer. The engine retries each attempt across connections and
+// redirects. The sender makes a further attempt only where the engine cannot; see lane.Decide.
+type sender struct {
+	client  *Client         // without a tracer
+	traced  *Client         // nil: there is no tracer
+	options ProducerOptions // with defaults
+	verb    lane.Verb
+	key     []byte
+	maxJob  int // in bytes, as batcher.Size counts them
+	queue   *batcher.Queue
+	lanes   []lane.Lane // each belongs to the worker of that number until the queue is done
+
+	succeeded   atomic.Pointer[time.Time] // when the last batch did
+	fastRefused atomic.Pointer[time.Time] // when the fast form last failed
+	obstacle    atomic.Pointer[error]     // why the last attempt failed; nil if it did not
+	deleted     atomic.Bool               // a Shutdown has dealt with the lanes
+
+	counts ProducerStats // guarded by the lock of client.producers
+}
+
+const (
+	// maxVanished is how many new lanes in a row may vanish before the producer gives up.
+	maxVanished = 8
+	// deleteTimeout bounds the deletion of lanes.
+	deleteTimeout = time.Second
+)
+
+// Send implements batcher.Sender.
+func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batcher.Result) {
+	l, now, waiting := &s.lanes[worker], time.Now(), b.Created
+	if at := s.succeeded.Load(); at != nil && at.After(waiting) {
+		waiting = *at
+	}
+	switch {
+	case s.closed(ctx):
+		return batcher.Result{Err: notSent(fdengine.ErrClosed, nil)}
+	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
+		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
+	case !l.Usable(now) || !l.Probed:
+		if err := s.open(ctx, l, now.Add(s.options.Timeout)); err != nil {
+			return batcher.Result{Err: err}
+		}
+	}
+	runtime.Gosched() // runnable callers join the batch
+	content, ok := b.Seal()
+	if !ok {
+		return batcher.Result{Err: notSent(fdengine.ErrClosed, nil)}
+	}
+	s.count(func(n *ProducerStats) { n.Batches++ })
+	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
+	defer func() { end(cmp.Or(r.Unconfirmed, r.Err)) }()
+	for deadline, moves := time.Now().Add(s.options.Timeout), 0; ; moves++ {
+		d := delivery{lane: l, number: l.Next(), batch: b, content: content, deadline: deadline}
+		if next := s.deliver(ctx, &d); next != lane.Reopen {
+			return s.result(next, &d)
+		}
+		s.pause(ctx, moves, deadline)
+		if err := s.open(ctx, l, deadline); err != nil {
+			return batcher.Result{Err: err}
+		}
+	}
+}
+
+// closed reports whether the producer or its client is closed. ctx is that of Send.
+func (s *sender) closed(ctx context.Context) bool {
+	return ctx.Err() != nil || s.client.leases.open.Err() != nil
+}
+
+// pause waits before another attempt, except after the first failure.
+func (s *sender) pause(ctx context.Context, failures int, deadline time.Time) {
+	if failures > 0 {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		s.client.leases.pause(ctx, failures-1, nil)
+	}
+}
+
+// open makes l ready to carry jobs: it creates the lane, unless an earlier call did, and probes it.
+// Its error has the fate NotSent.
+func (s *sender) open(ctx context.Context, l *lane.Lane, deadline time.Time) (err error) {
+	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
+	defer func() { end(err) }()
+	for vanished := 0; ; vanished++ {
+		if !l.Usable(time.Now()) {
+			if a := s.create(ctx, l, deadline); a.Outcome != lane.Applied {
+				return openError(a.class, a.cause)
+			}
+		}
+		d := delivery{lane: l, number: lane.Probe, deadline: deadline}
+		switch next := s.deliver(ctx, &d); {
+		case next == lane.Settle:
+			l.Probed = true
+			return nil
+		case next != lane.Reopen:
+			return openError(d.last.class, d.last.cause)
+		case vanished == maxVanished:
+			return openError(nil, errors.New("new lanes vanish at once: the server evicts them, or a proxy keeps them apart from the key"))
+		}
+		s.pause(ctx, vanished, deadline)
+	}
+}
+
+func openError(class, cause error) error {
+	return jobError(fdengine.NotSent, 0, class, fmt.Errorf("redis: the producer cannot open a lane: %w", cmp.Or(cause, class)))
+}
+
+// create sets l to a new lane. If a reply is lost it abandons that name, because a late copy of the SET
+// could bring the lane back after its eviction, and with it the batches that it had already counted.
+func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (a attempt) {
+	for failures := 0; ; failures++ {
+		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
+		set := SetNX(fresh.Name, lane.Initial, lane.TTL).WithClass(fdengine.NoRetry).WithTimeout(max(time.Until(deadline), 1))
+		set.fast = s.options.FailFast
+		err := s.client.Do(ctx, set)
+		if err == nil {
+			*l = fresh
+			s.count(func(n *ProducerStats) { n.LanesOpened++ })
+			return attempt{Attempt: lane.Attempt{Outcome: lane.Applied}}
+		}
+		before := a.cause
+		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
+			a = refusedAttempt("SET", e)
+		} else {
+			a = failedAttempt(err)
+		}
+		s.conclude(ctx, &a, deadline, before)
+		if next, _ := lane.Decide(lane.State{}, a.Attempt); next != lane.Resend {
+			return a
+		}
+		s.pause(ctx, failures, deadline)
+	}
+}
+
+// delivery is one numbered batch on one lane. A probe has no batch.
+type delivery struct {
+	lane     *lane.Lane
+	number   uint64
+	batch    *batcher.Batch
+	content  batcher.Content
+	deadline time.Time
+
+	state  lane.State
+	sends  int
+	last   attempt
+	result lane.Result // of the last attempt that had one
+}
+
+// deliver makes attempts until lane.Decide asks for something else than a resend.
+func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
+	d.lane.InDoubt = true
+	for attempts := 0; ; attempts++ {
+		began := time.Now()
+		a := s.attempt(ctx, d, attempts, began)
+		s.conclude(ctx, &a, d.deadline, d.last.cause)
+		d.last, d.sends = a, d.sends+a.sends
+		if d.batch == nil { // no job depends on what became of a probe
+			d.state, a.Maybe = lane.State{}, false
+		}
+		next, d.state = lane.Decide(d.state, a.Attempt)
+		if s.observe(ctx, d, began); next != lane.Resend {
+			d.lane.InDoubt = next != lane.Settle && d.state.Maybe && d.batch != nil
+			return next
+		}
+		s.pause(ctx, attempts, d.deadline)
+	}
+}
+
+// conclude notes why a failed, and marks it as the last attempt if time is up or the producer is closed.
+// before is the cause of the previous attempt, which tells more than a bare timeout.
+func (s *sender) conclude(ctx context.Context, a *attempt, deadline time.Time, before error) {
+	if a.Outcome == lane.Applied {
+		if s.obstacle.Load() != nil {
+			s.obstacle.Store(nil)
+		}
+		return
+	}
+	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
+	switch closed := s.closed(ctx); {
+	case closed && waiting:
+		a.Last, a.class, a.cause = true, fdengine.ErrClosed, before
+	case closed:
+		a.Last = true
+	case !time.Now().Before(deadline):
+		if a.Last = true; waiting {
+			a.class = fdengine.ErrTimeout
+		}
+		if a.cause == context.DeadlineExceeded && before != nil {
+			a.cause = before
+		}
+	}
+	if a.cause != nil {
+		s.obstacle.Store(new(a.cause))
+	}
+}
+
+// observe updates the lane and the statistics after the attempt that began at the given time.
+func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
+	a := &d.last
+	if a.fastFailed {
+		s.fastRefused.Store(new(began))
+	}
+	if a.Outcome.HasResult() {
+		d.result = a.result
+		if !a.Fast || a.result.Err == "" { // else the script did not get to the lane
+			s.observeResult(ctx, d, began)
+		}
+	}
+	switch a.Outcome {
+	case lane.Gone:
+		s.event(ctx, "PRODUCER LANE LOST", ErrLaneLost, func(n *ProducerStats) { n.LanesLost++ })
+		*d.lane = lane.Lane{}
+	case lane.Unknown, lane.Unconfirmable:
+		if d.batch != nil { // the probe of a new lane keeps later jobs from the same end
+			*d.lane = lane.Lane{}
+		}
+	case lane.Short:
+		if s.client.router != nil || s.client.finder != nil { // the replicas may follow a new primary
+			s.client.RefreshTopology()
+		}
+	}
+	if d.batch != nil && d.state.Unconfirmed {
+		d.batch.SetUnconfirmed(d.result.Added)
+	} else if d.batch != nil {
+		d.batch.SetUnconfirmed(0)
+	}
+}
+
+var errJobsLost = errors.New("redis: the server has lost jobs that it had acknowledged")
+
+func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time) {
+	if d.lane.Applied(d.result, began) {
+		s.event(ctx, "PRODUCER LOSS", errJobsLost, func(n *ProducerStats) { n.Losses++ })
+		s.client.options.Engine.Logger.Log(slog.LevelError, "the server has lost acknowledged jobs",
+			"server", s.client.serverOf(s.key), "key", s.options.Key, "batch", d.number, "previous", d.result.Previous)
+	}
+	if d.result.Repeat && d.batch != nil {
+		s.event(ctx, "PRODUCER DEDUPLICATED", nil, func(n *ProducerStats) { n.Deduplicated++ })
+	}
+}
+
+// result turns the end of a delivery into the outcome of its jobs.
+func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
+	fate, class, cause := fdengine.NotSent, d.last.class, d.last.cause
+	if next == lane.Settle || next == lane.SettleUnconfirmed {
+		r.Added, r.IDs = d.result.Added, d.result.IDs
+		if next == lane.SettleUnconfirmed {
+			r.Unconfirmed = jobError(fdengine.Answered, d.sends, ErrUnconfirmed, cause)
+		} else if r.Added > 0 {
+			d.lane.Acknowledge()
+			s.succeeded.Store(new(time.Now()))
+		}
+		if r.Added == d.content.Jobs {
+			return r
+		}
+		fate, class, cause = fdengine.Answered, nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
+	} else if d.last.Outcome == lane.Refused {
+		fate = fdengine.Answered
+	}
+	if d.state.Maybe {
+		fate = fdengine.MaybeExecuted
+	}
+	if size := len(d.content.Body); size > lane.MaxBytes && (class == fdengine.ErrBudget || class == fdengine.ErrPoisoned) {
+		cause = fmt.Errorf("redis: a job of %d bytes may exceed the server's proto-max-bulk-len or client-query-buffer-limit: %w", size, cause)
+	}
+	r.Err = jobError(fate, d.sends, class, cause)
+	return r
+}
+
+func jobError(fate fdengine.Fate, sends int, class, cause error) error {
+	return &fdengine.CallError{Fate: fate, Sends: sends, Class: class, Cause: cause}
+}
+
+// explain makes the error of a job that has waited in vain, with what holds up the producer.
+func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
+	if obstacle := s.obstacle.Load(); obstacle != nil {
+		cause = fmt.Errorf("%w: %w", cause, *obstacle)
+	} else if engine := s.client.MasterOf(s.key).engine.Stats(); engine.Outage > 0 {
+		cause = fmt.Errorf("%w: %w: %s", cause, fdengine.ErrUnavailable, engine.LastError)
+	}
+	return jobError(fate, 0, class, cause)
+}
+
+// shutdown drains the queue and deletes the lanes.
+func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
+	report, err := s.queue.Drain(ctx)
+	if err != nil || ctx.Err() != nil || s.deleted.Swap(true) {
+		return report, err
+	}
+	s.delete(ctx, s.lanes...)
+	return report, nil
+}
+
+// check opens a lane of its own, which no worker uses.
+func (s *sender) check(ctx context.Context) error {
+	if s.queue.Stopped() {
+		return notSent(fdengine.ErrClosed, nil)
+	}
+	var l lane.Lane
+	err := s.open(ctx, &l, time.Now().Add(s.options.Timeout))
+	if err != nil && ctx.Err() != nil {
+		return s.explain(fdengine.NotSent, nil, ctx.Err())
+	}
+	s.delete(ctx, l)
+	return err
+}
+
+// delete removes the lanes that have no batch in doubt, if it can. Otherwise they expire.
+func (s *sender) delete(ctx context.Context, lanes ...lane.Lane) {
+	var names []string
+	for _, l := range lanes {
+		if l.Name != "" && !l.InDoubt {
+			names = append(names, l.Name)
+		}
+	}
+	if len(names) > 0 {
+		_ = s.client.Do(ctx, Del(names...).FailFast().WithTimeout(deleteTimeout))
+	}
+}

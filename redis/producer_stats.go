@@ -1,0 +1,177 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/redis/internal/batcher"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
+)
+
+// ProducerStats is a snapshot of one producer, or the sum over those of a client. A job counts by what
+// became of it, even if its caller had stopped waiting.
+type ProducerStats struct {
+	QueueJobs  int // accepted jobs that are not finished, or whose callback has yet to run
+	QueueBytes int // what they count against ProducerOptions.QueueBytes
+
+	Added       uint64 // jobs appended, and confirmed if that was asked for
+	Unconfirmed uint64 // jobs appended, but not confirmed in time
+	Failed      uint64 // accepted jobs that were certainly not appended
+	Maybe       uint64 // jobs that may have been appended
+
+	Batches      uint64 // batches sent, without resends
+	Deduplicated uint64 // resends that the server recognized and did not append again
+	LanesOpened  uint64
+	LanesLost    uint64 // lanes found missing: evicted, flushed, or lost in a failover or restart
+	// Losses counts the times that a lane proved the loss of acknowledged jobs, as in a failover. Each is
+	// logged to Engine.Logger. A loss that takes the lane along counts only in LanesLost.
+	Losses uint64
+	Panics uint64 // recovered from callbacks and tracers
+}
+
+// producerSet is what a Client keeps for its producers. It refers only to those with unfinished jobs, so
+// an idle one can be garbage collected. Its lock is taken after that of a producer's queue.
+type producerSet struct {
+	mu struct {
+		sync.Mutex
+		busy    map[*sender]struct{}
+		counts  ProducerStats
+		closed  bool                             // no producer may become busy
+		engines map[WaitOptions]*fdengine.Engine // see confirmingEngine
+	}
+}
+
+// snapshot returns the counters and the busy producers. With stop set, no others can become busy.
+func (set *producerSet) snapshot(stop bool) (ProducerStats, []*sender) {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	set.mu.closed = set.mu.closed || stop
+	return set.mu.counts, slices.Collect(maps.Keys(set.mu.busy))
+}
+
+func (set *producerSet) stats() ProducerStats {
+	sum, busy := set.snapshot(false)
+	for _, s := range busy {
+		jobs, bytes := s.queue.Load()
+		sum.QueueJobs += jobs
+		sum.QueueBytes += bytes
+	}
+	return sum
+}
+
+// shutdown shuts down the busy producers together, and returns the first error.
+func (set *producerSet) shutdown(ctx context.Context) (err error) {
+	_, busy := set.snapshot(true)
+	for _, s := range busy {
+		s.queue.Stop()
+	}
+	for _, s := range busy {
+		_, cut := s.shutdown(ctx)
+		err = cmp.Or(err, cut)
+	}
+	return err
+}
+
+func (set *producerSet) close() {
+	_, busy := set.snapshot(true)
+	for _, s := range busy {
+		s.queue.Close()
+	}
+}
+
+// Wake implements batcher.Sender.
+func (s *sender) Wake() bool {
+	set := s.client.producers
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if set.mu.closed {
+		return false
+	}
+	if set.mu.busy == nil {
+		set.mu.busy = map[*sender]struct{}{}
+	}
+	set.mu.busy[s] = struct{}{}
+	return true
+}
+
+// Rest implements batcher.Sender.
+func (s *sender) Rest() {
+	set := s.client.producers
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	delete(set.mu.busy, s)
+}
+
+// Count implements batcher.Sender.
+func (s *sender) Count(t batcher.Tally) {
+	s.count(func(n *ProducerStats) {
+		n.Added += uint64(t.Added)
+		n.Unconfirmed += uint64(t.Unconfirmed)
+		n.Failed += uint64(t.Refused + t.NotSent)
+		n.Maybe += uint64(t.Maybe)
+	})
+}
+
+// Panicked implements batcher.Sender.
+func (s *sender) Panicked(err error) {
+	s.count(func(n *ProducerStats) { n.Panics++ })
+	s.client.options.Engine.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
+}
+
+// count applies add to the counters of the producer and of its client.
+func (s *sender) count(add func(*ProducerStats)) {
+	set := s.client.producers
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	add(&s.counts)
+	add(&set.mu.counts)
+}
+
+func (s *sender) stats() ProducerStats {
+	jobs, bytes := s.queue.Load()
+	set := s.client.producers
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	n := s.counts
+	n.QueueJobs, n.QueueBytes = jobs, bytes
+	return n
+}
+
+// callName names the span of one job.
+func (s *sender) callName() string {
+	if s.verb == lane.XAdd {
+		return "PRODUCER ADD"
+	}
+	return "PRODUCER PUSH"
+}
+
+// span starts a span on a worker's goroutine, where a panic of the tracer must not affect the batch.
+func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Context, end func(error)) {
+	if s.traced == nil {
+		return ctx, func(error) {}
+	}
+	if jobs < 2 {
+		jobs = 0
+	}
+	catch := func(f func()) {
+		if err := panics.Catch("Tracer", func() error { f(); return nil }); err != nil {
+			s.Panicked(err)
+		}
+	}
+	finish := func(error) {}
+	catch(func() { ctx, finish = s.traced.startCall(ctx, operation{name: name, size: jobs, key: s.key}) })
+	return ctx, func(err error) { catch(func() { finish(err) }) }
+}
+
+// event counts something that happened to a batch, and marks it with an empty span.
+func (s *sender) event(ctx context.Context, name string, err error, add func(*ProducerStats)) {
+	s.count(add)
+	_, end := s.span(ctx, name, 0)
+	end(err)
+}
