@@ -9,10 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -48,22 +45,8 @@ func Load(file string) (*Config, error) {
 	}
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	c := new(Config)
-	err = toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(c)
-	var unknown *toml.StrictMissingError
-	var wrong *toml.DecodeError
-	switch {
-	case errors.As(err, &unknown):
-		var faults []error
-		for _, e := range unknown.Errors {
-			line, _ := e.Position()
-			faults = append(faults, fmt.Errorf("%s:%d: unknown key %s", file, line, strings.Join(e.Key(), ".")))
-		}
-		return nil, errors.Join(faults...)
-	case errors.As(err, &wrong):
-		line, column := wrong.Position()
-		return nil, fmt.Errorf("%s:%d:%d: %w", file, line, column, wrong)
-	case err != nil:
-		return nil, fmt.Errorf("%s: %w", file, err)
+	if err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(c); err != nil {
+		return nil, explain(file, text, err)
 	}
 	if err := c.resolve(); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
@@ -83,7 +66,8 @@ func (c *Config) resolve() error {
 		c.Tools[name] = known
 	}
 	var faults []error
-	for name, t := range c.Tools {
+	for _, name := range slices.Sorted(maps.Keys(c.Tools)) {
+		t := c.Tools[name]
 		if t.Command == "" {
 			t.Command = name
 		}
@@ -112,9 +96,9 @@ func (c *Config) Pool(name string) ([]*Model, error) {
 		m := c.Models[member]
 		switch {
 		case slices.Contains(members[:i], member):
-			faults = append(faults, fmt.Errorf("model %q is listed twice", member))
+			faults = append(faults, fmt.Errorf("model %q is listed twice: remove one", member))
 		case m == nil:
-			faults = append(faults, fmt.Errorf("model %q is not defined in [models]", member))
+			faults = append(faults, fmt.Errorf("model %q is not defined in [models]: add a table [models.%s]", member, tomlKey(member)))
 		default:
 			if err := m.Ready(); err != nil {
 				faults = append(faults, err)
@@ -133,42 +117,6 @@ func (c *Config) Pool(name string) ([]*Model, error) {
 
 // Names are those of all pools, in their order.
 func (c *Config) Names() []string { return slices.Sorted(maps.Keys(c.Pools)) }
-
-// Ready says what is missing to run m: its tool, the tool's program, its directory.
-func (m *Model) Ready() error {
-	if m.Runs == nil {
-		return fmt.Errorf("model %q: tool %q is not defined in [tools]", m.Name, m.Tool)
-	}
-	if m.Dir != "" {
-		if info, err := os.Stat(m.Dir); err != nil {
-			return fmt.Errorf("model %q: dir: %w", m.Name, err)
-		} else if !info.IsDir() {
-			return fmt.Errorf("model %q: dir: %s is not a directory", m.Name, m.Dir)
-		}
-	}
-	program := m.Runs.Command
-	if strings.ContainsRune(program, filepath.Separator) && !filepath.IsAbs(program) {
-		program = filepath.Join(m.Dir, program) // it is started from there
-		if m.Dir == "" {
-			program = "." + string(filepath.Separator) + program
-		}
-	}
-	if _, err := exec.LookPath(program); err != nil {
-		return fmt.Errorf("model %q: tool %q: %w", m.Name, m.Tool, err)
-	}
-	return nil
-}
-
-// Command is what runs m with the arguments of the command line.
-func (m *Model) Command(args []string) *exec.Cmd {
-	c := exec.Command(m.Runs.Command, slices.Concat(m.Args, args)...)
-	c.Dir = m.Dir
-	c.Env = os.Environ()
-	for name, value := range m.Env {
-		c.Env = append(c.Env, name+"="+value)
-	}
-	return c
-}
 
 // Check says all that is wrong with any pool or model, joined.
 func (c *Config) Check() error {

@@ -1,11 +1,13 @@
 package config_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -135,4 +137,61 @@ failures = [{ exit = 7, reason = "task_failed" }]
 	} {
 		require.Equal(t, tc.want, c.Tools[tc.tool].Recognise(tc.exit, []byte(tc.stderr)), "%+v", tc)
 	}
+}
+
+func TestErrorsNameTheKeyAndTheFix(t *testing.T) {
+	for text, want := range map[string]string{
+		"[models.a]\nargs = '-v'":                          `:2:8: models.a.args is a string: want an array of strings, such as ["--model", "large"]`,
+		"[models.a]\nargs = ['-n', 3]":                     "models.a.args[2] is a number: want a string in quotes",
+		"[models.a]\nenv = { PORT = 80 }":                  "models.a.env.PORT is a number: want a string in quotes",
+		"[models.a]\nenv = ['A=b']":                        "models.a.env is an array: want a table, such as",
+		"[models.a]\nTOOL = true":                          "models.a.TOOL is a boolean: want",
+		"[models.a.dir]":                                   "models.a.dir is a table: want",
+		"[models.'a b']\ndir = 2026-01-01":                 `models."a b".dir is a date or time: want`,
+		"[[models]]\ntool = 'x'":                           "models is an array: want a table for each model, such as [models.NAME]",
+		"models.a = 'curl'":                                "models.a is a string: want a table",
+		"pools = ['a']":                                    "pools is an array: want a table",
+		"[pools]\np = 'a'":                                 "pools.p is a string: want an array of model names",
+		"[pools.p]\nmodels = ['a']":                        "pools.p is a table: want an array of model names",
+		"[tools.x]\nsilent = 'yes'":                        "tools.x.silent is a string: want true or false",
+		"[tools.x]\ncommand = ['a', 'b']":                  "tools.x.command is an array: want",
+		"tools.x.failures = { exit = 1 }":                  "tools.x.failures is a table: want an array of rules",
+		"tools.x.failures = [{}, { exit = '1' }]":          "tools.x.failures[2].exit is a string: want an exit code from 1 to 255",
+		"tools.x.failures = [{ exit = 1.5 }]":              "tools.x.failures[1].exit is a fraction: want",
+		"[[tools.x.failures]]\nexit = [1, 2]":              "tools.x.failures[1].exit is an array: want",
+		"[models.a]\ntool = 1\ndir = 2":                    "models.a.tool is a number",
+		"[models.a]\nmodel = 1":                            ":2: unknown key models.a.model: want args, dir, env or tool",
+		"models.a = { tool = 'x', arg = [] }":              ":1: unknown key arg: want args, dir, env or tool",
+		"[pool]":                                           "unknown key pool: want models, pools or tools",
+		"[tools.x]\nfailures = [{ code = 1 }]":             "code: want exit, reason, stderr or stdout",
+		"tools.x.failures = [{ stdout = '(' }]":            "tool x: failure rule 1: stdout: error parsing regexp",
+		"tools.x.failures = [{ exit = 1, reason = 'no' }]": `tool x: failure rule 1: reason: "no" is no reason: want one of`,
+	} {
+		_, err := load(t, text)
+		if assert.ErrorContains(t, err, want, text) {
+			assert.NotRegexp(t, `config\.|struct|map\[|\[\]string|slice`, err.Error(), text)
+		}
+	}
+
+	c, err := load(t, "models.a = {}\nmodels.b.tool = 'ask'")
+	require.NoError(t, err)
+	require.ErrorContains(t, c.Check(), `model "a": the key tool is missing`)
+	require.ErrorContains(t, c.Check(), "add a table [tools.ask]")
+}
+
+func TestCurlStatusesCountWithExit22And56(t *testing.T) {
+	c, err := load(t, "")
+	require.NoError(t, err)
+	curl := c.Tools["curl"]
+	for status, want := range map[int]policy.Reason{
+		429: policy.RateLimited, 503: policy.NotAccepting, 529: policy.NotAccepting,
+		401: policy.AuthPermanentlyUnusable, 404: policy.InvalidRequest, 502: policy.TaskFailed,
+	} {
+		for _, exit := range []int{22, 56} {
+			line := fmt.Sprintf("curl: (%d) The requested URL returned error: %d\n", exit, status)
+			require.Equal(t, want, curl.Recognise(exit, []byte(line)), line)
+		}
+	}
+	const retriedThenReset = "curl: (22) The requested URL returned error: 429\ncurl: (56) Recv failure: Connection reset by peer\n"
+	require.Equal(t, policy.Unclassified, curl.Recognise(56, []byte(retriedThenReset)))
 }

@@ -18,47 +18,67 @@ type Tool struct {
 	Failures []Rule `toml:"failures"` // the first that fits counts
 }
 
-// Rule recognises a failure by its exit code, by what the tool said last on standard error, or by both.
+// Rule recognises a failure by its exit code and the end of its output. Every condition that is set
+// must hold.
 type Rule struct {
 	Exit   *int   `toml:"exit"`   // nil: any, also the end by a signal
 	Stderr string `toml:"stderr"` // a regular expression of Go; lines end with \n
 	Reason string `toml:"reason"`
+	Stdout string `toml:"stdout"` // like Stderr, for standard output
 
-	pattern *regexp.Regexp
-	reason  policy.Reason
+	stdout, stderr *regexp.Regexp
+	reason         policy.Reason
 }
 
 // compile returns all that is wrong with the rules, joined.
 func (t *Tool) compile() error {
 	var faults []error
 	for i := range t.Failures {
-		r := &t.Failures[i]
-		var err, bad error
-		r.reason, err = policy.ParseReason(r.Reason)
-		r.pattern, bad = regexp.Compile(r.Stderr)
-		if r.Exit == nil && r.Stderr == "" {
-			bad = errors.New("no condition: set exit, stderr or both")
-		} else if r.Exit != nil && (*r.Exit < 1 || *r.Exit > 255) {
-			bad = errors.Join(bad, fmt.Errorf("exit is %d: want 1 to 255", *r.Exit))
-		}
-		if err = errors.Join(err, bad); err != nil {
+		for _, err := range t.Failures[i].compile() {
 			faults = append(faults, fmt.Errorf("failure rule %d: %w", i+1, err))
 		}
 	}
 	return errors.Join(faults...)
 }
 
-// Recognise returns what a failure is by the rules, Unclassified when none fits. exit is -1 for the end by a signal,
-// stderr the last that the tool wrote to standard error.
+func (r *Rule) compile() (faults []error) {
+	var err error
+	if r.stdout, err = regexp.Compile(r.Stdout); err != nil {
+		faults = append(faults, fmt.Errorf("stdout: %w", err))
+	}
+	if r.stderr, err = regexp.Compile(r.Stderr); err != nil {
+		faults = append(faults, fmt.Errorf("stderr: %w", err))
+	}
+	if r.reason, err = policy.ParseReason(r.Reason); err != nil {
+		faults = append(faults, fmt.Errorf("reason: %w", err))
+	}
+	if r.Exit == nil && r.Stderr == "" && r.Stdout == "" {
+		faults = append(faults, errors.New("no condition: set exit, stderr or both, or stdout"))
+	} else if r.Exit != nil && (*r.Exit < 1 || *r.Exit > 255) {
+		faults = append(faults, fmt.Errorf("exit is %d: want 1 to 255", *r.Exit))
+	}
+	return faults
+}
+
+// Recognise is [Tool.RecogniseOutput] for a tool that wrote nothing to standard output.
 func (t *Tool) Recognise(exit int, stderr []byte) policy.Reason {
-	stderr = bytes.ReplaceAll(stderr, []byte("\r\n"), []byte("\n")) // a terminal's line ends
+	return t.RecogniseOutput(exit, nil, stderr)
+}
+
+// RecogniseOutput returns the reason of the first rule that matches a failure, or Unclassified. exit
+// is -1 if a signal ended the tool. stdout and stderr are the last bytes that it wrote to each.
+func (t *Tool) RecogniseOutput(exit int, stdout, stderr []byte) policy.Reason {
+	stdout, stderr = plainLines(stdout), plainLines(stderr)
 	for _, r := range t.Failures {
-		if (r.Exit == nil || *r.Exit == exit) && r.pattern.Match(stderr) {
+		if (r.Exit == nil || *r.Exit == exit) && r.stdout.Match(stdout) && r.stderr.Match(stderr) {
 			return r.reason
 		}
 	}
 	return policy.Unclassified
 }
+
+// plainLines replaces a terminal's line ends.
+func plainLines(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")) }
 
 // over returns t with what it leaves open taken from known. Its own rules come first.
 func (t *Tool) over(known *Tool) *Tool {
@@ -70,22 +90,25 @@ func builtin() map[string]*Tool {
 	exit := func(code int, stderr string, r policy.Reason) Rule {
 		return Rule{Exit: &code, Stderr: stderr, Reason: r.String()}
 	}
-	return map[string]*Tool{
-		// Exit codes as in its manual. Only what certainly happened before the server could do anything counts as
-		// recoverable, since a request may be one that must not be made twice: so neither 52, 55 and 56 nor a timeout of
-		// the whole transfer. An HTTP status is a failure with --fail alone, and told only without --silent, or with
-		// --show-error.
-		"curl": {Silent: true, Failures: []Rule{
-			exit(2, "", policy.InvalidCLIUsage),
-			exit(3, "", policy.InvalidRequest),
-			exit(6, "", policy.UpstreamUnreachable), // cannot resolve the host
-			exit(7, "", policy.UpstreamUnreachable), // cannot connect
-			exit(28, `Connection time|Failed to connect|Resolving timed out`, policy.UpstreamUnreachable),
-			exit(22, `error: 429\b`, policy.RateLimited),
-			exit(22, `error: 503\b`, policy.NotAccepting),
-			exit(22, `error: 40[13]\b`, policy.AuthPermanentlyUnusable),
-			exit(22, `error: 4\d\d\b`, policy.InvalidRequest),
-			exit(22, `error: 5\d\d\b`, policy.TaskFailed),
-		}},
+	// The exit codes are those of curl's manual. A request may be unsafe to repeat, so a failure is
+	// failover-safe only if the server cannot have acted: not a lost connection, nor a timeout of the
+	// whole transfer.
+	rules := []Rule{
+		exit(2, "", policy.InvalidCLIUsage),
+		exit(3, "", policy.InvalidRequest),
+		exit(6, "", policy.UpstreamUnreachable), // cannot resolve the host
+		exit(7, "", policy.UpstreamUnreachable), // cannot connect
+		exit(28, `Connection time|Failed to connect|Resolving timed out`, policy.UpstreamUnreachable),
 	}
+	// An HTTP status is a failure only with --fail. Some versions of curl report it with 56, which
+	// otherwise means a broken transfer, so that rule needs the whole message.
+	status := func(pattern string, r policy.Reason) {
+		rules = append(rules, exit(22, `error: `+pattern+`\b`, r), exit(56, `\(56\) The requested URL returned error: `+pattern+`\b`, r))
+	}
+	status(`429`, policy.RateLimited)
+	status(`(503|529)`, policy.NotAccepting)
+	status(`40[13]`, policy.AuthPermanentlyUnusable)
+	status(`4\d\d`, policy.InvalidRequest)
+	status(`5\d\d`, policy.TaskFailed)
+	return map[string]*Tool{"curl": {Silent: true, Failures: rules}}
 }

@@ -1,0 +1,167 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+)
+
+// kind is a type of TOML value, as error messages name it.
+type kind string
+
+const (
+	kindString   kind = "a string"
+	kindNumber   kind = "a number"
+	kindFraction kind = "a fraction"
+	kindBoolean  kind = "a boolean"
+	kindArray    kind = "an array"
+	kindTable    kind = "a table"
+	kindTime     kind = "a date or time"
+)
+
+func kindOf(value any) kind {
+	switch value.(type) {
+	case string:
+		return kindString
+	case int64:
+		return kindNumber
+	case float64:
+		return kindFraction
+	case bool:
+		return kindBoolean
+	case []any:
+		return kindArray
+	case map[string]any:
+		return kindTable
+	}
+	return kindTime
+}
+
+// shape describes a valid value. It serves only to explain a file that the decoder has rejected,
+// since the decoder's own messages name Go types.
+type shape struct {
+	kind kind
+	want string            // completes the sentence "want ..."
+	keys map[string]*shape // of a table with fixed keys
+	each *shape            // of an array's elements, or of the values of a table with free keys
+}
+
+var (
+	stringShape = &shape{kind: kindString, want: "a string in quotes"}
+
+	modelShape = &shape{kind: kindTable, want: `a table, such as { tool = "curl" }`, keys: map[string]*shape{
+		"tool": stringShape,
+		"args": {kind: kindArray, want: `an array of strings, such as ["--model", "large"]`, each: stringShape},
+		"env":  {kind: kindTable, want: `a table, such as { NAME = "value" }`, each: stringShape},
+		"dir":  stringShape,
+	}}
+	ruleShape = &shape{kind: kindTable, want: `a rule, such as { exit = 75, reason = "rate_limited" }`, keys: map[string]*shape{
+		"exit":   {kind: kindNumber, want: "an exit code from 1 to 255; write one rule for each code"},
+		"stdout": stringShape,
+		"stderr": stringShape,
+		"reason": stringShape,
+	}}
+	toolShape = &shape{kind: kindTable, want: `a table, such as { command = "ask" }`, keys: map[string]*shape{
+		"command":  {kind: kindString, want: "the program as one string; its arguments belong in the model's args"},
+		"silent":   {kind: kindBoolean, want: "true or false, without quotes"},
+		"failures": {kind: kindArray, want: `an array of rules, such as [{ exit = 75, reason = "rate_limited" }]`, each: ruleShape},
+	}}
+	poolShape = &shape{kind: kindArray, want: `an array of model names, such as ["first", "second"]`, each: stringShape}
+
+	fileShape = &shape{kind: kindTable, keys: map[string]*shape{
+		"models": {kind: kindTable, want: "a table for each model, such as [models.NAME]", each: modelShape},
+		"tools":  {kind: kindTable, want: "a table for each tool, such as [tools.NAME]", each: toolShape},
+		"pools":  {kind: kindTable, want: `a table [pools] with lines such as NAME = ["first", "second"]`, each: poolShape},
+	}}
+)
+
+// deviations are the differences between a file and fileShape.
+type deviations struct {
+	mistyped []string          // a message for each value of the wrong kind
+	unknown  map[string]string // for the name of each unknown key, the keys that are valid in its place
+}
+
+var bareKey = regexp.MustCompile(`^[\w-]+$`)
+
+// tomlKey returns name as it must be written in a TOML key.
+func tomlKey(name string) string {
+	if bareKey.MatchString(name) {
+		return name
+	}
+	return strconv.Quote(name)
+}
+
+// compare records how value, found under the dotted key path, differs from s.
+func (d *deviations) compare(path string, value any, s *shape) {
+	if got := kindOf(value); got != s.kind {
+		d.mistyped = append(d.mistyped, fmt.Sprintf("%s is %s: want %s", path, got, s.want))
+		return
+	}
+	switch value := value.(type) {
+	case []any:
+		for i, element := range value {
+			d.compare(fmt.Sprintf("%s[%d]", path, i+1), element, s.each)
+		}
+	case map[string]any:
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			inner := s.each
+			if inner == nil {
+				inner = s.keys[strings.ToLower(name)] // the decoder ignores case too
+			}
+			if inner == nil {
+				valid := slices.Sorted(maps.Keys(s.keys))
+				d.unknown[name] = strings.Join(valid[:len(valid)-1], ", ") + " or " + valid[len(valid)-1]
+				continue
+			}
+			d.compare(strings.TrimPrefix(path+"."+tomlKey(name), "."), value[name], inner)
+		}
+	}
+}
+
+// explain rewords err, the decoder's error for the given file and its text, for the file's author.
+func explain(file string, text []byte, err error) error {
+	var document map[string]any
+	if syntax := toml.Unmarshal(text, &document); syntax != nil {
+		return fmt.Errorf("%s: %w", place(file, syntax), syntax)
+	}
+	d := deviations{unknown: map[string]string{}}
+	d.compare("", document, fileShape)
+
+	var faults []error
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
+		for _, e := range unknown.Errors {
+			line, _ := e.Position()
+			var want string
+			for _, name := range e.Key() {
+				if valid, ok := d.unknown[name]; ok {
+					want = ": want " + valid
+				}
+			}
+			faults = append(faults, fmt.Errorf("%s:%d: unknown key %s%s", file, line, strings.Join(e.Key(), "."), want))
+		}
+	} else if len(d.mistyped) <= 1 {
+		file = place(file, err) // the decoder stops at one fault, so only a single one can be located
+	}
+	for _, message := range d.mistyped {
+		faults = append(faults, fmt.Errorf("%s: %s", file, message))
+	}
+	if len(faults) == 0 {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return errors.Join(faults...)
+}
+
+// place returns the file's name, followed by the line and column of err if it has them.
+func place(file string, err error) string {
+	if e, ok := errors.AsType[*toml.DecodeError](err); ok {
+		line, column := e.Position()
+		return fmt.Sprintf("%s:%d:%d", file, line, column)
+	}
+	return file
+}
