@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"syscall"
 )
 
 // mostKept is how much of what came in through a pipe is kept for the next program, in bytes.
@@ -60,6 +61,7 @@ type feeding struct {
 	in   *input
 	at   int64 // how much it has had
 	over bool  // it has ended
+	err  error // the read error that next passed on as the end of the input
 }
 
 // feed begins to read for another program.
@@ -86,6 +88,10 @@ func (f *feeding) next() []byte {
 	}
 	chunk := in.buf[f.at-in.dropped:]
 	chunk = chunk[:min(len(chunk), room)]
+	// An input that is not open for reading, as nohup may leave it, is empty rather than broken.
+	if len(chunk) == 0 && in.err != io.EOF && !errors.Is(in.err, syscall.EBADF) {
+		f.err = in.err
+	}
 	f.at += int64(len(chunk))
 	if drop := min(int(f.at-in.dropped), len(in.buf)-in.keep); drop > 0 {
 		in.buf = in.buf[drop:] // chunk is not written over: what is appended comes behind it

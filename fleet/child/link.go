@@ -5,6 +5,7 @@ package child
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"time"
@@ -19,9 +20,12 @@ type link struct {
 	p                     *program
 	stdin, stdout, stderr ends     // those that there are; with keys stdin.ours is stdout.ours
 	fed                   *feeding // into stdin; nil: the program reads by itself
-	last                  tail     // of standard error
 	user                  *term.State
 	all                   sync.WaitGroup
+
+	// Each stream's goroutine owns its fields until all is done.
+	stdoutTail, stderrTail tail
+	stdoutErr, stderrErr   error // the first failed write
 }
 
 // start starts the program, and the passing on.
@@ -34,22 +38,23 @@ func (l *link) start() (err error) {
 	if err := l.p.cmd.Start(); err != nil {
 		return errors.Join(err, l.close())
 	}
+	l.p.guard.watch(l.p.cmd.Process.Pid)
 	for _, e := range []*ends{&l.stdin, &l.stdout, &l.stderr} {
 		if e.its != nil {
 			_ = e.its.Close() // the program has it
 			e.its = nil
 		}
 	}
-	l.all.Go(func() { l.copy(l.s.out, l.stdout.ours, nil) })
-	l.all.Go(func() { l.copy(l.s.err, l.stderr.ours, &l.last) })
+	l.all.Go(func() { l.drain(l.stdout.ours, l.writeStdout) })
+	l.all.Go(func() { l.drain(l.stderr.ours, l.writeStderr) })
 	if l.fed != nil {
 		l.all.Go(l.feed)
 	}
 	return nil
 }
 
-// end passes on what the program left, and returns the last of its standard error.
-func (l *link) end() (stderr []byte, err error) {
+// end passes on the program's remaining output, and reports any input or output that was lost.
+func (l *link) end() error {
 	if l.fed != nil {
 		l.fed.stop()
 		_ = l.stdin.ours.SetWriteDeadline(time.Now()) // nobody may read it any more
@@ -57,7 +62,22 @@ func (l *link) end() (stderr []byte, err error) {
 	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(quiet))
 	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(quiet))
 	l.all.Wait()
-	return l.last, l.close()
+	err := errors.Join(lost("write the tool's standard output", l.stdoutErr), lost("write the tool's standard error", l.stderrErr))
+	if l.fed != nil && !l.s.keys {
+		err = errors.Join(err, lost("read the tool's standard input", l.fed.err))
+	}
+	return errors.Join(err, l.close())
+}
+
+// lost describes a failure to pass on a stream. It returns nil if err is nil.
+func lost(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*os.PathError](err); ok {
+		err = e.Err // the path is only a placeholder, such as /dev/stdout
+	}
+	return fmt.Errorf("cannot %s: %w", action, err)
 }
 
 // close closes what is open, and gives the user's terminal back as it was.
@@ -81,8 +101,8 @@ const (
 	mostLeft = 1 << 20
 )
 
-// copy passes output on until its end, or until the program has ended and what it had written was passed on.
-func (l *link) copy(to, from *os.File, t *tail) {
+// drain gives a stream to write until its end, or until the program has ended and its output is read.
+func (l *link) drain(from *os.File, write func([]byte)) {
 	buf := make([]byte, 32<<10)
 	for left := 0; left < mostLeft; {
 		if l.p.ended.Load() {
@@ -94,12 +114,7 @@ func (l *link) copy(to, from *os.File, t *tail) {
 		}
 		if n > 0 {
 			l.p.shown.CompareAndSwap(nothing, something)
-			if t != nil {
-				t.add(buf[:n])
-			}
-			if t != nil || l.p.shown.Load() == something {
-				_, _ = to.Write(buf[:n]) // fails when nobody reads it any more
-			}
+			write(buf[:n])
 		}
 		if err != nil {
 			return
@@ -107,6 +122,27 @@ func (l *link) copy(to, from *os.File, t *tail) {
 		if l.p.ended.Load() {
 			left += n
 		}
+	}
+}
+
+// writeStdout passes on standard output. After a failure it closes the stream, so that the program's
+// next write fails too, as it would without fleet.
+func (l *link) writeStdout(b []byte) {
+	l.stdoutTail.add(b)
+	if l.p.shown.Load() != something {
+		return
+	}
+	if _, l.stdoutErr = (blocking{l.s.out}).Write(b); l.stdoutErr != nil {
+		_ = l.stdout.ours.Close()
+	}
+}
+
+// writeStderr passes on standard error. After a failure it discards the rest, so that a lost
+// diagnostic does not abort the program's work.
+func (l *link) writeStderr(b []byte) {
+	l.stderrTail.add(b)
+	if l.stderrErr == nil {
+		_, l.stderrErr = blocking{l.s.err}.Write(b)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -47,6 +48,7 @@ func (r Result) Err() error {
 // program is one that runs.
 type program struct {
 	cmd         *exec.Cmd
+	guard       *guard
 	shown       atomic.Int32
 	ended       atomic.Bool
 	interrupted atomic.Bool
@@ -62,9 +64,15 @@ const (
 
 // Run runs c on the streams, which it sets, and returns when c has ended and all that it had written was passed on.
 // Programs that c left behind do not hold that up. startup is how long c may show nothing; 0 = for ever. What comes on
-// signals is passed on to c and its children. The error says that c could not be started.
+// signals is passed on to c and its children. They are killed if this process dies first.
+//
+// An error means that c could not be started, or that part of its input or output was lost. In the
+// second case c has run.
 func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Signal) (Result, error) {
-	p := &program{cmd: c}
+	runtime.LockOSThread() // for dieWithParent
+	defer runtime.UnlockOSThread()
+	p := &program{cmd: c, guard: startGuard()}
+	defer p.guard.release()
 	l, err := s.connect(p)
 	if err != nil {
 		return Result{}, err
@@ -79,18 +87,19 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 	}()
 	timedOut := p.wait(exited, startup, signals, l.resize)
 	p.ended.Store(true)
-	stderr, err := l.end()
-	if err != nil {
-		return Result{}, err
-	}
+	err = l.end()
+	s.stdout = l.stdoutTail
 
-	r := Result{Code: c.ProcessState.ExitCode(), TimedOut: timedOut, Interrupted: p.interrupted.Load(), Stderr: stderr}
+	r := Result{Code: c.ProcessState.ExitCode(), TimedOut: timedOut, Interrupted: p.interrupted.Load(), Stderr: l.stderrTail}
 	if w, _ := c.ProcessState.Sys().(syscall.WaitStatus); w.Signaled() {
 		r.Signal = unix.SignalName(w.Signal())
 		r.Interrupted = r.Interrupted || !timedOut && (w.Signal() == syscall.SIGINT || w.Signal() == syscall.SIGTERM)
 	}
-	return r, nil
+	return r, err
 }
+
+// Stdout returns the last 4,096 bytes that the latest program wrote to standard output.
+func (s *Streams) Stdout() []byte { return s.stdout }
 
 // wait returns when the program has ended. timedOut: because it was too late to show something.
 func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-chan os.Signal, resize func()) (timedOut bool) {

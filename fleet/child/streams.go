@@ -27,6 +27,8 @@ type Streams struct {
 	keys  bool
 	start int64  // of in, when it is a file: where each program begins; else -1
 	input *input // what is read of in; nil: programs read it themselves
+
+	stdout tail // of the latest program
 }
 
 // NewStreams takes what are usually os.Stdin, os.Stdout and os.Stderr. Nobody else may read in from then on.
@@ -37,12 +39,12 @@ func NewStreams(in, out, err *os.File) *Streams {
 	case isTerminal(in) && inBackground(in):
 		s.input = newInput(strings.NewReader(""), 0) // the keys are for others
 	case isTerminal(in) && isTerminal(out):
-		s.keys, s.input = true, newInput(in, 0)
+		s.keys, s.input = true, newInput(blocking{in}, 0)
 	case isTerminal(in):
 	case noFile == nil:
 		s.start = at
 	default:
-		s.input = newInput(in, mostKept)
+		s.input = newInput(blocking{in}, mostKept)
 	}
 	return s
 }
@@ -81,16 +83,16 @@ func (s *Streams) output(to *os.File) (e ends, err error) {
 
 // openPTY makes a pseudo-terminal, of which ours has deadlines where the system allows that.
 func openPTY() (e ends, err error) {
-	blocking, its, err := pty.Open()
+	ours, its, err := pty.Open()
 	if err != nil {
 		return e, err
 	}
-	defer blocking.Close() // there is another one
-	fd, err := unix.FcntlInt(blocking.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	defer ours.Close() // there is another one
+	fd, err := unix.FcntlInt(ours.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err == nil {
 		err = unix.SetNonblock(fd, true)
 	}
-	return ends{os.NewFile(uintptr(fd), blocking.Name()), its}, err
+	return ends{os.NewFile(uintptr(fd), ours.Name()), its}, err
 }
 
 // resize makes a pseudo-terminal as large as another terminal. It leaves alone whether reads block, which File.Fd does
@@ -129,6 +131,7 @@ func (s *Streams) connect(p *program) (l *link, err error) {
 	}
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = s.in, l.stdout.its, l.stderr.its
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: s.keys}
+	dieWithParent(p.cmd.SysProcAttr)
 	switch {
 	case s.keys:
 		l.stdin = ends{ours: l.stdout.ours}
