@@ -100,9 +100,14 @@ type balancer struct {
 	tries   int
 }
 
-// run returns the exit code. An error says that something is set up wrong.
+// run returns the exit code. An error means that a tool could not be started, or that its input or
+// output was lost.
 func (b *balancer) run() (int, error) {
-	ends := []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+	// A signal that is ignored, as under nohup, stays ignored, and the tool inherits that.
+	ends := append(slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGHUP}, signal.Ignored), syscall.SIGTERM, syscall.SIGQUIT)
+	// Catching SIGPIPE turns a closed pipe into a write error. It stays caught, since reporting that
+	// error may write to the same pipe.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	b.signals = make(chan os.Signal, 16)
 	signal.Notify(b.signals, append(ends, syscall.SIGWINCH)...)
 	defer signal.Stop(b.signals)
@@ -134,6 +139,10 @@ func (b *balancer) run() (int, error) {
 	if o.End == policy.Interrupted {
 		return exitInterrupted, nil
 	}
+	if last := o.Attempts[len(o.Attempts)-1]; last.Reason == policy.AuthPermanentlyUnusable && len(o.Attempts) < len(names) {
+		b.say("later runs stop at %s too: renew its credentials, remove it from pool %q, or get past it with --failover always",
+			names[last.Member], b.pool)
+	}
 	return exitFailed, nil
 }
 
@@ -155,13 +164,18 @@ func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 		startup = 0
 	}
 	r, err := b.streams.Run(m.Command(b.args), startup, b.signals)
+	if err != nil && r.Interrupted { // a hangup makes the terminal unwritable, and is still an interrupt
+		b.say("%s: %v", m.Name, err)
+		return policy.Result{Err: err, Interrupted: true}, 0, nil
+	}
 	if err != nil {
 		return policy.Result{}, 0, fmt.Errorf("model %q: %w", m.Name, err)
 	}
 	if r.TimedOut {
 		b.say("killed %s after %v without output; if that is normal, set silent = true in [tools.%s]", m.Name, startup, m.Tool)
 	}
-	return policy.Result{Err: r.Err(), TimedOut: r.TimedOut, Interrupted: r.Interrupted}, m.Runs.Recognise(r.Code, r.Stderr), nil
+	reason := m.Runs.RecogniseOutput(r.Code, b.streams.Stdout(), r.Stderr)
+	return policy.Result{Err: r.Err(), TimedOut: r.TimedOut, Interrupted: r.Interrupted}, reason, nil
 }
 
 // tell tells how an attempt ended, unless it succeeded.

@@ -233,3 +233,37 @@ func TestCheckTellsAllFaultsAtOnce(t *testing.T) {
 	require.Equal(t, exitFailed, code)
 	require.Equal(t, "fleet: open /nowhere/fleet.toml: no such file or directory: create it (fleet --help has an example) or use --config FILE\n", errs)
 }
+
+func TestRulesSeeStandardOutputOnlyOnRequest(t *testing.T) {
+	for rule, failsOver := range map[string]bool{
+		"stdout = 'usage limit'":                  true,
+		"stdout = '(?m)^usage limit$', exit = 1":  true,
+		"stdout = 'usage limit', stderr = 'oops'": true,
+		"stdout = 'usage limit', stderr = 'else'": false,
+		"stdout = 'usage limit', exit = 2":        false,
+		"stdout = 'oops'":                         false,
+		"stdout = 'beginning'":                    false, // more than 4,096 bytes before the end
+		"stderr = 'usage limit'":                  false,
+	} {
+		home(t)
+		conf := "p = ['limited', 'good']\n[tools.t]\ncommand = 'sh'\nsilent = true\nfailures = [{ " + rule + ", reason = 'rate_limited' }]\n" +
+			"[models.limited]\ntool = 't'\nargs = ['-c', 'echo beginning; seq 2000; echo usage limit; echo oops >&2; exit 1']\n"
+		code, _, errs := fleet(t, conf, "lb", "p")
+		require.Equal(t, failsOver, code == exitDone, "%s\n%s", rule, errs)
+	}
+}
+
+func TestARevokedKeyComesWithAWayPastIt(t *testing.T) {
+	home(t)
+	const conf = "p = ['revoked', 'good']\n[tools.t]\ncommand = 'sh'\nsilent = true\n" +
+		"failures = [{ exit = 41, reason = 'auth_permanently_unusable' }]\n[models.revoked]\ntool = 't'\nargs = ['-c', 'exit 41']\n"
+	for _, mode := range []string{"safe-only", "off"} {
+		code, _, errs := fleet(t, conf, "lb", "p", "--failover", mode)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, `later runs stop at revoked too: renew its credentials, remove it from pool "p", or get past it with --failover always`)
+	}
+	code, out, errs := fleet(t, conf, "lb", "p", "--failover", "always")
+	require.Zero(t, code)
+	require.Equal(t, "good \n", out)
+	require.NotContains(t, errs, "later runs")
+}

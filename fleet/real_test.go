@@ -35,7 +35,7 @@ func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
 		case "/cut":
 			panic(http.ErrAbortHandler)
 		default:
-			code := map[string]int{"/429": 429, "/503": 503, "/400": 400, "/401": 401, "/500": 500}[r.URL.Path]
+			code := map[string]int{"/429": 429, "/503": 503, "/529": 529, "/400": 400, "/401": 401, "/500": 500}[r.URL.Path]
 			w.WriteHeader(code)
 		}
 	}))
@@ -47,6 +47,7 @@ func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
 	for url, want := range map[string]string{
 		s.URL + "/429":                        "failover-safe (reason=rate_limited)",
 		s.URL + "/503":                        "failover-safe (reason=not_accepting)",
+		s.URL + "/529":                        "failover-safe (reason=not_accepting)",
 		"http://" + closed.Addr().String():    "failover-safe (reason=upstream_unreachable)",
 		s.URL + "/400":                        "terminal (exit_code=22, reason=invalid_request)",
 		s.URL + "/401":                        "terminal (exit_code=22, reason=auth_permanently_unusable)",

@@ -10,7 +10,7 @@ import (
 // A shell starts background jobs with SIGINT ignored, and the programs that the tests interrupt
 // would inherit that. A handled signal has its default action in a child.
 func init() {
-	if signal.Ignored(os.Interrupt) {
+	if signal.Ignored(os.Interrupt) && os.Getenv(asFleet) == "" {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
 }
