@@ -78,6 +78,9 @@ type Options struct {
 	// IdleTimeout is how long a connection may stay idle before it is closed. The default is 5
 	// minutes; negative means no limit.
 	IdleTimeout time.Duration
+	// MaxIdle is how many idle connections are kept for IdleTimeout. Further ones are closed unless
+	// they are leased again within half a second. The default is no limit.
+	MaxIdle int
 	// MaxAge is the age at which a connection is no longer reused. The default is no limit.
 	MaxAge time.Duration
 	// KeepAlive is the idle time before the first TCP keepalive probe. The default is 15 s;
@@ -123,6 +126,9 @@ func (o Options) Validate() error {
 	}
 	if o.Size < 0 {
 		fault("Size %d is below 0", o.Size)
+	}
+	if o.MaxIdle < 0 {
+		fault("MaxIdle %d is below 0", o.MaxIdle)
 	}
 	if o.KeepAlive > 0 && o.KeepAlive < time.Second {
 		fault("KeepAlive %v is below 1s, the kernel's resolution", o.KeepAlive)

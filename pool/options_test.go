@@ -173,6 +173,18 @@ func TestEveryOptionTakesEffect(t *testing.T) {
 		"MaxAge": func(t *testing.T, s *peer) {
 			requireReaped(t, s, pool.Options{MaxAge: time.Minute}, time.Minute)
 		},
+		"MaxIdle": func(t *testing.T, s *peer) {
+			p := newPool(t, pool.Options{DialFunc: s.dial, MaxIdle: 2})
+			for range 3 {
+				for _, c := range []*pool.Conn{lease(t, p), lease(t, p), lease(t, p), lease(t, p)} {
+					p.Put(c)
+				}
+				time.Sleep(400 * time.Millisecond)
+			}
+			require.Equal(t, 4, s.dials(), "connections in steady use are kept")
+			time.Sleep(time.Minute)
+			require.Equal(t, 2, s.open())
+		},
 		"Logger": nil, // Logger and Name are covered in log_test.go
 		"Name":   nil,
 		// KeepAlive and UserTimeout need real sockets: see TestKeepAliveAndUserTimeoutAreSet.

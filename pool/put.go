@@ -125,6 +125,10 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.serveLocked()
 }
 
+// surplusIdle is how long a connection beyond Options.MaxIdle may stay idle. Holders that all return
+// their connections and lease again at once should not have to dial.
+const surplusIdle = 500 * time.Millisecond
+
 // addIdle adds c to the idle list, with a timer that closes it at IdleTimeout or MaxAge. It closes
 // c immediately if c is too old, a failover made its address stale, or the pool is closed.
 func (p *Pool) addIdle(c *Conn) {
@@ -143,6 +147,9 @@ func (p *Pool) addIdle(c *Conn) {
 		}
 		p.discard(c, why)
 		return
+	}
+	if p.opts.MaxIdle > 0 && len(p.mu.idle) >= p.opts.MaxIdle && wait > surplusIdle {
+		wait, why = surplusIdle, ReasonIdle
 	}
 	c.expiry = time.AfterFunc(wait, func() { p.closeIfIdle(c, why) })
 	p.mu.idle = append(p.mu.idle, c)

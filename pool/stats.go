@@ -41,7 +41,7 @@ const (
 	// ReasonUnfit means that the connection's deadlines could not be cleared, or that it could not
 	// be checked for pending data before reuse.
 	ReasonUnfit Reason = "unfit"
-	// ReasonIdle means that the connection was idle for Options.IdleTimeout.
+	// ReasonIdle means that the connection was idle for Options.IdleTimeout, or beyond MaxIdle.
 	ReasonIdle Reason = "idle"
 	// ReasonAge means that the connection reached Options.MaxAge or was expired by [Pool.Expire].
 	ReasonAge Reason = "age"

@@ -71,6 +71,11 @@ type Options struct {
 	// its own; default 1,000. Lent is how many connections Lend and Watch may have out; default 16.
 	// At either limit a caller waits for another one, first come first served.
 	Blocking, Lent int
+	// IdleTimeout is how long a dedicated connection is kept for reuse; default 5 min, negative =
+	// no limit. MaxIdle is how many are kept that long, per master; default no limit. Further ones
+	// are closed after half a second.
+	IdleTimeout time.Duration
+	MaxIdle     int
 	// CancelWait is how much longer than its ctx a blocking command may take, to learn whether it
 	// has taken something: default 500 ms, negative = none: a cancelled pop may lose its element.
 	CancelWait time.Duration
@@ -120,6 +125,9 @@ func (o Options) Validate() error {
 	}
 	if o.Blocking < 0 || o.Lent < 0 {
 		fault("Blocking is %d and Lent %d, they must be at least 0", o.Blocking, o.Lent)
+	}
+	if o.MaxIdle < 0 {
+		fault("MaxIdle is %d, it must be at least 0", o.MaxIdle)
 	}
 	if o.CacheBytes < 0 || o.CacheBytes > 0 && o.Protocol == 2 {
 		fault("CacheBytes is %d, it must be at least 0, and 0 with Protocol 2: client-side caching needs RESP3", o.CacheBytes)
@@ -198,7 +206,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 // ownPool makes the options of the pool behind all other connections. They are counted elsewhere.
 func (o Options) ownPool() pool.Options {
 	po := o.pool()
-	po.Size = math.MaxInt32
+	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
 	return po
 }
 
