@@ -114,6 +114,7 @@ type sharedPool struct {
 	cache   *cache                    // nil: there is none
 
 	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
+	stalled   atomic.Bool               // the server has stopped answering; set by watch
 	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
 }
 

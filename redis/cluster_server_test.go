@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -330,4 +331,17 @@ func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T)
 		_ = c.Close()
 		<-c.Done()
 	}
+}
+
+func TestCommandsWithoutAKeyLeaveAMasterThatHasStopped(t *testing.T) {
+	nodes, c := startCluster(t, "--cluster-node-timeout", "600000")
+	require.NoError(t, c.Ping(bg))
+	frozen := nodes.Master(int(cluster.Slot([]byte(keysOf(c)[slices.Index(c.Masters(), c.MasterOf(nil))]))))
+	frozen.Stop()
+	defer frozen.Cont()
+	require.Eventually(t, func() bool {
+		ctx, cancel := context.WithTimeout(bg, 500*time.Millisecond)
+		defer cancel()
+		return c.Ping(ctx) == nil
+	}, time.Minute, time.Millisecond)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,7 +35,14 @@ func watch(over <-chan struct{}, clients func() []*Client, refresh func()) {
 		case <-over:
 			return
 		}
-		if slices.ContainsFunc(clients(), (*Client).silent) {
+		anySilent := false
+		for _, c := range clients() {
+			s := c.engine.Stats()
+			silent := s.OldestAge > mostSilent
+			c.pool.stalled.Store(silent || s.Outage > mostSilent || c.pool.stalled.Load() && s.State != "running")
+			anySilent = anySilent || silent
+		}
+		if anySilent {
 			refresh()
 		}
 	}

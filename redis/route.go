@@ -88,11 +88,16 @@ func (r *router) at(key []byte) *Client { return r.shards.Load().at(key) }
 
 func (s *shards) at(key []byte) *Client { return s.clients[max(s.Shard(cluster.Slot(key)), 0)] }
 
-// any is a client whose master serves, as far as is known.
+// any is a client whose master answers, as far as is known. It prefers one that has connected.
 func (r *router) any() *Client {
 	s := r.shards.Load()
 	for _, c := range s.clients {
-		if c.pool.session.Load() != nil {
+		if c.pool.session.Load() != nil && !c.pool.stalled.Load() {
+			return c
+		}
+	}
+	for i := range s.clients {
+		if c := s.clients[(s.fallback+i)%len(s.clients)]; !c.pool.stalled.Load() {
 			return c
 		}
 	}
