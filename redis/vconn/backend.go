@@ -3,11 +3,14 @@ package vconn
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +23,11 @@ const (
 	// mostUnused is how many backends are kept without a virtual connection. Rotating passwords
 	// would otherwise leave one behind each.
 	mostUnused = 8
+	// mostSpare is how many unused links a backend keeps for each master.
+	mostSpare = 8
+	// spareTime is how long an unused link or backend is kept. They count toward the server's
+	// maxclients, which other sessions and programs need.
+	spareTime = 5 * time.Second
 
 	defaultOutage = 30 * time.Second // of the engine
 )
@@ -50,6 +58,7 @@ type backend struct {
 	accepted   atomic.Bool // and the server has not refused the login since
 	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
 	dials      atomic.Int64
+	dialed     sync.Map    // the dialed address of each master, by the remote address
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
@@ -58,7 +67,9 @@ type backend struct {
 
 	// Guarded by the dialer's lock.
 	refs     int
+	writers  int // virtual connections that may need it for a WAIT; they prevent only expire
 	released time.Time
+	expiry   *time.Timer // runs expire; nil before the first release
 }
 
 // acquire returns the backend of a session, which must be released.
@@ -76,7 +87,7 @@ func (d *Dialer) acquire(s session) *backend {
 		}
 		var ctx context.Context
 		ctx, b.close = context.WithCancel(context.Background())
-		d.mu.backends[s] = b
+		d.mu.backends[s], d.mu.running[b] = b, struct{}{}
 		go b.run(ctx)
 	}
 	b.refs++
@@ -93,6 +104,10 @@ func (b *backend) release() {
 	}
 	if b.released = time.Now(); !b.connected.Load() {
 		b.removeLocked()
+	} else if b.expiry == nil {
+		b.expiry = time.AfterFunc(spareTime, b.expire)
+	} else {
+		b.expiry.Reset(spareTime)
 	}
 	if len(d.mu.backends) <= mostUnused {
 		return
@@ -108,6 +123,28 @@ func (b *backend) release() {
 	}
 }
 
+// addWriters changes the number of writers.
+func (b *backend) addWriters(n int) {
+	b.dialer.mu.Lock()
+	defer b.dialer.mu.Unlock()
+	if b.writers += n; b.writers == 0 && b.expiry != nil {
+		b.expiry.Reset(spareTime)
+	}
+}
+
+// expire closes an unused backend. The last one of an address stays, since it keeps the upstream.
+func (b *backend) expire() {
+	d := b.dialer
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, other := range d.mu.backends {
+		if b.refs+b.writers == 0 && other != b && other.upstream == b.upstream && other.connected.Load() {
+			b.removeLocked()
+			return
+		}
+	}
+}
+
 func (b *backend) removeLocked() {
 	if b.close(); b.dialer.mu.backends[b.session] == b {
 		delete(b.dialer.mu.backends, b.session)
@@ -117,6 +154,7 @@ func (b *backend) removeLocked() {
 // run opens the client and closes it when ctx ends.
 func (b *backend) run(ctx context.Context) {
 	defer close(b.done)
+	defer b.retire()
 	if b.client, b.err = b.open(ctx); b.err != nil {
 		b.dialer.mu.Lock()
 		b.removeLocked()
@@ -126,8 +164,7 @@ func (b *backend) run(ctx context.Context) {
 	}
 	close(b.ready)
 	<-ctx.Done()
-	_ = b.client.Close()
-	<-b.client.Done()
+	discard(b.client)
 }
 
 // opened returns the client, or nil if there is none yet.
@@ -142,10 +179,22 @@ func (b *backend) opened() *redis.Client {
 
 // open makes a client for the session.
 func (b *backend) open(ctx context.Context) (*redis.Client, error) {
-	o, s := b.dialer.Options, b.session
+	o := b.options()
 	if o.ReplicaReads {
 		return nil, errReplicaReads
 	}
+	if !b.dialer.FindCluster || b.upstream.standalone.Load() {
+		return redis.New(o)
+	}
+	client, err := b.find(ctx, o)
+	if err == nil {
+		b.upstream.standalone.Store(client.Engine() != nil)
+	}
+	return client, err
+}
+
+func (b *backend) options() redis.Options {
+	o, s := b.dialer.Options, b.session
 	o.Network, o.Protocol, o.DB = s.addr.network, s.protocol, s.db
 	if len(o.Addrs) == 0 {
 		o.Addr = s.addr.text
@@ -156,20 +205,14 @@ func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 		o.Username = "" // it only labels the session
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
+	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, mostSpare), cmp.Or(o.IdleTimeout, spareTime)
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, 30*time.Second)
 	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the replies to a pipeline count as one
 	if b.upstream.connects.Load() > 0 {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
-	if !b.dialer.FindCluster || b.upstream.standalone.Load() {
-		return redis.New(o)
-	}
-	client, err := redis.Open(ctx, o)
-	if err == nil {
-		b.upstream.standalone.Store(client.Engine() != nil)
-	}
-	return client, err
+	return o
 }
 
 func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -178,7 +221,11 @@ func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, err
 		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
 	}
 	b.dials.Add(1)
-	return dial(ctx, network, addr)
+	conn, err := dial(ctx, network, addr)
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		b.dialer.counters.dialFailures.Add(1)
+	}
+	return conn, err
 }
 
 // retrying reports whether open, which has not returned, has found no server at its first attempt.
@@ -196,6 +243,9 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	}
 	if ctx.Value(forLink{}) != nil {
 		return nil // the shared connection to this server has done the rest
+	}
+	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
+		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())
 	}
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)

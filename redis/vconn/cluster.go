@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/framing"
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
 )
 
@@ -20,6 +22,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		cmds    []*redis.Cmd
 		slots   []uint16
 		masters []*redis.Client
+		movable bool // the only command can go to any master
 	)
 	for r := range requests(data) {
 		if w.resolve(&r) != nil && n > 0 {
@@ -27,7 +30,10 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		}
 		key, keyed := r.Key()
 		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
-		alone := exclusive || !keyed || r.Spread
+		// The channel of PUBLISH chooses a master only to keep its messages in order.
+		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.heard.has(w.masterOf(key)))
+		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1 // unknown, with nothing to route by
+		alone := exclusive || anywhere || r.Spread
 		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
 			break
 		}
@@ -44,14 +50,17 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		if r.Spread && !keyed {
 			masters = w.backend.client.Masters()
 		}
-		if alone {
+		if movable = anywhere; alone {
 			break
 		}
 	}
 	errs := make([]error, len(cmds))
-	if w.waitFor(false, masters...); len(cmds) == 1 {
+	switch w.waitFor(false, masters...); {
+	case movable:
+		errs[0] = w.doAnywhere(cmds[0], masters[0])
+	case len(cmds) == 1:
 		errs[0] = w.backend.client.Do(w.ctx, cmds[0])
-	} else {
+	default:
 		_ = w.backend.client.DoBatch(w.ctx, cmds, errs)
 	}
 	i := 0
@@ -62,10 +71,22 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 			}
 			return n, fdengine.BatchError(append([]error{err}, errs...)...)
 		}
+		if r.Name == "PUBLISH" && !movable && errs[i] == nil {
+			w.dialer.heard.note(w.masterOf(argument(&r, 1)))
+		}
 		i++
 	}
 	w.groupSize = max(min(len(cmds)*large/max(len(w.reply), 1), maxGroup), 1)
 	return w.checkScripts(n, len(cmds))
+}
+
+// doAnywhere runs a command that any master can serve. preferred is the one of its channel, if any.
+func (w *worker) doAnywhere(cmd *redis.Cmd, preferred *redis.Client) error {
+	do := func(ctx context.Context, master *redis.Client) error { return master.Do(ctx, cmd) }
+	if _, channel := cmd.Key(); channel {
+		return w.onAnswering(w.backend.client, preferred, do)
+	}
+	return w.withoutKey(w.backend.client, cmd.Spec(), do)
 }
 
 // gather answers one request of scatter.
@@ -88,7 +109,7 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	case isRedirect(reply):
 		return w.fail(errRedirected, 1)
 	}
-	w.reply = append(w.reply, w.observe(r, reply, nil)...)
+	w.pass(w.observe(r, reply, nil))
 	return nil
 }
 
@@ -104,6 +125,8 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 		w.answer(replyOK)
 	case (r.Name == "CLIENT|TRACKING" || r.Name == "CLIENT|NO-TOUCH") && bytes.EqualFold(argument(r, 2), []byte("ON")):
 		w.answer(errorReply("ERR " + strings.ReplaceAll(r.Name, "|", " ") + " is not supported in front of a cluster"))
+	case r.Name == "CLIENT|UNPAUSE":
+		return w.unpause(r)
 	case r.Name == "EXEC": // with arguments, which the server refuses, and which ends a WATCH
 		if err := w.onLink(r); err != nil {
 			return err
@@ -112,6 +135,24 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 	default:
 		return w.onLink(r)
 	}
+	return nil
+}
+
+// unpause sends CLIENT UNPAUSE to all masters, because other commands avoid the paused one.
+func (w *worker) unpause(r *redis.Request) error {
+	var x *exchange
+	for _, master := range w.backend.client.Masters() {
+		l, err := w.borrow(master)
+		if err != nil {
+			return err
+		}
+		x = exchangeOf(r)
+		err = w.roundTrip(l, x)
+		if w.release(l); err != nil {
+			return errReconnect
+		}
+	}
+	w.pass(x.reply)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package vconn
 import (
 	"cmp"
 	"context"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,8 @@ type Conn struct {
 	peer    Peer
 	id      int64
 	created time.Time
+
+	counters *counters
 
 	ctx      context.Context // ends when no more commands may be sent
 	cancel   context.CancelCauseFunc
@@ -61,6 +64,9 @@ type Conn struct {
 		closed   bool
 		identity identity
 
+		idleTimer *time.Timer // nil without Dialer.IdleTimeout
+		active    time.Time   // the last input, output or completed request
+
 		timer *time.Timer // of the read deadline
 		fires int64       // when, as readBy; 0: not set
 	}
@@ -77,7 +83,9 @@ func newConn(d *Dialer, s session, peer Peer) *Conn {
 		dialer: d, addr: s.addr, peer: peer, created: time.Now(), inputEnd: make(chan struct{}), done: make(chan struct{}),
 		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1), work: make(chan struct{}, 1),
 	}
-	c.express.conn = c
+	if c.express.conn, c.counters = c, &d.counters; peer.Probe {
+		c.counters = new(counters)
+	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.mu.framer.Limit, c.mu.admitted = d.maxRequest(), s.inherited
 	c.mu.identity.session, c.mu.waiting.since = s, c.created
@@ -115,7 +123,10 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 	if err := c.awaitRoomLocked(); err != nil {
 		return false, err
 	}
-	if err := c.mu.framer.Feed(b, &c.mu.in); err != nil {
+	c.touchLocked()
+	before := c.mu.framer.Requests
+	err = c.mu.framer.Feed(b, &c.mu.in)
+	if c.counters.commands.Add(c.mu.framer.Requests - before); err != nil {
 		c.mu.invalid = err
 		c.endInputLocked(err)
 		return false, err
@@ -196,30 +207,78 @@ func (c *Conn) Read(p []byte) (int, error) {
 func (c *Conn) take(p []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	behind := c.behindLocked()
 	for n < len(p) && c.unreadLocked() > 0 {
-		if c.mu.head == nil {
-			c.mu.head = c.mu.out.Pop()
+		m := copy(p[n:], c.peekLocked())
+		c.consumeLocked(m)
+		n += m
+	}
+	if n > 0 {
+		return n, nil
+	}
+	return 0, c.nothingToReadLocked()
+}
+
+// WriteTo implements io.WriterTo. It writes replies to w as they arrive, until Read would fail or w
+// does, and needs no buffer while it waits.
+func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	for n := 0; ; total += int64(n) {
+		var next []byte
+		c.mu.Lock()
+		if c.consumeLocked(n); err == nil {
+			if next = c.peekLocked(); next == nil {
+				if err = c.nothingToReadLocked(); err == io.EOF {
+					c.mu.Unlock()
+					return total, nil
+				}
+			}
 		}
-		m := copy(p[n:], c.mu.head[c.mu.taken:])
-		if n, c.mu.taken = n+m, c.mu.taken+m; c.mu.taken == len(c.mu.head) {
-			c.mu.out.Recycle(c.mu.head)
-			c.mu.head, c.mu.taken = nil, 0
+		c.mu.Unlock()
+		switch n = 0; {
+		case err != nil:
+			return total, err
+		case next == nil:
+			<-c.readable
+		default:
+			n, err = w.Write(next[:min(len(next), 4*mostKept)]) // in pieces, which show progress
 		}
 	}
-	if c.mu.read += n; behind && !c.behindLocked() {
+}
+
+// peekLocked returns the next unread bytes; nil if there are none. They stay valid until consumeLocked.
+func (c *Conn) peekLocked() []byte {
+	if c.mu.head == nil {
+		c.mu.head = c.mu.out.Pop()
+	}
+	return c.mu.head[c.mu.taken:]
+}
+
+// consumeLocked removes the first n bytes of those that peekLocked has returned.
+func (c *Conn) consumeLocked(n int) {
+	if n == 0 || c.mu.head == nil { // the output may have been discarded meanwhile
+		return
+	}
+	behind := c.behindLocked()
+	if c.mu.read, c.mu.taken = c.mu.read+n, c.mu.taken+n; c.mu.taken == len(c.mu.head) {
+		c.mu.out.Recycle(c.mu.head)
+		c.mu.head, c.mu.taken = nil, 0
+	}
+	if c.touchLocked(); behind && !c.behindLocked() {
 		signal(c.work)
 	}
+}
+
+// nothingToReadLocked returns the error of a Read that finds no reply, or nil if it should wait.
+func (c *Conn) nothingToReadLocked() error {
 	switch by := c.readBy.Load(); {
-	case n > 0:
-		return n, nil
 	case c.mu.outErr != nil:
-		return 0, c.mu.outErr
+		return c.mu.outErr
 	case by != 0 && time.Now().UnixNano() >= by:
-		return 0, c.lateLocked()
+		return c.lateLocked()
 	}
 	c.armLocked()
-	return 0, nil
+	return nil
 }
 
 func (c *Conn) unreadLocked() int { return c.mu.out.Len() + len(c.mu.head) - c.mu.taken }

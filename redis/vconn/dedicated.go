@@ -49,7 +49,10 @@ func (w *worker) onLink(r *redis.Request) (err error) {
 		w.backend.client.RefreshTopology()
 		x.reply = []byte("-CROSSSLOT the shard channels of one connection must be on one master\r\n")
 	}
-	w.reply = append(w.reply, w.observe(r, x.reply, l)...)
+	if x.pubsub && !isError(x.reply) {
+		w.muted = false // confirmations are pushes, which CLIENT REPLY does not suppress
+	}
+	w.pass(w.observe(r, x.reply, l))
 	w.settle(l)
 	return nil
 }
@@ -79,7 +82,8 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 // The caller must settle the link.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	o := &w.dialer.Options.Engine
-	master, lost := w.masterOf(x.key), false
+	var master *redis.Client // nil: that of the key
+	lost := false
 	defer func() {
 		if lost && failure != nil {
 			failure = errLinkLost // the first attempt may have run
@@ -88,6 +92,11 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	var refusedAt time.Time
 	for attempt := 0; ; attempt++ {
 		x.reply, x.got = x.reply[:0], 0
+		if master == nil {
+			if master, failure = w.masterFor(x.key); failure != nil {
+				return nil, failure
+			}
+		}
 		l, err := w.borrow(master)
 		if err != nil {
 			return nil, err
@@ -135,7 +144,7 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 			case <-w.ctx.Done():
 			}
 		}
-		master, x.asking = w.masterOf(x.key), false
+		master, x.asking = nil, false
 		if target := w.redirectTarget(l, v); redirected && target != nil {
 			master, x.asking = target, len(v.Hint.Prefix) > 0
 			w.writes.note(w.backend.client, master)
@@ -220,6 +229,7 @@ func (w *worker) receive(l *link, x *exchange, frame []byte) error {
 		return errLinkLost
 	}
 	switch kind := l.classify(frame, x.pubsub, w.session.protocol); {
+	case w.suppresses(frame, kind):
 	case kind == pushFrame && x.got > 0:
 		w.pushes = append(w.pushes, frame...)
 	case kind == pushFrame, kind == confirmationFrame && !x.pubsub:

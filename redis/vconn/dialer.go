@@ -26,6 +26,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -37,6 +38,7 @@ type Dialer struct {
 	// Options configure the real connections. Without Addr or Addrs, each virtual connection leads
 	// to the address it is dialed with. A client's AUTH, SELECT and HELLO override Options. By
 	// default Engine.ReadTimeout is 30 s, since clients have their own timeouts, and Lent is unlimited.
+	// MaxIdle is 8 and IdleTimeout 5 s, so that a burst of blocking commands leaves the server room.
 	// ReplicaReads is not supported: with it, commands fail.
 	Options redis.Options
 	// FindCluster detects a Redis Cluster and presents it as one server: each command goes to the
@@ -55,12 +57,24 @@ type Dialer struct {
 	// MaxRequest is the size limit of a request and of a transaction, in bytes. The default is
 	// Options.Engine.MaxRequest, or 512 MiB.
 	MaxRequest int
+	// IdleTimeout closes a virtual connection that has moved no data for this long, like the timeout
+	// setting of a server: Read returns io.EOF. It spares one that is subscribed, monitoring or
+	// waiting for a reply. 0: no limit.
+	IdleTimeout time.Duration
+
+	counters counters
+	heard    recentAnswers
+	retiring struct { // locked before mu
+		sync.Mutex
+		counted Usage // by the backends that have ended
+	}
 
 	mu struct {
 		sync.Mutex
 		backends map[session]*backend
-		conns    map[int64]*Conn // by id, while their workers run
-		departed map[int64]*Conn // those whose clients have left
+		running  map[*backend]struct{} // also those that are closing
+		conns    map[int64]*Conn       // by id, while their workers run
+		departed map[int64]*Conn       // those whose clients have left
 		lastID   int64
 		closed   bool
 	}
@@ -80,6 +94,19 @@ type Peer struct {
 	// OnUnread is called when the connection has ended with ErrUnread. The proxy's own Read may be
 	// stuck behind a write to that client. Optional.
 	OnUnread func()
+	// OnIdle is the same for Dialer.IdleTimeout.
+	OnIdle func()
+	// OnErrorReply is called before the client gets UNAVAILABLE or UNCERTAIN. It must not block.
+	// Optional.
+	OnErrorReply func()
+	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out.
+	Probe bool
+}
+
+func notify(optional func()) {
+	if optional != nil {
+		optional()
+	}
 }
 
 // DialContext makes a virtual connection, which must be closed. It sends nothing and does not wait,
@@ -112,12 +139,14 @@ func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 	}
 	if d.mu.conns == nil {
 		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
+		d.mu.running = map[*backend]struct{}{}
 		// Far from the ids of the server and of other proxies, and exact as a float64.
 		d.mu.lastID = (1<<10 + rand.Int64N(1<<20)) << 32
 	}
 	d.mu.lastID++
 	c.id = d.mu.lastID
 	d.mu.conns[c.id] = c
+	c.watchIdle()
 	go (&worker{Conn: c, session: s}).run()
 	return c
 }

@@ -3,8 +3,8 @@ package vconn
 import (
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
-	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
-	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 var (
@@ -121,10 +120,7 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	var history [3][]string
 	var inTx [3]bool // may be
 	for i := range direct {
-		conn, err := net.Dial("tcp", servers[0].Addr())
-		require.NoError(t, err)
-		defer conn.Close()
-		direct[i] = &party{client: &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}}
+		direct[i] = &party{client: dialDirect(t, servers[0])}
 		virtual[i] = &party{client: dial(t, d, servers[1].Addr())}
 	}
 	var i int
@@ -179,5 +175,105 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	for _, s := range servers {
 		s.Text("FLUSHALL")
 		s.Text("SCRIPT", "FLUSH")
+	}
+}
+
+// The commands of the programs that test CLIENT REPLY. Only another client writes to the key t.
+var (
+	replyModes   = []string{"CLIENT REPLY ON", "CLIENT REPLY OFF", "CLIENT REPLY SKIP", "CLIENT REPLY skip", "CLIENT REPLY x", "CLIENT REPLY"}
+	modeCommands = []string{
+		"INCR n", "INCR n", "GET t", "GET t", "PING", "GET", "NOSUCH", "BLPOP l x", "WATCH n", "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD",
+		"HELLO 2", "HELLO 3", "HELLO 3", "HELLO 4", "RESET", "RESET x", "SELECT 0", "SELECT 99", "CLIENT GETNAME", "CLIENT TRACKING on",
+	}
+	modeSubscriptions = []string{
+		"SUBSCRIBE a", "SUBSCRIBE a b", "PSUBSCRIBE a*", "SSUBSCRIBE s", "UNSUBSCRIBE a b", "PUNSUBSCRIBE", "SUNSUBSCRIBE", "SUBSCRIBE", "PUBLISH a self",
+	}
+)
+
+// until returns the frames up to one that contains a text.
+func (c *client) until(text string) (frames []string) {
+	require.NoError(c.t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
+	for len(frames) == 0 || !strings.Contains(frames[len(frames)-1], text) {
+		frames = append(frames, helloID.ReplaceAllString(c.reply(), "id"))
+	}
+	return frames
+}
+
+// replyProgram makes random commands. They end outside a transaction, with a confirmation that no
+// reply mode suppresses.
+func replyProgram(random *rand.Rand) (commands []string) {
+	kinds, inTx := [][]string{modeCommands, modeCommands, replyModes, modeSubscriptions}, false
+	commands = []string{"UNSUBSCRIBE a b sync", "PUNSUBSCRIBE", "SUNSUBSCRIBE"}[:1+random.IntN(2)*2]
+	for range 12 {
+		kind := kinds[random.IntN(len(kinds))]
+		if inTx { // which refuses subscriptions and CLIENT REPLY
+			kind = modeCommands
+		}
+		command := kind[random.IntN(len(kind))]
+		inTx = command == "MULTI" || inTx && command != "EXEC" && command != "DISCARD" && command != "RESET"
+		commands = append(commands, command)
+	}
+	if inTx {
+		commands = append(commands, "DISCARD")
+	}
+	return append(commands, "SUBSCRIBE sync")
+}
+
+func TestRandomReplyModesAgreeWithADirectConnection(t *testing.T) {
+	t.Parallel()
+	testserver.NeedVersion(t, 7, 0)
+	direct := testserver.StartRedis(t, testserver.RedisOptions{})
+	behind, d := server(t, testserver.RedisOptions{})
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		random := rand.New(rand.NewPCG(uint64(seed), 0))
+		sides := map[*testserver.Redis]*client{direct: dialDirect(t, direct), behind: dial(t, d, behind.Addr())}
+		for range 30 {
+			commands, piece := replyProgram(random), 1+random.IntN(2)*20
+			frames := map[*testserver.Redis][]string{}
+			for s, c := range sides {
+				for some := range slices.Chunk(commands, piece) {
+					c.send(some...)
+				}
+				frames[s] = c.until("$9 subscribe $4 sync")
+				s.Text("SET", "t", "1")
+				s.Int("PUBLISH", "a", "hello")
+				s.Int("PUBLISH", "sync", "end")
+				frames[s] = append(frames[s], c.until("$4 sync $3 end")...)
+				// A client's own message may come before or after the replies around it.
+				all := len(frames[s])
+				frames[s] = slices.DeleteFunc(frames[s], func(frame string) bool { return strings.HasSuffix(frame, " self") })
+				frames[s] = append(frames[s], fmt.Sprint(all, " frames"))
+			}
+			require.Equal(t, frames[direct], frames[behind], "seed %d: %q", seed, commands)
+		}
+		for s, c := range sides {
+			c.send("RESET")
+			c.until("+RESET")
+			s.Text("FLUSHALL")
+		}
+	}
+}
+
+func TestReplyModesApplyToMonitorAndProtocolErrors(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	for _, c := range []*client{dialDirect(t, s), dial(t, d, s.Addr())} {
+		c.do([]string{"HELLO 3"})
+		c.reply()
+		c.do([]string{"MONITOR", "CLIENT REPLY OFF", "SUBSCRIBE a"}, "+OK")
+		c.until("$9 subscribe")
+		s.Text("ECHO", "unseen")
+		s.Int("PUBLISH", "a", "hello")
+		require.Equal(t, ">3 $7 message $1 a $5 hello", c.reply())
+	}
+	for requests, want := range map[string]string{
+		"CLIENT REPLY SKIP\r\nPING\r\n*x\r\n": "-ERR Protocol error: invalid multibulk length\r\n",
+		"CLIENT REPLY SKIP\r\n*x\r\n":         "",
+		"CLIENT REPLY OFF\r\n*x\r\n":          "",
+	} {
+		c := dial(t, d, s.Addr())
+		_, _ = io.WriteString(c.conn, requests)
+		got, _ := io.ReadAll(c.conn)
+		require.Equal(t, want, string(got), requests)
 	}
 }

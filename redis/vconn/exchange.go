@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"cmp"
+	"context"
 	"errors"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -73,7 +74,7 @@ func firstRequest(requests []byte, n int) int {
 
 // DecodeReply implements fdengine.Command.
 func (x *exchange) DecodeReply(r fdengine.Reply) error {
-	x.reply, x.got = append(x.reply[:0], r.Frame...), x.spec.Frames
+	x.reply, x.got = append(framing.Grow(x.reply[:0], len(r.Frame)), r.Frame...), x.spec.Frames
 	return nil
 }
 
@@ -89,11 +90,18 @@ func (g group) Verdict(replies []byte, _ bool) fdengine.Verdict {
 
 // share runs x on the shared connection of client.
 func (w *worker) share(client *redis.Client, x *exchange) error {
-	w.waitFor(false, client.MasterOf(x.key))
-	if x.spec.Frames > 1 {
-		return client.Do(w.ctx, group{x})
+	if x.key == nil && client.Engine() == nil {
+		return w.withoutKey(client, x.spec, func(ctx context.Context, master *redis.Client) error { return x.do(ctx, master) })
 	}
-	return client.Do(w.ctx, x)
+	w.waitFor(false, client.MasterOf(x.key))
+	return x.do(w.ctx, client)
+}
+
+func (x *exchange) do(ctx context.Context, client *redis.Client) error {
+	if x.spec.Frames > 1 {
+		return client.Do(ctx, group{x})
+	}
+	return client.Do(ctx, x)
 }
 
 // execute runs x on the connection that it needs. If that is a link, the caller must settle it.

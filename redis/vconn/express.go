@@ -93,8 +93,12 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	if len(replies) > mostKept {
 		replies = append([]byte(nil), replies...)
 	}
+	if e.spec.Frames > 1 || isError(replies) {
+		c.counters.countErrors(replies)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.touchLocked()
 	c.deliverLocked(replies)
 	c.mu.in.Recycle(c.mu.batch)
 	c.mu.batch, e.running, e.request = nil, false, nil
@@ -121,7 +125,6 @@ func (w *worker) awaitExpress() error {
 		w.mu.Unlock()
 		switch {
 		case err != nil:
-			w.muted = false
 			err = w.fail(err, frames)
 			w.commit(true)
 			return err

@@ -69,12 +69,19 @@ func (w *worker) fail(err error, n int) error {
 		text = refusalText(refusal)
 	case fate == fdengine.Answered:
 		text = "ERR " + err.Error()
-	case !w.dialer.ErrorReplies || w.ctx.Err() != nil:
+	case w.ctx.Err() != nil:
+		return connectionError(err)
+	case !w.dialer.ErrorReplies || w.muted: // a suppressed error would hide the loss
+		w.counters.countFailed(fate, n)
 		return connectionError(err)
 	case fate == fdengine.NotSent:
+		w.counters.countFailed(fate, n)
+		notify(w.peer.OnErrorReply)
 		why := strings.Replace(err.Error(), " (not sent)", "", 1) // state the fate once
 		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
 	default:
+		w.counters.countFailed(fate, n)
+		notify(w.peer.OnErrorReply)
 		text = "UNCERTAIN the server may have run this: " + err.Error()
 	}
 	w.answer(strings.Repeat(errorReply(text), n))
@@ -86,6 +93,11 @@ func (w *worker) fail(err error, n int) error {
 
 // failAndClose reports a failed command on which the next ones depend, such as SELECT.
 func (w *worker) failAndClose(err error) error { return cmp.Or(w.fail(err, 1), connectionError(err)) }
+
+// dueToOutage reports whether a virtual connection ends with err because the server has failed it.
+func dueToOutage(err error) bool {
+	return errors.Is(err, errReconnect) || errors.Is(err, fdengine.ErrMaybeExecuted) || errors.As(err, new(*fdengine.CallError))
+}
 
 // connectionError is what Read returns for a failed command.
 func connectionError(err error) error {
@@ -144,7 +156,7 @@ func (w *worker) refuse(r *redis.Request, data []byte, err error) (int, error) {
 
 // protocolError answers an invalid request and returns the error that ends the connection.
 func (w *worker) protocolError(err error) error {
-	if err != framing.ErrHTTP {
+	if w.counters.invalid.Add(1); err != framing.ErrHTTP {
 		w.answer(errorReply("ERR Protocol error: " + err.Error()))
 	}
 	return err

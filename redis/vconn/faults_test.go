@@ -208,3 +208,12 @@ func TestReadIsReplayedAfterUnrelatedWrite(t *testing.T) {
 		c.do([]string{"GET a", "SET b 0"}, "$1 a", "$1 b")
 	})
 }
+
+// A client takes the reply to CLIENT REPLY ON as proof that its commands have run.
+func TestAFailureWithRepliesOffClosesTheConnection(t *testing.T) {
+	bubble(t, first("a", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
+		c.send("CLIENT REPLY OFF", "INCR a", "CLIENT REPLY ON")
+		_, err := c.read()
+		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
+	})
+}

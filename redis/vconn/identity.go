@@ -28,7 +28,10 @@ type identity struct {
 	subscriptions [subscriptionKinds]int
 	link          *link // the blocked or held one
 	blocked       bool
+	monitoring    bool
 }
+
+func (id *identity) subscribed() bool { return id.subscriptions != [subscriptionKinds]int{} }
 
 // publishLocked makes the worker's state visible to Write and to other clients.
 func (w *worker) publishLocked() {
@@ -39,7 +42,7 @@ func (w *worker) publishLocked() {
 		id.queued = w.tx.answered
 	}
 	if w.held != nil {
-		id.subscriptions = w.held.subscriptions
+		id.subscriptions, id.monitoring = w.held.subscriptions, w.held.monitoring
 	} else if w.watch != nil {
 		id.link = w.watch.link
 	}
@@ -151,7 +154,7 @@ func (c *Conn) describe() description {
 	c.mu.Unlock()
 	flags := "N"
 	switch {
-	case id.subscriptions != [subscriptionKinds]int{}:
+	case id.subscribed():
 		flags = "P"
 	case id.queued > 0:
 		flags = "x"

@@ -60,6 +60,9 @@ func (c *Conn) Close() error {
 	c.mu.Lock()
 	c.mu.closed = true
 	c.discardOutputLocked(net.ErrClosed)
+	if c.mu.idleTimer != nil {
+		c.mu.idleTimer.Stop()
+	}
 	signal(c.work)
 	c.mu.Unlock()
 	c.leave()

@@ -51,6 +51,7 @@ func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
 		for n := 0; err == nil; n++ {
 			require.Less(t, n, 20)
 			_, err = c.conn.Write(request("GET " + value))
+			time.Sleep(2 * time.Second) // else the read-ahead of a waiting worker may take all requests
 		}
 		require.ErrorIs(t, err, ErrUnread)
 		_, err = c.read()
@@ -116,4 +117,37 @@ func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
 	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*mostUnused)))
 	long.do([]string{"AUTH ann wrong"}, "-WRONGPASS invalid username-password pair or user is disabled.")
 	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*mostUnused)))
+}
+
+func TestUnusedConnectionsAreClosedInSeconds(t *testing.T) {
+	bubble(t, first("", scripted.Action{}), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
+		d := c.conn.(*Conn).dialer
+		c.do([]string{"GET a"}, "$1 a")
+		var burst []*client
+		for range 3 * mostSpare {
+			other := dial(t, d, "server")
+			other.ask("WATCH k")
+			burst = append(burst, other)
+		}
+		for _, other := range burst {
+			other.ask("UNWATCH")
+		}
+		reader, writer := burst[0], burst[1]
+		for _, command := range []string{"SELECT 1", "GET a", "SELECT 0"} {
+			reader.ask(command)
+		}
+		for _, command := range []string{"SELECT 2", "SET a 1", "SELECT 0"} {
+			writer.ask(command)
+		}
+		require.Equal(t, 3*mostSpare, d.Usage().Spare)
+		time.Sleep(time.Second)
+		require.Equal(t, mostSpare, d.Usage().Spare)
+		require.Equal(t, 3, d.Usage().Shared)
+		time.Sleep(spareTime)
+		require.Zero(t, d.Usage().Spare)
+		require.Equal(t, 2, d.Usage().Shared, "a WAIT needs the connection of the write")
+		require.NoError(t, writer.conn.Close())
+		time.Sleep(spareTime + time.Second)
+		require.Equal(t, 1, d.Usage().Shared)
+	})
 }

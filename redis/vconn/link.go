@@ -40,9 +40,9 @@ type link struct {
 type forLink struct{}
 
 // awaitServer lets the shared connection wait out an outage and restore the scripts.
-func (w *worker) awaitServer(master *redis.Client) error {
+func awaitServer(ctx context.Context, master *redis.Client) error {
 	if master.Engine().Stats().State != running {
-		if err := w.share(master, single("PING")); err != nil {
+		if err := master.Do(ctx, single("PING")); err != nil {
 			return notSent(err)
 		}
 	}
@@ -51,7 +51,7 @@ func (w *worker) awaitServer(master *redis.Client) error {
 
 // borrow gets a link to a master for the client's commands.
 func (w *worker) borrow(master *redis.Client) (*link, error) {
-	l, err := w.borrowFrom(w.backend, master)
+	l, err := w.borrowFrom(w.ctx, w.backend, master)
 	if err == nil && w.labels.name != "" && l.server.ID != 0 {
 		l.named = true
 		l.prepend("CLIENT", "SETNAME", w.labels.name) // for CLIENT LIST at the server and at other proxies
@@ -59,19 +59,21 @@ func (w *worker) borrow(master *redis.Client) (*link, error) {
 	return l, err
 }
 
-func (w *worker) borrowFrom(b *backend, master *redis.Client) (*link, error) {
-	if err := w.awaitServer(master); err != nil {
+// borrowFrom gets a link to a master of b. It is closed when ctx ends.
+func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Client) (*link, error) {
+	w.waitFor(false, master)
+	if err := awaitServer(ctx, master); err != nil {
 		return nil, err
 	}
 	w.waitFor(true, master)
-	lent, err := master.Lend(context.WithValue(w.ctx, forLink{}, true))
+	lent, err := master.Lend(context.WithValue(ctx, forLink{}, true))
 	if w.waitFor(false, master); err != nil {
 		return nil, err
 	}
 	conn, received := lent.NetConn()
 	l := &link{
 		backend: w.dialer.acquire(b.session), master: master, lent: lent, conn: conn, server: serverSession(conn),
-		frames: make(chan []byte, 8), stop: context.AfterFunc(w.ctx, func() { _ = conn.Close() }),
+		frames: make(chan []byte, 8), stop: context.AfterFunc(ctx, func() { _ = conn.Close() }),
 	}
 	_ = conn.SetDeadline(time.Time{})
 	go l.read(received)
@@ -87,8 +89,9 @@ func (l *link) prepend(words ...string) {
 // read passes frames to the worker until the connection fails or release interrupts it.
 func (l *link) read(buf []byte) {
 	defer close(l.frames)
+	const small = 4 << 10
 	scanner := resp.NewScanner(anyReply)
-	for {
+	for size := cap(buf); ; { // of the array behind buf
 		n, need, _, err := scanner.Next(buf)
 		if n > 0 {
 			l.frames <- buf[:n:n]
@@ -96,8 +99,12 @@ func (l *link) read(buf []byte) {
 			continue
 		}
 		if err == nil {
-			if len(buf) == cap(buf) {
-				buf = slices.Grow(buf, max(4<<10, len(buf), min(need, 8*len(buf))-len(buf)))
+			switch {
+			case len(buf) == cap(buf):
+				buf = slices.Grow(buf, max(small, len(buf), min(need, 8*len(buf))-len(buf)))
+				size = cap(buf)
+			case len(buf) == 0 && size > small: // a subscriber may wait here for days
+				buf, size = make([]byte, 0, small), small
 			}
 			n, err = l.conn.Read(buf[len(buf):cap(buf)])
 			buf = buf[:len(buf)+n]

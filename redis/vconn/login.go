@@ -93,25 +93,35 @@ func (w *worker) checkAnonymous(b *backend) error {
 			maxAge = 0
 		}
 	}
-	return w.check(b, maxAge, func() error {
-		client, err := b.open(w.ctx)
+	return w.check(b, maxAge, func(ctx context.Context, master *redis.Client) error {
+		o := b.options()
+		if master != b.client {
+			if err := awaitServer(ctx, master); err != nil {
+				return err
+			}
+			if addr := b.addrOf(master); addr != "" {
+				o = withAddr(o, addr)
+			}
+		}
+		client, err := redis.New(o)
 		if err != nil {
 			return err
 		}
 		defer client.Close()
 		defer w.waitFor(false)
-		return w.share(client, single("PING"))
+		w.waitFor(false, client)
+		return client.Do(ctx, single("PING"))
 	})
 }
 
 // checkPassword sends the session's credentials on a link. A refusal is a *redis.ServerError.
 func (w *worker) checkPassword(b *backend) error {
-	x := single("AUTH", b.session.username, b.session.password)
-	if b.session.username == "" {
-		x = single("AUTH", b.session.password)
-	}
-	return w.check(b, 0, func() error {
-		l, err := w.borrowFrom(b, b.client.MasterOf(nil))
+	return w.check(b, 0, func(ctx context.Context, master *redis.Client) error {
+		x := single("AUTH", b.session.username, b.session.password)
+		if b.session.username == "" {
+			x = single("AUTH", b.session.password)
+		}
+		l, err := w.borrowFrom(ctx, b, master)
 		if err != nil {
 			return err
 		}
@@ -129,13 +139,11 @@ func (w *worker) checkPassword(b *backend) error {
 
 // check runs one verification of a backend's login at a time. Clients share the result of one that
 // succeeded and began at most maxAge before they asked.
-func (w *worker) check(b *backend, maxAge time.Duration, verify func() error) error {
+func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) error {
 	asked := time.Now()
-	master := b.client.MasterOf(nil)
-	if err := w.awaitServer(master); err != nil { // all clients at once
+	if err := w.onAnyMaster(b.client, awaitServer); err != nil { // all clients at once
 		return err
 	}
-	w.waitFor(false, master)
 	select {
 	case b.checking <- struct{}{}:
 		defer func() { <-b.checking }()
@@ -146,7 +154,7 @@ func (w *worker) check(b *backend, maxAge time.Duration, verify func() error) er
 		return nil
 	}
 	began := time.Now()
-	err := verify()
+	err := w.onAnyMaster(b.client, verify)
 	if err == nil {
 		b.checked = began
 	}

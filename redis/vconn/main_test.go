@@ -32,6 +32,14 @@ func dial(t *testing.T, d *Dialer, addr string) *client {
 	return &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
 }
 
+// dialDirect connects to a server without a Dialer.
+func dialDirect(t *testing.T, s *testserver.Redis) *client {
+	conn, err := net.Dial("tcp", s.Addr())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	return &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
+}
+
 // request is the bytes of a command whose words have no spaces.
 func request(words string) []byte {
 	all := strings.Fields(words)

@@ -91,7 +91,17 @@ func (w *worker) relay(frame []byte) error {
 	if frame == nil {
 		return errReconnect
 	}
-	return w.push(frame, w.held.classify(frame, false, w.session.protocol))
+	kind := w.held.classify(frame, false, w.session.protocol)
+	if w.suppresses(frame, kind) {
+		return nil
+	}
+	return w.push(frame, kind)
+}
+
+// suppresses reports whether CLIENT REPLY drops a frame that answers no request. It spares messages
+// and invalidations, but not the output of MONITOR.
+func (w *worker) suppresses(frame []byte, kind frameKind) bool {
+	return kind == pushFrame && frame[0] == '+' && (w.muted || w.replies != repliesOn)
 }
 
 func (w *worker) push(frame []byte, kind frameKind) error {

@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"bytes"
+	"context"
 	"iter"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -153,6 +154,12 @@ func (w *worker) resolve(r *redis.Request) error {
 	if !r.Opaque || !r.Spread || w.held != nil && !w.cluster || ambiguous(r) {
 		return nil
 	}
-	w.waitFor(false, w.masterOf(nil))
-	return w.backend.client.Resolve(w.ctx, r)
+	if !w.cluster {
+		w.waitFor(false, w.backend.client)
+		return w.backend.client.Resolve(w.ctx, r)
+	}
+	resolved := *r // so that r does not escape to the heap
+	err := w.onAnyMaster(w.backend.client, func(ctx context.Context, master *redis.Client) error { return master.Resolve(ctx, &resolved) })
+	*r = resolved
+	return err
 }

@@ -115,10 +115,29 @@ func (w *worker) broadcastScript(r *redis.Request) {
 	if s == nil || s.Broadcast.Load() {
 		return
 	}
-	for _, master := range w.backend.client.Masters() {
+	masters := w.backend.client.Masters()
+	loaded := make(completions, len(masters))
+	for _, master := range masters {
 		x := single("SCRIPT", "LOAD", s.Source)
 		x.spec.FailFast, x.spec.Timeout = true, 5*time.Second
-		_ = master.Do(w.ctx, x)
+		if err := master.TrySubmit(x, loaded); err != nil {
+			loaded.Complete(x, err)
+		}
 	}
-	s.Broadcast.Store(w.ctx.Err() == nil)
+	// A slow master has it in its queue, ahead of later commands on the shared connection.
+	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	defer cancel()
+	for range masters {
+		select {
+		case <-loaded:
+		case <-ctx.Done():
+		}
+	}
+	s.Broadcast.Store(true)
 }
+
+// completions receives a value for each command that has ended. It needs room for all of them.
+type completions chan struct{}
+
+// Complete implements fdengine.Completion.
+func (c completions) Complete(fdengine.Command, error) { c <- struct{}{} }

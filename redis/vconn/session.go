@@ -144,7 +144,7 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 		}
 	}
 	if err == nil && r.Name == "AUTH" {
-		x.reply, err = []byte(replyOK), w.awaitServer(b.client.MasterOf(nil))
+		x.reply, err = []byte(replyOK), w.onAnyMaster(b.client, awaitServer)
 	} else if err == nil {
 		err = w.share(b.client, x)
 	}

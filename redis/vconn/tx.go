@@ -157,8 +157,11 @@ func (w *worker) validate(r *redis.Request) string {
 	if !malformed && stateless(r) && (!doubtful || w.tx.validated >= maxValidated) || len(r.Frame) > maxShared {
 		return replyQueued
 	}
-	master := w.masterOf(nil)
-	if master.Engine().Stats().Outage > 0 {
+	if !slices.ContainsFunc(w.backend.client.Masters(), func(m *redis.Client) bool { return m.Engine().Stats().Outage == 0 }) {
+		return replyQueued
+	}
+	master, err := w.masterFor(nil)
+	if err != nil {
 		return replyQueued
 	}
 	x := &exchange{
@@ -270,7 +273,7 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	case tx.observed && result[0] == '*' && result[1] != '-':
 		w.observeResults(tx, acknowledgements, result, l)
 	default:
-		w.reply = append(w.reply, result...)
+		w.pass(result)
 	}
 	return result, !isError(multi) && (!isError(result) || hasCode(result, "EXECABORT"))
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -14,7 +15,7 @@ import (
 )
 
 // mostKept is the largest buffer, in bytes, that is reused.
-const mostKept = 64 << 10
+const mostKept = framing.ChunkSize
 
 // worker runs the requests of one virtual connection, one step at a time. A step is one request or
 // a group of stateless ones, and ends when the server has answered it. So a retried command is never
@@ -34,6 +35,7 @@ type worker struct {
 	watch    *watch // on a cluster, where WATCH has a link of its own
 	scripts  usedScripts
 	writes   writeLog
+	written  []*backend // of earlier sessions in writes
 
 	reply     []byte   // of the current step
 	pushes    []byte   // arrived between the replies of the current step, and follow them
@@ -48,10 +50,15 @@ func (w *worker) run() {
 	err := panics.ErrGoexit
 	defer func() {
 		w.dropLinks()
+		w.writes = nil
 		w.disconnect()
+		for _, b := range w.written {
+			b.addWriters(-1)
+		}
 		w.dialer.forget(w.Conn)
-		if context.Cause(w.ctx) == ErrUnread && w.peer.OnUnread != nil {
-			w.peer.OnUnread()
+		if context.Cause(w.ctx) == ErrUnread {
+			w.counters.unread.Add(1)
+			notify(w.peer.OnUnread)
 		}
 		w.finish(err)
 	}()
@@ -66,10 +73,14 @@ func (w *worker) serve() error {
 	for {
 		batch, err := w.next()
 		if err != nil {
+			w.muted = w.replies != repliesOn
 			w.commit(true)
 		}
 		at := 0
 		for err == nil && at < len(batch) {
+			if at > mostKept/16 && blocksForLong(batch[at:]) {
+				batch, at = w.dropAnswered(batch, at)
+			}
 			var n int
 			n, err = w.step(batch[at:])
 			if at > 0 && errors.Is(err, fdengine.ErrNotSent) {
@@ -79,6 +90,9 @@ func (w *worker) serve() error {
 			if behind := w.commit(err == nil && at == len(batch)); err == nil && behind {
 				w.pace()
 			}
+		}
+		if err != nil && w.ctx.Err() == nil && dueToOutage(err) {
+			w.counters.outage.Add(1)
 		}
 		switch {
 		case err == nil:
@@ -90,6 +104,31 @@ func (w *worker) serve() error {
 			return io.EOF
 		}
 	}
+}
+
+// blocksForLong reports whether the server may hold back its reply to the first request in data.
+func blocksForLong(data []byte) bool {
+	r := parse(data)
+	return r.Blocks || r.Name == "WAIT" || r.Name == "WAITAOF"
+}
+
+// dropAnswered frees the first at bytes of a batch, unless most of it is still to run. They matter
+// only to unsafeToRetry, so one short request stands in for them.
+func (w *worker) dropAnswered(batch []byte, at int) ([]byte, int) {
+	if 2*at < len(batch) {
+		return batch, at
+	}
+	standIn := "PING"
+	if unsafeToRetry(batch) {
+		standIn = "EXEC"
+	}
+	rest := appendRequest(nil, standIn)
+	n := len(rest)
+	rest = append(rest, batch[at:]...)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.batch = rest
+	return rest, n
 }
 
 // next waits for requests, and meanwhile relays what the server pushes.
@@ -157,29 +196,24 @@ func (w *worker) idle(behind bool) error {
 // commit hands the step's replies to Read, and reports whether the client is behind with reading.
 func (w *worker) commit(batchDone bool) (behind bool) {
 	if w.muted {
-		w.reply = w.reply[:0]
+		w.reply, w.muted = w.reply[:0], false
 	}
+	w.counters.countErrors(w.reply)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deliverLocked(w.reply)
 	w.deliverLocked(w.pushes)
-	w.reply, w.pushes, w.x = reuse(w.reply), nil, exchange{reply: reuse(w.x.reply)}
+	w.reply, w.pushes, w.x = framing.Release(w.reply), nil, exchange{reply: framing.Release(w.x.reply)}
 	w.publishLocked()
 	w.mu.waiting.masters, w.mu.waiting.opening = w.mu.waiting.masters[:0], nil
 	if batchDone {
 		w.mu.in.Recycle(w.mu.batch)
 		w.mu.batch = nil
+		w.touchLocked()
 	} else {
 		w.mu.waiting.since = time.Now()
 	}
 	return w.behindLocked()
-}
-
-func reuse(b []byte) []byte {
-	if cap(b) > mostKept {
-		return nil
-	}
-	return b[:0]
 }
 
 // pace waits while the client is behind and reading. One that reads nothing for a second may want
@@ -210,6 +244,14 @@ func (w *worker) progress() (read int, behind bool) {
 }
 
 func (w *worker) answer(reply string) { w.reply = append(w.reply, reply...) }
+
+// pass is answer for a reply of the server, which may be large.
+func (w *worker) pass(reply []byte) {
+	if len(w.reply) == 0 {
+		w.reply = framing.Grow(w.reply, len(reply))
+	}
+	w.reply = append(w.reply, reply...)
+}
 
 // connect makes sure that there is a backend for the session.
 func (w *worker) connect() (err error) {
@@ -243,11 +285,18 @@ func (w *worker) open(s session) (*backend, error) {
 }
 
 func (w *worker) disconnect() {
-	if w.backend != nil {
-		w.backend.release()
-		w.backend = nil
+	b := w.backend
+	if b == nil {
+		return
 	}
+	if slices.ContainsFunc(w.writes, func(t writeTarget) bool { return t.client == b.client }) && !slices.Contains(w.written, b) {
+		w.written = append(w.written, b)
+		b.addWriters(1)
+	}
+	b.release()
+	w.backend = nil
 }
 
-// masterOf returns the client of the server that has a key; for nil, of any server.
+// masterOf returns the client of the server that has a key. For nil it is any server, which may not
+// answer: see masterFor.
 func (w *worker) masterOf(key []byte) *redis.Client { return w.backend.client.MasterOf(key) }

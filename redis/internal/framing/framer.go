@@ -29,7 +29,8 @@ var (
 
 // Framer finds the requests of one stream. Its cost is linear in the stream, however that is split.
 type Framer struct {
-	Limit int // bytes of one request
+	Limit    int    // bytes of one request
+	Requests uint64 // found so far
 
 	pending []byte // the incomplete request
 	pos     int    // bytes of it that are validated
@@ -45,15 +46,17 @@ func (f *Framer) Pending() []byte { return f.pending }
 func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	data, buffered := b, len(f.pending) > 0
 	if buffered {
-		if need := len(f.pending) + len(b); need > cap(f.pending) {
-			f.pending = append(make([]byte, 0, max(need, min(2*need, f.Limit+chunkSize))), f.pending...)
+		if need := len(f.pending) + len(b); need > max(cap(f.pending), ChunkSize) {
+			outgrown := f.pending
+			f.pending = append(make([]byte, 0, max(need, min(2*need, f.Limit+ChunkSize))), outgrown...)
+			Release(outgrown)
 		}
-		f.pending = append(f.pending, b...)
+		f.pending = extend(f.pending, b)
 		data = f.pending
 	}
 	from, at := 0, 0 // data[from:at] holds valid requests that are not in out yet
 	flush := func() {
-		if buffered && at-from > chunkSize {
+		if buffered && at-from > ChunkSize {
 			out.Adopt(data[from:at:at])
 		} else {
 			out.Append(data[from:at])
@@ -71,6 +74,8 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 		if n, empty, err = f.array(data[at:]); empty {
 			flush()
 			from += n
+		} else if n > 0 {
+			f.Requests++
 		}
 	}
 	flush()
@@ -78,10 +83,12 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	case err != nil:
 		f.pending = nil
 	case buffered && at == 0:
-	case cap(f.pending) > chunkSize: // out may own it now
-		f.pending = append([]byte(nil), data[at:]...)
+	case cap(f.pending) > ownSize:
+		used := f.pending
+		f.pending = extend(nil, data[at:])
+		Release(used) // which ignores one so large that out may have adopted it
 	default:
-		f.pending = append(f.pending[:0], data[at:]...)
+		f.pending = extend(f.pending[:0], data[at:])
 	}
 	return err
 }

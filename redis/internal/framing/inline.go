@@ -45,6 +45,7 @@ func (f *Framer) inline(data []byte, out *Queue) (n int, err error) {
 		request = resp.AppendBulk(request, word)
 	}
 	out.Append(request)
+	f.Requests++
 	return end + 1, nil
 }
 

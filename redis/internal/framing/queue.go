@@ -1,14 +1,12 @@
 package framing
 
-// chunkSize is the size up to which a Queue joins appended data, and the largest buffer it reuses.
-const chunkSize = 64 << 10
-
 // Queue is a FIFO of bytes in chunks. Data appended in one call stays in one chunk. The zero value
 // is empty.
 type Queue struct {
 	chunks [][]byte
 	size   int
-	spare  []byte
+	spare  []byte // empty and small
+	grown  bool   // chunks has had several elements, so its array may be large
 }
 
 // Len returns the number of queued bytes.
@@ -21,12 +19,14 @@ func (q *Queue) Chunks() [][]byte { return q.chunks }
 func (q *Queue) Append(b []byte) {
 	switch last := len(q.chunks) - 1; {
 	case len(b) == 0:
-	case last >= 0 && len(q.chunks[last])+len(b) <= chunkSize:
-		q.chunks[last] = append(q.chunks[last], b...)
+	case last >= 0 && len(q.chunks[last])+len(b) <= ChunkSize:
+		q.chunks[last] = extend(q.chunks[last], b)
 		q.size += len(b)
-	default:
+	case len(b) <= cap(q.spare):
 		q.Adopt(append(q.spare, b...))
 		q.spare = nil
+	default:
+		q.Adopt(append(Grow(nil, len(b)), b...))
 	}
 }
 
@@ -43,17 +43,20 @@ func (q *Queue) Pop() []byte {
 	}
 	b := q.chunks[0]
 	q.size -= len(b)
-	if q.chunks[0] = nil; len(q.chunks) == 1 {
+	switch q.chunks[0] = nil; {
+	case len(q.chunks) > 1:
+		q.chunks, q.grown = q.chunks[1:], true
+	case q.grown:
+		q.chunks, q.grown = nil, false
+	default:
 		q.chunks = q.chunks[:0]
-	} else {
-		q.chunks = q.chunks[1:]
 	}
 	return b
 }
 
-// Recycle takes back a popped chunk for reuse.
+// Recycle takes back a popped chunk for reuse. No reference to it may remain.
 func (q *Queue) Recycle(b []byte) {
-	if cap(b) <= chunkSize && cap(b) > cap(q.spare) {
-		q.spare = b[:0]
+	if b = Release(b); cap(b) > cap(q.spare) {
+		q.spare = b
 	}
 }

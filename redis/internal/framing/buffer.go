@@ -1,0 +1,69 @@
+package framing
+
+import (
+	"math/bits"
+	"sync"
+)
+
+// A connection keeps only small buffers. It takes larger ones from pools that all connections share,
+// and returns them after each use, so an idle connection costs the same whatever it once moved.
+const (
+	ownSize = 1 << 10 // the largest buffer that Release leaves to its owner
+
+	// ChunkSize is the largest pooled buffer, and the size up to which a Queue joins appended data.
+	ChunkSize = 1 << chunkLog
+	chunkLog  = 16
+)
+
+var (
+	pooled [chunkLog + 1]sync.Pool // of *[]byte, by the log2 of the capacity
+	boxes  sync.Pool               // empty *[]byte, so that Release does not allocate
+)
+
+// Grow returns b, or a copy of it, with room for n more bytes. It never releases b.
+func Grow(b []byte, n int) []byte {
+	size := len(b) + n
+	if size <= cap(b) {
+		return b
+	}
+	if size > ChunkSize {
+		return append(make([]byte, 0, size), b...)
+	}
+	class := bits.Len(uint(size - 1))
+	box, _ := pooled[class].Get().(*[]byte)
+	if box == nil {
+		return append(make([]byte, 0, 1<<class), b...)
+	}
+	grown := *box
+	*box = nil
+	boxes.Put(box)
+	return append(grown, b...)
+}
+
+// Release ends the use of the bytes in b, to which no reference may remain. It returns an empty
+// buffer for the owner's next use: b if it is small, and otherwise nil.
+func Release(b []byte) []byte {
+	if cap(b) <= ownSize {
+		return b[:0]
+	}
+	if cap(b) <= ChunkSize {
+		box, _ := boxes.Get().(*[]byte)
+		if box == nil {
+			box = new([]byte)
+		}
+		class := bits.Len(uint(cap(b))) - 1
+		*box = b[: 0 : 1<<class]
+		pooled[class].Put(box)
+	}
+	return nil
+}
+
+// extend appends data to b, and releases b if it is outgrown.
+func extend(b, data []byte) []byte {
+	if len(b)+len(data) <= cap(b) {
+		return append(b, data...)
+	}
+	grown := append(Grow(b, len(data)), data...)
+	Release(b)
+	return grown
+}

@@ -1,0 +1,52 @@
+package vconn
+
+import (
+	"io"
+	"time"
+)
+
+// A server's timeout counts from the last byte read or written, and spares clients that are blocked,
+// subscribed or monitoring. WATCH, MULTI, tracking and an incomplete request are no excuse.
+
+// watchIdle starts the timer of Dialer.IdleTimeout.
+func (c *Conn) watchIdle() {
+	if limit := c.dialer.IdleTimeout; limit > 0 {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.mu.active, c.mu.idleTimer = c.created, time.AfterFunc(limit, c.checkIdle)
+	}
+}
+
+// touchLocked restarts the idle time.
+func (c *Conn) touchLocked() {
+	if c.mu.idleTimer != nil {
+		c.mu.active = time.Now()
+	}
+}
+
+func (c *Conn) checkIdle() {
+	if c.closeIfIdle() {
+		c.counters.idle.Add(1)
+		notify(c.peer.OnIdle)
+	}
+}
+
+// closeIfIdle ends the connection or sets the timer again. No request that it cuts off has run.
+func (c *Conn) closeIfIdle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	limit := c.dialer.IdleTimeout
+	left := limit - time.Since(c.mu.active)
+	switch id := &c.mu.identity; {
+	case c.mu.outErr != nil && c.unreadLocked() == 0: // it has ended already
+	case c.mu.outErr == nil && (c.mu.batch != nil || c.mu.in.Len() > 0 || id.subscribed() || id.monitoring):
+		c.mu.idleTimer.Reset(limit)
+	case left > 0:
+		c.mu.idleTimer.Reset(left)
+	default:
+		c.discardOutputLocked(io.EOF)
+		c.abort(io.EOF)
+		return true
+	}
+	return false
+}

@@ -1,0 +1,114 @@
+package vconn
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// A new session has to find the cluster, and the configured node may be the one that has stopped.
+// The sessions that are open already know the others.
+
+// find is redis.Open that turns to the masters of other sessions if the configured servers are slow.
+func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		client *redis.Client
+		err    error
+	}
+	other := make(chan result, 1)
+	timer := time.AfterFunc(patience, func() {
+		client, err := b.findElsewhere(ctx, o)
+		if client != nil || errors.As(err, new(*redis.ServerError)) {
+			cancel()
+		} else {
+			err = nil
+		}
+		other <- result{client, err}
+	})
+	client, err := redis.Open(ctx, o)
+	if timer.Stop() {
+		return client, err
+	}
+	cancel()
+	switch r := <-other; {
+	case err == nil:
+		discard(r.client)
+	case r.client != nil || r.err != nil:
+		return r.client, r.err
+	}
+	return client, err
+}
+
+// findElsewhere opens the cluster through masters that answer another session.
+func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Client, error) {
+	addrs := b.answeringAddrs(ctx)
+	if len(addrs) == 0 {
+		return nil, nil
+	}
+	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // a refused login shows here
+	defer discard(client)
+	if err != nil || client.Engine() != nil {
+		return nil, err
+	}
+	if o.Addr != "" {
+		addrs = append(addrs, o.Addr)
+	}
+	o.Addr, o.Addrs = "", slices.Concat(addrs, o.Addrs)
+	return redis.NewCluster(o)
+}
+
+// answeringAddrs returns the addresses of up to two masters that answer. Two outvote a silent seed.
+func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
+	const want, mostAsked = 2, 4
+	backends := b.dialer.backends()
+	i := slices.IndexFunc(backends, func(other *backend) bool {
+		return other.upstream == b.upstream && other.connected.Load() && other.opened() != nil && other.client.Engine() == nil
+	})
+	if i < 0 {
+		return nil
+	}
+	other := backends[i]
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	masters := candidates(other.client, nil)
+	masters = masters[:min(len(masters), mostAsked)]
+	results := make(chan pong, len(masters))
+	for _, master := range masters {
+		go ping(ctx, master, results)
+	}
+	for range masters {
+		if p := <-results; p.err == nil && other.addrOf(p.master) != "" {
+			if addrs = append(addrs, other.addrOf(p.master)); len(addrs) == want {
+				break
+			}
+			defer time.AfterFunc(patience, cancel).Stop()
+		}
+	}
+	return addrs
+}
+
+// addrOf returns the address that was dialed for a master's shared connection; "" if it has none.
+func (b *backend) addrOf(master *redis.Client) string {
+	addr, _ := b.dialed.Load(master.Engine().Stats().Addr)
+	text, _ := addr.(string)
+	return text
+}
+
+// withAddr returns o with a single server.
+func withAddr(o redis.Options, addr string) redis.Options {
+	o.Addr, o.Addrs = addr, nil
+	return o
+}
+
+// discard closes a client, which may be nil, and waits for its end.
+func discard(client *redis.Client) {
+	if client != nil {
+		_ = client.Close()
+		<-client.Done()
+	}
+}

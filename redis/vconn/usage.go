@@ -1,0 +1,126 @@
+package vconn
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Usage is a snapshot of all connections of a [Dialer]. The uint64 fields are counters that never
+// decrease; the others describe the present.
+type Usage struct {
+	Blocked, Subscribed int // virtual connections in these states
+
+	Commands     uint64 // received from clients
+	ErrorReplies uint64 // given to clients, whether they come from the server or not
+	// Unavailable and Uncertain count the commands on shared connections that an outage has failed:
+	// those that did not run, and those that may have.
+	Unavailable, Uncertain uint64
+	// Virtual connections that were closed for IdleTimeout, for MaxUnread, for a protocol error, and
+	// because an outage lost their command or their state.
+	ClosedIdle, ClosedUnread, ClosedInvalid, ClosedOutage uint64
+
+	// Real connections: shared ones, dedicated ones in use, and dedicated ones kept for reuse.
+	Shared, Dedicated, Spare int
+	DialFailures             uint64
+	Disconnects              uint64 // shared connections that failed
+	Retries                  uint64 // after a disconnect or a refusal; a pipeline counts once
+	// Outage is the longest outage for which commands are waiting, and OldestAge the longest time
+	// that a shared connection has owed its next reply.
+	Outage, OldestAge time.Duration
+}
+
+// counters are those of Usage that virtual connections and dials raise.
+type counters struct {
+	commands, errorReplies, unavailable, uncertain atomic.Uint64
+	idle, unread, invalid, outage, dialFailures    atomic.Uint64
+}
+
+// countErrors counts the errors among replies, but not those nested in one.
+func (c *counters) countErrors(replies []byte) {
+	if !isError(replies) && !bytes.Contains(replies, []byte("\n-")) {
+		return
+	}
+	for reply := nextReply(&replies); reply != nil; reply = nextReply(&replies) {
+		if isError(reply) {
+			c.errorReplies.Add(1)
+		}
+	}
+}
+
+func (c *counters) countFailed(fate fdengine.Fate, commands int) {
+	if fate == fdengine.NotSent {
+		c.unavailable.Add(uint64(commands))
+	} else {
+		c.uncertain.Add(uint64(commands))
+	}
+}
+
+// Usage returns a snapshot. Its cost grows with the number of virtual connections.
+func (d *Dialer) Usage() Usage {
+	d.retiring.Lock()
+	defer d.retiring.Unlock()
+	d.mu.Lock()
+	conns, backends := slices.Collect(maps.Values(d.mu.conns)), slices.Collect(maps.Keys(d.mu.running))
+	d.mu.Unlock()
+	u, c := d.retiring.counted, &d.counters
+	u.Commands, u.ErrorReplies, u.DialFailures = c.commands.Load(), c.errorReplies.Load(), c.dialFailures.Load()
+	u.Unavailable, u.Uncertain = c.unavailable.Load(), c.uncertain.Load()
+	u.ClosedIdle, u.ClosedUnread, u.ClosedInvalid, u.ClosedOutage = c.idle.Load(), c.unread.Load(), c.invalid.Load(), c.outage.Load()
+	for _, conn := range conns {
+		conn.mu.Lock()
+		if conn.mu.identity.blocked {
+			u.Blocked++
+		}
+		if conn.mu.identity.subscribed() {
+			u.Subscribed++
+		}
+		conn.mu.Unlock()
+	}
+	for _, b := range backends {
+		client := b.opened()
+		if client == nil {
+			if b.retrying() {
+				u.Outage = max(u.Outage, time.Since(b.created))
+			}
+			continue
+		}
+		s := client.Stats()
+		u.addCounters(s.Engine)
+		u.Dedicated, u.Spare = u.Dedicated+s.Lent.Leased, u.Spare+s.Lent.Idle
+		u.OldestAge = max(u.OldestAge, s.Engine.OldestAge)
+		for _, master := range client.Masters() {
+			s := master.Engine().Stats()
+			if s.State == running {
+				u.Shared++
+			}
+			// An engine without work does not dial, so it cannot know that its outage is over.
+			if s.QueueCommands+s.InFlightCommands > 0 {
+				u.Outage = max(u.Outage, s.Outage)
+			}
+		}
+	}
+	return u
+}
+
+func (u *Usage) addCounters(s fdengine.Stats) {
+	u.Disconnects += s.Cuts
+	u.Retries += s.Replays + s.Refusals
+}
+
+// retire keeps the counters of a backend that has ended.
+func (b *backend) retire() {
+	d := b.dialer
+	d.retiring.Lock()
+	defer d.retiring.Unlock()
+	if b.client != nil {
+		d.retiring.counted.addCounters(b.client.Stats().Engine)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.mu.running, b)
+}
