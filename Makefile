@@ -199,9 +199,13 @@ dropin: servers ## Run the go-redis and redigo suites over virtual connections
 	@.ci/dropin redigo go-redis
 
 # redis-benchmark straight to a server, through fdproxy, and through twemproxy where that is installed, in about five minutes.
-.PHONY: proxy
-proxy: servers ## Benchmark fdproxy
+.PHONY: proxy proxy-soak
+proxy: servers ## Benchmark fdproxy (BASELINE=commit)
 	.ci/proxy
+
+proxy-soak: servers ## Check that fdproxy returns memory and connections after bursts of 5,000 clients
+	$(GO) build -o bin/fdproxy ./fdproxy
+	$(GO) test -count=1 -v -run Soak ./fdproxy -args -soak.fdproxy=$(CURDIR)/bin/fdproxy -soak.clients=5000 -soak.bursts=3
 
 .PHONY: matrix frameworks
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)

@@ -71,6 +71,7 @@ func TestContradictoryFlagsAreRefused(t *testing.T) {
 		"--trust-remote exclud": {"--require-auth", "--trust-remote"},
 		"a password in --to":    {"--to=redis://:a@127.0.0.1", "--password-file=f"},
 		"given together":        {"--tls-key=k"},
+		"must not be negative":  {"--idle-timeout=-1s"},
 		"at least 1024":         {"--max-request=0"},
 	} {
 		_, err := parseFlags(args, io.Discard)

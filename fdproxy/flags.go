@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/redis"
@@ -17,16 +19,19 @@ Sentinel failovers and cluster redirects. Point your clients at --listen.
 
 Examples:
   # One server, or any node of a cluster
-  fdproxy --to redis://127.0.0.1:6379
+  fdproxy --to redis://127.0.0.1:6379 --on-failure=close
 
-  # Sentinel, for a job framework such as Celery, RQ or BullMQ
+  # Sentinel
   fdproxy --to 'redis://127.0.0.1:26379?master_name=mymaster' --on-failure=close
 
   # A sidecar that logs in for its local clients
-  fdproxy --to rediss://app:@redis.example.com --password-file /run/secrets/redis
+  fdproxy --to rediss://app:@redis.example.com --password-file /run/secrets/redis --on-failure=close
 
-  # For other machines, with TLS and a health check
-  fdproxy --listen :6380 --tls-cert cert.pem --tls-key key.pem --status 127.0.0.1:8081
+  # For other machines, with TLS, health checks and metrics
+  fdproxy --listen :6380 --tls-cert cert.pem --tls-key key.pem --status 127.0.0.1:8081 --on-failure=close
+
+With --on-failure=close an outage looks like a lost connection, from which frameworks recover.
+The default, reply, suits programs that handle the errors UNCERTAIN and UNAVAILABLE themselves.
 
 SIGHUP reloads the certificate and the password file. SIGTERM drains the clients and exits.
 
@@ -42,7 +47,7 @@ type config struct {
 	listen, status, onFailure         string
 	cert, key, passwordFile           string
 	maxClients, maxUnread, maxRequest int
-	drain                             time.Duration
+	drain, idleTimeout                time.Duration
 	requireAuth, trustRemote, version bool
 }
 
@@ -61,11 +66,18 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	flags.IntVar(&c.maxClients, "max-clients", 10000, "maximum `number` of clients; more are refused")
 	flags.IntVar(&c.maxRequest, "max-request", 512<<20, "maximum size of a request or transaction in `bytes`")
 	flags.IntVar(&c.maxUnread, "max-unread", 1<<30, "`bytes` of replies that a client may leave unread before it is disconnected")
-	flags.StringVar(&c.status, "status", "", "`address` for the status page and /healthz, such as 127.0.0.1:8081; it has no password")
+	flags.StringVar(&c.status, "status", "", "`address` for the status page, /healthz and /metrics, such as 127.0.0.1:8081; it has no password")
 	outage := flags.Duration("max-outage", 0, "how long commands wait for a server that is down or refuses them; 0 means 30s")
 	flags.DurationVar(&c.drain, "drain", 10*time.Second, "how long SIGTERM waits for outstanding replies")
+	flags.DurationVar(&c.idleTimeout, "idle-timeout", 0, "close a client that is idle for this long, unless it is blocked, subscribed or monitoring; 0 means never")
+	variable := flags.String("flags-env", "", "`name` of an environment variable with more flags, which other users cannot see as they can the command line")
 	flags.BoolVar(&c.version, "version", false, "print the version and exit")
-	switch err := flags.Parse(args); {
+	if err = flags.Parse(args); err == nil && *variable != "" && flags.NArg() == 0 {
+		if err = flags.Parse(splitWords(os.Getenv(*variable))); err == nil && flags.NArg() == 0 {
+			err = flags.Parse(args) // the command line wins
+		}
+	}
+	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(stderr, help)
 		flags.SetOutput(stderr)
@@ -88,6 +100,39 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	return c, c.validate()
 }
 
+// splitWords splits a variable as systemd does for $NAME in a command: at white space, except in
+// quotes or after a backslash.
+func splitWords(text string) (words []string) {
+	var word []byte
+	var quote byte
+	inWord := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			if i++; i < len(text) {
+				word = append(word, text[i])
+			}
+		case quote != 0 && c == quote:
+			quote = 0
+		case quote == 0 && (c == '"' || c == '\''):
+			quote = c
+		case quote == 0 && strings.IndexByte(" \t\r\n", c) >= 0:
+			if inWord {
+				words = append(words, string(word))
+			}
+			word, inWord = word[:0], false
+			continue
+		default:
+			word = append(word, c)
+		}
+		inWord = true
+	}
+	if inWord {
+		words = append(words, string(word))
+	}
+	return words
+}
+
 func (c *config) validate() error {
 	switch {
 	case c.server.ReplicaReads:
@@ -96,6 +141,8 @@ func (c *config) validate() error {
 		return fmt.Errorf("--max-clients is %d, it must be at least 1", c.maxClients)
 	case c.maxRequest < minRequestLimit:
 		return fmt.Errorf("--max-request is %d, it must be at least %d", c.maxRequest, minRequestLimit)
+	case c.idleTimeout < 0:
+		return fmt.Errorf("--idle-timeout is %v, it must not be negative", c.idleTimeout)
 	case c.onFailure != "reply" && c.onFailure != "close":
 		return fmt.Errorf("--on-failure is %q, it must be reply or close", c.onFailure)
 	case c.requireAuth && c.trustRemote:

@@ -13,3 +13,33 @@ func TestAURLWithReplicaReadsIsRejected(t *testing.T) {
 		require.ErrorContains(t, err, parameter)
 	}
 }
+
+func TestAVariableIsSplitAsBySystemd(t *testing.T) {
+	for text, want := range map[string][]string{
+		"":                         nil,
+		" --a\tb \n c ":            {"--a", "b", "c"},
+		`--to 'x?a=1&b=2 3' "" z`:  {"--to", "x?a=1&b=2 3", "", "z"},
+		`--to="a 'b'"c $HOME %i #`: {"--to=a 'b'c", "$HOME", "%i", "#"},
+		`a\ b \"c 'd\'e' "open`:    {"a b", `"c`, "d'e", "open"},
+	} {
+		require.Equal(t, want, splitWords(text), text)
+	}
+}
+
+func TestTheCommandLineOverridesTheVariable(t *testing.T) {
+	t.Setenv("FLAGS", "--max-clients 1 --listen :1")
+	c, err := parseFlags([]string{"--max-clients=2", "--flags-env=FLAGS"}, io.Discard)
+	require.NoError(t, err)
+	require.Equal(t, 2, c.maxClients)
+	require.Equal(t, ":1", c.listen)
+}
+
+func TestErrorsHideThePasswordOfAMisplacedURL(t *testing.T) {
+	for _, url := range []string{"redis://u:hunter2@h", "redis://hunter2@h", "redis://h?db=1&sentinel_password=hunter2"} {
+		for _, args := range [][]string{{url}, {"--drain", url}, {"--to:" + url}, {"--on-failure", url}, {"--password-file", url}, {"--listen", url}} {
+			err := run(t.Context(), args, io.Discard)
+			require.Error(t, err)
+			require.NotContains(t, withoutPasswords(err.Error()), "hunter2")
+		}
+	}
+}

@@ -1,7 +1,7 @@
 // Command fdproxy lets programs in any language share one connection to Redis or Valkey. They
 // connect to it in place of the server, and it follows Sentinel failovers and cluster redirects.
 //
-//	fdproxy --to redis://127.0.0.1:6379
+//	fdproxy --to redis://127.0.0.1:6379 --on-failure=close
 //
 // The protocol is handled by package vconn. docs/FDPROXY.md is the manual.
 package main
@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -25,12 +26,15 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
+const errorReplyHint = "a client got UNCERTAIN or UNAVAILABLE for a failed command; " +
+	"many frameworks treat such an error reply as fatal, and recover with --on-failure=close"
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	signal.Ignore(syscall.SIGPIPE) // the reader of the log may be gone after a hangup
 	if err := run(ctx, os.Args[1:], os.Stderr); err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "fdproxy:", err)
+		fmt.Fprintln(os.Stderr, "fdproxy:", withoutPasswords(err.Error()))
 		stop()
 		os.Exit(1)
 	}
@@ -67,7 +71,9 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	}
 	p := &proxy{config: c, dialer: &vconn.Dialer{
 		Options: options, FindCluster: true, ErrorReplies: c.onFailure == "reply", MaxUnread: c.maxUnread, MaxRequest: c.maxRequest,
+		IdleTimeout: c.idleTimeout,
 	}}
+	p.hint = sync.OnceFunc(func() { options.Engine.Logger.Log(slog.LevelWarn, errorReplyHint) })
 	if c.status != "" {
 		page, err := listenOn(c.status)
 		if err != nil {
@@ -86,6 +92,9 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		log.Warn("loopback and Unix socket clients are logged in with the proxy's password; --require-auth turns that off")
 	}
 	log.Info("serving", "address", l.Addr().String(), "server", c.server.String())
+	releasing, stopReleasing := context.WithCancel(ctx)
+	defer stopReleasing()
+	go releaseMemory(releasing)
 	err = p.serve(ctx, l)
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.drain)
 	defer cancel()

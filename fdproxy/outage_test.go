@@ -1,12 +1,12 @@
 package main
 
 import (
-	"context"
 	"io"
 	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,27 +41,35 @@ func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
 	}})
 	defer s.Close()
 	s.Serve(l)
+	var hints hintCounter
 	for mode, want := range map[string]string{"reply": "^-UNCERTAIN .*\r\n$", "close": "^$"} {
-		socket, _ := start(t, l.Addr().String(), "--on-failure="+mode)
-		conn, r := connect(t, socket)
-		_, err = io.WriteString(conn, "INCR lost\r\n")
-		require.NoError(t, err)
-		line, _ := r.ReadString('\n')
-		require.Regexp(t, want, line)
+		socket, _ := startLogging(t, &hints, l.Addr().String(), "--on-failure="+mode)
+		for range 2 {
+			conn, r := connect(t, socket)
+			_, err = io.WriteString(conn, "INCR lost\r\n")
+			require.NoError(t, err)
+			line, _ := r.ReadString('\n')
+			require.Regexp(t, want, line)
+		}
 	}
-	require.Equal(t, 2, s.Executions("lost"))
+	require.Equal(t, 4, s.Executions("lost"))
+	require.Eventually(t, func() bool { return hints.Load() > 0 }, time.Minute, time.Millisecond)
+	require.EqualValues(t, 1, hints.Load(), "only the first error reply is logged")
+}
+
+// hintCounter is a log that counts the recommendations of --on-failure=close.
+type hintCounter struct{ atomic.Int32 }
+
+func (h *hintCounter) Write(line []byte) (int, error) {
+	h.Add(int32(strings.Count(string(line), "--on-failure=close")))
+	return len(line), nil
 }
 
 func TestTheHealthCheckFollowsTheServer(t *testing.T) {
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret"}), filepath.Join(t.TempDir(), "p")
 	start(t, s.Addr(), "--status", page)
-	client := http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", page) },
-	}}
 	status := func(path string) int {
-		response, err := client.Get("http://fdproxy" + path)
-		require.NoError(t, err)
-		defer response.Body.Close()
+		response, _ := get(t, page, path)
 		return response.StatusCode
 	}
 	healthy := func() bool { return status("/healthz") == http.StatusOK }

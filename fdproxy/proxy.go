@@ -17,6 +17,9 @@ import (
 type proxy struct {
 	*config
 	dialer *vconn.Dialer
+	hint   func() // called before each error reply for an outage; optional
+
+	downSince atomic.Pointer[time.Time] // the first of the health checks that have failed in a row
 
 	all sync.WaitGroup // clients
 	mu  struct {
@@ -24,6 +27,8 @@ type proxy struct {
 		clients   map[net.Conn]*vconn.Conn
 		connected int // clients that have not left; the others stay until their last command has run
 		refusing  int // clients beyond the limit that are being sent the error
+
+		accepted, refused uint64
 	}
 }
 
@@ -63,10 +68,13 @@ func (p *proxy) admit(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.connected >= p.maxClients {
+		p.mu.refused++
 		p.refuseLocked(client)
 		return
 	}
-	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: func() { cut(client) }}
+	p.mu.accepted++
+	drop := func() { cut(client) }
+	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: drop, OnIdle: drop, OnErrorReply: p.hint}
 	if peer.LocalAddr = client.LocalAddr().String(); client.LocalAddr().Network() == "unix" {
 		peer.LocalAddr += ":0" // as a server shows it
 		peer.Addr = peer.LocalAddr
@@ -114,12 +122,8 @@ func (p *proxy) attend(client net.Conn, conn *vconn.Conn) {
 	var replies sync.WaitGroup
 	var lastReply atomic.Pointer[time.Time]
 	replies.Go(func() {
-		var failed error
-		pump(conn, func(b []byte) {
-			if failed == nil {
-				_, failed = client.Write(b)
-			}
-		})
+		_, _ = conn.WriteTo(client)
+		_, _ = conn.WriteTo(io.Discard) // if the client has failed
 		if half, ok := client.(interface{ CloseWrite() error }); ok {
 			_ = half.CloseWrite()
 		}
@@ -153,23 +157,6 @@ func handshake(client net.Conn) error {
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	return secure.HandshakeContext(ctx)
-}
-
-// pump passes all data from a reader to deliver.
-func pump(from io.Reader, deliver func([]byte)) {
-	buf := make([]byte, 4<<10)
-	for {
-		n, err := from.Read(buf)
-		if n > 0 {
-			deliver(buf[:n])
-		}
-		if err != nil {
-			return
-		}
-		if n == len(buf) && n < 64<<10 {
-			buf = make([]byte, 4*n)
-		}
-	}
 }
 
 // shutdown takes no more commands, and returns when those taken are answered or ctx ends.

@@ -22,7 +22,16 @@ import (
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// asProxy is the environment variable that makes the test binary run as the command.
+const asProxy = "FDPROXY_TEST_MAIN"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(asProxy) != "" {
+		main()
+		return
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // served is a log that ends with the line that says so.
 type served chan struct{}
@@ -37,14 +46,23 @@ func (s served) Write(line []byte) (int, error) {
 // start runs the program on a Unix socket in front of a server, and returns the path of that. stop ends it as SIGTERM does, and
 // returns its error.
 func start(t *testing.T, server string, args ...string) (socket string, stop func() error) {
-	dir, err := os.MkdirTemp("", "fd") // the path of a socket must be short
+	return startLogging(t, io.Discard, server, args...)
+}
+
+// socketPath returns a path that is short enough for a socket.
+func socketPath(t *testing.T) string {
+	dir, err := os.MkdirTemp("", "fd")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	socket = filepath.Join(dir, "s")
+	return filepath.Join(dir, "s")
+}
+
+func startLogging(t *testing.T, output io.Writer, server string, args ...string) (socket string, stop func() error) {
+	socket = socketPath(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended, log := make(chan error, 1), make(served)
 	go func() {
-		ended <- run(ctx, append([]string{"--to", "redis://" + server, "--listen", socket}, args...), log)
+		ended <- run(ctx, append([]string{"--to", "redis://" + server, "--listen", socket}, args...), io.MultiWriter(output, log))
 	}()
 	over := false
 	stop = func() error {
@@ -70,6 +88,19 @@ func connect(t *testing.T, socket string) (net.Conn, *bufio.Reader) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn, bufio.NewReader(conn)
+}
+
+// get requests a path of the status server on a Unix socket.
+func get(t *testing.T, socket, path string) (*http.Response, string) {
+	client := http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) },
+	}}
+	response, err := client.Get("http://fdproxy" + path)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	require.NoError(t, err)
+	return response, string(body)
 }
 
 func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
@@ -164,12 +195,9 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	conn, r := connect(t, socket)
 	say(t, conn, r, "SELECT 3", "+OK")
 	say(t, conn, r, "INCR k", ":1")
-	look := http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", page) }}
-	answer, err := (&http.Client{Transport: &look}).Get("http://fdproxy/?stats")
-	require.NoError(t, err)
-	defer answer.Body.Close()
+	_, body := get(t, page, "/?stats")
 	var stats map[string]map[string]any
-	require.NoError(t, json.NewDecoder(answer.Body).Decode(&stats))
+	require.NoError(t, json.Unmarshal([]byte(body), &stats))
 	require.EqualValues(t, 1, stats["fdproxy"]["Clients"])
 	require.EqualValues(t, 2, stats[s.Addr()+" db 3 RESP2"]["Engine"].(map[string]any)["Answered"])
 }
@@ -195,4 +223,19 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 		return line == "+OK\r\n"
 	}, 10*time.Second, time.Millisecond)
 	s.FreezeReplies(false)
+}
+
+func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Int("SETRANGE", "big", "5000000", "x")
+	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")
+	// The proxy is stuck in a write to those that do not read their value.
+	for _, requests := range []string{"", "GET big\r\n", "GET big\r\nQUIT\r\n", "last"} {
+		require.Eventually(t, func() bool {
+			conn, r := connect(t, socket)
+			_, _ = io.WriteString(conn, "PING\r\n"+requests)
+			line, _ := r.ReadString('\n')
+			return line == "+PONG\r\n"
+		}, time.Minute, 20*time.Millisecond, requests)
+	}
 }

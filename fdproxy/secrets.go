@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"regexp"
 	"sync/atomic"
 	"syscall"
 )
@@ -116,4 +117,20 @@ func (s *secrets) reloadOnHangup(log *slog.Logger) (stop func()) {
 		close(hangups)
 		<-done
 	}
+}
+
+var (
+	urlUser     = regexp.MustCompile(`://.*@`)
+	urlPassword = regexp.MustCompile(`password=[^&\s"]*`)
+)
+
+// withoutPasswords hides the credentials of a URL in an error, which may quote a misplaced argument.
+func withoutPasswords(message string) string {
+	message = urlUser.ReplaceAllStringFunc(message, func(match string) string {
+		if match == "://user:@" { // our own example
+			return match
+		}
+		return "://***@"
+	})
+	return urlPassword.ReplaceAllString(message, "password=***")
 }

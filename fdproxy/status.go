@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,13 +17,13 @@ import (
 
 const healthTimeout = 2 * time.Second
 
-// statusHandler serves the status page and the health checks. serving ends at SIGTERM.
+// statusHandler serves the status page, the metrics and the health checks. serving ends at SIGTERM.
 func (p *proxy) statusHandler(serving context.Context) http.Handler {
 	live := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 	ready := func(w http.ResponseWriter, r *http.Request) {
 		if serving.Err() != nil {
 			http.Error(w, "shutting down", http.StatusServiceUnavailable)
-		} else if err := p.ping(); err != nil {
+		} else if _, err := p.check(); err != nil {
 			http.Error(w, "the server does not answer PING: "+err.Error(), http.StatusServiceUnavailable)
 		} else {
 			live(w, r)
@@ -30,15 +31,27 @@ func (p *proxy) statusHandler(serving context.Context) http.Handler {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", statuspage.Handler(p.stats))
+	mux.HandleFunc("/metrics", p.serveMetrics)
 	mux.HandleFunc("/livez", live)
 	mux.HandleFunc("/healthz", ready)
 	mux.HandleFunc("/readyz", ready)
 	return mux
 }
 
+// check pings the server. If that fails, it also returns for how long the checks have been failing.
+func (p *proxy) check() (outage time.Duration, err error) {
+	began := time.Now()
+	if err = p.ping(); err == nil {
+		p.downSince.Store(nil)
+		return 0, nil
+	}
+	p.downSince.CompareAndSwap(nil, &began)
+	return time.Since(*cmp.Or(p.downSince.Load(), &began)), err
+}
+
 // ping takes the path of a client's command.
 func (p *proxy) ping() error {
-	conn := p.dialer.DialFor(vconn.Peer{Trusted: true})
+	conn := p.dialer.DialFor(vconn.Peer{Trusted: true, Probe: true})
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(healthTimeout))
 	if _, err := io.WriteString(conn, "PING\r\n"); err != nil {

@@ -45,6 +45,7 @@ func (f *facts) addRoutes(t *testing.T, name string, server *testserver.Process,
 				if strings.HasPrefix(line, "# TYPE") {
 					f.add("%s %s", label, line)
 				} else if series, _, _ := strings.Cut(line, " "); series != "#" {
+					series, _, _ = strings.Cut(series, "{version=") // which each release changes
 					f.add("%s %s", label, series)
 				}
 			}
@@ -82,6 +83,9 @@ func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 		f.addRoutes(t, "fdproxy", proxy, "GET /healthz")
 		f.addControlRoutes(t, api)
 		f.addWorkerRoutes(t, api)
+	}
+	if _, mediaType, _ := fetch(t, proxy, "GET /metrics"); mediaType == "text/plain" { // the status page in earlier releases
+		f.addRoutes(t, "fdproxy", proxy, "GET /metrics")
 	}
 	f.check(t, "routes.txt")
 }

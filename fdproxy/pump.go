@@ -1,0 +1,35 @@
+package main
+
+import (
+	"io"
+	"sync"
+)
+
+// readBuffer is shared between clients, so that an idle one holds none.
+type readBuffer [64 << 10]byte
+
+var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}
+
+// pumpReader passes all data from a reader to deliver. It waits with a small buffer, and borrows a
+// large one while its reads come back full.
+func pumpReader(from io.Reader, deliver func([]byte)) {
+	small := make([]byte, 4<<10)
+	read := func(buf []byte) (full bool, err error) {
+		n, err := from.Read(buf)
+		if n > 0 {
+			deliver(buf[:n])
+		}
+		return n == len(buf) && err == nil, err
+	}
+	for {
+		full, err := read(small)
+		for full {
+			large := readBuffers.Get().(*readBuffer)
+			full, err = read(large[:])
+			readBuffers.Put(large)
+		}
+		if err != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,8 @@
+//go:build !unix
+
+package main
+
+import "net"
+
+// pump passes all data from a client to deliver.
+func pump(client net.Conn, deliver func([]byte)) { pumpReader(client, deliver) }

@@ -1,0 +1,39 @@
+//go:build unix
+
+package main
+
+import (
+	"net"
+	"syscall"
+)
+
+// pump passes all data from a client to deliver. On a plain socket it waits without a buffer.
+func pump(client net.Conn, deliver func([]byte)) {
+	socket, plain := client.(syscall.Conn)
+	if !plain {
+		pumpReader(client, deliver)
+		return
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return
+	}
+	var buf *readBuffer
+	var n int
+	read := func(fd uintptr) (done bool) {
+		buf = readBuffers.Get().(*readBuffer)
+		for err = syscall.EINTR; err == syscall.EINTR; {
+			n, err = syscall.Read(int(fd), buf[:])
+		}
+		if n <= 0 {
+			readBuffers.Put(buf)
+			buf = nil
+		}
+		return err != syscall.EAGAIN
+	}
+	// deliver may block, so it runs outside Read, for which Close would wait.
+	for raw.Read(read) == nil && n > 0 {
+		deliver(buf[:n])
+		readBuffers.Put(buf)
+	}
+}
