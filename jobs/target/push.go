@@ -49,9 +49,8 @@ func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done subm
 // any. With the script it is, whatever was asked for.
 func (p *push) spell(job submit.Job, whole bool) (err error) {
 	t := p.t
-	verb := "XADD"
+	verb := t.verb()
 	if t.list {
-		verb = "RPUSH"
 		if p.body, err = t.body.append(p.body[:0], job); err != nil {
 			return err
 		}
@@ -71,11 +70,7 @@ func (p *push) spell(job submit.Job, whole bool) (err error) {
 	} else {
 		p.Reset(verb).Arg(t.key)
 	}
-	if t.list {
-		p.ArgBytes(p.body)
-	} else {
-		p.Arg("*").Arg("id").ArgBytes(job.ID).Arg("queue").ArgBytes(job.Queue).Arg("payload").ArgBytes(job.Payload)
-	}
+	t.appendJob(&p.Cmd, job, p.body)
 	retries := t.retries.of(p.once)
 	p.WithClass(carry.NoRetry)
 	if retries > 0 {

@@ -45,15 +45,24 @@ func denied(err error) bool {
 
 // toAdd makes of a denial the error that names what a job needs to be added.
 func (t *server) toAdd(err error, once bool) error {
-	verb := "XADD"
-	if t.list {
-		verb = "RPUSH"
-	}
+	verb := t.verb()
 	if once {
 		return t.lacks(err, fmt.Sprintf("EVAL, EVALSHA, SADD, SREM and %s with the keys %s and %s (with --ids never, only %s)",
 			verb, t.key, t.idsKey, verb))
 	}
 	return t.lacks(err, fmt.Sprintf("%s with the key %s", verb, t.key))
+}
+
+// toProduce is toAdd for a producer.
+func (t *server) toProduce(err error, replicas int) error {
+	if !denied(err) {
+		return err
+	}
+	needs := fmt.Sprintf("EVAL, GET, SET, PEXPIRE and %s with the keys %s and %[2]s:producer:*", t.verb(), t.key)
+	if replicas > 0 {
+		needs += ", and to WAIT"
+	}
+	return &DeniedError{User: cmp.Or(t.options.Username, "default"), Needs: needs, Cause: err}
 }
 
 // toRead is toAdd for a read-back. Other errors stay as they are.

@@ -32,6 +32,7 @@ type server struct {
 	// writeOnly: the user may not read the keys, as far as is known. A user who may not run scripts either is asked twice.
 	writeOnly atomic.Bool
 	again     again
+	ordered   *ordered // nil without Options.Idempotent
 }
 
 func openServer(ctx context.Context, s spec, o Options) (*server, error) {
@@ -51,6 +52,11 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 	}
 	if t.mark == "" {
 		t.mark = mark
+	}
+	if o.idempotent() {
+		if t.ordered, err = openOrdered(ctx, t, o); err != nil {
+			return nil, errors.Join(connectError(t.name, err), t.Close())
+		}
 	}
 	return t, nil
 }
@@ -104,6 +110,23 @@ func (t *server) look(ctx context.Context, verify bool) (mark string, err error)
 	return p.last, nil
 }
 
+// verb is the command that adds a job.
+func (t *server) verb() string {
+	if t.list {
+		return "RPUSH"
+	}
+	return "XADD"
+}
+
+// appendJob appends the arguments of verb that follow the key. body is the element of a list.
+func (t *server) appendJob(c *redis.Cmd, job submit.Job, body []byte) {
+	if t.list {
+		c.ArgBytes(body)
+		return
+	}
+	c.Arg("*").Arg("id").ArgBytes(job.ID).Arg("queue").ArgBytes(job.Queue).Arg("payload").ArgBytes(job.Payload)
+}
+
 // Traits implements submit.Target.
 func (t *server) Traits(job submit.Job) submit.Traits {
 	return submit.Traits{Once: t.ids.remembers(job), Bare: t.list && t.body == bodyPayload}
@@ -111,6 +134,9 @@ func (t *server) Traits(job submit.Job) submit.Traits {
 
 // Submit implements submit.Target.
 func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
+	if t.ordered != nil {
+		return t.ordered.submit(ctx, job, ticket, done)
+	}
 	p, _ := ticket.Carrier.(*push)
 	if p == nil {
 		p = new(push)
@@ -124,9 +150,13 @@ func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Tick
 
 // Shutdown implements submit.Target. ReadBack still works after it.
 func (t *server) Shutdown(ctx context.Context) error {
+	var drained error
+	if t.ordered != nil {
+		drained = t.ordered.shutdown(ctx)
+	}
 	_, err := t.client.Shutdown(ctx)
 	t.again.wait()
-	return err
+	return errors.Join(drained, err)
 }
 
 // ReadBack implements Target.
@@ -152,7 +182,13 @@ func (t *server) Parts() []Part { return []Part{{Name: t.name, Mark: t.mark}} }
 func (t *server) Engine() fdengine.Stats { return t.client.Stats().Engine }
 
 // Close implements Target.
-func (t *server) Close() error { return errors.Join(end(t.client), end(t.reader)) }
+func (t *server) Close() error {
+	if t.ordered != nil {
+		t.ordered.close()
+		t.ordered.wait()
+	}
+	return errors.Join(end(t.client), end(t.reader))
+}
 
 // end closes c and waits until its goroutines are gone.
 func end(c interface {

@@ -55,7 +55,15 @@ type Options struct {
 	// LegacyHash spreads jobs over several targets as the first version of jobsub did, which is needed to
 	// resume its runs. See DetectHash.
 	LegacyHash bool
+
+	// Idempotent resends jobs after a lost reply without duplicating or reordering them, also those
+	// without an id. It needs Redis targets, no Retries, and a MaxOutage of at most two minutes.
+	Idempotent bool
+	// Replicas is how many replicas must hold a job before it is acknowledged. It implies Idempotent.
+	Replicas int
 }
+
+func (o Options) idempotent() bool { return o.Idempotent || o.Replicas > 0 }
 
 func (o Options) validate() error {
 	var errs []error
@@ -64,6 +72,15 @@ func (o Options) validate() error {
 	}
 	if o.IDs > IDsNever {
 		errs = append(errs, fmt.Errorf("IDs is %d: want at most %d", o.IDs, IDsNever))
+	}
+	if o.Replicas < 0 {
+		errs = append(errs, fmt.Errorf("Replicas is %d: want at least 0", o.Replicas))
+	}
+	if o.idempotent() && o.Retries != 0 {
+		errs = append(errs, errors.New("--idempotent and --replicas resend jobs for up to --max-outage: want neither --retries nor --no-retry"))
+	}
+	if o.idempotent() && (o.MaxOutage < 0 || o.MaxOutage > maxResendTime) {
+		errs = append(errs, fmt.Errorf("--max-outage is %v: want at most %v with --idempotent or --replicas", o.MaxOutage, maxResendTime))
 	}
 	return errors.Join(errs...)
 }
@@ -132,6 +149,9 @@ func check(specs []string, o Options) ([]spec, error) {
 		if fit && s.scheme != "embedded" {
 			err = errors.Join(err, s.check(o))
 		}
+		if fit && s.scheme != "redis" && o.idempotent() {
+			err = errors.Join(err, errNotRedis(s.scheme))
+		}
 		if err == nil && names[s.name()] {
 			err = fmt.Errorf("%s is given twice", s.name())
 		}
@@ -152,6 +172,14 @@ func check(specs []string, o Options) ([]spec, error) {
 		errs = append(errs, alike(parsed))
 	}
 	return parsed, errors.Join(errs...)
+}
+
+func errNotRedis(scheme string) error {
+	why := "jobd always deduplicates and replicates its jobs"
+	if scheme == "beanstalk" {
+		why = "beanstalkd can neither deduplicate nor replicate jobs"
+	}
+	return errors.New("--idempotent and --replicas are for Redis targets: " + why)
 }
 
 // alike says why targets cannot stand in for one another. The ids that a Redis server remembers are known to no other.

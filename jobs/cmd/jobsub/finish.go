@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -50,6 +51,8 @@ type part struct {
 	Known    int64  `json:"known"`
 	Warning  string `json:"warning,omitempty"`
 }
+
+func (p part) inDoubtOnRedis() bool { return p.Maybe > 0 && strings.HasPrefix(p.Name, "redis") }
 
 func (e *ending) perTarget() []part {
 	ps := make([]part, len(e.parts))
@@ -148,6 +151,9 @@ func (w *work) tell(e ending) {
 		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
 	w.tellNext(e, open > 0)
+	if !w.idempotent && w.replicas == 0 && slices.ContainsFunc(e.perTarget(), part.inDoubtOnRedis) {
+		w.say("start runs with --idempotent, so that a cut connection to Redis leaves no job as maybe")
+	}
 	if e.verifyErr != nil {
 		w.say("%v", e.verifyErr)
 	}

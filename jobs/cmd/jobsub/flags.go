@@ -27,6 +27,9 @@ type flags struct {
 	json     bool
 	quiet    bool
 	bad      []error // of values that could not be read
+
+	idempotent bool
+	replicas   int
 }
 
 // add defines them; bench has its targets as arguments, and no report.
@@ -99,7 +102,11 @@ func (f *flags) faults(c *cobra.Command) (o target.Options, faults []error) {
 	if f.drain < 0 {
 		bad("--drain is %v: want at least 0s", f.drain)
 	}
-	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover}
+	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover, Idempotent: f.idempotent, Replicas: f.replicas}
+	if f.replicas < 0 || f.replicas > 1000 {
+		bad("--replicas is %d: want 0 to 1000", f.replicas)
+		o.Replicas = 0
+	}
 	if f.retries < 0 || f.retries > 1000 {
 		bad("--retries is %d: want 0 to 1000", f.retries)
 		o.Retries = 0

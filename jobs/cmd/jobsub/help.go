@@ -47,6 +47,9 @@ ONCE OR TWICE
   Redis jobs without an id and all beanstalkd jobs are sent at most once, and count as maybe if the reply is lost.
   --retries N resends them, at the risk of duplicates.
 
+  With --idempotent, Redis jobs go in numbered batches that the server appends at most once, in the order of the input,
+  so a cut connection leaves no maybe. --replicas N also waits until N replicas hold each job. Both need more ACL rights.
+
 RESUME
   --resume STATEFILE keeps a synced journal. After an interruption, a crash or a refusal (such as jobd's FULL), run the
   same command again. Acknowledged jobs are skipped. Jobs with an unknown outcome are resent if the target deduplicates
@@ -68,6 +71,7 @@ const submitExample = `  jobsub submit --to jobd://127.0.0.1:9991,127.0.0.1:9992
   jobsub submit --to jobd://127.0.0.1:9991 --queue mail --resume mail.state customers.csv.gz
   jobsub submit --to 'redis://127.0.0.1:6379/0?stream=jobs' jobs.ndjson
   jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --resume jobs.state --report jobs.open jobs.ndjson
+  jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --idempotent --format lines jobs.txt
   jobsub submit --to 'redis://n1:7000?addr=n2:7000&stream=jobs' jobs.ndjson  # Redis Cluster
   jobsub submit --to 'redis://s1?addr=s2&addr=s3&master_name=mymaster&stream=jobs' jobs.ndjson  # Sentinel
   jobsub submit --to beanstalk://127.0.0.1:11300/mail --to beanstalk://127.0.0.2:11300/mail --format lines jobs.txt

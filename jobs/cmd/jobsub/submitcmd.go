@@ -58,9 +58,11 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.StringVar(&w.resume, "resume", "", "record progress in `STATEFILE`, and continue from it if it exists")
 	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs whose outcome stays unknown: list, or resend (may duplicate)")
 	fs.BoolVar(&w.failover, "failover", false, "use beanstalkd targets in order, moving on when one is draining, out of memory or down for --max-outage")
+	fs.BoolVar(&w.idempotent, "idempotent", false, "resend Redis jobs after a lost reply without duplicates, also those without an id, and keep their order")
+	fs.IntVar(&w.replicas, "replicas", 0, "acknowledge a Redis job only when `N` replicas hold it; implies --idempotent")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "validate the input and count the jobs without connecting")
 	f.input.add(c)
-	w.soften(c, "max-line", "from-line", "header-line")
+	w.soften(c, "max-line", "from-line", "header-line", "replicas")
 	return c
 }
 

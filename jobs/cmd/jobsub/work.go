@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 // readBackTimeout bounds a read-back.
@@ -40,7 +41,7 @@ type work struct {
 // hopeless says that no further job will fare better.
 func hopeless(err error) bool {
 	return errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed) || errors.Is(err, fdengine.ErrBroken) ||
-		errors.Is(err, target.ErrBody)
+		errors.Is(err, target.ErrBody) || errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, redis.ErrUnconfirmed)
 }
 
 // do runs it, unless something was wrong with it before, tells how it ended, and returns the exit code.

@@ -1,0 +1,288 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// mixedJobs returns jobs with the payloads from to to-1. Every other run of 50 has ids.
+func mixedJobs(from, to int) string {
+	var b strings.Builder
+	for n := from; n < to; n++ {
+		if n/50%2 == 1 {
+			fmt.Fprintf(&b, "{\"id\":\"job-%d\",\"payload\":%[1]d}\n", n)
+		} else {
+			fmt.Fprintf(&b, "{\"payload\":%d}\n", n)
+		}
+	}
+	return b.String()
+}
+
+// stored returns the elements of a list, or the fields and values of each entry of a stream.
+func stored(t *testing.T, s *testserver.Redis, key string) (all []string) {
+	t.Helper()
+	read := []string{"LRANGE", key, "0", "-1"}
+	if s.Text("TYPE", key) == "stream" {
+		read = []string{"XRANGE", key, "-", "+"}
+	}
+	v, err := s.Do(read...)
+	require.NoError(t, err)
+	for _, element := range v.([]any) {
+		if entry, ok := element.([]any); ok {
+			element = entry[1]
+		}
+		all = append(all, fmt.Sprint(element))
+	}
+	return all
+}
+
+// requireInOrder checks that key holds the payloads 0 to n-1, each once and in order.
+func requireInOrder(t *testing.T, s *testserver.Redis, key string, n int) {
+	t.Helper()
+	all := stored(t, s, key)
+	require.Len(t, all, n)
+	for i, job := range all {
+		require.Equal(t, strconv.Itoa(i), strings.TrimSuffix(job[strings.LastIndexByte(job, ' ')+1:], "]"))
+	}
+}
+
+// piped runs jobsub submit --json on the jobs that feed writes.
+func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s summary, errs string) {
+	t.Helper()
+	in, w := io.Pipe()
+	var out, stderr bytes.Buffer
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		defer in.Close()
+		run(append([]string{"submit", "--json", "--quiet"}, args...), std{in, &out, &stderr})
+	}()
+	func() {
+		defer func() { _ = w.Close(); <-ended }()
+		feed(func(jobs string) { _, _ = io.WriteString(w, jobs) }) // fails if the run has stopped
+	}()
+	require.NoError(t, json.Unmarshal(out.Bytes(), &s))
+	return s, stderr.String()
+}
+
+// cuttingProxy cuts each connection as the server replies, after another number of bytes each time.
+func cuttingProxy(t *testing.T, to string) (addr string, links *atomic.Int64) {
+	p, err := proxy.New(to)
+	require.NoError(t, err)
+	t.Cleanup(p.Close)
+	links = new(atomic.Int64)
+	p.OnLink(func(l *proxy.Link) {
+		l.Lanes(proxy.Replies)[0].CutAfter(1500+links.Add(1)*37%500, memnet.Cut{Drop: true})
+	})
+	return p.Addr(), links
+}
+
+func waitsForReplicas(s *testserver.Redis) bool {
+	return !strings.Contains(s.Text("INFO", "clients"), "\nblocked_clients:0")
+}
+
+func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
+	const jobs = 2000
+	primary, replica := testserver.StartReplicated(t)
+	in := file(t, mixedJobs(0, jobs))
+	for _, kind := range []string{"?list=", "?body=job&list=", "?stream="} {
+		primary.Text("FLUSHALL")
+		code, _, errs := jobsub("", "submit", "--to", "redis://"+primary.Addr()+kind+"plain", in)
+		require.Zero(t, code, errs)
+		want := stored(t, primary, "plain")
+		for key, witness := range map[string]*testserver.Redis{"--idempotent": primary, "--replicas=1": replica} {
+			addr, links := cuttingProxy(t, primary.Addr())
+			name := strings.Trim(key, "-=1")
+			code, out, errs := jobsub("", "submit", "--window", "25", "--to", "redis://"+addr+kind+name, key, in)
+			require.Zero(t, code, errs)
+			require.Contains(t, out, "accepted=2000 answered=2000 not_sent=0 maybe=0 ")
+			require.Greater(t, links.Load(), int64(3), "connections were cut")
+			require.Equal(t, want, stored(t, witness, name))
+			require.Equal(t, jobs/2, witness.Int("SCARD", name+":ids"))
+		}
+	}
+}
+
+func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
+	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr())
+	code, _, errs := jobsub(jsonLines(1000), "submit", "--to", "redis://"+addr+"?list=l")
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "start runs with --idempotent")
+}
+
+func TestIdempotentIsRefusedWhereItMeansNothing(t *testing.T) {
+	for want, args := range map[string][]string{
+		"jobd always deduplicates":           {"--idempotent", "--to", "jobd://127.0.0.1:1"},
+		"target 2: --idempotent and":         {"--replicas", "1", "--to", "redis://127.0.0.1:1", "--to", "embedded:"},
+		"beanstalkd can neither":             {"--replicas", "1", "--to", "beanstalk://127.0.0.1:1/t"},
+		"neither --retries nor --no-retry":   {"--idempotent", "--no-retry", "--to", "redis://127.0.0.1:1"},
+		"--max-outage is 3m0s: want at most": {"--idempotent", "--max-outage", "3m", "--to", "redis://127.0.0.1:1"},
+		"--replicas is -1":                   {"--replicas", "-1", "--to", "redis://127.0.0.1:1"},
+	} {
+		code, _, errs := jobsub(jsonLines(1), append([]string{"submit", "--dry-run"}, args...)...)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, want)
+	}
+}
+
+func TestIdempotentNamesMissingRightsAndRefusals(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~jobs*", "+rpush")
+	args := []string{"submit", "--idempotent", "--to", "redis://u:pw@" + s.Addr() + "?list=jobs"}
+	code, out, errs := jobsub(mixedJobs(0, 100), args...)
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "user u needs permission to EVAL, GET, SET, PEXPIRE and RPUSH with the keys jobs and jobs:producer:*")
+	require.Contains(t, out, "accepted=0 ")
+
+	s.Text("ACL", "SETUSER", "u", "+eval", "+get", "+set", "+pexpire", "+sadd", "+srem")
+	code, _, errs = jobsub(mixedJobs(0, 100), args...)
+	require.Zero(t, code, errs)
+	requireInOrder(t, s, "jobs", 100)
+
+	s.Text("SET", "jobs", "a string")
+	report := filepath.Join(t.TempDir(), "report")
+	code, out, errs = jobsub(mixedJobs(50, 200), append(args, "--report", report)...)
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, out, "accepted=150 answered=150 not_sent=0 maybe=0 ")
+	require.Contains(t, out, "known=50")
+	require.Contains(t, errs, "failed=100")
+	text, err := os.ReadFile(report)
+	require.NoError(t, err)
+	require.Equal(t, 100, strings.Count(string(text), "WRONGTYPE"))
+	require.Equal(t, 50, s.Int("SCARD", "jobs:ids"))
+}
+
+// A job whose id is known adds nothing, and from Redis 7.2 on WAIT then succeeds without a replica.
+func TestAJobThatNoReplicaHoldsIsNotAcknowledged(t *testing.T) {
+	t.Parallel()
+	for name, job := range map[string]string{"no id": `{"payload":1}`, "known id": `{"id":"known","payload":1}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			primary, replica := testserver.StartReplicated(t)
+			s, errs := piped(t, func(write func(string)) {
+				write(jsonLines(1))
+				awaitLength(t, primary, "jobs", 1)
+				write(mixedJobs(50, 51))
+				require.Eventually(t, func() bool { return replica.Int("XLEN", "jobs") == 2 && !waitsForReplicas(primary) }, testWait, testPoll)
+				replica.Stop()
+				primary.Text("SADD", "jobs:ids", "known")
+				write(job + "\n")
+			}, "--replicas", "1", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+primary.Addr())
+			require.Equal(t, exitFailed, s.Exit, errs)
+			require.Less(t, s.Answered, int64(3))
+			require.Positive(t, s.Maybe)
+			require.Contains(t, s.Error, "not confirmed")
+			require.Equal(t, 2, primary.Int("SCARD", "jobs:ids"))
+		})
+	}
+}
+
+func TestTooFewReplicasAreReportedBeforeAnyJobIsSent(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	code, out, errs := jobsub(mixedJobs(50, 60), "submit", "--replicas", "1", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+s.Addr())
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, out, "accepted=0 ")
+	require.Contains(t, errs, "0 of 1 replicas")
+	require.Zero(t, s.Int("EXISTS", "jobs"))
+}
+
+func TestIdempotentStopsAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	for _, from := range []int{0, 50} { // without and with ids
+		t.Run(fmt.Sprint(from), func(t *testing.T) {
+			t.Parallel()
+			server := testserver.StartRedis(t, testserver.RedisOptions{})
+			s, errs := piped(t, func(write func(string)) {
+				write("\n")
+				server.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+				write(mixedJobs(from, 200))
+			}, "--idempotent", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+server.Addr()+"?list=l")
+			require.Contains(t, s.Error, "gave up", errs)
+			require.Contains(t, errs, "NOREPLICAS")
+			require.Equal(t, s.Accepted, s.NotSent, errs)
+			require.Zero(t, server.Int("LLEN", "l"))
+		})
+	}
+}
+
+func TestReplicasSurviveFailoversAndMigrationInOrder(t *testing.T) {
+	t.Parallel()
+	submit := func(t *testing.T, to, replicas string, faults ...func()) (jobs int) {
+		s, errs := piped(t, func(write func(string)) {
+			for _, fault := range append(faults, func() {}) {
+				write(mixedJobs(jobs, jobs+1000))
+				jobs += 1000
+				fault()
+			}
+		}, "--replicas", replicas, "--max-outage", "2m", "--window", "25", "--verify", "--to", to)
+		require.Zero(t, s.Exit, errs)
+		return jobs
+	}
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		nodes := testserver.StartCluster(t, "--cluster-node-timeout", "15000")
+		key, slot := inShard(1)
+		jobs := submit(t, "redis://"+nodes.Nodes[2].Addr()+"?list="+key, "1",
+			func() { nodes.MoveSlots(slot, slot, nodes.Master(slot), nodes.Master(0)) },
+			func() { nodes.Failover(slot) })
+		requireInOrder(t, nodes.Master(slot), key, jobs)
+	})
+	t.Run("sentinel", func(t *testing.T) {
+		t.Parallel()
+		nodes := testserver.StartSentinel(t)
+		jobs := submit(t, "redis://"+nodes.Addrs()[0]+"?master_name="+testserver.PrimaryName, "2", func() { nodes.Failover() })
+		primary, _ := nodes.AwaitPrimary(nil)
+		requireInOrder(t, primary, "jobs", jobs)
+	})
+}
+
+func TestIdempotentResumesAfterAnInterruptInOrder(t *testing.T) {
+	const jobs = 3000
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", filepath.Join(t.TempDir(), "state"), file(t, mixedJobs(0, jobs))}
+	b := start(t, append(args, "--idempotent", "--rate", "200")...)
+	until(t, b, os.Interrupt, func() int { return s.Int("LLEN", "l") }, 75)
+	require.Equal(t, exitInterrupted, b.ProcessState.ExitCode())
+	require.Contains(t, b.out.String(), " not_sent=0 maybe=0 ")
+
+	code, out, errs := jobsub("", append(args, "--idempotent", "--verify")...)
+	require.Zero(t, code, errs)
+	require.Contains(t, out, " maybe=0 lost=0 duplicated=0 ")
+	requireInOrder(t, s, "l", jobs)
+	require.Equal(t, "[]", s.Text("KEYS", "l:producer:*"))
+	code, out, errs = jobsub("", args...)
+	require.Zero(t, code, errs)
+	require.Contains(t, out, " earlier=3000")
+}
+
+func TestAnInterruptEndsTheWaitForReplicas(t *testing.T) {
+	for _, from := range []int{0, 50} { // without and with ids
+		primary, replica := testserver.StartReplicated(t)
+		b := start(t, "submit", "--quiet", "--replicas", "1", "--drain", "0s", "--max-outage", "2m", "--to", "redis://"+primary.Addr())
+		fmt.Fprint(b.in, mixedJobs(from, from+1))
+		awaitLength(t, primary, "jobs", 1)
+		replica.Stop()
+		fmt.Fprint(b.in, mixedJobs(from+1, from+2))
+		require.Eventually(t, func() bool { return waitsForReplicas(primary) }, testWait, testPoll)
+		require.NoError(t, b.Process.Signal(os.Interrupt))
+		code, errs := b.end(t)
+		require.Equal(t, exitInterrupted, code, errs)
+		require.NotContains(t, errs, "no outcome")
+		require.Regexp(t, `answered=[01] `, b.out.String())
+	}
+}

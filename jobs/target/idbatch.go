@@ -1,0 +1,182 @@
+package target
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// batchScript is script for several jobs. KEYS: the stream or list, the set of ids. ARGV: the
+// command, the number of its arguments after the key, 1 if a WAIT follows, and then each job's id
+// and arguments. The reply has a 1 for each job that was added and a 0 for each known id. If a job
+// is refused, the script stops, and the server's error follows.
+//
+// WAIT covers only the writes of its own connection, so the script writes even if all ids are known.
+const batchScript = `local width, flags = tonumber(ARGV[2]), {}
+for at = 4, #ARGV, width + 1 do
+  local new = redis.call('SADD', KEYS[2], ARGV[at])
+  if new == 1 then
+    local put = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, at + 1, at + width))
+    if type(put) == 'table' and put.err then
+      redis.call('SREM', KEYS[2], ARGV[at])
+      return table.concat(flags) .. '-' .. put.err
+    end
+  end
+  flags[#flags + 1] = new
+end
+flags = table.concat(flags)
+if ARGV[3] == '1' and not string.find(flags, '1', 1, true) then
+  if redis.call('SADD', KEYS[2], '') == 1 then redis.call('SREM', KEYS[2], '')
+  else redis.call('SREM', KEYS[2], '') redis.call('SADD', KEYS[2], '') end
+end
+return flags`
+
+// resendBudget is so large that a batch is limited by its deadline.
+const resendBudget = 1 << 15
+
+// idBatch is the command that adds several jobs with ids, followed by WAIT if replicas must confirm
+// them. The two are one command, so that every retry and redirect takes both to one connection.
+type idBatch struct {
+	t        *server
+	replicas int
+	deadline time.Time
+	eval     redis.Cmd
+
+	flags   string // see batchScript
+	refusal error  // of the jobs after those in flags
+	maybe   bool   // an earlier attempt may have run
+	added   []bool // for each job: an answered attempt added it
+}
+
+func (b *idBatch) build(jobs []*orderedJob) {
+	t := b.t
+	b.flags, b.refusal, b.maybe, b.added = "", nil, false, make([]bool, len(jobs))
+	b.eval.Reset("EVAL").Arg(batchScript).Arg("2").Arg(t.key).Arg(t.idsKey).Arg(t.verb())
+	if t.list {
+		b.eval.ArgInt(1)
+	} else {
+		b.eval.ArgInt(7)
+	}
+	b.eval.ArgInt(int64(min(b.replicas, 1)))
+	for _, j := range jobs {
+		t.appendJob(b.eval.ArgBytes(j.job.ID), j.job, j.body)
+	}
+}
+
+// Key routes the command in a cluster.
+func (b *idBatch) Key() (key []byte, ok bool) { return b.t.slotKey, true }
+
+// Spec implements fdengine.Speccer.
+func (b *idBatch) Spec() fdengine.Spec {
+	return fdengine.Spec{
+		Class: carry.Replay, Budget: resendBudget, Frames: 1 + min(b.replicas, 1),
+		Timeout: max(time.Until(b.deadline), time.Millisecond),
+	}
+}
+
+// AppendRequest implements fdengine.Command.
+func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
+	dst, err := b.eval.AppendRequest(dst)
+	if err != nil || b.replicas == 0 {
+		return dst, err
+	}
+	readTimeout := cmp.Or(max(b.t.options.Engine.ReadTimeout, 0), 5*time.Second)
+	wait := max(min(readTimeout, time.Until(b.deadline))/2, time.Millisecond)
+	dst = resp.AppendBulkString(append(dst, "*3\r\n"...), "WAIT")
+	dst = resp.AppendBulkString(dst, fmt.Sprint(b.replicas))
+	return resp.AppendBulkString(dst, fmt.Sprint(wait.Milliseconds())), nil
+}
+
+// split returns the replies to EVAL and WAIT. After a redirect, that to ASKING may precede them.
+func (b *idBatch) split(frames []byte) (eval, wait []byte, err error) {
+	for r := resp.NewReader(frames); r.More() && err == nil; {
+		eval = wait
+		wait, err = r.Raw()
+	}
+	if b.replicas == 0 {
+		return wait, nil, err
+	}
+	return eval, wait, err
+}
+
+// Verdict implements fdengine.Verdicter. It ignores WAIT, which can fail after the script has run.
+func (b *idBatch) Verdict(frames []byte, maybe bool) fdengine.Verdict {
+	eval, _, err := b.split(frames)
+	if err != nil {
+		return fdengine.Verdict{}
+	}
+	return redis.RefusedWhole{}.Verdict(eval, maybe)
+}
+
+// DecodeReply implements fdengine.Command.
+func (b *idBatch) DecodeReply(r fdengine.Reply) error {
+	eval, wait, err := b.split(r.Frame)
+	if err != nil {
+		return err
+	}
+	b.maybe = b.maybe || b.flags != "" || r.Maybe
+	text, err := replyText(eval)
+	if err != nil {
+		return err
+	}
+	flags, refusal, refused := strings.Cut(text, "-")
+	if len(flags) > len(b.added) || !refused && len(flags) < len(b.added) {
+		return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: fmt.Errorf("%d results for %d jobs", len(flags), len(b.added))}
+	}
+	for i, flag := range flags {
+		b.added[i] = b.added[i] || flag == '1'
+	}
+	if b.flags, b.refusal = flags, nil; refused {
+		_, b.refusal = replyText(fmt.Appendf(nil, "!%d\r\n%s\r\n", len(refusal), refusal))
+	}
+	if b.replicas == 0 || flags == "" {
+		return nil
+	}
+	reader := resp.NewReader(wait)
+	acks, err := reader.Int()
+	if err == nil && acks >= int64(b.replicas) {
+		return nil
+	}
+	if err == nil {
+		err = fmt.Errorf("%d of %d replicas acknowledged it", acks, b.replicas)
+	}
+	return &fdengine.CallError{Fate: carry.MaybeExecuted, Class: redis.ErrUnconfirmed, Cause: err}
+}
+
+// replyText returns the string in a frame, or its *redis.ServerError.
+func replyText(frame []byte) (string, error) {
+	var c redis.Cmd
+	if err := c.Reset("EVAL").DecodeReply(fdengine.Reply{Frame: frame, Sends: 1}); err != nil {
+		return "", err
+	}
+	return c.Text()
+}
+
+// settle gives each job its outcome. err is that of the whole batch.
+func (b *idBatch) settle(jobs []*orderedJob, err error) {
+	if err == nil {
+		for i, j := range jobs[:len(b.flags)] {
+			j.ticket.Known = !b.added[i]
+			j.settle(nil)
+		}
+		jobs, err = jobs[len(b.flags):], b.refusal
+	}
+	if b.maybe && err != nil {
+		err = withFate(err, carry.MaybeExecuted)
+	}
+	for _, j := range jobs {
+		j.settle(err)
+	}
+}
+
+// isTransient reports whether err is a refusal that the engine retries until its time is up.
+func isTransient(err error) bool {
+	e := refusal(err)
+	return redis.RefusedWhole{}.Verdict(fmt.Appendf(nil, "-%s %s\r\n", e.Code, e.Message), false).Then != fdengine.Deliver
+}

@@ -1,0 +1,137 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// Limits of a batch of jobs with ids. A larger job goes alone.
+const (
+	batchJobs  = 1000
+	batchBytes = 1 << 20
+)
+
+// confirmPause separates two attempts to confirm a batch, because WAIT can fail at once.
+const confirmPause = 20 * time.Millisecond
+
+var errSenderClosed = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrClosed}
+
+// idSender sends jobs with ids in batches, one at a time, so that no retry can reorder them. Its
+// WAIT blocks the shared connection of the server's client, which has no other pending work then.
+type idSender struct {
+	t        *server
+	replicas int
+	timeout  time.Duration // of a batch
+	close    context.CancelFunc
+	wake     chan struct{} // capacity 1
+	done     chan struct{} // closed when every job has settled after drain or close
+
+	mu struct {
+		sync.Mutex
+		queue    []*orderedJob // bounded by the submitter's window
+		draining bool
+	}
+}
+
+func startIDSender(t *server, replicas int, timeout time.Duration) *idSender {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &idSender{t: t, replicas: replicas, timeout: timeout, close: cancel, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	go s.run(ctx)
+	return s
+}
+
+// add queues a job, which is settled unless there is an error.
+func (s *idSender) add(j *orderedJob) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.draining {
+		return errSenderClosed
+	}
+	s.mu.queue = append(s.mu.queue, j)
+	s.signal()
+	return nil
+}
+
+// drain rejects further jobs. It does not wait for the queued ones.
+func (s *idSender) drain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.draining = true
+	s.signal()
+}
+
+func (s *idSender) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// take removes the next batch from the queue.
+func (s *idSender) take() (jobs []*orderedJob, draining bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, size := 0, 0
+	for ; n < min(len(s.mu.queue), batchJobs); n++ {
+		if size += len(s.mu.queue[n].kept); n > 0 && size > batchBytes {
+			break
+		}
+	}
+	jobs, s.mu.queue = s.mu.queue[:n], s.mu.queue[n:]
+	return jobs, s.mu.draining
+}
+
+func (s *idSender) run(ctx context.Context) {
+	defer close(s.done)
+	defer s.close()
+	b := &idBatch{t: s.t, replicas: s.replicas}
+	for {
+		switch jobs, draining := s.take(); {
+		case len(jobs) > 0:
+			b.build(jobs)
+			b.settle(jobs, s.send(ctx, b))
+		case draining:
+			return
+		default:
+			select {
+			case <-s.wake:
+			case <-ctx.Done():
+				s.drain()
+			}
+		}
+	}
+}
+
+// send runs a batch until it is confirmed or out of time. The engine retries after lost connections
+// and transient refusals.
+func (s *idSender) send(ctx context.Context, b *idBatch) error {
+	b.deadline = time.Now().Add(s.timeout)
+	var unconfirmed error // the last attempt that ran
+	for ctx.Err() == nil {
+		err := s.t.client.Do(ctx, b)
+		switch {
+		case errors.Is(err, redis.ErrUnconfirmed):
+			unconfirmed = err
+		case err != nil && unconfirmed != nil:
+			return unconfirmed
+		case errors.Is(err, context.Canceled):
+			return &fdengine.CallError{Fate: fdengine.FateOf(err), Class: fdengine.ErrClosed}
+		default:
+			return err
+		}
+		if time.Until(b.deadline) < confirmPause {
+			break
+		}
+		time.Sleep(confirmPause)
+	}
+	if unconfirmed != nil {
+		return unconfirmed
+	}
+	return errSenderClosed
+}

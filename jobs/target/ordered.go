@@ -1,0 +1,231 @@
+package target
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// maxResendTime is the limit of redis.ProducerOptions.Timeout.
+const maxResendTime = 2 * time.Minute
+
+var errHalted = errors.New("an earlier job could not be delivered")
+
+// ordered implements Options.Idempotent for one stream or list. Jobs without an id go through a
+// producer with one lane, and jobs with an id through an idSender. To keep the order of submission,
+// a job waits until the pending jobs of the other kind have settled.
+type ordered struct {
+	t        *server
+	producer producer
+	list     *redis.ListProducer   // nil for a stream
+	stream   *redis.StreamProducer // nil for a list
+	ids      *idSender
+
+	mu struct {
+		sync.Mutex
+		pending int           // jobs submitted and not settled
+		withIDs bool          // their kind
+		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
+		halted  bool          // a job ran out of time, so no later one is sent
+	}
+}
+
+// producer is what both kinds of producer have.
+type producer interface {
+	Check(context.Context) error
+	Shutdown(context.Context) (fdengine.Report, error)
+	Close() error
+	Done() <-chan struct{}
+}
+
+// openOrdered opens a lane, so that missing rights or replicas are reported before any job is in
+// doubt. Confirming the lane also confirms the jobs that earlier runs left unconfirmed.
+func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
+	// A little longer than the engine waits, so that its error, which has the cause, comes first.
+	timeout := min(cmp.Or(o.MaxOutage, 30*time.Second)+time.Second, maxResendTime)
+	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Lanes: 1, Timeout: timeout}
+	q = &ordered{t: t}
+	if t.list {
+		q.list, err = redis.NewListProducer(t.client, po)
+		q.producer = q.list
+	} else {
+		q.stream, err = redis.NewStreamProducer(t.client, po)
+		q.producer = q.stream
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := q.producer.Check(ctx); err != nil {
+		return nil, errors.Join(t.toProduce(err, o.Replicas), end(q.producer))
+	}
+	q.ids = startIDSender(t, o.Replicas, timeout)
+	return q, nil
+}
+
+// submit implements submit.Target.Submit.
+func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
+	j, _ := ticket.Carrier.(*orderedJob)
+	if j == nil {
+		j = new(orderedJob)
+		j.pushed, j.added = j.settle, func(_ string, err error) { j.settle(err) }
+		ticket.Carrier = j
+	}
+	j.q, j.ticket, j.done = q, ticket, done
+	if q.t.list {
+		if j.body, err = q.t.body.append(j.body[:0], job); err != nil {
+			return err
+		}
+	}
+	if err := q.enter(ctx, ticket.Traits.Once); err != nil {
+		return err
+	}
+	switch {
+	case ticket.Traits.Once:
+		j.kept, j.job = keep(j.kept, job)
+		err = q.ids.add(j)
+	case q.t.list:
+		err = q.list.PushAsync(ctx, j.body, j.pushed)
+	default:
+		err = q.stream.AddAsync(ctx, j.added, "id", job.ID, "queue", job.Queue, "payload", job.Payload)
+	}
+	if err != nil {
+		q.leave()
+	}
+	return err
+}
+
+// enter counts a job as pending, once no job of the other kind is.
+func (q *ordered) enter(ctx context.Context, withID bool) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.mu.pending > 0 && q.mu.withIDs != withID && ctx.Err() == nil {
+		if q.mu.idle == nil {
+			q.mu.idle = make(chan struct{})
+		}
+		idle := q.mu.idle
+		q.mu.Unlock()
+		select {
+		case <-idle:
+		case <-ctx.Done():
+		}
+		q.mu.Lock()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return &fdengine.CallError{Fate: carry.NotSent, Cause: ctx.Err()}
+	case q.mu.halted:
+		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
+	}
+	q.mu.pending++
+	q.mu.withIDs = withID
+	return nil
+}
+
+func (q *ordered) leave() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.mu.pending--; q.mu.pending == 0 && q.mu.idle != nil {
+		close(q.mu.idle)
+		q.mu.idle = nil
+	}
+}
+
+// failed translates the error of a job for package submit. If the job ran out of time, it fails the
+// later ones too: each would wait as long, and could overtake this one.
+func (q *ordered) failed(err error, withID bool) error {
+	fate := fdengine.FateOf(err)
+	switch {
+	case errors.Is(err, redis.ErrUnconfirmed): // not a refusal: a resumed run must not send it blindly
+		err = withFate(err, carry.MaybeExecuted)
+	case errors.Is(err, fdengine.ErrUnavailable), errors.Is(err, fdengine.ErrTimeout):
+	case isTransient(err):
+		if fate == carry.Answered {
+			fate = carry.NotSent
+		}
+		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: err}
+	case errors.Is(err, fdengine.ErrClosed) && q.isHalted():
+		return &fdengine.CallError{Fate: fate, Cause: errHalted}
+	case withID:
+		return q.t.toAdd(err, true)
+	default:
+		return q.t.toProduce(err, 0)
+	}
+	q.mu.Lock()
+	q.mu.halted = true
+	q.mu.Unlock()
+	q.close()
+	return err
+}
+
+// withFate returns err with another fate.
+func withFate(err error, fate carry.Fate) error {
+	e := fdengine.CallError{Cause: err}
+	if call, ok := err.(*fdengine.CallError); ok {
+		e = *call
+	}
+	e.Fate = fate
+	return &e
+}
+
+func (q *ordered) isHalted() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.halted
+}
+
+// shutdown implements submit.Target.Shutdown.
+func (q *ordered) shutdown(ctx context.Context) error {
+	defer context.AfterFunc(ctx, q.close)()
+	q.ids.drain()
+	_, err := q.producer.Shutdown(ctx)
+	q.wait()
+	return err
+}
+
+// close fails the pending jobs. It does not block.
+func (q *ordered) close() {
+	_ = q.producer.Close()
+	q.ids.close()
+}
+
+// wait returns when all jobs have settled after a shutdown or close.
+func (q *ordered) wait() {
+	<-q.producer.Done()
+	<-q.ids.done
+}
+
+// orderedJob is a job in an ordered. Like push, it is reused with its ticket.
+type orderedJob struct {
+	q      *ordered
+	ticket *submit.Ticket
+	done   submit.Done
+	pushed func(error)         // settle
+	added  func(string, error) // likewise
+
+	body []byte     // of a list
+	job  submit.Job // if it has an id
+	kept []byte     // what job points into
+}
+
+func (j *orderedJob) settle(err error) {
+	q, ticket, done := j.q, j.ticket, j.done
+	if err != nil {
+		err = q.failed(err, ticket.Traits.Once)
+	}
+	if fdengine.FateOf(err) != carry.NotSent {
+		ticket.Sends = 1 // resends add no copies
+	}
+	j.ticket, j.done, j.job = nil, nil, submit.Job{}
+	if cap(j.kept)+cap(j.body) > maxKept {
+		j.kept, j.body = nil, nil
+	}
+	done.Done(ticket, err)
+	q.leave()
+}
