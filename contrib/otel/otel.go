@@ -63,7 +63,8 @@ func server(addr string) []attribute.KeyValue {
 var classes = []error{
 	context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded, fdengine.ErrClosed, fdengine.ErrQueueFull,
 	fdengine.ErrBudget, fdengine.ErrUnavailable, fdengine.ErrStreamBroken, fdengine.ErrTooLarge, fdengine.ErrBroken,
-	fdengine.ErrReentrant, redis.ErrNotShared, redis.ErrSessionLost, redis.ErrTxAborted,
+	fdengine.ErrReentrant, redis.ErrNotShared, redis.ErrSessionLost, redis.ErrTxAborted, redis.ErrUnconfirmed,
+	redis.ErrLaneLost,
 }
 
 // end ends a span. A null is an answer, not an error. The type of an error is the code of the server's

@@ -41,6 +41,8 @@ func TestAScrapeReadsTheStatsOfAllClientsOnce(t *testing.T) {
 	stats := redis.Stats{
 		Engine: fdengine.Stats{QueueCommands: 3, Answered: 7, OldestAge: 1500 * time.Millisecond, InFlightNanos: 2e9, State: "running", LastError: "x"},
 		Pool:   pool.Stats{Removed: map[pool.Reason]uint64{pool.ReasonIdle: 2}},
+
+		Producers: redis.ProducerStats{QueueJobs: 5, Batches: 9, Deduplicated: 3, LanesLost: 2, Losses: 1},
 	}
 	all := gather(t, fdprometheus.NewCollector(func() map[string]any {
 		asked++
@@ -55,6 +57,11 @@ func TestAScrapeReadsTheStatsOfAllClientsOnce(t *testing.T) {
 		"fullduplex_engine_in_flight_seconds_total a": 2,
 		"fullduplex_engine_state a running":           1,
 		"fullduplex_pool_removed_total a idle":        2,
+		"fullduplex_producers_queue_jobs a":           5,
+		"fullduplex_producers_batches_total a":        9,
+		"fullduplex_producers_deduplicated_total a":   3,
+		"fullduplex_producers_lanes_lost_total a":     2,
+		"fullduplex_producers_losses_total a":         1,
 		"fullduplex other ready":                      4,
 	} {
 		require.InDelta(t, n, all[name], 0, name)

@@ -1,0 +1,56 @@
+package fdotel_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/codes"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	relay, err := proxy.New(server.Addr())
+	require.NoError(t, err)
+	defer relay.Close()
+	_, c, recorder := open(t, redis.Options{Addr: relay.Addr()})
+	p, err := redis.NewListProducer(c.Client, redis.ProducerOptions{Key: "jobs", Lanes: 1})
+	require.NoError(t, err)
+	push := func() { require.NoError(t, p.Push(t.Context(), "secret")) }
+
+	push()
+	lane := server.Text("EVAL", "return redis.call('KEYS', 'jobs:producer:*')[1]", "0")
+	earlier := server.Text("GET", lane)
+	relay.Each(func(l *proxy.Link) { l.Lanes(proxy.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
+	push()
+	server.Text("SET", lane, earlier) // as after a failover to a replica that lags
+	push()
+	server.Text("DEL", lane)
+	push()
+	_, err = p.Shutdown(t.Context())
+	require.NoError(t, err)
+
+	spans := map[string][]sdk.ReadOnlySpan{}
+	for _, span := range recorder.Ended() {
+		spans[span.Name()] = append(spans[span.Name()], span)
+		require.NotContains(t, fmt.Sprint(span.Status(), span.Attributes()), "secret")
+	}
+	require.Len(t, spans["PRODUCER PUSH"], 4)
+	require.Len(t, spans["PRODUCER OPEN"], 2)
+	require.GreaterOrEqual(t, len(spans["PRODUCER BATCH"]), 4)
+	for name, status := range map[string]codes.Code{
+		"PRODUCER DEDUPLICATED": codes.Unset, "PRODUCER LOSS": codes.Error, "PRODUCER LANE LOST": codes.Error,
+	} {
+		require.Len(t, spans[name], 1, name)
+		require.Equal(t, status, spans[name][0].Status().Code, name)
+		require.True(t, spans[name][0].Parent().IsValid(), name)
+	}
+	require.Contains(t, spans["PRODUCER LANE LOST"][0].Status().Description, redis.ErrLaneLost.Error())
+}
