@@ -94,8 +94,8 @@ fuzz: ## Run each fuzz target (FUZZTIME=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Compares this library with other clients in about fifteen minutes, and updates docs/PERFORMANCE.md and its chart.
-# QUICK=1 runs short rounds and BARS=W,C selects targets; both only print.
+# Compares this library with other clients in about eighteen minutes, and updates docs/PERFORMANCE.md and its chart.
+# QUICK=1 runs short rounds and BARS=W,C selects targets; both only print, except that BARS=P updates the producer's tables.
 peers: servers ## Benchmark against other clients (QUICK=1, BARS=, ROUNDS=)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
@@ -160,6 +160,14 @@ cluster: export FULLDUPLEX_REQUIRE_SERVERS := 1
 cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
 	@$(GO) test -c -o bin/failover ./internal/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
+
+# A million jobs and more through the Redis producers, under 108 random faults, in about four minutes. SEED=n repeats
+# the faults of a run; ARGS=-test.v prints them.
+.PHONY: producer
+producer: export FULLDUPLEX_REQUIRE_SERVERS := 1
+producer: servers ## Inject random faults under the Redis producers (SEED=, ARGS=)
+	@$(GO) test -c -o bin/producer ./internal/faults/producer
+	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bin/producer -test.timeout 15m -faults.full -faults.seed=$$seed $(ARGS)
 
 # Changes one operator of the core at a time and runs the tests, which should notice: docs/TESTING.md. By hand only, it
 # takes hours. The time that a mutant has is measured by a first run of the tests, which must not come from the cache.
