@@ -15,6 +15,7 @@ type cell struct {
 	size     int  // bytes of a value
 	batch    int  // commands in a pipeline; 0: single commands
 	deadline bool // each call has a context with a timeout
+	stream   bool // jobs go to a stream instead of a list
 	slow     bool // calls take milliseconds, so the rounds are longer and fewer
 }
 
@@ -63,7 +64,15 @@ var (
 	putting    = []cell{{name: "64 callers, beanstalkd", server: "beanstalkd", callers: 64, size: 200}}
 	unanswered = []cell{{name: "1,000,000 unanswered", server: "silent"}}
 
-	cells = slices.Concat(calling, pipelined, computing, sweep, alone, large, putting, unanswered)
+	pushing = []cell{
+		{name: "list, 64 callers", server: "redis", callers: 64, size: 256},
+		{name: "list, 512 callers", server: "redis", callers: 512, size: 256},
+		{name: "list, 512 callers, 4 KiB", server: "redis", callers: 512, size: 4 << 10},
+		{name: "stream, 512 callers", server: "redis", callers: 512, size: 256, stream: true},
+	}
+	confirmed = []cell{{name: "list, 512 callers, one replica", server: "replicated", callers: 512, size: 256}}
+
+	cells = slices.Concat(calling, pipelined, computing, sweep, alone, large, putting, unanswered, pushing, confirmed)
 )
 
 func names(groups ...[]cell) (all []string) {
@@ -103,7 +112,16 @@ var bars = []bar{
 	{"K", "throughput of those puts", names(putting), false, rate, "fullduplex put", []string{"go-beanstalk"}, 1, 1.3},
 	{"M", "time to replay a million commands, against sending them", names(unanswered), false, replay, "fullduplex replay", nil, 2, 0},
 	{"M", "memory per command in flight, beyond its encoding (bytes)", names(unanswered), false, memory, "fullduplex replay", nil, 256, 0},
+	{producerBars, "producer's rate on a list, 64 callers", names(pushing[:1]), false, rate, producer, []string{rueidisPush}, 0.8, 1},
+	{producerBars, "the same, 512 callers", names(pushing[1:2]), false, rate, producer, []string{rueidisPush}, 1.3, 2},
+	{producerBars, "the same, 4 KiB", names(pushing[2:3]), false, rate, producer, []string{rueidisPush}, 1.2, 1.5},
+	{producerBars, "producer's rate on a stream", names(pushing[3:]), false, rate, producer, []string{rueidisPush}, 0.65, 1},
+	{producerBars, "producer's rate against plain commands, worst load", names(pushing), false, rate, producer, []string{plainPush}, 0, 0},
+	{producerBars, "producer's rate with a replica, against go-redis", names(confirmed), false, rate, producerWait, []string{goRedisWait}, 6, 12},
 }
+
+// producerBars is the id of the bars that have their own section in the manual.
+const producerBars = "P"
 
 // rowsOf are the contenders that bars need in a cell, in the order of contenders.
 func rowsOf(c cell, bars []bar) (rows []contender) {

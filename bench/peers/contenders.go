@@ -38,6 +38,7 @@ var contenders = []contender{
 	{name: "go-redis duplex", open: callers(openAutoPipeline(true)), single: true},
 	{name: "fullduplex put", open: openPut},
 	{name: "go-beanstalk", open: openGoBeanstalk},
+	enqueuing(producer), enqueuing(producerWait), enqueuing(plainPush), enqueuing(rueidisPush), enqueuing(goRedisWait),
 }
 
 type setter func(ctx context.Context, key, value string) error

@@ -60,6 +60,8 @@ func runClient(cellName, name, addr, spins, length string) error {
 	switch {
 	case cellName == "cluster" && k >= 0:
 		r, err = measureStore(stores[k], addr, perMicro, d)
+	case enqueueFaults[cellName] != nil && enqueuers[name] != nil:
+		r, err = measureHarm(cellName, name, d)
 	case i >= 0 && j >= 0:
 		r, err = measure(contenders[j], cells[i], addr, perMicro, d)
 	default:
@@ -100,7 +102,7 @@ func runAll() error {
 	if *rounds > 0 {
 		r.rounds = *rounds
 	}
-	if *quick || *only != "" { // they only print
+	if *quick || *only != "" && *only != producerBars { // they only print
 		*root = ""
 	}
 	if *clustered {
@@ -120,13 +122,20 @@ func runAll() error {
 			r.cell(c, rows)
 		}
 	}
-	fmt.Printf("\n%s%s\n%s\n", r.markdown(), r.verdicts(), r.quiet())
-	if *root != "" && len(r.failures) == 0 {
+	var enqueued string
+	if slices.ContainsFunc(r.bars, func(b bar) bool { return b.id == producerBars }) {
+		enqueued = r.enqueueTable() + "\n" + r.harmTable(10*r.length)
+	}
+	fmt.Printf("\n%s%s\n%s\n%s\n", r.markdown(), enqueued, r.verdicts(), r.quiet())
+	if *root == "" || len(r.failures) > 0 {
+		return r.failed()
+	}
+	if *only == "" {
 		if err := r.write(*root); err != nil {
 			return err
 		}
 	}
-	return r.failed()
+	return fill(*root, producerCommand, r.heading(producerCommand)+enqueued)
 }
 
 func (r *run) failed() error {

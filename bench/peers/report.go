@@ -55,6 +55,29 @@ func (r *run) markdown() string {
 	return b.String()
 }
 
+// producerCommand measures only the producer.
+const producerCommand = "make peers BARS=" + producerBars
+
+// enqueueTable has the rates of the enqueuers.
+func (r *run) enqueueTable() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| thousand jobs/s | %s | %s | %s | %s | ratio to the peer |\n|---%s|\n",
+		producer, plainPush, rueidisPush, goRedisWait, strings.Repeat("|---:", 5))
+	for _, c := range names(pushing, confirmed) {
+		who := producer
+		if c == confirmed[0].name {
+			who = producerWait
+		}
+		b.WriteString("| " + c)
+		for _, column := range []string{who, plainPush, rueidisPush, goRedisWait} {
+			b.WriteString(" | " + number3(r.results.median(c, column, rate)))
+		}
+		ratio, _ := r.results.judge(bar{by: rate, who: who, others: []string{rueidisPush, goRedisWait}}, c)
+		fmt.Fprintf(&b, " | %s |\n", number3(ratio))
+	}
+	return b.String()
+}
+
 // others is a table of the results that the tables by load do not show.
 func (r *run) others() string {
 	var b strings.Builder
@@ -133,10 +156,14 @@ func versions() string {
 	return strings.Join(all, ", ")
 }
 
+// heading describes a run of command.
+func (r *run) heading(command string) string {
+	return fmt.Sprintf("%s; %s; `%s`, %d rounds of %v.\n%s.\n\n", machine(), r.begun.Format("2006-01-02"), command, r.rounds, r.length, versions())
+}
+
 // write updates the manual and the chart below root.
 func (r *run) write(root string) error {
-	text := fmt.Sprintf("%s; %s; `make peers`, %d rounds of %v.\n%s.\n\n![Ratio to the best peer in each load](images/peers.svg)\n\n%s%s",
-		machine(), r.begun.Format("2006-01-02"), r.rounds, r.length, versions(), r.markdown(), r.others())
+	text := r.heading("make peers") + "![Ratio to the best peer in each load](images/peers.svg)\n\n" + r.markdown() + r.others()
 	if err := fill(root, "make peers", text); err != nil {
 		return err
 	}

@@ -50,6 +50,9 @@ func serve(tb testing.TB, kind string) string {
 		return strings.Join(testserver.StartCluster(tb).Addrs(), ",")
 	case "beanstalkd":
 		return testserver.StartBeanstalkd(tb).Addr()
+	case "replicated":
+		primary, _ := testserver.StartReplicated(tb)
+		return primary.Addr()
 	case "tls":
 		return testserver.StartRedis(tb, testserver.RedisOptions{TLS: true}).TLSAddr()
 	}

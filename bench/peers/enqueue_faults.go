@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// enqueueFaults are the scenarios of the fault comparison. Each starts its own servers.
+var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Duration) harm{
+	"cuts": underCuts, "failover": underFailover,
+}
+
+// harm compares the results of the calls with the list on the server.
+type harm struct{ Acked, Errors, Duplicated, Lost int }
+
+// measureHarm runs a scenario outside a test.
+func measureHarm(scenario, who string, length time.Duration) (h harm, err error) {
+	logging.Disable()
+	err = errors.New("the scenario failed")
+	testing.Init()
+	testing.Benchmark(func(b *testing.B) { // for a testing.TB
+		h, err = enqueueFaults[scenario](b, who, length), nil
+		b.SkipNow() // once is enough
+	})
+	return h, err
+}
+
+// underCuts cuts each connection at its first reply after 250 ms.
+func underCuts(tb testing.TB, who string, length time.Duration) harm {
+	server, _ := testserver.StartReplicated(tb)
+	relay, err := proxy.New(server.Addr())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	defer relay.Close()
+	relay.OnLink(func(l *proxy.Link) {
+		time.AfterFunc(250*time.Millisecond, func() { l.Lanes(proxy.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
+	})
+	return enqueueDuring(tb, who, destination{addr: relay.Addr()}, func() *testserver.Redis {
+		time.Sleep(length)
+		return server
+	})
+}
+
+// underFailover stops replication 200 ms before it kills the primary.
+func underFailover(tb testing.TB, who string, length time.Duration) harm {
+	s := testserver.StartSentinel(tb)
+	return enqueueDuring(tb, who, destination{addr: s.Addrs()[0], master: testserver.PrimaryName}, func() *testserver.Redis {
+		time.Sleep(length / 5)
+		old := s.Nodes[0]
+		old.Text("ACL", "SETUSER", "default", "-psync", "-sync")
+		old.Text("CLIENT", "KILL", "TYPE", "replica")
+		time.Sleep(200 * time.Millisecond)
+		old.Kill9()
+		s.AwaitPrimary(old)
+		s.AwaitHealthy()
+		time.Sleep(length / 5)
+		primary, _ := s.AwaitPrimary(old)
+		return primary
+	})
+}
+
+// enqueueDuring has 256 callers add numbered jobs, with 10 ms between their calls, while fault runs.
+// It counts the jobs on the server that fault returns.
+func enqueueDuring(tb testing.TB, who string, to destination, fault func() *testserver.Redis) (h harm) {
+	e, err := enqueuers[who](to)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	defer e.close()
+	var (
+		callers sync.WaitGroup
+		last    atomic.Int64
+		stop    atomic.Bool
+		acked   [256][]string
+	)
+	for i := range acked {
+		callers.Go(func() {
+			for ; !stop.Load(); time.Sleep(10 * time.Millisecond) {
+				if job := strconv.FormatInt(last.Add(1), 10); e.add(context.Background(), job) == nil {
+					acked[i] = append(acked[i], job)
+				}
+			}
+		})
+	}
+	defer stop.Store(true)
+	server := fault()
+	stop.Store(true)
+	callers.Wait()
+
+	stored := strings.Fields(strings.Trim(server.Text("LRANGE", jobsKey, "0", "-1"), "[]"))
+	present := map[string]bool{}
+	for _, job := range stored {
+		present[job] = true
+	}
+	for _, jobs := range acked {
+		for _, job := range jobs {
+			if h.Acked++; !present[job] {
+				h.Lost++
+			}
+		}
+	}
+	h.Errors, h.Duplicated = int(last.Load())-h.Acked, len(stored)-len(present)
+	return h
+}
+
+// harmTable runs each scenario once for each enqueuer.
+func (r *run) harmTable(length time.Duration) string {
+	var b strings.Builder
+	b.WriteString("| jobs | cuts: acknowledged | errors | duplicated | lost | failover: acknowledged | errors | duplicated | lost |\n" +
+		"|---" + strings.Repeat("|---:", 8) + "|\n")
+	defer func(length time.Duration) { r.length = length }(r.length)
+	r.length = length
+	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisWait} {
+		b.WriteString("| " + who)
+		for _, scenario := range []string{"cuts", "failover"} {
+			h := one[harm](r, "", "none", scenario, who)
+			fmt.Fprintf(&b, " | %d | %d | %d | %d", h.Acked, h.Errors, h.Duplicated, h.Lost)
+		}
+		b.WriteString(" |\n")
+	}
+	return b.String()
+}

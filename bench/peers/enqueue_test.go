@@ -1,0 +1,35 @@
+package main
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+func TestEveryEnqueuerRunsThroughACell(t *testing.T) {
+	addr := serve(t, "replicated")
+	for _, c := range slices.Concat(pushing[:1], pushing[3:], confirmed) {
+		c.callers = 2
+		eachContender(t, c, func(t *testing.T, who contender) {
+			r, err := measure(who, c, addr, 1000, 10*time.Millisecond)
+			require.NoError(t, err)
+			require.Positive(t, r[rate])
+		})
+	}
+}
+
+func TestAJobThatIsNotOnTheServerIsNoticed(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	require.ErrorContains(t, countAndDelete(server.Addr(), false, 1), "has 0 of 1 jobs")
+
+	h := enqueueDuring(t, plainPush, destination{addr: server.Addr()}, func() *testserver.Redis {
+		require.Eventually(t, func() bool { return server.Int("LLEN", jobsKey) > 1 }, time.Minute, time.Millisecond)
+		server.Text("LSET", jobsKey, "0", server.Text("LINDEX", jobsKey, "1"))
+		return server
+	})
+	require.Equal(t, harm{Acked: h.Acked, Duplicated: 1, Lost: 1}, h)
+}
