@@ -161,7 +161,7 @@ cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
 	@$(GO) test -c -o bin/failover ./internal/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
 
-# A million jobs and more through the Redis producers, under 108 random faults, in about four minutes. SEED=n repeats
+# A million jobs and more through the Redis producers, under 108 random faults, in about three minutes. SEED=n repeats
 # the faults of a run; ARGS=-test.v prints them.
 .PHONY: producer
 producer: export FULLDUPLEX_REQUIRE_SERVERS := 1
