@@ -238,7 +238,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	case err != nil:
 		c.outcome = attempt{cause: err}
 	case x.cause != nil && !x.ran:
-		c.outcome = refusedAttempt("MULTI", x.cause)
+		c.outcome = refusedAttempt("the transaction", x.cause)
 		switch discarded := errorOf(x.exec).Code == "EXECABORT"; {
 		case c.outcome.Outcome == lane.Unavailable:
 		case discarded:

@@ -243,7 +243,10 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 			finish := beginMove(nodes, "jobs")
 			home.Text("CONFIG", "RESETSTAT")
 			migrateKey(nodes, "jobs") // apart from its lane, which stalls the producer
-			pollUntil(t, func() bool { return strings.Contains(home.Text("INFO", "errorstats"), "errorstat_ASK") })
+			pollUntil(t, func() bool {
+				refused := home.Text("INFO", "errorstats")
+				return strings.Contains(refused, "errorstat_ASK") || strings.Contains(refused, "errorstat_TRYAGAIN")
+			})
 			lanes, err := home.Do("KEYS", "jobs:producer:*")
 			require.NoError(t, err)
 			migrateKey(nodes, lanes.([]any)[0].(string))
