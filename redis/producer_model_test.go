@@ -19,7 +19,7 @@ import (
 var (
 	producerSeed   = flag.Uint64("producer.seed", 1, "the first seed of the producer's model test")
 	producerSeeds  = flag.Uint64("producer.seeds", 3, "how many seeds to run")
-	producerRounds = flag.Int("producer.rounds", 60, "rounds of jobs per seed")
+	producerRounds = flag.Int("producer.rounds", 80, "rounds of jobs per seed")
 )
 
 // Under any faults, no job is duplicated, no job that was reported as not added exists, and a success
@@ -77,7 +77,7 @@ func (m *producerModel) round() {
 	first, n := len(m.jobs), 1+m.rng.IntN(3)
 	m.faults, m.cancel, m.disturbed = m.rng.IntN(5), cancel, false
 	calm := m.faults == 0
-	if !calm && m.rng.IntN(4) == 0 {
+	if !calm && m.rng.IntN(2) == 0 {
 		m.upset(nil)
 	}
 	m.lock.Unlock()
@@ -107,7 +107,7 @@ func (m *producerModel) round() {
 	} else if outcomes[n-1] == nil {
 		m.suspect = false
 	}
-	if m.rng.IntN(6) == 0 {
+	if m.rng.IntN(3) == 0 {
 		m.takeSnapshot()
 	}
 }
@@ -129,7 +129,7 @@ func (m *producerModel) meddle(w producerRequest) (cut bool) {
 		m.logf("a %s request is delayed", w.kind)
 		m.late, cut = append(m.late, w), true
 	}
-	for m.rng.IntN(2) == 0 {
+	for m.rng.IntN(5) < 2 {
 		m.upset(w.raw)
 	}
 	return cut
@@ -144,7 +144,7 @@ func (m *producerModel) upset(sending []byte) {
 	}
 	m.disturbed = true
 	switch fault {
-	case 4, 5:
+	case 4:
 		m.logf("the lanes are evicted")
 		m.evict()
 		m.suspect = true
@@ -160,7 +160,7 @@ func (m *producerModel) upset(sending []byte) {
 	case 9:
 		m.heal()
 	default:
-		rights := []string{"-set", "-set", "-get", "-pexpire", "-eval", "-rpush -lpush -xadd", "-ltrim", "-llen"}
+		rights := []string{"-set", "-set", "-set", "-set", "-get", "-pexpire", "-eval", "-rpush -lpush -xadd", "-ltrim", "-llen"}
 		revoked := rights[m.rng.IntN(len(rights))]
 		m.logf("ACL %s", revoked)
 		m.do(append([]string{"ACL", "SETUSER", "app"}, strings.Fields(revoked)...)...)

@@ -114,7 +114,12 @@ type producerRig struct {
 	form   producerForm
 	server *testserver.Redis
 	client *Client
-	mu     struct {
+
+	witness struct {
+		sync.Mutex
+		*testserver.Witness
+	}
+	mu struct {
 		sync.Mutex
 		hook func(producerRequest) bool
 	}
@@ -130,6 +135,7 @@ func (w producerRequest) hasJobs() bool { return w.kind == "script" || w.kind ==
 
 func newProducerRig(t *testing.T, s *testserver.Redis, form producerForm, o Options) *producerRig {
 	r := &producerRig{t: t, form: form, server: s}
+	r.witness.Witness = s.Witness()
 	r.do("ACL", "SETUSER", "app", "on", ">secret", "~jobs*", "+@all")
 	o.Addr, o.Username, o.Password, o.DialFunc = s.Addr(), "app", "secret", r.dial
 	o.Engine.BackoffMin, o.Engine.BackoffMax = time.Millisecond, 4*time.Millisecond
@@ -146,7 +152,9 @@ func (r *producerRig) reopen(o ProducerOptions) {
 
 // do runs a command as the witness. Any goroutine may call it.
 func (r *producerRig) do(args ...string) any {
-	reply, err := r.server.Do(args...)
+	r.witness.Lock()
+	defer r.witness.Unlock()
+	reply, err := r.witness.Do(args...)
 	if err != nil {
 		r.t.Errorf("%.100v: %v", args, err)
 	}
