@@ -40,6 +40,9 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
 		Fast: earlier == 0 && s.useFast(size, now),
 	}}
+	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {
+		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
+	}
 	cmd.spec = fdengine.Spec{
 		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: left,
 		FailFast: s.options.FailFast && !d.state.Maybe,
@@ -58,7 +61,7 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 		if d.batch != nil {
 			d.batch.Pin() // the engine's writer may still be copying it
 		}
-		cmd.outcome = failedAttempt(err)
+		cmd.outcome = cmd.refusals.failed(err)
 		if _, ok := errors.AsType[*TxError](err); ok && cmd.Fast && cmd.outcome.Outcome == lane.Unavailable {
 			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true // MULTI is denied
 		}
@@ -127,6 +130,46 @@ func refusedBy(command string, e *ServerError) error {
 	return fmt.Errorf("the server refused %s: %w", command, e)
 }
 
+// refusalLog keeps the last refusal that the engine retried, such as NOREPLICAS. The engine's own
+// error for a timeout leaves it out.
+type refusalLog struct {
+	sender *sender
+	last   error
+}
+
+func (l *refusalLog) note(v fdengine.Verdict, cause error) {
+	if v.Then == fdengine.RetryHere {
+		l.last = cause
+		l.sender.obstacle.Store(new(cause))
+	}
+}
+
+// failed is failedAttempt for the command whose refusals were noted.
+func (l *refusalLog) failed(err error) attempt {
+	a := failedAttempt(err)
+	if l.last != nil && a.cause == context.DeadlineExceeded {
+		a.cause = l.last
+	}
+	return a
+}
+
+// createCmd is the SET that creates a lane.
+type createCmd struct {
+	*Cmd
+	*refusalLog
+}
+
+// Verdict implements fdengine.Verdicter.
+func (c createCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
+	if all, err := rest(resp.NewReader(frames)); err == nil && len(all) > 0 {
+		if e := errorOf(all[len(all)-1]); e != nil { // after the reply to ASKING
+			v = judge(e, "")
+			c.note(v, refusedBy("SET", e))
+		}
+	}
+	return v
+}
+
 // batchCmd is one attempt as a command: the batch, and a WAIT if it is to be confirmed.
 type batchCmd struct {
 	lane.Request
@@ -136,6 +179,8 @@ type batchCmd struct {
 	wait    *Cmd // nil unless it confirms
 	spec    fdengine.Spec
 	outcome attempt // of the last reply
+
+	refusals refusalLog
 }
 
 func (c *batchCmd) confirms() bool { return c.confirm != WaitOptions{} }
@@ -188,6 +233,7 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if a := &c.outcome; c.confirms() && a.Outcome == lane.Applied && (a.result.Added > 0 || c.Jobs == 0) {
 		c.readWait(acks)
 	}
+	c.refusals.note(v, c.outcome.cause)
 	return v
 }
 

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -350,4 +352,36 @@ func TestProducerWaitsOutADemotion(t *testing.T) {
 		require.NoError(t, r.add("b"), form.name)
 		require.Equal(t, []string{"a", "b"}, r.stored())
 	}
+}
+
+func TestProducerTimeoutNamesTheRefusal(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), fastForm, Options{})
+	require.NoError(t, r.add("a"))
+	r.awaitIdle()
+	r.sender.options.Timeout = 50 * time.Millisecond
+	r.do("CONFIG", "SET", "min-replicas-to-write", "1")
+	for _, p := range []testProducer{r.testProducer, r.form.open(t, r.client, ProducerOptions{Timeout: 50 * time.Millisecond})} {
+		pollUntil(t, func() bool { // on a slow machine the deadline can precede the first reply
+			err := p.add("b")
+			return errors.Is(err, fdengine.ErrTimeout) && codeOf(err) == "NOREPLICAS"
+		})
+	}
+}
+
+func TestProducerBatchesEntriesOfAnyWidth(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), streamForm, Options{})
+	p, err := NewStreamProducer(r.client, ProducerOptions{Key: "jobs", Lanes: 1, Trim: XTrimArgs{MinID: "0-1", Approx: true}})
+	require.NoError(t, err)
+	held, release := r.holdNextBatch()
+	var want []any
+	for i, pairs := range []int{1, 1, 1, 3, 2, 2, 1} {
+		entry := slices.Repeat([]any{"f", fmt.Sprint(i)}, pairs)
+		require.NoError(t, p.AddAsync(bg, func(id string, _ error) { want = append(want, []any{id, entry}) }, entry...))
+		<-held
+	}
+	release()
+	require.NoError(t, second(p.Shutdown(bg)))
+	require.Equal(t, want, r.do("XRANGE", "jobs", "-", "+"))
 }

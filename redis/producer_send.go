@@ -25,7 +25,8 @@ type sender struct {
 	options ProducerOptions // with defaults
 	verb    lane.Verb
 	key     []byte
-	maxJob  int // in bytes, as batcher.Size counts them
+	first   string // of a stream: the argument of XADD that follows the key
+	maxJob  int    // in bytes, as batcher.Size counts them
 	queue   *batcher.Queue
 	lanes   []lane.Lane // each belongs to the worker of that number until the queue is done
 
@@ -130,7 +131,8 @@ func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
 		set := SetNX(fresh.Name, lane.Initial, lane.TTL).WithClass(fdengine.NoRetry).WithTimeout(max(time.Until(deadline), 1))
 		set.fast = s.options.FailFast
-		err := s.client.Do(ctx, set)
+		cmd := createCmd{set, &refusalLog{sender: s}}
+		err := s.client.Do(ctx, cmd)
 		if err == nil {
 			*l = fresh
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
@@ -140,7 +142,7 @@ func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (
 		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
 			a = refusedAttempt("SET", e)
 		} else {
-			a = failedAttempt(err)
+			a = cmd.failed(err)
 		}
 		s.conclude(ctx, &a, deadline, before)
 		if next, _ := lane.Decide(lane.State{}, a.Attempt); next != lane.Resend {

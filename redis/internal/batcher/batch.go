@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,7 +53,8 @@ type job struct {
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-// Size returns what a job counts against the limits. It exceeds the job's encoded size.
+// Size returns what a job counts against the limits. It exceeds the job's encoded size by
+// more than 16 bytes.
 func Size(words []string) int {
 	const perJob, perWord = int(unsafe.Sizeof(job{})), len("$1234567890\r\n\r\n")
 	size := perJob
@@ -106,6 +108,17 @@ func (b *Batch) Seal() (Content, bool) {
 	}
 	c.Body = unsafe.String(unsafe.SliceData(body), len(body))
 	return c, true
+}
+
+// Widths yields the number of words of each job of a sealed batch.
+func (b *Batch) Widths() iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i, j := range b.jobs {
+			if _, gone := b.position(i); !gone && !yield(j.words) {
+				return
+			}
+		}
+	}
 }
 
 // position returns where job i is among the jobs that were not withdrawn.

@@ -1,6 +1,11 @@
 package lane
 
-import "github.com/fdengine/fullduplex/proto/resp"
+import (
+	"fmt"
+	"iter"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
 
 // The limits of a batch. Lua's unpack fails near 8,000 values, and 1 MiB is the lowest limit that a
 // server can set for a request.
@@ -21,8 +26,8 @@ const (
 )
 
 // Request is one attempt to send a batch, without the encoded jobs, which go between its head and
-// its tail. A list job is one bulk string. A stream job is a count, followed by that many arguments
-// of XADD after the key.
+// its tail. A list job is one bulk string. A stream job is the arguments of XADD after the key and
+// First.
 //
 // The script form is one EVAL. The fast form, for lists, keeps the jobs out of Lua:
 //
@@ -42,6 +47,25 @@ type Request struct {
 	Jobs   int
 	Words  int // bulk strings of all jobs
 	Fast   bool
+
+	// For a stream:
+	First  string // the argument of XADD that follows the key
+	Layout string // see [Layout]
+}
+
+// Layout describes stream jobs by the number of words that each has, as runs: "2x100 4x1". That costs
+// the server less than a count in each job. It takes at most 8 bytes per job.
+func Layout(widths iter.Seq[int]) string {
+	var runs []byte
+	last, count := 0, 0
+	for width := range widths {
+		if width != last && count > 0 {
+			runs, count = fmt.Appendf(runs, "%dx%d ", last, count), 0
+		}
+		last = width
+		count++
+	}
+	return string(fmt.Appendf(runs, "%dx%d", last, count))
 }
 
 // The number of commands in the fast form's transaction, and the positions of their results.
@@ -51,7 +75,7 @@ const (
 	FastCheck    = 2
 )
 
-// Overhead bounds the size of a request for key without its jobs, including a WAIT.
+// Overhead bounds the size of a request for key without its jobs and their layout, including a WAIT.
 func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
 
 // Frames returns the number of replies to r.
@@ -68,11 +92,10 @@ func (r *Request) AppendHead(dst []byte) []byte {
 		dst = appendCommand(appendCommand(dst, 0, "MULTI"), 0, "LTRIM", r.Key, "0", "-1")
 		return appendCommand(dst, r.Words, string(r.Verb), r.Key)
 	}
-	script := pushScript
 	if r.Verb == XAdd {
-		script = addScript
+		return resp.AppendBulkString(resp.AppendBulkString(r.appendEval(dst, addScript, 2+r.Words), r.First), r.Layout)
 	}
-	return resp.AppendBulkString(r.appendEval(dst, script, 1+r.Words), string(r.Verb))
+	return resp.AppendBulkString(r.appendEval(dst, pushScript, 1+r.Words), string(r.Verb))
 }
 
 // AppendTail appends what follows the jobs.

@@ -41,16 +41,21 @@ const pushScript = begin + `local r = redis.pcall(ARGV[3], key, unpack(ARGV, 4))
 local result = type(r) == 'table' and '-' .. r.err or 'ok'
 ` + finish
 
-// addScript appends to a stream. The rest of ARGV is the verb and, for each job, a count and that
-// many arguments.
-const addScript = begin + `local argv, call, unpack, ids, at = ARGV, redis.pcall, unpack, {}, 4
-for i = 1, #argv do
- if not argv[at] then break end
- local stop = at + argv[at]
- local r = call('XADD', key, unpack(argv, at + 1, stop))
- if r.err then ids[i] = '-' .. r.err break end
- ids[i], at = r, stop + 1
+// addScript appends to a stream. The rest of ARGV is the argument of XADD that follows the key, the
+// [Layout], and the further arguments of each job.
+const addScript = begin + `local argv, call, unpack, first, ids, n, at = ARGV, redis.pcall, unpack, ARGV[3], {}, 0, 5
+local function add()
+ for width, count in string.gmatch(argv[4], '(%d+)x(%d+)') do
+  width = width + 0
+  for _ = 1, count + 0 do
+   local r = call('XADD', key, first, unpack(argv, at, at + width - 1))
+   n, at = n + 1, at + width
+   if r.err then ids[n] = '-' .. r.err return end
+   ids[n] = r
+  end
+ end
 end
+add()
 local result = table.concat(ids, ' ')
 ` + finish
 
