@@ -202,6 +202,7 @@ func TestTooFewReplicasAreReportedBeforeAnyJobIsSent(t *testing.T) {
 }
 
 func TestIdempotentStopsAfterAnOutage(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // older servers let scripts ignore min-replicas-to-write
 	t.Parallel()
 	for _, from := range []int{0, 50} { // without and with ids
 		t.Run(fmt.Sprint(from), func(t *testing.T) {
