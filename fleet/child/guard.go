@@ -40,8 +40,9 @@ func (g *guard) watch(group int) {
 }
 
 // release ends the guard without a kill, so processes that the program left behind keep running.
+// It may be called again.
 func (g *guard) release() {
-	if g != nil {
+	if g != nil && g.shell.ProcessState == nil {
 		_, _ = fmt.Fprintln(g.pipe)
 		_ = g.shell.Wait() // its exit status means nothing
 	}

@@ -86,9 +86,10 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 		close(exited)
 	}()
 	timedOut := p.wait(exited, startup, signals, l.resize)
+	p.guard.release()
 	p.ended.Store(true)
 	err = l.end()
-	s.stdout = l.stdoutTail
+	s.stdout = string(l.stdoutTail)
 
 	r := Result{Code: c.ProcessState.ExitCode(), TimedOut: timedOut, Interrupted: p.interrupted.Load(), Stderr: l.stderrTail}
 	if w, _ := c.ProcessState.Sys().(syscall.WaitStatus); w.Signaled() {
@@ -99,7 +100,7 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 }
 
 // Stdout returns the last 4,096 bytes that the latest program wrote to standard output.
-func (s *Streams) Stdout() []byte { return s.stdout }
+func (s *Streams) Stdout() []byte { return []byte(s.stdout) }
 
 // wait returns when the program has ended. timedOut: because it was too late to show something.
 func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-chan os.Signal, resize func()) (timedOut bool) {

@@ -28,7 +28,7 @@ type Streams struct {
 	start int64  // of in, when it is a file: where each program begins; else -1
 	input *input // what is read of in; nil: programs read it themselves
 
-	stdout tail // of the latest program
+	stdout string // the tail of the latest program's; a slice would make Streams incomparable
 }
 
 // NewStreams takes what are usually os.Stdin, os.Stdout and os.Stderr. Nobody else may read in from then on.
