@@ -126,11 +126,12 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 		w.waitFor(false, client)
 		return step(w.ctx, client)
 	}
-	for master := candidates(client, client.MasterOf(nil))[0]; ; {
+	// The wait doubles with each move, so that a step that is slow on every master still finishes.
+	for master, wait := candidates(client, client.MasterOf(nil))[0], patience; ; wait *= 2 {
 		w.waitFor(false, master)
 		ctx, cancel := context.WithCancelCause(w.ctx)
 		slow := master
-		timer := time.AfterFunc(patience, func() { cancel(awaitOvertaken(ctx, client, slow)) })
+		timer := time.AfterFunc(wait, func() { cancel(awaitOvertaken(ctx, client, slow)) })
 		err := step(ctx, master)
 		timer.Stop()
 		cancel(nil)
