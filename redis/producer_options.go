@@ -30,9 +30,10 @@ type ProducerOptions struct {
 	// QueueBytes bounds the memory of unfinished jobs; default 16 MiB. While it is used up, calls block
 	// in FIFO order. A larger job is accepted when no other is pending.
 	QueueBytes int
-	// Timeout limits how long a batch is resent: default 1 minute, at most 2. It also limits the opening
-	// of a lane, and the time that a job is queued while no batch succeeds. Jobs that are certainly
-	// unsent fail sooner if an outage exceeds Engine.MaxOutage.
+	// Timeout limits how long a batch is resent: default 1 minute, at most 2. The opening of a lane gets
+	// the same time. A batch whose turn comes after that long without any success fails unsent. Jobs
+	// that are certainly unsent fail sooner if an outage exceeds Engine.MaxOutage. To bound a whole
+	// call, give its context a deadline.
 	Timeout time.Duration
 	// FailFast fails jobs that are certainly unsent at once in an outage. Others are still resent.
 	FailFast bool
