@@ -20,14 +20,12 @@ var (
 	boxes  sync.Pool               // empty *[]byte, so that Release does not allocate
 )
 
-// Grow returns b, or a copy of it, with room for n more bytes. It never releases b.
+// Grow prepares an append of n bytes: it returns b, or a copy of it with enough room. Sizes beyond
+// ChunkSize are left to append, which does not clear the memory first. It never releases b.
 func Grow(b []byte, n int) []byte {
 	size := len(b) + n
-	if size <= cap(b) {
+	if size <= cap(b) || size > ChunkSize {
 		return b
-	}
-	if size > ChunkSize {
-		return append(make([]byte, 0, size), b...)
 	}
 	class := bits.Len(uint(size - 1))
 	box, _ := pooled[class].Get().(*[]byte)
