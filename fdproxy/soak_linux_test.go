@@ -160,6 +160,9 @@ func TestSoakReturnsToItsStartingMemoryAndConnections(t *testing.T) {
 
 	began := time.Now()
 	allowed := memory + 500<<10 + len(clients)*4<<10 // the shared connection's buffers, and small ones of each client
+	if *soakBinary != "" {
+		allowed += len(clients) * 4 << 10 // resident memory includes stacks, which shrink only when mostly unused
+	}
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		assert.LessOrEqual(c, gauge("connected_clients"), connections)
 		assert.LessOrEqual(c, rig.memory(), allowed)
