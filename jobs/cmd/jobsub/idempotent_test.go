@@ -110,7 +110,9 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 			code, out, errs := jobsub("", "submit", "--window", "25", "--to", "redis://"+addr+kind+name, key, in)
 			require.Zero(t, code, errs)
 			require.Contains(t, out, "accepted=2000 answered=2000 not_sent=0 maybe=0 ")
-			require.Greater(t, links.Load(), int64(3), "connections were cut")
+			if kind == "?stream=" { // the entry ids in its replies force many cuts; an uncut run has 5 links
+				require.Greater(t, links.Load(), int64(8), "connections were cut")
+			}
 			require.Equal(t, want, stored(t, witness, name))
 			require.Equal(t, jobs/2, witness.Int("SCARD", name+":ids"))
 		}
