@@ -17,8 +17,8 @@ import (
 // tag is in a slot that the scenario moves; all keys and the sharded channel have it.
 var tag = "{" + keyIn(0, true) + "}"
 
-// listener receives the numbers that are published. One that is missing must have been told. While servers change their
-// roles they hand on to each other what is in the way, so for a second after that order is theirs.
+// listener checks that the published numbers arrive in sequence, except directly after a Missed. Servers that change
+// their roles forward messages to each other out of order, so the order is not checked for a second after a Missed.
 type listener struct {
 	*redis.Subscription
 	last, told atomic.Int64
@@ -26,7 +26,7 @@ type listener struct {
 }
 
 func (l *listener) run() {
-	gap := time.Now() // it may begin anywhere
+	gap, afterMissed := time.Now(), true // it may begin anywhere
 	for {
 		m, err := l.Receive(context.Background())
 		if err != nil {
@@ -34,13 +34,15 @@ func (l *listener) run() {
 		}
 		if m.Missed != nil {
 			l.told.Add(1)
-			gap = time.Now()
+			gap, afterMissed = time.Now(), true
 			continue
 		}
 		n, _ := strconv.ParseInt(string(m.Payload), 10, 64)
-		if last := l.last.Swap(n); n != last+1 && n != last && time.Since(gap) > time.Second && l.wrong == nil {
-			l.wrong = fmt.Errorf("%s: %d came after %d, and nothing was told", m.Channel, n, last)
+		last := l.last.Swap(n)
+		if n != last+1 && n != last && !afterMissed && time.Since(gap) > time.Second && l.wrong == nil {
+			l.wrong = fmt.Errorf("%s: %d came after %d without a Missed", m.Channel, n, last)
 		}
+		afterMissed = false
 	}
 }
 
