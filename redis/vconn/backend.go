@@ -30,6 +30,8 @@ const (
 	spareTime = 5 * time.Second
 
 	defaultOutage = 30 * time.Second // of the engine
+
+	defaultReadTimeout = 30 * time.Second
 )
 
 // upstream is what all backends for one address know about the server or cluster there.
@@ -206,7 +208,7 @@ func (b *backend) options() redis.Options {
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, mostSpare), cmp.Or(o.IdleTimeout, spareTime)
-	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, 30*time.Second)
+	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, defaultReadTimeout)
 	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the replies to a pipeline count as one
 	if b.upstream.connects.Load() > 0 {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right

@@ -1,12 +1,14 @@
 package vconn
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -58,33 +60,30 @@ func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
 	return !skipSelf || d.conn != self
 }
 
-// onEachMaster runs a request on all masters. If it returns no replies, the client has its answer.
-func (w *worker) onEachMaster(r *redis.Request) (replies [][]byte, err error) {
-	for _, master := range w.backend.client.Masters() {
-		x := exchangeOf(r)
-		if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME spares the shared connection
-			err = w.share(master, x)
-		} else {
-			x.exclusive = w.needsLink(r)
-			var l *link
-			l, err = w.execute(x)
-			w.settle(l)
-		}
-		if err != nil {
-			return nil, w.fail(err, 1)
-		}
-		if isError(x.reply) && !hasCode(x.reply, "ERR No such client") {
-			w.reply = append(w.reply, x.reply...)
-			return nil, nil
-		}
-		replies = append(replies, x.reply)
+// onMasters runs CLIENT LIST or KILL on the server. On a cluster that is all masters, or any one.
+func (w *worker) onMasters(r *redis.Request, all bool) outcomes {
+	if w.cluster && all {
+		return w.broadcast(r, false)
 	}
-	return replies, nil
+	x := exchangeOf(r)
+	var err error
+	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME spares the shared connection
+		err = w.share(w.backend.client, x)
+	} else {
+		x.exclusive = w.needsLink(r)
+		var l *link
+		l, err = w.execute(x)
+		w.settle(l)
+	}
+	if err != nil {
+		return outcomes{errs: []error{err}}
+	}
+	return outcomes{replies: [][]byte{x.reply}}
 }
 
 func (w *worker) listClients(r *redis.Request) error {
-	replies, err := w.onEachMaster(r)
-	if replies == nil {
+	o := w.onMasters(r, true)
+	if failed, err := w.reportFailure(o, cmp.Or(o.errs...)); failed {
 		return err
 	}
 	neighbours := w.neighbours()
@@ -97,7 +96,7 @@ func (w *worker) listClients(r *redis.Request) error {
 	}
 	var list strings.Builder
 	template := "id addr laddr fd name age idle flags db sub psub multi qbuf qbuf-free obl oll omem events cmd user redir"
-	for _, reply := range replies {
+	for _, reply := range o.replies {
 		for line := range strings.Lines(replyText(reply)) {
 			template = line
 			key, _, _ := strings.Cut(line, " laddr=")
@@ -129,19 +128,25 @@ func (w *worker) killClients(r *redis.Request) error {
 		filters = []string{"ADDR", filters[0]}
 	}
 	filtersBy := func(names ...string) bool {
-		return slices.ContainsFunc(filters, func(word string) bool { return slices.Contains(names, strings.ToUpper(word)) })
+		for i := 0; i < len(filters); i += 2 { // a value, such as the user "id", is no filter
+			if slices.Contains(names, strings.ToUpper(filters[i])) {
+				return true
+			}
+		}
+		return false
 	}
 	victims := slices.DeleteFunc(w.neighbours(), func(d description) bool { return !d.matches(filters, w.Conn, !byAddress) })
 	if w.cluster && len(victims) == 0 && filtersBy("ID") {
 		w.answer(":0\r\n") // a real id names another client on each master
 		return nil
 	}
-	replies, err := w.onEachMaster(r)
-	if replies == nil {
-		return err
+	// For virtual connections named one by one, a master only has to check the ACL and the syntax.
+	o := w.onMasters(r, len(victims) == 0 || !filtersBy("ID", "ADDR"))
+	if len(o.replies) == 0 || o.refusal() != nil {
+		victims = nil
 	}
 	var killed int64
-	for _, reply := range replies {
+	for _, reply := range o.replies {
 		reader := resp.NewReader(reply)
 		n, _ := reader.Int()
 		if killed += n; string(reply) == replyOK {
@@ -154,13 +159,15 @@ func (w *worker) killClients(r *redis.Request) error {
 		}
 		d.conn.abort(io.EOF)
 	}
-	switch {
+	switch failed, err := w.reportFailure(o, fdengine.BatchError(o.errs...)); {
+	case failed:
+		return err
 	case !byAddress:
 		w.reply = fmt.Appendf(w.reply, ":%d\r\n", killed)
 	case killed > 0:
 		w.answer(replyOK)
 	default:
-		w.reply = append(w.reply, replies[0]...)
+		w.reply = append(w.reply, o.replies[0]...)
 	}
 	return nil
 }

@@ -138,24 +138,6 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 	return nil
 }
 
-// unpause sends CLIENT UNPAUSE to all masters, because other commands avoid the paused one.
-func (w *worker) unpause(r *redis.Request) error {
-	var x *exchange
-	for _, master := range w.backend.client.Masters() {
-		l, err := w.borrow(master)
-		if err != nil {
-			return err
-		}
-		x = exchangeOf(r)
-		err = w.roundTrip(l, x)
-		if w.release(l); err != nil {
-			return errReconnect
-		}
-	}
-	w.pass(x.reply)
-	return nil
-}
-
 // partialSubscription reports whether r asks for keyspace notifications, of which one link would
 // receive only those of its master.
 func (w *worker) partialSubscription(r *redis.Request) bool {

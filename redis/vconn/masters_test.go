@@ -1,7 +1,11 @@
 package vconn
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -86,4 +90,114 @@ func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 		require.NoError(t, err, c.commands)
 		require.Contains(t, reply, c.want, c.commands)
 	}
+}
+
+// lateEcho delays the replies to ECHO slowly, as a server would that takes long over it.
+type lateEcho struct{ net.Conn }
+
+func (c lateEcho) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if bytes.Contains(p[:n], []byte("slowly")) {
+		time.Sleep(3 * patience)
+	}
+	return n, err
+}
+
+// Another master always answers PING before the slow reply is due, so only a growing wait ends the moves.
+func TestACommandThatIsSlowOnEveryMasterFinishes(t *testing.T) {
+	t.Parallel()
+	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true}
+	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return lateEcho{conn}, nil
+	}
+	t.Cleanup(func() { _ = d.Close() })
+	c := dial(t, d, nodes.Master(0).Addr())
+	require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
+	c.do([]string{"ECHO slowly"}, "$6 slowly")
+}
+
+func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
+	var masters []*testserver.Redis
+	for third := range 3 {
+		masters = append(masters, nodes.Master(int(cluster.Slot([]byte(keyOn(third))))))
+		masters[third].Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
+		masters[third].Text("ACL", "SETUSER", "id", "on", ">pw", "+@all", "-client|unpause", "~*")
+	}
+	// join returns a client that has used all masters.
+	join := func(d *Dialer) *client {
+		c := dial(t, d, masters[2].Addr())
+		require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
+		for third := range 3 {
+			c.do([]string{"EXISTS " + keyOn(third)}, ":0")
+		}
+		return c
+	}
+	// strand pauses the writes of a master, and returns a client that waits there and one of the user ann.
+	strand := func(third int) (writer, ann *client) {
+		writer, ann = dialDirect(t, masters[third]), dialDirect(t, masters[third])
+		for _, c := range []*client{writer, ann} {
+			require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
+		}
+		ann.do([]string{"AUTH ann pw"}, "+OK")
+		writer.do([]string{"CLIENT PAUSE 600000 WRITE", "DEL " + keyOn(third)}, "+OK")
+		awaitBlocked(t, masters[third], 1)
+		return writer, ann
+	}
+	requireEOF := func(c *client) {
+		_, err := c.read()
+		require.ErrorIs(t, err, io.EOF)
+	}
+
+	// No timeout ends the wait for a frozen master, whichever place it has in the order.
+	patient := &Dialer{FindCluster: true}
+	patient.Options.DialTimeout, patient.Options.Engine.ReadTimeout, patient.Options.Engine.MaxOutage = time.Hour, time.Hour, time.Hour
+	t.Cleanup(func() { _ = patient.Close() })
+	for i, frozen := range masters {
+		unpauser, killer, admin, victim := join(patient), join(patient), join(patient), join(patient)
+		id := victim.ask("CLIENT", "ID")[1:]
+		writer1, ann1 := strand((i + 1) % 3)
+		writer2, ann2 := strand((i + 2) % 3)
+		frozen.Stop()
+		time.Sleep(justNow) // its last reply no longer counts as a sign of life
+		unpauser.send("CLIENT UNPAUSE")
+		require.Equal(t, ":0 :0", writer1.reply()+" "+writer2.reply())
+		killer.send("CLIENT KILL USER ann")
+		requireEOF(ann1)
+		requireEOF(ann2)
+		admin.do([]string{"CLIENT KILL ID " + id}, ":1")
+		requireEOF(victim)
+		frozen.Cont()
+		require.Equal(t, "+OK :2", unpauser.reply()+" "+killer.reply())
+	}
+
+	// A refusal is passed on, and a user's name is not taken for a filter.
+	direct, virtual := dialDirect(t, masters[1]), join(patient)
+	direct.do([]string{"AUTH id pw"}, "+OK")
+	virtual.do([]string{"AUTH id pw"}, "+OK")
+	require.Contains(t, virtual.ask("CLIENT UNPAUSE"), "-NOPERM")
+	join(patient).ask("CLIENT KILL USER id")
+	requireEOF(virtual)
+	require.NotContains(t, masters[1].Text("CLIENT", "LIST"), fmt.Sprintf("addr=%s ", direct.conn.LocalAddr()))
+
+	// A master that is down makes the result an error, and the others have still run the command.
+	hasty := &Dialer{FindCluster: true, ErrorReplies: true}
+	hasty.Options.Engine.MaxOutage = time.Second
+	t.Cleanup(func() { _ = hasty.Close() })
+	unpauser, killer, victim := join(hasty), join(hasty), join(hasty)
+	victim.do([]string{"AUTH ann pw"}, "+OK")
+	writer, ann := strand(1)
+	masters[0].Kill9()
+	unpauser.send("CLIENT UNPAUSE")
+	killer.send("CLIENT KILL USER ann")
+	require.Contains(t, unpauser.reply(), "-UNCERTAIN")
+	require.Contains(t, killer.reply(), "-UNCERTAIN")
+	require.Equal(t, ":0", writer.reply())
+	requireEOF(ann)
+	requireEOF(victim)
 }
