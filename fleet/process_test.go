@@ -5,11 +5,13 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -185,6 +187,48 @@ func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 			require.ErrorIs(t, err, io.EOF)
 		})
 	}
+}
+
+// Once the tool has ended, what it left behind is safe, even while fleet still writes its output.
+func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	c := process(t, "", "(echo ready; exec cat) <&3 >&4 2>&4 & echo answer")
+	itsInput, input := pipe(t)
+	output, itsOutput := pipe(t)
+	_, full := pipe(t)
+	raw, err := full.SyscallConn()
+	require.NoError(t, err)
+	require.NoError(t, raw.Control(func(fd uintptr) {
+		for err == nil {
+			_, err = syscall.Write(int(fd), make([]byte, 4096))
+		}
+	}))
+	require.ErrorIs(t, err, syscall.EAGAIN)
+	c.Stdout, c.ExtraFiles = full, []*os.File{itsInput, itsOutput}
+	require.NoError(t, c.Start())
+	defer func() { _ = c.Process.Kill() }()
+	require.NoError(t, itsOutput.Close())
+	left := bufio.NewScanner(output)
+	require.True(t, left.Scan(), left.Err())
+
+	require.Eventually(t, func() bool { return !hasChildren(c.Process.Pid) }, time.Minute, 10*time.Millisecond, "the tool and the guard end")
+	require.NoError(t, c.Process.Kill())
+	code, log := ended(c)
+	require.Equal(t, -1, code, "fleet was still writing: %s", log)
+	_, err = input.WriteString("alive\n")
+	require.NoError(t, err)
+	require.True(t, left.Scan(), left.Err())
+	require.Equal(t, "alive", left.Text())
+}
+
+func hasChildren(pid int) bool {
+	files, _ := filepath.Glob("/proc/[0-9]*/status")
+	return slices.ContainsFunc(files, func(file string) bool {
+		status, _ := os.ReadFile(file) // the process may be gone
+		return bytes.Contains(status, fmt.Appendf(nil, "\nPPid:\t%d\n", pid))
+	})
 }
 
 func TestTheToolStartsAsFromAShellInItsDirectory(t *testing.T) {
