@@ -20,9 +20,9 @@ func (m *Model) Ready() error {
 	}
 	if m.Dir != "" {
 		if info, err := os.Stat(m.Dir); err != nil {
-			return fmt.Errorf("model %q: dir: %w", m.Name, err)
+			return fmt.Errorf("model %q: dir: %w: create it, or correct models.%s.dir, in which ~ and $NAME are not expanded", m.Name, err, tomlKey(m.Name))
 		} else if !info.IsDir() {
-			return fmt.Errorf("model %q: dir: %s is not a directory", m.Name, m.Dir)
+			return fmt.Errorf("model %q: dir: %s is not a directory: correct models.%s.dir", m.Name, m.Dir, tomlKey(m.Name))
 		}
 	}
 	if _, err := m.program(); err != nil {

@@ -141,27 +141,32 @@ failures = [{ exit = 7, reason = "task_failed" }]
 
 func TestErrorsNameTheKeyAndTheFix(t *testing.T) {
 	for text, want := range map[string]string{
-		"[models.a]\nargs = '-v'":                          `:2:8: models.a.args is a string: want an array of strings, such as ["--model", "large"]`,
-		"[models.a]\nargs = ['-n', 3]":                     "models.a.args[2] is a number: want a string in quotes",
-		"[models.a]\nenv = { PORT = 80 }":                  "models.a.env.PORT is a number: want a string in quotes",
-		"[models.a]\nenv = ['A=b']":                        "models.a.env is an array: want a table, such as",
-		"[models.a]\nTOOL = true":                          "models.a.TOOL is a boolean: want",
-		"[models.a.dir]":                                   "models.a.dir is a table: want",
-		"[models.'a b']\ndir = 2026-01-01":                 `models."a b".dir is a date or time: want`,
-		"[[models]]\ntool = 'x'":                           "models is an array: want a table for each model, such as [models.NAME]",
-		"models.a = 'curl'":                                "models.a is a string: want a table",
-		"pools = ['a']":                                    "pools is an array: want a table",
-		"[pools]\np = 'a'":                                 "pools.p is a string: want an array of model names",
-		"[pools.p]\nmodels = ['a']":                        "pools.p is a table: want an array of model names",
-		"[tools.x]\nsilent = 'yes'":                        "tools.x.silent is a string: want true or false",
-		"[tools.x]\ncommand = ['a', 'b']":                  "tools.x.command is an array: want",
-		"tools.x.failures = { exit = 1 }":                  "tools.x.failures is a table: want an array of rules",
-		"tools.x.failures = [{}, { exit = '1' }]":          "tools.x.failures[2].exit is a string: want an exit code from 1 to 255",
-		"tools.x.failures = [{ exit = 1.5 }]":              "tools.x.failures[1].exit is a fraction: want",
-		"[[tools.x.failures]]\nexit = [1, 2]":              "tools.x.failures[1].exit is an array: want",
-		"[models.a]\ntool = 1\ndir = 2":                    "models.a.tool is a number",
-		"[models.a]\nmodel = 1":                            ":2: unknown key models.a.model: want args, dir, env or tool",
-		"models.a = { tool = 'x', arg = [] }":              ":1: unknown key arg: want args, dir, env or tool",
+		"[models.a]\nargs = '-v'":                         `:2:8: models.a.args is a string: want an array of strings, such as ["--model", "large"]`,
+		"[models.a]\nargs = ['-n', 3]":                    "models.a.args[2] is a number: want a string in quotes",
+		"[models.a]\nenv = { PORT = 80 }":                 "models.a.env.PORT is a number: want a string in quotes",
+		"[models.a]\nenv = ['A=b']":                       "models.a.env is an array: want a table, such as",
+		"[models.a]\nTOOL = true":                         "models.a.TOOL is a boolean: want",
+		"[models.a.dir]":                                  "models.a.dir is a table: want",
+		"[models.'a b']\ndir = 2026-01-01":                `models."a b".dir is a date or time: want`,
+		"[[models]]\ntool = 'x'":                          "models is an array: want a table for each model, such as [models.NAME]",
+		"models.a = 'curl'":                               "models.a is a string: want a table",
+		"pools = ['a']":                                   "pools is an array: want a table",
+		"[pools]\np = 'a'":                                "pools.p is a string: want an array of model names",
+		"[pools.p]\nmodels = ['a']":                       "pools.p is a table: want an array of model names",
+		"[tools.x]\nsilent = 'yes'":                       "tools.x.silent is a string: want true or false",
+		"[tools.x]\ncommand = ['a', 'b']":                 "tools.x.command is an array: want",
+		"tools.x.failures = { exit = 1 }":                 "tools.x.failures is a table: want an array of rules",
+		"tools.x.failures = [{}, { exit = '1' }]":         "tools.x.failures[2].exit is a string: want an exit code from 1 to 255",
+		"tools.x.failures = [{ exit = 1.5 }]":             "tools.x.failures[1].exit is a fraction: want",
+		"[[tools.x.failures]]\nexit = [1, 2]":             "tools.x.failures[1].exit is an array: want",
+		"[models.a]\ntool = 1\ndir = 2":                   "models.a.tool is a number",
+		"[models.a]\nmodel = 1":                           ":2: unknown key models.a.model: want args, dir, env or tool",
+		"models.a = { tool = 'x', arg = [] }":             ":1: unknown key arg: want args, dir, env or tool",
+		"[models.a]\ntool = curl":                         `in the value of tool: put strings in quotes`,
+		"[pools]\r\np = [a, b]\r\n":                       `in the value of p: put strings in quotes`,
+		"models.a = { tool = 'x', dir = /srv }":           `in the value of dir: put strings in quotes`,
+		"[models.a]\ntool = fetch":                        `in the value of tool: put strings in quotes`,
+		"[tools.x]\nfailures = [\n{ stderr = \"\\d+\" }]": `in the value of stderr: put a string with backslashes in single quotes`,
 		"[pool]":                                           "unknown key pool: want models, pools or tools",
 		"[tools.x]\nfailures = [{ code = 1 }]":             "code: want exit, reason, stderr or stdout",
 		"tools.x.failures = [{ stdout = '(' }]":            "tool x: failure rule 1: stdout: error parsing regexp",
@@ -173,10 +178,11 @@ func TestErrorsNameTheKeyAndTheFix(t *testing.T) {
 		}
 	}
 
-	c, err := load(t, "models.a = {}\nmodels.b.tool = 'ask'")
+	c, err := load(t, "models.a = {}\nmodels.b.tool = 'ask'\nmodels.c = { tool = 'curl', dir = '~/work' }")
 	require.NoError(t, err)
 	require.ErrorContains(t, c.Check(), `model "a": the key tool is missing`)
 	require.ErrorContains(t, c.Check(), "add a table [tools.ask]")
+	require.ErrorContains(t, c.Check(), "correct models.c.dir, in which ~ and $NAME are not expanded")
 }
 
 func TestCurlStatusesCountWithExit22And56(t *testing.T) {

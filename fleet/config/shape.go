@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -128,7 +129,7 @@ func (d *deviations) compare(path string, value any, s *shape) {
 func explain(file string, text []byte, err error) error {
 	var document map[string]any
 	if syntax := toml.Unmarshal(text, &document); syntax != nil {
-		return fmt.Errorf("%s: %w", place(file, syntax), syntax)
+		return fmt.Errorf("%s: %w%s", place(file, syntax), syntax, quotingAdvice(text, syntax))
 	}
 	d := deviations{unknown: map[string]string{}}
 	d.compare("", document, fileShape)
@@ -155,6 +156,31 @@ func explain(file string, text []byte, err error) error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	return errors.Join(faults...)
+}
+
+var (
+	assignedKey = regexp.MustCompile(`([\w-]+)\s*=[^=]*$`)
+	bareValue   = regexp.MustCompile(`[=\[,]\s*$`)
+)
+
+// quotingAdvice returns the key and the fix for a syntax error that comes from a string's quotes, or "".
+func quotingAdvice(text []byte, syntax error) string {
+	e, ok := errors.AsType[*toml.DecodeError](syntax)
+	if !ok {
+		return ""
+	}
+	row, column := e.Position()
+	line := strings.Split(string(text), "\n")[min(max(row-1, 0), bytes.Count(text, []byte("\n")))]
+	at := min(max(column-1, 0), len(line))
+	before, rest := line[:at], strings.TrimSpace(line[at:])
+	switch key := assignedKey.FindStringSubmatch(before); {
+	case key == nil || rest == "":
+	case strings.HasSuffix(before, `\`) || rest[0] == '\\':
+		return fmt.Sprintf(", in the value of %s: put a string with backslashes in single quotes", key[1])
+	case bareValue.MatchString(before) && !strings.ContainsAny(rest[:1], `"'[]{},#0123456789`):
+		return fmt.Sprintf(", in the value of %s: put strings in quotes, and write true and false in lower case", key[1])
+	}
+	return ""
 }
 
 // place returns the file's name, followed by the line and column of err if it has them.
