@@ -81,6 +81,31 @@ func TestProducerMovesOnlyCertainJobsToANewLane(t *testing.T) {
 }
 
 // A late SET could bring back an evicted lane, which would then accept a batch for the second time.
+func TestProducerStopsOnFailure(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.reopen(ProducerOptions{StopOnFailure: true})
+		r.do("SET", "jobs", "a string")
+		requireFate(t, fdengine.Answered, r.add("refused"))
+		r.do("DEL", "jobs")
+		require.NoError(t, r.add("a"), "a refusal does not stop the producer")
+
+		queued := make(chan error, 1)
+		r.loseNextReply(func() {
+			r.evict()
+			if err := r.async("queued", func(err error) { queued <- err }); err != nil {
+				t.Error(err)
+			}
+		})
+		require.ErrorIs(t, r.add("in doubt"), ErrLaneLost)
+		for _, err := range []error{<-queued, r.add("late")} {
+			requireFate(t, fdengine.NotSent, err)
+			require.ErrorIs(t, err, fdengine.ErrClosed)
+		}
+		<-r.Done()
+		require.Equal(t, []string{"a", "in doubt"}, r.stored())
+	})
+}
+
 func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var late producerRequest

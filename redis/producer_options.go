@@ -30,19 +30,30 @@ type ProducerOptions struct {
 	// QueueBytes bounds the memory of unfinished jobs; default 16 MiB. While it is used up, calls block
 	// in FIFO order. A larger job is accepted when no other is pending.
 	QueueBytes int
-	// Timeout limits how long a batch is resent: default 1 minute, at most 2. The opening of a lane gets
-	// the same time. A batch whose turn comes after that long without any success fails unsent. Jobs
-	// that are certainly unsent fail sooner if an outage exceeds Engine.MaxOutage. To bound a whole
-	// call, give its context a deadline.
+	// Timeout limits each step of a batch, not a whole call: the opening of its lane, and then its sends
+	// and confirmation. The default is 1 minute, the most [MaxProducerTimeout]. A batch that has waited
+	// that long for its turn while no batch succeeded fails unsent. So while none succeeds, an accepted
+	// job fails within about three times Timeout; a certainly unsent one fails sooner if an outage exceeds
+	// Engine.MaxOutage. The waits for room in the queue and behind batches that succeed have no limit of
+	// their own. To bound a whole call, give its context a deadline.
 	Timeout time.Duration
 	// FailFast fails jobs that are certainly unsent at once in an outage. Others are still resent.
 	FailFast bool
+	// StopOnFailure closes the producer when a batch fails or stays unconfirmed, before the next one is
+	// sent, so that no job overtakes one that you may have to add again. Later jobs fail unsent with
+	// [fdengine.ErrClosed]. A canceled call, an invalid job and a final refusal by the server, such as
+	// WRONGTYPE or OOM, do not stop the producer. It implies one lane.
+	StopOnFailure bool
 	// ScriptOnly makes a list producer append all jobs from within its script. By default it pushes large
 	// batches in a transaction, which is about twice as fast, and uses the script alone if the user
 	// lacks MULTI, EXEC, LLEN or LTRIM. The default has one more limit: revoking a right from a running
 	// producer can duplicate or remove jobs while a transaction is in flight.
 	ScriptOnly bool
 }
+
+// MaxProducerTimeout is the limit of [ProducerOptions.Timeout], two minutes. It keeps a lane from
+// expiring while its batch is resent.
+const MaxProducerTimeout = lane.MaxTimeout
 
 const maxLanes = 64
 
@@ -61,8 +72,9 @@ func (o ProducerOptions) Validate() error {
 	fault(o.Replicas < 0, "Replicas is %d, it must be at least 0", o.Replicas)
 	fault(o.Replicas == 0 && o.ReplicaFsync, "ReplicaFsync is set, so Replicas must be at least 1")
 	fault(o.Lanes < 0 || o.Lanes > maxLanes, "Lanes is %d, it must be 0 to %d", o.Lanes, maxLanes)
+	fault(o.StopOnFailure && o.Lanes > 1, "Lanes is %d, StopOnFailure needs 1", o.Lanes)
 	fault(o.QueueBytes < 0, "QueueBytes is %d, it must be at least 0", o.QueueBytes)
-	fault(o.Timeout < 0 || o.Timeout > lane.MaxTimeout, "Timeout is %v, it must be 0 to %v", o.Timeout, lane.MaxTimeout)
+	fault(o.Timeout < 0 || o.Timeout > MaxProducerTimeout, "Timeout is %v, it must be 0 to %v", o.Timeout, MaxProducerTimeout)
 	if t := o.Trim; t != (XTrimArgs{}) {
 		fault((t.MaxLen != 0) == (t.MinID != ""), "Trim needs exactly one of MaxLen and MinID")
 		fault(t.MaxLen < 0 || t.Limit < 0, "Trim.MaxLen is %d and Trim.Limit %d, they must be at least 0", t.MaxLen, t.Limit)

@@ -81,6 +81,18 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	}
 }
 
+// Fatal implements batcher.Sender.
+func (s *sender) Fatal(r batcher.Result) bool {
+	if !s.options.StopOnFailure {
+		return false
+	}
+	if r.Unconfirmed != nil || r.Err == nil {
+		return r.Unconfirmed != nil
+	}
+	e, refused := errors.AsType[*ServerError](r.Err)
+	return !refused || fdengine.FateOf(r.Err) != fdengine.Answered || judge(e, "").Then != fdengine.Deliver
+}
+
 // closed reports whether the producer or its client is closed. ctx is that of Send.
 func (s *sender) closed(ctx context.Context) bool {
 	return ctx.Err() != nil || s.client.leases.open.Err() != nil

@@ -72,6 +72,7 @@ func TestProducerRejectsInvalidOptions(t *testing.T) {
 		"Replicas is -1":   {Replicas: -1},
 		"ReplicaFsync":     {ReplicaFsync: true},
 		"Lanes is 65":      {Lanes: 65},
+		"StopOnFailure":    {StopOnFailure: true, Lanes: 2},
 		"Lanes is -1":      {Lanes: -1},
 		"QueueBytes is -1": {QueueBytes: -1},
 		"Timeout is 3m":    {Timeout: 3 * time.Minute},

@@ -24,7 +24,7 @@ type Limits struct {
 	Bytes      int // of all unfinished jobs
 }
 
-// Sender is the user of a [Queue]. Wake, Rest and Count run under the queue's lock.
+// Sender is the user of a [Queue]. Wake, Rest, Count and Fatal run under the queue's lock.
 type Sender interface {
 	// Send seals and sends b, or fails it unsealed. Batches are passed in the order of acceptance.
 	// worker is below Limits.Workers, and identifies one call at a time. ctx ends with Close.
@@ -35,6 +35,9 @@ type Sender interface {
 	Rest()
 	// Count reports finished jobs, before their callers learn of it.
 	Count(Tally)
+	// Fatal reports whether the result of a batch that has jobs must close the queue. That happens
+	// before the worker takes another batch.
+	Fatal(Result) bool
 	// Panicked reports a panic or Goexit in Send or a callback.
 	Panicked(error)
 }

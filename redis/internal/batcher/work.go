@@ -40,6 +40,10 @@ func (q *Queue) finish(worker int, b *Batch, r Result) (next *Batch) {
 	b.result = r
 	q.advanceLocked(b, finished)
 	q.countLocked(tally(r, b.live))
+	if b.live > 0 && q.sender.Fatal(r) {
+		q.cancel()
+		q.stopLocked()
+	}
 	if b.callbacks == 0 {
 		q.releaseLocked(b)
 	} else if q.mu.due = append(q.mu.due, b); !q.mu.dispatch {
