@@ -1,0 +1,206 @@
+package batcher
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// unit is the size of a job of one letter.
+var unit = Size([]string{"a"})
+
+var errFatal = errors.New("fatal")
+
+// rig is a queue with one worker, whose sealed batches wait until the test finishes them.
+type rig struct {
+	*Queue
+	t        *testing.T
+	results  chan error
+	sent     []string // the jobs of each sealed batch, joined
+	outcomes []string // "job:fate", in the order of the callbacks
+}
+
+func withRig(t *testing.T, limits Limits, test func(*testing.T, *rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{t: t, results: make(chan error)}
+		limits.Workers = 1
+		r.Queue = New(limits, r)
+		defer func() { r.Close(); <-r.Done() }()
+		test(t, r)
+	})
+}
+
+func (r *rig) Send(ctx context.Context, _ int, b *Batch) Result {
+	content, ok := b.Seal()
+	if !ok {
+		return Result{Err: &fdengine.CallError{Fate: fdengine.NotSent}}
+	}
+	var jobs strings.Builder
+	for words := resp.NewReader([]byte(content.Body)); words.More(); {
+		word, _ := words.Text()
+		jobs.WriteString(word)
+	}
+	r.sent = append(r.sent, jobs.String())
+	select {
+	case err := <-r.results:
+		if err != nil {
+			return Result{Err: err}
+		}
+		return Result{Added: content.Jobs}
+	case <-ctx.Done():
+		return Result{Err: ctx.Err()}
+	}
+}
+
+func (*rig) Wake() bool          { return true }
+func (*rig) Rest()               {}
+func (*rig) Count(Tally)         {}
+func (*rig) Fatal(r Result) bool { return r.Err == errFatal }
+func (r *rig) Panicked(e error)  { r.t.Error(e) }
+
+type callback func(error)
+
+func (f callback) Done(_ string, err error) { f(err) }
+
+func (r *rig) add(ctx context.Context, job string) error {
+	_, err := r.Add(ctx, []string{job}, Size([]string{job}), callback(func(err error) {
+		r.outcomes = append(r.outcomes, job+":"+fdengine.FateOf(err).String())
+	}))
+	return err
+}
+
+// addAll adds jobs for which there is room. An idle worker takes the first alone.
+func (r *rig) addAll(jobs ...string) {
+	for _, job := range jobs {
+		require.NoError(r.t, r.add(r.t.Context(), job))
+		synctest.Wait()
+	}
+}
+
+// start adds a job on a new goroutine, and returns when that has ended or is blocked.
+func (r *rig) start(ctx context.Context, job string) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- r.add(ctx, job) }()
+	synctest.Wait()
+	return result
+}
+
+// finish ends one batch for each of errs.
+func (r *rig) finish(errs ...error) {
+	for _, err := range errs {
+		r.results <- err
+		synctest.Wait()
+	}
+}
+
+func TestBatchesKeepOrderAndBounds(t *testing.T) {
+	large := strings.Repeat("X", 4*unit)
+	for name, limits := range map[string]Limits{
+		"jobs":  {BatchJobs: 2, BatchBytes: 4 * unit, Bytes: 100 * unit},
+		"bytes": {BatchJobs: 9, BatchBytes: 2 * unit, Bytes: 100 * unit},
+	} {
+		withRig(t, limits, func(t *testing.T, r *rig) {
+			r.addAll("a", "b", "c", "d", large, "e")
+			r.finish(nil, nil, nil, nil, nil)
+			require.Equal(t, []string{"a", "bc", "d", large, "e"}, r.sent, name)
+			require.Equal(t, "a b c d "+large+" e", strings.ReplaceAll(strings.Join(r.outcomes, " "), ":answered", ""), name)
+			jobs, bytes := r.Load()
+			require.Zero(t, jobs+bytes, name)
+		})
+	}
+}
+
+func TestFullQueueAdmitsCallersInOrder(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 1, BatchBytes: unit, Bytes: 2 * unit}, func(t *testing.T, r *rig) {
+		r.addAll("a")
+		large := strings.Repeat("X", 2*unit)
+		ctx, cancel := context.WithCancel(t.Context())
+		first, canceled, last := r.start(t.Context(), large), r.start(ctx, "b"), r.start(t.Context(), "c")
+		require.Zero(t, len(first)+len(canceled)+len(last), "a job that fits does not pass one that waits")
+		cancel()
+		require.ErrorIs(t, <-canceled, context.Canceled)
+
+		r.finish(nil)
+		require.NoError(t, <-first, "a job over the limit enters an empty queue")
+		require.Empty(t, last)
+		r.finish(nil)
+		require.NoError(t, <-last)
+		require.Equal(t, []string{"a", large, "c"}, r.sent)
+	})
+}
+
+func TestCancelWithdrawsOnlyUnsealedJobs(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 9, BatchBytes: 9 * unit, Bytes: 9 * unit}, func(t *testing.T, r *rig) {
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		addAndCancel := func(job string) Status {
+			ticket, err := r.Add(t.Context(), []string{job}, unit, nil)
+			require.NoError(t, err)
+			synctest.Wait()
+			status, _, _ := ticket.Wait(canceled)
+			return status
+		}
+		require.Equal(t, Sealed, addAndCancel("a"))
+		require.Equal(t, Withdrawn, addAndCancel("b"), "alone in its batch")
+		r.addAll("c")
+		require.Equal(t, Withdrawn, addAndCancel("d"), "between other jobs")
+		r.addAll("e")
+		r.finish(nil, nil)
+		require.Equal(t, []string{"a", "ce"}, r.sent)
+		require.Equal(t, []string{"c:answered", "e:answered"}, r.outcomes)
+	})
+}
+
+func TestDrainWaitsForAcceptedJobs(t *testing.T) {
+	for _, cut := range []bool{false, true} {
+		withRig(t, Limits{BatchJobs: 9, BatchBytes: 9 * unit, Bytes: 3 * unit}, func(t *testing.T, r *rig) {
+			r.addAll("a", "b", "c")
+			blocked := r.start(t.Context(), "d")
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go func() {
+				if err := <-blocked; err != fdengine.ErrClosed {
+					t.Errorf("the blocked caller got %v", err)
+				}
+				if cut {
+					cancel()
+				} else {
+					r.finish(nil, nil)
+				}
+			}()
+			report, err := r.Drain(ctx)
+			<-r.Done()
+			if cut {
+				require.ErrorIs(t, err, context.Canceled)
+				require.Equal(t, fdengine.Report{MaybeExecuted: 1, NotSent: 2}, report)
+				require.Equal(t, []string{"a:maybe executed", "b:not sent", "c:not sent"}, r.outcomes)
+			} else {
+				require.NoError(t, err)
+				require.Equal(t, fdengine.Report{Answered: 3}, report)
+				require.Len(t, r.outcomes, 3)
+			}
+			require.ErrorIs(t, r.add(t.Context(), "e"), fdengine.ErrClosed)
+		})
+	}
+}
+
+func TestFatalResultClosesBeforeTheNextBatch(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 1, BatchBytes: unit, Bytes: 9 * unit}, func(t *testing.T, r *rig) {
+		r.addAll("a", "b", "c")
+		r.finish(errors.New("not fatal"), errFatal)
+		<-r.Done()
+		require.Equal(t, []string{"a", "b"}, r.sent)
+		require.Equal(t, []string{"a:maybe executed", "b:maybe executed", "c:not sent"}, r.outcomes)
+		require.ErrorIs(t, r.add(t.Context(), "d"), fdengine.ErrClosed)
+	})
+}
