@@ -13,14 +13,14 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// maxResendTime is the limit of redis.ProducerOptions.Timeout.
-const maxResendTime = 2 * time.Minute
-
 var errHalted = errors.New("an earlier job could not be delivered")
 
 // ordered implements Options.Idempotent for one stream or list. Jobs without an id go through a
 // producer with one lane, and jobs with an id through an idSender. To keep the order of submission,
 // a job waits until the pending jobs of the other kind have settled.
+//
+// A failed batch stops its sender before the next one can be sent: the producer closes itself, and the
+// idSender settles jobs on the goroutine that sends them.
 type ordered struct {
 	t        *server
 	producer producer
@@ -33,7 +33,7 @@ type ordered struct {
 		pending int           // jobs submitted and not settled
 		withIDs bool          // their kind
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
-		halted  bool          // a job ran out of time, so no later one is sent
+		halted  bool          // a job could not be delivered, so no later one is sent
 	}
 }
 
@@ -49,8 +49,8 @@ type producer interface {
 // doubt. Confirming the lane also confirms the jobs that earlier runs left unconfirmed.
 func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
 	// A little longer than the engine waits, so that its error, which has the cause, comes first.
-	timeout := min(cmp.Or(o.MaxOutage, 30*time.Second)+time.Second, maxResendTime)
-	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Lanes: 1, Timeout: timeout}
+	timeout := min(cmp.Or(o.MaxOutage, 30*time.Second)+time.Second, redis.MaxProducerTimeout)
+	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
 	q = &ordered{t: t}
 	if t.list {
 		q.list, err = redis.NewListProducer(t.client, po)
@@ -95,8 +95,16 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	default:
 		err = q.stream.AddAsync(ctx, j.added, "id", job.ID, "queue", job.Queue, "payload", job.Payload)
 	}
-	if err != nil {
-		q.leave()
+	if err == nil {
+		return nil
+	}
+	q.leave()
+	if errors.Is(err, fdengine.ErrClosed) {
+		select {
+		case <-q.producer.Done(): // the failure that closed it has been reported
+		case <-ctx.Done():
+		}
+		return q.failed(err, ticket.Traits.Once)
 	}
 	return err
 }
@@ -137,8 +145,8 @@ func (q *ordered) leave() {
 	}
 }
 
-// failed translates the error of a job for package submit. If the job ran out of time, it fails the
-// later ones too: each would wait as long, and could overtake this one.
+// failed translates the error of a job for package submit. Unless the job was refused for good, it
+// fails the later ones too, which would overtake this one, and returns an error that ends the run.
 func (q *ordered) failed(err error, withID bool) error {
 	fate := fdengine.FateOf(err)
 	switch {
@@ -152,16 +160,26 @@ func (q *ordered) failed(err error, withID bool) error {
 		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: err}
 	case errors.Is(err, fdengine.ErrClosed) && q.isHalted():
 		return &fdengine.CallError{Fate: fate, Cause: errHalted}
-	case withID:
-		return q.t.toAdd(err, true)
+	case errors.Is(err, fdengine.ErrClosed):
+		return err
+	case fate == carry.Answered, withID && errors.Is(err, fdengine.ErrTooLarge):
+		return q.withRights(err, withID)
 	default:
-		return q.t.toProduce(err, 0)
+		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: q.withRights(err, withID)}
 	}
 	q.mu.Lock()
 	q.mu.halted = true
 	q.mu.Unlock()
 	q.close()
 	return err
+}
+
+// withRights names the rights that a job needs, if err is a denial.
+func (q *ordered) withRights(err error, withID bool) error {
+	if withID {
+		return q.t.toAdd(err, true)
+	}
+	return q.t.toProduce(err, 0)
 }
 
 // withFate returns err with another fate.

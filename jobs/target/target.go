@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 // Target is a submit.Target that can also be read back.
@@ -79,8 +80,8 @@ func (o Options) validate() error {
 	if o.idempotent() && o.Retries != 0 {
 		errs = append(errs, errors.New("--idempotent and --replicas resend jobs for up to --max-outage: want neither --retries nor --no-retry"))
 	}
-	if o.idempotent() && (o.MaxOutage < 0 || o.MaxOutage > maxResendTime) {
-		errs = append(errs, fmt.Errorf("--max-outage is %v: want at most %v with --idempotent or --replicas", o.MaxOutage, maxResendTime))
+	if o.idempotent() && (o.MaxOutage < 0 || o.MaxOutage > redis.MaxProducerTimeout) {
+		errs = append(errs, fmt.Errorf("--max-outage is %v: want at most %v with --idempotent or --replicas", o.MaxOutage, redis.MaxProducerTimeout))
 	}
 	return errors.Join(errs...)
 }
