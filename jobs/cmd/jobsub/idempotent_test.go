@@ -79,14 +79,14 @@ func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s 
 	return s, stderr.String()
 }
 
-// cuttingProxy cuts each connection as the server replies, after another number of bytes each time.
-func cuttingProxy(t *testing.T, to string) (addr string, links *atomic.Int64) {
+// cuttingProxy cuts each connection as the server replies, after least bytes and up to a sixth more.
+func cuttingProxy(t *testing.T, to string, least int64) (addr string, links *atomic.Int64) {
 	p, err := proxy.New(to)
 	require.NoError(t, err)
 	t.Cleanup(p.Close)
 	links = new(atomic.Int64)
 	p.OnLink(func(l *proxy.Link) {
-		l.Lanes(proxy.Replies)[0].CutAfter(1500+links.Add(1)*37%500, memnet.Cut{Drop: true})
+		l.Lanes(proxy.Replies)[0].CutAfter(least+links.Add(1)*37%(least/6), memnet.Cut{Drop: true})
 	})
 	return p.Addr(), links
 }
@@ -96,23 +96,26 @@ func waitsForReplicas(s *testserver.Redis) bool {
 }
 
 func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
-	const jobs = 2000
 	primary, replica := testserver.StartReplicated(t)
-	in := file(t, mixedJobs(0, jobs))
 	for _, kind := range []string{"?list=", "?body=job&list=", "?stream="} {
+		// Replies are shortest if every batch fills the window of 25. Even then they need more than 8
+		// connections: 50 jobs with ids and 50 without take over 90 bytes in a list, and 750 in a stream.
+		jobs, cutAfter := 7000, int64(600)
+		if kind == "?stream=" {
+			jobs, cutAfter = 2000, 1500
+		}
+		in := file(t, mixedJobs(0, jobs))
 		primary.Text("FLUSHALL")
 		code, _, errs := jobsub("", "submit", "--to", "redis://"+primary.Addr()+kind+"plain", in)
 		require.Zero(t, code, errs)
 		want := stored(t, primary, "plain")
 		for key, witness := range map[string]*testserver.Redis{"--idempotent": primary, "--replicas=1": replica} {
-			addr, links := cuttingProxy(t, primary.Addr())
+			addr, links := cuttingProxy(t, primary.Addr(), cutAfter)
 			name := strings.Trim(key, "-=1")
 			code, out, errs := jobsub("", "submit", "--window", "25", "--to", "redis://"+addr+kind+name, key, in)
 			require.Zero(t, code, errs)
-			require.Contains(t, out, "accepted=2000 answered=2000 not_sent=0 maybe=0 ")
-			if kind == "?stream=" { // the entry ids in its replies force many cuts; an uncut run has 5 links
-				require.Greater(t, links.Load(), int64(8), "connections were cut")
-			}
+			require.Contains(t, out, fmt.Sprintf("accepted=%d answered=%[1]d not_sent=0 maybe=0 ", jobs))
+			require.Greater(t, links.Load(), int64(8), "%s: an uncut run has at most 5 connections", kind)
 			require.Equal(t, want, stored(t, witness, name))
 			require.Equal(t, jobs/2, witness.Int("SCARD", name+":ids"))
 		}
@@ -120,7 +123,7 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 }
 
 func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
-	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr())
+	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), 1500)
 	code, _, errs := jobsub(jsonLines(1000), "submit", "--to", "redis://"+addr+"?list=l")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "start runs with --idempotent")
