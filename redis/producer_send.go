@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -61,7 +60,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
-	runtime.Gosched() // runnable callers join the batch
+	b.Gather()
 	content, ok := b.Seal()
 	if !ok {
 		return batcher.Result{Err: notSent(fdengine.ErrClosed, nil)}

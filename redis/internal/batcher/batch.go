@@ -29,7 +29,9 @@ type Batch struct {
 	pinned    bool  // the buffer must not be reused
 	result    Result
 
-	stage stage // guarded by the queue's lock
+	// The queue's lock guards these.
+	stage   stage
+	waiters int // callers that wait for the result in Ticket.Wait, or are about to
 }
 
 type stage uint8
@@ -78,6 +80,8 @@ func (b *Batch) add(words []string, size int, done Callback) int {
 	b.live++
 	if done != nil {
 		b.callbacks++
+	} else {
+		b.waiters++
 	}
 	return len(b.jobs) - 1
 }
@@ -197,6 +201,7 @@ func (t Ticket) Wait(ctx context.Context) (_ Status, id string, err error) {
 			}
 		}
 	}
+	b.queue.resumed()
 	id, err = b.outcome(t.index)
 	return Finished, id, err
 }

@@ -61,6 +61,8 @@ type Queue struct {
 	turn chan struct{} // holds a value while a blocked caller is first in line
 	room chan struct{} // wakes that caller
 
+	woken atomic.Int32 // callers whose batch has finished, and that are still in Ticket.Wait
+
 	dispatcher atomic.Uint64 // the id of the goroutine that runs callbacks, or 0
 
 	mu struct {
@@ -69,6 +71,9 @@ type Queue struct {
 		waiting []*Batch // for a worker, oldest first
 		free    []int    // workers that are not running; the last one starts next
 		due     []*Batch // finished, with callbacks left to run
+
+		gathering *Batch        // the open batch, while it waits in Gather; else nil
+		gathered  chan struct{} // closed to end that wait
 
 		jobs       [finished + 1]int // by the stage of their batch, until their callbacks have run
 		bytes      int
@@ -114,7 +119,9 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 	}
 	q.mu.jobs[filling]++
 	q.mu.bytes += size
-	return Ticket{b, b.add(words, size, done)}, nil
+	t := Ticket{b, b.add(words, size, done)}
+	q.checkGatherLocked()
+	return t, nil
 }
 
 func (q *Queue) fitsLocked(size int) bool {
@@ -197,9 +204,11 @@ func (q *Queue) advanceLocked(b *Batch, to stage) {
 func (q *Queue) withdraw(b *Batch, i int) Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	switch at, _ := b.position(i); {
-	case b.stage == finished:
+	if b.stage == finished {
 		return Finished
+	}
+	b.waiters--
+	switch at, _ := b.position(i); {
 	case b.stage == sealed && at < int(b.unconfirmed.Load()):
 		return Unconfirmed
 	case b.stage == sealed:

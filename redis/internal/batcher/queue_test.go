@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -41,6 +42,7 @@ func withRig(t *testing.T, limits Limits, test func(*testing.T, *rig)) {
 }
 
 func (r *rig) Send(ctx context.Context, _ int, b *Batch) Result {
+	b.Gather()
 	content, ok := b.Seal()
 	if !ok {
 		return Result{Err: &fdengine.CallError{Fate: fdengine.NotSent}}
@@ -202,5 +204,42 @@ func TestFatalResultClosesBeforeTheNextBatch(t *testing.T) {
 		require.Equal(t, []string{"a", "b"}, r.sent)
 		require.Equal(t, []string{"a:maybe executed", "b:maybe executed", "c:not sent"}, r.outcomes)
 		require.ErrorIs(t, r.add(t.Context(), "d"), fdengine.ErrClosed)
+	})
+}
+
+func TestSmallBatchWaitsForWokenCallers(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 9, BatchBytes: 9 * unit, Bytes: 9 * unit}, func(t *testing.T, r *rig) {
+		send := func(job string) Ticket {
+			ticket, err := r.Add(t.Context(), []string{job}, unit, nil)
+			require.NoError(t, err)
+			synctest.Wait()
+			return ticket
+		}
+		wait := func(ctx context.Context, ticket Ticket) Status {
+			status, _, _ := ticket.Wait(ctx)
+			synctest.Wait()
+			return status
+		}
+		woken := send("a")
+		r.finish(nil)
+		r.addAll("b", "c")
+		require.Equal(t, []string{"a"}, r.sent)
+		require.Equal(t, Finished, wait(t.Context(), woken))
+		require.Equal(t, []string{"a", "bc"}, r.sent, "the last woken caller ends the wait")
+		r.finish(nil)
+
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.Equal(t, Sealed, wait(canceled, send("d")))
+		r.finish(nil)
+		woken = send("e")
+		require.Equal(t, []string{"d", "e"}, r.sent[2:], "a caller that has left is not expected")
+		r.finish(nil)
+
+		r.addAll("f")
+		time.Sleep(maxGather)
+		r.addAll("g")
+		require.Equal(t, []string{"fg"}, r.sent[4:], "the wait has a time limit")
+		wait(t.Context(), woken)
 	})
 }

@@ -38,6 +38,7 @@ func (q *Queue) finish(worker int, b *Batch, r Result) (next *Batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b.result = r
+	q.woken.Add(int32(b.waiters))
 	q.advanceLocked(b, finished)
 	q.countLocked(tally(r, b.live))
 	if b.live > 0 && q.sender.Fatal(r) {
