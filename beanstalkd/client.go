@@ -21,20 +21,16 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Client puts jobs and asks questions over one connection that all callers share. Its methods may be
-// called from any goroutine. It dials when there is work, and again after a failure.
+// Client puts jobs and runs other commands over one connection that all callers share. It is safe
+// for concurrent use. It dials on first use and reconnects automatically.
 //
-// It has the methods of its fdengine.Engine: Do, DoBatch, Submit, TrySubmit, SubmitAll, Stream, Ping,
-// Ready, Shutdown and Close, for commands that are a *Put or a *Cmd. Their error is nil, a *ServerError,
-// another error of this package, or an *fdengine.CallError; fdengine.FateOf says whether the command may
-// have been carried out.
+// A command is a [*Put] or a [*Cmd]. Its error is a [*ServerError], another error of this package,
+// or a [*fdengine.CallError]; [fdengine.FateOf] reports whether the command may have run.
 type Client struct {
-	*engine
-	pool *pool.Pool
-	done chan struct{}
+	engine *fdengine.Engine
+	pool   *pool.Pool
+	done   chan struct{}
 }
-
-type engine = fdengine.Engine
 
 // New makes a Client. It does not dial; an error means that o is not valid.
 func New(o Options) (*Client, error) {

@@ -3,6 +3,7 @@ package beanstalkd
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -333,4 +334,17 @@ func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *
 	require.EqualValues(t, 1, u.Engine.Cuts)
 	require.EqualValues(t, 2, u.Pool.Dials)
 	require.Equal(t, 2, testserver.AskTubes(t, srv.Addr()).Stat("stats", "cmd-peek"))
+}
+
+func TestSubmitAllYieldsPutsInOrder(t *testing.T) {
+	c := realClient(t, testserver.StartBeanstalkd(t).Addr(), func(*Options) {})
+	puts := []*Put{{Body: []byte("a")}, {Body: []byte("b")}, {Body: []byte("c")}}
+	var stored []string
+	for p, err := range c.SubmitAll(bg, slices.Values(puts)) {
+		require.NoError(t, err)
+		job, err := c.Peek(bg, p.ID)
+		require.NoError(t, err)
+		stored = append(stored, string(job.Body))
+	}
+	require.Equal(t, []string{"a", "b", "c"}, stored)
 }
