@@ -44,8 +44,9 @@ var (
 // Aliases, so that callers need not import package carry.
 type (
 	// Fate is the delivery status of a command: whether the server may have executed it.
+	// See [carry.Fate] for its methods.
 	Fate = carry.Fate
-	// Class is the retry policy of a command that may have been executed.
+	// Class is the retry policy of a command that may have been executed. See [carry.Class].
 	Class = carry.Class
 )
 

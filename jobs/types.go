@@ -11,31 +11,31 @@ import (
 
 // These aliases let a program use the client without importing package wire.
 type (
-	// Job is a unit of work as it is submitted.
+	// Job is a unit of work as it is submitted. See [wire.Job] for its fields.
 	Job = wire.Job
-	// Record is a job with its state, lease and output.
+	// Record is a job with its state, lease and output. See [wire.Record] for its fields.
 	Record = wire.Record
-	// State is the stage that a job has reached.
+	// State is the stage that a job has reached. See [wire.State] for its values.
 	State = wire.State
-	// Query selects jobs for [Client.List] and [Client.All].
+	// Query selects jobs for [Client.List] and [Client.All]. See [wire.List] for its fields.
 	Query = wire.List
-	// Page is one page of a listing.
+	// Page is one page of a listing. See [wire.Page] for its fields.
 	Page = wire.Page
-	// Filter selects jobs for [Client.RetryAll] and [Client.CancelAll].
+	// Filter selects jobs for [Client.RetryAll] and [Client.CancelAll]. See [wire.Filter] for its fields.
 	Filter = wire.Filter
-	// Lease is the argument of [Client.Lease].
+	// Lease is the argument of [Client.Lease]. See [wire.Lease] for its fields.
 	Lease = wire.Lease
-	// Retention is how long ended jobs are kept.
+	// Retention is how long ended jobs are kept. See [wire.Retention] for its fields.
 	Retention = wire.Retention
-	// Stats describes the cluster, its queues and its members.
+	// Stats describes the cluster, its queues and its members. See [wire.Stats] for its fields.
 	Stats = wire.Stats
-	// QueueStats are the counts of one queue.
+	// QueueStats are the counts of one queue. See [wire.Queue] for its fields.
 	QueueStats = wire.Queue
-	// Member is a client that is listed in [Stats].
+	// Member is a client that is listed in [Stats]. See [wire.Member] for its fields.
 	Member = wire.Member
-	// Event is a notification for a [Member].
+	// Event is a notification for a [Member]. See [wire.Event] for its fields.
 	Event = wire.Event
-	// Refusal is an error reply of the server.
+	// Refusal is an error reply of the server. See [wire.Refusal] for its fields.
 	Refusal = wire.Refusal
 )
 

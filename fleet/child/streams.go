@@ -1,10 +1,11 @@
 //go:build unix
 
-// Package child runs one program after the other on the standard streams of this process. A program that would find a
-// terminal there finds one: a pseudo-terminal of its own, so that its first output is noticed, and standard error can
-// be told from output. What comes in through a pipe is given to each program from the beginning.
+// Package child runs programs, one at a time, on the standard streams of this process. If those are
+// a terminal, each program gets its own pseudo-terminal, so that its first output can be detected
+// and its standard error kept apart. Piped input is replayed to each program from the start. The
+// package reports how a program ended, and leaves the interpretation to its caller.
 //
-// It says how a program ended. Why, and what follows from that, is for others to say.
+// This package is part of the implementation of fleet, and exported only for compatibility.
 package child
 
 import (

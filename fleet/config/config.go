@@ -1,6 +1,8 @@
-// Package config reads what a user has written down: models, the tools that talk to them, and pools of models that can
-// stand in for one another. It knows what a tool's failures mean, by rules, and whether everything is there that an
-// attempt needs. It starts nothing.
+// Package config reads and validates fleet's configuration: models, the tools that call them, and
+// pools of interchangeable models. It classifies a tool's failures by rules, and checks the
+// prerequisites of an attempt. It starts no process.
+//
+// This package is part of the implementation of fleet, and exported only for compatibility.
 package config
 
 import (

@@ -1,6 +1,9 @@
 // Package node is one Raft node of jobd: the replicated log (hashicorp/raft) and the state that
 // results from it (package queue). It handles bootstrap, membership, versions and leadership. It
-// knows nothing of clients: applications embed a node through package server.
+// knows nothing of clients.
+//
+// This package is part of the implementation of jobd, and exported only for compatibility.
+// Applications embed a node through package server.
 //
 // A node's id is created with its directory, and Raft connections are bound to ids. So a node that
 // lost its disk is a new node: it cannot vote for its predecessor, joins as a non-voter, and is

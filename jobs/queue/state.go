@@ -1,6 +1,8 @@
 // Package queue implements jobd's replicated state machine: jobs, priority queues, leases,
 // deduplication and retention. It is deterministic: it reads no clock and does no I/O except to
 // load from a [Storage], so nodes that apply the same log entries have the same state and replies.
+//
+// This package is part of the implementation of jobd, and exported only for compatibility.
 // Applications use package jobs instead.
 //
 // A [State] is not safe for concurrent use.

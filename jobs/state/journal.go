@@ -1,5 +1,8 @@
 // Package state implements the journal behind jobsub --resume. It tracks input line numbers and
-// knows nothing of jobs or targets. Applications do not need it.
+// knows nothing of jobs or targets.
+//
+// This package is part of the implementation of jobsub, and exported only for compatibility.
+// Applications do not need it.
 //
 // The journal is an append-only text file. An intent record is synced before a line is sent, and
 // the outcome is appended afterwards. After a crash or power loss, every line is therefore

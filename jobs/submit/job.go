@@ -1,7 +1,9 @@
 // Package submit implements jobsub's pipeline: it parses the input, limits the rate, passes each
 // job to a [Target] and counts the outcomes. Encoding and retries are up to the Target. Memory is
-// bounded by the window and the longest record, unless a [Ledger] is used. Applications use package
-// jobs instead.
+// bounded by the window and the longest record, unless a [Ledger] is used.
+//
+// This package is part of the implementation of jobsub, and exported only for compatibility.
+// Applications use package jobs instead.
 package submit
 
 import (

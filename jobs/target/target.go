@@ -1,7 +1,10 @@
 // Package target implements jobsub's destinations: a jobd cluster, an embedded jobd, a Redis stream
 // or list, a beanstalkd tube, or several of these. It encodes jobs, interprets replies and reads
 // jobs back for verification. It marks which commands are idempotent and leaves retries to the
-// engine. Applications use package jobs instead.
+// engine.
+//
+// This package is part of the implementation of jobsub, and exported only for compatibility.
+// Applications use package jobs instead.
 package target
 
 import (
