@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
@@ -26,4 +27,16 @@ var _ = func(ctx context.Context, newProtocol func() fdengine.Protocol, p pool.L
 	s := e.Stream()                // ordered; stops at the first failure
 	report, err := e.Shutdown(ctx) // drain, bounded by ctx
 	fmt.Println(s, report, err)
+}
+
+// The snippets in the comments of the package and of SubmitAll.
+var _ = func(ctx context.Context, engine *fdengine.Engine, cmds []fdengine.Command, err error) {
+	switch fdengine.FateOf(err) {
+	case fdengine.Answered: // the server replied; err may be nil
+	case fdengine.NotSent: // not executed, so safe to retry
+	case fdengine.MaybeExecuted: // unknown; check before you retry
+	}
+	for cmd, err := range fdengine.SubmitAll(ctx, engine, slices.Values(cmds)) {
+		fmt.Println(cmd, err)
+	}
 }

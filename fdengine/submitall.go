@@ -12,7 +12,7 @@ const submitAllWindow = 4096
 // SubmitAll pipelines a sequence of commands, and yields each with its result in the original
 // order:
 //
-//	for cmd, err := range SubmitAll(ctx, engine, slices.Values(cmds)) {
+//	for cmd, err := range fdengine.SubmitAll(ctx, engine, slices.Values(cmds)) {
 //		fmt.Println(cmd, err)
 //	}
 //

@@ -15,9 +15,8 @@ var page []byte
 // Handler serves the page at whatever path it is mounted, without other files. It calls stats once a
 // second for each browser that looks, perhaps several at a time, and not at all while none does:
 //
-//	http.Handle("/debug/status", statuspage.Handler(func() map[string]any {
-//		return map[string]any{"cache": cache.Stats(), "jobs": jobs.Usage()}
-//	}))
+//	stats := func() map[string]any { return map[string]any{"cache": c.Stats()} }
+//	http.Handle("/debug/status", statuspage.Handler(stats))
 //
 // A snapshot with a field Engine of type fdengine.Stats is shown as a client; of any other one, and
 // of other fields, the numbers are listed by name. Addresses and error messages are among what is

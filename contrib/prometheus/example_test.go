@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fdengine/fullduplex/beanstalkd"
 	fdprometheus "github.com/fdengine/fullduplex/contrib/prometheus"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
@@ -19,4 +20,10 @@ func ExampleNewCollector() {
 	defer c.Close()
 	stats := func() map[string]any { return map[string]any{"cache": c.Stats()} }
 	prometheus.MustRegister(fdprometheus.NewCollector(stats), took)
+}
+
+// The snippet in the comment of Collector.
+var _ = func(registry *prometheus.Registry, c *redis.Client, jobs *beanstalkd.Client) {
+	stats := func() map[string]any { return map[string]any{"cache": c.Stats(), "jobs": jobs.Usage()} }
+	registry.MustRegister(fdprometheus.NewCollector(stats))
 }

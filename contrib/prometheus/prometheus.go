@@ -16,9 +16,8 @@ import (
 
 // Collector reads the Stats of any number of clients. Each scrape calls stats once:
 //
-//	registry.MustRegister(fdprometheus.NewCollector(func() map[string]any {
-//		return map[string]any{"cache": cache.Stats(), "jobs": jobs.Usage()}
-//	}))
+//	stats := func() map[string]any { return map[string]any{"cache": c.Stats(), "jobs": jobs.Usage()} }
+//	registry.MustRegister(fdprometheus.NewCollector(stats))
 //
 // The keys become the label client. The metrics are the numbers of those structs by their names:
 // Engine.QueueCommands is fullduplex_engine_queue_commands, Engine.Answered, which only rises,

@@ -2,19 +2,23 @@
 // connections break. The promises depend on what the binding declares: its framing, and each
 // command's [fdengine.Spec] and [fdengine.Preambler]. [Run] tests those against a real server.
 //
-// Call it once for each kind of command:
+// Call it once for each kind of command. This is the test of INCR in examples/memcached:
 //
-//	err := bindingtest.Run(t.Context(), bindingtest.Config[*Client]{
-//		Open: func(dial bindingtest.DialFunc) (*Client, error) {
-//			return New(pool.Options{Addr: addr, DialFunc: dial})
+//	err := bindingtest.Run(t.Context(), bindingtest.Config[*client]{
+//		Open: func(dial bindingtest.DialFunc) (*client, error) {
+//			return newClient(pool.Options{Addr: s.Addr(), DialFunc: dial})
 //		},
-//		Do: func(ctx context.Context, c *Client, key string) (string, error) {
-//			return c.Incr(ctx, key)
+//		Do: func(ctx context.Context, c *client, key string) (string, error) {
+//			cmd := incr(key)
+//			err := c.Do(ctx, cmd)
+//			return cmd.value, err
 //		},
 //		Witness: func(key string) (runs int, reply string, err error) {
-//			n, err := readCounter(addr, key) // on a connection of its own
-//			return n, strconv.Itoa(n), err
+//			reply = s.value(key)          // read without the client under test
+//			runs, _ = strconv.Atoi(reply) // 0 if the key is missing
+//			return runs, reply, nil
 //		},
+//		BadKeys: []string{"", "a b", "a\r\nmn", strings.Repeat("k", 251)},
 //	})
 //	if err != nil {
 //		t.Fatal(err)
