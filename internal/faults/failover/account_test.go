@@ -18,8 +18,8 @@ import (
 )
 
 // caller is a row of commands on a key of its own: each adds its number to a stream of the server. The server gives each
-// run of a command an id, which is the reply, and which replicas take over. So two runs differ wherever they happened,
-// and a reply says whose it is.
+// run of a command an id, which is the reply, and which replicas take over. Two primaries that run commands in the same
+// millisecond give the same ids, so a run is identified by its id together with its number.
 type caller struct {
 	key    string
 	class  carry.Class
@@ -92,7 +92,7 @@ type entry struct {
 // witness is what the servers say: all runs there ever were, from their append-only files, and what is there at the end.
 type witness struct {
 	files []*os.File                // open, since a server that follows another one removes its own
-	ran   map[string]map[string]int // key, id: number
+	ran   map[string]map[entry]bool // by key
 }
 
 // keep opens the files that the servers append to now.
@@ -109,7 +109,7 @@ func (w *witness) keep(nodes []*testserver.Redis) {
 
 // read reads the files. A server writes there before it answers.
 func (w *witness) read() {
-	w.ran = map[string]map[string]int{}
+	w.ran = map[string]map[entry]bool{}
 	for _, f := range w.files {
 		for cmd := range testserver.Commands(f) {
 			if len(cmd) == 5 && strings.EqualFold(cmd[0], "XADD") {
@@ -122,29 +122,29 @@ func (w *witness) read() {
 
 func (w *witness) add(key, id, n string) (e entry) {
 	if w.ran[key] == nil {
-		w.ran[key] = map[string]int{}
+		w.ran[key] = map[entry]bool{}
 	}
 	e.id = id
 	e.n, _ = strconv.Atoi(n)
-	w.ran[key][id] = e.n
+	w.ran[key][e] = true
 	return e
 }
 
 // judge holds what c was told against what ran and what is there, oldest first. lost are those that a server had
 // acknowledged, had run, and does not have any more; nothing may be lost after safe.
-func (c *caller) judge(ran map[string]int, has []entry, safe time.Time) (lost int, wrongs []error) {
+func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost int, wrongs []error) {
 	wrong := func(n int, format string, args ...any) {
 		if len(wrongs) < 5 {
 			wrongs = append(wrongs, fmt.Errorf("%s#%d %+v: %s", c.key, n, c.mu.told[n], fmt.Sprintf(format, args...)))
 		}
 	}
 	runs := make([]int, len(c.mu.told))
-	for _, n := range ran {
-		runs[n]++
+	for e := range ran {
+		runs[e.n]++
 	}
-	kept := map[string]bool{}
+	kept := map[entry]bool{}
 	for _, e := range has {
-		kept[e.id] = true
+		kept[e] = true
 	}
 	gap := -1
 	for n, o := range c.mu.told {
@@ -152,17 +152,15 @@ func (c *caller) judge(ran map[string]int, has []entry, safe time.Time) (lost in
 		if c.class == carry.Replay {
 			most = o.sends
 		}
-		whose, ok := ran[o.id]
+		answer := entry{o.id, n}
 		switch {
 		case o.settled != 1:
 			wrong(n, "was settled %d times", o.settled)
-		case o.id != "" && !ok:
-			wrong(n, "was answered, and no server ever ran it")
-		case o.id != "" && whose != n:
-			wrong(n, "has the reply of %d", whose)
+		case o.id != "" && !ran[answer]:
+			wrong(n, "has a reply that no server gave to this command")
 		case o.id == "" && o.fate != carry.MaybeExecuted && runs[n] > 0, runs[n] > most:
 			wrong(n, "ran %d times", runs[n])
-		case o.id != "" && !kept[o.id]:
+		case o.id != "" && !kept[answer]:
 			if lost++; timeOf(o.id).After(safe) {
 				wrong(n, "was given to a server that was not the primary any more")
 			}
