@@ -142,7 +142,7 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.Zero(t, c.Stats().Handshake)
 	conn.lost = errSurplus
 	conn.Close()
-	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.001")))
+	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01"))) // Redis 6.2 rounds 0.001 down to forever
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
 	require.Positive(t, c.Stats().Handshake.Downgrades)
 }

@@ -254,8 +254,9 @@ func TestRandomReplyModesAgreeWithADirectConnection(t *testing.T) {
 	}
 }
 
-func TestReplyModesApplyToMonitorAndProtocolErrors(t *testing.T) {
+func TestReplyModesApplyToMonitor(t *testing.T) {
 	t.Parallel()
+	testserver.NeedVersion(t, 7, 0) // older servers suppress the confirmation of SUBSCRIBE
 	s, d := server(t, testserver.RedisOptions{})
 	for _, c := range []*client{dialDirect(t, s), dial(t, d, s.Addr())} {
 		c.do([]string{"HELLO 3"})
@@ -266,6 +267,11 @@ func TestReplyModesApplyToMonitorAndProtocolErrors(t *testing.T) {
 		s.Int("PUBLISH", "a", "hello")
 		require.Equal(t, ">3 $7 message $1 a $5 hello", c.reply())
 	}
+}
+
+func TestReplyModesApplyToProtocolErrors(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
 	for requests, want := range map[string]string{
 		"CLIENT REPLY SKIP\r\nPING\r\n*x\r\n": "-ERR Protocol error: invalid multibulk length\r\n",
 		"CLIENT REPLY SKIP\r\n*x\r\n":         "",

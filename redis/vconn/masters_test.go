@@ -127,7 +127,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 	for third := range 3 {
 		masters = append(masters, nodes.Master(int(cluster.Slot([]byte(keyOn(third))))))
 		masters[third].Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
-		masters[third].Text("ACL", "SETUSER", "id", "on", ">pw", "+@all", "-client|unpause", "~*")
+		masters[third].Text("ACL", "SETUSER", "id", "on", ">pw", "+@all", "-client", "~*")
 	}
 	// join returns a client that has used all masters.
 	join := func(d *Dialer) *client {
