@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"iter"
+	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
@@ -17,11 +18,12 @@ import (
 // Client is a pipelined connection to the leader of a jobd cluster. It connects on demand, follows
 // failovers, and is safe for concurrent use.
 type Client struct {
-	o       Options
-	masters *cluster.Masters
-	pool    *pool.Pool
-	engine  *fdengine.Engine
-	done    chan struct{}
+	o         Options
+	masters   *cluster.Masters
+	pool      *pool.Pool
+	engine    *fdengine.Engine
+	done      chan struct{}
+	requestID string // see WithRequestID
 }
 
 // New returns a Client without waiting for a connection. It fails only if o is invalid.
@@ -29,6 +31,7 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	o.waits = newWaits()
 	c := &Client{o: o, done: make(chan struct{})}
 	addrs, _ := cluster.ParseAddrs(o.Addrs, DefaultPort)
 	c.masters = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Ask: c.o.ask})
@@ -48,6 +51,9 @@ func New(o Options) (*Client, error) {
 // run makes a member heard of, which also connects it again when its primary has died, and cleans up in the end.
 func (c *Client) run() {
 	defer close(c.done)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(c.tendWaits)
 	for open := c.o.Member != nil; open; {
 		_ = c.engine.Ping(context.Background()) // ends with the engine at the latest
 		select {
@@ -76,13 +82,25 @@ func (c *Client) ok(ctx context.Context, q wire.Request) error {
 }
 
 // Submit creates a job. If one with the same ID, queue and payload exists, Submit succeeds, leaves
-// it unchanged and sets [Submission.Known]. An empty ID is replaced by a random one, which
-// deduplicates only the retries within this call.
+// it unchanged and sets [Submission.Known]. That job may have ended or been canceled: check
+// Submission.State, and use [Client.Replace] to run it again. An empty ID is replaced by a random
+// one, which deduplicates only the retries within this call.
 //
 // Refusals include [ErrConflict], [ErrExpired] and [ErrFull]. After other errors, [fdengine.FateOf]
 // reports whether the job may have been created.
 func (c *Client) Submit(ctx context.Context, j Job) (*Submission, error) {
 	s := c.submission(j)
+	return s, c.engine.Do(ctx, s)
+}
+
+// Replace is [Client.Submit], except that j takes the place of a done, failed or canceled job with
+// its ID, whatever that job's queue and payload. The error is [ErrConflict] if that job has not ended.
+//
+// The call replaces at most once, even if it is retried after j has ended; [Submission.Known] is
+// then set. To repeat the call itself safely, use [Client.WithRequestID].
+func (c *Client) Replace(ctx context.Context, j Job) (*Submission, error) {
+	s := c.submission(j)
+	s.Replace = c.idFor("replace")
 	return s, c.engine.Do(ctx, s)
 }
 
@@ -121,9 +139,8 @@ func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 	return j, err
 }
 
-// List returns a page of jobs, oldest first. Pass its Next as q.After for the following page. Only the
-// last page is short, unless q.Full is set.
-// An unknown q.State is an error.
+// List returns a page of jobs, oldest first unless q.Newest is set. Pass its Next as q.After for the
+// following page. Only the last page is short, unless q.Full is set. An unknown q.State is an error.
 func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 	return fillPage(q, func(q Query) (Page, error) { return do(ctx, c, q, wire.ReadPage) })
 }

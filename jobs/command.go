@@ -55,12 +55,17 @@ type Submission struct {
 	// Since is the time of the first attempt; zero = now. Persist it if you retry after a restart: the answer is then
 	// wire.Expired instead of a second job if the id may have been forgotten.
 	Since time.Time
+	// Replace, if set, is the request id of a [Client.Replace]. Jobs with different IDs may share one.
+	Replace string
 
+	// State is that of the job at the time of the reply. If Known is set, the job may have ended and
+	// then will not run again. It is empty for a Known job if the server predates cluster version 4.
+	State State
 	Index uint64 // the job's sequence number, in submission order
 	Known bool   // the id existed when the last send arrived
 	Sends int    // number of times the request was sent
 	// Existed reports that the job certainly existed before this call. Known without Existed means that an earlier
-	// send of this call, whose reply was lost, may have created it.
+	// send of this call, whose reply was lost, may have created it. It is never set with Replace.
 	Existed bool
 
 	failFast bool
@@ -79,18 +84,23 @@ func (s *Submission) AppendRequest(dst []byte) ([]byte, error) {
 	if s.Since.IsZero() {
 		s.Since = time.Now()
 	}
-	return wire.Submit{Job: s.Job, Since: s.Since}.Append(dst), nil
+	return s.request().Append(dst), nil
+}
+
+func (s *Submission) request() wire.Submit {
+	return wire.Submit{Job: s.Job, Since: s.Since, Replace: s.Replace}
 }
 
 // DecodeReply implements fdengine.Command.
 func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
-	s.Sends, s.Known, s.Existed = r.Sends, false, false
+	s.Sends, s.Known, s.Existed, s.State = r.Sends, false, false, ""
 	if s.Index, err = wire.ReadIndex(r.Frame); err == nil {
+		s.State = Waiting
 		return nil
 	}
 	if refusal, ok := err.(*wire.Refusal); ok && refusal.Word == wire.Exists {
-		s.Index, s.Known, s.Existed = refusal.Index, true, !r.Maybe
+		s.Index, s.State, s.Known, s.Existed = refusal.Index, refusal.State, true, !r.Maybe && s.Replace == ""
 		return nil
 	}
-	return asUnsupported(wire.Submit{Job: s.Job}, err)
+	return asUnsupported(s.request(), err)
 }

@@ -11,7 +11,7 @@ import (
 
 // NewThrough is New for the leader at addr, with a dial function, which Options does not offer.
 func NewThrough(addr string, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (c *Client, err error) {
-	c = &Client{o: Options{Addrs: []string{addr}}, done: make(chan struct{})}
+	c = &Client{o: Options{Addrs: []string{addr}, waits: newWaits()}, done: make(chan struct{})}
 	po := c.o.pool(nil)
 	po.Addr, po.DialFunc = addr, dial
 	if c.pool, err = pool.New(po); err != nil {

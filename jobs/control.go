@@ -3,18 +3,61 @@ package jobs
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
+// WithRequestID returns a view of c whose management calls and [Client.Replace] are safe to repeat,
+// even from another process: a repeat with the same id, method and target returns the first result
+// and changes nothing. Refusals are not stored, and the cluster keeps its latest 32,768 results. An
+// empty id gives each call a random one, as c does. The view shares c's connection; close only c.
+func (c *Client) WithRequestID(id string) *Client {
+	view := *c
+	view.requestID = id
+	return &view
+}
+
+// idFor returns the request id for an operation and its target.
+func (c *Client) idFor(scope ...string) string {
+	if c.requestID == "" {
+		return rand.Text()
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", c.requestID, scope))
+	return hex.EncodeToString(sum[:16])
+}
+
 // Cancel ends a waiting, running or failed job. Errors: [ErrNotFound], [ErrEnded].
-func (c *Client) Cancel(ctx context.Context, id string) error { return c.ok(ctx, wire.Cancel{ID: id}) }
+func (c *Client) Cancel(ctx context.Context, id string) error {
+	if err := c.ok(ctx, wire.CancelOnce{ID: id, RequestID: c.idFor("cancel", id)}); !errors.Is(err, ErrUnsupported) {
+		return err
+	}
+	return c.ok(ctx, wire.Cancel{ID: id}) // idempotent where no job can be replaced
+}
+
+// Reschedule sets when a waiting job runs; the zero time or a past one means now. Errors:
+// [ErrNotFound], and [ErrEnded] if the job is running or has ended.
+func (c *Client) Reschedule(ctx context.Context, id string, due time.Time) error {
+	if wire.Millis(due) < 0 {
+		due = time.Time{}
+	}
+	return c.ok(ctx, wire.Reschedule{ID: id, Due: due, RequestID: c.idFor("reschedule", id)})
+}
+
+// SetLimits sets both limits of a queue, which need not exist yet; the zero value removes them. Jobs
+// that are running continue. [Client.Stats] reports the current values.
+func (c *Client) SetLimits(ctx context.Context, queue string, l QueueLimits) error {
+	return c.ok(ctx, wire.Limit{Queue: queue, QueueLimits: l, RequestID: c.idFor("limit", queue)})
+}
 
 // Retry lets a failed job run again, with all its tries. Errors: [ErrNotFound], [ErrEnded]. Before
 // cluster version 3 the request is not idempotent, so a lost reply is an error too.
 func (c *Client) Retry(ctx context.Context, id string) error {
-	if err := c.ok(ctx, wire.RetryOnce{ID: id, RequestID: rand.Text()}); !errors.Is(err, ErrUnsupported) {
+	if err := c.ok(ctx, wire.RetryOnce{ID: id, RequestID: c.idFor("retry", id)}); !errors.Is(err, ErrUnsupported) || c.requestID != "" {
 		return err
 	}
 	return c.engine.Do(ctx, &command[struct{}]{request: wire.Retry{ID: id}, read: readOK, failFast: c.o.FailFast, noRetry: true})
@@ -23,18 +66,18 @@ func (c *Client) Retry(ctx context.Context, id string) error {
 // Pause stops leases from a queue, which need not exist yet, until [Client.Resume]. Submits and
 // running jobs continue.
 func (c *Client) Pause(ctx context.Context, queue string) error {
-	return c.ok(ctx, wire.Pause{Queue: queue, RequestID: rand.Text()})
+	return c.ok(ctx, wire.Pause{Queue: queue, RequestID: c.idFor("pause", queue)})
 }
 
 // Resume undoes [Client.Pause]. It succeeds if the queue is not paused.
 func (c *Client) Resume(ctx context.Context, queue string) error {
-	return c.ok(ctx, wire.Pause{Queue: queue, Resume: true, RequestID: rand.Text()})
+	return c.ok(ctx, wire.Pause{Queue: queue, Resume: true, RequestID: c.idFor("resume", queue)})
 }
 
 // SetRetention sets how long the cluster keeps ended jobs, including those that it has now. A zero
 // field leaves that setting unchanged. [Client.Stats] reports the current values.
 func (c *Client) SetRetention(ctx context.Context, r Retention) error {
-	return c.ok(ctx, wire.Retain{Retention: r, RequestID: rand.Text()})
+	return c.ok(ctx, wire.Retain{Retention: r, RequestID: c.idFor("retain")})
 }
 
 // RetryAll retries the failed jobs that match f and returns their number. It works in steps and
@@ -51,7 +94,7 @@ func (c *Client) CancelAll(ctx context.Context, f Filter) (int, error) {
 
 func (c *Client) bulk(ctx context.Context, q wire.Bulk) (changed int, err error) {
 	for {
-		q.RequestID = rand.Text()
+		q.RequestID = c.idFor("bulk", q.Queue, string(q.State), fmt.Sprint(q.Cancel, q.After))
 		p, err := do(ctx, c, q, wire.ReadProgress)
 		if changed += p.Changed; err != nil || p.Next == 0 {
 			return changed, err

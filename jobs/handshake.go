@@ -32,7 +32,7 @@ func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 		return refused(err)
 	}
 	d.Conn.Session = w
-	if o.Member != nil && o.OnEvent != nil {
+	if o.waits != nil { // a new connection has missed events, and has no watches
 		d.Conn.Unread = append(wire.AppendEvent(nil, &wire.Event{Kind: wire.Gap}), d.Conn.Unread...)
 	}
 	return nil
@@ -85,7 +85,7 @@ func (g greeting) exchange(ctx context.Context, c *pool.Conn) (replies [][]byte,
 // ask asks one node who is the primary.
 func (o *Options) ask(ctx context.Context, addr string) (cluster.Role, error) {
 	alone := *o
-	alone.Member = nil
+	alone.Member, alone.waits = nil, nil
 	po := alone.pool(nil)
 	po.Addr, po.Logger = addr, nil
 	p, err := pool.New(po)

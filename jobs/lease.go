@@ -85,3 +85,18 @@ func (c *Client) Fail(ctx context.Context, j *Record, output []byte) error {
 func (c *Client) Abort(ctx context.Context, j *Record, output []byte) error {
 	return c.ok(ctx, wire.Abort{ID: j.ID, Token: j.Token, Output: output})
 }
+
+// FailAfter is [Client.Fail] with a delay, of up to wire.MaxDelay, in place of the job's backoff.
+// Errors: [ErrStale], [ErrUnsupported].
+func (c *Client) FailAfter(ctx context.Context, j *Record, output []byte, delay time.Duration) error {
+	return c.ok(ctx, wire.FailAfter{ID: j.ID, Token: j.Token, Output: output, Delay: delay})
+}
+
+// Snooze ends a run without spending a try. The job runs again after the delay, of up to
+// wire.MaxDelay. Errors: [ErrStale], [ErrUnsupported].
+func (c *Client) Snooze(ctx context.Context, j *Record, delay time.Duration) error {
+	return c.ok(ctx, wire.Snooze{ID: j.ID, Token: j.Token, Delay: delay})
+}
+
+// Release hands a job back for another worker, without spending a try. It is a [Client.Snooze] of zero.
+func (c *Client) Release(ctx context.Context, j *Record) error { return c.Snooze(ctx, j, 0) }

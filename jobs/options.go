@@ -48,7 +48,8 @@ type Options struct {
 	// negative = no limit. Raise it if the link cannot carry a page of 5 MiB in that time.
 	ReadTimeout time.Duration
 
-	wait time.Duration // for which the server may hold an answer back
+	wait  time.Duration // for which the server may hold an answer back
+	waits *waits        // of the Client that has these options
 
 	// Set by ParseURL: the file tls-ca, and the pool that it put into TLS.
 	ca       *certs.Files[x509.CertPool]
@@ -114,7 +115,18 @@ func (o *Options) ping() fdengine.Command {
 }
 
 func (o *Options) push(frame []byte) {
-	if e, err := wire.ReadEvent(frame); err == nil && o.OnEvent != nil {
+	e, err := wire.ReadEvent(frame)
+	if err != nil {
+		return
+	}
+	switch e.Kind {
+	case wire.Watched:
+		o.waits.wake(e.ID)
+		return
+	case wire.Gap:
+		o.waits.each(func(w *waiter) { offer(w.wake, struct{}{}) })
+	}
+	if o.Member != nil && o.OnEvent != nil {
 		o.OnEvent(e)
 	}
 }

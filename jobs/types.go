@@ -31,6 +31,10 @@ type (
 	Stats = wire.Stats
 	// QueueStats are the counts of one queue. See [wire.Queue] for its fields.
 	QueueStats = wire.Queue
+	// QueueLimits restrict the leases from one queue. See [wire.QueueLimits] for its fields.
+	QueueLimits = wire.QueueLimits
+	// RunError is a failed run in a job's history. See [wire.RunError] for its fields.
+	RunError = wire.RunError
 	// Member is a client that is listed in [Stats]. See [wire.Member] for its fields.
 	Member = wire.Member
 	// Event is a notification for a [Member]. See [wire.Event] for its fields.
@@ -50,11 +54,11 @@ const (
 
 // The server's refusals, for [errors.Is].
 var (
-	ErrConflict    error = wire.Conflict    // the id belongs to a job with another queue or payload
+	ErrConflict    error = wire.Conflict    // the id belongs to a job with another queue or payload, or one that cannot be replaced yet
 	ErrExpired     error = wire.Expired     // the submit is too old to be deduplicated
 	ErrFull        error = wire.Full        // a limit on jobs, bytes or free disk is reached
 	ErrNotFound    error = wire.NoJob       // no job has this id
-	ErrEnded       error = wire.Ended       // Cancel of a job that is done, or Retry of one that has not failed
+	ErrEnded       error = wire.Ended       // the job's state does not allow the Cancel, Retry or Reschedule
 	ErrStale       error = wire.Stale       // the lease is lost
 	ErrAuth        error = wire.NoAuth      // the secret is wrong
 	ErrInvalid     error = wire.Invalid     // the server rejected an argument
@@ -66,6 +70,8 @@ var (
 	ErrDoNotRetry = errors.New("do not retry")
 	// ErrTimeout is the [context.Cause] of a handler's context when the run timeout has passed.
 	ErrTimeout = errors.New("run timed out")
+	// ErrStopped is the [context.Cause] of a handler's context when the worker's StopTimeout has passed.
+	ErrStopped = errors.New("the worker is stopping")
 )
 
 // NewMember returns an [Options.Member] that lists this process as "role@host:pid", with the role,

@@ -24,7 +24,8 @@ type Worker struct {
 	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
 	// job. Options.Logger gets the stack of a panic.
 	// After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
-	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost or the run times out.
+	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost, the run times out or StopTimeout
+	// has passed; it has the values of Run's context. Return [Snooze] or [RetryAfter] to choose when the job runs again.
 	Handle func(ctx context.Context, j *Record) (output []byte, err error)
 
 	Name     string        // shown in Stats; default host name and process id
@@ -36,14 +37,18 @@ type Worker struct {
 	Queues []string
 	// Timeout fails a run that takes longer, as does the job's own Timeout; 0 = none.
 	Timeout time.Duration
-	// Grace is how long Handle has to return after a timeout; default 500 ms. The worker then reports the failure
+	// Grace is how long Handle has to return after either timeout; default 500 ms. The worker then reports the run
 	// and abandons the call, which no longer counts toward Parallel or delays the return of Run.
 	Grace time.Duration
+	// StopTimeout is how long handlers may continue after Run's context has ended; 0 = until they return. They are
+	// then canceled with [ErrStopped]. Unless one still succeeds or chooses its job's fate with [ErrDoNotRetry],
+	// [Snooze] or [RetryAfter], its job is handed back without spending a try.
+	StopTimeout time.Duration
 }
 
 const (
 	idle     = time.Second     // how long a LEASE waits for work
-	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight
+	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for hand-backs
 
 	defaultGrace = 500 * time.Millisecond // fits in the second that the server allows after any timeout
 
@@ -79,6 +84,7 @@ func (w Worker) validate() error {
 	bad(len(w.Queues) > wire.MaxQueues, "Queues has %d names: want at most %d", len(w.Queues), wire.MaxQueues)
 	bad(w.Timeout < 0 || w.Timeout > wire.MaxTimeout, "Timeout is %v: want 0 to %v", w.Timeout, wire.MaxTimeout)
 	bad(w.Grace < 0, "Grace is %v: want at least 0", w.Grace)
+	bad(w.StopTimeout < 0, "StopTimeout is %v: want at least 0", w.StopTimeout)
 	bad(w.Handle == nil, "Handle is required")
 	bad(w.Parallel < 1 || w.Parallel > wire.MaxCount, "Parallel is %d: want 1 to %d", w.Parallel, wire.MaxCount)
 	bad(w.Lease < 100*time.Millisecond || w.Lease > wire.MaxLease, "Lease is %v: want 100ms to %v", w.Lease, wire.MaxLease)
@@ -87,6 +93,8 @@ func (w Worker) validate() error {
 
 // Run works until ctx ends. It then completes the LEASE in flight, runs and reports every job that it holds, and
 // returns nil. It waits for a leader as long as there is none. An error is permanent: an option, or a wrong secret.
+//
+// With a StopTimeout, Run returns at most StopTimeout, Grace and 5 s after ctx ends, even without a leader.
 func (w Worker) Run(ctx context.Context) (err error) {
 	w = w.withDefaults()
 	if err := w.validate(); err != nil {
@@ -100,6 +108,14 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	defer context.AfterFunc(ctx, func() {
 		results.o.Logger.Log(slog.LevelInfo, "stopping once the leased jobs have run and a leader has their results")
 	})()
+	r := &runner{Worker: w, results: results, values: context.WithoutCancel(ctx), reporting: context.Background()}
+	if w.StopTimeout > 0 {
+		overdue, cancelOverdue := outlive(ctx, w.StopTimeout)
+		defer cancelOverdue()
+		reporting, cancelReporting := outlive(overdue, min(w.Grace, wire.MaxTimeout)+stopWait)
+		defer cancelReporting()
+		r.overdue, r.reporting = overdue.Done(), reporting
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait() // after leases has closed, so that no further job comes
 	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, idle
@@ -109,7 +125,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 	defer leases.Close()
 
-	r := &runner{Worker: w, leases: leases, results: results}
+	r.leases = leases
 	chaining, stopChaining := context.WithCancel(ctx)
 	defer stopChaining()
 	leasing, abandon := outlive(ctx, stopWait)
@@ -161,6 +177,9 @@ func outlive(ctx context.Context, d time.Duration) (context.Context, context.Can
 type runner struct {
 	Worker
 	leases, results *Client
+	values          context.Context           // Run's, but never canceled
+	overdue         <-chan struct{}           // closed when StopTimeout has passed; nil without one
+	reporting       context.Context           // ends when a stopping worker gives up on the cluster
 	refused         atomic.Pointer[time.Time] // when the cluster last refused a version 3 request
 	turn            int                       // the queue polled last; owned by Run
 }

@@ -20,10 +20,13 @@ type outcome struct {
 	err    error
 }
 
+// errHandBack is the outcome of a run that StopTimeout has interrupted or prevented.
+var errHandBack = &delayError{error: ErrStopped, snooze: true}
+
 // work runs and reports one job. Until chaining ends, it returns the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
 	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
-	if j.Runs >= j.Tries && errors.Is(r.results.Renew(context.Background(), j, r.Lease), ErrStale) {
+	if j.Runs >= j.Tries && errors.Is(r.results.Renew(r.reporting, j, r.Lease), ErrStale) {
 		return nil
 	}
 	o := r.run(j)
@@ -44,13 +47,19 @@ func (r *runner) work(chaining context.Context, j *Record) *Record {
 
 // report commits the outcome, together with a lease if chain is set and the cluster supports it.
 func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
-	ctx := context.Background()
+	ctx := r.reporting
 	if errors.Is(o.err, ErrDoNotRetry) {
 		err := r.results.Abort(ctx, j, o.output)
 		if !errors.Is(err, ErrUnsupported) {
 			return nil, err
 		}
 		r.Options.Logger.Log(slog.LevelWarn, `"do not retry" is reported as an ordinary failure`, "job", j.ID, "reason", err)
+	} else if e, ok := errors.AsType[*delayError](o.err); ok {
+		err := r.results.ok(ctx, e.request(j, o.output))
+		if !errors.Is(err, ErrUnsupported) {
+			return nil, err
+		}
+		r.Options.Logger.Log(slog.LevelWarn, "a snooze, retry delay or hand-back is reported as an ordinary failure", "job", j.ID, "reason", err)
 	}
 	finish := wire.Finish{ID: j.ID, Token: j.Token, Failed: o.err != nil, Output: o.output}
 	if chain {
@@ -63,7 +72,12 @@ func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 
 // run calls the handler and renews the lease meanwhile. A short job starts no goroutine for that.
 func (r *runner) run(j *Record) outcome {
-	ctx, cancel := context.WithCancelCause(context.Background())
+	select {
+	case <-r.overdue:
+		return outcome{err: errHandBack}
+	default:
+	}
+	ctx, cancel := context.WithCancelCause(r.values)
 	stopped := make(chan struct{})
 	renewal := time.AfterFunc(r.Lease/3, func() {
 		defer close(stopped)
@@ -74,7 +88,7 @@ func (r *runner) run(j *Record) outcome {
 			<-stopped
 		}
 	}()
-	if limit := min(cmp.Or(r.Timeout, j.Timeout), cmp.Or(j.Timeout, r.Timeout)); limit > 0 {
+	if limit := min(cmp.Or(r.Timeout, j.Timeout), cmp.Or(j.Timeout, r.Timeout)); limit > 0 || r.overdue != nil {
 		return r.handleWithin(ctx, *j, limit)
 	}
 	return r.handle(ctx, j)
@@ -104,26 +118,53 @@ func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	return o
 }
 
-// handleWithin takes a copy of the job, because the handler may outlive the call.
+// handleWithin enforces the run's timeout, unless limit is 0, and the worker's StopTimeout. It takes
+// a copy of the job, because the handler may outlive the call.
 func (r *runner) handleWithin(ctx context.Context, j Record, limit time.Duration) (o outcome) {
-	id, timedOut := j.ID, fmt.Errorf("%w after %v", ErrTimeout, limit)
-	deadline := time.Now().Add(limit)
-	ctx, cancel := context.WithDeadlineCause(ctx, deadline, timedOut)
-	defer cancel()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var timedOut error
+	var expired <-chan time.Time
+	id, deadline := j.ID, time.Now().Add(limit)
+	if limit > 0 {
+		var cancel context.CancelFunc
+		timedOut, expired = fmt.Errorf("%w after %v", ErrTimeout, limit), time.After(limit)
+		ctx, cancel = context.WithDeadlineCause(ctx, deadline, timedOut)
+		defer cancel()
+	}
 	returned := make(chan outcome, 1)
 	go func() { returned <- r.handle(ctx, &j) }()
+	await := func() outcome {
+		select {
+		case o := <-returned:
+			return o
+		case <-time.After(r.Grace):
+			r.Options.Logger.Log(slog.LevelWarn, "abandoning a handler that ignores its timeout", "job", id)
+			return outcome{err: context.Cause(ctx)}
+		}
+	}
 	select {
 	case o = <-returned:
-		if time.Now().Before(deadline) {
+		if limit == 0 || time.Now().Before(deadline) {
 			return o
 		}
-	case <-time.After(time.Until(deadline.Add(r.Grace))):
-		r.Options.Logger.Log(slog.LevelWarn, "abandoning a handler that ignores its timeout", "job", id)
+	case <-expired:
+		o = await()
+	case <-r.overdue:
+		stop(ErrStopped)
+		o = await()
+		if _, chosen := errors.AsType[*delayError](o.err); o.err != nil && !chosen && !errors.Is(o.err, ErrDoNotRetry) {
+			o.err = errHandBack
+		}
+		return o
 	}
 	if output := bytes.TrimRight(o.output, "\n"); len(output) > 0 {
 		o.output = fmt.Append(slices.Clip(output), "\n", timedOut)
 	} else {
 		o.output = []byte(timedOut.Error())
+	}
+	if e, ok := errors.AsType[*delayError](o.err); ok && e.snooze { // a run that timed out spends its try
+		o.err = nil
 	}
 	return outcome{o.output, errors.Join(timedOut, o.err)}
 }

@@ -33,14 +33,9 @@ func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.R
 
 // ended waits until the job has ended.
 func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
-	for {
-		j, err := c.Get(t.Context(), id)
-		require.NoError(t, err)
-		if j.State.HasEnded() {
-			return j
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	j, err := c.Wait(t.Context(), id)
+	require.NoError(t, err)
+	return j
 }
 
 func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {

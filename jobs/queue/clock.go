@@ -15,7 +15,7 @@ func (s *State) resume(now int64) {
 			j.at = max(j.at+gap, now+leaseGrace)
 		case j.hasEnded():
 			j.at += gap
-		case j.runs > 0 && gap < 0: // a retry backoff may end early, but must not grow
+		case gap < 0 && j.hasRelativeDue(): // a backoff or snooze may end early, but must not grow
 			j.at += gap
 			j.edit().due = j.at
 		}
@@ -24,6 +24,11 @@ func (s *State) resume(now int64) {
 	if gap < -clockSkew {
 		s.rewound = max(s.rewound, s.now+clockSkew)
 	}
+}
+
+func (j *job) hasRelativeDue() bool {
+	d := j.view()
+	return (j.runs > 0 || d.started != 0) && !d.rescheduled
 }
 
 // mayBeForgotten reports whether an unknown id, first sent at since, may belong to a job that has
@@ -49,7 +54,7 @@ const maxIdle = 10 * 1000
 
 // Overdue reports whether an entry without requests is needed to advance the timers.
 func (s *State) Overdue(now time.Time) bool {
-	return s.late(now.UnixMilli()) || s.timers.len() > 0 && now.UnixMilli()-s.now > maxIdle
+	return s.late(now.UnixMilli()) || s.refillDue(now.UnixMilli()) || s.timers.len() > 0 && now.UnixMilli()-s.now > maxIdle
 }
 
 func (s *State) late(now int64) bool { return s.timers.len() > 0 && s.timers.first().at <= now }

@@ -58,15 +58,20 @@ func (s *State) pause(q wire.Pause) error {
 	case s.paused[q.Queue] != q.Resume: // already as requested
 	case q.Resume:
 		delete(s.paused, q.Queue)
-		if s.Ready(q.Queue) {
-			s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: q.Queue})
-		}
+		s.announce(q.Queue)
 	case len(s.paused) >= maxPaused:
 		return wire.Refuse(wire.Full, "%d queues are paused, which is the limit", maxPaused)
 	default:
 		s.paused[q.Queue] = true
 	}
 	return nil
+}
+
+// announce wakes the workers of a queue that may have become ready.
+func (s *State) announce(name string) {
+	if s.Ready(name) {
+		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: name})
+	}
 }
 
 // Paused returns the sorted names of the paused queues.

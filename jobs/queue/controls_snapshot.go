@@ -3,8 +3,10 @@ package queue
 import (
 	"io"
 	"maps"
+	"math"
 	"slices"
 
+	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
@@ -12,6 +14,8 @@ import (
 // begins with its length.
 //
 //	keepEnded keepFailed [paused queue] [queue served] [job timeout grace deadline] [request reply]
+//
+// Version 4 appends [queue running rate next], with the rate as the bits of a float64.
 func (s *State) appendControls(b []byte) []byte {
 	if s.version < 3 {
 		return b
@@ -32,6 +36,14 @@ func (s *State) appendControls(b []byte) []byte {
 	b = appendInts(b, int64(len(s.receiptOrder)))
 	for _, id := range s.receiptOrder {
 		b = resp.AppendBulkString(resp.AppendBulkString(b, id), s.receipts[id])
+	}
+	if s.version < 4 {
+		return b
+	}
+	b = appendInts(b, int64(len(s.limits)))
+	for _, name := range slices.Sorted(maps.Keys(s.limits)) {
+		l := s.limits[name]
+		b = appendInts(resp.AppendBulkString(b, name), int64(l.Running), int64(math.Float64bits(l.Rate)), l.next)
 	}
 	return b
 }
@@ -75,5 +87,11 @@ func (s *State) readControls(b []byte) error {
 	})
 	each(func(id string) { s.deadlines[id] = deadline{r.int(), r.int(), r.int()} })
 	each(func(id string) { s.remember(id, r.text()) })
+	if s.version >= 4 {
+		each(func(name string) {
+			s.limits[name] = &limit{wire.QueueLimits{Running: int(r.int()), Rate: math.Float64frombits(uint64(r.int()))}, r.int()}
+			s.noteThrottled(name)
+		})
+	}
 	return r.err
 }

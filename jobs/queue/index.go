@@ -117,6 +117,28 @@ func (s *indexSet) skip(after uint64, count int) uint64 {
 	return 0
 }
 
+// previous returns the highest member below before, or 0. A before of 0 is above all members.
+func (s *indexSet) previous(before uint64) uint64 {
+	if s.runs == nil {
+		return 0
+	}
+	most := before - 1
+	run, at := s.search(most)
+	for words := s.runs[run][:min(at+1, len(s.runs[run]))]; ; words = s.runs[run] {
+		for _, w := range slices.Backward(words) {
+			if w.base == most&^63 {
+				w.bits &= 2<<(most&63) - 1
+			}
+			if w.base <= most && w.bits != 0 {
+				return w.base + uint64(bits.Len64(w.bits)) - 1
+			}
+		}
+		if run--; run < 0 {
+			return 0
+		}
+	}
+}
+
 // matching returns the jobs of a queue in a state. An empty name or anyState selects all.
 func (s *State) matching(queue string, is state) *indexSet {
 	if queue == "" {

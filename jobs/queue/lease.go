@@ -37,7 +37,8 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 			from.served = s.last
 		}
 		d := j.edit()
-		d.token, d.worker = s.last, intern(q.Worker)
+		d.token, d.worker, d.started, d.rescheduled = s.last, intern(q.Worker), s.stamp(), false
+		s.countStart(from)
 		if !d.unconfirmed {
 			j.runs++
 		}
@@ -65,14 +66,14 @@ func (s *State) nextQueue(q *wire.LeaseNext) *queue {
 }
 
 func (s *State) readyQueue(name string) *queue {
-	if q := s.queues[name]; q != nil && q.ready.len() > 0 && !s.paused[name] {
+	if q := s.queues[name]; q != nil && q.ready.len() > 0 && !s.paused[name] && s.withinLimits(q) {
 		return q
 	}
 	return nil
 }
 
 // replay answers a LEASE whose reply was lost. Its jobs have not run, so their leases start anew,
-// even those that have expired meanwhile.
+// even those that have expired meanwhile. If such a job has lost its slot, it gets its try back instead.
 func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 	slices.SortFunc(g.jobs, func(a, b *job) int { // a snapshot does not keep the order
 		if before(a, b) {
@@ -80,8 +81,12 @@ func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 		}
 		return 1
 	})
-	for _, j := range g.jobs {
-		s.restartRun(s.willChange(j))
+	for _, j := range slices.Clone(g.jobs) {
+		if s.willChange(j); s.lostSlot(j) {
+			s.giveBack(j, s.now)
+			continue
+		}
+		s.restartRun(j)
 		s.hold(j, d)
 	}
 	return g.jobs
@@ -149,7 +154,13 @@ func (s *State) leased(id string, token uint64) (*job, error) {
 	return nil, wire.Refuse(wire.Stale, "the lease is lost: it expired, or the job finished or was canceled")
 }
 
+// lostSlot reports whether the job's lease has expired, and its queue has no room to resume it.
+func (s *State) lostSlot(j *job) bool { return j.state != running && !s.hasSlot(j.queue) }
+
 func (s *State) renew(q wire.Renew) error {
+	if j := s.find(q.ID); j != nil && j.view().token == q.Token && s.lostSlot(j) {
+		return wire.Refuse(wire.Stale, "the lease has expired, and the queue is at its limit of running jobs")
+	}
 	j, err := s.leased(q.ID, q.Token)
 	if err == nil && s.timedOut(j) {
 		return wire.Refuse(wire.Stale, "the run has timed out")
@@ -170,12 +181,13 @@ func (s *State) expire(j *job) {
 		s.timeOut(j)
 		return
 	}
-	j.queue.Failures++
+	reason := fmt.Appendf(nil, "the lease of worker %q ended", j.view().worker)
+	s.countFailure(j, reason)
 	if j.runs < j.tries {
 		s.ready(j)
 		return
 	}
-	s.setValue(j, output, fmt.Appendf(nil, "the lease of worker %q ended", j.view().worker))
+	s.setValue(j, output, reason)
 	token := j.view().token
 	s.end(j, failed)
 	if j.view().grant != nil { // no other worker will run it, so this one may still renew or finish it

@@ -15,13 +15,23 @@ func (s *State) Usage() Usage { return Usage{Unfinished: s.unfinished, PayloadBy
 func (s *State) CheckSubmit(q wire.Submit) error { return s.checkSubmit(&q, hash(&q.Job)) }
 
 func (s *State) checkSubmit(q *wire.Submit, sum uint64) error {
-	if j := s.find(q.ID); j != nil && j.hash == sum {
-		return &wire.Refusal{Word: wire.Exists, Index: j.index}
+	if j := s.find(q.ID); q.Replace != "" {
+		if err := s.checkReplace(j, q, sum); err != nil {
+			return err
+		}
 	} else if j != nil {
-		return wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
+		return j.duplicate(sum)
 	}
 	if since := wire.Millis(q.Since); since != 0 && s.mayBeForgotten(since) {
 		return wire.Refuse(wire.Expired, "first sent so long ago that the job may have run and been forgotten; if it is new, check the clocks")
 	}
 	return nil
+}
+
+// duplicate is the reply to a submit with the job's id and that hash.
+func (j *job) duplicate(sum uint64) error {
+	if j.hash == sum {
+		return &wire.Refusal{Word: wire.Exists, Index: j.index, State: names[j.state]}
+	}
+	return wire.Refuse(wire.Conflict, "the id belongs to another job, of queue %q", j.queue.Name)
 }

@@ -128,12 +128,18 @@ func (s *State) lineOf(j *job) *line {
 	return &s.timers
 }
 
-// move takes the job out of its line and puts it into another one, or the same.
-func (s *State) move(j *job, to lineKind) {
+// move takes the job out of its line and puts it into another one, or the same, with a new time.
+func (s *State) move(j *job, to lineKind, at int64) {
 	if j.in != noLine {
 		s.lineOf(j).remove(j)
 	}
-	if j.in = to; to != noLine {
+	if j.in == readyLine {
+		j.queue.readySince.remove(j.at)
+	}
+	if j.in, j.at = to, at; to != noLine {
 		s.lineOf(j).add(j)
+	}
+	if to == readyLine {
+		j.queue.readySince.add(at)
 	}
 }

@@ -41,6 +41,6 @@ func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
 
 // The default limit on records is computed from these sizes.
 func TestAJobStaysWithinItsSizeClass(t *testing.T) {
-	require.LessOrEqual(t, int(unsafe.Sizeof(job{})), 96)
+	require.LessOrEqual(t, int(unsafe.Sizeof(job{})), 112)
 	require.LessOrEqual(t, int(unsafe.Sizeof(details{})), 80)
 }

@@ -71,12 +71,13 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 func (c *Snapshot) State() (*State, error) {
 	s := NewStored(c.storage)
 	s.counters, s.table = c.counters, newTable(c.jobs)
-	var queue, worker string // consecutive jobs tend to share them
+	var queue string // consecutive jobs tend to share these
+	var worker name
 	for r := range c.rows() {
 		if queue != string(r.queue) {
 			queue = string(r.queue)
 		}
-		if worker != string(r.worker) {
+		if worker.String() != string(r.worker) {
 			worker = intern(string(r.worker))
 		}
 		j := r.job
@@ -93,7 +94,7 @@ func (c *Snapshot) State() (*State, error) {
 func (c *Snapshot) Refs() iter.Seq[Ref] {
 	return func(yield func(Ref) bool) {
 		for r := range c.rows() {
-			for which := range valueCount {
+			for which := range r.values() {
 				if ref := r.ref(which); ref.Segment != 0 && !yield(ref) {
 					return
 				}

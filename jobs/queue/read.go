@@ -53,9 +53,13 @@ func (s *State) BeginList(q wire.List) (finish func() wire.Page) { return s.begi
 func (s *State) BeginListNoOutput(q wire.List) (finish func() wire.Page) { return s.beginList(q, true) }
 
 func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) {
-	r, matches, count := &reading{storage: s.storage, noOutput: noOutput}, s.selected(q.Queue, q.State), cmp.Or(q.Count, 100)
+	r, matches, count := &reading{storage: s.storage, noOutput: noOutput}, s.listed(q), cmp.Or(q.Count, 100)
+	step := matches.next
+	if q.Newest {
+		step = matches.previous
+	}
 	var next uint64
-	for at, rest := matches.next(q.After), s.jobs; at != 0; at = matches.next(at) {
+	for at, rest := step(q.After), s.jobs; at != 0; at = step(at) {
 		if len(r.records) == count || r.size > maxLeased {
 			next = rest[0].index
 			break
@@ -63,10 +67,25 @@ func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) 
 		if len(r.records) == cap(r.records) { // a page tends to be tiny or full
 			r.records = slices.Grow(r.records, min(count-len(r.records), 1+32*len(r.records)))
 		}
+		if q.Newest {
+			rest = s.jobs
+		}
 		rest = seek(rest, at)
 		r.add(rest[0], q.Full)
 	}
 	return func() wire.Page { return wire.Page{Jobs: r.load(), Next: next} }
+}
+
+func (s *State) listed(q wire.List) *indexSet {
+	switch {
+	case !q.Retrying:
+		return s.selected(q.Queue, q.State)
+	case q.Queue == "":
+		return &s.retrying
+	case s.queues[q.Queue] != nil:
+		return &s.queues[q.Queue].retrying
+	}
+	return new(indexSet)
 }
 
 // selected is matching for the name of a state. An unknown one matches nothing.
@@ -93,7 +112,7 @@ func (s *State) Last() uint64 { return s.last }
 // Ready reports whether a lease of that queue would get a job.
 func (s *State) Ready(name string) bool { return s.readyQueue(name) != nil }
 
-// Queues returns the queues that have jobs or are paused, by name.
+// Queues returns the queues that have jobs or limits, or are paused, by name.
 func (s *State) Queues() []wire.Queue { return s.BeginQueues()() }
 
 // BeginQueues is [State.Queues] in two steps. The second one sorts, and does not use the State.
@@ -102,14 +121,22 @@ func (s *State) BeginQueues() (finish func() []wire.Queue) {
 	for _, q := range s.queues {
 		w := q.Queue
 		w.Waiting, w.Delayed = q.ready.len(), q.Waiting-q.ready.len()
-		if w.Waiting > 0 {
-			w.Oldest = moment(q.ready.first().at)
-		}
+		w.Oldest, w.FailingSince = moment(q.readySince.earliest()), moment(q.failingSince.earliest())
 		all = append(all, w)
 	}
 	for name := range s.paused {
 		if s.queues[name] == nil {
 			all = append(all, wire.Queue{Name: name})
+		}
+	}
+	for name := range s.limits {
+		if s.queues[name] == nil && !s.paused[name] {
+			all = append(all, wire.Queue{Name: name})
+		}
+	}
+	for i := range all {
+		if l := s.limits[all[i].Name]; l != nil {
+			all[i].Limits = l.QueueLimits
 		}
 	}
 	return func() []wire.Queue {

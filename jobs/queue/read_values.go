@@ -21,38 +21,50 @@ type reading struct {
 
 type target struct{ record, which int }
 
-// add appends a job's record. Unless it is full, it has no payload and only the end of the output.
+// valueOf returns the field for one of a job's values.
+func valueOf(r *wire.Record, which int) *[]byte {
+	switch which {
+	case payload:
+		return &r.Payload
+	case output:
+		return &r.Output
+	}
+	return &r.Errors[which-fixedValues].Output
+}
+
+// add appends a job's record. Unless it is full, it has no payload, only the end of the output, and
+// only the last error.
 func (r *reading) add(j *job, full bool) {
 	r.records = append(r.records, j.record(j.queue.Name))
+	skipBytes, skipErrors := 0, 0
 	if full {
-		r.addValue(j, payload, 0)
-		r.addValue(j, output, 0)
+		r.addValue(j, payload, payload, 0)
 	} else {
-		r.addValue(j, output, max(0, j.size(output)-wire.ListOutput))
+		skipBytes, skipErrors = max(0, j.size(output)-wire.ListOutput), max(0, j.values()-fixedValues-1)
+	}
+	if r.noOutput {
+		return
+	}
+	r.addValue(j, output, output, skipBytes)
+	r.records[len(r.records)-1].Errors = j.errors(skipErrors)
+	for which := fixedValues + skipErrors; which < j.values(); which++ {
+		r.addValue(j, which, which-skipErrors, 0)
 	}
 }
 
-func (r *reading) addValue(j *job, which, skip int) {
-	if which == output && r.noOutput {
-		return
-	}
-	ref, to := j.ref(which), target{len(r.records) - 1, which}
+// addValue puts a value, without its first skip bytes, into a field of the latest record.
+func (r *reading) addValue(j *job, which, field, skip int) {
+	ref, to := j.ref(which), target{len(r.records) - 1, field}
 	switch r.size += int(ref.Size) - skip; {
 	case ref.Size == 0:
 	case ref.Segment == 0:
-		r.set(to, j.view().memory[which][skip:])
+		r.set(to, j.inMemory(which)[skip:])
 	default:
 		r.refs, r.targets = append(r.refs, Ref{ref.Segment, ref.Offset + uint32(skip), ref.Size - uint32(skip)}), append(r.targets, to)
 	}
 }
 
-func (r *reading) set(to target, value []byte) {
-	if to.which == payload {
-		r.records[to.record].Payload = value
-	} else {
-		r.records[to.record].Output = value
-	}
-}
+func (r *reading) set(to target, value []byte) { *valueOf(&r.records[to.record], to.which) = value }
 
 // load completes the records without using the State. See [Storage] for the errors.
 func (r *reading) load() []wire.Record {

@@ -14,7 +14,7 @@ func (s *State) Relocate(after uint64, move func(Ref) Ref) (next uint64) {
 		rest, next = rest[:relocateStep], rest[relocateStep-1].index
 	}
 	for _, j := range rest {
-		for which := range valueCount {
+		for which := range j.values() {
 			if ref := j.ref(which); ref.Segment != 0 {
 				j.setRef(which, move(ref))
 			}

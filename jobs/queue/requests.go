@@ -16,7 +16,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	}
 	s.last++
 	j := newJob(&wire.Record{Job: q.Job, Index: s.last})
-	j.hash = sum
+	j.hash, j.submitted = sum, s.stamp()
 	s.setValue(j, payload, q.Payload)
 	if s.version >= 2 {
 		j.seen = min(since, s.now+clockSkew)
@@ -27,17 +27,23 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	if j.backoff == 0 {
 		j.backoff = defaultBackoff
 	}
-	s.add(j, q.Queue)
-	j.queue.Submitted++
-	if due := j.view().due; due > s.now {
-		s.timer(j, waiting, due)
+	if q.Replace == "" {
+		s.add(j, q.Queue)
 	} else {
-		s.ready(j)
+		s.replace(j, &q)
 	}
+	j.queue.Submitted++
+	s.wait(j, j.view().due)
 	return j.index, nil
 }
 
-func (s *State) finish(q wire.Finish, final bool) error {
+// The delay after a failed run is a number of milliseconds, or one of these.
+const (
+	byBackoff = -1
+	noRetry   = -2
+)
+
+func (s *State) finish(q wire.Finish, delay int64) error {
 	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
@@ -53,15 +59,20 @@ func (s *State) finish(q wire.Finish, final bool) error {
 		s.end(j, done)
 		return nil
 	}
-	s.failRun(j, final)
+	s.failRun(j, q.Output, delay)
 	return nil
 }
 
 // failRun schedules the next try, unless the failure is final or none is left.
-func (s *State) failRun(j *job, final bool) {
-	j.queue.Failures++
-	if final || j.runs >= j.tries {
+func (s *State) failRun(j *job, output []byte, delay int64) {
+	s.countFailure(j, output)
+	if delay == noRetry || j.runs >= j.tries {
 		s.end(j, failed)
+		return
+	}
+	if delay != byBackoff {
+		j.edit().due = s.now + delay
+		s.wait(j, j.view().due)
 		return
 	}
 	pause := int64(j.backoff)
@@ -96,6 +107,47 @@ func (s *State) retry(id string) error {
 	}
 	s.detach(j)
 	j.runs, j.edit().token = 0, 0
+	s.setFailingSince(j, 0)
 	s.ready(j)
+	return nil
+}
+
+func (s *State) snooze(q wire.Snooze) error {
+	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && j.state != done {
+		return nil // the reply to the first one was lost
+	}
+	j, err := s.leased(q.ID, q.Token)
+	if err == nil {
+		j.edit().spoken = q.Token
+		s.giveBack(j, s.now+q.Delay.Milliseconds())
+	}
+	return err
+}
+
+// giveBack ends the job's latest lease and returns its try.
+func (s *State) giveBack(j *job, due int64) {
+	s.detach(j)
+	d := j.edit()
+	d.token, d.unconfirmed, d.due = 0, false, due
+	if j.runs--; j.runs == 0 { // an expiry of this lease no longer counts
+		s.setFailingSince(j, 0)
+	}
+	s.wait(j, due)
+}
+
+func (s *State) reschedule(q wire.Reschedule) error {
+	j, due := s.willChange(s.find(q.ID)), max(wire.Millis(q.Due), s.now)
+	switch {
+	case j == nil:
+		return wire.Refuse(wire.NoJob, "")
+	case j.state != waiting:
+		return wire.Refuse(wire.Ended, "only a waiting job can be rescheduled, this one is %s", names[j.state])
+	case j.in == readyLine && due == s.now:
+		return nil
+	}
+	s.detach(j) // an expired lease must not resume before the new time
+	d := j.edit()
+	d.token, d.due, d.rescheduled = 0, due, true
+	s.wait(j, due)
 	return nil
 }

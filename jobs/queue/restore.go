@@ -80,7 +80,11 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	if is < 1 {
 		return fmt.Errorf("job %.128q has the unknown state %.20q", record.ID, record.State)
 	}
-	for which, b := range [...][]byte{payload: record.Payload, output: record.Output} {
+	if len(record.Errors) > maxErrors {
+		return fmt.Errorf("job %.128q has %d errors", record.ID, len(record.Errors))
+	}
+	for which := range j.values() {
+		b := *valueOf(&record, which)
 		if len(b) == 0 {
 			continue
 		}
@@ -90,16 +94,25 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 		}
 		j.set(which, b, at)
 	}
-	s.restore(j, record.Queue, state(is), r.int() == 1)
+	ready := r.int() == 1
 	if format != 1 {
 		if j.seen = r.int(); r.int() == 1 {
 			j.edit().unconfirmed = true
 		}
 		s.attach(j, r.text())
-	} else if j.state != done && j.state != canceled && j.hash != hash(&record.Job) {
+	} else if state(is) != done && state(is) != canceled && j.hash != hash(&record.Job) {
 		// Format 1 has no checksum, but the deduplication hash covers queue and payload.
 		return fmt.Errorf("the payload of job %.128q does not match its hash", record.ID)
 	}
+	if s.version >= 4 {
+		if r.int() == 1 {
+			j.edit().rescheduled = true
+		}
+		if request := uint64(r.int()); request != 0 {
+			j.editExtras().request = request
+		}
+	}
+	s.restore(j, record.Queue, state(is), ready)
 	return r.err
 }
 
@@ -107,13 +120,13 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 func (s *State) restore(j *job, queue string, is state, ready bool) {
 	s.add(j, queue)
 	s.become(j, is)
-	for which := range s.bytes {
-		s.bytes[which] += int64(j.size(which))
+	for which := range j.values() {
+		s.bytes[min(which, output)] += int64(j.size(which))
 	}
 	if ready {
-		s.move(j, readyLine)
+		s.move(j, readyLine, j.at)
 	} else {
-		s.move(j, timerLine)
+		s.move(j, timerLine, j.at)
 	}
 }
 

@@ -32,17 +32,20 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 	if d.grant != nil {
 		grant = d.grant.id
 	}
-	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), d.worker), grant)
+	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), d.worker.String()), grant)
 	b = appendVarints(b, int64(c.last-j.index), int64(d.token), int64(d.spoken), int64(j.hash), d.due, j.at-c.now, j.seen-c.now,
 		int64(j.backoff), int64(d.timeout), int64(j.priority), int64(j.runs), int64(j.tries),
 		int64(j.state)<<2|bit(d.unconfirmed)<<1|bit(j.in == readyLine))
-	for which := range valueCount {
+	if c.version >= 4 {
+		b = c.appendHistory(b, j)
+	}
+	for which := range j.values() {
 		ref := j.ref(which)
 		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
 			continue
 		}
 		if ref.Segment == 0 {
-			ref.Offset, c.memory = uint32(len(c.memory)), append(c.memory, d.memory[which])
+			ref.Offset, c.memory = uint32(len(c.memory)), append(c.memory, j.inMemory(which))
 		}
 		b = appendVarints(b, int64(ref.Segment), int64(ref.Offset))
 	}
@@ -58,7 +61,10 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 	r.priority, r.runs, r.tries = int16(d.int()), int16(d.int()), int16(d.int())
 	flags := d.int()
 	r.state, r.decoded.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
-	for which := range valueCount {
+	if c.version >= 4 {
+		c.readHistory(d, r)
+	}
+	for which := range r.values() {
 		size := uint32(d.int())
 		if size == 0 {
 			continue
@@ -69,6 +75,35 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 			r.setRef(which, ref)
 		}
 	}
+}
+
+// appendHistory appends the fields that version 4 adds, except for the outputs of the errors.
+func (c *Snapshot) appendHistory(b []byte, j *job) []byte {
+	d, x := j.view(), j.viewExtras()
+	b = appendVarints(b, j.submitted, d.started, j.ended, int64(x.request), int64(len(x.errors))<<1|bit(d.rescheduled))
+	for _, e := range x.errors {
+		b = appendText(appendVarints(b, e.at, int64(e.run)), e.worker.String())
+	}
+	if len(x.errors) > 0 {
+		b = appendVarints(b, x.failingSince)
+	}
+	return b
+}
+
+func (c *Snapshot) readHistory(d *decoder, r *row) {
+	r.submitted, r.decoded.started, r.ended = d.int(), d.int(), d.int()
+	if request := uint64(d.int()); request != 0 {
+		r.editExtras().request = request
+	}
+	flags := d.int()
+	if r.decoded.rescheduled = flags&1 != 0; flags>>1 == 0 {
+		return
+	}
+	x := r.editExtras()
+	for range min(flags>>1, maxErrors) {
+		x.errors = append(x.errors, runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))})
+	}
+	x.failingSince = d.int()
 }
 
 // rows yields the jobs by index, reusing one row.

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"runtime"
@@ -20,7 +19,7 @@ import (
 //
 //	head     format now last queues jobs | version horizon rewound
 //	queue    name submitted done failures
-//	job      record hash spoken at ready | seen unconfirmed grant
+//	job      record hash spoken at ready | seen unconfirmed grant; since version 4 also rescheduled request
 //	controls chunk more; since version 3, see appendControls
 //	trailer  XXH64 of all bytes before it; since version 3 padded to 20 digits
 const newestFormat = 2
@@ -143,17 +142,19 @@ func (c *Snapshot) writeRecords(w io.Writer, format int, from Storage) error {
 	if _, err := w.Write(b); err != nil {
 		return err
 	}
-	var buffers, loaded [2][]byte
+	var buffers [fixedValues + maxErrors][]byte
 	for j := range c.rows() {
-		var errs [2]error
-		for which := range loaded {
+		r := j.record(string(j.queue))
+		r.ID, r.Worker, r.Errors = string(j.id), string(j.worker), j.errors(0)
+		for which := range j.values() {
 			buffers[which] = slices.Grow(buffers[which], j.size(which))
-			loaded[which], errs[which] = j.load(from, buffers[which], which, 0)
+			value, err := j.load(from, buffers[which], which, 0)
+			if err != nil {
+				return err
+			}
+			*valueOf(&r, which) = value
 		}
-		if err := errors.Join(errs[:]...); err != nil {
-			return err
-		}
-		b = appendJob(b[:0], j, loaded, format)
+		b = c.appendJob(b[:0], j, &r, format)
 		if _, err := w.Write(b); err != nil {
 			return err
 		}
@@ -169,19 +170,23 @@ func trailer(sum uint64, version int) []byte {
 	return resp.AppendBulkString(b, fmt.Sprintf("%020d", sum))
 }
 
-func appendJob(b []byte, j *row, loaded [2][]byte, format int) []byte {
+func (c *Snapshot) appendJob(b []byte, j *row, r *wire.Record, format int) []byte {
 	fields := 8
 	if format < 2 {
 		fields = 5
+	} else if c.version >= 4 {
+		fields = 10
 	}
-	r := j.record(string(j.queue))
-	r.ID, r.Worker, r.Payload, r.Output = string(j.id), string(j.worker), loaded[payload], loaded[output]
-	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), &r)
+	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), r)
 	b = appendInts(b, int64(j.hash), int64(j.view().spoken), j.at, bit(j.ready))
 	if format < 2 {
 		return b
 	}
-	return resp.AppendBulk(appendInts(b, j.seen, bit(j.view().unconfirmed)), j.grant)
+	b = resp.AppendBulk(appendInts(b, j.seen, bit(j.view().unconfirmed)), j.grant)
+	if c.version < 4 {
+		return b
+	}
+	return appendInts(b, bit(j.view().rescheduled), int64(j.viewExtras().request))
 }
 
 func appendInts(b []byte, all ...int64) []byte {

@@ -20,6 +20,7 @@ import (
 type State struct {
 	counters
 	controls
+	limiter
 	table
 	grants map[string]*grant
 	queues map[string]*queue
@@ -28,14 +29,15 @@ type State struct {
 
 	captures   captures
 	byState    stateIndex
+	retrying   indexSet
 	unfinished int // waiting and running jobs
 
 	storage Storage  // nil = payloads and outputs are in memory
 	bytes   [2]int64 // of all payloads, and of all outputs
 
 	entry       applying
-	loaded      [valueCount][]byte // buffers for replies
-	entryLeased int                // payload bytes leased by the current entry
+	loaded      [fixedValues][]byte // buffers for replies
+	entryLeased int                 // payload bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
@@ -54,7 +56,7 @@ func New() *State { return NewStored(nil) }
 func NewStored(storage Storage) *State {
 	return &State{
 		storage:  storage,
-		counters: counters{version: 1}, controls: newControls(), timers: newLine(earlier),
+		counters: counters{version: 1}, controls: newControls(), limiter: newLimiter(), timers: newLine(earlier),
 		table: newTable(0), queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
@@ -77,7 +79,7 @@ func (s *State) apply(dst, entry []byte) ([]byte, error) {
 	if h.Resume {
 		s.resume(h.Now.UnixMilli())
 	}
-	s.now = h.Now.UnixMilli()
+	s.setTime(h.Now.UnixMilli())
 	s.entryLeased = 0
 	s.pass()
 	for r.More() {
@@ -111,7 +113,7 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
 	case wire.LeaseNext:
 		if q.Finish != nil && !s.Granted(q.ID) {
-			err = s.finish(*q.Finish, false)
+			err = s.finish(*q.Finish, byBackoff)
 		}
 		if err == nil {
 			return s.appendLeased(dst, s.lease(q)), nil
@@ -119,9 +121,19 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	case wire.Renew:
 		err = s.renew(q)
 	case wire.Finish:
-		err = s.finish(q, false)
+		err = s.finish(q, byBackoff)
 	case wire.Abort:
-		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, true)
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, noRetry)
+	case wire.FailAfter:
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, q.Delay.Milliseconds())
+	case wire.Snooze:
+		err = s.snooze(q)
+	case wire.Reschedule:
+		return s.onceOK(dst, q.RequestID, func() error { return s.reschedule(q) }), nil
+	case wire.Limit:
+		return s.onceOK(dst, q.RequestID, func() error { return s.setLimits(q) }), nil
+	case wire.CancelOnce:
+		return s.onceOK(dst, q.RequestID, func() error { return s.cancel(q.ID) }), nil
 	case wire.Cancel:
 		err = s.cancel(q.ID)
 	case wire.Retry:
@@ -174,15 +186,22 @@ func (s *State) ready(j *job) {
 	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
-	j.at = s.now
-	s.move(j, readyLine)
+	s.move(j, readyLine, s.now)
+}
+
+// wait makes the job ready at that time, or now if it has passed.
+func (s *State) wait(j *job, due int64) {
+	if due > s.now {
+		s.timer(j, waiting, due)
+	} else {
+		s.ready(j)
+	}
 }
 
 // timer gives the job a state that ends at a time.
 func (s *State) timer(j *job, to state, at int64) {
 	s.become(j, to)
-	j.at = at
-	s.move(j, timerLine)
+	s.move(j, timerLine, at)
 }
 
 // end is the last run's, or that of a job that is canceled. Who cannot run any more needs no
@@ -197,17 +216,27 @@ func (s *State) end(j *job, to state) {
 	if s.version >= 2 {
 		j.seen = max(j.seen, s.now)
 	}
+	if to == done {
+		s.setFailingSince(j, 0)
+	}
+	j.ended = s.stamp()
 	s.timer(j, to, s.now+s.retention(to))
 	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(nil, j, output)})
 }
 
 func (s *State) forget(j *job) {
 	s.horizon = max(s.horizon, j.seen)
+	s.remove(j)
+}
+
+// remove deletes an ended job, and its queue if that has no other.
+func (s *State) remove(j *job) {
 	s.detach(j)
-	s.setValue(j, payload, nil)
-	s.setValue(j, output, nil)
+	for which := range j.values() {
+		s.setValue(j, which, nil)
+	}
 	s.become(j, forgotten)
-	s.move(j, noLine)
+	s.move(j, noLine, 0)
 	if j.queue.jobs--; j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)
 	}
@@ -216,13 +245,18 @@ func (s *State) forget(j *job) {
 
 // add takes a job in, which is in no line yet.
 func (s *State) add(j *job, name string) {
+	s.assign(j, name)
+	s.table.add(j)
+}
+
+// assign makes the job a member of a queue, which it creates if necessary.
+func (s *State) assign(j *job, name string) {
 	j.queue = s.queues[name]
 	if j.queue == nil {
 		j.queue = &queue{Queue: wire.Queue{Name: name}, ready: newLine(before)}
 		s.queues[name] = j.queue
 	}
 	j.queue.jobs++
-	s.table.add(j)
 }
 
 // hash is what tells two jobs with one id apart.

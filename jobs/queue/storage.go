@@ -22,25 +22,41 @@ type Storage interface {
 	Pin() (release func())
 }
 
-// A job has two values.
+// The values of a job are these two, followed by the outputs of its errors.
 const (
 	payload = iota
 	output
-	valueCount
+	fixedValues
 )
+
+func (j *job) values() int { return fixedValues + len(j.viewExtras().errors) }
 
 // ref locates a value. One whose Segment is 0 is in memory.
 func (j *job) ref(which int) Ref {
-	if which == payload {
+	switch which {
+	case payload:
 		return j.payload
+	case output:
+		return j.view().output
 	}
-	return j.view().output
+	return j.viewExtras().errors[which-fixedValues].output
+}
+
+// inMemory returns a value whose Segment is 0.
+func (j *job) inMemory(which int) []byte {
+	if which < fixedValues {
+		return j.viewExtras().memory[which]
+	}
+	return j.viewExtras().errors[which-fixedValues].memory
 }
 
 func (j *job) setRef(which int, at Ref) {
-	if which == payload {
+	switch {
+	case which == payload:
 		j.payload = at
-	} else if at != j.ref(output) {
+	case which >= fixedValues:
+		j.editExtras().errors[which-fixedValues].output = at
+	case at != j.ref(output):
 		j.edit().output = at
 	}
 }
@@ -55,11 +71,10 @@ func (j *job) set(which int, b []byte, at Ref) {
 		b = nil
 	}
 	j.setRef(which, at)
-	if j.view().memory == nil && len(b) > 0 {
-		j.edit().memory = new([2][]byte)
-	}
-	if memory := j.view().memory; memory != nil {
-		memory[which] = b
+	if which >= fixedValues {
+		j.editExtras().errors[which-fixedValues].memory = b
+	} else if len(b) > 0 || j.inMemory(which) != nil {
+		j.editExtras().memory[which] = b
 	}
 }
 
@@ -69,7 +84,7 @@ func (j *job) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
 	case ref.Size == 0:
 		return nil, nil
 	case ref.Segment == 0:
-		return j.view().memory[which][skip:], nil
+		return j.inMemory(which)[skip:], nil
 	default:
 		return from.Load(buf, Ref{ref.Segment, ref.Offset + uint32(skip), ref.Size - uint32(skip)})
 	}
@@ -111,12 +126,12 @@ func (s *State) ApplyStored(dst, entry []byte, at Ref, quiet bool) ([]byte, erro
 	return dst, err
 }
 
-// StoredBytes returns the total size of all payloads and outputs.
+// StoredBytes returns the total size of all payloads and outputs, including those of errors.
 func (s *State) StoredBytes() int64 { return s.bytes[payload] + s.bytes[output] }
 
 // setValue replaces a job's payload or output. It does not retain b.
 func (s *State) setValue(j *job, which int, b []byte) {
-	s.bytes[which] += int64(len(b) - j.size(which))
+	s.bytes[min(which, output)] += int64(len(b) - j.size(which))
 	at := s.entry.locate(b)
 	if at.Segment == 0 {
 		b = bytes.Clone(b)

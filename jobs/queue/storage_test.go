@@ -55,9 +55,12 @@ func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
 		require.Equal(t, r.apply(q), reply)
 		require.Equal(t, r.Events(), stored.Events())
 		require.Equal(t, r.List(wire.List{}), stored.List(wire.List{}))
-		var total int64
+		var total, failures int64
 		for _, j := range r.List(wire.List{Full: true}).Jobs {
 			total += int64(len(j.Payload) + len(j.Output))
+			for _, e := range j.Errors {
+				total, failures = total+int64(len(e.Output)), failures+1
+			}
 		}
 		require.Equal(t, total, stored.StoredBytes())
 		if step%20 != 0 {
@@ -73,7 +76,7 @@ func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, want.Len(), size)
 		require.NoError(t, c.WriteLocal(&local))
-		require.Less(t, local.Len(), 200+120*stored.Len(), "it has no payloads")
+		require.Less(t, local.Len(), 200+120*stored.Len()+50*int(failures), "it has no payloads")
 		c.Release()
 		if step%40 == 0 {
 			stored, err = ReadStored(&got, storage, storage.put)

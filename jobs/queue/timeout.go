@@ -31,10 +31,11 @@ func (s *State) timedOut(j *job) bool {
 
 // timeOut fails the run and invalidates its token.
 func (s *State) timeOut(j *job) {
-	s.setValue(j, output, fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout)))
+	reason := fmt.Appendf(nil, "run timed out after %v", duration(s.deadlines[j.id].timeout))
+	s.setValue(j, output, reason)
 	s.detach(j)
 	j.edit().token = 0
-	s.failRun(j, false)
+	s.failRun(j, reason, byBackoff)
 }
 
 // shiftDeadlines moves the deadlines across a gap in time, as resume does with leases.

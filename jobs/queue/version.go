@@ -16,7 +16,8 @@ import (
 //	1  the base commands
 //	2  LEASE with ID and CONFIRM, Header.Resume, and EXPIRED by what was really forgotten
 //	3  run timeouts, ABORT, LEASE with several queues or a completion, and the operator's controls
-const Version = 3
+//	4  times and errors of jobs, SNOOZE, retry delays, RESCHEDULE, REPLACE, and limits per queue
+const Version = 4
 
 // ErrNewerVersion matches the error for an entry or snapshot from a later release.
 var ErrNewerVersion = errors.New("a later version of jobd wrote it")
@@ -45,6 +46,12 @@ const (
 	bulkVisits   = 100_000
 	maxPaused    = 10_000
 	maxReceipts  = 1 << 15
+
+	// Since version 4.
+	maxErrors  = 5
+	errorSize  = 1 << 10 // bytes at the end of a failed run's output
+	maxLimited = 10_000
+	rateBurst  = 100 // how far starts may run ahead of the rate; it exceeds the interval of the leader's ticks
 )
 
 // Header begins a log entry. Requests, as package wire writes them, follow; there may be none.

@@ -29,7 +29,8 @@ type conn struct {
 	missed  atomic.Bool   // a push was dropped
 	gone    chan struct{} // closed when nothing more is read
 
-	order order
+	order   order
+	watches watches
 
 	// of the reader
 	known bool   // it has said the secret
@@ -58,6 +59,7 @@ func newConn(s *Server, c net.Conn) *conn {
 	return &conn{
 		Conn: c, s: s, batch: s.node.NewBatch(), known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
 		replies: make(chan reply, maxWaiting), pushes: make(chan []byte, maxWaiting), gone: make(chan struct{}),
+		watches: watches{ids: map[string]struct{}{}, wake: make(chan struct{}, 1)},
 	}
 }
 
@@ -155,6 +157,8 @@ func (c *conn) write() {
 				return
 			}
 			out = r.append(out)
+		case <-c.watches.wake:
+			out = c.appendWatched(out)
 		case push := <-c.pushes:
 			out = append(out, push...)
 			if len(c.pushes) == 0 && c.missed.Swap(false) {

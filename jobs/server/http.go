@@ -48,12 +48,15 @@ func (s *Server) routes() http.Handler {
 }
 
 func (s *Server) authorized(r *http.Request) bool {
-	return s.o.Secret == "" || s.secret(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+	header := r.Header.Get("Authorization")
+	scheme, token, _ := strings.Cut(header, " ")
+	return s.o.Secret == "" || s.secret(header) || strings.EqualFold(scheme, "Bearer") && (s.secret(token) || s.secret(strings.TrimLeft(token, " ")))
 }
 
 func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.authorized(r) {
+			w.Header().Set("WWW-Authenticate", `Bearer realm="jobd"`)
 			http.Error(w, "want the header Authorization: Bearer SECRET", http.StatusUnauthorized)
 			return
 		}

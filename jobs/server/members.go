@@ -96,6 +96,8 @@ func (s *Server) happened(events []wire.Event) {
 		e := &events[i]
 		if e.Kind == wire.Work {
 			s.wakeLocked(e.Queue)
+		} else {
+			s.notifyWatchersLocked(e.ID)
 		}
 		subscribers := s.mu.subscribers[topic{e.Kind == wire.Work, e.Queue}]
 		if len(subscribers) == 0 {

@@ -1,9 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/node"
@@ -31,35 +34,47 @@ func (s *Server) metrics(to io.Writer) {
 		return // the rest needs the state, which a hanging read keeps locked
 	}
 	limitMetrics(to, s.node.LimitStatus())
-	var queues []queueMetrics
 	var version int
 	var sorted func() []wire.Queue
 	s.node.View(func(st *queue.State) { version, sorted = st.Version(), st.BeginQueues() })
-	for _, q := range sorted() {
-		queues = append(queues, queueMetrics{q.Name, []uint64{
-			uint64(q.Waiting), uint64(q.Delayed), uint64(q.Running), uint64(q.Failed), q.Submitted, q.Done, q.Failures,
-		}})
-	}
 	gauge("jobd_cluster_version", "Version of the replicated state.", version)
-	for i, m := range []struct{ name, kind, help string }{
-		{"jobd_jobs_waiting", "gauge", "Jobs ready to be leased."},
-		{"jobd_jobs_delayed", "gauge", "Jobs waiting for their due time or retry backoff."},
-		{"jobd_jobs_running", "gauge", "Jobs leased to a worker."},
-		{"jobd_jobs_failed", "gauge", "Permanently failed jobs within their retention period."},
-		{"jobd_jobs_submitted_total", "counter", "Jobs created, excluding duplicate submits."},
-		{"jobd_jobs_done_total", "counter", "Jobs completed successfully."},
-		{"jobd_runs_failed_total", "counter", "Failed runs, including timeouts and expired leases."},
-	} {
-		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
-		for _, q := range queues {
-			fmt.Fprintf(to, "%s{queue=%s} %d\n", m.name, text.Label(q.name), q.values[i])
-		}
-	}
+	queueMetrics(to, sorted(), time.Now())
 }
 
-type queueMetrics struct {
-	name   string
-	values []uint64
+func queueMetrics(to io.Writer, queues []wire.Queue, now time.Time) {
+	const absent = -1
+	family := func(name, kind, help string, value func(wire.Queue) float64) {
+		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind)
+		for _, q := range queues {
+			if v := value(q); v != absent {
+				fmt.Fprintf(to, "%s{queue=%s} %s\n", name, text.Label(q.Name), strconv.FormatFloat(v, 'f', -1, 64))
+			}
+		}
+	}
+	family("jobd_jobs_waiting", "gauge", "Jobs ready to be leased.",
+		func(q wire.Queue) float64 { return float64(q.Waiting) })
+	family("jobd_jobs_delayed", "gauge", "Jobs waiting for their due time or retry backoff.",
+		func(q wire.Queue) float64 { return float64(q.Delayed) })
+	family("jobd_jobs_retrying", "gauge", "Waiting and delayed jobs that have a failed try.",
+		func(q wire.Queue) float64 { return float64(q.Retrying) })
+	family("jobd_jobs_running", "gauge", "Jobs leased to a worker.",
+		func(q wire.Queue) float64 { return float64(q.Running) })
+	family("jobd_jobs_failed", "gauge", "Permanently failed jobs within their retention period.",
+		func(q wire.Queue) float64 { return float64(q.Failed) })
+	family("jobd_jobs_submitted_total", "counter", "Jobs created, excluding duplicate submits.",
+		func(q wire.Queue) float64 { return float64(q.Submitted) })
+	family("jobd_jobs_done_total", "counter", "Jobs completed successfully.",
+		func(q wire.Queue) float64 { return float64(q.Done) })
+	family("jobd_runs_failed_total", "counter", "Failed runs, including timeouts and expired leases.",
+		func(q wire.Queue) float64 { return float64(q.Failures) })
+	family("jobd_longest_wait_seconds", "gauge", "How long the oldest ready job has waited, whatever its priority.",
+		func(q wire.Queue) float64 {
+			return max(0, now.Sub(cmp.Or(q.Oldest, now)).Round(time.Millisecond).Seconds())
+		})
+	family("jobd_queue_max_running", "gauge", "The limit on running jobs; absent if there is none.",
+		func(q wire.Queue) float64 { return cmp.Or(float64(q.Limits.Running), absent) })
+	family("jobd_queue_max_rate", "gauge", "The limit on starts per second; absent if there is none.",
+		func(q wire.Queue) float64 { return cmp.Or(q.Limits.Rate, absent) })
 }
 
 func stallMetrics(to io.Writer, stalls []node.Stall) {

@@ -36,6 +36,8 @@ func (o *order) add(q wire.Request, r reply) deferred {
 		*o.slot(q.ID) = o.deferred
 	case wire.GetBrief:
 		*o.slot(q.ID) = o.deferred
+	case wire.Watch:
+		*o.slot(q.ID) = o.deferred
 	default:
 		o.all = o.deferred
 	}
@@ -82,9 +84,17 @@ func writes(q wire.Request) (id string, ok bool) {
 		return q.ID, true
 	case wire.RetryOnce:
 		return q.ID, true
+	case wire.Snooze:
+		return q.ID, true
+	case wire.FailAfter:
+		return q.ID, true
+	case wire.Reschedule:
+		return q.ID, true
+	case wire.CancelOnce:
+		return q.ID, true
 	case wire.LeaseNext:
 		return "", q.Finish != nil
-	case wire.Pause, wire.Retain, wire.Bulk:
+	case wire.Pause, wire.Retain, wire.Bulk, wire.Limit:
 		return "", true
 	case wire.Retry:
 		return q.ID, true

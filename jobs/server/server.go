@@ -63,9 +63,10 @@ type Server struct {
 		conns       map[net.Conn]*conn // nil while it is not known who it is, and for other nodes
 		members     map[*conn]struct{}
 		subscribers map[topic]map[*conn]struct{}
-		waiting     map[string]*list.List    // by queue, of *waiter, oldest first
-		leases      map[string]chan struct{} // by request id; closed when a retry supersedes the waiting LEASE
-		changed     chan struct{}            // closed when a term ends
+		watchers    map[string]map[*conn]struct{} // by job id
+		waiting     map[string]*list.List         // by queue, of *waiter, oldest first
+		leases      map[string]chan struct{}      // by request id; closed when a retry supersedes the waiting LEASE
+		changed     chan struct{}                 // closed when a term ends
 	}
 }
 
@@ -99,7 +100,7 @@ func Start(o Options) (*Server, error) {
 	}
 	s := &Server{o: o, listener: l}
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
-	s.mu.subscribers = map[topic]map[*conn]struct{}{}
+	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
 	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})
 	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
 	s.node, err = node.Open(node.Options{
@@ -209,6 +210,9 @@ func (s *Server) forget(c net.Conn) {
 	defer s.mu.Unlock()
 	if client := s.mu.conns[c]; client != nil {
 		client.unjoinLocked()
+		for id := range client.watches.ids {
+			client.unwatchLocked(id)
+		}
 	}
 	delete(s.mu.conns, c)
 }

@@ -16,7 +16,7 @@ func TestOneNodeServesAPipelineInOrder(t *testing.T) {
 	index, err := wire.ReadIndex(c.next())
 	require.NoError(t, err)
 	_, err = wire.ReadIndex(c.next())
-	require.Equal(t, &wire.Refusal{Word: wire.Exists, Index: index}, err)
+	require.Equal(t, &wire.Refusal{Word: wire.Exists, Index: index, State: wire.Waiting}, err)
 	job, err := wire.ReadJob(c.next())
 	require.NoError(t, err)
 	require.Equal(t, "payload of a", string(job.Payload))

@@ -121,6 +121,8 @@ func (c *conn) answer(q wire.Request) reply {
 			return said(wire.AppendError(nil, wire.Refuse(wire.NotJoined, "")))
 		}
 		return said(wire.AppendOK(nil))
+	case wire.Unwatch:
+		return unwatch{c, q.IDs}
 	case wire.Lease:
 		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}})
 	case wire.LeaseOnce:
@@ -130,12 +132,12 @@ func (c *conn) answer(q wire.Request) reply {
 	}
 	reading := c.s.node.Read(term)
 	c.note(reading.Refused())
-	return c.order.add(q, read{c.s, reading, term, q})
+	return c.order.add(q, read{c, reading, term, q})
 }
 
 // read answers from the state when the node is known to be the primary still.
 type read struct {
-	s *Server
+	c *conn
 	node.Reading
 	term uint64
 	q    wire.Request
@@ -149,6 +151,12 @@ func (r read) append(dst []byte) []byte {
 		case wire.Get:
 			job := s.BeginGet(q.ID)
 			return func() { dst = wire.AppendJob(dst, job()) }
+		case wire.Watch:
+			job, err := r.c.watch(s, q.ID)
+			if err != nil {
+				return func() { dst = wire.AppendError(dst, err) }
+			}
+			return func() { dst = wire.AppendJob(dst, job()) }
 		case wire.GetBrief:
 			job := s.GetBrief(q.ID)
 			return func() { dst = wire.AppendJob(dst, job) }
@@ -159,14 +167,14 @@ func (r read) append(dst []byte) []byte {
 			page := s.BeginList(q)
 			return func() { dst = wire.AppendPage(dst, page()) }
 		}
-		stats := wire.Stats{Node: r.s.o.Addr, Term: r.term, Nodes: r.s.node.Nodes(), Last: s.Last(), Version: s.Version(), Retention: s.Retention()}
+		stats := wire.Stats{Node: r.c.s.o.Addr, Term: r.term, Nodes: r.c.s.node.Nodes(), Last: s.Last(), Version: s.Version(), Retention: s.Retention()}
 		if r.q == (wire.GetStats{Brief: true}) {
 			return func() { dst = wire.AppendStats(dst, &stats) }
 		}
 		queues := s.BeginQueues()
 		stats.Paused = s.Paused()
 		return func() {
-			stats.Queues, stats.Members = queues(), r.s.members()
+			stats.Queues, stats.Members = queues(), r.c.s.members()
 			dst = wire.AppendStats(dst, &stats)
 		}
 	})

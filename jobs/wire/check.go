@@ -9,7 +9,18 @@ func MinVersion(q Request) int {
 		return 2
 	case LeaseNext, Abort, RetryOnce, Pause, Retain, Bulk:
 		return 3
+	case Snooze, FailAfter, Reschedule, CancelOnce, Limit, Watch, Unwatch:
+		return 4
+	case ListNoOutput:
+		return MinVersion(List(q))
+	case List:
+		if q.Newest || q.Retrying {
+			return 4
+		}
 	case Submit:
+		if q.Replace != "" {
+			return 4
+		}
 		if q.Timeout != 0 {
 			return 3
 		}
@@ -21,10 +32,13 @@ func MinVersion(q Request) int {
 func check(q Request) error {
 	switch q := q.(type) {
 	case Submit:
-		return q.Validate()
+		return cmp.Or(q.Validate(), checkRequestID(q.Replace))
 	case ListNoOutput:
 		return check(List(q))
 	case List:
+		if q.Retrying && q.State != "" && q.State != Waiting {
+			return Refuse(Invalid, "state is %.20q: only waiting jobs wait for a retry", q.State)
+		}
 		return within("COUNT", int64(q.Count), 0, MaxCount)
 	case Lease:
 		return cmp.Or(
@@ -51,6 +65,21 @@ func check(q Request) error {
 		return q.check()
 	case Bulk:
 		return q.check()
+	case Snooze:
+		return checkDelay(q.Delay)
+	case FailAfter:
+		return cmp.Or(check(Finish{Output: q.Output}), checkDelay(q.Delay))
+	case Reschedule:
+		if Millis(q.Due) < 0 {
+			return Refuse(Invalid, "due is before 1970")
+		}
+		return checkRequestID(q.RequestID)
+	case CancelOnce:
+		return checkRequestID(q.RequestID)
+	case Limit:
+		return q.check()
+	case Unwatch:
+		return within("the number of ids", int64(len(q.IDs)), 1, MaxCount)
 	case Join:
 		return cmp.Or(within("name length", int64(len(q.Name)), 1, MaxID),
 			within("info length", int64(len(q.Info)), 0, MaxInfo))

@@ -41,3 +41,17 @@ func TestVersion3RequestsAreValidated(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestVersion4RequestsRoundTrip(t *testing.T) {
+	for _, q := range []Request{
+		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte("x")}, Replace: "x"}, Snooze{"a", 9, 0}, Snooze{"a", 9, MaxDelay},
+		FailAfter{"a", 9, []byte("no"), 0}, Reschedule{"a", moment, "x"}, Reschedule{ID: "a"}, CancelOnce{"a", "x"},
+		Limit{"q", QueueLimits{3, 0.1}, "x"}, Limit{Queue: "q"}, Watch{"a"}, Unwatch{[]string{"a", "b"}},
+		List{Newest: true}, ListNoOutput{Newest: true, Retrying: true},
+	} {
+		got, err := ReadRequest(q.Append(nil))
+		require.NoError(t, err)
+		require.Equal(t, q, got)
+		require.Equal(t, 4, MinVersion(got))
+	}
+}

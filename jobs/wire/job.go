@@ -60,16 +60,39 @@ type Record struct {
 	Index  uint64    // sequence number, in submission order; never reused
 	Token  uint64    // fencing token of its lease, while it runs
 	Until  time.Time // when the lease ends, while it runs
-	Runs   int       // number of runs started
+	Runs   int       // number of runs started, except those that were snoozed or handed back
 	Worker string    // the worker that last leased it
 	Output []byte    // result or error output of the last finished run
+
+	// A time is zero if the event has not happened, or happened before cluster version 4.
+	Submitted    time.Time
+	Started      time.Time // of the latest run
+	Ended        time.Time
+	FailingSince time.Time // the first failure since the job was submitted or retried manually; zero once it is done
+	// Errors are the last MaxErrors failed runs, oldest first. A list that is not Full has only the
+	// last one; leases, and replies without outputs, have none.
+	Errors []RunError
+}
+
+// RunError is a run that failed or timed out, or whose lease expired.
+type RunError struct {
+	Run    int // its number, counted from 1 again after a manual retry
+	At     time.Time
+	Worker string
+	Output []byte // the last ListOutput bytes
+}
+
+func (j *Record) hasHistory() bool {
+	return !j.Submitted.IsZero() || !j.Started.IsZero() || !j.Ended.IsZero() || !j.FailingSince.IsZero() || len(j.Errors) > 0
 }
 
 // AppendRecord writes a job of a reply.
 func AppendRecord(dst []byte, j *Record) []byte {
-	n := 14
-	if j.Timeout != 0 {
-		n++
+	n := 14 // trailing zeros are omitted, so that snapshots of earlier versions keep their format
+	if j.hasHistory() {
+		n = 20
+	} else if j.Timeout != 0 {
+		n = 15
 	}
 	dst = resp.AppendArrayHeader(dst, n)
 	dst = resp.AppendBulkString(dst, j.ID)
@@ -86,8 +109,18 @@ func AppendRecord(dst []byte, j *Record) []byte {
 	dst = appendInt(dst, int64(j.Runs))
 	dst = resp.AppendBulkString(dst, j.Worker)
 	dst = resp.AppendBulk(dst, j.Output)
-	if j.Timeout != 0 {
-		dst = appendInt(dst, nonzeroMillis(j.Timeout))
+	if n == 14 {
+		return dst
+	}
+	if dst = appendInt(dst, nonzeroMillis(j.Timeout)); n == 15 {
+		return dst
+	}
+	dst = appendInt(appendInt(dst, Millis(j.Submitted)), Millis(j.Started))
+	dst = appendInt(appendInt(dst, Millis(j.Ended)), Millis(j.FailingSince))
+	dst = resp.AppendArrayHeader(dst, len(j.Errors))
+	for _, e := range j.Errors {
+		dst = appendInt(appendInt(resp.AppendArrayHeader(dst, 4), int64(e.Run)), Millis(e.At))
+		dst = resp.AppendBulk(resp.AppendBulkString(dst, e.Worker), e.Output)
 	}
 	return dst
 }
@@ -102,5 +135,11 @@ func ReadRecord(r *resp.Reader) (j Record, err error) {
 	j.Runs, j.Worker = int(f.int()), f.text()
 	j.Output = append(j.Output, f.bytes()...)
 	j.Timeout = f.duration()
+	j.Submitted, j.Started, j.Ended, j.FailingSince = f.time(), f.time(), f.time(), f.time()
+	f.each(func(r *resp.Reader) error {
+		f := open(r)
+		j.Errors = append(j.Errors, RunError{int(f.int()), f.time(), f.text(), append([]byte(nil), f.bytes()...)})
+		return f.close()
+	})
 	return j, f.close()
 }

@@ -22,6 +22,9 @@ const (
 	Work EventKind = "work" // the queue had nothing for a worker, and now it has
 	End  EventKind = "end"  // the job has ended
 	Gap  EventKind = "gap"  // pushes before this one were dropped
+
+	// Watched follows a [Watch] when the job ends. It has only the ID, and is never dropped.
+	Watched EventKind = "watched"
 )
 
 // AppendEvent writes a push.

@@ -38,7 +38,7 @@ const (
 	Conflict  Word = "CONFLICT" // the id is another job's
 	Expired   Word = "EXPIRED"  // the submit is too old to be deduplicated
 	NoJob     Word = "NOJOB"
-	Ended     Word = "ENDED" // or, for RETRY, not failed
+	Ended     Word = "ENDED" // or, for RETRY, not failed; for RESCHEDULE, not waiting
 	Stale     Word = "STALE"
 	NotJoined Word = "NOTJOINED"
 	NoAuth    Word = "NOAUTH"
@@ -61,7 +61,7 @@ func (w Word) Later() bool { return w == Busy || w == DiskFull }
 
 // Refusal is an error reply:
 //
-//	WORD [term=n] [retry=ms] [index=n] [addr=host:port] text
+//	WORD [term=n] [retry=ms] [index=n] [addr=host:port] [state=name] text
 type Refusal struct {
 	Word  Word
 	Term  uint64        // of the node that refuses; 0 = it does not matter
@@ -69,6 +69,7 @@ type Refusal struct {
 	Index uint64
 	Addr  string
 	Text  string // of one line
+	State State  // of the job that Exists; empty from a server that predates cluster version 4
 }
 
 func (r *Refusal) Error() string { return string(r.append(nil)) }
@@ -96,6 +97,9 @@ func (r *Refusal) append(dst []byte) []byte {
 	}
 	if r.Addr != "" {
 		dst = append(append(dst, " addr="...), r.Addr...)
+	}
+	if r.State != "" {
+		dst = append(append(dst, " state="...), r.State...)
 	}
 	if r.Text != "" {
 		dst = append(append(dst, ' '), oneLine.Replace(r.Text)...)
@@ -130,6 +134,8 @@ func asRefusal(err error) error {
 		switch {
 		case key == "addr" && value != "":
 			r.Addr = value
+		case key == "state" && value != "":
+			r.State = State(value)
 		case key == "term" && bad == nil:
 			r.Term = n
 		case key == "retry" && bad == nil:

@@ -18,14 +18,22 @@ type (
 	Submit struct {
 		Job
 		Since time.Time // when it was first sent, the same in all attempts; zero = EXPIRED is no answer
+		// Replace is a request id with which the job takes the place of an ended one with its ID, if there
+		// is one. The reply is CONFLICT if that job has not ended, and EXISTS only to a retry of this
+		// request. It must be unique among the requests for this job ID. Needs cluster version 4.
+		Replace string
 	}
 	Get  struct{ ID string }
 	List struct {
 		Queue string // empty = all
 		State State  // empty = all
-		After uint64 // the Next of the page before; 0 = from the oldest on
+		After uint64 // the Next of the page before; 0 = the first page
 		Count int    // at most; 0 = 100
 		Full  bool   // with payloads and whole outputs; a page ends when it has some megabytes of them
+
+		// These need cluster version 4.
+		Newest   bool // in reverse order of submission
+		Retrying bool // only waiting jobs that have a failed try
 	}
 	Cancel struct{ ID string }
 	Retry  struct{ ID string }
@@ -115,6 +123,9 @@ func (q Submit) Append(dst []byte) []byte {
 		{"BACKOFF", q.Backoff.Milliseconds()}, {"SINCE", Millis(q.Since)}, {"TIMEOUT", nonzeroMillis(q.Timeout)},
 	}
 	n := 4
+	if q.Replace != "" {
+		n += 2
+	}
 	for _, o := range options {
 		if o.n != 0 {
 			n += 2
@@ -127,16 +138,27 @@ func (q Submit) Append(dst []byte) []byte {
 			dst = appendInt(resp.AppendBulkString(dst, o.word), o.n)
 		}
 	}
+	if q.Replace != "" {
+		dst = appendOption(dst, "REPLACE", q.Replace)
+	}
 	return dst
 }
 
-func (q List) Append(dst []byte) []byte { return q.appendOptions(begin(dst, 11, "LIST")) }
+func (q List) Append(dst []byte) []byte         { return q.append(dst) }
+func (q ListNoOutput) Append(dst []byte) []byte { return List(q).append(dst, "NOOUTPUT") }
 
-func (q ListNoOutput) Append(dst []byte) []byte {
-	return List(q).appendOptions(appendInt(resp.AppendBulkString(begin(dst, 13, "LIST"), "NOOUTPUT"), 1))
-}
-
-func (q List) appendOptions(dst []byte) []byte {
+// append sends the flags that older servers refuse only if they are set.
+func (q List) append(dst []byte, flags ...string) []byte {
+	if q.Newest {
+		flags = append(flags, "NEWEST")
+	}
+	if q.Retrying {
+		flags = append(flags, "RETRYING")
+	}
+	dst = begin(dst, 11+2*len(flags), "LIST")
+	for _, flag := range flags {
+		dst = appendOption(dst, flag, "1")
+	}
 	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "QUEUE"), q.Queue)
 	dst = resp.AppendBulkString(resp.AppendBulkString(dst, "STATE"), string(q.State))
 	dst = resp.AppendBulkUint(resp.AppendBulkString(dst, "AFTER"), q.After)
@@ -209,6 +231,7 @@ func invalidRequest(command string, err error) error {
 var least = map[string]int{
 	"HELLO": 1, "SUBMIT": 3, "GET": 1, "CANCEL": 1, "RETRY": 1, "LEASE": 5, "RENEW": 3, "DONE": 3, "FAIL": 3, "JOIN": 2,
 	"ABORT": 3, "PAUSE": 1, "RESUME": 1, "RETAIN": 2, "RETRYALL": 1, "CANCELALL": 1,
+	"SNOOZE": 3, "RESCHEDULE": 2, "LIMIT": 3, "WATCH": 1, "UNWATCH": 1,
 }
 
 func read(word string, f *fields) (q Request, known bool) {
@@ -232,6 +255,11 @@ func read(word string, f *fields) (q Request, known bool) {
 				{"BACKOFF", func() { j.Backoff = f.duration() }},
 				{"SINCE", func() { j.Since = f.time() }},
 				{"TIMEOUT", func() { j.Timeout = f.duration() }},
+				{"REPLACE", func() {
+					if j.Replace = f.text(); j.Replace == "" && f.err == nil {
+						f.err = Refuse(Invalid, "REPLACE needs a request id")
+					}
+				}},
 			})
 		}
 		return j, true
@@ -254,12 +282,17 @@ func read(word string, f *fields) (q Request, known bool) {
 			{"COUNT", func() { l.Count = int(f.int()) }},
 			{"FULL", func() { l.Full = f.int() != 0 }},
 			{"NOOUTPUT", func() { noOutput = f.int() != 0 }},
+			{"NEWEST", func() { l.Newest = f.int() != 0 }},
+			{"RETRYING", func() { l.Retrying = f.int() != 0 }},
 		})
 		if noOutput {
 			return ListNoOutput(l), true
 		}
 		return l, true
 	case "CANCEL":
+		if f.left > 1 {
+			return CancelOnce{f.text(), f.requestID()}, true
+		}
 		return Cancel{f.text()}, true
 	case "RETRY":
 		if f.left > 1 {
@@ -279,7 +312,21 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "RENEW":
 		return Renew{f.text(), f.uint(), f.duration()}, true
 	case "DONE", "FAIL":
-		return Finish{f.text(), f.uint(), word == "FAIL", f.bytes()}, true
+		return readFinish(f, word == "FAIL"), true
+	case "SNOOZE":
+		return Snooze{f.text(), f.uint(), f.duration()}, true
+	case "RESCHEDULE":
+		return Reschedule{f.text(), f.time(), f.requestID()}, true
+	case "LIMIT":
+		return Limit{f.text(), f.queueLimits(), f.requestID()}, true
+	case "WATCH":
+		return Watch{f.text()}, true
+	case "UNWATCH":
+		var q Unwatch
+		for f.more() {
+			q.IDs = append(q.IDs, f.text())
+		}
+		return q, true
 	case "JOIN":
 		m := Member{Name: f.text(), Info: f.text()}
 		f.options([]option{

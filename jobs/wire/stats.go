@@ -31,7 +31,12 @@ type Queue struct {
 	Submitted uint64
 	Done      uint64
 	Failures  uint64    // of single runs
-	Oldest    time.Time // since when the first of the waiting ones has waited
+	Oldest    time.Time // since when the longest-waiting ready job has been ready, whatever its priority
+
+	// Servers that predate cluster version 4 leave these zero.
+	Retrying     int         // waiting and delayed jobs that have a failed try
+	FailingSince time.Time   // the earliest Record.FailingSince of those
+	Limits       QueueLimits // a queue with limits is listed even when empty
 }
 
 // Joined is a member now.
@@ -48,11 +53,12 @@ func AppendStats(dst []byte, s *Stats) []byte {
 	dst = appendTexts(resp.AppendBulkUint(dst, s.Term), s.Nodes)
 	dst = resp.AppendArrayHeader(dst, len(s.Queues))
 	for _, q := range s.Queues {
-		dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 9), q.Name)
+		dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 13), q.Name)
 		dst = appendInt(appendInt(dst, int64(q.Waiting)), int64(q.Delayed))
 		dst = appendInt(appendInt(dst, int64(q.Running)), int64(q.Failed))
 		dst = resp.AppendBulkUint(resp.AppendBulkUint(dst, q.Submitted), q.Done)
 		dst = appendInt(resp.AppendBulkUint(dst, q.Failures), Millis(q.Oldest))
+		dst = q.Limits.append(appendInt(appendInt(dst, int64(q.Retrying)), Millis(q.FailingSince)))
 	}
 	dst = resp.AppendArrayHeader(dst, len(s.Members))
 	for _, m := range s.Members {
@@ -73,6 +79,7 @@ func ReadStats(frame []byte) (s Stats, err error) {
 		f := open(r)
 		q := Queue{Name: f.text(), Waiting: int(f.int()), Delayed: int(f.int()), Running: int(f.int()), Failed: int(f.int())}
 		q.Submitted, q.Done, q.Failures, q.Oldest = f.uint(), f.uint(), f.uint(), f.time()
+		q.Retrying, q.FailingSince, q.Limits = int(f.int()), f.time(), f.queueLimits()
 		s.Queues = append(s.Queues, q)
 		return f.close()
 	})

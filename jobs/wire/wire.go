@@ -18,7 +18,8 @@
 // that a job with this id, queue and payload exists; other fields are not compared. CONFLICT means
 // that the queue or payload differs. An id is kept until its job has finished and the [Retention]
 // has passed. SINCE is the time of the first attempt: if the id is unknown and jobs from that time
-// have been deleted, the reply is EXPIRED instead of a possible duplicate.
+// have been deleted, the reply is EXPIRED instead of a possible duplicate. With REPLACE, a SUBMIT
+// takes the id of a job that has ended; see [Submit].
 //
 // # Leases
 //
@@ -57,12 +58,19 @@ const (
 	MaxCount   = 1000     // jobs of one LIST or LEASE
 	ListOutput = 1 << 10  // LIST has the last bytes of outputs, and no payloads
 	MaxTries   = 1000
-	MaxQueues  = 100 // of one LEASE
+	MaxQueues  = 100     // of one LEASE
+	MaxErrors  = 5       // failed runs that a job remembers, each with the last ListOutput bytes of its output
+	MaxWatches = 100_000 // jobs that one connection watches
 
-	MaxWait       = time.Minute         // of a LEASE for work
-	MaxLease      = 24 * time.Hour      // of a job for a worker
-	MaxBackoff    = time.Hour           // the pause doubles with each run, up to this
-	MaxTimeout    = 30 * 24 * time.Hour // of a run
+	MaxRunning = 1_000_000_000 // of QueueLimits
+	MinRate    = 0.0001
+	MaxRate    = 1_000_000
+
+	MaxWait       = time.Minute          // of a LEASE for work
+	MaxLease      = 24 * time.Hour       // of a job for a worker
+	MaxBackoff    = time.Hour            // the pause doubles with each run, up to this
+	MaxTimeout    = 30 * 24 * time.Hour  // of a run
+	MaxDelay      = 366 * 24 * time.Hour // of a Snooze or FailAfter
 	MemberTimeout = 15 * time.Second
 
 	Keep       = 15 * time.Minute   // default and minimum retention of ended jobs, and so of their ids

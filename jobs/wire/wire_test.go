@@ -19,9 +19,9 @@ var moment = time.UnixMilli(1_700_000_000_123)
 func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 	job := Job{ID: "a", Queue: "mail", Payload: []byte("x\r\n\x00"), Priority: -3, Due: moment, Tries: 4, Backoff: time.Minute}
 	for _, q := range []Request{
-		Hello{}, Hello{"pass word"}, Ping{}, Submit{job, moment},
+		Hello{}, Hello{"pass word"}, Ping{}, Submit{Job: job, Since: moment},
 		Submit{Job: Job{ID: "a", Queue: "q", Payload: []byte{}}}, Get{"a"}, GetBrief{"a"}, ListNoOutput{Full: true},
-		List{}, List{"mail", Failed, 7, 20, true}, Cancel{"a"}, Retry{"a"}, Lease{"mail", "w1", 10, time.Minute, time.Second},
+		List{}, List{Queue: "mail", State: Failed, After: 7, Count: 20, Full: true}, Cancel{"a"}, Retry{"a"}, Lease{"mail", "w1", 10, time.Minute, time.Second},
 		Renew{"a", 9, time.Minute}, Finish{"a", 9, false, []byte("42")}, Finish{"a", 9, true, []byte("exit 1")},
 		Join{Member{"w1", "host=a pid=3", []string{"mail"}, []string{"mail", "web"}}}, Heartbeat{}, GetStats{},
 	} {
@@ -31,6 +31,8 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 	}
 
 	record := Record{Job: job, State: Running, Index: 7, Token: 9, Until: moment, Runs: 2, Worker: "w1", Output: []byte("no")}
+	record.Submitted, record.Started, record.Ended, record.FailingSince = moment, moment.Add(time.Second), moment.Add(time.Minute), moment.Add(time.Hour)
+	record.Errors = []RunError{{1, moment, "w0", []byte("no")}, {Run: 2}}
 	got, err := ReadJob(AppendJob(nil, &record))
 	require.NoError(t, err)
 	require.Equal(t, &record, got)
@@ -51,7 +53,7 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 	require.EqualValues(t, 12, index)
 	require.NoError(t, ReadOK(AppendOK(nil)))
 	stats := Stats{
-		Node: "h:1", Term: 3, Nodes: []string{"h:1", "h:2"}, Queues: []Queue{{"mail", 1, 2, 3, 4, 5, 6, 7, moment}, {Name: "web"}},
+		Node: "h:1", Term: 3, Nodes: []string{"h:1", "h:2"}, Queues: []Queue{{"mail", 1, 2, 3, 4, 5, 6, 7, moment, 8, moment, QueueLimits{9, 0.25}}, {Name: "web"}},
 		Members: []Joined{{Member{"w1", "i", []string{"a"}, nil}, "h:9", moment, moment}},
 		Last:    9,
 	}
@@ -67,7 +69,7 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 func TestARefusalKeepsItsFieldsAndMatchesItsWord(t *testing.T) {
 	for _, want := range []*Refusal{
 		{Word: Redirect, Term: 7, Addr: "[::1]:99"}, {Word: NotReady, Term: 8, Retry: 25 * time.Millisecond, Text: "catching up with the log"},
-		{Word: Exists, Index: 3}, {Word: Invalid, Text: "a=b is not an option"}, {Word: Stale},
+		{Word: Exists, Index: 3}, {Word: Exists, Index: 3, State: Canceled}, {Word: Invalid, Text: "a=b is not an option"}, {Word: Stale},
 	} {
 		err := ReadOK(AppendError(nil, want))
 		require.Equal(t, want, err)
@@ -82,15 +84,24 @@ func TestARefusalKeepsItsFieldsAndMatchesItsWord(t *testing.T) {
 
 func TestARequestThatIsWrongIsRefusedWithTheReason(t *testing.T) {
 	for line, want := range map[string]string{
-		"NOPE":                       `no such command: "NOPE"`,
-		"SUBMIT a":                   "SUBMIT has 1 arguments: want at least 3",
-		"submit a q x PRIORITY 5000": "priority is 5000: want -1000 to 1000",
-		"SUBMIT a q x COLOUR red":    `"COLOUR" is not an option`,
-		"SUBMIT a q x DUE":           `"DUE" is not an option, or has no value`,
-		"SUBMIT a q x DUE soon":      "an integer",
-		"GET a b":                    `an unexpected argument: "b"`,
-		"LEASE q w 0 1 1":            "count is 0: want 1 to 1000",
-		"HELLO 3":                    `INVALID HELLO: protocol "3" is not supported: want FD1`,
+		"NOPE":                         `no such command: "NOPE"`,
+		"SUBMIT a":                     "SUBMIT has 1 arguments: want at least 3",
+		"submit a q x PRIORITY 5000":   "priority is 5000: want -1000 to 1000",
+		"SUBMIT a q x COLOUR red":      `"COLOUR" is not an option`,
+		"SUBMIT a q x DUE":             `"DUE" is not an option, or has no value`,
+		"SUBMIT a q x DUE soon":        "an integer",
+		"GET a b":                      `an unexpected argument: "b"`,
+		"LEASE q w 0 1 1":              "count is 0: want 1 to 1000",
+		"LIMIT q 1 fast":               `rate is "fast": want a number`,
+		"LIMIT q 1 NaN":                "rate is NaN",
+		"LIMIT q 1 -1":                 "rate is -1",
+		"LIMIT q -1 0":                 "running is -1",
+		"SNOOZE a 1 -1":                "delay-ms is -1",
+		"FAIL a 1 x DELAY 99999999999": "delay-ms is 99999999999",
+		"DONE a 1 x DELAY 1":           "an unexpected argument",
+		"RESCHEDULE a -1":              "before 1970",
+		"LIST RETRYING 1 STATE done":   "only waiting jobs",
+		"HELLO 3":                      `INVALID HELLO: protocol "3" is not supported: want FD1`,
 	} {
 		words := strings.Fields(line)
 		frame := resp.AppendArrayHeader(nil, len(words))
@@ -113,7 +124,7 @@ func TestFieldsOfALaterVersionAreSkippedAndThoseOfAnEarlierOneAreZero(t *testing
 }
 
 func FuzzReadRequest(f *testing.F) {
-	f.Add(Submit{Job{ID: "a", Queue: "q", Due: moment}, moment}.Append(nil))
+	f.Add(Submit{Job{ID: "a", Queue: "q", Due: moment}, moment, "x"}.Append(nil))
 	f.Add(Join{Member{"w1", "", []string{"a"}, nil}}.Append(nil))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		q, err := ReadRequest(frame)

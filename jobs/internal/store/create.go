@@ -13,8 +13,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// Format is the newest directory format.
-const Format = 3
+// Format is the newest directory format. Format 4 has the files of format 3, but its entries and
+// snapshot may be of cluster version 4.
+const Format = 4
+
+const firstPebbleFormat = 3
 
 const (
 	nodeFile      = "node"
@@ -56,6 +59,10 @@ func (s *Store) commitLabel(temporary string) error {
 	if err := s.writeNewMark(); err != nil {
 		return err
 	}
+	return s.writeLabel(temporary)
+}
+
+func (s *Store) writeLabel(temporary string) error {
 	err := s.writeFile(temporary, func(w io.Writer) error {
 		return json.NewEncoder(w).Encode(label{Format: Format, Node: s.Identity().Node})
 	})

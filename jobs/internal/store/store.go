@@ -12,7 +12,8 @@
 // needs. [Store.Repack] copies the payloads that keep much else from being deleted.
 // A snapshot that leaves the node is expanded with its payloads on the fly.
 //
-// Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them.
+// Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them, and
+// relabels format 3.
 package store
 
 import (
@@ -114,11 +115,13 @@ func (s *Store) open() error {
 		return err
 	case l.Node == "":
 		return s.verifyEmpty()
-	case l.Format < Format:
+	case l.Format < firstPebbleFormat:
 		err = s.migrate(l)
 	default:
 		if err = s.verify(l); err == nil && !s.o.ReadOnly && !s.Empty() {
-			err = s.openDatabase(readWrite)
+			if err = s.openDatabase(readWrite); err == nil && l.Format < Format {
+				err = s.relabel()
+			}
 		}
 	}
 	if err != nil || s.o.ReadOnly || s.Empty() {

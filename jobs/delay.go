@@ -1,0 +1,41 @@
+package jobs
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Snooze returns an error with which a [Worker]'s handler postpones its job by d, without spending a
+// try or storing an output. It may be wrapped. d is clamped to between 0 and wire.MaxDelay.
+func Snooze(d time.Duration) error {
+	return &delayError{fmt.Errorf("snoozed for %v", d), d, true}
+}
+
+// RetryAfter returns an error with which a [Worker]'s handler fails its run with err, and chooses the
+// delay before the next try in place of the job's backoff. It may be wrapped. d is clamped as for [Snooze].
+func RetryAfter(d time.Duration, err error) error {
+	if err == nil {
+		err = errors.New("retry after " + d.String())
+	}
+	return &delayError{err, d, false}
+}
+
+// delayError is a handler's choice of when its job runs again.
+type delayError struct {
+	error
+	delay  time.Duration
+	snooze bool
+}
+
+func (e *delayError) Unwrap() error { return e.error }
+
+func (e *delayError) request(j *Record, output []byte) wire.Request {
+	delay := min(max(e.delay, 0), wire.MaxDelay)
+	if e.snooze {
+		return wire.Snooze{ID: j.ID, Token: j.Token, Delay: delay}
+	}
+	return wire.FailAfter{ID: j.ID, Token: j.Token, Output: output, Delay: delay}
+}

@@ -1,0 +1,115 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// runError is a compact wire.RunError. Its output is one of the job's values.
+type runError struct {
+	at     int64
+	run    int
+	worker name
+	output Ref
+	memory []byte // the output, if its Segment is 0
+}
+
+// stamp returns the time for a job's history. Earlier versions have none, so that replicas of all
+// releases agree.
+func (s *State) stamp() int64 {
+	if s.version < 4 {
+		return 0
+	}
+	return s.now
+}
+
+// countFailure records that the job's latest run has failed. A stored output stays on disk.
+func (s *State) countFailure(j *job, output []byte) {
+	if j.queue.Failures++; s.version < 4 {
+		return
+	}
+	x := j.editExtras()
+	if j.runs == 1 && x.failingSince == 0 { // a job that failed before version 4 keeps its zero
+		s.setFailingSince(j, s.now)
+	}
+	if len(x.errors) == maxErrors {
+		s.setValue(j, fixedValues, nil)
+		x.errors = slices.Delete(x.errors, 0, 1)
+	}
+	x.errors = append(x.errors, runError{at: s.now, run: int(j.runs), worker: j.view().worker})
+	s.setValue(j, j.values()-1, output[max(0, len(output)-errorSize):])
+}
+
+// errors returns the job's errors from that one on, without their outputs.
+func (j *job) errors(first int) (all []wire.RunError) {
+	for _, e := range j.viewExtras().errors[first:] {
+		all = append(all, wire.RunError{Run: e.run, At: moment(e.at), Worker: e.worker.String()})
+	}
+	return all
+}
+
+// setFailingSince must be followed by a change of state, which lists the job as retrying again.
+func (s *State) setFailingSince(j *job, at int64) {
+	if j.viewExtras().failingSince != at {
+		s.setRetrying(j, false)
+		j.editExtras().failingSince = at
+	}
+}
+
+// hasFailedTry is meaningful for a job that is about to wait.
+func (j *job) hasFailedTry() bool { return int64(j.runs) > bit(j.view().unconfirmed) }
+
+// setRetrying maintains the sets of jobs that wait for a retry. They are derived, and not stored.
+func (s *State) setRetrying(j *job, is bool) {
+	if j.view().retrying == is {
+		return
+	}
+	q, since := j.queue, j.viewExtras().failingSince
+	if j.edit().retrying = is; is {
+		q.Retrying++
+		s.retrying.add(j.index)
+		q.retrying.add(j.index)
+		q.failingSince.add(since)
+	} else {
+		q.Retrying--
+		s.retrying.remove(j.index)
+		q.retrying.remove(j.index)
+		q.failingSince.remove(since)
+	}
+}
+
+// timeSet is a multiset of times that finds the earliest. It ignores 0, and its zero value is empty.
+type timeSet struct {
+	distinct indexSet
+	repeats  map[int64]int32 // occurrences beyond the first
+}
+
+func (t *timeSet) add(at int64) {
+	switch {
+	case at <= 0:
+	case t.distinct.next(uint64(at-1)) != uint64(at):
+		t.distinct.add(uint64(at))
+	case t.repeats == nil:
+		t.repeats = map[int64]int32{at: 1}
+	default:
+		t.repeats[at]++
+	}
+}
+
+func (t *timeSet) remove(at int64) {
+	switch n := t.repeats[at]; {
+	case at <= 0:
+	case n == 0:
+		if t.distinct.remove(uint64(at)); t.earliest() == 0 {
+			t.repeats = nil // a map never shrinks
+		}
+	case n == 1:
+		delete(t.repeats, at)
+	default:
+		t.repeats[at] = n - 1
+	}
+}
+
+// earliest returns 0 for an empty set.
+func (t *timeSet) earliest() int64 { return int64(t.distinct.next(0)) }

@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"math"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// limiter has the limits of the queues. Rates follow the times that the leader puts into the
+// entries, so every replica grants the same leases without reading a clock.
+type limiter struct {
+	limits map[string]*limit // by queue
+
+	// Derived, and used only to wake workers.
+	throttled map[string]bool // queues that have used up their rate
+	refillAt  int64           // none of those can start a job earlier
+}
+
+func newLimiter() limiter { return limiter{limits: map[string]*limit{}, throttled: map[string]bool{}} }
+
+// limit spaces starts evenly, by the generic cell rate algorithm.
+type limit struct {
+	wire.QueueLimits
+	next int64 // when the next start is on schedule, in nanoseconds since 1970; 0 without a rate
+}
+
+const nanosPerMilli = 1_000_000
+
+// interval is the time between starts in nanoseconds, or 0.
+func (l *limit) interval() int64 {
+	if l.Rate == 0 {
+		return 0
+	}
+	return int64(math.Ceil(1e9 / l.Rate))
+}
+
+// startsAt is the first millisecond in which the rate allows a start.
+func (l *limit) startsAt() int64 { return (l.next+nanosPerMilli-1)/nanosPerMilli - rateBurst }
+
+func (s *State) setLimits(q wire.Limit) error {
+	l := s.limits[q.Queue]
+	switch {
+	case q.QueueLimits == wire.QueueLimits{}:
+		delete(s.limits, q.Queue)
+	case l == nil && len(s.limits) >= maxLimited:
+		return wire.Refuse(wire.Full, "%d queues have limits, which is the most", maxLimited)
+	case l == nil:
+		s.limits[q.Queue] = &limit{QueueLimits: q.QueueLimits}
+	default:
+		last := l.next - l.interval() // the new rate applies from the latest start on
+		if l.QueueLimits = q.QueueLimits; l.Rate == 0 || last <= 0 {
+			l.next = 0
+		} else {
+			l.next = last + l.interval()
+		}
+	}
+	s.noteThrottled(q.Queue)
+	s.announce(q.Queue)
+	return nil
+}
+
+// hasSlot reports whether the queue may have another running job.
+func (s *State) hasSlot(q *queue) bool {
+	l := s.limits[q.Name]
+	return l == nil || l.Running == 0 || q.Running < l.Running
+}
+
+func (s *State) withinLimits(q *queue) bool {
+	l := s.limits[q.Name]
+	return l == nil || s.hasSlot(q) && l.startsAt() <= s.now
+}
+
+// freeSlot follows the end of a run.
+func (s *State) freeSlot(q *queue) {
+	if l := s.limits[q.Name]; l != nil && q.Running == l.Running-1 {
+		s.announce(q.Name)
+	}
+}
+
+// countStart charges a new lease to the queue's rate.
+func (s *State) countStart(q *queue) {
+	if l := s.limits[q.Name]; l != nil && l.Rate != 0 {
+		l.next = max(l.next, s.now*nanosPerMilli) + l.interval()
+		s.noteThrottled(q.Name)
+	}
+}
+
+func (s *State) noteThrottled(name string) {
+	l := s.limits[name]
+	if l == nil || l.startsAt() <= s.now {
+		delete(s.throttled, name)
+		return
+	}
+	if len(s.throttled) == 0 || l.startsAt() < s.refillAt {
+		s.refillAt = l.startsAt()
+	}
+	s.throttled[name] = true
+}
+
+func (s *State) refillDue(now int64) bool { return len(s.throttled) > 0 && s.refillAt <= now }
+
+// setTime moves the State to the time of an entry. It wakes the queues that may start jobs again,
+// and keeps a clock that was set back from stopping them.
+func (s *State) setTime(now int64) {
+	if gap := now - s.now; gap < 0 {
+		s.refillAt += gap
+		for _, l := range s.limits {
+			l.next = max(0, l.next+gap*nanosPerMilli)
+		}
+	}
+	if s.now = now; !s.refillDue(now) {
+		return
+	}
+	s.refillAt = math.MaxInt64
+	for name := range s.throttled {
+		if s.noteThrottled(name); !s.throttled[name] {
+			s.announce(name)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package server
+
+import (
+	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// watches are the jobs whose end a connection waits for. The server's lock guards ids and ended.
+// Unlike other pushes, these are never dropped: wire.MaxWatches bounds them.
+type watches struct {
+	ids   map[string]struct{}
+	ended []string      // not pushed yet
+	wake  chan struct{} // for the writer
+}
+
+// watch answers a WATCH. The caller holds the state, so the job cannot end before it is watched.
+func (c *conn) watch(state *queue.State, id string) (job func() *wire.Record, err error) {
+	brief := state.GetBrief(id)
+	if brief == nil || brief.State.HasEnded() {
+		return state.BeginGet(id), nil
+	}
+	s, w := c.s, &c.watches
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := w.ids[id]; !known && len(w.ids)+len(w.ended) >= wire.MaxWatches {
+		return nil, wire.Refuse(wire.Full, "this connection waits for %d jobs, which is the limit", wire.MaxWatches)
+	}
+	if s.mu.watchers[id] == nil {
+		s.mu.watchers[id] = map[*conn]struct{}{}
+	}
+	w.ids[id], s.mu.watchers[id][c] = struct{}{}, struct{}{}
+	return func() *wire.Record { return brief }, nil
+}
+
+// unwatch runs in the writer, and so after the earlier WATCH requests.
+type unwatch struct {
+	c   *conn
+	ids []string
+}
+
+func (u unwatch) append(dst []byte) []byte {
+	u.c.s.mu.Lock()
+	defer u.c.s.mu.Unlock()
+	for _, id := range u.ids {
+		u.c.unwatchLocked(id)
+	}
+	return wire.AppendOK(dst)
+}
+
+// unwatchLocked needs the server's lock.
+func (c *conn) unwatchLocked(id string) {
+	watchers := c.s.mu.watchers
+	delete(c.watches.ids, id)
+	if delete(watchers[id], c); len(watchers[id]) == 0 {
+		delete(watchers, id)
+	}
+}
+
+// notifyWatchersLocked follows the end of a job.
+func (s *Server) notifyWatchersLocked(id string) {
+	for c := range s.mu.watchers[id] {
+		c.unwatchLocked(id)
+		c.watches.ended = append(c.watches.ended, id)
+		select {
+		case c.watches.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// appendWatched appends the pending pushes.
+func (c *conn) appendWatched(dst []byte) []byte {
+	c.s.mu.Lock()
+	ended := c.watches.ended
+	c.watches.ended = nil
+	c.s.mu.Unlock()
+	for _, id := range ended {
+		dst = wire.AppendEvent(dst, &wire.Event{Kind: wire.Watched, ID: id})
+	}
+	return dst
+}

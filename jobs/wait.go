@@ -1,0 +1,159 @@
+package jobs
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// Wait returns the job once it is done, failed or canceled; check its State. It survives failovers,
+// does not poll for the job, and does not delay the Client's other calls. If the job is retried or
+// replaced before its end is read, Wait continues until the next end.
+//
+// Errors: [ErrNotFound], also once the job's retention has passed; [ErrFull] if the Client already
+// waits for wire.MaxWatches other jobs; [ErrUnsupported]; ctx.Err(); and those of an outage.
+func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
+	waits, watched := c.o.waits, true
+	w := waits.enter(id)
+	defer func() { waits.leave(id, w, watched) }()
+	for {
+		j, err := do(ctx, c, wire.Watch{ID: id}, wire.ReadJob)
+		switch {
+		case err != nil:
+			return nil, err
+		case j == nil:
+			watched = false
+			return nil, wire.Refuse(wire.NoJob, "no job has the id %.128q", id)
+		case j.State.HasEnded():
+			watched = false
+			return j, nil
+		}
+		select {
+		case <-w.wake:
+		case err := <-w.failed:
+			return nil, err
+		case <-c.engine.Done(): // the next request returns the reason
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// waiter is one call of Wait.
+type waiter struct {
+	wake   chan struct{} // the job may have ended, or the server may have lost the watch
+	failed chan error
+}
+
+// waits are the calls of Wait on one Client.
+type waits struct {
+	begun chan struct{} // wakes tendWaits
+	mu    struct {
+		sync.Mutex
+		byID      map[string]map[*waiter]struct{}
+		abandoned map[string]struct{} // ids without a waiter that the server may still watch
+	}
+}
+
+func newWaits() *waits {
+	ws := &waits{begun: make(chan struct{}, 1)}
+	ws.mu.byID, ws.mu.abandoned = map[string]map[*waiter]struct{}{}, map[string]struct{}{}
+	return ws
+}
+
+// offer sends unless the channel is full.
+func offer[T any](c chan<- T, value T) {
+	select {
+	case c <- value:
+	default:
+	}
+}
+
+func (ws *waits) enter(id string) *waiter {
+	w := &waiter{make(chan struct{}, 1), make(chan error, 1)}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.mu.byID[id] == nil {
+		ws.mu.byID[id] = map[*waiter]struct{}{}
+	}
+	ws.mu.byID[id][w] = struct{}{}
+	offer(ws.begun, struct{}{})
+	return w
+}
+
+func (ws *waits) leave(id string, w *waiter, watched bool) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if watched {
+		ws.mu.abandoned[id] = struct{}{}
+	}
+	if delete(ws.mu.byID[id], w); len(ws.mu.byID[id]) == 0 {
+		delete(ws.mu.byID, id)
+	}
+}
+
+func (ws *waits) wake(ids ...string) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, id := range ids {
+		for w := range ws.mu.byID[id] {
+			offer(w.wake, struct{}{})
+		}
+	}
+}
+
+func (ws *waits) each(do func(*waiter)) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, waiters := range ws.mu.byID {
+		for w := range waiters {
+			do(w)
+		}
+	}
+}
+
+// takeAbandoned returns the ids to unwatch, and whether any call is waiting.
+func (ws *waits) takeAbandoned() (ids []string, waiting bool) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ids = slices.DeleteFunc(slices.Collect(maps.Keys(ws.mu.abandoned)), func(id string) bool { return ws.mu.byID[id] != nil })
+	for _, id := range ids {
+		delete(ws.mu.abandoned, id)
+	}
+	return ids, len(ws.mu.byID) > 0
+}
+
+// tendWaits sends one request a second while calls wait, however many they are. That makes the
+// engine replace a lost connection or leader, and the new connection's Gap renews the watches.
+func (c *Client) tendWaits() {
+	ws, ctx := c.o.waits, context.Background() // requests end with the engine at the latest
+	for next := (<-chan time.Time)(nil); ; {
+		select {
+		case <-c.engine.Done():
+			return
+		case <-ws.begun:
+			if next == nil {
+				next = time.After(time.Second)
+			}
+			continue
+		case <-next:
+			next = nil
+		}
+		abandoned, waiting := ws.takeAbandoned()
+		for ids := range slices.Chunk(abandoned, wire.MaxCount) {
+			_ = c.ok(ctx, wire.Unwatch{IDs: ids}) // a lost connection has no watches
+			ws.wake(ids...)                       // a call that began meanwhile may have lost its watch
+		}
+		if !waiting {
+			continue
+		}
+		if _, err := c.BriefStats(ctx); err != nil {
+			ws.each(func(w *waiter) { offer(w.failed, err) })
+		}
+		next = time.After(time.Second)
+	}
+}
