@@ -37,7 +37,10 @@ func TestASnapshotInStepsIgnoresLaterChanges(t *testing.T) {
 					finish, wire.Renew{ID: id, Token: finish.Token, For: time.Minute}, wire.Cancel{ID: id}, wire.Retry{ID: id},
 					wire.Retain{Retention: wire.Retention{Done: wire.Keep + time.Duration(rnd.IntN(30)/29)*time.Minute}},
 					wire.Bulk{Cancel: rnd.IntN(10) == 0, After: uint64(ids / 2)},
-				}[rnd.IntN(8)].Append(entry))
+					wire.Snooze{ID: id, Token: finish.Token}, wire.Reschedule{ID: id, Due: r.at.Add(time.Minute)},
+					wire.Submit{Job: wire.Job{ID: id, Queue: "q"}, Replace: fmt.Sprint(rnd.IntN(3))},
+					wire.Limit{Queue: "q", QueueLimits: wire.QueueLimits{Running: rnd.IntN(20), Rate: 100}},
+				}[rnd.IntN(12)].Append(entry))
 				require.NoError(t, err)
 			}
 		}

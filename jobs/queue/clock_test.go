@@ -73,3 +73,20 @@ func TestFenceRefusesAClockBeforeTheLastRestore(t *testing.T) {
 	require.NoError(t, r.Fence(r.at))
 	require.ErrorContains(t, r.Fence(r.at.Add(-time.Hour)), "set the clock")
 }
+
+func TestAClockSetBackMovesASnoozeButNotARescheduledTime(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.submit(work("snoozed")))
+	require.NoError(t, r.submit(work("rescheduled")))
+	for range 2 {
+		j := r.lease("w")
+		require.NoError(t, r.do(wire.Snooze{ID: j.ID, Token: j.Token, Delay: time.Minute}))
+	}
+	due := r.at.Add(time.Minute)
+	require.NoError(t, r.do(wire.Reschedule{ID: "rescheduled", Due: due}))
+	r.restart()
+	_, err := r.Apply(nil, Header{Now: r.at.Add(-time.Hour), Version: Version, Resume: true}.Append(nil))
+	require.NoError(t, err)
+	require.Equal(t, due.Add(-time.Hour), r.Get("snoozed").Due)
+	require.Equal(t, due, r.Get("rescheduled").Due)
+}

@@ -12,7 +12,7 @@ type runError struct {
 	run    int
 	worker name
 	output Ref
-	memory []byte // the output, if its Segment is 0
+	memory *[]byte // the output, if its Segment is 0
 }
 
 // stamp returns the time for a job's history. Earlier versions have none, so that replicas of all
@@ -37,8 +37,16 @@ func (s *State) countFailure(j *job, output []byte) {
 		s.setValue(j, fixedValues, nil)
 		x.errors = slices.Delete(x.errors, 0, 1)
 	}
-	x.errors = append(x.errors, runError{at: s.now, run: int(j.runs), worker: j.view().worker})
+	x.addError(runError{at: s.now, run: int(j.runs), worker: j.view().worker})
 	s.setValue(j, j.values()-1, output[max(0, len(output)-errorSize):])
+}
+
+// addError allocates no spare room, since every job of a backlog may fail.
+func (x *extras) addError(e runError) {
+	if len(x.errors) == cap(x.errors) {
+		x.errors = append(make([]runError, 0, len(x.errors)+1), x.errors...)
+	}
+	x.errors = append(x.errors, e)
 }
 
 // errors returns the job's errors from that one on, without their outputs.

@@ -33,6 +33,9 @@ func TestIndexSetMatchesASortedSlice(t *testing.T) {
 				want = model[i+count]
 			}
 			require.Equal(t, want, set.skip(after, count))
+			if i, _ := slices.BinarySearch(model, after); after != 0 {
+				require.Equal(t, append([]uint64{0}, model[max(0, i-1):i]...)[min(i, 1)], set.previous(after))
+			}
 		}
 	}
 }
@@ -72,6 +75,7 @@ func TestListVisitsOnlyItsMatches(t *testing.T) {
 	for q, want := range map[wire.List]int{
 		{Queue: "rare"}: 5, {Queue: "rare", State: wire.Waiting}: 5, {Queue: "q", State: wire.Running}: 50,
 		{State: wire.Running}: 50, {State: wire.Done}: 0, {Queue: "none"}: 0, {State: "unknown"}: 0,
+		{Queue: "rare", Newest: true}: 5, {Retrying: true}: 0, {Queue: "q", Retrying: true, Newest: true}: 0,
 	} {
 		p := r.List(q)
 		require.Len(t, p.Jobs, want, "%+v", q)

@@ -141,7 +141,7 @@ func newJob(r *wire.Record) *job {
 	})
 	for _, e := range r.Errors {
 		x := j.editExtras()
-		x.errors = append(x.errors, runError{at: wire.Millis(e.At), run: e.Run, worker: intern(e.Worker)})
+		x.addError(runError{at: wire.Millis(e.At), run: e.Run, worker: intern(e.Worker)})
 		x.failingSince = wire.Millis(r.FailingSince)
 	}
 	return j

@@ -18,14 +18,20 @@ type model struct {
 	now  time.Time
 	last uint64
 	jobs []*modelJob
+
+	limits   wire.QueueLimits // of the only queue
+	next     time.Time        // of the next start on schedule
+	replaced map[string]bool  // job id and request id
 }
 
 type modelJob struct {
 	wire.Record
-	text   string // its payload, also when it has ended
-	again  time.Time
-	forget time.Time
-	spoken uint64
+	text    string // its payload, also when it has ended
+	again   time.Time
+	forget  time.Time
+	spoken  uint64
+	ready   time.Time // since when; zero unless a worker may have it
+	request string    // of its REPLACE
 }
 
 func (m *model) find(id string) *modelJob {
@@ -38,19 +44,108 @@ func (m *model) find(id string) *modelJob {
 }
 
 func (m *model) end(j *modelJob, state wire.State) {
-	j.State, j.Token, j.forget = state, 0, m.now.Add(wire.Keep)
+	j.State, j.Token, j.Ended, j.ready, j.forget = state, 0, m.now, time.Time{}, m.now.Add(wire.Keep)
+	if state == wire.Done {
+		j.FailingSince = time.Time{}
+	}
 	if state == wire.Failed {
 		j.forget = m.now.Add(wire.KeepFailed)
+	}
+}
+
+func (m *model) wait(j *modelJob, until time.Time) {
+	if j.State, j.again, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{}); !until.After(m.now) {
+		j.ready = m.now
+	}
+}
+
+// fail ends a run, and reports whether the job has tries left.
+func (m *model) fail(j *modelJob, output string) bool {
+	j.Errors = append(j.Errors, wire.RunError{Run: j.Runs, At: m.now, Output: []byte(output)})
+	if j.Errors = j.Errors[max(0, len(j.Errors)-wire.MaxErrors):]; j.FailingSince.IsZero() {
+		j.FailingSince = m.now
+	}
+	if j.Runs >= j.Tries {
+		m.end(j, wire.Failed)
+	}
+	return j.Runs < j.Tries
+}
+
+func (m *model) hasSlot() bool { return m.limits.Running == 0 || m.queue().Running < m.limits.Running }
+
+func (m *model) mayStart() bool { return m.hasSlot() && m.next.Sub(m.now) <= 100*time.Millisecond }
+
+func (m *model) interval() time.Duration { return time.Duration(float64(time.Second) / m.limits.Rate) }
+
+// queue returns the present counts, without the totals.
+func (m *model) queue() wire.Queue {
+	q := wire.Queue{Name: "q", Limits: m.limits}
+	earliest := func(of *time.Time, at time.Time) {
+		if of.IsZero() || at.Before(*of) {
+			*of = at
+		}
+	}
+	for _, j := range m.jobs {
+		switch {
+		case !j.ready.IsZero():
+			q.Waiting++
+			earliest(&q.Oldest, j.ready)
+		case j.State == wire.Waiting:
+			q.Delayed++
+		case j.State == wire.Running:
+			q.Running++
+		case j.State == wire.Failed:
+			q.Failed++
+		}
+		if j.State == wire.Waiting && j.Runs > 0 {
+			q.Retrying++
+			earliest(&q.FailingSince, j.FailingSince)
+		}
+	}
+	return q
+}
+
+// requireSame compares the counts, and the histories in lists of small pages.
+func (m *model) requireSame(t *testing.T, s *State, at string) {
+	got := append(s.Queues(), wire.Queue{Name: "q"})[0]
+	got.Submitted, got.Done, got.Failures = 0, 0, 0
+	require.Equal(t, m.queue(), got, at)
+	history := func(j wire.Record) wire.Record {
+		return wire.Record{
+			Index: j.Index, State: j.State, Runs: j.Runs, Submitted: j.Submitted, Started: j.Started, Ended: j.Ended,
+			FailingSince: j.FailingSince, Errors: j.Errors,
+		}
+	}
+	for _, q := range []wire.List{{Newest: true, Full: true}, {Retrying: true}, {Queue: "q", Retrying: true, Newest: true}} {
+		var want, got []wire.Record
+		for _, j := range m.jobs {
+			if h := history(j.Record); !q.Retrying || j.State == wire.Waiting && j.Runs > 0 {
+				if !q.Full {
+					h.Errors = h.Errors[len(h.Errors)-1:]
+				}
+				want = append(want, h)
+			}
+		}
+		if q.Count = 3; q.Newest {
+			slices.Reverse(want)
+		}
+		for more := true; more; more = q.After != 0 {
+			page := s.List(q)
+			for _, j := range page.Jobs {
+				got = append(got, history(j))
+			}
+			q.After = page.Next
+		}
+		require.Equal(t, want, got, at)
 	}
 }
 
 func (m *model) tick(now time.Time) {
 	m.now = now
 	for _, j := range m.jobs {
-		if j.State == wire.Running && !j.Until.After(now) {
-			if j.State = wire.Waiting; j.Runs >= j.Tries {
-				m.end(j, wire.Failed)
-			}
+		if j.State == wire.Running && !j.Until.After(now) && m.fail(j, `the lease of worker "" ended`) ||
+			j.State == wire.Waiting && j.ready.IsZero() && !j.again.After(now) {
+			m.wait(j, now)
 		}
 	}
 	m.jobs = slices.DeleteFunc(m.jobs, func(j *modelJob) bool { return j.State.HasEnded() && !j.forget.After(now) })
@@ -60,13 +155,64 @@ func (m *model) tick(now time.Time) {
 func (m *model) run(q wire.Request) string {
 	switch q := q.(type) {
 	case wire.Submit:
-		if j := m.find(q.ID); j != nil && j.text == string(q.Payload) {
+		switch j := m.find(q.ID); {
+		case q.Replace != "" && m.replaced[q.ID+q.Replace]:
 			return string(wire.Exists)
-		} else if j != nil {
+		case j == nil:
+		case q.Replace != "" && q.Replace != j.request && j.State.HasEnded():
+			m.replaced[q.ID+j.request] = true
+			m.jobs = slices.DeleteFunc(m.jobs, func(other *modelJob) bool { return other == j })
+		case (q.Replace == "" || q.Replace == j.request) && j.text == string(q.Payload):
+			return string(wire.Exists)
+		default:
 			return string(wire.Conflict)
 		}
 		m.last++
-		m.jobs = append(m.jobs, &modelJob{Record: wire.Record{Job: q.Job, State: wire.Waiting, Index: m.last}, text: string(q.Payload), again: q.Due})
+		j := &modelJob{Record: wire.Record{Job: q.Job, Index: m.last, Submitted: m.now}, text: string(q.Payload), request: q.Replace}
+		m.wait(j, q.Due)
+		m.jobs = append(m.jobs, j)
+		return "OK"
+	case wire.Limit:
+		if m.limits.Rate != 0 && !m.next.IsZero() {
+			m.next = m.next.Add(-m.interval())
+		}
+		if m.limits = q.QueueLimits; q.Rate == 0 || m.next.IsZero() {
+			m.next = time.Time{}
+		} else {
+			m.next = m.next.Add(m.interval())
+		}
+		return "OK"
+	case wire.Snooze:
+		j := m.find(q.ID)
+		switch {
+		case j != nil && q.Token != 0 && j.spoken == q.Token && j.State != wire.Done:
+			return "OK"
+		case j == nil || q.Token == 0 || j.Token != q.Token:
+			return string(wire.Stale)
+		}
+		if j.spoken, j.Token, j.Runs = q.Token, 0, j.Runs-1; j.Runs == 0 {
+			j.FailingSince = time.Time{}
+		}
+		m.wait(j, m.now.Add(q.Delay))
+		return "OK"
+	case wire.FailAfter:
+		j := m.find(q.ID)
+		live := j != nil && q.Token != 0 && j.Token == q.Token
+		reply := m.run(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output})
+		if live && j.State == wire.Waiting {
+			m.wait(j, m.now.Add(q.Delay))
+		}
+		return reply
+	case wire.Reschedule:
+		j := m.find(q.ID)
+		if j == nil {
+			return string(wire.NoJob)
+		} else if j.State != wire.Waiting {
+			return string(wire.Ended)
+		} else if j.ready.IsZero() || q.Due.After(m.now) {
+			j.Token = 0
+			m.wait(j, q.Due)
+		}
 		return "OK"
 	case wire.Lease:
 		got := ""
@@ -77,18 +223,21 @@ func (m *model) run(q wire.Request) string {
 					best = j
 				}
 			}
-			if best == nil {
+			if best == nil || !m.mayStart() {
 				break
 			}
 			m.last++
 			best.State, best.Token, best.Until = wire.Running, m.last, m.now.Add(q.For)
-			best.Runs++
+			best.Runs, best.Started, best.ready = best.Runs+1, m.now, time.Time{}
+			if m.limits.Rate != 0 {
+				m.next = slices.MaxFunc([]time.Time{m.next, m.now}, time.Time.Compare).Add(m.interval())
+			}
 			got += fmt.Sprintf("%s %d %s;", best.ID, best.Token, best.text)
 		}
 		return got
 	case wire.Renew:
-		if j := m.find(q.ID); j != nil && q.Token != 0 && j.Token == q.Token {
-			j.State, j.Until = wire.Running, m.now.Add(q.For)
+		if j := m.find(q.ID); j != nil && q.Token != 0 && j.Token == q.Token && (j.State == wire.Running || m.hasSlot()) {
+			j.State, j.Until, j.ready = wire.Running, m.now.Add(q.For), time.Time{}
 			return "OK"
 		}
 		return string(wire.Stale)
@@ -103,13 +252,10 @@ func (m *model) run(q wire.Request) string {
 			return string(wire.Stale)
 		}
 		j.spoken, j.Token = q.Token, 0
-		switch {
-		case !q.Failed:
+		if !q.Failed {
 			m.end(j, wire.Done)
-		case j.Runs >= j.Tries:
-			m.end(j, wire.Failed)
-		default:
-			j.State, j.again = wire.Waiting, m.now.Add(j.Backoff<<(j.Runs-1))
+		} else if m.fail(j, string(q.Output)) {
+			m.wait(j, m.now.Add(j.Backoff<<(j.Runs-1)))
 		}
 		return "OK"
 	case wire.Cancel:
@@ -129,7 +275,8 @@ func (m *model) run(q wire.Request) string {
 		} else if j.State != wire.Failed {
 			return string(wire.Ended)
 		}
-		j.State, j.Runs, j.again = wire.Waiting, 0, time.Time{}
+		j.Runs, j.FailingSince = 0, time.Time{}
+		m.wait(j, m.now)
 		return "OK"
 	}
 	panic(q)
@@ -138,46 +285,66 @@ func (m *model) run(q wire.Request) string {
 func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		r, m := newRig(t), &model{}
+		r, m := newRig(t), &model{replaced: map[string]bool{}}
 		replica := New()
 		pick := func(all ...time.Duration) time.Duration { return all[rnd.IntN(len(all))] }
-		for step := range 150 {
-			id := string(rune('a' + rnd.IntN(8)))
+		for step := range 300 {
+			id := string(rune('a' + rnd.IntN(2+int(seed%7))))
 			var token uint64
 			if j := m.find(id); j != nil {
 				token = []uint64{j.Token, j.Token, j.spoken, max(j.Token, 1) - 1}[rnd.IntN(4)]
 			}
 			var q wire.Request
-			switch rnd.IntN(9) {
+			switch rnd.IntN(16) {
 			case 0, 1, 2:
-				j := wire.Job{ID: id, Queue: "q", Payload: []byte(fmt.Sprint(rnd.IntN(5) / 4)), Priority: rnd.IntN(3), Tries: 1 + rnd.IntN(3), Backoff: time.Second}
+				j := wire.Job{ID: id, Queue: "q", Payload: []byte(fmt.Sprint(rnd.IntN(5) / 4)), Priority: rnd.IntN(3), Tries: 1 + rnd.IntN(3)*rnd.IntN(5), Backoff: time.Second}
 				if rnd.IntN(3) == 0 {
 					j.Due = r.at.Add(time.Minute)
 				}
-				q = wire.Submit{Job: j}
-			case 3, 4:
+				q = wire.Submit{Job: j, Replace: []string{"", "", "x", fmt.Sprint(step / 20)}[rnd.IntN(4)]}
+			case 3, 4, 9, 10, 11:
 				q = wire.Lease{Queue: "q", Count: 1 + rnd.IntN(2), For: pick(time.Second, time.Minute)}
 			case 5:
 				q = wire.Renew{ID: id, Token: token, For: time.Minute}
 			case 6:
-				q = wire.Finish{ID: id, Token: token, Failed: rnd.IntN(2) == 0}
+				q = wire.Finish{ID: id, Token: token, Failed: rnd.IntN(2) == 0, Output: fmt.Append(nil, step)}
 			case 7:
 				q = wire.Cancel{ID: id}
 			case 8:
 				q = wire.Retry{ID: id}
+			case 12:
+				q = wire.Snooze{ID: id, Token: token, Delay: pick(0, time.Minute)}
+			case 13:
+				q = wire.FailAfter{ID: id, Token: token, Output: fmt.Append(nil, step), Delay: pick(0, time.Minute)}
+			case 14:
+				q = wire.Reschedule{ID: id, Due: r.at.Add(pick(-time.Hour, time.Minute))}
+			case 15:
+				q = wire.Limit{Queue: "q", QueueLimits: wire.QueueLimits{Running: rnd.IntN(3), Rate: []float64{0, 0.5, 10}[rnd.IntN(3)]}}
 			}
-			r.at = r.at.Add(pick(0, 0, time.Second, time.Minute, wire.Keep))
+			r.at = r.at.Add(pick(0, 0, 0, 50*time.Millisecond, time.Second, time.Second, time.Minute, pick(0, wire.Keep)))
 			m.tick(r.at)
-			want := m.run(q)
+			want, wasReady := m.run(q), r.Ready("q")
 			reply := r.apply(q)
 			require.Equal(t, want, word(t, q, reply), "seed %d, step %d: %#v", seed, step, q)
+			if events := r.Events(); !wasReady && r.Ready("q") {
+				require.Contains(t, events, wire.Event{Kind: wire.Work, Queue: "q"}, "seed %d, step %d", seed, step)
+			}
 
 			same, err := replica.Apply(nil, q.Append(AppendEntry(nil, r.at)))
 			require.NoError(t, err)
 			require.Equal(t, string(reply), string(same), "seed %d, step %d", seed, step)
-			if step%50 == 25 { // the replica goes on from a snapshot
+			switch step % 20 { // the replica goes on from a snapshot
+			case 5:
 				replica = saved(t, replica)
+			case 15:
+				var local bytes.Buffer
+				require.NoError(t, replica.Snapshot().WriteLocal(&local))
+				c, err := ParseLocal(local.Bytes(), nil)
+				require.NoError(t, err)
+				replica, err = c.State()
+				require.NoError(t, err)
 			}
+			m.requireSame(t, replica, fmt.Sprintf("seed %d, step %d", seed, step))
 		}
 		var a, b bytes.Buffer
 		require.NoError(t, r.Snapshot().Write(&a))

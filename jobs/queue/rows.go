@@ -101,7 +101,7 @@ func (c *Snapshot) readHistory(d *decoder, r *row) {
 	}
 	x := r.editExtras()
 	for range min(flags>>1, maxErrors) {
-		x.errors = append(x.errors, runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))})
+		x.addError(runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))})
 	}
 	x.failingSince = d.int()
 }

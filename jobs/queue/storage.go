@@ -42,12 +42,12 @@ func (j *job) ref(which int) Ref {
 	return j.viewExtras().errors[which-fixedValues].output
 }
 
-// inMemory returns a value whose Segment is 0.
+// inMemory returns a value whose Segment is 0. That of an error must not be empty.
 func (j *job) inMemory(which int) []byte {
 	if which < fixedValues {
 		return j.viewExtras().memory[which]
 	}
-	return j.viewExtras().errors[which-fixedValues].memory
+	return *j.viewExtras().errors[which-fixedValues].memory
 }
 
 func (j *job) setRef(which int, at Ref) {
@@ -72,7 +72,10 @@ func (j *job) set(which int, b []byte, at Ref) {
 	}
 	j.setRef(which, at)
 	if which >= fixedValues {
-		j.editExtras().errors[which-fixedValues].memory = b
+		e := &j.editExtras().errors[which-fixedValues]
+		if e.memory = nil; len(b) > 0 {
+			e.memory = new(b)
+		}
 	} else if len(b) > 0 || j.inMemory(which) != nil {
 		j.editExtras().memory[which] = b
 	}

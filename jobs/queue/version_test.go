@@ -18,6 +18,7 @@ func (r *rig) applyVersion1(q wire.Request) []byte {
 }
 
 func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
+	require.Equal(t, []int{maxErrors, errorSize}, []int{wire.MaxErrors, wire.ListOutput})
 	require.Equal(t, []int64{defaultTries, defaultBackoff, maxBackoff, keepEnded, keepFailed}, []int64{
 		wire.DefaultTries, wire.DefaultBackoff.Milliseconds(), wire.MaxBackoff.Milliseconds(),
 		wire.Keep.Milliseconds(), wire.KeepFailed.Milliseconds(),
@@ -66,4 +67,27 @@ func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
 			require.Error(t, err, "byte %d, bit %d", at, bit)
 		}
 	}
+}
+
+// A node of version 3 reads neither the history nor the fields that hold it.
+func TestVersion3RecordsNoHistory(t *testing.T) {
+	r := newRig(t)
+	for _, q := range []wire.Request{
+		wire.Submit{Job: work("a")}, wire.Lease{Queue: "q", Count: 1, For: time.Minute}, wire.Finish{ID: "a", Token: 2, Failed: true},
+		wire.Submit{Job: work("b")}, wire.Cancel{ID: "b"},
+	} {
+		_, err := r.Apply(nil, q.Append(Header{Now: r.at, Version: 3}.Append(nil)))
+		require.NoError(t, err)
+	}
+	var b strings.Builder
+	require.NoError(t, r.Snapshot().Write(&b))
+	require.Equal(t, 2, strings.Count(b.String(), "*8\r\n*14\r\n"))
+	r.restart()
+	r.pass(time.Second)
+	require.NoError(t, r.do(wire.Finish{ID: "a", Token: r.lease("w").Token, Failed: true, Output: []byte("again")}))
+	r.restart()
+	j := r.Get("a")
+	require.Equal(t, []time.Time{{}, {}, r.at, {}}, []time.Time{j.Submitted, j.FailingSince, j.Started, r.Get("b").Ended})
+	require.Equal(t, []wire.RunError{{Run: 2, At: r.at, Worker: "w", Output: []byte("again")}}, j.Errors)
+	require.Equal(t, 1, r.Queues()[0].Retrying)
 }

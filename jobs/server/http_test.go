@@ -80,3 +80,30 @@ func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 	_, err = io.Copy(io.Discard, reply.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 }
+
+func TestAuthenticationFollowsRFC9110(t *testing.T) {
+	s := start(t, Options{Secret: "open sesame"})
+	for header, want := range map[string]string{
+		"Bearer open sesame": "200 OK", "bEARER   open sesame": "200 OK", "open sesame": "200 OK",
+		"Basic open sesame": `Www-Authenticate: Bearer realm="jobd"`, "Bearer": "401",
+	} {
+		c := dial(t, s)
+		fmt.Fprintf(c, "HEAD /metrics HTTP/1.1\r\nHost: localhost\r\nAuthorization: %s\r\n\r\n", header)
+		reply, err := io.ReadAll(c)
+		require.NoError(t, err)
+		require.Contains(t, string(reply), want, header)
+	}
+}
+
+func TestQueueMetricsShowTheLongestWaitAndOnlyLimitsThatAreSet(t *testing.T) {
+	var b strings.Builder
+	now := time.Now()
+	queueMetrics(&b, []wire.Queue{
+		{Name: "a", Oldest: now.Add(-1500 * time.Millisecond), Retrying: 8, Done: 12_000_000, Limits: wire.QueueLimits{Rate: 0.5}}, {Name: "b"},
+	}, now)
+	require.Subset(t, strings.Split(b.String(), "\n"), []string{
+		`jobd_longest_wait_seconds{queue="a"} 1.5`, `jobd_longest_wait_seconds{queue="b"} 0`, `jobd_jobs_retrying{queue="a"} 8`,
+		`jobd_jobs_done_total{queue="a"} 12000000`, `jobd_queue_max_rate{queue="a"} 0.5`,
+	})
+	require.NotContains(t, b.String(), "jobd_queue_max_running{")
+}

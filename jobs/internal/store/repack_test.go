@@ -152,3 +152,25 @@ func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	_, err := r.LoadAll([]queue.Ref{{Segment: entryBase + 2, Offset: 1 << 20, Size: 1}})
 	require.ErrorIs(t, err, ErrDamaged)
 }
+
+func TestTheErrorsOfAJobOutliveTheLogAndARepack(t *testing.T) {
+	disk := vfs.NewMem()
+	r := sparse(t, disk)
+	var want []string
+	for run := range uint64(wire.MaxErrors + 2) {
+		require.NoError(t, r.commit(command(r.index+1, wire.Lease{Queue: "q", Count: 1, For: wire.MaxLease})))
+		output := submit(run, 1500*int(run)).Payload
+		fail := wire.FailAfter{ID: "0", Token: r.state.Get("0").Token, Output: output}
+		require.NoError(t, r.commit(command(r.index+1, submit(9000+run, 50_000), fail, wire.Cancel{ID: fmt.Sprint(9000 + run)})))
+		want = append(want, string(output[max(0, len(output)-wire.ListOutput):]))
+	}
+	require.NoError(t, r.checkpoint())
+	r.repack()
+	require.NoError(t, r.checkpoint())
+	require.NoError(t, r.Close())
+	var got []string
+	for _, e := range replay(t, openOn(t, disk, "/")).state.Get("0").Errors {
+		got = append(got, string(e.Output))
+	}
+	require.Equal(t, want[2:], got)
+}
