@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 )
 
 // filteredConn lets a test change or drop the replies on a connection.
@@ -88,8 +88,8 @@ func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
 		version := func(v int) []byte { return fmt.Appendf(nil, `"version":%d`, v) }
 		var slow, upgraded atomic.Bool
 		c.filterReplies(func(l link, request, reply []byte) error {
-			if i := bytes.Index(reply, version(queue.Version)); i >= 0 && l.to == "c" && !upgraded.Load() {
-				copy(reply[i:], version(queue.Version-1))
+			if i := bytes.Index(reply, version(rules.Newest)); i >= 0 && l.to == "c" && !upgraded.Load() {
+				copy(reply[i:], version(rules.Newest-1))
 			}
 			if slow.Load() && bytes.Contains(request, []byte("Entries")) {
 				time.Sleep(300 * time.Millisecond) // the removal outlasts the interval of version checks
@@ -99,14 +99,14 @@ func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
 		c.start(c.peers...)
 		c.ready(c.peers...)
 		a := c.leader()
-		require.Equal(t, queue.Version-1, a.Version())
+		require.Equal(t, rules.Newest-1, a.Version())
 
 		c.wipe("c")
 		slow.Store(true)
 		c.start("c")
-		c.until(func() bool { return c.node("c").Joined() || a.Version() == queue.Version })
-		require.Equal(t, queue.Version-1, a.Version())
+		c.until(func() bool { return c.node("c").Joined() || a.Version() == rules.Newest })
+		require.Equal(t, rules.Newest-1, a.Version())
 		upgraded.Store(true)
-		c.until(func() bool { return a.Version() == queue.Version })
+		c.until(func() bool { return a.Version() == rules.Newest })
 	})
 }

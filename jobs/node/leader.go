@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -59,7 +60,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	}
 	n.upgrade(ctx, 250*time.Millisecond) // so that the term's first entry can extend the leases
 	wg.Go(func() {
-		for n.Version() < queue.Version && pause(ctx, 500*time.Millisecond) {
+		for n.Version() < rules.Newest && pause(ctx, 500*time.Millisecond) {
 			n.upgrade(ctx, surveyTimeout)
 		}
 	})
@@ -97,7 +98,7 @@ func (n *Node) tick(term uint64) {
 
 // upgrade raises the version of new entries to the newest that every member supports.
 func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
-	if n.Version() == queue.Version {
+	if n.Version() == rules.Newest {
 		return
 	}
 	answers := n.surveyMembers(ctx, timeout)
@@ -108,7 +109,7 @@ func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
 	if n.replacing.Load() > 0 { // the node that is about to be added may be an older one
 		return
 	}
-	version := queue.Version
+	version := rules.Newest
 	for _, s := range n.servers() {
 		version = min(version, answers[s.ID].Version)
 	}
@@ -118,7 +119,7 @@ func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// Version returns the [queue.Version] of the entries that this node writes while it serves.
+// Version returns the cluster version of the entries that this node writes while it serves.
 func (n *Node) Version() int { return int(n.version.Load()) }
 
 // Term returns the term in which this node is the leader and accepts requests, or 0.

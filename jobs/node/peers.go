@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
-	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -102,7 +102,7 @@ func (n *Node) acceptRaft(from, target string) ([]byte, error) {
 func (n *Node) info() peer.Info {
 	id := n.store.Identity()
 	i := peer.Info{Cluster: id.Cluster, Node: id.Node, Leader: n.leader(), Applied: n.machine.applied.Load(), Details: peer.Details{
-		Version: queue.Version, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
+		Version: rules.Newest, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
 		Capacity: new(n.capacity()),
 	}}
 	if i.Stalled = n.diskStall() != nil; i.Stalled {

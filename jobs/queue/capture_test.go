@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -30,7 +31,7 @@ func TestASnapshotInStepsIgnoresLaterChanges(t *testing.T) {
 					finish.Token = j.Token
 				}
 				r.at = r.at.Add(time.Duration(rnd.IntN(60)) * time.Second)
-				entry := Header{Now: r.at, Version: Version, Resume: rnd.IntN(100) == 0}.Append(nil)
+				entry := Header{Now: r.at, Version: rules.Newest, Resume: rnd.IntN(100) == 0}.Append(nil)
 				_, err := r.Apply(nil, []wire.Request{
 					wire.Submit{Job: wire.Job{ID: id, Queue: "q", Payload: []byte(id)}, Since: r.at},
 					wire.LeaseOnce{Lease: wire.Lease{Queue: "q", Worker: id, Count: 2, For: 10 * time.Minute}, ID: fmt.Sprint(rnd.IntN(4)), Confirm: true},

@@ -6,13 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // jump is an outage or a clock jump that the leader noticed.
 func (r *rig) jump(d time.Duration) {
 	r.at = r.at.Add(d)
-	_, err := r.Apply(nil, Header{Now: r.at, Version: Version, Resume: true}.Append(nil))
+	_, err := r.Apply(nil, Header{Now: r.at, Version: rules.Newest, Resume: true}.Append(nil))
 	require.NoError(r.t, err)
 }
 
@@ -85,7 +86,7 @@ func TestAClockSetBackMovesASnoozeButNotARescheduledTime(t *testing.T) {
 	due := r.at.Add(time.Minute)
 	require.NoError(t, r.do(wire.Reschedule{ID: "rescheduled", Due: due}))
 	r.restart()
-	_, err := r.Apply(nil, Header{Now: r.at.Add(-time.Hour), Version: Version, Resume: true}.Append(nil))
+	_, err := r.Apply(nil, Header{Now: r.at.Add(-time.Hour), Version: rules.Newest, Resume: true}.Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, due.Add(-time.Hour), r.Get("snoozed").Due)
 	require.Equal(t, due, r.Get("rescheduled").Due)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -86,7 +87,7 @@ func TestATimeoutCountsNeitherOutagesNorUnconfirmedTries(t *testing.T) {
 	renew := wire.Renew{ID: "a", Token: j.Token, For: time.Hour}
 	require.NoError(t, r.do(renew))
 	r.at = r.at.Add(time.Hour)
-	_, err := r.Apply(nil, Header{Now: r.at, Version: Version, Resume: true}.Append(nil))
+	_, err := r.Apply(nil, Header{Now: r.at, Version: rules.Newest, Resume: true}.Append(nil))
 	require.NoError(t, err)
 	r.pass(30 * time.Second)
 	require.NoError(t, r.do(renew))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -48,8 +49,8 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 		return nil, errors.New("checksum mismatch")
 	}
 	d, c := decoder{data: b[:end]}, &Snapshot{storage: storage}
-	if c.version = int(d.int()); c.version > Version {
-		return nil, newer(int64(c.version), Version)
+	if c.version = int(d.int()); c.version > rules.Newest {
+		return nil, newer(int64(c.version), rules.Newest)
 	}
 	c.now, c.last, c.horizon, c.rewound, c.jobs = d.int(), uint64(d.int()), d.int(), d.int(), int(d.int())
 	for n := d.int(); n > 0 && d.err == nil; n-- {

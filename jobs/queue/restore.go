@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -54,8 +55,8 @@ func ReadStored(from io.Reader, storage Storage, put func([]byte) (Ref, error)) 
 	if err := r.finish(format, s.version); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 	}
-	if s.version > Version {
-		return nil, newer(int64(s.version), Version)
+	if s.version > rules.Newest {
+		return nil, newer(int64(s.version), rules.Newest)
 	}
 	return s, nil
 }

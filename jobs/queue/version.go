@@ -7,17 +7,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Version is the newest set of rules that this package applies. A State follows the rules of the
-// highest version among its entries, so an old log replays as it first ran.
+// Version is the newest cluster version of release 3b88ee2.
 //
-//	1  the base commands
-//	2  LEASE with ID and CONFIRM, Header.Resume, and EXPIRED by what was really forgotten
-//	3  run timeouts, ABORT, LEASE with several queues or a completion, and the operator's controls
-//	4  times and errors of jobs, SNOOZE, retry delays, RESCHEDULE, REPLACE, and limits per queue
-const Version = 4
+// Deprecated: this package also applies later versions. Use [State.Version].
+const Version = 3
 
 // ErrNewerVersion matches the error for an entry or snapshot from a later release.
 var ErrNewerVersion = errors.New("a later version of jobd wrote it")
@@ -26,7 +23,7 @@ var ErrNewerVersion = errors.New("a later version of jobd wrote it")
 var ErrBadSnapshot = errors.New("not a jobd snapshot or backup, or damaged")
 
 // These constants decide the result of replaying a log, so they are part of the stored format.
-// Changing one takes a new Version. Durations are in milliseconds.
+// Changing one takes a new version. Durations are in milliseconds.
 const (
 	defaultTries   = 16
 	defaultBackoff = 1000
@@ -79,7 +76,7 @@ func (h Header) Append(dst []byte) []byte {
 
 // AppendEntry appends the [Header] of an entry of the newest version.
 func AppendEntry(dst []byte, now time.Time) []byte {
-	return Header{Now: now, Version: Version}.Append(dst)
+	return Header{Now: now, Version: rules.Newest}.Append(dst)
 }
 
 // readHeader returns the header of an entry and a reader of its requests.
@@ -96,7 +93,7 @@ func readHeader(entry []byte) (h Header, r resp.Reader, err error) {
 	if err != nil {
 		return h, r, err
 	}
-	if version > Version {
+	if version > rules.Newest {
 		return h, r, fmt.Errorf("entry of version %d: %w", version, ErrNewerVersion)
 	}
 	resume, err := r.Int()
@@ -104,7 +101,8 @@ func readHeader(entry []byte) (h Header, r resp.Reader, err error) {
 	return h, r, err
 }
 
-// Version returns the version whose rules the State follows.
+// Version returns the cluster version whose rules the State follows. That is the highest among its
+// entries, so an old log replays as it first ran.
 func (s *State) Version() int { return s.version }
 
 func (s *State) upgrade(to int) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -33,9 +34,9 @@ func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	require.NotNil(t, r.Get("a"), "limits are checked on arrival, not at replay")
 	require.Equal(t, 1, saved(t, r.State).Version())
 	require.ErrorIs(t, r.do(old), wire.Expired, "version 1 may have forgotten it")
-	require.Equal(t, Version, saved(t, r.State).Version())
+	require.Equal(t, rules.Newest, saved(t, r.State).Version())
 
-	_, err := r.Apply(nil, Header{Now: r.at, Version: Version + 1}.Append(nil))
+	_, err := r.Apply(nil, Header{Now: r.at, Version: rules.Newest + 1}.Append(nil))
 	require.ErrorIs(t, err, ErrNewerVersion)
 }
 

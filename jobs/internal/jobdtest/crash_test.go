@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 )
 
 var (
@@ -66,7 +66,7 @@ func TestACrashDuringMigrationLeavesADirectoryThatOpens(t *testing.T) {
 		n.Binary = f.Binary
 		crash(f.launchSlowly())
 		f.start(f.Nodes)
-		require.NoError(f.t, AwaitVersion(f.ctx, f.Nodes, queue.Version))
+		require.NoError(f.t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
 	})
 }
 
@@ -157,5 +157,5 @@ func (f *fixture) launchSlowly(flags ...string) (*Process, func() error) {
 	n.Wrapper = slowDisk(f.t)
 	require.NoError(f.t, n.Launch(f.ctx, f.Nodes, flags...))
 	n.Wrapper = nil
-	return n.Process(), func() error { return errors.Join(n.AwaitReady(f.ctx), AwaitVersion(f.ctx, f.Nodes, queue.Version)) }
+	return n.Process(), func() error { return errors.Join(n.AwaitReady(f.ctx), AwaitVersion(f.ctx, f.Nodes, rules.Newest)) }
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -57,7 +57,7 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	require.NoError(t, back.Process().AwaitExit(f.ctx, 1))
 	restart(back, f.Binary)
 	restart(f.Nodes[2], f.Binary)
-	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, queue.Version))
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
 
 	// A rollback is now refused, and the attempt does the directory no harm.
 	n := f.Nodes[1]
