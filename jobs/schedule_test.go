@@ -193,7 +193,7 @@ func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
 	}
 	t.Parallel()
 	nodes, addrs := startThree(t)
-	waiter, c := connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1}), connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1})
+	waiter, c := connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1, FailFast: true}), connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1})
 	const count = 600 // more than the pushes that a connection buffers
 	for _, err := range c.SubmitAll(t.Context(), func(yield func(jobs.Job) bool) {
 		for i := 0; i < count && yield(jobs.Job{ID: fmt.Sprint(i), Queue: "q"}); i++ {
@@ -211,9 +211,10 @@ func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
 			}
 		}()
 	}
-	require.NoError(t, waiter.Done(t.Context(), leaseOne(t, waiter), []byte(": 42")))
+	require.Eventually(t, func() bool { _, err := waiter.Get(t.Context(), "0"); return err == nil }, time.Minute, time.Millisecond)
+	require.NoError(t, c.Done(t.Context(), leaseOne(t, c), []byte(": 42")))
 	require.Equal(t, "done: 42", <-states)
-	stats, err := waiter.Stats(t.Context())
+	stats, err := c.Stats(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, nodes[slices.Index(addrs, stats.Node)].Close())
 	_, err = c.CancelAll(t.Context(), jobs.Filter{Queue: "q"})

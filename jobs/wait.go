@@ -11,17 +11,17 @@ import (
 )
 
 // Wait returns the job once it is done, failed or canceled; check its State. It survives failovers,
-// does not poll for the job, and does not delay the Client's other calls. If the job is retried or
-// replaced before its end is read, Wait continues until the next end.
+// even with Options.FailFast, does not poll for the job, and does not delay the Client's other calls.
+// If the job is retried or replaced before its end is read, Wait continues until the next end.
 //
 // Errors: [ErrNotFound], also once the job's retention has passed; [ErrFull] if the Client already
 // waits for wire.MaxWatches other jobs; [ErrUnsupported]; ctx.Err(); and those of an outage.
 func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
 	waits, watched := c.o.waits, true
-	w := waits.enter(id)
+	w, patient := waits.enter(id), c.withoutFailFast()
 	defer func() { waits.leave(id, w, watched) }()
 	for {
-		j, err := do(ctx, c, wire.Watch{ID: id}, wire.ReadJob)
+		j, err := do(ctx, patient, wire.Watch{ID: id}, wire.ReadJob)
 		switch {
 		case err != nil:
 			return nil, err
@@ -41,6 +41,12 @@ func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
 			return nil, ctx.Err()
 		}
 	}
+}
+
+func (c *Client) withoutFailFast() *Client {
+	view := *c
+	view.o.FailFast = false
+	return &view
 }
 
 // waiter is one call of Wait.
@@ -151,7 +157,7 @@ func (c *Client) tendWaits() {
 		if !waiting {
 			continue
 		}
-		if _, err := c.BriefStats(ctx); err != nil {
+		if _, err := c.withoutFailFast().BriefStats(ctx); err != nil {
 			ws.each(func(w *waiter) { offer(w.failed, err) })
 		}
 		next = time.After(time.Second)
