@@ -94,6 +94,9 @@ func requireJobs(t *testing.T, node *testserver.Process, listing string) {
 				want[untilField] = got[id][untilField]
 			}
 			require.Equal(t, want, got[id][:len(want)])
+			if len(want) <= submittedField && len(got[id]) > submittedField { // from a release without times
+				require.Equal(t, `"0"`, got[id][submittedField], id)
+			}
 		}
 		delete(got, id)
 	}

@@ -21,22 +21,26 @@ const (
 	neverRan   violation = "never_ran"  // no worker ran an acknowledged job
 	badToken   violation = "bad_token"  // a fencing token repeated or decreased
 	corrupted  violation = "corrupted"  // a job differs from what was submitted
+	spentTry   violation = "spent_try"  // a snooze or hand-back was a job's last run
+	overLimit  violation = "over_limit" // a queue exceeded or lost its limits
 )
 
 // execution is one run of a job, as its worker saw it.
 type execution struct {
-	token   uint64
-	attempt int
+	token    uint64
+	attempt  int
+	returned bool // it ended with a snooze or hand-back
 }
 
 // entry is the history of one job id.
 type entry struct {
-	sent     time.Time
-	checksum uint32
-	tries    int
-	index    uint64    // 0 until the cluster reports one
-	acked    time.Time // of the first acknowledgement
-	runs     []execution
+	sent        time.Time
+	checksum    uint32
+	tries       int
+	index       uint64    // 0 until the cluster reports one
+	acked       time.Time // of the first acknowledgement
+	runs        []execution
+	generations map[int]uint64 // indexes of its replacements; nil unless the id is for those
 }
 
 // ledger records what submitters and workers observed and checks the cluster against it. It shares
@@ -44,11 +48,14 @@ type entry struct {
 type ledger struct {
 	mu struct {
 		sync.Mutex
-		jobs       map[string]*entry
-		acked      int
-		tokens     map[uint64]string               // job id by token
-		lastToken  map[string]uint64               // by sequential worker
-		violations map[violation]map[string]string // evidence by job id
+		jobs                   map[string]*entry
+		acked                  int
+		tokens                 map[uint64]string               // job id by token
+		lastToken              map[string]uint64               // by sequential worker
+		violations             map[violation]map[string]string // evidence by job id
+		uses                   map[use]int
+		starts                 map[uint64]time.Time // of the runs of the limited queue, by token
+		limitedFrom, limitedTo uint64               // the limits applied to the tokens between these
 	}
 }
 
@@ -56,6 +63,7 @@ func newLedger() *ledger {
 	l := &ledger{}
 	l.mu.jobs, l.mu.tokens, l.mu.lastToken = map[string]*entry{}, map[uint64]string{}, map[string]uint64{}
 	l.mu.violations = map[violation]map[string]string{}
+	l.mu.uses, l.mu.starts = map[use]int{}, map[uint64]time.Time{}
 	return l
 }
 
@@ -80,6 +88,7 @@ func (l *ledger) observeLocked(id string, index uint64) *entry {
 	switch {
 	case e == nil:
 		l.flagLocked(corrupted, id, "was never submitted")
+	case e.generations != nil:
 	case e.index == 0:
 		e.index = index
 	case index != 0 && index != e.index:
@@ -102,6 +111,10 @@ func (l *ledger) ack(id string, index uint64) {
 func (l *ledger) ran(j *wire.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.ranLocked(j, false)
+}
+
+func (l *ledger) ranLocked(j *wire.Record, returned bool) {
 	e := l.observeLocked(j.ID, j.Index)
 	if e == nil {
 		return
@@ -113,17 +126,30 @@ func (l *ledger) ran(j *wire.Record) {
 		l.flagLocked(badToken, j.ID, fmt.Sprintf("shares token %d with a run of %s", j.Token, other))
 	}
 	l.mu.tokens[j.Token] = j.ID
-	for _, r := range e.runs {
+	e.runs = append(e.runs, execution{j.Token, j.Runs, returned})
+	for _, r := range e.runs[:len(e.runs)-1] {
 		evidence := fmt.Sprintf("ran attempt %d with token %d and attempt %d with token %d", r.attempt, r.token, j.Runs, j.Token)
 		if r.attempt == j.Runs {
-			l.flagLocked(duplicated, j.ID, evidence)
+			if earlierReturned := r.token < j.Token && r.returned || r.token > j.Token && returned; !earlierReturned {
+				l.flagLocked(duplicated, j.ID, evidence)
+			}
 		} else if cmp.Compare(r.attempt, j.Runs) != cmp.Compare(r.token, j.Token) {
 			l.flagLocked(badToken, j.ID, evidence)
 		}
 	}
-	if e.runs = append(e.runs, execution{j.Token, j.Runs}); len(e.runs) > e.tries {
-		l.flagLocked(duplicated, j.ID, fmt.Sprintf("ran %d times with %d tries", len(e.runs), e.tries))
+	if spent := e.spent(); spent > e.tries {
+		l.flagLocked(duplicated, j.ID, fmt.Sprintf("ran %d times with %d tries", spent, e.tries))
 	}
+}
+
+// spent returns the number of runs that count as tries.
+func (e *entry) spent() (n int) {
+	for _, r := range e.runs {
+		if !r.returned {
+			n++
+		}
+	}
+	return n
 }
 
 // ranInOrder records a run by a worker that leases one job at a time, so that its tokens must
@@ -166,8 +192,11 @@ func (l *ledger) auditRuns() {
 	for id, e := range l.mu.jobs {
 		if !e.acked.IsZero() && len(e.runs) == 0 {
 			l.flagLocked(neverRan, id, "was acknowledged at "+e.acked.Format(timeFormat))
+		} else if len(e.runs) > 0 && e.spent() == 0 {
+			l.flagLocked(spentTry, id, fmt.Sprintf("did not run again after token %d", e.runs[len(e.runs)-1].token))
 		}
 	}
+	l.auditRateLocked()
 }
 
 // verdict summarizes a ledger.
@@ -175,12 +204,13 @@ type verdict struct {
 	acked    int
 	counts   map[violation]int // of jobs; empty if all guarantees held
 	examples []string          // a few of each kind
+	uses     map[use]int
 }
 
 func (l *ledger) verdict() verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	v := verdict{acked: l.mu.acked, counts: map[violation]int{}}
+	v := verdict{acked: l.mu.acked, counts: map[violation]int{}, uses: maps.Clone(l.mu.uses)}
 	for kind, evidence := range l.mu.violations {
 		v.counts[kind] = len(evidence)
 		for _, id := range slices.Sorted(maps.Keys(evidence))[:min(len(evidence), 5)] {

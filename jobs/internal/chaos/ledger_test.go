@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -18,6 +19,22 @@ func TestTheLedgerNoticesEachViolation(t *testing.T) {
 	past, future := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	list := func(l *ledger, listing ...wire.Record) { l.audit(listing, future, past) }
 
+	replace := func(l *ledger, generationsAndIndexes ...int) {
+		l.sendReplaceable("r")
+		for pair := range slices.Chunk(generationsAndIndexes, 2) {
+			l.sawGeneration("r", pair[0], uint64(pair[1]))
+		}
+	}
+	starts := func(l *ledger, interval time.Duration) {
+		l.ran(run("b", 1, 11))
+		l.sawLimited(wire.Queue{Limits: limits}, 99)
+		for i := range 12 {
+			l.mu.starts[uint64(100+i)] = past.Add(time.Duration(i) * interval)
+		}
+		l.sawLimited(wire.Queue{Limits: limits}, 200)
+		l.auditRuns()
+	}
+
 	// In each case a and b are acknowledged, c is only sent, and a has run with token 10.
 	for _, c := range []struct {
 		name   string
@@ -30,7 +47,16 @@ func TestTheLedgerNoticesEachViolation(t *testing.T) {
 		{"acknowledged during the listing", func(l *ledger) { l.audit(nil, past, past) }, ""},
 		{"finished job forgotten in time", func(l *ledger) { l.audit([]wire.Record{b}, future, future) }, ""},
 		{"attempts recorded out of order", func(l *ledger) { l.ran(run("b", 2, 12)); l.ran(run("b", 1, 11)) }, ""},
+		{"attempt repeated after a snooze", func(l *ledger) { l.ranLimited(run("b", 1, 11)); l.ranLimited(run("b", 1, 12)); l.auditRuns() }, ""},
+		{"replacements repeated", func(l *ledger) { replace(l, 0, 5, 1, 6, 0, 5, 1, 6) }, ""},
+		{"starts on schedule", func(l *ledger) { starts(l, 100*time.Millisecond) }, ""},
 
+		{"no run after a snooze", func(l *ledger) { l.ranLimited(run("b", 1, 11)); l.auditRuns() }, spentTry},
+		{"repeat replaces again", func(l *ledger) { replace(l, 0, 5, 0, 6) }, duplicated},
+		{"replacement has no effect", func(l *ledger) { replace(l, 0, 5, 1, 5) }, lost},
+		{"starts too fast", func(l *ledger) { starts(l, 40*time.Millisecond) }, overLimit},
+		{"limits lost", func(l *ledger) { l.sawLimited(wire.Queue{}, 1) }, overLimit},
+		{"too many running", func(l *ledger) { starts(l, time.Second); l.sawLimited(wire.Queue{Limits: limits, Running: 3}, 300) }, overLimit},
 		{"waiting job missing", func(l *ledger) { list(l, a) }, lost},
 		{"finished job forgotten early", func(l *ledger) { list(l, b) }, lost},
 		{"old waiting job missing", func(l *ledger) { l.audit(nil, future, future) }, lost},

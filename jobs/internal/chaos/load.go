@@ -21,6 +21,8 @@ const (
 	retryQueue   = "retry"   // its workers are killed, and fail some first attempts
 	bulkQueue    = "bulk"    // large payloads, which cause snapshots
 	backlogQueue = "backlog" // has no worker until the end, so its jobs must survive every fault
+	limitedQueue = "limited" // see controls
+	replaceQueue = "replace"
 
 	smallPayload = 32
 	largePayload = 96 << 10
@@ -33,7 +35,7 @@ type load struct {
 	cluster *jobdtest.Cluster
 	ledger  *ledger
 	serial  atomic.Int64
-	oneTry  atomic.Bool // set at cluster version 2: before it, a lost LEASE reply costs a try
+	oneTry  atomic.Bool // set once the cluster is upgraded: before, a lost LEASE reply or a snooze may cost a try
 	cancel  context.CancelFunc
 	results []chan error // one for each submitter
 }
@@ -71,7 +73,7 @@ func (q request) job() wire.Job {
 
 func (l *load) newRequest(queue string, size int) request {
 	q := request{id: fmt.Sprint(queue, "-", l.serial.Add(1)), queue: queue, size: size, tries: 100, since: time.Now()}
-	if queue == onceQueue && l.oneTry.Load() {
+	if (queue == onceQueue || queue == limitedQueue) && l.oneTry.Load() {
 		q.tries = 1
 	}
 	l.ledger.send(q.job())

@@ -71,6 +71,7 @@ func chaos(ctx context.Context, o options, out io.Writer) bool {
 	if len(v.counts) > 0 {
 		err = errors.Join(err, errors.New(strings.Join(v.examples, "\n")))
 	}
+	fmt.Fprintf(out, "snoozed=%d handed_back=%d replaced=%d limit_checks=%d\n", v.uses[snoozed], v.uses[handedBack], v.uses[replaced], v.uses[limitChecked])
 	summary := fmt.Sprintf("chaos: seed=%d faults=%d acked=%d lost=%d duplicated=%d never_ran=%d",
 		o.seed, r.injected.Load(), v.acked, v.counts[lost], v.counts[duplicated], v.counts[neverRan])
 	if err != nil {

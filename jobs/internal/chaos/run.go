@@ -13,21 +13,22 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // run is the state of one chaos run. The plain fields are set before the first fault.
 type run struct {
 	options
-	dir     string
-	out     io.Writer
-	log     *log.Logger // the fault history
-	ledger  *ledger
-	cluster *jobdtest.Cluster
-	roster  roster
-	load    *load
-	workers *workers
+	dir      string
+	out      io.Writer
+	log      *log.Logger // the fault history
+	ledger   *ledger
+	cluster  *jobdtest.Cluster
+	roster   roster
+	load     *load
+	workers  *workers
+	controls *controls
 
 	injected      atomic.Int64
 	slowestResume time.Duration // of requireService, whose calls never overlap
@@ -65,11 +66,13 @@ func (r *run) execute(ctx context.Context) error {
 		return err
 	}
 	r.load = startLoad(ctx, r.cluster, r.ledger)
+	r.controls = startControls(ctx, r.load)
+	defer r.controls.cancel()
 	err = r.playAll(ctx, schedule(r.options, first != current))
-	return errors.Join(err, r.load.stop(), r.finish(ctx))
+	return errors.Join(err, r.load.stop(), r.controls.stopLoad(), r.finish(ctx))
 }
 
-// build returns the jobd under test and the one that the cluster starts with.
+// build returns the jobd under test and the one that the cluster starts with, which depends on the seed.
 func (r *run) build() (current, first string, err error) {
 	files, err := overlay(r.revert)
 	if err != nil {
@@ -78,7 +81,7 @@ func (r *run) build() (current, first string, err error) {
 	if current, err = jobdtest.Build(r.dir, files); err != nil {
 		return "", "", err
 	}
-	first, err = jobdtest.BuildRelease(r.dir, "jobd")
+	first, err = jobdtest.BuildRelease(r.dir, []string{jobdtest.LatestRelease, jobdtest.Release}[r.seed%2], "jobd")
 	if errors.Is(err, jobdtest.ErrNoHistory) {
 		fmt.Fprintln(r.out, "skipping mixed versions:", err)
 		return current, current, nil
@@ -166,7 +169,7 @@ func (r *run) awaitHealthy(ctx context.Context) error {
 	if _, err := r.cluster.AwaitVoters(ctx, members); err != nil {
 		return err
 	}
-	if err := jobdtest.AwaitVersion(ctx, members, queue.Version); err != nil {
+	if err := jobdtest.AwaitVersion(ctx, members, rules.Newest); err != nil {
 		return err
 	}
 	return r.load.submitBatch(ctx, backlogQueue, 1, smallPayload)
@@ -202,7 +205,7 @@ func (r *run) finish(ctx context.Context) error {
 		}
 		return err
 	})
-	err = errors.Join(err, r.workers.stop(ctx), r.audit(ctx))
+	err = errors.Join(err, r.workers.stop(ctx), r.controls.stopWorkers(), r.audit(ctx))
 	r.ledger.auditRuns()
 	for _, n := range r.roster.members() {
 		err = errors.Join(err, n.Process().Terminate(ctx))

@@ -13,8 +13,11 @@ import (
 // Release is the commit that upgrades start from. Its nodes speak cluster version 1.
 const Release = "20726d2"
 
-// ErrNoHistory means that [Release] is unavailable, as in a source archive or a shallow clone.
-var ErrNoHistory = errors.New("building the previous release needs git and commit " + Release)
+// LatestRelease speaks cluster version 3.
+const LatestRelease = "3b88ee2"
+
+// ErrNoHistory means that a release is unavailable, as in a source archive or a shallow clone.
+var ErrNoHistory = errors.New("building a release needs git and its commit")
 
 // Overlay maps file names, relative to the jobs module, to the source that replaces them in a build.
 type Overlay map[string]string
@@ -51,14 +54,14 @@ func Build(dir string, overlay Overlay) (string, error) {
 	return binary, err
 }
 
-// BuildRelease compiles a command of [Release], "jobd" or "jobsub", into dir and returns the path
+// BuildRelease compiles a command of a release, "jobd" or "jobsub", into dir and returns the path
 // of the binary. The error is [ErrNoHistory] if the commit is unavailable.
-func BuildRelease(dir, command string) (string, error) {
+func BuildRelease(dir, release, command string) (string, error) {
 	module, err := ModuleDir()
 	if err != nil {
 		return "", err
 	}
-	if _, err := runTool(module, "git", "cat-file", "-e", Release+"^{commit}"); err != nil {
+	if _, err := runTool(module, "git", "cat-file", "-e", release+"^{commit}"); err != nil {
 		return "", ErrNoHistory
 	}
 	source, err := os.MkdirTemp(dir, "source")
@@ -66,15 +69,19 @@ func BuildRelease(dir, command string) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(source)
-	archive, binary := filepath.Join(source, "release.tar"), filepath.Join(dir, command+"-"+Release)
-	if _, err := runTool(filepath.Dir(module), "git", "archive", "-o", archive, Release); err != nil {
+	archive, binary := filepath.Join(source, "release.tar"), filepath.Join(dir, command+"-"+release)
+	if _, err := runTool(filepath.Dir(module), "git", "archive", "-o", archive, release); err != nil {
 		return "", err
 	}
 	if _, err := runTool(source, "tar", "-xf", archive); err != nil {
 		return "", err
 	}
+	workspace := filepath.Join(source, "go.work")
+	if release == Release { // it refers to the root module by a replace directive
+		workspace = "off"
+	}
 	// -trimpath keeps the temporary directory out of the build cache's keys.
-	_, err = runTool(filepath.Join(source, "jobs"), "env", "GOWORK=off",
+	_, err = runTool(filepath.Join(source, "jobs"), "env", "GOWORK="+workspace,
 		"go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/"+command)
 	return binary, err
 }

@@ -20,8 +20,8 @@ import (
 var (
 	binaryDir      string
 	currentJobd    = sync.OnceValues(func() (string, error) { return Build(binaryDir, nil) })
-	releasedJobd   = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, "jobd") })
-	releasedJobsub = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, "jobsub") })
+	releasedJobd   = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, Release, "jobd") })
+	releasedJobsub = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, Release, "jobsub") })
 )
 
 func TestMain(m *testing.M) {

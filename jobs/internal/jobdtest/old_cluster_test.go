@@ -51,6 +51,7 @@ func useOldCluster(t *testing.T, f *fixture) {
 		_, err := c.Submit(f.ctx, jobs.Job{ID: fmt.Sprint("job", i), Queue: string(name), Tries: 1})
 		require.NoError(t, err)
 	}
+	requireNoVersion4(t, f)
 	ctx, stop := context.WithCancel(f.ctx)
 	defer stop()
 	order := ""

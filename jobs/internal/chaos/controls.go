@@ -1,0 +1,187 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// controls is the load that uses snooze, hand-back, queue limits and replace. It starts while the
+// cluster has mixed versions, and accepts UNSUPPORTED only until the upgrade is complete.
+type controls struct {
+	*load
+	cancel                context.CancelFunc // aborts all requests
+	stopLoad, stopWorkers func() error
+}
+
+func startControls(ctx context.Context, l *load) *controls {
+	c := &controls{load: l}
+	ctx, c.cancel = context.WithCancel(ctx)
+	c.stopLoad = repeat(ctx, 50*time.Millisecond, c.submitBurst, c.watchLimits, c.replace)
+	c.stopWorkers = repeat(ctx, 0, c.work, c.work)
+	return c
+}
+
+// step makes its requests with ctx, and returns soon after stopping has ended.
+type step func(ctx, stopping context.Context) error
+
+// repeat calls each step in a loop until its first error, or stop.
+func repeat(ctx context.Context, pause time.Duration, steps ...step) (stop func() error) {
+	stopping, cancel := context.WithCancel(ctx)
+	results := make(chan error, len(steps))
+	for _, step := range steps {
+		go func() {
+			var err error
+			for ; err == nil && stopping.Err() == nil; jobdtest.Sleep(stopping, pause) {
+				err = step(ctx, stopping)
+			}
+			results <- err
+		}()
+	}
+	return func() (err error) {
+		cancel()
+		timeout := time.After(jobdtest.Timeout)
+		for range steps {
+			select {
+			case failure := <-results:
+				err = errors.Join(err, failure)
+			case <-timeout:
+				return errors.Join(err, errors.New("a user of snooze, limits or replace did not stop"))
+			}
+		}
+		return err
+	}
+}
+
+// submitBurst submits more jobs than the limits let start at once.
+func (c *controls) submitBurst(ctx, stopping context.Context) error {
+	for range 10 {
+		if err := c.submit(ctx, c.cluster.Client, c.newRequest(limitedQueue, smallPayload)); err != nil && !errors.Is(err, wire.Expired) {
+			return err
+		}
+	}
+	jobdtest.Sleep(stopping, 5*time.Second)
+	return nil
+}
+
+// work runs a worker until one of its handlers stops it, in order to be handed back.
+func (c *controls) work(_, stopping context.Context) error {
+	running, stop := context.WithCancel(stopping)
+	defer stop()
+	return jobs.Worker{
+		Options: c.cluster.Options(), Queue: limitedQueue, Name: "worker-" + limitedQueue, Parallel: 4, Lease: lease,
+		StopTimeout: 10 * time.Millisecond, Grace: jobdtest.Timeout, // so that it reports its jobs after any outage
+		Handle: func(ctx context.Context, j *wire.Record) ([]byte, error) {
+			switch c.ledger.ranLimited(j) {
+			case snoozed:
+				return nil, jobs.Snooze(200 * time.Millisecond)
+			case handedBack:
+				stop()
+				if <-ctx.Done(); !errors.Is(context.Cause(ctx), jobs.ErrStopped) { // the lease was lost first
+					return nil, jobs.Snooze(0)
+				}
+				return nil, ctx.Err()
+			}
+			if strings.ContainsAny(j.ID[len(j.ID)-1:], "024") {
+				time.Sleep(500 * time.Millisecond) // long enough for the limit on running jobs to apply
+			}
+			return nil, nil
+		},
+	}.Run(running)
+}
+
+// watchLimits sets the limits, checks them until the load stops, and removes them.
+func (c *controls) watchLimits(ctx, stopping context.Context) error {
+	client, upgraded := c.cluster.Client, c.oneTry.Load()
+	if err := client.SetLimits(ctx, limitedQueue, limits); errors.Is(err, jobs.ErrUnsupported) && !upgraded {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("setting limits: %w", err)
+	}
+	for jobdtest.Sleep(stopping, 100*time.Millisecond) {
+		stats, err := client.Stats(ctx)
+		if err != nil {
+			return err
+		}
+		var q wire.Queue
+		if i := slices.IndexFunc(stats.Queues, func(q wire.Queue) bool { return q.Name == limitedQueue }); i >= 0 {
+			q = stats.Queues[i]
+		}
+		c.ledger.sawLimited(q, stats.Last)
+	}
+	return client.SetLimits(ctx, limitedQueue, jobs.QueueLimits{})
+}
+
+// replace takes a new id through three replacements. After each has ended, it repeats all of their
+// requests, which must change nothing.
+func (c *controls) replace(ctx, stopping context.Context) error {
+	id, upgraded := fmt.Sprint(replaceQueue, "-", c.serial.Add(1)), c.oneTry.Load()
+	c.ledger.sendReplaceable(id)
+	send := func(generation int) error {
+		job := wire.Job{ID: id, Queue: replaceQueue, Payload: fmt.Append(nil, generation)}
+		s, err := c.cluster.Client.WithRequestID(fmt.Sprint(generation)).Replace(ctx, job)
+		if err == nil {
+			c.ledger.sawGeneration(id, generation, s.Index)
+		}
+		return err
+	}
+	var previous *wire.Record
+	for generation := 0; generation < 3 && jobdtest.Sleep(stopping, 200*time.Millisecond); generation++ {
+		err := send(generation)
+		if err == nil {
+			previous, err = c.endReplacement(ctx, id, generation, previous)
+		}
+		for earlier := 0; earlier <= generation && err == nil; earlier++ {
+			err = send(earlier)
+		}
+		if errors.Is(err, jobs.ErrUnsupported) && !upgraded && generation == 0 || errors.Is(err, jobs.ErrExpired) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("replacement %d of %s: %w", generation, id, err)
+		}
+	}
+	return nil
+}
+
+// endReplacement leases the job, ends it in one of three ways while a Wait runs, and returns the lease.
+func (c *controls) endReplacement(ctx context.Context, id string, generation int, previous *wire.Record) (*wire.Record, error) {
+	client, waited := c.cluster.Client, make(chan error, 1)
+	want := []wire.State{wire.Canceled, wire.Failed, wire.Done}[generation]
+	go func() {
+		j, err := client.Wait(ctx, id)
+		if err == nil {
+			if c.ledger.sawGeneration(id, generation, j.Index); j.State != want {
+				err = fmt.Errorf("it is %s, want %s", j.State, want)
+			}
+		}
+		waited <- err
+	}()
+	leased, err := client.Lease(ctx, wire.Lease{Queue: replaceQueue, Count: 1, For: wire.MaxLease})
+	if err != nil || len(leased) == 0 || leased[0].ID != id || string(leased[0].Payload) != fmt.Sprint(generation) {
+		return nil, errors.Join(err, fmt.Errorf("leased %+v", leased))
+	}
+	if previous != nil {
+		if err := client.Done(ctx, previous, nil); !errors.Is(err, jobs.ErrStale) {
+			return nil, errors.Join(err, errors.New("the token of the replaced job is not stale"))
+		}
+	}
+	switch want {
+	case wire.Canceled:
+		err = client.Cancel(ctx, id)
+	case wire.Failed:
+		err = client.Abort(ctx, &leased[0], nil)
+	default:
+		err = client.Done(ctx, &leased[0], nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &leased[0], <-waited
+}
