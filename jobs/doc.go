@@ -24,7 +24,8 @@
 // The server deduplicates by ID until the job has finished and its [Retention] has passed. Derive
 // the ID from your own data, so that you can safely submit again after an error or a restart. A Job
 // may also set a priority, a due time, a retry policy and a run timeout. [Client.SubmitAll]
-// pipelines many jobs from one goroutine.
+// pipelines many jobs from one goroutine. [Client.Wait] returns a job once it has ended, and
+// [Client.Replace] reuses the ID of one that has.
 //
 // # Running jobs
 //
@@ -43,6 +44,9 @@
 // the error matches [ErrDoNotRetry]. It is also retried when its lease expires, so handlers should
 // be idempotent. The Token of a [Record] is a fencing token: use it to reject stale writes.
 //
+// A handler can return [Snooze] to postpone its job without spending a try, or [RetryAfter] to choose
+// the delay. With Worker.StopTimeout, a stopping worker hands its unfinished jobs back.
+//
 // To write your own worker loop, use [Client.Lease] on a [Client.Dedicated] connection, with
 // [Client.Renew], [Client.Done] and [Client.Fail].
 //
@@ -51,6 +55,9 @@
 //   - [Client.Get], [Client.List], [Client.All] and [Client.Stats] read jobs and counters.
 //   - [Client.Retry] and [Client.Cancel] change one job, [Client.RetryAll] and [Client.CancelAll] many.
 //   - [Client.Pause] and [Client.Resume] stop and restart leasing from a queue.
+//   - [Client.Reschedule] runs a waiting job now or at another time.
+//   - [Client.SetLimits] limits a queue's running jobs and starts per second.
+//   - [Client.WithRequestID] makes a call safe to repeat.
 //   - [Client.SetRetention] sets how long finished jobs are kept.
 //
 // # Handling errors

@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
@@ -45,4 +46,19 @@ func ExampleWorker() {
 	// Output:
 	// invoice-17: hello
 	// <nil>
+}
+
+// A handler chooses when its job runs again.
+func ExampleSnooze() {
+	send := func(context.Context, []byte) error { return nil }
+	w := jobs.Worker{Queue: "mail", StopTimeout: 20 * time.Second}
+	w.Handle = func(ctx context.Context, j *jobs.Record) ([]byte, error) {
+		if time.Now().Hour() < 8 {
+			return nil, jobs.Snooze(time.Hour) // spends no try
+		}
+		if err := send(ctx, j.Payload); err != nil {
+			return nil, jobs.RetryAfter(time.Minute, err) // spends a try
+		}
+		return []byte("sent"), nil
+	}
 }
