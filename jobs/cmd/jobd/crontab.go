@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -25,7 +24,7 @@ type entry struct {
 
 	hash       uint64   // of the line in canonical form: the entry's identity
 	legacyHash uint64   // of the line as written; see claimLegacyID
-	warnings   []string // about the lines since the previous entry
+	warnings   []string // about the lines since the previous entry, and after the last one
 }
 
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // never written
@@ -43,37 +42,55 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 	}
 	var errs []error
 	var warnings []string
-	zone := time.Local
+	type identity struct {
+		hash uint64
+		zone string
+	}
+	seen := map[identity]int{}
+	zone, unusedZone := time.Local, 0 // the line of a CRON_TZ that no entry has followed yet
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(content)), "\n") {
 		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+		warn := func(format string, args ...any) {
+			warnings = append(warnings, fmt.Sprintf("line %d: ", i+1)+fmt.Sprintf(format, args...))
+		}
 		var err error
 		switch m := assignment.FindStringSubmatch(line); {
 		case line == "" || line[0] == '#':
 		case m == nil:
 			var e entry
 			if e, err = readEntry(line, zone); err == nil {
-				if !utf8.ValidString(line) {
-					warnings = append(warnings, fmt.Sprintf("line %d: not valid UTF-8, so its bytes are submitted unchanged; if it is text, save the file as UTF-8", i+1))
+				for _, text := range lineWarnings(line, &e) {
+					warn("%s", text)
 				}
-				if e.dayStep {
-					warnings = append(warnings, fmt.Sprintf("line %d: a day field starts with *, so both must match, as in cron; to match either, write a range such as 1-31/2", i+1))
+				if key := (identity{e.hash, zone.String()}); seen[key] > 0 {
+					warn("repeats line %d, and the two run only once", seen[key])
+				} else {
+					seen[key] = i + 1
 				}
+				unusedZone = 0
 				e.warnings, warnings = warnings, nil
 				all = append(all, e)
 			}
 		case m[1] == "CRON_TZ":
 			zone, err = time.LoadLocation(m[2] + m[3] + m[4])
+			unusedZone = i + 1
 		case strings.HasSuffix(strings.ToUpper(m[1]), "TZ"):
 			err = fmt.Errorf("%s does not set the time zone: use CRON_TZ", m[1])
 		default:
-			warnings = append(warnings, fmt.Sprintf("ignoring %s: only CRON_TZ has an effect", m[1]))
+			warn("ignoring %s: only CRON_TZ has an effect", m[1])
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("line %d: %w", i+1, err))
 		}
 	}
+	if unusedZone > 0 {
+		warnings = append(warnings, fmt.Sprintf("line %d: CRON_TZ has no effect: it applies only to the lines after it", unusedZone))
+	}
 	if len(all) == 0 {
 		errs = append(errs, errors.New("the crontab has no entry"))
+	} else {
+		last := &all[len(all)-1]
+		last.warnings = append(last.warnings, warnings...)
 	}
 	return all, errors.Join(errs...)
 }
@@ -93,6 +110,9 @@ func readEntry(line string, zone *time.Location) (e entry, err error) {
 	canonical := strings.TrimSpace(strings.Join(words, " ") + " " + rest)
 	e = entry{queue: words[n], payload: []byte(rest), hash: xxhash.Sum64String(canonical), legacyHash: xxhash.Sum64String(line)}
 	if e.cronTime, err = parseCronTime(words[:n], zone); err != nil {
+		if n == 5 && timeField.MatchString(e.queue) {
+			err = fmt.Errorf("%w; %s", err, sixFields)
+		}
 		return e, err
 	}
 	j := e.job(time.Now())

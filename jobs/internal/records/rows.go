@@ -23,6 +23,14 @@ type rows struct {
 	line   int64
 	fields [][]byte
 	err    error
+	spans  []span // its quoted fields with a line break, up to the size limit
+}
+
+// span describes a quoted field of several lines.
+type span struct {
+	first, last int64 // its lines
+	breaks      int   // line ends, without those of empty lines
+	delimiters  int
 }
 
 // readByte returns every line end as LF.
@@ -50,7 +58,7 @@ func (r *rows) skipTo(line int64) (err error) {
 func (r *rows) next() error {
 	for {
 		r.reset()
-		r.line, r.fields, r.err = r.lines+1, r.fields[:0], nil
+		r.line, r.fields, r.err, r.spans = r.lines+1, r.fields[:0], nil, r.spans[:0]
 		r.mix(uint64(r.line))
 		var err error
 		for more := true; more; {
@@ -81,12 +89,17 @@ func (r *rows) scanField() (more bool, err error) {
 		closed // in spaces after the closing quote
 	)
 	start, firstLine, state, end := len(r.buf), r.lines, leading, 0
+	var inside span
+	var previous byte
 	for {
 		c, err := r.readByte()
 		if err == io.EOF && state == quoted {
 			return false, errUnclosed
 		}
 		if err != nil || state != quoted && (c == '\n' || c == r.delimiter) {
+			if inside.breaks > 0 && (r.size <= r.max || len(r.spans) == 0) {
+				r.spans = append(r.spans, inside)
+			}
 			field := r.buf[start:]
 			if r.size <= r.max {
 				if state >= quote {
@@ -105,9 +118,16 @@ func (r *rows) scanField() (more bool, err error) {
 		switch {
 		case state == plain:
 		case state == quoted:
-			if c == '"' {
+			switch {
+			case c == '"':
 				state, end = quote, len(r.buf)-1
+				inside.first, inside.last = firstLine+1, r.lines+1
+			case c == r.delimiter:
+				inside.delimiters++
+			case c == '\n' && previous != '\n':
+				inside.breaks++
 			}
+			previous = c
 		case c == '"' && state != closed:
 			state = quoted
 		case c == ' ':

@@ -39,6 +39,7 @@ type table struct {
 	repeated  bool     // a repeated header was reported
 	begun     bool     // a row was returned
 	totaled   bool     // a row of totals was reported
+	strays    int      // suspicious quoted fields seen
 	out       []byte
 }
 
@@ -73,6 +74,7 @@ func (t *table) readHeader() error {
 		return err
 	}
 	t.named = width(t.fields)
+	t.warnIfStrayQuote()
 	t.padded = t.named > 1
 	columns := map[string]int{"": -1}
 	for i, field := range t.fields {
@@ -107,6 +109,7 @@ func (t *table) Next() (Record, error) {
 		if err := t.next(); err != nil {
 			return Record{Number: t.line}, err
 		}
+		t.warnIfStrayQuote()
 		r := Record{Number: t.line, Sum: t.sum, Err: t.decode()}
 		if r.Err != nil {
 			return r, nil
@@ -139,8 +142,34 @@ func (t *table) warnIfNotData() {
 	t.begun = true
 }
 
+// maxStrays is how many suspicious quoted fields are reported one by one.
+const maxStrays = 10
+
+// warnIfStrayQuote reports quoted fields whose lines look like rows of their own. They may be real
+// multi-line values, so they are parsed as such.
+func (t *table) warnIfStrayQuote() {
+	for _, s := range t.spans {
+		rowsFit := s.delimiters >= s.breaks*(t.named-1)
+		hasTab := t.delimiter == '\t' && s.delimiters > 0
+		if !rowsFit && !hasTab && t.err == nil && !t.ragged() {
+			continue
+		}
+		switch t.strays++; {
+		case t.strays <= maxStrays:
+			t.o.Notice(fmt.Sprintf("line %d: a quote opens a field that ends in line %d, so these lines count as one row; "+
+				`if they are separate rows, enclose the value in quotes and write its own quote as ""`, s.first, s.last))
+		case t.strays == maxStrays+1:
+			t.o.Notice(fmt.Sprintf("line %d: another quoted field spans lines that look like rows; further ones are not reported", s.first))
+		}
+	}
+}
+
+func (t *table) ragged() bool {
+	return t.keys != nil && (len(t.fields) < t.named || width(t.fields) > len(t.keys))
+}
+
 func (t *table) convert(r *Record) error {
-	if len(t.fields) < t.named || width(t.fields) > len(t.keys) {
+	if t.ragged() {
 		return fmt.Errorf("%w: %d, but the header has %d", errRagged, len(t.fields), len(t.keys))
 	}
 	t.out = append(t.out[:0], '{')
