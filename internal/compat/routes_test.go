@@ -84,6 +84,9 @@ func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 		f.addControlRoutes(t, api)
 		f.addWorkerRoutes(t, api)
 	}
+	if status, _, _ := fetch(t, api, "GET /queues/q/limits"); status == http.StatusOK { // absent in the first two releases
+		f.addTimingRoutes(t, api)
+	}
 	if _, mediaType, _ := fetch(t, proxy, "GET /metrics"); mediaType == "text/plain" { // the status page in earlier releases
 		f.addRoutes(t, "fdproxy", proxy, "GET /metrics")
 	}
@@ -99,19 +102,44 @@ func (f *facts) addControlRoutes(t *testing.T, api *testserver.Process) {
 		`PUT /retention {"done_ms":86400000,"failed_ms":86400000}`, "GET /retention")
 }
 
+func (f *facts) addTimingRoutes(t *testing.T, api *testserver.Process) {
+	const replace = `POST /jobs {"id":"t","queue":"t","replace":true,"request_id":"r"}`
+	f.addRoutes(t, "jobd api", api,
+		`POST /jobs/batch {"jobs":[{"id":"t","queue":"t"},{"tries":-1}]}`, "GET /jobs/t/wait?wait_ms=1",
+		`POST /jobs/t/reschedule {"delay_ms":60000}`, `POST /job/reschedule?id=t {"due":"2200-01-01T00:00:00Z"}`,
+		"POST /jobs/t/run", "POST /job/run?id=t", "DELETE /jobs/t?request_id=r", "GET /job/wait?id=t", replace, replace,
+		`PUT /queues/t/limits {"max_running":5}`, `PUT /queue/limits?queue=t {"max_rate":0}`, "GET /queues/t/limits", "GET /queue/limits?queue=t",
+		"POST /jobs/retry?queue=t&request_id=r", "POST /jobs/cancel?queue=none&request_id=r")
+	for _, request := range []string{
+		`POST /jobs/t/release {"token":%q}`, `POST /job/release?id=t {"token":%q}`,
+		`POST /jobs/t/snooze {"token":%q,"delay_ms":0}`, `POST /job/snooze?id=t {"token":%q,"delay_ms":0}`,
+		`POST /jobs/t/fail {"token":%q,"output":"o","retry_after_ms":3600000}`,
+	} {
+		status, _, _ := fetch(t, api, fmt.Sprintf(request, leaseToken(t, api, `POST /leases {"queue":"t","wait_ms":30000}`)))
+		f.add("jobd api %s: %d", request, status)
+	}
+	f.addRoutes(t, "jobd api", api, "GET /jobs?queue=t&retrying=true&order=newest")
+}
+
+// leaseToken returns the token of the one job that request leases.
+func leaseToken(t *testing.T, api *testserver.Process, request string) string {
+	var leased struct{ Jobs []struct{ Token string } }
+	_, _, body := fetch(t, api, request)
+	require.NoError(t, json.Unmarshal([]byte(body), &leased))
+	require.Len(t, leased.Jobs, 1)
+	return leased.Jobs[0].Token
+}
+
 func (f *facts) addWorkerRoutes(t *testing.T, api *testserver.Process) {
 	for i, route := range []string{"/jobs/%[1]s/%[2]s", "/job/%[2]s?id=%[1]s"} {
 		for _, end := range []string{"done", "fail"} {
 			id := fmt.Sprint(end, i)
 			leaseIt := `POST /leases {"queues":["w"],"worker":"w","request_id":"` + id + `","count":1,"lease_ms":3600000,"wait_ms":0}`
 			f.addRoutes(t, "jobd api", api, `POST /jobs {"id":"`+id+`","queue":"w","payload":1,"tries":1}`, leaseIt)
-			var leased struct{ Jobs []struct{ Token string } }
-			_, _, body := fetch(t, api, leaseIt) // a repeat returns the same job
-			require.NoError(t, json.Unmarshal([]byte(body), &leased))
-			require.Len(t, leased.Jobs, 1)
+			token := leaseToken(t, api, leaseIt) // a repeat returns the same job
 			for step, verb := range []string{"renew", end, "renew"} {
 				path := fmt.Sprintf(route, id, verb)
-				status, _, _ := fetch(t, api, "POST "+path+` {"token":"`+leased.Jobs[0].Token+`"}`)
+				status, _, _ := fetch(t, api, "POST "+path+` {"token":"`+token+`"}`)
 				f.add("jobd api POST %s, step %d: %d", path, step, status)
 			}
 		}

@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -44,10 +46,44 @@ func start(t *testing.T, peers ...string) *jobs.Client {
 	return c
 }
 
-// do returns the status and the fields of the answer.
+// described returns the paths of openapi.json.
+var described = sync.OnceValue(func() map[string]map[string]json.RawMessage {
+	var doc struct {
+		Paths map[string]map[string]json.RawMessage
+	}
+	if err := json.Unmarshal(description, &doc); err != nil {
+		panic(err)
+	}
+	return doc.Paths
+})
+
+type operation struct {
+	Parameters []struct {
+		Name string
+		Ref  string `json:"$ref"`
+	}
+	RequestBody json.RawMessage
+	Responses   map[string]json.RawMessage
+}
+
+// describedRoute includes the parameters of the route's path.
+func describedRoute(t *testing.T, pattern string) (o operation) {
+	method, path, _ := strings.Cut(pattern, " ")
+	require.NoError(t, json.Unmarshal(described()[path][strings.ToLower(method)], &o), pattern)
+	if raw := described()[path]["parameters"]; raw != nil {
+		var shared operation
+		require.NoError(t, json.Unmarshal(raw, &shared.Parameters))
+		o.Parameters = append(o.Parameters, shared.Parameters...)
+	}
+	return o
+}
+
+// do returns the status, which openapi.json must list, and the fields of the answer.
 func do(t *testing.T, h http.Handler, method, path, body string) (int, map[string]any) {
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body)))
+	r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
+	h.ServeHTTP(w, r)
+	require.Contains(t, describedRoute(t, r.Pattern).Responses, strconv.Itoa(w.Code), "openapi.json, %s: %s", r.Pattern, w.Body)
 	var fields map[string]any
 	if w.Body.Len() > 0 {
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &fields), w.Body)
@@ -93,9 +129,12 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 }
 
 func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
-	status, answer := do(t, New(start(t, "127.0.0.1:0", "127.0.0.1:1", "127.0.0.1:2")), "GET", "/stats", "")
-	require.Equal(t, http.StatusServiceUnavailable, status)
-	require.Contains(t, answer["error"], "cluster not ready")
+	h := New(start(t, "127.0.0.1:0", "127.0.0.1:1", "127.0.0.1:2"))
+	for _, q := range [][3]string{{"GET", "/stats"}, {"GET", "/jobs/a/wait?wait_ms=50"}, {"POST", "/jobs/batch", `{"jobs":[{}]}`}} {
+		status, answer := do(t, h, q[0], q[1], q[2])
+		require.Equal(t, http.StatusServiceUnavailable, status)
+		require.Contains(t, answer["error"], "cluster not ready")
+	}
 }
 
 func TestPagesOfOthersCannotSubmit(t *testing.T) {
@@ -115,8 +154,18 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal(description, &doc))
 	served, described := []string{}, []string{}
-	for pattern := range routes(nil) {
+	for pattern, rt := range routes(nil) {
 		served = append(served, pattern)
+		o, params := describedRoute(t, pattern), []string{}
+		for _, p := range o.Parameters {
+			if strings.HasSuffix(p.Ref, "/RequestID") {
+				params = append(params, "request_id")
+			} else if p.Ref == "" {
+				params = append(params, p.Name)
+			}
+		}
+		require.ElementsMatch(t, rt.params, params, pattern)
+		require.Equal(t, rt.body > 0, o.RequestBody != nil, pattern)
 	}
 	for path, methods := range doc.Paths {
 		for method := range methods {
@@ -129,8 +178,11 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 
 	full := wire.Record{Job: wire.Job{ID: "a", Queue: "q", Payload: []byte("text"), Priority: 1, Due: moment, Tries: 1, Backoff: 1e9}}
 	full.State, full.Index, full.Runs, full.Worker, full.Output = wire.Failed, 1, 1, "w", []byte("o")
+	full.Submitted, full.Started, full.Ended, full.FailingSince, full.Errors = moment, moment, moment, moment, make([]wire.RunError, 1)
 	for name, value := range map[string]any{
-		"Record": fromRecord(&full), "Made": made{}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment}, "Worker": worker{},
+		"Record": fromRecord(&full), "Made": made{State: wire.Done}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment, FailingSince: moment},
+		"Worker": worker{}, "RunError": runError{}, "Limits": limits{}, "Snooze": snooze{}, "Release": holder{}, "Schedule": schedule{},
+		"Batch": batch{}, "BatchResults": batchResults{}, "BatchResult": batchResult{201, "a", 1, wire.Done, "e"},
 		"LeaseRequest": leaseRequest{}, "Leases": leasedJobs{}, "Renewal": renewal{}, "Result": result{}, "Failure": failure{},
 		"Changed": changed{}, "Retention": retention{}, "Job": submission{job: fromRecord(&full).job},
 	} {

@@ -5,18 +5,49 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
+	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/queuelimits"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// onQueue applies change to the queue named in the path or else the query.
-func onQueue(change func(context.Context, string) error) handler {
+// idempotent returns a client whose changes are deduplicated by the request's id, if it has one.
+func (s service) idempotent(r *http.Request) *jobs.Client {
+	return s.WithRequestID(param(r, "request_id"))
+}
+
+// onName applies change to the job or queue that a parameter names.
+func (s service) onName(name string, change func(*jobs.Client, context.Context, string) error) handler {
 	return func(r *http.Request) (int, any, error) {
-		return http.StatusNoContent, nil, change(r.Context(), cmp.Or(r.PathValue("queue"), r.URL.Query().Get("queue")))
+		return http.StatusNoContent, nil, change(s.idempotent(r), r.Context(), param(r, name))
 	}
+}
+
+func (s service) runNow(r *http.Request) (int, any, error) {
+	return http.StatusNoContent, nil, s.idempotent(r).Reschedule(r.Context(), jobID(r), time.Time{})
+}
+
+type schedule struct {
+	Due   *time.Time `json:"due"`
+	Delay *millis    `json:"delay_ms"`
+}
+
+func (s service) reschedule(r *http.Request) (int, any, error) {
+	q, err := decode[schedule](r)
+	switch {
+	case err != nil:
+		return 0, nil, err
+	case (q.Due == nil) == (q.Delay == nil):
+		return 0, nil, bad(errors.New("want either due or delay_ms"))
+	case q.Delay != nil:
+		if err := q.Delay.check("delay_ms", wire.MaxDelay); err != nil {
+			return 0, nil, err
+		}
+		q.Due = new(time.Now().Add(q.Delay.duration()))
+	}
+	return http.StatusNoContent, nil, s.idempotent(r).Reschedule(r.Context(), jobID(r), *q.Due)
 }
 
 type changed struct {
@@ -24,20 +55,14 @@ type changed struct {
 }
 
 // inBulk applies change to the jobs that the query selects.
-func inBulk(change func(context.Context, jobs.Filter) (int, error)) handler {
+func (s service) inBulk(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) handler {
 	return func(r *http.Request) (int, any, error) {
-		query, err := strictQuery(r, "queue", "state", "all")
-		if err != nil {
-			return 0, nil, err
-		}
-		if n, _ := io.CopyN(io.Discard, r.Body, 1); n > 0 {
-			return 0, nil, bad(errors.New("unexpected body: select the jobs with query parameters"))
-		}
+		query := r.URL.Query()
 		f := jobs.Filter{Queue: query.Get("queue"), State: jobs.State(query.Get("state"))}
 		if all := query.Get("all") == "true"; all && query.Has("queue") || !all && f.Queue == "" {
 			return 0, nil, bad(errors.New("want either queue=NAME or all=true"))
 		}
-		n, err := change(r.Context(), f)
+		n, err := change(s.idempotent(r), r.Context(), f)
 		if err != nil && n > 0 {
 			err = fmt.Errorf("interrupted after %d jobs: %w", n, err)
 		}
@@ -65,8 +90,33 @@ func (s service) setRetention(r *http.Request) (int, any, error) {
 	if err := cmp.Or(err, q.Done.check("done_ms", wire.MaxKeep), q.Failed.check("failed_ms", wire.MaxKeep)); err != nil {
 		return 0, nil, err
 	}
-	if err := s.SetRetention(r.Context(), jobs.Retention{Done: q.Done.duration(), Failed: q.Failed.duration()}); err != nil {
+	if err := s.idempotent(r).SetRetention(r.Context(), jobs.Retention{Done: q.Done.duration(), Failed: q.Failed.duration()}); err != nil {
 		return 0, nil, err
 	}
 	return s.retention(r)
+}
+
+// limits has both fields in a response. In a request, nil keeps the current value.
+type limits struct {
+	Running *int     `json:"max_running"`
+	Rate    *float64 `json:"max_rate"`
+}
+
+func fromLimits(l jobs.QueueLimits) limits { return limits{&l.Running, &l.Rate} }
+
+func (s service) limits(r *http.Request) (int, any, error) {
+	l, err := queuelimits.Read(r.Context(), s.Client, param(r, "queue"))
+	return http.StatusOK, fromLimits(l), err
+}
+
+func (s service) setLimits(r *http.Request) (int, any, error) {
+	q, err := decode[limits](r)
+	if err != nil {
+		return 0, nil, err
+	}
+	if q.Running == nil && q.Rate == nil {
+		return 0, nil, bad(errors.New("want max_running or max_rate; 0 removes a limit"))
+	}
+	l, err := queuelimits.Update(r.Context(), s.idempotent(r), param(r, "queue"), q.Running, q.Rate)
+	return http.StatusOK, fromLimits(l), err
 }

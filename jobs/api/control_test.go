@@ -70,3 +70,71 @@ func TestARefusalAtALimitAsksTheClientToBackOff(t *testing.T) {
 	require.Equal(t, "5", w.Header().Get("Retry-After"))
 	require.Contains(t, w.Body.String(), "limit of 5 jobs")
 }
+
+func TestWorkersAndOperatorsChooseWhenAJobRuns(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 2})
+	waits := func(runs int, about time.Duration) {
+		t.Helper()
+		j := f.await("a", jobs.Waiting)
+		require.Equal(t, runs, j.Runs)
+		require.WithinDuration(t, time.Now().Add(about), j.Due, 30*time.Minute)
+		require.Empty(t, f.lease(`{}`))
+		f.want(204, "POST", "/jobs/a/run", "")
+	}
+	j := f.lease(`{}`)[0]
+	f.want(409, "POST", "/jobs/a/run", "")
+	f.finish(400, j, "snooze", "")
+	f.finish(400, j, "snooze", `,"delay_ms":18446744073711`)
+	f.finish(400, j, "fail", `,"retry":false,"retry_after_ms":1`)
+	for range 2 {
+		f.finish(204, j, "snooze", `,"delay_ms":7200000`)
+	}
+	waits(0, 2*time.Hour)
+	f.finish(204, f.lease(`{}`)[0], "release", "")
+	f.finish(409, j, "release", "")
+	f.finish(204, f.lease(`{}`)[0], "fail", `,"retry_after_ms":18000000`)
+	waits(1, 5*time.Hour)
+	f.want(204, "POST", "/job/reschedule?id=a", `{"delay_ms":10800000}`)
+	waits(1, 3*time.Hour)
+	f.want(204, "POST", "/jobs/a/reschedule", `{"due":"`+time.Now().Add(9*time.Hour).Format(time.RFC3339)+`"}`)
+	waits(1, 9*time.Hour)
+	f.want(400, "POST", "/jobs/a/reschedule", `{}`)
+	f.want(400, "POST", "/jobs/a/reschedule", `{"due":"2200-01-01T00:00:00Z","delay_ms":0}`)
+	f.want(404, "POST", "/jobs/none/run", "")
+}
+
+func TestQueueLimitsAreSetOneAtATime(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"})
+	f.want(200, "PUT", "/queues/q/limits", `{"max_running":1}`)
+	require.Len(t, f.lease(`{"queue":"q","count":2}`), 1)
+	want := map[string]any{"max_running": 1.0, "max_rate": 0.5}
+	require.Equal(t, want, f.want(200, "PUT", "/queue/limits?queue=q", `{"max_rate":0.5}`))
+	for _, body := range []string{`{}`, `{"max_running":-1}`, `{"max_rate":-1}`, `{"max_rate":1e-9}`, `{"max_rate":"1"}`} {
+		f.want(400, "PUT", "/queues/q/limits", body)
+	}
+	require.Equal(t, want, f.want(200, "GET", "/queues/q/limits", ""))
+	f.want(200, "PUT", "/queues/q/limits", `{"max_running":0,"max_rate":0}`)
+	require.Len(t, f.lease(`{"queue":"q","count":2}`), 1)
+}
+
+func TestARequestIDMakesRetriesAndBulkChangesSafeToRepeat(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 1})
+	fail := func() { f.finish(204, f.lease(`{}`)[0], "fail", "") }
+	fail()
+	for path, status := range map[string]int{"/jobs/a/retry?request_id=1": 204, "/jobs/retry?all=true&request_id=1": 200, "/job/retry?id=a": 204} {
+		first := f.send("POST", path, "", "Idempotency-Key", "2")
+		require.Equal(t, status, first.Code)
+		fail()
+		again := f.send("POST", path, "", "Idempotency-Key", "2")
+		require.Equal(t, []any{status, first.Body.String()}, []any{again.Code, again.Body.String()})
+		require.Empty(t, f.lease(`{}`), path)
+	}
+	for _, id := range []string{"b", "c"} {
+		f.submit(jobs.Job{ID: id, Queue: "q"})
+		require.Equal(t, 1.0, f.want(200, "POST", "/jobs/cancel?queue=q&request_id=1", "")["count"])
+	}
+	f.await("c", jobs.Waiting)
+}

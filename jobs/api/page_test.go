@@ -29,17 +29,19 @@ const see = what => new Promise(found => {
   look()
 })
 const button = name => doc => [...doc.querySelectorAll("tr")].filter(r => r.cells[0].textContent === name[0])
-  .flatMap(r => [...r.querySelectorAll("button")]).find(b => b.textContent === name[1])
+  .flatMap(r => [...r.querySelectorAll("button")]).find(b => b.textContent === name[1] && !b.disabled)
+const gone = id => doc => ![...doc.getElementById("jobs").rows].some(r => r.cells[0].textContent === id)
 `
 
 const reader = `frame.onload = async () => {
+  frame.contentWindow.confirm = () => true
   await see(button(["a", "Retry"]))
   const first = frame.contentDocument.body.innerText
   ;(await see(button(["a", "Retry"]))).click()
-  await see(doc => !button(["a", "Retry"])(doc))
+  await see(gone("a"))
   for (const id of ["b/c", "..", "\ufffd\\u202e"]) {
     ;(await see(button([id, "Delete"]))).click()
-    await see(doc => !button([id, "Delete"])(doc))
+    await see(gone(id))
   }
   await fetch("/seen", { method: "POST", body: first })
 }
@@ -96,7 +98,7 @@ const operator = `frame.onload = async () => {
   await see(button(["n0", "Cancel"]))
   $("next").click()
   await click("n100", "Cancel")
-  await see(doc => !button(["n100", "Cancel"])(doc))
+  await see(gone("n100"))
   $("previous").click()
   await see(button(["n0", "Cancel"]))
   $("cancel-all").click()
@@ -202,4 +204,56 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 		t.Fatal("the page does not show what it should, or its buttons do not work")
 		return ""
 	}
+}
+
+const responder = `frame.onload = async () => {
+  const doc = frame.contentDocument, $ = id => doc.getElementById(id)
+  const shows = (id, text) => see(() => $(id).textContent.includes(text))
+  const control = name => [...$("detail").querySelectorAll("button")].find(b => b.textContent === name)
+  const questions = []
+  frame.contentWindow.confirm = text => !questions.push(text)
+  await shows("failing", "8 × <i>smtp down")
+  await shows("jobs", "backoff7")
+  let report = $("failing").innerText + " lines=" + doc.querySelectorAll("polyline").length
+
+  $("queues").querySelector("a.failed").click()
+  await see(() => $("jobs").rows.length === 1)
+  ;(await see(button(["night", "Details"]))).click()
+  await shows("detail", "first error")
+  control("Delete").click()
+  await see(() => questions.length)
+  const { x, y } = control("Retry").getBoundingClientRect()
+  const press = detail => doc.elementFromPoint(x + 9, y + 9).dispatchEvent(new MouseEvent("click", { bubbles: true, cancelable: true, detail }))
+  press(1)
+  await shows("detail", "ready")
+  press(2)
+  report += " under=" + doc.elementFromPoint(x + 9, y + 9).textContent + " questions=" + questions.length
+
+  await fetch("/jobs/night/reschedule", { method: "POST", body: '{"delay_ms":3600000}' })
+  await shows("detail", "delayed in") // without a click
+  $("queues").querySelector("a.retrying").click()
+  ;(await see(button(["backoff3", "Run now"]))).click()
+  await shows("notice", "ready to run")
+  $("limits-queue").value = "mail"
+  $("limits-running").value = 2
+  $("limits").requestSubmit()
+  await shows("queues", "2 at once")
+  await fetch("/seen", { method: "POST", body: report + " markup=" + doc.querySelectorAll("i").length })
+}
+</script>`
+
+func TestThePageExplainsAnIncidentAndSurvivesADoubleClick(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "night", Queue: "mail", Tries: 2, Payload: []byte("invoice 17")})
+	for _, output := range []string{"first error", "second error"} {
+		f.finish(204, f.lease(`{"queue":"mail","wait_ms":60000}`)[0], "fail", `,"retry_after_ms":0,"output":"`+output+`"`)
+	}
+	for i := range 8 {
+		f.submit(jobs.Job{ID: fmt.Sprint("backoff", i), Queue: "mail", Backoff: time.Hour})
+		f.finish(204, f.lease(`{"queue":"mail"}`)[0], "fail", `,"output":"trace\n<i>smtp down\n"`)
+	}
+	report := browse(t, f.c, responder)
+	require.Regexp(t, `(?s)mail\s+8\s+1\s.*ago.*smtp down.*second error.* lines=6 under=Retry questions=1 markup=0`, report)
+	require.Equal(t, "invoice 17", string(f.await("night", jobs.Waiting).Payload))
+	require.Equal(t, "backoff3", f.lease(`{"queue":"mail"}`)[0]["id"])
 }

@@ -26,6 +26,12 @@ func WithDrain(ctx context.Context, drain <-chan struct{}) context.Context {
 	return context.WithValue(ctx, drainKey{}, drain)
 }
 
+// draining returns the channel of [WithDrain], or nil.
+func draining(ctx context.Context) <-chan struct{} {
+	drain, _ := ctx.Value(drainKey{}).(<-chan struct{})
+	return drain
+}
+
 // leaser runs each lease request on a dedicated connection: a waiting LEASE blocks its connection,
 // and only closing that withdraws it.
 type leaser struct {
@@ -103,7 +109,6 @@ func (l *leaser) park(c *jobs.Client) {
 
 // poll waits up to q.Wait for jobs.
 func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions) ([]jobs.Record, error) {
-	drain, _ := ctx.Value(drainKey{}).(<-chan struct{})
 	o.Confirm = true
 	for end := time.Now().Add(q.Wait); ; {
 		q.Wait = max(0, min(time.Until(end), pollStep))
@@ -121,7 +126,7 @@ func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions
 			return nil, ctx.Err()
 		}
 		select {
-		case <-drain:
+		case <-draining(ctx):
 			return nil, nil
 		default:
 		}

@@ -25,11 +25,6 @@ type job struct {
 	Timeout  millis          `json:"timeout_ms"`
 }
 
-type submission struct {
-	job
-	Binary []byte `json:"payload_base64"`
-}
-
 // record is a job as the controller has it.
 type record struct {
 	job
@@ -39,6 +34,19 @@ type record struct {
 	Runs   int        `json:"runs,omitempty"`
 	Worker string     `json:"worker,omitempty"`
 	Output string     `json:"output,omitempty"`
+
+	Submitted    time.Time  `json:"submitted,omitzero"`
+	Started      time.Time  `json:"started,omitzero"`
+	Ended        time.Time  `json:"ended,omitzero"`
+	FailingSince time.Time  `json:"failing_since,omitzero"`
+	Errors       []runError `json:"errors,omitempty"`
+}
+
+type runError struct {
+	Run    int       `json:"run"`
+	At     time.Time `json:"at"`
+	Worker string    `json:"worker"`
+	Output string    `json:"output"`
 }
 
 // detail adds the exact bytes, which JSON values and strings cannot always carry.
@@ -55,11 +63,6 @@ func fromDetail(j *wire.Record) detail {
 // WriteJob writes j as one line of JSON, in the format of GET /jobs/{id}.
 func WriteJob(w io.Writer, j *wire.Record) error { return text.WriteJSON(w, fromDetail(j)) }
 
-type made struct {
-	ID    string `json:"id"`
-	Index uint64 `json:"index"`
-}
-
 type jobPage struct {
 	Next uint64   `json:"next"`
 	Jobs []record `json:"jobs"`
@@ -70,10 +73,16 @@ func fromRecord(j *wire.Record) record {
 	if len(payload) > 0 && !json.Valid(payload) {
 		payload, _ = json.Marshal(string(j.Payload)) // a string can always be
 	}
+	var failures []runError
+	for _, e := range j.Errors {
+		failures = append(failures, runError{e.Run, clampDate(e.At), e.Worker, string(e.Output)})
+	}
 	return record{
 		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, toMillis(j.Backoff), toMillis(j.Timeout)},
 		URLID: escape(j.ID),
 		State: j.State, Index: j.Index, Runs: j.Runs, Worker: j.Worker, Output: string(j.Output),
+		Submitted: clampDate(j.Submitted), Started: clampDate(j.Started), Ended: clampDate(j.Ended),
+		FailingSince: clampDate(j.FailingSince), Errors: failures,
 	}
 }
 
@@ -102,6 +111,7 @@ type health struct {
 type stats struct {
 	Primary   string    `json:"primary"`
 	Term      uint64    `json:"term"`
+	Version   int       `json:"version"`
 	Nodes     []string  `json:"nodes"`
 	Queues    []queue   `json:"queues"`
 	Workers   []worker  `json:"workers"`
@@ -120,6 +130,10 @@ type queue struct {
 	Done      uint64    `json:"done"`
 	Failures  uint64    `json:"failures"`
 	Oldest    time.Time `json:"oldest,omitzero"`
+
+	Retrying     int       `json:"retrying"`
+	FailingSince time.Time `json:"failing_since,omitzero"`
+	Limits       limits    `json:"limits"`
 }
 
 type worker struct {
@@ -132,12 +146,13 @@ type worker struct {
 
 func fromStats(s *wire.Stats) stats {
 	all := stats{Primary: s.Node, Term: s.Term, Nodes: s.Nodes, Queues: make([]queue, len(s.Queues)), Workers: make([]worker, len(s.Members))}
-	all.Retention = fromRetention(s.Retention)
+	all.Version, all.Retention = s.Version, fromRetention(s.Retention)
 	for i, q := range s.Queues {
 		_, paused := slices.BinarySearch(s.Paused, q.Name)
 		all.Queues[i] = queue{
 			Name: q.Name, URLName: escape(q.Name), Paused: paused, Waiting: q.Waiting, Delayed: q.Delayed, Running: q.Running,
 			Failed: q.Failed, Submitted: q.Submitted, Done: q.Done, Failures: q.Failures, Oldest: clampDate(q.Oldest),
+			Retrying: q.Retrying, FailingSince: clampDate(q.FailingSince), Limits: fromLimits(q.Limits),
 		}
 	}
 	for i, m := range s.Members {

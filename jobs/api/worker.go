@@ -41,8 +41,7 @@ func fromLeased(j *jobs.Record) leasedJob { return leasedJob{fromDetail(j), j.To
 
 func (l *leaser) serve(r *http.Request) (int, any, error) {
 	q, err := decode[leaseRequest](r)
-	_, stray := strictQuery(r)
-	err = cmp.Or(err, stray, q.Lease.check("lease_ms", wire.MaxLease), q.Wait.check("wait_ms", wire.MaxWait),
+	err = cmp.Or(err, q.Lease.check("lease_ms", wire.MaxLease), q.Wait.check("wait_ms", wire.MaxWait),
 		q.Timeout.check("timeout_ms", wire.MaxTimeout))
 	if err != nil {
 		return 0, nil, err
@@ -93,7 +92,13 @@ type result struct {
 
 type failure struct {
 	result
-	Retry *bool `json:"retry"` // nil = true
+	Retry      *bool   `json:"retry"`          // nil = true
+	RetryAfter *millis `json:"retry_after_ms"` // nil = the job's backoff
+}
+
+type snooze struct {
+	holder
+	Delay *millis `json:"delay_ms"`
 }
 
 func (s service) renew(r *http.Request) (int, any, error) {
@@ -127,8 +132,41 @@ func (s service) fail(r *http.Request) (int, any, error) {
 	if err := cmp.Or(err, invalid); err != nil {
 		return 0, nil, err
 	}
-	if q.Retry != nil && !*q.Retry {
-		return http.StatusNoContent, nil, s.Abort(r.Context(), j, output)
+	switch abort := q.Retry != nil && !*q.Retry; {
+	case abort && q.RetryAfter != nil:
+		err = bad(errors.New("retry_after_ms contradicts retry: false"))
+	case abort:
+		err = s.Abort(r.Context(), j, output)
+	case q.RetryAfter == nil:
+		err = s.Fail(r.Context(), j, output)
+	default:
+		if err = q.RetryAfter.check("retry_after_ms", wire.MaxDelay); err == nil {
+			err = s.FailAfter(r.Context(), j, output, q.RetryAfter.duration())
+		}
 	}
-	return http.StatusNoContent, nil, s.Fail(r.Context(), j, output)
+	return http.StatusNoContent, nil, err
+}
+
+func (s service) snooze(r *http.Request) (int, any, error) {
+	q, err := decode[snooze](r)
+	j, invalid := q.job(r)
+	if err := cmp.Or(err, invalid); err != nil {
+		return 0, nil, err
+	}
+	if q.Delay == nil {
+		return 0, nil, bad(errors.New("want delay_ms"))
+	}
+	if err := q.Delay.check("delay_ms", wire.MaxDelay); err != nil {
+		return 0, nil, err
+	}
+	return http.StatusNoContent, nil, s.Snooze(r.Context(), j, q.Delay.duration())
+}
+
+func (s service) release(r *http.Request) (int, any, error) {
+	q, err := decode[holder](r)
+	j, invalid := q.job(r)
+	if err := cmp.Or(err, invalid); err != nil {
+		return 0, nil, err
+	}
+	return http.StatusNoContent, nil, s.Release(r.Context(), j)
 }

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -55,6 +56,12 @@ func (f fixture) lease(body string) (all []map[string]any) {
 		all = append(all, j.(map[string]any))
 	}
 	return all
+}
+
+// finish sends a worker's request about a leased job, with further fields after the token.
+func (f fixture) finish(status int, j map[string]any, verb, fields string) {
+	f.t.Helper()
+	f.want(status, "POST", fmt.Sprintf("/jobs/%s/%s", j["url_id"], verb), fmt.Sprintf(`{"token":%q%s}`, j["token"], fields))
 }
 
 func (f fixture) await(id string, state jobs.State) (j *jobs.Record) {
@@ -215,4 +222,28 @@ func TestThePythonExampleWorks(t *testing.T) {
 	}()
 	require.Equal(t, "GRÜN", string(f.await("../\xff", jobs.Done).Output))
 	require.Equal(t, 1, f.await("binary", jobs.Failed).Runs)
+}
+
+func TestThePythonExampleHandsItsJobBackWhenStopped(t *testing.T) {
+	python, err := exec.LookPath("python3")
+	if err != nil || runtime.GOOS == "windows" {
+		t.Skip("needs python3 and SIGTERM")
+	}
+	f := newFixture(t)
+	s := httptest.NewServer(f.h)
+	defer s.Close()
+	f.submit(jobs.Job{ID: "a", Queue: "q", Tries: 1})
+	const program = `import os, sys, worker
+worker.handle = lambda payload, lost: os.kill(os.getpid(), 15) or lost.wait() and b"partial"
+worker.work(sys.argv[1], ["q"])`
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	output, err := procgroup.Command{
+		Args: []string{python, "-B", "-c", program, s.URL}, MaxOutput: 4096,
+		Env: append(os.Environ(), "no_proxy=*", "PYTHONPATH=example", "JOBD_STOP_TIMEOUT=0.1"),
+	}.Run(ctx)
+	require.NoError(t, err, "%s", output)
+	j := f.await("a", jobs.Waiting)
+	require.Zero(t, j.Runs)
+	require.NotZero(t, j.Started)
 }

@@ -3,11 +3,14 @@
 
 Usage: worker.py http://127.0.0.1:8080 QUEUE...
 Set JOBD_API_TOKEN if jobd api runs with --token-file.
+On SIGINT or SIGTERM it exits after the current job. If that takes longer than JOBD_STOP_TIMEOUT
+seconds (default 20), or after a second signal, it hands the job back without spending a try.
 """
 import base64
 import http.client
 import json
 import os
+import signal
 import socket
 import sys
 import threading
@@ -18,12 +21,24 @@ import urllib.request
 import uuid
 
 LEASE_MS = 30_000
-WAIT_MS = 20_000
+WAIT_MS = 2_000  # a stopping worker finishes this request, so that no job is leased to it unseen
 MAX_OUTPUT = 64 * 1024
+STOP_TIMEOUT = float(os.environ.get("JOBD_STOP_TIMEOUT", 20))
+REPORT_TIMEOUT = 10  # further seconds to reach the API when stopping
+
+stop_at = float("inf")  # the time.monotonic() at which to hand the job back; set by a signal
 
 
 class DoNotRetry(Exception):
     """Fails the job whatever tries it has left."""
+
+
+class Snooze(Exception):
+    """Snooze(seconds) runs the job again later, without spending a try."""
+
+
+class RetryAfter(Exception):
+    """RetryAfter(seconds) fails this run, with that delay instead of the backoff."""
 
 
 class LeaseLost(Exception):
@@ -36,6 +51,15 @@ def handle(payload: bytes, lost: threading.Event) -> bytes:
         return payload.decode().upper().encode()
     except UnicodeDecodeError as error:
         raise DoNotRetry("the payload is not UTF-8") from error
+
+
+def stop(*_: object) -> None:
+    global stop_at
+    stop_at = min(stop_at, time.monotonic() + (0 if stopping() else STOP_TIMEOUT))
+
+
+def stopping() -> bool:
+    return stop_at != float("inf")
 
 
 def post(url: str, body: dict) -> dict:
@@ -55,14 +79,33 @@ def post(url: str, body: dict) -> dict:
             print(f"retrying: {error}", file=sys.stderr)
         except (OSError, http.client.HTTPException) as error:
             print(f"retrying: {error}", file=sys.stderr)
+        if stopping() and url.endswith("/leases"):
+            return {"jobs": []}
+        if time.monotonic() > stop_at + REPORT_TIMEOUT:
+            sys.exit("stopped without reaching the API; the job runs again when its lease expires")
         time.sleep(1)
 
 
-def run(api: str, job: dict) -> None:
-    """Handles one job while a thread renews its lease."""
-    finished, lost = threading.Event(), threading.Event()
+def attempt(job: dict, lost: threading.Event) -> tuple[str, dict]:
+    """Calls the handler and returns the request that reports its outcome."""
+    try:
+        output = handle(base64.b64decode(job["payload_base64"]), lost)
+        return "done", {"output_base64": base64.b64encode(output[-MAX_OUTPUT:]).decode()}
+    except Snooze as snooze:
+        return "snooze", {"delay_ms": round(snooze.args[0] * 1000)}
+    except Exception as error:
+        fields = {"output": traceback.format_exc()[-MAX_OUTPUT:], "retry": not isinstance(error, DoNotRetry)}
+        if isinstance(error, RetryAfter):
+            fields["retry_after_ms"] = round(error.args[0] * 1000)
+        return "fail", fields
 
-    def send(verb: str, **fields: object) -> None:
+
+def run(api: str, job: dict) -> None:
+    """Handles one job in a thread, while another renews its lease."""
+    finished, lost = threading.Event(), threading.Event()
+    outcome = []
+
+    def send(verb: str, fields: dict) -> None:
         try:
             post(f"{api}/job/{verb}?id={job['url_id']}", {"token": job["token"], **fields})
         except LeaseLost:
@@ -70,23 +113,30 @@ def run(api: str, job: dict) -> None:
 
     def renew() -> None:
         while not lost.is_set() and not finished.wait(LEASE_MS / 3000):
-            send("renew", lease_ms=LEASE_MS)
+            send("renew", {"lease_ms": LEASE_MS})
 
+    if stopping():
+        return send("release", {})
     threading.Thread(target=renew, daemon=True).start()
-    try:
-        output = handle(base64.b64decode(job["payload_base64"]), lost)
-    except Exception as error:
-        send("fail", output=traceback.format_exc()[-MAX_OUTPUT:], retry=not isinstance(error, DoNotRetry))
+    handler = threading.Thread(target=lambda: outcome.extend(attempt(job, lost)), daemon=True)
+    handler.start()
+    while handler.is_alive() and time.monotonic() < stop_at:
+        handler.join(0.1)
+    if handler.is_alive():
+        lost.set()
+        handler.join(1)  # time to clean up; its result may be partial
+        send("release", {})
     else:
-        send("done", output_base64=base64.b64encode(output[-MAX_OUTPUT:]).decode())
-    finally:
-        finished.set()
+        send(*(outcome or ("fail", {"output": "the handler exited without a result"})))
+    finished.set()
 
 
 def work(api: str, queues: list[str]) -> None:
     name = f"{socket.gethostname()}:{os.getpid()}"
     lease = {"queues": queues, "worker": name, "lease_ms": LEASE_MS, "wait_ms": WAIT_MS}
-    while True:
+    signal.signal(signal.SIGINT, stop)
+    signal.signal(signal.SIGTERM, stop)
+    while not stopping():
         for job in post(f"{api}/leases", {**lease, "request_id": str(uuid.uuid4())})["jobs"]:
             run(api, job)
 

@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
@@ -49,9 +50,15 @@ func requireAPIToken(token string, next http.Handler) http.Handler {
 // presentedToken also accepts a Basic password, because browsers prompt for one. Browsers attach it
 // to requests from other sites as well; package api rejects those that would change anything.
 func presentedToken(r *http.Request) string {
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		return strings.TrimSpace(token)
+	scheme, credentials, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	credentials = strings.TrimSpace(credentials) // RFC 9110 allows several spaces
+	if strings.EqualFold(scheme, "Bearer") {
+		return credentials
 	}
-	_, password, _ := r.BasicAuth()
+	pair, err := base64.StdEncoding.DecodeString(credentials)
+	if err != nil || !strings.EqualFold(scheme, "Basic") {
+		return ""
+	}
+	_, password, _ := strings.Cut(string(pair), ":")
 	return password
 }

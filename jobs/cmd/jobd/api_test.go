@@ -84,7 +84,7 @@ func TestTheAPIRequiresItsTokenExceptForHealthChecks(t *testing.T) {
 			require.Equal(t, 401, get(path, wrong), "%s %s", path, wrong)
 		}
 	}
-	for _, right := range []string{"Bearer " + apiToken, "bearer  " + apiToken, basic(apiToken)} {
+	for _, right := range []string{"Bearer " + apiToken, "bearer  " + apiToken, basic(apiToken), "bASIC  " + basic(apiToken)[len("Basic "):]} {
 		require.Equal(t, 200, get("/jobs", right), right)
 	}
 

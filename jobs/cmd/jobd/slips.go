@@ -24,6 +24,8 @@ var guesses = []struct{ command, words string }{
 	{"jobd job list", "job jobs list ls ps"},
 	{"jobd job submit PAYLOAD", "submit enqueue add put push"},
 	{"jobd job get ID", "get show inspect"},
+	{"jobd job wait ID", "wait result"},
+	{"jobd job reschedule --delay DURATION ID", "reschedule postpone"},
 	{"jobd job retry ID", "retry requeue"},
 	{"jobd job cancel ID", "cancel delete rm purge"},
 	{"jobd retention get", "retention"},
@@ -49,7 +51,7 @@ func guessCommand(word string) string {
 	word = strings.ToLower(word)
 	for _, matches := range []func(known string) bool{
 		func(known string) bool { return known == word },
-		func(known string) bool { return len(known) > 3 && len(word) > 3 && oneEditApart(known, word) },
+		func(known string) bool { return text.IsTypo(word, known) },
 	} {
 		for _, g := range guesses {
 			if slices.ContainsFunc(strings.Fields(g.words), matches) {
@@ -58,17 +60,6 @@ func guessCommand(word string) string {
 		}
 	}
 	return ""
-}
-
-// oneEditApart allows for one wrong, missing or extra letter, or two swapped ones.
-func oneEditApart(a, b string) bool {
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	if a == "" || b == "" {
-		return len(a)+len(b) == 1
-	}
-	return a[1:] == b[1:] || a[1:] == b || a == b[1:] || len(a) > 1 && b == a[1:2]+a[:1]+a[2:]
 }
 
 // announce warns of a new cluster without peers, and of a directory that looks like a command.

@@ -1,0 +1,215 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const (
+	envelope = 64 << 10                       // room for the fields beside the payload
+	maxBody  = wire.MaxPayload*4/3 + envelope // fits the largest payload in base64
+)
+
+var errEncoded = errors.New("the body has a Content-Encoding: send it uncompressed")
+
+// decode reads the body, one JSON object, into a struct. A query parameter of the route supplies the
+// field of the same name. It consumes the whole body, because only then does net/http watch for the
+// client to disconnect.
+func decode[T any](r *http.Request) (v T, err error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return v, bad(err)
+	}
+	body = trimJSON(body)
+	switch encoding := r.Header.Get("Content-Encoding"); {
+	case len(body) == 0:
+		return v, bad(errors.New("the body is empty: want a JSON object"))
+	case json.Valid(body):
+		return decodeObject[T](body, r.URL.Query())
+	case encoding != "" && !strings.EqualFold(encoding, "identity"):
+		return v, errEncoded
+	}
+	return v, bad(fmt.Errorf("JSON body: %w", json.Unmarshal(body, new(json.RawMessage))))
+}
+
+func trimJSON(body []byte) []byte {
+	return bytes.Trim(bytes.TrimPrefix(body, []byte("\ufeff")), " \t\r\n")
+}
+
+// decodeObject takes valid JSON. It refuses unknown fields, and those with two different values.
+// As in package json, the letter case of a name does not matter.
+func decodeObject[T any](object []byte, query url.Values) (v T, err error) {
+	if object[0] != '{' {
+		return v, bad(fmt.Errorf("JSON body: got %s, want an object", jsonKind(object)))
+	}
+	target, fields := reflect.ValueOf(&v).Elem(), fieldsOf(reflect.TypeFor[T]())
+	var given uint64 // a bit for each field
+	set := func(f field, fill func(reflect.Value) error) error {
+		into := target.FieldByIndex(f.index)
+		if given&f.bit == 0 {
+			given |= f.bit
+			return fill(into)
+		}
+		again := reflect.New(into.Type()).Elem()
+		if err := fill(again); err != nil || reflect.DeepEqual(again.Interface(), into.Interface()) {
+			return err
+		}
+		return errTwice(f.name)
+	}
+	for name, value := range members(object) {
+		f, known := fields[strings.ToLower(name)]
+		if !known {
+			return v, bad(fmt.Errorf("unknown field %.40q", name))
+		}
+		if err := set(f, func(into reflect.Value) error { return f.fromJSON(into, value) }); err != nil {
+			return v, bad(err)
+		}
+	}
+	for name := range query {
+		if f, known := fields[name]; known && query.Get(name) != "" {
+			if err := set(f, func(into reflect.Value) error { return f.fromQuery(into, query.Get(name)) }); err != nil {
+				return v, bad(err)
+			}
+		}
+	}
+	return v, nil
+}
+
+// field is a field of a request's struct.
+type field struct {
+	name  string
+	index []int
+	bit   uint64
+}
+
+var fieldCache sync.Map // reflect.Type to the result of fieldsOf
+
+func fieldsOf(t reflect.Type) map[string]field {
+	if cached, ok := fieldCache.Load(t); ok {
+		return cached.(map[string]field)
+	}
+	fields := map[string]field{}
+	for _, f := range reflect.VisibleFields(t) {
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+			fields[name] = field{name, f.Index, 1 << len(fields)}
+		}
+	}
+	fieldCache.Store(t, fields)
+	return fields
+}
+
+func (f field) fromJSON(into reflect.Value, value []byte) error {
+	if isKey := f.name == "id" || f.name == "queue" || f.name == "queues" || f.name == "request_id"; isKey && !isUnicode(value) {
+		return fmt.Errorf("%s is not valid UTF-8", f.name) // two different keys would become one
+	}
+	switch t := into.Type(); {
+	case t == reflect.TypeFor[json.RawMessage]():
+		into.SetBytes(value)
+	case t == reflect.TypeFor[string]() && value[0] == '"' && utf8.Valid(value):
+		into.SetString(unquote(value))
+	default:
+		return f.explain(json.Unmarshal(value, into.Addr().Interface()))
+	}
+	return nil
+}
+
+func (f field) fromQuery(into reflect.Value, value string) error {
+	switch {
+	case into.Kind() == reflect.String:
+		into.SetString(value)
+		return nil
+	case into.Type() == reflect.TypeFor[time.Time]():
+		value = strconv.Quote(strings.ReplaceAll(value, " ", "+")) // the sign of an offset that was not escaped
+	}
+	if value == "null" || !json.Valid([]byte(value)) {
+		return fmt.Errorf("%s is %.32q: want %s", f.name, value, jsonType(into.Type()))
+	}
+	return f.fromJSON(into, []byte(value))
+}
+
+// isUnicode reports whether a value's strings have neither invalid UTF-8 nor half a surrogate pair.
+func isUnicode(value []byte) bool {
+	if !utf8.Valid(value) {
+		return false
+	}
+	escaped := func(i int, low, high uint64) bool {
+		if i+6 > len(value) || value[i] != '\\' || value[i+1] != 'u' {
+			return false
+		}
+		n, _ := strconv.ParseUint(string(value[i+2:i+6]), 16, 16)
+		return low <= n && n <= high
+	}
+	for i := 0; i < len(value); i++ {
+		switch {
+		case value[i] != '\\':
+		case escaped(i, 0xd800, 0xdbff) && escaped(i+6, 0xdc00, 0xdfff):
+			i += 11
+		case escaped(i, 0xd800, 0xdfff):
+			return false
+		default:
+			i++
+		}
+	}
+	return true
+}
+
+// explain restates a decoding error without Go's type names and time layouts.
+func (f field) explain(err error) error {
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return fmt.Errorf("%s: got %.40s, want %s", f.name, e.Value, jsonType(e.Type))
+	}
+	if e, ok := errors.AsType[*time.ParseError](err); ok {
+		return fmt.Errorf("time %.40q: want RFC 3339, such as 2030-01-31T08:00:00Z", e.Value)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %.200s", f.name, err)
+	}
+	return nil
+}
+
+// jsonKind names the type of a valid value.
+func jsonKind(value []byte) string {
+	switch value[0] {
+	case '{':
+		return "object"
+	case '[':
+		return "array"
+	case '"':
+		return "string"
+	case 'n':
+		return "null"
+	case 't', 'f':
+		return "bool"
+	}
+	return "number"
+}
+
+// jsonType names the JSON form of a field.
+func jsonType(t reflect.Type) string {
+	switch kind := t.Kind(); {
+	case kind == reflect.Pointer:
+		return jsonType(t.Elem())
+	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t == reflect.TypeFor[time.Time]():
+		return "a string"
+	case kind == reflect.Bool:
+		return "true or false"
+	case kind == reflect.Slice:
+		return "an array"
+	case kind == reflect.Float64:
+		return "a number"
+	}
+	return "an integer"
+}

@@ -1,0 +1,132 @@
+"use strict"
+// Requests, formatting and table cells. The server joins the scripts of this directory into /page.js.
+const $ = id => document.getElementById(id)
+const HOUR = 3600e3
+let stats // the latest response of /stats
+
+// modern reports whether the cluster has history, limits and rescheduling.
+const modern = () => stats?.version >= 4
+
+async function ask(method, path, body) {
+  // A relative URL would inherit any credentials in the page's own, which fetch rejects.
+  const r = await fetch(new URL(path, location.origin + location.pathname), { method, body: JSON.stringify(body) })
+  if (r.ok) return r.status === 204 ? null : r.json()
+  const { error } = await r.json().catch(() => ({ error: `HTTP ${r.status}` }))
+  throw Object.assign(new Error(r.status === 404 ? "No such job. Its retention may have passed." : error), { status: r.status })
+}
+
+// visible escapes the characters that would hide or reorder a name.
+const visible = name => name.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,
+  c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"))
+
+const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`
+const figure = n => n.toLocaleString(undefined, { maximumFractionDigits: n < 10 ? 1 : 0 })
+
+function duration(ms) {
+  const s = Math.max(0, Math.round(ms / 1000))
+  return s < 120 ? `${s} s` : s < 7200 ? `${Math.round(s / 60)} min` : s < 172800 ? `${Math.round(s / 3600)} h` : `${Math.round(s / 86400)} days`
+}
+
+function relative(time) {
+  const ms = Date.parse(time) - Date.now()
+  return ms > 1000 ? "in " + duration(ms) : duration(-ms) + " ago"
+}
+
+function clock(time) {
+  const date = new Date(time), year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric"
+  return date.toLocaleString(undefined, { year, month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" })
+}
+
+const moment = time => time ? `${clock(time)} (${relative(time)})` : ""
+
+// lastLine is where most programs and tracebacks put the cause of an error.
+function lastLine(output = "") {
+  const line = output.trim().split("\n").at(-1).trim()
+  return visible(line.length > 160 ? line.slice(0, 160) + "…" : line)
+}
+
+function element(tag, properties, ...children) {
+  const e = Object.assign(document.createElement(tag), properties)
+  e.append(...children)
+  return e
+}
+
+const pre = text => element("pre", {}, text)
+const label = name => element("span", {}, visible(name))
+const styled = (className, text) => element("span", { className }, text)
+const td = (className, ...content) => element("td", { className }, ...content)
+
+// cell takes a cell, a string, a number, an array of buttons, or an element whose text may wrap.
+function cell(content) {
+  if (content instanceof HTMLTableCellElement) return content
+  if (typeof content === "number") return td(content ? "n" : "n dim", figure(content))
+  if (Array.isArray(content)) return td("controls", ...content)
+  return td(content instanceof Element ? "wrap" : "", content)
+}
+
+// fill replaces only the cells that changed, which preserves focus, selection and scrolling.
+function fill(id, rows, none) {
+  const body = $(id)
+  if (!rows.length && none) rows = [[element("td", { className: "dim", colSpan: 99 }, none)]]
+  while (body.rows.length > rows.length) body.deleteRow(-1)
+  rows.forEach((cells, i) => {
+    const tr = body.rows[i] || body.insertRow()
+    if (tr.cells.length !== cells.length) return tr.replaceChildren(...cells.map(cell))
+    cells.map(cell).forEach((td, k) => td.isEqualNode(tr.cells[k]) || tr.cells[k].replaceWith(td))
+  })
+}
+
+function report(id, text, failed) {
+  Object.assign($(id), { textContent: text, className: failed ? "bad" : "" })
+}
+
+// Nothing is redrawn while the pointer moves over a button, or within a double click's time of a
+// click, so a click cannot land on a control that has just moved there.
+const HOLD = 600
+let heldUntil = 0
+function hold(event) {
+  if (event.target.closest?.("td button")) heldUntil = performance.now() + HOLD
+}
+async function settled() {
+  while (performance.now() < heldUntil) await new Promise(done => setTimeout(done, heldUntil - performance.now()))
+}
+for (const type of ["pointermove", "pointerdown", "click"]) addEventListener(type, hold, true)
+addEventListener("click", event => {
+  if (event.detail < 2 || !event.target.closest?.("button, a") || event.target.closest("#paging")) return
+  event.preventDefault()
+  event.stopPropagation()
+}, true)
+
+// act runs a user's action and shows the message that it returns, or its error.
+let noticeTimer
+async function act(action) {
+  try {
+    const message = await action()
+    clearTimeout(noticeTimer)
+    report("notice", message || "")
+    noticeTimer = setTimeout(() => report("notice", ""), 10000)
+  } catch (e) {
+    clearTimeout(noticeTimer)
+    report("notice", e.message, true)
+  }
+  await show()
+}
+
+// button keeps its target in an attribute, so that fill can tell buttons of different jobs apart.
+// A button that does not apply is disabled, so that the others keep their places.
+function button(name, target, action, applies = true) {
+  const b = element("button", { value: target, disabled: !applies }, name)
+  b.onclick = async () => {
+    b.disabled = true
+    await act(() => action(target))
+    b.disabled = false
+  }
+  return b
+}
+
+function onSubmit(id, action) {
+  $(id).onsubmit = event => {
+    event.preventDefault()
+    act(action)
+  }
+}

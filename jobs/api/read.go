@@ -1,0 +1,106 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func (s service) get(r *http.Request) (int, any, error) {
+	j, err := s.Get(r.Context(), jobID(r))
+	if j == nil {
+		return 0, nil, cmp.Or(err, error(wire.NoJob))
+	}
+	return http.StatusOK, fromDetail(j), nil
+}
+
+func (s service) list(r *http.Request) (int, any, error) {
+	after, badAfter := numberParam(r, "after", 0)
+	count, badCount := numberParam(r, "count", 0)
+	newest, badOrder := switchParam(r, "order", "oldest", "newest")
+	retrying, badFilter := switchParam(r, "retrying", "false", "true")
+	if err := errors.Join(badAfter, badCount, badOrder, badFilter); err != nil {
+		return 0, nil, err
+	}
+	p, err := s.List(r.Context(), wire.List{
+		Queue: param(r, "queue"), State: wire.State(param(r, "state")), After: after, Count: int(count),
+		Newest: newest, Retrying: retrying,
+	})
+	if err != nil {
+		return 0, nil, err
+	}
+	answer := jobPage{Next: p.Next, Jobs: make([]record, len(p.Jobs))}
+	for i := range p.Jobs {
+		answer.Jobs[i] = fromRecord(&p.Jobs[i])
+	}
+	return http.StatusOK, answer, nil
+}
+
+func (s service) stats(r *http.Request) (int, any, error) {
+	stats, err := s.Stats(r.Context())
+	return http.StatusOK, fromStats(&stats), err
+}
+
+const (
+	defaultWait = 30_000                 // milliseconds
+	maxWaits    = 10_000                 // concurrent requests
+	outagePause = 100 * time.Millisecond // between attempts to wait while there is no leader
+)
+
+// waiter serves the long polls for the end of a job. They share the client's connection.
+type waiter struct {
+	*jobs.Client
+	active atomic.Int64
+}
+
+// serve answers 200 with a job that has ended, and 202 with one that has not when the time is up.
+func (w *waiter) serve(r *http.Request) (int, any, error) {
+	ms, err := numberParam(r, "wait_ms", defaultWait)
+	if err := cmp.Or(err, millis(ms).check("wait_ms", wire.MaxWait)); err != nil {
+		return 0, nil, err
+	}
+	defer w.active.Add(-1)
+	if w.active.Add(1) > maxWaits {
+		return 0, nil, wire.Refuse(wire.Full, "this API server is at its limit of %d concurrent waits", maxWaits)
+	}
+	j, err := w.wait(r.Context(), jobID(r), millis(ms).duration())
+	switch {
+	case j == nil:
+		return 0, nil, cmp.Or(err, error(wire.NoJob))
+	case j.State.HasEnded():
+		return http.StatusOK, fromDetail(j), nil
+	}
+	return http.StatusAccepted, fromDetail(j), nil
+}
+
+// wait returns the job when it ends, d has passed or the server drains. It outlasts outages,
+// whatever the client's options say.
+func (w *waiter) wait(ctx context.Context, id string, d time.Duration) (*jobs.Record, error) {
+	polling, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	go func() {
+		select {
+		case <-draining(ctx):
+			cancel()
+		case <-polling.Done():
+		}
+	}()
+	for polling.Err() == nil {
+		j, err := w.Wait(polling, id)
+		if err == nil || polling.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
+			return j, err
+		}
+		select {
+		case <-time.After(outagePause):
+		case <-polling.Done():
+		}
+	}
+	return w.Get(ctx, id)
+}

@@ -1,0 +1,166 @@
+package api
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// The limits of a batch.
+const (
+	maxBatch     = 10_000 // jobs
+	maxBatchBody = 16 << 20
+)
+
+var errBatchTooLong = fmt.Errorf("the batch has more than %d jobs", maxBatch)
+
+type submission struct {
+	job
+	Binary    []byte `json:"payload_base64"`
+	Replace   bool   `json:"replace"`
+	RequestID string `json:"request_id"`
+}
+
+type made struct {
+	ID    string     `json:"id"`
+	Index uint64     `json:"index"`
+	State wire.State `json:"state,omitempty"` // an older server reports none for a duplicate
+}
+
+// toJob validates the fields that only HTTP has.
+func (q *submission) toJob() (wire.Job, error) {
+	payload, both := either("payload", q.Payload, q.Binary)
+	err := cmp.Or(both, q.Backoff.check("backoff_ms", wire.MaxBackoff), q.Timeout.check("timeout_ms", wire.MaxTimeout))
+	switch most := wire.MaxPayload + envelope; {
+	case err != nil:
+	case len(payload) > most: // only base64 may fill maxBody
+		err = &http.MaxBytesError{Limit: int64(most)}
+	case q.Replace && (q.ID == "" || q.RequestID == ""):
+		err = bad(errors.New("replace needs the job's id, and a request_id in the body that is new for each replacement"))
+	case !q.Replace && q.RequestID != "":
+		err = bad(errors.New("request_id needs replace: other submits are deduplicated by id"))
+	case len(q.RequestID) > wire.MaxID:
+		err = bad(fmt.Errorf("request_id has %d bytes: want at most %d", len(q.RequestID), wire.MaxID))
+	}
+	return wire.Job{
+		ID: q.ID, Queue: cmp.Or(q.Queue, "default"), Payload: payload, Priority: q.Priority, Due: q.Due, Tries: q.Tries,
+		Backoff: q.Backoff.duration(), Timeout: q.Timeout.duration(),
+	}, err
+}
+
+func submitStatus(s *jobs.Submission) int {
+	if s.Known {
+		return http.StatusOK
+	}
+	return http.StatusCreated
+}
+
+func (s service) submit(r *http.Request) (int, any, error) {
+	q, err := decode[submission](r)
+	j, invalid := q.toJob()
+	if err := cmp.Or(err, invalid); err != nil {
+		return 0, nil, err
+	}
+	send := s.Submit
+	if q.Replace {
+		send = s.WithRequestID(q.RequestID).Replace
+	}
+	sent, err := send(r.Context(), j)
+	if err != nil {
+		return 0, nil, err
+	}
+	return submitStatus(sent), made{sent.ID, sent.Index, sent.State}, nil
+}
+
+type batch struct {
+	Jobs json.RawMessage `json:"jobs"`
+}
+
+type batchResults struct {
+	Created int           `json:"created"`
+	Existed int           `json:"existed"`
+	Failed  int           `json:"failed"`
+	Results []batchResult `json:"results"`
+}
+
+// batchResult has the status and the fields that a single submit would have returned.
+type batchResult struct {
+	Status int        `json:"status"`
+	ID     string     `json:"id,omitempty"`
+	Index  uint64     `json:"index,omitempty"`
+	State  wire.State `json:"state,omitempty"`
+	Error  string     `json:"error,omitempty"`
+}
+
+func (b *batchResults) fail(i int, id string, err error) {
+	b.Results[i] = batchResult{Status: statusOf(err), ID: id, Error: err.Error()}
+	b.Failed++
+}
+
+func readBatch(r *http.Request) (objects [][]byte, _ error) {
+	q, err := decode[batch](r)
+	if err != nil {
+		return nil, err
+	}
+	if len(q.Jobs) == 0 || q.Jobs[0] != '[' {
+		return nil, bad(errors.New("jobs: want an array of jobs"))
+	}
+	for object := range elements(q.Jobs) {
+		if objects = append(objects, object); len(objects) > maxBatch {
+			return nil, errBatchTooLong
+		}
+	}
+	return objects, nil
+}
+
+// submitBatch pipelines the valid jobs, in order. An invalid or refused job does not affect the others.
+func (s service) submitBatch(r *http.Request) (int, any, error) {
+	objects, err := readBatch(r)
+	if err != nil {
+		return 0, nil, err
+	}
+	// A known outage fails the batch as a whole. Once it is under way, its jobs wait for a new leader.
+	if _, err := s.BriefGet(r.Context(), "batch"); err != nil {
+		return 0, nil, err
+	}
+	answer := batchResults{Results: make([]batchResult, len(objects))}
+	var positions []int // of the jobs in flight
+	valid := func(yield func(*jobs.Submission) bool) {
+		for i, object := range objects {
+			q, err := decodeObject[submission](object, nil)
+			j, invalid := q.toJob()
+			if err := cmp.Or(err, invalid); err != nil {
+				answer.fail(i, q.ID, err)
+				continue
+			}
+			if j.ID == "" {
+				j.ID = rand.Text()
+			}
+			if positions = append(positions, i); !yield(&jobs.Submission{Job: j, Replace: q.RequestID}) {
+				return
+			}
+		}
+	}
+	for sent, err := range fdengine.SubmitAll(r.Context(), s.Engine(), valid) {
+		i := positions[0]
+		positions = positions[1:]
+		switch {
+		case err != nil:
+			answer.fail(i, sent.ID, err)
+			continue
+		case sent.Known:
+			answer.Existed++
+		default:
+			answer.Created++
+		}
+		answer.Results[i] = batchResult{Status: submitStatus(sent), ID: sent.ID, Index: sent.Index, State: sent.State}
+	}
+	return http.StatusOK, answer, r.Context().Err()
+}
