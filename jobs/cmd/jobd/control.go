@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,9 +18,11 @@ import (
 // that its name alone, as in "jobd queue", remains a valid data directory.
 func controlCommands(args []string, s std) []*cobra.Command {
 	return slices.DeleteFunc([]*cobra.Command{
-		commandGroup("job", "Submit, get, list, retry and cancel jobs",
-			jobSubmitCommand(s), jobGetCommand(s), jobListCommand(s), jobRetryCommand(s), jobCancelCommand(s)),
-		commandGroup("queue", "List, pause and resume queues", queueListCommand(s), queuePauseCommand(s), queueResumeCommand(s)),
+		commandGroup("job", "Submit, inspect, reschedule, retry and cancel jobs",
+			jobSubmitCommand(s), jobGetCommand(s), jobListCommand(s), jobWaitCommand(s),
+			jobRunCommand(s), jobRescheduleCommand(s), jobRetryCommand(s), jobCancelCommand(s)),
+		commandGroup("queue", "List, pause, resume and limit queues",
+			queueListCommand(s), queuePauseCommand(s), queueResumeCommand(s), queueLimitCommand(s)),
 		commandGroup("retention", "Get and set how long finished jobs are kept", retentionGetCommand(s), retentionSetCommand(s)),
 	}, func(c *cobra.Command) bool { return slices.Equal(args, []string{c.Name()}) })
 }
@@ -85,13 +88,19 @@ func queueListCommand(s std) *cobra.Command {
 			return err
 		}
 		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "QUEUE\tSTATE\tWAITING\tDELAYED\tRUNNING\tFAILED\tDONE")
+		fmt.Fprintln(table, "QUEUE\tSTATE\tWAITING\tDELAYED\tRUNNING\tFAILED\tDONE\tRETRYING\tLONGEST-WAIT\tMAX-RUNNING\tMAX-RATE")
 		for _, q := range stats.Queues {
 			state := "active"
 			if _, paused := slices.BinarySearch(stats.Paused, q.Name); paused {
 				state = "paused"
 			}
-			fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\n", text.Terminal(q.Name), state, q.Waiting, q.Delayed, q.Running, q.Failed, q.Done)
+			var wait time.Duration
+			if !q.Oldest.IsZero() {
+				wait = max(0, time.Since(q.Oldest).Round(time.Second))
+			}
+			fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%v\t%s\t%s\n", text.Terminal(q.Name), state,
+				q.Waiting, q.Delayed, q.Running, q.Failed, q.Done, q.Retrying, wait,
+				formatLimit(float64(q.Limits.Running), ""), formatLimit(q.Limits.Rate, "/s"))
 		}
 		return table.Flush()
 	})

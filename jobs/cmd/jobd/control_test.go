@@ -17,13 +17,7 @@ import (
 func TestJobsAndQueuesAreControlledFromTheCommandLine(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
-	c := cluster.connect()
-	cli := func(code int, line, want string) {
-		t.Helper()
-		var out lockedBuffer
-		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.url()), std{&out, &out}), "%s: %s", line, &out)
-		require.Regexp(t, want, out.String(), line)
-	}
+	c, cli := cluster.connect(), cluster.cli
 	lease := func() []jobs.Record {
 		leased, err := c.Lease(t.Context(), jobs.Lease{Queue: "q", Count: 10, For: time.Hour})
 		require.NoError(t, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +21,6 @@ func jobSubmitCommand(s std) *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 	}
 	j := jobs.Job{Backoff: wire.DefaultBackoff}
-	var delay time.Duration
 	fs := c.Flags()
 	fs.StringVar(&j.ID, "id", "", "`ID` of the job (default random)")
 	fs.StringVar(&j.Queue, "queue", "default", "`NAME` of the queue")
@@ -30,24 +28,48 @@ func jobSubmitCommand(s std) *cobra.Command {
 	fs.IntVar(&j.Tries, "tries", wire.DefaultTries, "maximum number of runs")
 	fs.Var((*durationValue)(&j.Backoff), "backoff", "delay before the first retry; doubles with each further one")
 	fs.Var((*durationValue)(&j.Timeout), "timeout", "fail a run that takes longer (default no limit)")
-	fs.Var((*durationValue)(&delay), "delay", "wait this long before the first run")
+	due := dueFlags(c)
+	replace := fs.Bool("replace", false, "if the job with this --id has ended, replace it")
+	requestID := requestIDFlag(c)
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
 		if len(args) > 0 {
 			j.Payload = []byte(args[0])
 		}
-		if delay != 0 {
-			j.Due = time.Now().Add(delay)
+		send := client.Submit
+		switch {
+		case *replace && j.ID == "":
+			return errors.New("--replace needs --id")
+		case *replace:
+			send = client.WithRequestID(*requestID).Replace
+		case *requestID != "":
+			return errors.New("--request-id needs --replace: other submits are deduplicated by --id")
 		}
-		submitted, err := client.Submit(ctx, j)
+		j.Due = due()
+		submitted, err := send(ctx, j)
 		if err != nil {
 			return fmt.Errorf("%s: %w", text.Terminal(submitted.ID), err)
 		}
 		if submitted.Existed {
-			fmt.Fprintln(s.err, "jobd: the job already exists and is unchanged")
+			fmt.Fprintln(s.err, "jobd: the job already exists and is unchanged"+describeExisting(submitted.State))
 		}
 		_, err = fmt.Fprintln(s.out, text.Terminal(submitted.ID))
 		return err
 	})
+}
+
+// describeExisting continues the message about a duplicate. An older server reports no state.
+func describeExisting(state jobs.State) string {
+	switch {
+	case state == "":
+		return ""
+	case state.HasEnded():
+		return fmt.Sprintf(": its state is %s, so it will not run; --replace submits it again", state)
+	}
+	return ": its state is " + string(state)
+}
+
+func requestIDFlag(c *cobra.Command) *string {
+	return c.Flags().String("request-id", "", "repeating the command with this `ID` gives the first result and changes nothing")
 }
 
 func jobRetryCommand(s std) *cobra.Command {
@@ -78,7 +100,9 @@ func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
 ) *cobra.Command {
 	c.Flags().StringVar(&f.Queue, "queue", "", "select the jobs of the queue `NAME`")
 	all := c.Flags().Bool("all", false, "select the jobs of all queues, unless --queue names one")
+	requestID := requestIDFlag(c)
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, ids []string) error {
+		client = client.WithRequestID(*requestID)
 		switch bulk := *all || f.Queue != ""; {
 		case c.Flags().Changed("queue") && f.Queue == "": // an unset shell variable must not select all queues
 			return errors.New("--queue is empty")

@@ -20,7 +20,7 @@ import (
 func jobGetCommand(s std) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "get ID",
-		Short:   "Show a job's state, payload and output",
+		Short:   "Show a job's state, times, payload, output and last errors",
 		Example: "  jobd job get mail-1\n  jobd job get mail-1 --json | jq -r .output",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -43,7 +43,7 @@ func printJob(w io.Writer, j *jobs.Record) error {
 	var b bytes.Buffer
 	field := func(name, value string) {
 		for line := range strings.Lines(value) {
-			fmt.Fprintf(&b, "%-10s%s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
+			fmt.Fprintf(&b, "%-11s%s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
 			name = ""
 		}
 	}
@@ -52,15 +52,24 @@ func printJob(w io.Writer, j *jobs.Record) error {
 	field("state:", string(j.State))
 	field("runs:", fmt.Sprint(j.Runs, " of ", j.Tries))
 	field("priority:", fmt.Sprint(j.Priority))
-	if !j.Due.IsZero() {
-		field("due:", j.Due.Format(time.RFC3339))
+	moment := func(name string, t time.Time) {
+		if !t.IsZero() {
+			field(name, t.Format(time.RFC3339))
+		}
 	}
+	moment("submitted:", j.Submitted)
+	moment("due:", j.Due)
+	moment("started:", j.Started)
+	moment("ended:", j.Ended)
 	if j.Timeout != 0 {
 		field("timeout:", j.Timeout.String())
 	}
 	field("worker:", text.Terminal(j.Worker))
 	field("payload:", string(j.Payload))
 	field("output:", string(j.Output))
+	for _, e := range j.Errors {
+		field("error:", fmt.Sprintf("run %d at %s on %s\n%s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker), e.Output))
+	}
 	_, err := b.WriteTo(w)
 	return err
 }
@@ -68,14 +77,17 @@ func printJob(w io.Writer, j *jobs.Record) error {
 func jobListCommand(s std) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "list",
-		Short:   "List jobs, oldest first",
-		Example: "  jobd job list --state failed\n  jobd job list --queue mail --limit 20 --json",
+		Short:   "List jobs, oldest or newest first",
+		Example: "  jobd job list --state failed --newest --times\n  jobd job list --retrying\n  jobd job list --queue mail --limit 20 --json",
 		Args:    cobra.NoArgs,
 	}
 	q := jobs.Query{Count: wire.MaxCount}
 	fs := c.Flags()
 	fs.StringVar(&q.Queue, "queue", "", "only jobs of the queue `NAME`")
 	fs.StringVar((*string)(&q.State), "state", "", "only jobs that are waiting, running, done, failed or canceled")
+	fs.BoolVar(&q.Retrying, "retrying", false, "only jobs that wait for a retry")
+	fs.BoolVar(&q.Newest, "newest", false, "list the most recently submitted jobs first")
+	times := fs.Bool("times", false, "add the times of submission, last start and end")
 	limit := fs.Uint("limit", 0, "stop after `N` jobs (default all)")
 	fs.BoolVar(&q.Full, "json", false, "print one JSON object per line, with payload and output")
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, _ []string) error {
@@ -84,7 +96,11 @@ func jobListCommand(s std) *cobra.Command {
 		}
 		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !q.Full {
-			fmt.Fprintln(table, "ID\tQUEUE\tSTATE\tRUNS\tLAST OUTPUT")
+			fmt.Fprint(table, "ID\tQUEUE\tSTATE\tRUNS\t")
+			if *times {
+				fmt.Fprint(table, "SUBMITTED\tSTARTED\tENDED\t")
+			}
+			fmt.Fprintln(table, "LAST OUTPUT")
 		}
 		var n uint
 		for j, err := range client.All(ctx, q) {
@@ -94,7 +110,7 @@ func jobListCommand(s std) *cobra.Command {
 			if n++; q.Full {
 				err = api.WriteJob(s.out, &j)
 			} else {
-				printJobRow(table, &j)
+				printJobRow(table, &j, *times)
 				if n%wire.MaxCount == 0 { // bounds the table's buffer
 					err = table.Flush()
 				}
@@ -110,8 +126,17 @@ func jobListCommand(s std) *cobra.Command {
 	})
 }
 
-func printJobRow(w io.Writer, j *jobs.Record) {
+func printJobRow(w io.Writer, j *jobs.Record, times bool) {
+	fmt.Fprintf(w, "%s\t%s\t%s\t%d/%d\t", text.Terminal(j.ID), text.Terminal(j.Queue), j.State, j.Runs, j.Tries)
+	if times {
+		for _, t := range []time.Time{j.Submitted, j.Started, j.Ended} {
+			if t.IsZero() {
+				fmt.Fprint(w, "-\t")
+			} else {
+				fmt.Fprint(w, t.Format(time.RFC3339), "\t")
+			}
+		}
+	}
 	output := strings.TrimSpace(string(j.Output))
-	fmt.Fprintf(w, "%s\t%s\t%s\t%d/%d\t%s\n", text.Terminal(j.ID), text.Terminal(j.Queue), j.State, j.Runs, j.Tries,
-		text.Terminal(output[strings.LastIndexByte(output, '\n')+1:]))
+	fmt.Fprintln(w, text.Terminal(output[strings.LastIndexByte(output, '\n')+1:]))
 }

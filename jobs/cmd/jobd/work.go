@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -41,12 +40,16 @@ JOBD_TOKEN is a fencing token that increases with each run; use it to reject sta
 even if background processes remain. A --no-retry-exit-code fails it at once. Any other code, or a timeout, retries it
 after a backoff, until it has no tries left. The last 64 KiB of output are stored with the job.
 
+A --snooze-exit-code postpones the job without spending a try, and a --retry-after-exit-code fails the run with a delay
+of its own. The delay is --delay, unless the last line of output gives one, such as delay=90s.
+
 If a worker dies, its jobs run again when their --lease expires, so commands should be idempotent. When a job times out or
 is canceled, its lease is lost or the worker is killed, the command's process group gets SIGTERM, then SIGKILL after 10 s.
 
 On SIGINT or SIGTERM the worker stops asking for jobs. It finishes the lease request in flight (up to about 1 s, or 5 s
 during an outage), runs any jobs that it returns, and exits once a leader has all results. A second signal, or SIGHUP, aborts:
-the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed.`,
+the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as failed. With --stop-timeout, commands that
+still run that long after the first signal are stopped, and their jobs are handed back without spending a try.`,
 		Example: `  jobd work --queue mail -- ./send-mail
   jobd work --queues mail,sms --timeout 5m --no-retry-exit-code 65 -- ./notify
   jobd work --parallel 4 -- sh -c 'jq -r .url | xargs curl -fsS'`,
@@ -58,7 +61,9 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 	fs.Var(&queue, "queue", "`NAME` of the queue")
 	fs.StringSliceVar(&w.Queues, "queues", nil, "`NAMES` of several queues, separated by commas")
 	fs.Var((*durationValue)(&w.Timeout), "timeout", "stop and fail a run that takes longer; a job's own timeout applies if shorter (default no limit)")
-	noRetry := fs.IntSlice("no-retry-exit-code", nil, "exit `CODES` that fail a job without further retries, separated by commas")
+	var codes exitCodes
+	codes.add(c)
+	fs.Var((*durationValue)(&w.StopTimeout), "stop-timeout", "this long after SIGINT or SIGTERM, stop the running commands and hand their jobs back (default no limit)")
 	fs.StringVar(&w.Name, "name", "", "`NAME` of this worker in listings (default host name and process id)")
 	fs.IntVar(&w.Parallel, "parallel", 1, "run up to `N` commands at a time")
 	fs.Var((*durationValue)(&w.Lease), "lease", "lease duration, renewed while a job runs; a dead worker's jobs are retried when it expires")
@@ -69,10 +74,8 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 		if _, err := exec.LookPath(args[0]); err != nil {
 			return err
 		}
-		for _, code := range *noRetry {
-			if code < 1 || code > 255 {
-				return fmt.Errorf("--no-retry-exit-code is %d: want 1 to 255", code)
-			}
+		if err := codes.validate(c); err != nil {
+			return err
 		}
 		for i, name := range w.Queues {
 			w.Queues[i] = strings.TrimSpace(name)
@@ -85,7 +88,7 @@ the process groups get SIGTERM, then SIGKILL after 2 s, and those runs count as 
 		}
 		w.Info = filepath.Base(args[0]) // the arguments may hold secrets
 		w.Grace = 2 * stopGrace         // a timed-out run keeps its slot until its process group is gone
-		return runWorker(c.Context(), w, args, *noRetry, s)
+		return runWorker(c.Context(), w, args, &codes, s)
 	}
 	return c
 }
@@ -105,7 +108,7 @@ func (r *repeatedString) Set(value string) error {
 }
 
 // runWorker runs args for each job. It drains on the first signal and aborts on the second.
-func runWorker(ctx context.Context, w jobs.Worker, args []string, noRetry []int, s std) error {
+func runWorker(ctx context.Context, w jobs.Worker, args []string, codes *exitCodes, s std) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup
@@ -122,7 +125,7 @@ func runWorker(ctx context.Context, w jobs.Worker, args []string, noRetry []int,
 		ctx, stop := context.WithCancelCause(running)
 		defer stop(nil)
 		defer context.AfterFunc(lease, func() { stop(context.Cause(lease)) })()
-		return runJob(ctx, command, j, noRetry, s)
+		return runJob(ctx, command, j, codes, s)
 	}
 	leasing, drain := context.WithCancel(ctx)
 	defer drain()
@@ -158,23 +161,14 @@ func reraise(sig os.Signal) {
 }
 
 // runJob runs the command for one job, prints the outcome and returns the end of its output.
-func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, noRetry []int, s std) ([]byte, error) {
+func runJob(ctx context.Context, command procgroup.Command, j *wire.Record, codes *exitCodes, s std) ([]byte, error) {
 	id := strings.ReplaceAll(j.ID, "\x00", `\x00`) // an environment variable cannot hold NUL
 	command.Env = append(os.Environ(), "JOBD_ID="+id, "JOBD_QUEUE="+j.Queue,
 		fmt.Sprint("JOBD_RUN=", j.Runs), fmt.Sprint("JOBD_TOKEN=", j.Token))
 	command.Stdin = j.Payload
 	began := time.Now()
 	output, err := command.Run(ctx)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && slices.Contains(noRetry, exit.ExitCode()) {
-		err = fmt.Errorf("%w: %w", err, jobs.ErrDoNotRetry)
-	}
-	how := "done"
-	if err != nil {
-		how = fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
-	}
-	if errors.Is(err, jobs.ErrTimeout) || errors.Is(err, jobs.ErrDoNotRetry) {
-		how += ", ended" // or the duration would read as part of the error
-	}
+	how, err := codes.interpret(j, output, err)
 	fmt.Fprintf(s.out, "%s %s after %v\n", text.Terminal(j.ID), how, time.Since(began).Round(time.Millisecond))
 	return output, err
 }

@@ -165,3 +165,35 @@ func TestAWorkerLeavesOverriddenAndDefaultQueuesAlone(t *testing.T) {
 	cluster.role("work", "--queues", "y,z", "--", "true")
 	untouchedAfter("z")
 }
+
+func TestACommandChoosesItsDelayAndIsHandedBackAtTheStopTimeout(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, time.Second)
+	c := cluster.connect()
+	worker := cluster.role("work", "--snooze-exit-code", "75", "--retry-after-exit-code", "76", "--delay", "5h", "--stop-timeout", "50ms", "--", "sh")
+	until := func(script string, state jobs.State) (j *jobs.Record) {
+		await(t, script, func() bool {
+			j, _ = c.Get(t.Context(), script)
+			return j != nil && j.State == state && !j.Started.IsZero()
+		})
+		return j
+	}
+	submit := func(script string) {
+		_, err := c.Submit(t.Context(), jobs.Job{ID: script, Queue: "default", Payload: []byte(script)})
+		require.NoError(t, err)
+	}
+	for script, want := range map[string]struct{ runs, hours int }{
+		"exit 75": {0, 5}, "echo delay=2d; exit 75": {0, 48}, "echo delay=3h; exit 76": {1, 3}, "echo delay=soon; exit 76": {1, 5},
+	} {
+		submit(script)
+		j := until(script, jobs.Waiting)
+		require.Equal(t, want.runs, j.Runs, script)
+		require.WithinDuration(t, time.Now().Add(time.Duration(want.hours)*time.Hour), j.Due, 30*time.Minute, script)
+	}
+	submit("exec sleep 100")
+	until("exec sleep 100", jobs.Running)
+	require.NoError(t, syscall.Kill(worker.Pid(), syscall.SIGTERM))
+	require.Zero(t, until("exec sleep 100", jobs.Waiting).Runs)
+	await(t, "the worker has exited", func() bool { return syscall.Kill(worker.Pid(), 0) != nil })
+	cluster.cli(exitFailed, "work sh --snooze-exit-code 1 --no-retry-exit-code 1", "given to both")
+}

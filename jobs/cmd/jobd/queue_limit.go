@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/queuelimits"
+)
+
+func queueLimitCommand(s std) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "limit QUEUE",
+		Short: "Show or set a queue's concurrency and rate limits",
+		Long: `Show or set the limits of a queue, which apply to all its workers together. An omitted flag keeps its limit,
+and 0 removes it. Limits survive restarts and failovers. The queue need not exist yet.`,
+		Example: "  jobd queue limit mail --max-running 10 --max-rate 2.5\n  jobd queue limit mail --max-rate 0",
+		Args:    cobra.ExactArgs(1),
+	}
+	running := c.Flags().Int("max-running", 0, "run at most `N` jobs at once")
+	rate := c.Flags().Float64("max-rate", 0, "start at most `N` jobs per second; may be a fraction")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) (err error) {
+		if !c.Flags().Changed("max-running") {
+			running = nil
+		}
+		if !c.Flags().Changed("max-rate") {
+			rate = nil
+		}
+		var l jobs.QueueLimits
+		if running == nil && rate == nil {
+			l, err = queuelimits.Read(ctx, client, args[0])
+		} else {
+			l, err = queuelimits.Update(ctx, client, args[0], running, rate)
+		}
+		if err == nil {
+			_, err = fmt.Fprintf(s.out, "max running:  %s\nmax rate:     %s\n", formatLimit(float64(l.Running), ""), formatLimit(l.Rate, "/s"))
+		}
+		return err
+	})
+}
+
+func formatLimit(n float64, unit string) string {
+	if n == 0 {
+		return "none"
+	}
+	return strconv.FormatFloat(n, 'f', -1, 64) + unit
+}
