@@ -28,11 +28,14 @@ type controller struct {
 	began   time.Time // of the first run; zero if its id prefix is unknown
 	resumed bool      // run and began come from an earlier run
 	unended *unended
+	replace bool
+	dead    deadIDs
 }
 
 func (s *spec) controller(o Options) *controller {
 	s.nodes.MaxOutage = o.MaxOutage
 	t := &controller{name: s.name(), options: s.nodes, ids: o.IDs, retries: retries(o.Retries), mark: o.markOf(s.name()), run: rand.Text() + "-"}
+	t.replace = o.Replace
 	if fields := strings.Fields(t.mark); len(fields) == 3 {
 		if began, err := time.Parse(time.RFC3339Nano, fields[2]); err == nil {
 			t.run, t.began, t.resumed = fields[1], began, true
@@ -99,6 +102,8 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 		if ticket.Resumed {
 			s.Since = t.began // EXPIRED instead of a duplicate if the id may have been forgotten
 		}
+	} else if t.replace {
+		s.Replace = t.run // a resumed run has the same one, so it replaces no job twice
 	}
 	return t.client.Engine().Submit(ctx, s, s)
 }
@@ -108,6 +113,7 @@ func (s *submission) Complete(_ fdengine.Command, err error) {
 	t, done := s.ticket, s.done
 	if err == nil {
 		s.t.unended.add(s.Index)
+		s.t.dead.add(&s.Submission)
 	}
 	t.Sends, t.Known = max(s.Sends, sends(err)), s.Known
 	s.ticket, s.done, s.Payload = nil, nil, nil
@@ -170,7 +176,9 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 }
 
 // Parts implements Target.
-func (t *controller) Parts() []Part { return []Part{{Name: t.name, Mark: t.mark}} }
+func (t *controller) Parts() []Part {
+	return []Part{{Name: t.name, Mark: t.mark, Warning: t.dead.warning()}}
+}
 
 // Engine implements Target.
 func (t *controller) Engine() fdengine.Stats { return t.client.Engine().Stats() }

@@ -65,6 +65,9 @@ type Options struct {
 	Idempotent bool
 	// Replicas is how many replicas must hold a job before it is acknowledged. It implies Idempotent.
 	Replicas int
+
+	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.
+	Replace bool
 }
 
 func (o Options) idempotent() bool { return o.Idempotent || o.Replicas > 0 }

@@ -66,14 +66,46 @@ func TestJobdResumeAndVerifyRecognizeFinishedJobs(t *testing.T) {
 	require.NoError(t, c.Cancel(t.Context(), leased[2].ID))
 	submit("answered=0")
 
-	// Keep the origin and the announcement, as a kill before the first acknowledgement would.
-	journal, err := os.ReadFile(path)
-	require.NoError(t, err)
-	kept := strings.Split(string(journal), "\n")
-	require.NoError(t, os.WriteFile(path, []byte("\ufeff"+kept[0]+"\r\n"+kept[1]+"\r\n"), 0o600)) // as saved by an editor
+	forgetAcknowledgements(t, path)
 	submit("answered=4")
 	submit("answered=0")
 	page, err := c.List(t.Context(), jobs.Query{})
 	require.NoError(t, err)
 	require.Len(t, page.Jobs, 4)
+}
+
+func TestJobdCanceledIDsAreReportedAndReplacedOnce(t *testing.T) {
+	t.Parallel()
+	to, c := startJobdNode(t, server.Options{})
+	path, in := namedFile(t, "state", ""), file(t, `{"id":"a","payload":1}`+"\n")
+	submit := func(args ...string) string {
+		code, _, errs := jobsub("", append([]string{"submit", "--to", to, in}, args...)...)
+		require.Zero(t, code, errs)
+		return errs
+	}
+	require.NotContains(t, submit()+submit(), "will not run")
+	require.NoError(t, c.Cancel(t.Context(), "a"))
+	require.Regexp(t, `canceled=1 failed=0: .*will not run.*"a"`, submit())
+
+	submit("--replace", "--resume", path, "--verify")
+	leased, err := c.Lease(t.Context(), jobs.Lease{Queue: "default", Count: 1, For: time.Hour})
+	require.NoError(t, err)
+	require.NoError(t, c.Done(t.Context(), &leased[0], nil))
+	forgetAcknowledgements(t, path)
+	submit("--replace", "--resume", path)
+	j, err := c.Get(t.Context(), "a")
+	require.NoError(t, err)
+	require.Equal(t, jobs.Done, j.State)
+
+	code, _, errs := jobsub("", "submit", "--to", to, "--resume", path, in)
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "replace")
+}
+
+// forgetAcknowledgements keeps the origin and the announcement, as a kill before the first acknowledgement would.
+func forgetAcknowledgements(t *testing.T, path string) {
+	journal, err := os.ReadFile(path)
+	require.NoError(t, err)
+	kept := strings.Split(string(journal), "\n")
+	require.NoError(t, os.WriteFile(path, []byte("\ufeff"+kept[0]+"\r\n"+kept[1]+"\r\n"), 0o600)) // as saved by an editor
 }

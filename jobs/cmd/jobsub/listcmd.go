@@ -12,7 +12,8 @@ import (
 )
 
 func listCommand(s std) *cobra.Command {
-	var to, queue, state string
+	var to string
+	q := wire.List{Count: wire.MaxCount}
 	c := &cobra.Command{
 		Use:   "list [--to jobd://...]",
 		Short: "List the jobs of a jobd cluster",
@@ -32,7 +33,7 @@ Control characters and invalid UTF-8 in a queue name or id are shown as escapes 
 				return err
 			}
 			defer client.Close()
-			for j, err := range client.All(c.Context(), wire.List{Queue: queue, State: wire.State(state), Count: wire.MaxCount}) {
+			for j, err := range client.All(c.Context(), q) {
 				if err != nil {
 					return err
 				}
@@ -45,7 +46,9 @@ Control characters and invalid UTF-8 in a queue name or id are shown as escapes 
 	}
 	fs := c.Flags()
 	fs.StringVar(&to, "to", jobs.Local, "`TARGET` to list: a jobd:// or jobds:// URL")
-	fs.StringVar(&queue, "queue", "", "only jobs of the queue `NAME`")
-	fs.StringVar(&state, "state", "", "only jobs that are waiting, running, done, failed or canceled")
+	fs.StringVar(&q.Queue, "queue", "", "only jobs of the queue `NAME`")
+	fs.StringVar((*string)(&q.State), "state", "", "only jobs that are waiting, running, done, failed or canceled")
+	fs.BoolVar(&q.Retrying, "retrying", false, "only jobs that wait for a retry")
+	fs.BoolVar(&q.Newest, "newest", false, "list the most recently submitted jobs first")
 	return c
 }

@@ -23,6 +23,7 @@ type submitFlags struct {
 	queue    string
 	strict   bool
 	dryRun   bool
+	replace  bool
 	input    inputFlags
 }
 
@@ -60,6 +61,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.BoolVar(&w.failover, "failover", false, "use beanstalkd targets in order, moving on when one is draining, out of memory or down for --max-outage")
 	fs.BoolVar(&w.idempotent, "idempotent", false, "resend Redis jobs after a lost reply without duplicates, also those without an id, and keep their order")
 	fs.IntVar(&w.replicas, "replicas", 0, "acknowledge a Redis job only when `N` replicas hold it; implies --idempotent")
+	fs.BoolVar(&f.replace, "replace", false, "replace jobd jobs that have the same id and are done, failed or canceled, so that they run again")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "validate the input and count the jobs without connecting")
 	f.input.add(c)
 	w.soften(c, "max-line", "from-line", "header-line", "replicas")
@@ -94,6 +96,9 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if w.target.Wait = w.wait; w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")
 	}
+	if w.target.Replace = f.replace; f.replace && (!o.Input.Scheduling || w.ids == "never") {
+		bad("--replace needs jobd targets and ids: want only --to jobd://..., and no --ids never")
+	}
 	if f.maxLine < 1 || f.maxLine > 256<<20 {
 		bad("--max-line is %d: want 1 to %d", f.maxLine, 256<<20)
 	}
@@ -117,6 +122,9 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	faults = append(faults, w.reportApart())
 	o.IDPrefix = name + ":"
 	w.settings = map[string]string{"format": f.format, "queue": f.queue, "ids": w.ids}
+	if f.replace {
+		w.settings["replace"] = "true"
+	}
 	if w.ids == "always" {
 		w.settings["name"] = name // the ids are made of it
 	}
