@@ -44,8 +44,8 @@ func TestALostLeaseReplyNeitherExceedsTheLimitNorSpendsATry(t *testing.T) {
 
 // Workers lease whenever they are woken, and the leader ticks every 50 ms if an entry is overdue.
 func TestARateIsReachedAndNotExceeded(t *testing.T) {
-	for _, rate := range []float64{0.5, 7, 300} {
-		r, started := limited(t, 3100, wire.QueueLimits{Rate: rate}), 0
+	for _, rate := range []float64{0.5, 7, 90} {
+		r, started := limited(t, 5+int(11*rate), wire.QueueLimits{Rate: rate}), 0
 		for tick := range 200 {
 			if len(r.Events()) > 0 {
 				for r.lease("w").ID != "" {

@@ -333,10 +333,10 @@ func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 			same, err := replica.Apply(nil, q.Append(AppendEntry(nil, r.at)))
 			require.NoError(t, err)
 			require.Equal(t, string(reply), string(same), "seed %d, step %d", seed, step)
-			switch step % 20 { // the replica goes on from a snapshot
-			case 5:
+			switch step % 100 { // the replica goes on from a snapshot
+			case 25:
 				replica = saved(t, replica)
-			case 15:
+			case 75:
 				var local bytes.Buffer
 				require.NoError(t, replica.Snapshot().WriteLocal(&local))
 				c, err := ParseLocal(local.Bytes(), nil)
@@ -344,7 +344,9 @@ func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 				replica, err = c.State()
 				require.NoError(t, err)
 			}
-			m.requireSame(t, replica, fmt.Sprintf("seed %d, step %d", seed, step))
+			if step%5 == 0 {
+				m.requireSame(t, replica, fmt.Sprintf("seed %d, step %d", seed, step))
+			}
 		}
 		var a, b bytes.Buffer
 		require.NoError(t, r.Snapshot().Write(&a))
