@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/rules"
 )
 
 var latest = flag.Bool("jobdtest.latest", false, "also build release "+LatestRelease+" and upgrade from it")
