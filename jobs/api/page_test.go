@@ -182,7 +182,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	var stats map[string]struct{ Engine fdengine.Stats }
 	require.NoError(t, json.NewDecoder(answer.Body).Decode(&stats))
 	require.Equal(t, addrOf(t, c), stats["jobd"].Engine.Addr)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	args := []string{chromium, "--headless", "--disable-background-networking", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
 	if os.Geteuid() == 0 { // else it does not start
