@@ -10,6 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/cache"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Blocking runs one command that may block (BLPOP and its relatives, XREAD and XREADGROUP with
@@ -31,9 +33,9 @@ func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 		return err
 	}
 	if err := cmd.checkOwn(false); err != nil {
-		return notSent(nil, err)
+		return failure.NotSent(nil, err)
 	}
-	ctx, cancel := within(ctx, cmd.Spec().Timeout)
+	ctx, cancel := failure.Within(ctx, cmd.Spec().Timeout)
 	defer cancel()
 	if cmd.fast {
 		ctx = context.WithValue(ctx, failFastKey{}, true)
@@ -111,7 +113,7 @@ type sharedPool struct {
 	session atomic.Pointer[Session]
 	conn    atomic.Pointer[pool.Conn] // on lease; nil: none
 	addr    string                    // of the connection; the engine's goroutine has it
-	cache   *cache                    // nil: there is none
+	cache   *cache.Cache              // nil: there is none
 
 	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
 	stalled   atomic.Bool               // the server has stopped answering; set by watch
@@ -145,20 +147,20 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 	p.session.Store(s)
 	p.conn.Store(c)
 	p.addr = c.Addr()
-	p.cache.follow(c)
+	p.cache.Track(c)
 	return c, nil
 }
 
 // Put implements pool.Leaser.
 func (p *sharedPool) Put(c *pool.Conn) {
-	p.cache.follow(nil)
+	p.cache.Track(nil)
 	p.conn.CompareAndSwap(c, nil)
 	p.Pool.Put(c)
 }
 
 // Remove implements pool.Leaser.
 func (p *sharedPool) Remove(c *pool.Conn, why error) {
-	p.cache.follow(nil)
+	p.cache.Track(nil)
 	p.conn.CompareAndSwap(c, nil)
 	p.Pool.Remove(c, why)
 }

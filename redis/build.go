@@ -51,7 +51,7 @@ func Set[T Text](key string, value T) *Cmd { return put(Build("SET").Arg(key), v
 func SetEX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	c := Set(key, value).Arg("PX").ArgInt(millis(ttl))
 	if ttl <= 0 {
-		c.args.refuse(fmt.Errorf("redis: a time to live of %v, it must be above 0; Set stores without one", ttl))
+		c.args.Refuse(fmt.Errorf("redis: a time to live of %v, it must be above 0; Set stores without one", ttl))
 	}
 	return c
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/cache"
 )
 
 // Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of
@@ -37,7 +38,7 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return cached{d.client.untraced, d.ttl}.Do(ctx, cmd) })
 	}
 	read, ok := cmd.(*Cmd)
-	if ok && c.cache.current() && c.cache.answer(read) { // asked first: only what is cacheable is there
+	if ok && c.cache.Current() && read.answerFrom(c.cache) { // asked first: only what is cacheable is there
 		return nil
 	}
 	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
@@ -48,21 +49,21 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 			return err
 		}
 	}
-	opaque := c.cache.opaque.Load()
+	opaque := c.cache.Opaque()
 	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
 		return err
 	}
-	if f, leader := c.cache.join(read); leader {
-		defer func() { c.cache.finish(f, err) }()
+	if f, leader := c.cache.Join(&read.args, read.fast); leader {
+		defer func() { c.cache.Finish(f, err) }()
 	} else if !read.fast {
-		if err := f.await(ctx, read.timeout); err != nil {
+		if err := f.Await(ctx, read.timeout); err != nil {
 			return err
 		}
 	}
 	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
 		return err
 	}
-	c.cache.misses.Add(1)
+	c.cache.Miss()
 	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.client.router != nil}
 	err = c.engine.Do(ctx, t)
 	if t.again || t.cluster && errors.Is(err, fdengine.ErrClosed) { // the shard may have left
@@ -71,30 +72,9 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 	return err
 }
 
-// fetchWait bounds the wait for another caller's read, which cannot finish if the waiter is a
-// callback on the reader.
-const fetchWait = 5 * time.Second
-
-// await waits for the fetch. Waiters share its failure in an outage, so that none waits for
-// MaxOutage twice.
-func (f *fetch) await(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := within(ctx, timeout)
-	defer cancel()
-	select {
-	case <-f.done:
-		if e, ok := errors.AsType[*fdengine.CallError](f.err); ok && !f.failFast && e.Class == fdengine.ErrUnavailable {
-			return notSent(e.Class, e.Cause)
-		}
-	case <-ctx.Done():
-		return ended(ctx, fdengine.NotSent)
-	case <-time.After(fetchWait):
-	}
-	return nil
-}
-
 // cacheable says whether the reply stays the same until the key changes.
 func (c *Cmd) cacheable() bool {
-	if c.check() != nil || !c.entry.cached || c.args.more != nil {
+	if c.check() != nil || !c.entry.Cacheable || c.args.Extra != nil {
 		return false
 	}
 	_, ok := c.Key()
@@ -109,14 +89,14 @@ func (c *Cmd) cacheable() bool {
 // the cache has is what the server said last.
 type trackedRead struct {
 	*Cmd
-	cache          *cache
-	asked          time.Time
-	ttl            time.Duration
-	writes, opaque uint64 // the cache's counters before the read was sent
-	expiry         Cmd
-	tx             Tx
-	cluster        bool
-	again          bool // it did not run: the key is served elsewhere, or the user may not do all of this
+	cache   *cache.Cache
+	asked   time.Time
+	ttl     time.Duration
+	version cache.Version // from before the read was sent
+	expiry  Cmd
+	tx      Tx
+	cluster bool
+	again   bool // it did not run: the key is served elsewhere, or the user may not do all of this
 }
 
 // Spec implements fdengine.Speccer.
@@ -129,7 +109,7 @@ func (t *trackedRead) Spec() fdengine.Spec {
 // AppendRequest implements fdengine.Command.
 func (t *trackedRead) AppendRequest(dst []byte) ([]byte, error) {
 	key, _ := t.Key()
-	t.writes, t.opaque = t.cache.writes[stripeOf(key)].Load(), t.cache.opaque.Load()
+	t.version = t.cache.Version(key)
 	t.tx.Add(t.Cmd, t.expiry.Arg("PTTL").ArgBytes(key))
 	return t.tx.AppendRequest(append(dst, "*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n"...))
 }
@@ -148,7 +128,7 @@ func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 
 // DecodeReply implements fdengine.Command.
 func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
-	t.cache.markSynced(t.opaque)
+	t.cache.MarkSynced(t.version.Opaque)
 	if err := t.tx.DecodeReply(r); err != nil {
 		var failed *TxError
 		t.again = !errors.As(err, &failed) || failed.Aborted
@@ -162,14 +142,15 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 		if ms == -2 && t.cluster { // the old master has nothing to tell when another one gets the key
 			left = min(left, time.Second)
 		}
-		t.cache.keep(t.Cmd, t.asked.Add(left), t.writes)
+		key, _ := t.Key()
+		t.cache.Keep(&t.args, key, t.reply, t.asked.Add(left), t.version)
 	}
 	return nil
 }
 
 // answered is the engine's OnReply for a client with a cache.
 func (c *Client) answered(request []byte) {
-	c.cache.written(request)
+	c.cache.Written(request)
 	if f := c.options.Engine.OnReply; f != nil {
 		f(request)
 	}
@@ -180,11 +161,43 @@ func (c *Client) invalidated(frame []byte) {
 	r := resp.NewReader(frame)
 	if n, err := r.Array(); err == nil && n == 2 {
 		if word, err := r.Text(); err == nil && word == "invalidate" {
-			c.cache.invalidate(r)
+			c.cache.Invalidate(r)
 			return
 		}
 	}
 	if c.options.OnPush != nil {
 		c.options.OnPush(frame)
 	}
+}
+
+// CacheStats is a snapshot of what Cached has.
+type CacheStats struct {
+	Keys, Bytes  int
+	Hits, Misses uint64 // reads answered from memory, and by the server
+}
+
+// fromCache answers read from the cache, once the invalidations of the first n opaque writes have
+// arrived. It reports false for a miss.
+func (c *Client) fromCache(ctx context.Context, read *Cmd, n uint64) (bool, error) {
+	if !c.cache.Synced(n) {
+		if c.cache.Lookup(&read.args) == nil {
+			return false, nil
+		}
+		ping := Ping()
+		ping.timeout, ping.fast = read.timeout, read.fast
+		if err := c.engine.Do(ctx, ping); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
+			return false, err
+		}
+		c.cache.MarkSynced(n)
+	}
+	return read.answerFrom(c.cache), nil
+}
+
+// answerFrom gives c its cached reply, and reports whether there is one.
+func (c *Cmd) answerFrom(store *cache.Cache) bool {
+	hit := store.Hit(&c.args)
+	if hit != nil {
+		c.cached = hit
+	}
+	return hit != nil
 }

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -10,17 +9,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
-
-func TestAFullCatalogEvictsMisspelledNamesFirst(t *testing.T) {
-	var c catalog
-	module := newDescription([]command.Info{{Name: "M.GET"}})
-	c.put("M.GET", nil, module)
-	for i := range maxCatalog + 10 {
-		c.put(fmt.Sprint(i), nil, newDescription(nil))
-		require.LessOrEqual(t, len(*c.byName.Load()), maxCatalog)
-	}
-	require.Same(t, module, c.get([]byte("M.GET")))
-}
 
 func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
 	reply := []byte(strings.ReplaceAll("*1 *10 +m :-2 *0 :0 :0 :0 *0 *0 *0 *3 "+
@@ -31,14 +19,14 @@ func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
 	require.NoError(t, err)
 	described := func(line string) *Cmd {
 		c := split(line)
-		c.entry, c.looked = newDescription(infos).entryFor(&c.args), true
+		c.entry, c.looked = command.NewDescription(infos).EntryFor(&c.args), true
 		return c
 	}
 	get := described("m get x a 1 b 2")
 	require.Equal(t, []string{"a", "b"}, keyStrings(get.Keys()))
 	require.Equal(t, fdengine.Spec{Class: fdengine.Replay, Opaque: true}, get.Spec())
 	require.ErrorIs(t, described("m pop a").check(), ErrNotShared)
-	require.Equal(t, allShards, described("m count").entry.scope)
+	require.Equal(t, command.AllShards, described("m count").entry.Scope)
 	require.Equal(t, fdengine.NoRetry, described("m other").Class())
 	for cut := range len(reply) - 2 {
 		_, err := command.Parse(reply[:cut])

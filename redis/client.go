@@ -10,6 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/cache"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // Client is a client of one server, of the primary among several, or of a cluster (see
@@ -22,8 +24,8 @@ type Client struct {
 	router  *router          // of a cluster, whose masters have a Client each; else nil
 	engine  *fdengine.Engine // nil for a cluster, as pool is
 	pool    *sharedPool
-	cache   *cache // nil: there is none
-	finder  finder // of the primary; nil when there is one address
+	cache   *cache.Cache // nil: there is none
+	finder  finder       // of the primary; nil when there is one address
 	leases  *leases
 	done    chan struct{}
 	primary *atomic.Pointer[string] // the address discovered last; nil for a cluster
@@ -48,7 +50,7 @@ func New(o Options) (*Client, error) {
 	c.trackPrimary()
 	shared := c.options
 	if o.CacheBytes > 0 {
-		c.cache = newCache(o.CacheBytes)
+		c.cache = cache.New(o.CacheBytes)
 		c.pool.cache, shared.tracks, shared.OnPush = c.cache, true, c.invalidated
 		shared.Engine.OnReply = c.answered
 	}
@@ -108,7 +110,7 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return err
 	}
-	if v, _ := cmd.(*Cmd); v != nil && v.entry.why == blocks && v.typed() { // also through a custom Doer
+	if v, _ := cmd.(*Cmd); v != nil && v.entry.Conflict == command.Blocks && v.typed() { // also through a custom Doer
 		return c.Blocking(ctx, v)
 	}
 	if scan := cursorCommand(cmd); scan != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/cache"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // Cmd is one command and the place for its reply. Build it, give it to a Client, Stream or Tx, and
@@ -23,7 +25,7 @@ import (
 type Cmd struct {
 	// These are two cache lines of 64 bytes, and no more, since programs make a Cmd for each command. The
 	// answer, which goes back and forth between the submitter's CPU and the reader's, is a third one.
-	args   args
+	args   command.Args
 	class  carry.Class
 	chosen bool // class was set by WithClass
 	looked bool // entry holds what the table says
@@ -34,9 +36,9 @@ type Cmd struct {
 
 	// The reader needs only these and args.more, so they share the first cache line.
 	*answer              // nil: there was none yet
-	cached  *cachedReply // what Client.Cached has given in place of an answer; else nil
+	cached  *cache.Reply // what Client.Cached has given in place of an answer; else nil
 
-	entry   *entry // valid after look
+	entry   *command.Entry // valid after look
 	timeout time.Duration
 	inline  [48]byte
 }
@@ -62,70 +64,70 @@ func Build(name string) *Cmd { return new(Cmd).Arg(name) }
 
 // Reset forgets command, settings and reply, and starts a command by its name, as Build does.
 func (c *Cmd) Reset(name string) *Cmd {
-	enc := c.args.enc[:0]
+	enc := c.args.Enc[:0]
 	if cap(enc) > maxKept {
 		enc = nil
 	}
 	if c.forget(); cap(c.reply) > maxKept {
 		c.reply = nil
 	}
-	*c = Cmd{args: args{enc: enc}, answer: c.answer}
+	*c = Cmd{args: command.Args{Enc: enc}, answer: c.answer}
 	return c.Arg(name)
 }
 
 // arg counts one more argument, which the caller encodes.
-func (c *Cmd) arg(text bool) *args {
+func (c *Cmd) arg(text bool) *command.Args {
 	a := &c.args
-	if a.enc == nil {
-		a.enc = c.inline[:0]
+	if a.Enc == nil {
+		a.Enc = c.inline[:0]
 	}
 	c.looked = false
-	a.worded = a.worded || text && a.n == 0
-	a.n++
+	a.Named = a.Named || text && a.N == 0
+	a.N++
 	return a
 }
 
 // Arg adds a string.
 func (c *Cmd) Arg(s string) *Cmd {
-	if a := c.arg(true); len(s) < largeFrom {
-		a.enc = resp.AppendBulkString(a.enc, s)
+	if a := c.arg(true); len(s) < command.LargeFrom {
+		a.Enc = resp.AppendBulkString(a.Enc, s)
 	} else {
-		a.addLarge(len(s), largeArg{s: s})
+		a.AddPayload(len(s), command.Payload{String: s})
 	}
 	return c
 }
 
 // ArgBytes adds bytes. It copies them, unless there are 16 KiB or more.
 func (c *Cmd) ArgBytes(b []byte) *Cmd {
-	if a := c.arg(true); len(b) < largeFrom {
-		a.enc = resp.AppendBulk(a.enc, b)
+	if a := c.arg(true); len(b) < command.LargeFrom {
+		a.Enc = resp.AppendBulk(a.Enc, b)
 	} else {
-		a.addLarge(len(b), largeArg{b: b})
+		a.AddPayload(len(b), command.Payload{Bytes: b})
 	}
 	return c
 }
 
 // encoded takes over the arguments with one more at their end.
 func (c *Cmd) encoded(enc []byte) *Cmd {
-	c.args.enc = enc
+	c.args.Enc = enc
 	return c
 }
 
 // ArgInt adds a number as decimal text.
-func (c *Cmd) ArgInt(n int64) *Cmd { return c.encoded(resp.AppendBulkInt(c.arg(false).enc, n)) }
+func (c *Cmd) ArgInt(n int64) *Cmd { return c.encoded(resp.AppendBulkInt(c.arg(false).Enc, n)) }
 
 // ArgUint adds a number as decimal text.
-func (c *Cmd) ArgUint(n uint64) *Cmd { return c.encoded(resp.AppendBulkUint(c.arg(false).enc, n)) }
+func (c *Cmd) ArgUint(n uint64) *Cmd { return c.encoded(resp.AppendBulkUint(c.arg(false).Enc, n)) }
 
 // ArgFloat adds a number in the shortest text that reads back as the same value.
-func (c *Cmd) ArgFloat(f float64) *Cmd { return c.encoded(resp.AppendBulkFloat(c.arg(false).enc, f)) }
+func (c *Cmd) ArgFloat(f float64) *Cmd { return c.encoded(resp.AppendBulkFloat(c.arg(false).Enc, f)) }
 
 // Args adds strings, []byte, integers, floats, bool and encoding.BinaryMarshaler, which is called
 // here. An argument of another type fails the command when it is submitted.
 func (c *Cmd) Args(args ...any) *Cmd {
 	for _, a := range args {
 		if err := c.add(a); err != nil {
-			c.args.refuse(err)
+			c.args.Refuse(err)
 		}
 	}
 	return c
@@ -139,8 +141,8 @@ func (c *Cmd) add(arg any) (err error) {
 		c.ArgBytes(v)
 	default:
 		to := c.arg(false)
-		if to.enc, err = resp.AppendArg(to.enc, arg); err != nil {
-			to.enc = resp.AppendBulkString(to.enc, "") // it is counted, and others are looked for
+		if to.Enc, err = resp.AppendArg(to.Enc, arg); err != nil {
+			to.Enc = resp.AppendBulkString(to.Enc, "") // it is counted, and others are looked for
 		}
 	}
 	return err
@@ -182,12 +184,12 @@ func (c *Cmd) FailFast() *Cmd {
 // Name is the command's name as given; empty when there is none. One of the table, in capitals,
 // costs no allocation.
 func (c *Cmd) Name() string {
-	if !c.args.worded {
+	if !c.args.Named {
 		return ""
 	}
-	name := c.args.bytes(0)
-	if known, ok := table[string(name)]; ok {
-		return known.word
+	name := c.args.At(0)
+	if known, ok := command.Entries[string(name)]; ok {
+		return known.Word
 	}
 	return string(name)
 }
@@ -195,18 +197,15 @@ func (c *Cmd) Name() string {
 // check says why the command cannot be sent on a shared connection; nil when it can.
 func (c *Cmd) check() error {
 	c.look()
-	if c.args.more != nil && c.args.more.bad != nil {
-		return c.args.more.bad
+	if c.args.Extra != nil && c.args.Extra.Invalid != nil {
+		return c.args.Extra.Invalid
 	}
-	if !c.args.worded {
+	if !c.args.Named {
 		return errNoName
 	}
-	if c.entry.why != shares {
-		conflict := conflicts[c.entry.why]
-		if c.entry.hold == holdLastMillis { // WAIT and WAITAOF
-			conflict.instead = "use Client.DoAndWait, or send the write and then this command on one connection from Client.Lend"
-		}
-		return &NotSharedError{Command: strings.ReplaceAll(c.entry.word, "|", " "), Why: conflict.why, Instead: conflict.instead}
+	if c.entry.Conflict != command.Shares {
+		why, instead := c.entry.Explain()
+		return &NotSharedError{Command: strings.ReplaceAll(c.entry.Word, "|", " "), Why: why, Instead: instead}
 	}
 	return nil
 }
@@ -214,13 +213,13 @@ func (c *Cmd) check() error {
 // look finds the command in the table, once.
 func (c *Cmd) look() {
 	if !c.looked {
-		c.entry, _ = lookup(&c.args)
+		c.entry, _ = command.Lookup(&c.args)
 		c.looked = true
 	}
 }
 
 // described returns the entry of the command.
-func (c *Cmd) described() *entry {
+func (c *Cmd) described() *command.Entry {
 	c.look()
 	return c.entry
 }
@@ -231,7 +230,7 @@ func (c *Cmd) Class() carry.Class {
 		return c.class
 	}
 	c.look()
-	return c.entry.class
+	return c.entry.Class
 }
 
 // Key returns the first key of the command as the server will see it, and false when it has none.
@@ -240,7 +239,7 @@ func (c *Cmd) Class() carry.Class {
 // bytes belong to the command until it is changed; a key of 16 KiB or more is copied.
 func (c *Cmd) Key() (key []byte, ok bool) {
 	c.look()
-	return c.entry.firstKey(&c.args)
+	return c.entry.FirstKey(&c.args)
 }
 
 // Keys yields all keys of the command, like COMMAND GETKEYS; channels are not keys. Unknown
@@ -248,7 +247,7 @@ func (c *Cmd) Key() (key []byte, ok bool) {
 func (c *Cmd) Keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		c.look()
-		c.entry.eachKey(&c.args, false, yield)
+		c.entry.EachKey(&c.args, false, yield)
 	}
 }
 
@@ -256,13 +255,13 @@ func (c *Cmd) Keys() iter.Seq[[]byte] {
 func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
 	// A script, or a module, may answer LOADING or BUSY in its own words after it wrote.
-	opaque := c.entry.script || !c.entry.known
+	opaque := c.entry.Script || !c.entry.Known
 	class, timeout := c.Class(), c.timeout
-	if more := c.args.more; more != nil {
+	if more := c.args.Extra; more != nil {
 		if timeout > 0 {
-			timeout = max(timeout-more.waited, 1)
+			timeout = max(timeout-more.Waited, 1)
 		}
-		if more.order != nil && more.order.exposed {
+		if more.Order != nil && more.Order.Exposed {
 			class = carry.NoRetry
 		}
 	}
@@ -281,17 +280,17 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 
 // AppendSplit implements fdengine.Splitter for typed calls whose last large argument is a string.
 func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byte, at int, payload string) {
-	large := c.args.larges()
+	large := c.args.Payloads()
 	last := len(large) - 1
-	if self, _ := submitted.(*Cmd); last < 0 || large[last].s == "" || self != c || !c.typed() || c.check() != nil {
+	if self, _ := submitted.(*Cmd); last < 0 || large[last].String == "" || self != c || !c.typed() || c.check() != nil {
 		return dst, 0, ""
 	}
 	c.forget()
-	request = c.args.appendWith(dst, large[:last])
-	return request, len(request) - len(c.args.enc[large[last].at:]), large[last].s
+	request = c.args.AppendWith(dst, large[:last])
+	return request, len(request) - len(c.args.Enc[large[last].At:]), large[last].String
 }
 
-func (c *Cmd) appendTo(dst []byte) []byte { return c.args.appendTo(dst) }
+func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
 // forget is called before there is a new reply.
 func (c *Cmd) forget() {
@@ -310,8 +309,8 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command: it keeps a copy of the frame, and returns the
 // *ServerError that it may be, or Nil when it says that a conditional write has written nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	if more := c.args.more; more != nil && more.order != nil {
-		more.order.record(r)
+	if more := c.args.Extra; more != nil && more.Order != nil {
+		more.Order.Record(r)
 	}
 	if c.forget(); c.call != nil {
 		return c.call.keep(r.Frame)
@@ -346,7 +345,7 @@ func (c *Cmd) unwritten() bool {
 	case "XADD", "ZADD":
 		return true
 	case "SET":
-		return !answersOld(&c.args)
+		return !command.AnswersOld(&c.args)
 	}
 	return false
 }
@@ -359,12 +358,12 @@ func (c *Cmd) fail(err error) {
 
 // String is the command's name and how many arguments follow: they may be secret.
 func (c *Cmd) String() string {
-	if c.args.n == 0 {
+	if c.args.N == 0 {
 		return "redis command without a name"
 	}
 	name := c.Name()
-	name = name[:min(len(name), longestWord)]
-	return fmt.Sprintf("%s(%d arguments)", strings.ToValidUTF8(name, "?"), c.args.n-1)
+	name = name[:min(len(name), command.MaxWord)]
+	return fmt.Sprintf("%s(%d arguments)", strings.ToValidUTF8(name, "?"), c.args.N-1)
 }
 
 // Format prints String for every verb.
@@ -372,3 +371,14 @@ func (c *Cmd) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
 // LogValue is String, for slog.
 func (c *Cmd) LogValue() slog.Value { return slog.StringValue(c.String()) }
+
+// SafeName is the name of the command in spans and metrics: the first word of Name, up to 64 bytes.
+// A whole command line that was passed as the name by mistake thus keeps its arguments private.
+func (c *Cmd) SafeName() string {
+	name := c.Name()
+	name = name[:min(len(name), 64)]
+	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
+		return name[:i]
+	}
+	return name
+}

@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 var (
@@ -68,7 +71,7 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		}
 	}
 	if c.over {
-		return notSent(nil, errTxDone)
+		return failure.NotSent(nil, errTxDone)
 	}
 	if err := c.admit(ctx, cmd); err != nil {
 		return err
@@ -76,18 +79,18 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	switch v := cmd.(type) {
 	case *Cmd:
 		if err := v.checkOwn(true); err != nil {
-			return notSent(nil, err)
+			return failure.NotSent(nil, err)
 		}
 		if !c.wrote && v.isWait() {
 			return c.waitWithoutWrite(ctx, v)
 		}
-		switch v.entry.why {
-		case watches:
+		switch v.entry.Conflict {
+		case command.Watches:
 			c.watches = true
-		case setsUp, changesState:
+		case command.SetsUp, command.ChangesState:
 			c.dirty = true
 		}
-		return c.completed(v, c.run(ctx, ownCmd{v}, v.entry.holds(&v.args)))
+		return c.completed(v, c.run(ctx, ownCmd{v}, v.entry.HoldTime(&v.args)))
 	case *Tx:
 		c.over = c.single
 		err := c.run(ctx, v, 0)
@@ -112,7 +115,7 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 // completed records the outcome of cmd and returns the error for its caller.
 func (c *Conn) completed(cmd *Cmd, err error) error {
 	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
-	if c.watches && cmd.entry.why != watches && !cmd.Spec().Opaque && c.client.elsewhere(err) {
+	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.client.elsewhere(err) {
 		return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
 	}
 	return err
@@ -204,8 +207,8 @@ func (c *Conn) Reuse() { c.dirty = false }
 // checkOwn is check for a connection that its caller alone uses. state: c may leave some behind.
 func (c *Cmd) checkOwn(state bool) error {
 	err := c.check()
-	leaves := slices.Contains([]conflict{watches, setsUp, changesState}, c.entry.why)
-	if errors.Is(err, ErrNotShared) && (c.entry.why == blocks || state && leaves) {
+	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
+	if errors.Is(err, ErrNotShared) && (c.entry.Conflict == command.Blocks || state && leaves) {
 		return nil
 	}
 	return err
@@ -216,5 +219,17 @@ type ownCmd struct{ *Cmd }
 
 func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
 	o.forget()
-	return o.args.appendTo(dst), nil
+	return o.args.AppendTo(dst), nil
+}
+
+// onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
+// ends where the server starts quoting; errors.As still finds the whole reply.
+func (c *Client) onConnect(ctx context.Context, conn *pool.Conn) error {
+	err := c.connected(ctx, conn)
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		if i := strings.IndexAny(e.Message, "'`\""); i >= 0 {
+			return failure.Reword(err, strings.ReplaceAll(err.Error(), e.Message, e.Message[:i]+"..."))
+		}
+	}
+	return err
 }

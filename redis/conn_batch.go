@@ -29,7 +29,7 @@ func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 }
 
 func (c *Conn) batchable(ctx context.Context, cmd *Cmd) bool {
-	return c.router == nil && !c.over && cmd.check() == nil && cmd.entry.known && !cmd.entry.unchecked && c.admit(ctx, cmd) == nil
+	return c.router == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, cmd) == nil
 }
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {

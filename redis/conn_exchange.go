@@ -12,49 +12,50 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // run sends cmd and decodes its reply, which the server may hold for that long; negative: for ever.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
 	if c.closed {
-		return notSent(fdengine.ErrClosed, nil)
+		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	l := c.client.leases
 	if c.stale() || c.places != nil && !l.enter(func() { l.mu.running++ }) {
 		if c.stale() {
 			c.dirty = true
-			return notSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
+			return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
 		}
-		return notSent(fdengine.ErrClosed, nil)
+		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if c.places != nil {
 		defer func() { l.finish(err) }()
 	}
 	var raw rawRequest
 	if err := panics.Catch("AppendRequest", func() error { return raw.encode(cmd) }); err != nil {
-		return notSent(nil, err)
+		return failure.NotSent(nil, err)
 	}
 	spec, req := raw.spec, raw.request
-	ctx, cancel := within(ctx, spec.Timeout)
+	ctx, cancel := failure.Within(ctx, spec.Timeout)
 	defer cancel()
 	if ctx.Err() != nil {
-		return ended(ctx, carry.NotSent)
+		return failure.Canceled(ctx, carry.NotSent)
 	}
 	if spec.Atomic && c.conn.NotAtomic != nil {
-		return notSent(nil, c.conn.NotAtomic)
+		return failure.NotSent(nil, c.conn.NotAtomic)
 	}
 	if c.lost == nil {
 		c.lost = c.settle()
 	}
 	if c.lost != nil {
-		return notSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
+		return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
 	}
 
 	c.lost = errNoReturn // for a decoder that ends the goroutine
 	answered := c.interrupt(ctx, hold)
 	skip, fate, err := c.exchange(&raw, hold)
 	cut := answered()
-	c.client.cache.written(req)
+	c.client.cache.Written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
 		_ = c.conn.Abort()                                          // the server must not go on with it
@@ -70,7 +71,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		c.lost = err
 	}
 	if r := resp.NewReader(raw.reply); hold != 0 && ctx.Err() != nil && r.Null() {
-		return ended(ctx, carry.Answered) // it had nothing
+		return failure.Canceled(ctx, carry.Answered) // it had nothing
 	}
 	return err
 }
@@ -114,7 +115,7 @@ func (c *Conn) exchange(r *rawRequest, hold time.Duration) (skip int, fate carry
 	skipped := r.spec.Skip
 	r.spec = fdengine.Spec{Frames: max(r.spec.Frames, 1)}
 	if c.asking {
-		r.request, r.preamble = append([]byte(askingRequest), r.request...), len(askingRequest)+r.preamble
+		r.request, r.preamble = append([]byte(failure.AskingRequest), r.request...), len(failure.AskingRequest)+r.preamble
 		r.spec.Frames, r.spec.Skip = r.spec.Frames+1, 1
 	}
 	i := -r.spec.Skip
@@ -172,7 +173,7 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	switch {
 	case cut != nil:
-		e = ended(ctx, fate)
+		e = failure.Canceled(ctx, fate)
 	case c.stale() && !errors.Is(err, fdengine.ErrTooLarge):
 		e.Cause = fmt.Errorf("%w: %w", ErrMasterChanged, err)
 	case c.client.leases.alive.Err() != nil:

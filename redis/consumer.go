@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // StreamOptions say what a StreamConsumer works on. Stream, Group and Name are required.
@@ -134,10 +135,10 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 		}
 	}
 	if c.ctx.Err() != nil {
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if !errors.Is(err, ctx.Err()) {
-		e := ended(ctx, carry.NotSent)
+		e := failure.Canceled(ctx, carry.NotSent)
 		e.Cause = errors.Join(e.Cause, err)
 		err = e
 	}
@@ -152,13 +153,6 @@ func passes(err error) bool {
 	}
 	final := errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed)
 	return !final && (errors.Is(err, fdengine.ErrMaybeExecuted) || errors.Is(err, ErrSessionLost))
-}
-
-func codeOf(err error) string {
-	if e, ok := errors.AsType[*ServerError](err); ok {
-		return e.Code
-	}
-	return ""
 }
 
 // makeGroup makes the group, and the stream where there is none.

@@ -15,6 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // ErrScanInterrupted means that a SCAN, HSCAN, SSCAN or ZSCAN could miss elements because of a
@@ -35,11 +37,11 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	c, ok := cmd.(*Cmd)
 	// Every Do passes here. Nearly all commands are ruled out by one letter of "$4\r\nSCAN" or
 	// "$5\r\nHSCAN".
-	if !ok || c == nil || len(c.args.enc) < 9 || c.args.enc[5]|0x20 != 'c' && c.args.enc[6]|0x20 != 'c' {
+	if !ok || c == nil || len(c.args.Enc) < 9 || c.args.Enc[5]|0x20 != 'c' && c.args.Enc[6]|0x20 != 'c' {
 		return nil
 	}
-	name := c.args.bytes(0)
-	if isWord(name, "SCAN") || isWord(name, "HSCAN") || isWord(name, "SSCAN") || isWord(name, "ZSCAN") {
+	name := c.args.At(0)
+	if command.IsWord(name, "SCAN") || command.IsWord(name, "HSCAN") || command.IsWord(name, "SSCAN") || command.IsWord(name, "ZSCAN") {
 		return c
 	}
 	return nil
@@ -49,10 +51,10 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 // that issued the cursor.
 func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
 	at := 2 // the index of the cursor
-	if isWord(cmd.args.bytes(0), "SCAN") {
+	if command.IsWord(cmd.args.At(0), "SCAN") {
 		at = 1
 	}
-	malformed := cmd.check() != nil || cmd.args.count() <= at
+	malformed := cmd.check() != nil || cmd.args.Count() <= at
 	switch {
 	case c.router != nil && at == 1:
 		return c.router.scan(ctx, cmd)
@@ -62,7 +64,7 @@ func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
 		return c.engine.Do(ctx, cmd)
 	}
 	key, _ := cmd.Key()
-	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.bytes(at))}
+	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
 	issuer := c.options.cursors.issuer(cursor)
 	it, _ := ctx.Value(iterationKey{}).(*iteration)
 	if it != nil {
@@ -189,7 +191,7 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	if r := l.master.pool.router; r != nil && v.Then == fdengine.Reroute {
 		next, exists := r.target(v.Hint.Addr)
 		if !exists {
-			return later
+			return failure.Later
 		}
 		l.master = next
 	}

@@ -1,17 +1,14 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster/policy"
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 var (
@@ -25,7 +22,7 @@ var (
 	ErrNotShared = errors.New("redis: command must not share a connection")
 
 	errNoName     = errors.New("redis: a command needs a name, as a string or bytes")
-	errMaxClients = errors.New("redis: the server refused the connection: " + maxClients)
+	errMaxClients = errors.New("redis: the server refused the connection: " + failure.MaxClients)
 )
 
 type null struct{}
@@ -40,10 +37,7 @@ type ServerError struct {
 }
 
 // newServerError splits the text of an error reply.
-func newServerError(e resp.Error) *ServerError {
-	code := e.Code()
-	return &ServerError{Code: code, Message: strings.TrimPrefix(string(e[len(code):]), " ")}
-}
+func newServerError(e resp.Error) *ServerError { return (*ServerError)(failure.Split(e)) }
 
 // Error gives code and message as the server sent them.
 func (e *ServerError) Error() string {
@@ -89,36 +83,6 @@ func own(err error) error {
 	return err
 }
 
-// within gives ctx the command's own timeout; 0 and less: none.
-func within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if d <= 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, d, fdengine.ErrTimeout)
-}
-
-// ended is the error of a command whose ctx has ended.
-func ended(ctx context.Context, fate carry.Fate) *fdengine.CallError {
-	e := &fdengine.CallError{Fate: fate, Cause: ctx.Err()}
-	if context.Cause(ctx) == fdengine.ErrTimeout {
-		e.Class = fdengine.ErrTimeout
-	}
-	return e
-}
-
-func notSent(class, cause error) error {
-	return &fdengine.CallError{Fate: carry.NotSent, Class: class, Cause: cause}
-}
-
-// unavailable adds to the error of a wait that there was no connection, and why, if that is known.
-func unavailable(e *fdengine.CallError, why error) error {
-	e.Cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, e.Cause)
-	if why != nil {
-		e.Cause = fmt.Errorf("%w: %w", e.Cause, why)
-	}
-	return e
-}
-
 // Recognise says what an answer means for other servers, for cluster.NewEquals: one that is full, loads
 // its data or is no primary refuses a command before it runs anything of it.
 func Recognise(err error) policy.Reason {
@@ -127,7 +91,7 @@ func Recognise(err error) policy.Reason {
 	switch {
 	case !errors.As(err, &e), errors.As(err, &tx) && !tx.Aborted:
 		return policy.Unclassified
-	case slices.Contains(refusing, e.Code), e.Code == "ERR" && hasPrefixFold(e.Message, maxClients):
+	case slices.Contains(refusing, e.Code), e.Code == "ERR" && failure.HasPrefixFold(e.Message, failure.MaxClients):
 		return policy.NotAccepting
 	}
 	return policy.Unclassified
@@ -135,3 +99,18 @@ func Recognise(err error) policy.Reason {
 
 // refusing are the codes of a server that takes no work, or no writes, now. Never written.
 var refusing = []string{"OOM", "MISCONF", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY", "CLUSTERDOWN"}
+
+// safeCode returns the code of the error reply in err for telemetry, or "" if there is none.
+func safeCode(err error) string {
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		return failure.SafeCode(e.Code)
+	}
+	return ""
+}
+
+func codeOf(err error) string {
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		return e.Code
+	}
+	return ""
+}

@@ -7,13 +7,15 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // do is Client.Do in a cluster.
 func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
 		switch {
-		case c.described().scope >= allShards:
+		case c.described().Scope >= command.AllShards:
 			return r.fanOut(ctx, c)
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
@@ -26,7 +28,7 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 	sent, _ := routed(cmd, nil)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
 		if err := r.learned(ctx); errors.Is(err, fdengine.ErrUnavailable) {
-			return withFate(ctx, carry.NotSent, err)
+			return failure.WithFate(ctx, carry.NotSent, err)
 		}
 	}
 	send := func(master *Client) error { return master.engine.Do(ctx, sent) }
@@ -44,7 +46,7 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		errs = make([]error, len(cmds))
 	}
 	if err := r.learned(ctx); err != nil {
-		err = withFate(ctx, carry.NotSent, err)
+		err = failure.WithFate(ctx, carry.NotSent, err)
 		for i := range errs {
 			errs[i] = err
 		}
@@ -52,7 +54,7 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	}
 	from, replicas := 0, r.options.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
-		if cmd.described().scope >= allShards {
+		if cmd.described().Scope >= command.AllShards {
 			r.splitPipeline(ctx, cmds[from:i], errs[from:i], replicas)
 			errs[i], from = r.fanOut(ctx, cmd), i+1
 		}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
 )
 
@@ -30,9 +32,9 @@ const (
 func (r *router) fanOut(ctx context.Context, cmd *Cmd) error {
 	cmd.forget()
 	if err := cmd.check(); err != nil {
-		return notSent(nil, err)
+		return failure.NotSent(nil, err)
 	}
-	ctx, stop := within(ctx, cmd.Spec().Timeout)
+	ctx, stop := failure.Within(ctx, cmd.Spec().Timeout)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -62,11 +64,11 @@ func (r *router) fanOut(ctx context.Context, cmd *Cmd) error {
 			case <-time.After(pause):
 				continue
 			case <-ctx.Done():
-				err = withFate(ctx, carry.NotSent, fmt.Errorf("%w: %w", errUnsettled, ctx.Err()))
+				err = failure.WithFate(ctx, carry.NotSent, fmt.Errorf("%w: %w", errUnsettled, ctx.Err()))
 			}
 		}
 		if ran {
-			err = withFate(ctx, carry.MaybeExecuted, err)
+			err = failure.WithFate(ctx, carry.MaybeExecuted, err)
 		}
 		if e, ok := errors.AsType[*fdengine.CallError](err); ok && context.Cause(ctx) == fdengine.ErrClosed {
 			e.Class = fdengine.ErrClosed
@@ -97,10 +99,10 @@ func eachMember(members []*member, f func(*member)) {
 func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 	r, c, e := b.router, b.cmd, b.cmd.entry
 	if r.closing.Load() {
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if err := r.learned(ctx); err != nil {
-		return nil, withFate(ctx, carry.NotSent, err)
+		return nil, failure.WithFate(ctx, carry.NotSent, err)
 	}
 	s := r.shards.Load()
 	for i, shard := range s.Shards() {
@@ -115,12 +117,12 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	}()
 	targets := b.members
-	surveyed := e.merge != fanout.Any // the node that SCRIPT KILL is meant for answers nothing else
+	surveyed := e.Merge != fanout.Any // the node that SCRIPT KILL is meant for answers nothing else
 	if surveyed {
 		if err := b.survey(ctx, s); err != nil {
-			return nil, withFate(ctx, carry.NotSent, err)
+			return nil, failure.WithFate(ctx, carry.NotSent, err)
 		}
-		targets = slices.DeleteFunc(slices.Clone(b.members), func(m *member) bool { return e.scope == allShards && !m.view.Self.Master })
+		targets = slices.DeleteFunc(slices.Clone(b.members), func(m *member) bool { return e.Scope == command.AllShards && !m.view.Self.Master })
 	}
 	eachMember(targets, func(m *member) {
 		one := &Cmd{args: c.args, entry: e, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: c.fast}
@@ -129,12 +131,12 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	})
 	if surveyed {
-		if e.scope == allCaches {
+		if e.Scope == command.AllCaches {
 			targets = slices.DeleteFunc(targets, func(m *member) bool { return !m.view.Self.Master })
 		}
 		eachMember(targets, func(m *member) {
 			if err := b.verify(ctx, m); err != nil {
-				m.err = withFate(ctx, carry.MaybeExecuted, err)
+				m.err = failure.WithFate(ctx, carry.MaybeExecuted, err)
 			}
 		})
 	}
@@ -145,9 +147,9 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 func (b *broadcast) concerns(n fanout.Node) bool {
 	e := b.cmd.entry
 	if n.Failed && len(n.Slots) == 0 { // it serves nobody, but could return without a change
-		return e.scope == allNodes && e.class != carry.Replay
+		return e.Scope == command.AllNodes && e.Class != carry.Replay
 	}
-	return n.Master || e.scope != allShards
+	return n.Master || e.Scope != command.AllShards
 }
 
 // survey adds the nodes that the masters in the slot map know of, and checks that the members hold
@@ -178,7 +180,7 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 			b.router.refresher.Refresh("")
 		}
 	}
-	if complete, settled := fanout.Coverage(views); !complete || !settled && b.cmd.entry.keyspace {
+	if complete, settled := fanout.Coverage(views); !complete || !settled && b.cmd.entry.Keyspace {
 		return errUnsettled
 	}
 	return nil
@@ -193,7 +195,7 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 				continue
 			}
 			m := &member{id: n.ID, addr: via.addrOf(n, s), options: new(*via.options)}
-			if b.cmd.entry.scope == allCaches && !n.Master {
+			if b.cmd.entry.Scope == command.AllCaches && !n.Master {
 				m.options.DialTimeout = replicaWait
 			}
 			b.seen[n.ID], peers = true, append(peers, m)
@@ -206,7 +208,7 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 					err = errors.New("the address belongs to another node now")
 				}
 				if err != nil {
-					m.view, m.err = fanout.View{}, withFate(ctx, carry.NotSent, err)
+					m.view, m.err = fanout.View{}, failure.WithFate(ctx, carry.NotSent, err)
 				}
 			})
 		}
@@ -223,9 +225,9 @@ func (b *broadcast) verify(ctx context.Context, m *member) error {
 	}
 	e, was := b.cmd.entry, m.view.Self
 	joined := slices.ContainsFunc(now.Nodes, func(n fanout.Node) bool {
-		return !b.seen[n.ID] && b.concerns(n) && (e.scope == allNodes || len(n.Slots) > 0)
+		return !b.seen[n.ID] && b.concerns(n) && (e.Scope == command.AllNodes || len(n.Slots) > 0)
 	})
-	if joined || now.Self.ID != was.ID || e.scope != allNodes && !now.Self.Master || e.keyspace && !fanout.SameSlots(was, now.Self) {
+	if joined || now.Self.ID != was.ID || e.Scope != command.AllNodes && !now.Self.Master || e.Keyspace && !fanout.SameSlots(was, now.Self) {
 		return errUnsettled
 	}
 	return nil
@@ -243,20 +245,20 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 			failed = m
 		}
 	}
-	merge := b.cmd.entry.merge
+	merge := b.cmd.entry.Merge
 	switch {
 	case len(targets) == 0:
-		return nil, notSent(nil, errUnsettled)
+		return nil, failure.NotSent(nil, errUnsettled)
 	case failed == nil, merge == fanout.Any && len(replies) > 0:
 		frame, err := merge.Apply(replies)
 		if err != nil {
-			return nil, withFate(ctx, carry.Answered, err)
+			return nil, failure.WithFate(ctx, carry.Answered, err)
 		}
 		return frame, nil
 	case len(replies) == 0 && fates[carry.Answered] == len(targets):
 		return nil, failed.err // every node rejected it
 	}
-	err := withFate(ctx, carry.MaybeExecuted, failed.err)
+	err := failure.WithFate(ctx, carry.MaybeExecuted, failed.err)
 	if fates[carry.NotSent] == len(targets) {
 		err.Fate = carry.NotSent
 	}

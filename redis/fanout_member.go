@@ -12,6 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
 )
 
@@ -40,7 +42,7 @@ func (m *member) dial(ctx context.Context) error {
 	conn, err := p.Lease(ctx)
 	if err != nil {
 		_ = p.Close()
-		return notSent(fdengine.ErrUnavailable, err)
+		return failure.NotSent(fdengine.ErrUnavailable, err)
 	}
 	m.direct = o.stream(conn)
 	stop := context.AfterFunc(ctx, func() { _ = m.direct.conn.Close() })
@@ -63,7 +65,7 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	case err == nil:
 		return cmd.DecodeReply(fdengine.Reply{Frame: r.reply, Sends: 1})
 	case fate == carry.NotSent:
-		return notSent(nil, errors.Join(ctx.Err(), err))
+		return failure.NotSent(nil, errors.Join(ctx.Err(), err))
 	}
 	// An oversized reply is Answered, but does not show whether the command succeeded.
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
@@ -82,7 +84,7 @@ func (m *member) askView(ctx context.Context, cmd *Cmd) (v fanout.View, err erro
 	} else if fdengine.FateOf(err) != carry.Answered {
 		return v, err
 	}
-	if cmd.entry.scope == allNodes {
+	if cmd.entry.Scope == command.AllNodes {
 		return v, fmt.Errorf("redis: a command for all nodes needs CLUSTER NODES to find them: %w", err)
 	}
 	query.Reset("CLUSTER").Arg("SLOTS").fast = cmd.fast

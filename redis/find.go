@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // finder says where the primary is. Each dial asks it.
@@ -106,7 +107,7 @@ func (o Options) askRole(ctx context.Context, addr string) (cluster.Role, error)
 			return nil
 		}}}
 	})
-	if e, ok := errors.AsType[*ServerError](err); !ok || e.Code != "NOPERM" && !unknown(e.Message) {
+	if e, ok := errors.AsType[*ServerError](err); !ok || e.Code != "NOPERM" && !failure.UnknownCommand(e.Message) {
 		return role, err
 	}
 	word, _ := ask(ctx, o, addr, func(word *string) []step {

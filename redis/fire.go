@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // reconnectWait is the default timeout of a fired command that waits during an outage.
@@ -36,7 +37,7 @@ func (c *Client) Fire(cmd *Cmd) error {
 		f.limitWait(c)
 		err = c.TrySubmit(&f.cmd, f)
 	} else {
-		err = notSent(nil, err)
+		err = failure.NotSent(nil, err)
 	}
 	if err != nil {
 		f.Complete(nil, err)
@@ -79,10 +80,10 @@ var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
 // load copies cmd and only reads it, so goroutines may fire the same one. Large arguments are
 // shared: they are encoded before TrySubmit returns.
 func (f *firedCmd) load(cmd *Cmd) {
-	enc := append(f.cmd.args.enc[:0], cmd.args.enc...)
+	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.looked = cmd.args, false
-	if f.cmd.args.enc = enc; cmd.args.more != nil {
-		f.cmd.args.more = new(*cmd.args.more)
+	if f.cmd.args.Enc = enc; cmd.args.Extra != nil {
+		f.cmd.args.Extra = new(*cmd.args.Extra)
 	}
 	f.cmd.inheritSettings(cmd)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 func TestFireCopiesItsCommandAndCountsEachOutcome(t *testing.T) {
@@ -29,7 +30,7 @@ func TestFireCopiesItsCommandAndCountsEachOutcome(t *testing.T) {
 		all.Go(func() { _ = c.Fire(shared) })
 	}
 	all.Wait()
-	large := bytes.Repeat([]byte("x"), 2*largeFrom)
+	large := bytes.Repeat([]byte("x"), 2*command.LargeFrom)
 	require.NoError(t, c.Fire(shared.Reset("SET").Arg("large").ArgBytes(large)))
 	clear(large)
 	require.NoError(t, c.Fire(shared.Reset("INCR").Arg("large")))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // firstCommand is the command that selects the master of a dedicated connection.
@@ -91,13 +92,13 @@ func (c *Client) borrow(ctx context.Context, f *firstCommand, importing *Client)
 
 func (f *firstCommand) blocks() bool {
 	cmd, ok := f.cmd.(*Cmd)
-	return ok && !f.watch && cmd.entry.why == blocks
+	return ok && !f.watch && cmd.entry.Conflict == command.Blocks
 }
 
 // run sends the command and closes conn unless it succeeds.
 func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 	cmd := f.cmd
-	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.script && conn.client.pool.router != nil {
+	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.Script && conn.client.pool.router != nil {
 		cmd, _ = routed(script, nil) // tells a redirect from the script's own error
 	} else if conn.cluster != nil && slotGuard(cmd) != nil {
 		cmd, _ = routed(cmd, nil)
@@ -113,7 +114,7 @@ func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 
 // refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.
 func refusedUnrun(cmd fdengine.Command, v fdengine.Verdict) bool {
-	if own, ok := cmd.(ownCmd); ok && own.Spec().Opaque && (own.entry.script || v.Then != fdengine.Reroute) {
+	if own, ok := cmd.(ownCmd); ok && own.Spec().Opaque && (own.entry.Script || v.Then != fdengine.Reroute) {
 		return false // user code may have produced the error after it wrote
 	}
 	return v.Ran == fdengine.RanNo && (v.Then == fdengine.Reroute || v.Then == fdengine.RetryHere)

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Session is what the handshake learns about its connection and leaves in pool.Conn.Session. It is
@@ -247,7 +248,7 @@ func fence(old *Session, known *traits) step {
 	return step{
 		name: "CLIENT KILL", args: args, spare: true,
 		read:   func([]byte) error { known.killDenied = false; return nil },
-		denied: func(e *ServerError) { known.killDenied = !hasPrefixFold(e.Message, "No such client") },
+		denied: func(e *ServerError) { known.killDenied = !failure.HasPrefixFold(e.Message, "No such client") },
 	}
 }
 
@@ -265,14 +266,14 @@ func (s *step) check(frame []byte, refused *ServerError) error {
 	switch {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
-	case s.authed && refused.Code == "NOAUTH" && !hasPrefixFold(refused.Message, "HELLO must be called"):
+	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
 		s.refused = true // a server that knows HELLO uses those words, and then AUTH had no effect
 		return errFallback
-	case s.name == "SELECT" && hasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
+	case s.name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
 		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.args[0], refused))
-	case s.name == "SELECT" && hasPrefixFold(refused.Message, "DB index is out of range"):
+	case s.name == "SELECT" && failure.HasPrefixFold(refused.Message, "DB index is out of range"):
 		return pool.Permanent(fmt.Errorf("SELECT: DB is %d, the server has no such database: %w", s.args[0], refused))
-	case state, s.name == "PING" && refused.Code == "ERR" && !unknown(refused.Message):
+	case state, s.name == "PING" && refused.Code == "ERR" && !failure.UnknownCommand(refused.Message):
 	case s.name == "HELLO" && !s.spare && refused.Code != "NOPERM":
 		s.refused = true
 		return errFallback
@@ -286,49 +287,18 @@ func (s *step) check(frame []byte, refused *ServerError) error {
 	return fatal(s.name, refused)
 }
 
-// unknown says whether message, an ERR, is about the command itself.
-func unknown(message string) bool {
-	message = strings.ToLower(message)
-	return strings.Contains(message, "unknown") || strings.Contains(message, "support") || strings.Contains(message, "not allowed")
-}
-
 // fatal makes the dial's error of a refusal; nil for none.
 func fatal(what string, refused *ServerError) error {
 	if refused == nil {
 		return nil
 	}
 	doing := what
-	if advice := advices[refused.Code]; advice != "" {
+	if advice := failure.Advice[refused.Code]; advice != "" {
 		doing = advice
 	}
 	err := fmt.Errorf("%s: %w", doing, refused)
-	if permanent(what, refused) {
+	if failure.Permanent((*failure.Reply)(refused)) {
 		return pool.Permanent(err)
 	}
 	return err
-}
-
-// advices explain authentication errors, by reply code.
-var advices = map[string]string{
-	"NOAUTH":    "the server wants a password, set Password in Options or in the URL",
-	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
-}
-
-// permanent says whether dialing again with the same words gets the same answer.
-func permanent(what string, e *ServerError) bool {
-	switch e.Code {
-	case "WRONGPASS", "NOPERM", "NOAUTH":
-		return true
-	case "ERR":
-		for _, text := range []string{
-			"invalid password", "Client sent AUTH, but no password", "AUTH <password> called without any password",
-			"DB index is out of range", "invalid DB index", "SELECT is not allowed in cluster mode", "This instance has cluster support disabled", "value is not an integer",
-			"wrong number of arguments", "No such master with that name",
-		} {
-			if hasPrefixFold(e.Message, text) {
-				return true
-			}
-		}
-	}
-	return false
 }

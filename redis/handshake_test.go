@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 const hello3 = "%1\r\n$5\r\nproto\r\n:3\r\n"
@@ -184,7 +185,7 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, server.CloseWrite())
 	err = handshake{}.run(context.Background(), &pool.Dial{Conn: pool.NewConn(client, client, time.Time{})})
-	require.ErrorContains(t, err, maxClients)
+	require.ErrorContains(t, err, failure.MaxClients)
 	require.False(t, pool.IsPermanent(err))
 	require.NoError(t, errors.Join(client.Close(), server.Close()))
 }

@@ -23,7 +23,7 @@ func (c *Cmd) Fields(fieldsAndValues ...any) *Cmd {
 		}
 	}
 	if err != nil {
-		c.args.refuse(fmt.Errorf("redis: %s: %w", c.Name(), err))
+		c.args.Refuse(fmt.Errorf("redis: %s: %w", c.Name(), err))
 	}
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // keyOf is the key of a command; "-" when it has none.
@@ -47,8 +48,8 @@ func migrateKeys(behind ...any) *Cmd {
 func getKeys(t *testing.T, s *testserver.Witness, cmd *Cmd) (keys []string) {
 	t.Helper()
 	ask := []string{"COMMAND", "GETKEYS"}
-	for i := range cmd.args.count() {
-		ask = append(ask, string(cmd.args.bytes(i)))
+	for i := range cmd.args.Count() {
+		ask = append(ask, string(cmd.args.At(i)))
 	}
 	reply, err := s.Do(ask...)
 	if err != nil { // "Invalid arguments" is the reply to a count of zero
@@ -80,10 +81,10 @@ func sampleCommands(t *testing.T, s *testserver.Redis) []*Cmd {
 		}
 		for _, argc := range []int{max(sc.arity, -sc.arity), max(sc.arity, 4-sc.arity)} {
 			cmd := split(sc.words)
-			for i := cmd.args.count(); i < argc; i++ {
+			for i := cmd.args.Count(); i < argc; i++ {
 				cmd.Arg(fmt.Sprint("a", i))
 			}
-			if !sc.subs && cmd.args.count() > 1 {
+			if !sc.subs && cmd.args.Count() > 1 {
 				cmds = append(cmds, cmd)
 			}
 		}
@@ -136,7 +137,7 @@ func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
 }
 
 func TestAKeyMayBeAnythingAndBeMissing(t *testing.T) {
-	big := strings.Repeat("x", largeFrom)
+	big := strings.Repeat("x", command.LargeFrom)
 	for name, tc := range map[string]struct {
 		cmd  interface{ Key() ([]byte, bool) }
 		want string

@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // leases lends the connections of a client's second pool, each to a Conn or a Subscription.
@@ -89,13 +90,13 @@ func (l *leases) enter(count func()) bool {
 // by the time spent queueing while the server was reachable.
 func (l *leases) take(ctx context.Context, places chan struct{}, option string, since *time.Time) (c *Conn, err error) {
 	if ctx.Err() != nil {
-		return nil, ended(ctx, carry.NotSent)
+		return nil, failure.Canceled(ctx, carry.NotSent)
 	}
 	if l.pool.Dialing(ctx) { // its connection would need another one, and so on
-		return nil, notSent(fdengine.ErrReentrant, nil)
+		return nil, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
 	if !l.enter(func() { l.users.Add(1) }) {
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	defer func() {
 		if err != nil {
@@ -106,9 +107,9 @@ func (l *leases) take(ctx context.Context, places chan struct{}, option string, 
 	select {
 	case places <- struct{}{}:
 	case <-l.open.Done():
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	case <-ctx.Done():
-		e := ended(ctx, carry.NotSent)
+		e := failure.Canceled(ctx, carry.NotSent)
 		e.Cause = fmt.Errorf("redis: all %d connections of Options.%s are in use: %w", cap(places), option, e.Cause)
 		return nil, e
 	}
@@ -157,9 +158,9 @@ func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), e
 		case err == nil:
 			return conn, unmonitor, nil
 		case l.open.Err() != nil:
-			return nil, nil, notSent(fdengine.ErrClosed, err)
+			return nil, nil, failure.NotSent(fdengine.ErrClosed, err)
 		case ctx.Err() != nil:
-			return nil, nil, unavailable(ended(ctx, carry.NotSent), last)
+			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
 		case !errors.Is(err, context.DeadlineExceeded): // a dial may notice that before ctx does
 			last = err
 		}
@@ -168,7 +169,7 @@ func (l *leases) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), e
 		}
 		l.outage.Store(&dialOutage{began, last})
 		if pool.IsPermanent(err) || ctx.Value(failFastKey{}) != nil || !time.Now().Before(end) {
-			return nil, nil, notSent(fdengine.ErrUnavailable, cmp.Or(last, err))
+			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, err))
 		}
 		l.pause(limited, failures, moves)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Open detects whether the servers in o are cluster nodes. It calls [NewCluster] if most are, and
@@ -39,9 +40,9 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	case answer.addr == "":
 		last := cmp.Or(answer.err, fmt.Errorf("nothing was heard from the server for %v", most))
 		if ctx.Err() != nil {
-			return nil, unavailable(ended(ctx, carry.NotSent), last)
+			return nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
 		}
-		return nil, notSent(fdengine.ErrUnavailable, last)
+		return nil, failure.NotSent(fdengine.ErrUnavailable, last)
 	case answer.mode == "sentinel":
 		return nil, fmt.Errorf("redis: %s is a Sentinel: set MasterName (master_name in a URL) to the name of the master it monitors", answer.addr)
 	case answer.mode != "cluster":
@@ -49,7 +50,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	if o.DB != 0 { // only some clusters have other databases
 		if _, err := o.askSlots(limited, answer.addr); pool.IsPermanent(err) {
-			return nil, notSent(fdengine.ErrUnavailable, err)
+			return nil, failure.NotSent(fdengine.ErrUnavailable, err)
 		}
 	}
 	return NewCluster(o)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // peer is what earlier handshakes have learned about who answers: a server, or a proxy that knows
@@ -25,7 +26,7 @@ type peer struct {
 	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
 	bareInUse chan struct{}              // wakes Client.recheckBare
 
-	commands catalog // descriptions of commands that the table lacks
+	commands command.Catalog // descriptions of commands that the table lacks
 }
 
 // traits do not change once they are stored.

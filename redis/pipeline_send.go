@@ -5,16 +5,17 @@ import (
 	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // opAny starts a command whose name is known only at run time.
-var opAny = &opcode{entry: &entry{word: "Pipeline.Do"}}
+var opAny = &opcode{entry: &command.Entry{Word: "Pipeline.Do"}}
 
 // Do queues a command that has no typed method, such as that of a module. Its arguments and result
 // are like those of [Client.Eval].
 func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 	call := opAny.beginIn(p, keepFrame).str(name).scalars(args)
-	call.cmd.entry, _ = lookup(&call.cmd.args)
+	call.cmd.entry, _ = command.Lookup(&call.cmd.args)
 	return enqueue(p, call, (*decoder).reply)
 }
 

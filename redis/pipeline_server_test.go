@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // A caller that resends after NotSent would run the other commands twice.
@@ -99,7 +100,7 @@ func (marshaledLevel) MarshalBinary() ([]byte, error) { return []byte("high"), n
 func TestScriptArgumentsAreEncodedAlikeOnEveryPath(t *testing.T) {
 	t.Parallel()
 	c, _, ctx := typedClient(t)
-	echo, large := NewScript("return ARGV"), strings.Repeat("v", largeFrom)
+	echo, large := NewScript("return ARGV"), strings.Repeat("v", command.LargeFrom)
 	for name, run := range map[string]func(...any) (Reply, error){
 		"Eval":      func(args ...any) (Reply, error) { return c.Eval(ctx, "return ARGV ", nil, args...) },
 		"RunScript": func(args ...any) (Reply, error) { return c.RunScript(ctx, echo, []string{large}, args...) },

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
@@ -34,7 +35,7 @@ const (
 func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) attempt {
 	left, size := d.deadline.Sub(now), len(d.content.Body)
 	if left <= 0 {
-		return failedAttempt(notSent(fdengine.ErrTimeout, context.DeadlineExceeded))
+		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
 	}
 	cmd := &batchCmd{key: s.key, body: d.content.Body, confirm: s.options.confirmation(), Request: lane.Request{
 		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
@@ -122,8 +123,8 @@ func refusedAttempt(command string, e *ServerError) attempt {
 
 // forbidden reports whether e says that the user may not run a command, or that the server lacks it.
 func forbidden(e *ServerError) bool {
-	return e.Code == "NOPERM" || e.Code == "ERR" && (hasPrefixFold(e.Message, "unknown command") ||
-		hasPrefixFold(e.Message, "unsupported command") || hasPrefixFold(e.Message, "command is not allowed"))
+	return e.Code == "NOPERM" || e.Code == "ERR" && (failure.HasPrefixFold(e.Message, "unknown command") ||
+		failure.HasPrefixFold(e.Message, "unsupported command") || failure.HasPrefixFold(e.Message, "command is not allowed"))
 }
 
 func refusedBy(command string, e *ServerError) error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // WAIT blocks its connection, so confirmed batches have an engine of their own on each primary. There
@@ -17,7 +18,7 @@ func (c *Client) sendBatchCmd(ctx context.Context, cmd *batchCmd) error {
 	engine := c.engine
 	if cmd.confirms() {
 		if engine = c.confirmingEngine(cmd.confirm); engine == nil {
-			return notSent(fdengine.ErrClosed, nil)
+			return failure.NotSent(fdengine.ErrClosed, nil)
 		}
 	}
 	return engine.Do(ctx, cmd)
@@ -72,7 +73,7 @@ func (c *Client) confirmingOptions(confirm WaitOptions) fdengine.Options {
 	o.Protocol, o.OnPush, o.IdleRelease = route.protocol, c.pushed, 30*time.Second
 	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's are for the shared connection
 	if c.cache != nil {
-		o.OnReply = c.cache.written
+		o.OnReply = c.cache.Written
 	}
 	if c.pool.router != nil {
 		o.Rerouter = route

@@ -111,8 +111,8 @@ func (o ProducerOptions) entryPrefix() []string {
 	var words []string
 	if o.Trim != (XTrimArgs{}) {
 		a := &new(typedCall).xTrimArgs(o.Trim).cmd.args
-		for i := range a.count() {
-			words = append(words, string(a.bytes(i)))
+		for i := range a.Count() {
+			words = append(words, string(a.At(i)))
 		}
 	}
 	return append(words, "*")

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
@@ -52,7 +53,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	}
 	switch {
 	case s.closed(ctx):
-		return batcher.Result{Err: notSent(fdengine.ErrClosed, nil)}
+		return batcher.Result{Err: failure.NotSent(fdengine.ErrClosed, nil)}
 	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
 		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
 	case !l.Usable(now) || !l.Probed:
@@ -63,7 +64,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	b.Gather()
 	content, ok := b.Seal()
 	if !ok {
-		return batcher.Result{Err: notSent(fdengine.ErrClosed, nil)}
+		return batcher.Result{Err: failure.NotSent(fdengine.ErrClosed, nil)}
 	}
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
@@ -325,7 +326,7 @@ func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 // check opens a lane of its own, which no worker uses.
 func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
-		return notSent(fdengine.ErrClosed, nil)
+		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	var l lane.Lane
 	err := s.open(ctx, &l, time.Now().Add(s.options.Timeout))

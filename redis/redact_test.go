@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // telemetry collects log lines and the command names of samples.
@@ -54,7 +55,7 @@ func TestRedactionDoesNotRevealAPasswordThatOccursInFixedText(t *testing.T) {
 	} {
 		for _, secret := range secrets {
 			frame := []byte("-" + text + "\r\n")
-			require.Equal(t, errorOf(frame), (&respConn{secret: secret}).refusal(frame))
+			require.Equal(t, failure.Parse(frame), failure.ParseRedacted(frame, secret))
 		}
 	}
 }

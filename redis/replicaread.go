@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 type primaryKey struct{}
@@ -27,22 +26,11 @@ func (c *Client) onPrimary(ctx context.Context) context.Context {
 	return ctx
 }
 
-// replicaServes reports whether a built-in command only reads replicated data. Cursors, loaded
-// scripts, access times and the delivery state of consumer groups differ between servers.
-func replicaServes(info *command.Info) bool {
-	name, _, _ := strings.Cut(info.Name, "|")
-	switch name {
-	case "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "TOUCH", "OBJECT", "MEMORY", "XPENDING", "XINFO":
-		return false
-	}
-	return info.Flags&(command.ReadOnly|command.Write) == command.ReadOnly && len(info.Keys) > 0 && !strings.HasSuffix(name, "SCAN")
-}
-
 // forReplicas reports whether replicas may serve all of cmds.
 func (o *Options) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
 	return o.ReplicaReads && ctx.Value(primaryKey{}) == nil && !slices.ContainsFunc(cmds, func(c *Cmd) bool {
 		// A fallback is a retry.
-		return c == nil || c.check() != nil || !c.entry.replica || c.Class() != fdengine.Replay || o.inCluster() && c.combinesKeys()
+		return c == nil || c.check() != nil || !c.entry.Replica || c.Class() != fdengine.Replay || o.inCluster() && c.combinesKeys()
 	})
 }
 
@@ -172,7 +160,7 @@ func (s *replicaSet) settle(ctx context.Context, r *replica, cmd *Cmd, err error
 // afterFallback returns the primary's error, but not as NotSent if the replica may have run the read.
 func afterFallback(ctx context.Context, replica, primary error) error {
 	if fdengine.FateOf(primary) == fdengine.NotSent && (replica == Nil || fdengine.FateOf(replica) == fdengine.MaybeExecuted) {
-		return withFate(ctx, fdengine.MaybeExecuted, primary)
+		return failure.WithFate(ctx, fdengine.MaybeExecuted, primary)
 	}
 	return primary
 }

@@ -41,9 +41,9 @@ func (r shardRead) DecodeReply(reply fdengine.Reply) error {
 // know that a slot is migrating, and reports a moved key as missing where its primary replies ASK.
 func (c *Cmd) mayLackKey(frame []byte) bool {
 	r := resp.NewReader(frame)
-	if c.entry.word == "EXISTS" {
+	if c.entry.Word == "EXISTS" {
 		n, err := r.Int()
-		return err == nil && int(n) < c.args.count()-1
+		return err == nil && int(n) < c.args.Count()-1
 	}
 	n, err := r.Flat()
 	if err != nil {
@@ -55,7 +55,7 @@ func (c *Cmd) mayLackKey(frame []byte) bool {
 			empty++
 		}
 	}
-	return empty == n || empty > 0 && c.entry.word == "MGET"
+	return empty == n || empty > 0 && c.entry.Word == "MGET"
 }
 
 func (c *Cmd) isEmptyValue(frame []byte) bool {
@@ -63,14 +63,14 @@ func (c *Cmd) isEmptyValue(frame []byte) bool {
 	case "_\r\n", "$-1\r\n", "*-1\r\n", "$0\r\n\r\n", ":0\r\n", ":-2\r\n", "#f\r\n", "+none\r\n":
 		return true
 	case ":-1\r\n":
-		return c.entry.word == "BITPOS"
+		return c.entry.Word == "BITPOS"
 	}
 	return false
 }
 
 // combinesKeys reports whether the reply could hide from mayLackKey that one of several keys is missing.
 func (c *Cmd) combinesKeys() bool {
-	switch c.entry.word {
+	switch c.entry.Word {
 	case "MGET", "EXISTS":
 		return false
 	case "SORT_RO": // its patterns name further keys

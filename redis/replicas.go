@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 var (
@@ -65,16 +66,16 @@ func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOpti
 		return acks, err
 	}
 	if err := o.Validate(); err != nil {
-		return acks, notSent(nil, err)
+		return acks, failure.NotSent(nil, err)
 	}
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return acks, err
 	}
 	timeout, err := checkWrite(cmd)
 	if err != nil {
-		return acks, notSent(nil, err)
+		return acks, failure.NotSent(nil, err)
 	}
-	ctx, cancel := within(ctx, timeout)
+	ctx, cancel := failure.Within(ctx, timeout)
 	defer cancel()
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err != nil {
@@ -163,33 +164,33 @@ func readAcks(r *resp.Reader) (Acks, error) {
 
 func (c *Cmd) mayWrite() bool {
 	c.look()
-	return c.args.worded && c.entry.writes
+	return c.args.Named && c.entry.Writes
 }
 
 // canConfirm reports whether cmd, which was sent, may have left something for WAIT to confirm.
 func (c *Conn) canConfirm(cmd *Cmd) bool {
-	published := cmd.entry.word == "PUBLISH" && c.client.pool.router == nil // a cluster does not replicate it
+	published := cmd.entry.Word == "PUBLISH" && c.client.pool.router == nil // a cluster does not replicate it
 	return (cmd.mayWrite() || published) && cmd.replied() && (cmd.err == nil || cmd.Spec().Opaque)
 }
 
 // isWait reports whether c, which was checked, is WAIT or WAITAOF.
-func (c *Cmd) isWait() bool { return c.entry.word == "WAIT" || c.entry.word == "WAITAOF" }
+func (c *Cmd) isWait() bool { return c.entry.Word == "WAIT" || c.entry.Word == "WAITAOF" }
 
 // waitWithoutWrite handles WAIT and WAITAOF before the holder's first write, when the server would count
 // replicas that lack the caller's writes. One that requests acknowledgements is refused. One that
 // requests none is a plain round trip, and reports none.
 func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
-	for i := 1; i < cmd.args.count()-1; i++ {
-		if string(cmd.args.bytes(i)) != "0" {
+	for i := 1; i < cmd.args.Count()-1; i++ {
+		if string(cmd.args.At(i)) != "0" {
 			cmd.forget()
-			return notSent(nil, ErrWaitWithoutWrite)
+			return failure.NotSent(nil, ErrWaitWithoutWrite)
 		}
 	}
-	if err := c.run(ctx, ownCmd{cmd}, cmd.entry.holds(&cmd.args)); err != nil {
+	if err := c.run(ctx, ownCmd{cmd}, cmd.entry.HoldTime(&cmd.args)); err != nil {
 		return err
 	}
 	none := ":0\r\n"
-	if cmd.entry.word == "WAITAOF" {
+	if cmd.entry.Word == "WAITAOF" {
 		none = "*2\r\n:0\r\n:0\r\n"
 	}
 	return cmd.DecodeReply(fdengine.Reply{Frame: []byte(none), Sends: 1})

@@ -10,7 +10,7 @@ import "github.com/fdengine/fullduplex/proto/resp"
 func (c *Cmd) Reader() (resp.Reader, error) {
 	if r := c.cached; r != nil { // others read that, too, and the caller may write to what he reads
 		c.forget()
-		c.answered, c.reply = true, append(c.room(), r.frame...)
+		c.answered, c.reply = true, append(c.room(), r.Frame...)
 	}
 	if !c.replied() {
 		return resp.Reader{}, ErrNoReply
@@ -67,8 +67,8 @@ func (c *Cmd) Bool() (ok bool, err error) {
 
 // Text is any scalar as a string.
 func (c *Cmd) Text() (s string, err error) {
-	if c.cached != nil && c.cached.text != "" {
-		return c.cached.text, nil
+	if c.cached != nil && c.cached.Text != "" {
+		return c.cached.Text, nil
 	}
 	r, err := c.Reader()
 	if err == nil {

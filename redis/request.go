@@ -1,14 +1,13 @@
 package redis
 
 import (
-	"errors"
-	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // Request is what the class table says of a command in the form of the wire, for who passes on the
@@ -23,8 +22,8 @@ type Request struct {
 	Spread bool // in a cluster only Client.Do routes it correctly; it may concern several nodes
 	Writes bool // it may modify data: a write, a script that is not read-only, or an unknown command
 
-	args  args
-	entry *entry
+	args  command.Args
+	entry *command.Entry
 }
 
 // Key is what Cmd.Key returns. The bytes are a part of Frame.
@@ -32,14 +31,14 @@ func (r *Request) Key() (key []byte, ok bool) {
 	if r.entry == nil {
 		return nil, false
 	}
-	return r.entry.firstKey(&r.args)
+	return r.entry.FirstKey(&r.args)
 }
 
 // Keys yields what Cmd.Keys does. The bytes are a part of Frame.
 func (r *Request) Keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if r.entry != nil {
-			r.entry.eachKey(&r.args, false, yield)
+			r.entry.EachKey(&r.args, false, yield)
 		}
 	}
 }
@@ -64,71 +63,22 @@ func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	return v
 }
 
-var errNotArray = errors.New("a request is an array of one or more bulk strings")
-
-// largestBulk is the largest argument in bytes that servers take by default.
-const largestBulk = 512 << 20
-
 // ParseRequest looks for one request at the start of buf, of which the result is a part. need is its length;
 // where that is more than buf has, the request is not whole, and need the least that it can be. It does not
 // allocate.
 func ParseRequest(buf []byte) (r Request, need int, err error) {
-	n, at, err := header(buf, 0, '*')
-	if at == 0 {
-		return r, len(buf) + 1, err
+	a, need, err := command.Split(buf)
+	if err != nil || need > len(buf) {
+		return r, need, err
 	}
-	if n < 1 {
-		return r, 0, errNotArray
-	}
-	a := args{n: int32(n), worded: true}
-	first := at
-	for left := n - 1; left >= 0; left-- {
-		size, from, err := header(buf, at, '$')
-		if from == 0 {
-			return r, len(buf) + 1 + left, err
-		}
-		if size > largestBulk {
-			return r, 0, fmt.Errorf("an argument of %d bytes, the limit is %d", size, largestBulk)
-		}
-		if at = from + size + 2; at > len(buf) {
-			return r, at + left, nil
-		}
-	}
-	a.enc = buf[first:at:at]
-	e, word := lookup(&a)
-	r = Request{Frame: buf[:at:at], Name: word, args: a}
+	e, word := command.Lookup(&a)
+	r = Request{Frame: buf[:need:need], Name: word, args: a}
 	r.setEntry(e)
-	return r, at, nil
+	return r, need, nil
 }
 
-func (r *Request) setEntry(e *entry) {
-	r.entry, r.Class, r.Opaque, r.Writes = e, e.class, e.script || !e.known, e.writes
-	r.Shares, r.Blocks = e.why == shares, e.why == blocks
-	r.Spread = e.scope != oneMaster || e.unchecked || !e.known
-}
-
-// header reads the number behind kind at buf[at:], of up to 9 digits, and says where it ends; 0: it is not whole, or
-// there is no such thing.
-func header(buf []byte, at int, kind byte) (n, end int, err error) {
-	if at == len(buf) {
-		return 0, 0, nil
-	}
-	if buf[at] != kind {
-		return 0, 0, errNotArray
-	}
-	for i := at + 1; i < len(buf); i++ {
-		switch c := buf[i]; {
-		case '0' <= c && c <= '9' && i < at+10:
-			n = n*10 + int(c-'0')
-		case c != '\r' || i == at+1:
-			return 0, 0, errNotArray
-		case i+1 == len(buf):
-			return 0, 0, nil
-		case buf[i+1] != '\n':
-			return 0, 0, errNotArray
-		default:
-			return n, i + 2, nil
-		}
-	}
-	return 0, 0, nil
+func (r *Request) setEntry(e *command.Entry) {
+	r.entry, r.Class, r.Opaque, r.Writes = e, e.Class, e.Script || !e.Known, e.Writes
+	r.Shares, r.Blocks = e.Conflict == command.Shares, e.Conflict == command.Blocks
+	r.Spread = e.Scope != command.OneMaster || e.Unchecked || !e.Known
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Resolve updates a request that the built-in table lacks with the server's description of it. It
 // waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
 // the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
 func (c *Client) Resolve(ctx context.Context, r *Request) error {
-	if r.entry == nil || r.entry.known {
+	if r.entry == nil || r.entry.Known {
 		return nil
 	}
 	cmd := Cmd{args: r.args}
@@ -49,7 +50,7 @@ func (c *Client) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) er
 }
 
 func (c *Client) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
-	if !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && !cmd.described().known }) {
+	if !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && !cmd.described().Known }) {
 		return nil
 	}
 	// A lookup for one command must not make another miss its deadline.
@@ -63,33 +64,33 @@ func (c *Client) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
 }
 
 func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
-	if cmd == nil || cmd.described().known || !cmd.args.worded {
+	if cmd == nil || cmd.described().Known || !cmd.args.Named {
 		return nil
 	}
-	var room [maxName]byte
-	name := appendUpper(room[:0], cmd.args.bytes(0))
+	var room [command.MaxName]byte
+	name := command.AppendUpper(room[:0], cmd.args.At(0))
 	if len(name) == 0 {
 		return nil
 	}
-	if cmd.args.more != nil {
-		cmd.args.more.waited = 0
+	if cmd.args.Extra != nil {
+		cmd.args.Extra.Waited = 0
 	}
-	d := c.options.peer.commands.get(name)
-	if now := time.Now(); d == nil || now.After(d.expires) {
+	d := c.options.peer.commands.Get(name)
+	if now := time.Now(); d == nil || now.After(d.Expires) {
 		key, _ := cmd.Key()
 		q := &infoQuery{client: c.MasterOf(key), name: string(name), old: d}
-		if wait && (d == nil || d.entry == nil) {
+		if wait && (d == nil || d.Entry == nil) {
 			var err error
 			if d, err = q.run(ctx, cmd.timeout, cmd.fast); err != nil {
 				return err
 			}
-			cmd.args.others().waited = time.Since(now)
+			cmd.args.EnsureExtra().Waited = time.Since(now)
 		} else {
 			q.start()
 		}
 	}
 	if d != nil {
-		cmd.entry = d.entryFor(&cmd.args)
+		cmd.entry = d.EntryFor(&cmd.args)
 	}
 	return nil
 }
@@ -98,7 +99,7 @@ func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 type infoQuery struct {
 	client *Client
 	name   string
-	old    *description // in the catalog; may be nil
+	old    *command.Description // in the catalog; may be nil
 	cmd    Cmd
 }
 
@@ -119,8 +120,8 @@ func (q *infoQuery) request() *Cmd {
 }
 
 // run waits for the description, which is nil if the command should go ahead without one.
-func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (*description, error) {
-	ctx, cancel := within(ctx, timeout)
+func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (*command.Description, error) {
+	ctx, cancel := failure.Within(ctx, timeout)
 	defer cancel()
 	var err error
 	send := func(cmd *Cmd) {
@@ -136,7 +137,7 @@ func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (
 	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // perhaps only this shard is gone
 		return d, nil
 	}
-	return nil, withFate(ctx, carry.NotSent, err)
+	return nil, failure.WithFate(ctx, carry.NotSent, err)
 }
 
 // start begins a background lookup, unless one is under way.
@@ -145,48 +146,35 @@ func (q *infoQuery) start() {
 		return
 	}
 	if q.old == nil {
-		if q.old = new(description); !q.client.options.peer.commands.put(q.name, nil, q.old) {
+		if q.old = new(command.Description); !q.client.options.peer.commands.Put(q.name, nil, q.old) {
 			return
 		}
 	}
-	if !q.old.pending.Swap(true) && q.client.engine.TrySubmit(q.request(), q) != nil {
-		q.old.pending.Store(false)
+	if !q.old.Pending.Swap(true) && q.client.engine.TrySubmit(q.request(), q) != nil {
+		q.old.Pending.Store(false)
 	}
 }
 
 // Complete implements fdengine.Completion.
 func (q *infoQuery) Complete(_ fdengine.Command, err error) {
 	q.store(err)
-	q.old.pending.Store(false)
+	q.old.Pending.Store(false)
 }
 
 // store caches the outcome. It returns nil if the server was not reached.
-func (q *infoQuery) store(err error) *description {
+func (q *infoQuery) store(err error) *command.Description {
 	if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
 		return nil
 	}
-	d := &description{expires: time.Now().Add(describedFor)}
+	d := &command.Description{Expires: time.Now().Add(command.DescribedFor)}
 	if q.old != nil { // a failed refresh loses nothing
-		d.entry, d.subs = q.old.entry, q.old.subs
+		d.Entry, d.Subs = q.old.Entry, q.old.Subs
 	}
 	if err == nil && q.cmd.replied() {
 		if infos, err := command.Parse(q.cmd.reply); err == nil {
-			d = newDescription(infos)
+			d = command.NewDescription(infos)
 		}
 	}
-	q.client.options.peer.commands.put(q.name, q.old, d)
+	q.client.options.peer.commands.Put(q.name, q.old, d)
 	return d
-}
-
-// withFate turns the error of an auxiliary request into that of the caller's command. It keeps the
-// class and cause, and drops the request's own fate.
-func withFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
-	e := &fdengine.CallError{Fate: fate, Cause: err}
-	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {
-		e.Class, e.Cause = inner.Class, inner.Cause
-	}
-	if context.Cause(ctx) == fdengine.ErrTimeout {
-		e.Class = fdengine.ErrTimeout
-	}
-	return e
 }

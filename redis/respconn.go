@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // respConn speaks request and reply on a connection that no engine owns, within its deadline.
@@ -119,40 +120,7 @@ func (w *respConn) exchange(steps []step) error {
 
 // refusal is the error that frame is, without the secret, which servers quote.
 func (w *respConn) refusal(frame []byte) *ServerError {
-	e := errorOf(frame)
-	if e != nil && w.secret != "" && !fixedAuthError(frame) {
-		e.Message = redacted(e.Message, w.secret)
-		// A known code quotes nothing, even if a short password happens to be part of it.
-		if !permanent("", &ServerError{Code: e.Code}) && !slices.ContainsFunc(refusals, func(r refusal) bool { return r.code == e.Code }) {
-			e.Code = redacted(e.Code, w.secret)
-		}
-	}
-	return e
-}
-
-// redacted is the start of text without the secret and longer pieces of it: servers cut what they
-// quote short, and write a space for a line end. All of a long text would take a second.
-func redacted(text, secret string) string {
-	text = text[:min(len(text), 4096)]
-	secret = strings.NewReplacer("\r", " ", "\n", " ").Replace(secret)
-	least := min(8, len(secret)) // so many bytes in a row are a quotation
-	var b strings.Builder
-	for whole := text; len(text) > 0; {
-		n := 0
-		for n < len(text) && strings.Contains(secret, text[:n+1]) {
-			n++
-		}
-		// Masking a short secret inside the server's own words would reveal it.
-		at := len(whole) - len(text)
-		if n >= least && (n >= 8 || !insideWord(whole, at) && !insideWord(whole, at+n)) {
-			b.WriteString("***")
-		} else {
-			n = 1
-			b.WriteByte(text[0])
-		}
-		text = text[n:]
-	}
-	return b.String()
+	return (*ServerError)(failure.ParseRedacted(frame, w.secret))
 }
 
 // frame returns the next frame, for a caller that reads without a request; it is valid for ever.

@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 const (
@@ -205,7 +206,7 @@ func (w *replyWatcher) inspect(frame []byte) {
 	switch c := w.roles.client; {
 	case has("REDIRECT "):
 		if e := errorOf(frame); e != nil && c.options.Network != "unix" {
-			w.roles.redirect.Store(new(redirectAddr(e.Message, "")))
+			w.roles.redirect.Store(new(failure.RedirectAddr(e.Message, "")))
 		}
 		w.roles.trigger(w.conn)
 	case has("READONLY"), has("MASTERDOWN"),

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // on calls f with the client of the master that serves cmd: once more if that shard has gone meanwhile,
@@ -45,7 +48,7 @@ func (r *router) client(cmd fdengine.Command) (*Client, error) {
 // clientIn is client for a given slot map.
 func (r *router) clientIn(s *shards, cmd fdengine.Command) (*Client, error) {
 	if r.closing.Load() {
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if err := r.check(cmd, false); err != nil {
 		return nil, err
@@ -55,8 +58,8 @@ func (r *router) clientIn(s *shards, cmd fdengine.Command) (*Client, error) {
 			return s.at(key), nil
 		}
 	}
-	if c, ok := cmd.(*Cmd); ok && !c.entry.known && c.args.count() > 1 {
-		return s.at(c.args.bytes(1)), nil // a module may keep an index or cursor of that name on one node
+	if c, ok := cmd.(*Cmd); ok && !c.entry.Known && c.args.Count() > 1 {
+		return s.at(c.args.At(1)), nil // a module may keep an index or cursor of that name on one node
 	}
 	return r.any(), nil
 }
@@ -68,11 +71,11 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 		return r.checkScope(v.described(), pinned)
 	case *Tx:
 		if !pinned && !v.oneSlot() {
-			return notSent(nil, errManySlots)
+			return failure.NotSent(nil, errManySlots)
 		}
 		_, keyed := v.Key()
 		for _, c := range v.cmds {
-			keyed = keyed || c.described().script // EvalScript without keys
+			keyed = keyed || c.described().Script // EvalScript without keys
 		}
 		for _, c := range v.cmds {
 			if err := r.checkScope(c.described(), pinned || keyed); err != nil {
@@ -108,7 +111,7 @@ func (r *router) any() *Client {
 func (t *Tx) oneSlot() bool {
 	first := -1
 	for _, c := range t.cmds {
-		if key, ok := c.Key(); ok && !c.entry.guessed() {
+		if key, ok := c.Key(); ok && !c.entry.Guessed() {
 			slot := int(cluster.Slot(key))
 			if first >= 0 && slot != first {
 				return false
@@ -160,4 +163,27 @@ func (r *router) learned(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// checkScope returns why sending the command to a single master would give a partial result, or
+// nil. pinned means that a key or a dedicated connection has selected that master.
+func (r *router) checkScope(e *command.Entry, pinned bool) error {
+	if e.Scope == command.OneMaster {
+		return nil
+	}
+	if pinned && (e.Word == "SCRIPT|LOAD" || e.Word == "SCRIPT|EXISTS" || strings.HasPrefix(e.Word, "CLIENT|")) {
+		return nil // it serves the commands around it
+	}
+	all := r.shards.Load().Shards()
+	single := len(all) == 1 && (e.Scope != command.AllNodes || len(all[0].Nodes) == 1)
+	if single && (pinned || e.Scope != command.InTurn) { // the cursors of Client.Do are not the server's
+		return nil
+	}
+	switch e.Scope {
+	case command.EachMaster:
+		return failure.NotSent(nil, errEachHasIt)
+	case command.InTurn:
+		return failure.NotSent(nil, errInTurn)
+	}
+	return failure.NotSent(nil, errForAll)
 }

@@ -34,10 +34,10 @@ func routed(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, f
 	if !ok || !c.Spec().Opaque {
 		return cmd, done
 	}
-	if _, keyed := c.Key(); !keyed && c.entry.script {
+	if _, keyed := c.Key(); !keyed && c.entry.Script {
 		return cmd, done
 	}
-	if !c.entry.script { // a module may have to ask other masters, which it cannot between MULTI and EXEC
+	if !c.entry.Script { // a module may have to ask other masters, which it cannot between MULTI and EXEC
 		f := &unknownCmd{c, done}
 		if done == nil {
 			return f, nil

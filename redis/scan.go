@@ -16,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // A cluster's SCAN cursor is a uint64 that any client of the cluster can continue. From the high
@@ -33,16 +34,16 @@ var errNoCursor = errors.New("redis: no cursor of this cluster has that value; r
 // scan sends a SCAN to one master after another.
 func (r *router) scan(ctx context.Context, c *Cmd) error {
 	if r.closing.Load() {
-		return notSent(fdengine.ErrClosed, nil)
+		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	if err := c.check(); err != nil || c.args.count() < 2 {
-		return notSent(nil, cmp.Or(err, errNoCursor))
+	if err := c.check(); err != nil || c.args.Count() < 2 {
+		return failure.NotSent(nil, cmp.Or(err, errNoCursor))
 	}
-	cursor, err := strconv.ParseUint(string(c.args.bytes(1)), 10, 64)
+	cursor, err := strconv.ParseUint(string(c.args.At(1)), 10, 64)
 	if err != nil {
-		return notSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.bytes(1)))
+		return failure.NotSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.At(1)))
 	}
-	ctx, cancel := within(ctx, c.timeout)
+	ctx, cancel := failure.Within(ctx, c.timeout)
 	defer cancel()
 	cursor, keys, err := r.scanPage(ctx, c, cursor)
 	if errors.Is(err, fdengine.ErrClosed) && !r.closing.Load() {
@@ -75,8 +76,8 @@ func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint
 	i := position % n
 	one := Build("SCAN").ArgUint(position / n)
 	one.fast = c.fast
-	for j := 2; j < c.args.count(); j++ {
-		one.ArgBytes(c.args.bytes(j))
+	for j := 2; j < c.args.Count(); j++ {
+		one.ArgBytes(c.args.At(j))
 	}
 	keys, err = Ask(ctx, masters[i].engine, one, func(c *Cmd) ([]byte, error) {
 		return As(c, func(r *resp.Reader) ([]byte, error) {
@@ -151,7 +152,7 @@ func (r *router) scanCheck(ctx context.Context, fast bool) (uint64, error) {
 			return 0, scanInterrupted("the known masters do not own all slots")
 		}
 		if _, err := r.refresher.Wait(ctx); err != nil {
-			return 0, notSent(fdengine.ErrUnavailable, err)
+			return 0, failure.NotSent(fdengine.ErrUnavailable, err)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Script is the source of a Lua script and its digest. It never changes; any goroutine may use it.
@@ -114,7 +115,7 @@ func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys 
 		}
 		// A user may have the right to EVAL and to nothing else that was asked: then nothing has run.
 		fate := fdengine.FateOf(err)
-		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || hasPrefixFold(e.Message, "unknown command"))
+		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
 		if !mayNot && (!e.unknownScript() || fate != carry.Answered) {
 			return cmd, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 const secret = "hunter2-very-secret"
@@ -139,9 +140,8 @@ func TestAQuotationIsTakenOutAndTheRestStays(t *testing.T) {
 		{"one  two three", "one\r\ntwo three", "***"},
 		{"", "x", ""},
 	} {
-		require.Equal(t, tc.want, redacted(tc.text, tc.secret), tc.text)
+		require.Equal(t, tc.want, failure.Redact(tc.text, tc.secret), tc.text)
 	}
-	w := &respConn{secret: strings.Repeat("01234567890", 100)}
-	e := w.refusal([]byte("-ERR " + strings.Repeat("0123456x", 1<<17) + "\r\n"))
+	e := failure.ParseRedacted([]byte("-ERR "+strings.Repeat("0123456x", 1<<17)+"\r\n"), strings.Repeat("01234567890", 100))
 	require.Len(t, e.Message, 4096, "a server that says much is not looked through for a second")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // sentinel are the options for a connection to a Sentinel.
@@ -54,8 +55,8 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 	defer silent.Stop()
 	// The Sentinel that leads a failover says +promoted-slave when the new primary serves, and +switch-master when all
 	// replicas follow that, which may take long. The others say +switch-master as soon as they know.
-	req := Build("SUBSCRIBE").Arg("+switch-master").args.appendTo(nil)
-	req = Build("SUBSCRIBE").Arg("+promoted-slave").args.appendTo(req)
+	req := Build("SUBSCRIBE").Arg("+switch-master").args.AppendTo(nil)
+	req = Build("SUBSCRIBE").Arg("+promoted-slave").args.AppendTo(req)
 	if _, err := c.Write(req); err != nil {
 		return err
 	}
@@ -123,9 +124,9 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 			return err
 		}}}
 	})
-	if e, ok := errors.AsType[*ServerError](err); ok && advices[e.Code] != "" {
+	if e, ok := errors.AsType[*ServerError](err); ok && failure.Advice[e.Code] != "" {
 		const advice = "Sentinel authentication failed, check SentinelUsername and SentinelPassword in Options or the URL"
-		err = &redactedError{err, strings.Replace(err.Error(), advices[e.Code], advice, 1)}
+		err = failure.Reword(err, strings.Replace(err.Error(), failure.Advice[e.Code], advice, 1))
 	}
 	if err != nil {
 		err = fmt.Errorf("MasterName %q: %w", o.MasterName, err)

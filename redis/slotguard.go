@@ -7,6 +7,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Valkey 9.1 runs MSETEX on any node without checking the slots of its keys, so a misrouted write
@@ -23,7 +24,7 @@ func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 		cmds = v.cmds
 	}
 	for _, c := range cmds {
-		if !c.described().unchecked {
+		if !c.described().Unchecked {
 			continue
 		}
 		for key := range c.Keys() {
@@ -71,7 +72,7 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 			return e.Err
 		}
 		if e.Index == len(g.cmds)-1 {
-			e.Index = slices.IndexFunc(g.cmds, func(c *Cmd) bool { return c.entry.unchecked })
+			e.Index = slices.IndexFunc(g.cmds, func(c *Cmd) bool { return c.entry.Unchecked })
 		}
 	}
 	return err
@@ -111,7 +112,7 @@ func (r *router) checkPinned(ctx context.Context, master *Client, cmd fdengine.C
 	defer s.Close()
 	if err := s.Do(ctx, guard); err != nil {
 		r.learn(err)
-		return withFate(ctx, carry.NotSent, err)
+		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil
 }

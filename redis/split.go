@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // splitCmd is a typed MGET, DEL, UNLINK or EXISTS whose keys are in several slots.
@@ -31,10 +32,10 @@ type splitPart struct {
 
 // needsSplit reports whether the command may be split and has keys in several slots.
 func (c *Cmd) needsSplit() bool {
-	if !c.split || c.args.count() < 3 || c.check() != nil {
+	if !c.split || c.args.Count() < 3 || c.check() != nil {
 		return false
 	}
-	first := cluster.Slot(c.args.bytes(1))
+	first := cluster.Slot(c.args.At(1))
 	for key := range c.Keys() {
 		if cluster.Slot(key) != first {
 			return true
@@ -49,7 +50,7 @@ func (c *Cmd) inheritSettings(from *Cmd) {
 }
 
 func splitBySlot(cmd *Cmd) *splitCmd {
-	s := &splitCmd{cmd: cmd, keys: make([][]byte, 0, cmd.args.count()-1)}
+	s := &splitCmd{cmd: cmd, keys: make([][]byte, 0, cmd.args.Count()-1)}
 	bySlot := map[uint16]*splitPart{}
 	for key := range cmd.Keys() {
 		slot := cluster.Slot(key)
@@ -64,7 +65,7 @@ func splitBySlot(cmd *Cmd) *splitCmd {
 
 func (s *splitCmd) newPart() *splitPart {
 	p := new(splitPart)
-	p.cmd.Arg(s.cmd.entry.word).inheritSettings(s.cmd)
+	p.cmd.Arg(s.cmd.entry.Word).inheritSettings(s.cmd)
 	s.parts = append(s.parts, p)
 	return p
 }
@@ -120,7 +121,7 @@ func (s *splitCmd) finish(ctx context.Context) error {
 		if frame, err = s.merge(); err == nil {
 			return s.cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
 		}
-		err = withFate(ctx, fdengine.Answered, err)
+		err = failure.WithFate(ctx, fdengine.Answered, err)
 	}
 	s.cmd.fail(err)
 	return err
@@ -142,7 +143,7 @@ func (s *splitCmd) failure(ctx context.Context) error {
 	if first == nil || confirmed == 0 && !maybe {
 		return first
 	}
-	err := withFate(ctx, fdengine.MaybeExecuted, first)
+	err := failure.WithFate(ctx, fdengine.MaybeExecuted, first)
 	err.Cause = fmt.Errorf("%w: confirmed for %d of %d keys: %w", ErrIncomplete, confirmed, len(s.keys), cmp.Or(err.Cause, err.Class))
 	return err
 }
@@ -153,7 +154,7 @@ var errValueCount = errors.New("redis: the reply to MGET does not have one value
 func (s *splitCmd) merge() ([]byte, error) {
 	var sum int64
 	var frames [][]byte // the header and the values
-	if s.cmd.entry.word == "MGET" {
+	if s.cmd.entry.Word == "MGET" {
 		frames = make([][]byte, 1+len(s.keys))
 		frames[0] = resp.AppendArrayHeader(nil, len(s.keys))
 	}

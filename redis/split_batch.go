@@ -27,7 +27,7 @@ func (r *router) splitPipeline(ctx context.Context, cmds []*Cmd, errs []error, r
 		b.splits, b.results = append(b.splits, s), append(b.results, &errs[i])
 		for _, p := range s.parts {
 			if b.add(&p.cmd, &p.err); p.cmd.part {
-				b.divisible[cluster.Slot(s.keys[p.positions[0]])] = cmd.entry.writes
+				b.divisible[cluster.Slot(s.keys[p.positions[0]])] = cmd.entry.Writes
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func (b *splitBatch) add(cmd *Cmd, err *error) {
 // key by key, and one of the two writes.
 func (b *splitBatch) conflicts(cmd *Cmd) bool {
 	for key := range cmd.Keys() {
-		if writes, ok := b.divisible[cluster.Slot(key)]; ok && (writes || cmd.entry.writes) {
+		if writes, ok := b.divisible[cluster.Slot(key)]; ok && (writes || cmd.entry.Writes) {
 			return true
 		}
 	}

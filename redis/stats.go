@@ -107,7 +107,7 @@ func (c *Client) Stats() Stats {
 		return s
 	}
 	s := Stats{
-		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: c.cache.stats(),
+		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: CacheStats(c.cache.Stats()),
 		Fire: c.options.fires.stats(), Producers: c.producers.stats(), Replicas: c.options.replicas.stats(),
 	}
 	if c.pool.router == nil {

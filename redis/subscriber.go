@@ -220,7 +220,7 @@ func (s *subscriber) write() error {
 			if r.verb != "ping" {
 				cmd.Arg(r.topic.name)
 			}
-			req = cmd.args.appendTo(req)
+			req = cmd.args.AppendTo(req)
 			r.written = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // SubscribeOptions say what a Subscription begins with, and what it does when its receiver is slow.
@@ -95,10 +96,10 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscr
 		return nil, fmt.Errorf("redis: Buffer is %d, it must be at least 0", o.Buffer)
 	}
 	if c.router.dialing(ctx) || c.any().leases.pool.Dialing(ctx) { // as in leases.take
-		return nil, notSent(fdengine.ErrReentrant, nil)
+		return nil, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
 	if !c.leases.enter(func() { c.leases.users.Add(1) }) {
-		return nil, notSent(fdengine.ErrClosed, nil)
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	s = newSubscription(c.leases.open, c, newInbox(cmp.Or(o.Buffer, 1024), o.Block))
 	if c.router != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // request is what a Subscription asks the server. Without a connection it waits for the next one.
@@ -40,7 +41,7 @@ func (s *Subscription) ask(ctx context.Context, verb, form string, names []strin
 	s.mu.Lock()
 	if verb == "subscribe" && form == "s" && !s.oneSlotLocked(names) {
 		s.mu.Unlock()
-		return notSent(nil, errChannelSlots)
+		return failure.NotSent(nil, errChannelSlots)
 	}
 	rs := s.enqueueLocked(verb, form, names)
 	s.unlock()
@@ -143,7 +144,7 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	case ended == nil:
 		return refused
 	case s.mu.conn == nil, ended == errMaxOutage:
-		return unavailable(e, s.mu.fault)
+		return failure.Unavailable(e, s.mu.fault)
 	}
 	return e
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // serverCommand is a command, or a subcommand, as COMMAND describes it.
@@ -38,7 +39,7 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 		if len(row) > 9 { // since Redis 7.0
 			subs = row[9].([]any)
 		}
-		sc.subs = len(subs) > 0 || len(row) <= 9 && table[sc.words] != nil && table[sc.words].subs
+		sc.subs = len(subs) > 0 || len(row) <= 9 && command.Entries[sc.words] != nil && command.Entries[sc.words].Container
 		if sc.words == "STRALGO" { // only Redis 6 has it; it is looked up at run time
 			return
 		}
@@ -63,7 +64,7 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 	c := connect(t, Options{Addr: s.Addr()})
 	for _, sc := range serverCommands(t, c) {
 		word := strings.ReplaceAll(sc.words, " ", "|")
-		_, listed := table[word]
+		_, listed := command.Entries[word]
 		require.True(t, listed, "%s is not in the table", word)
 		cmd := split(sc.words)
 		refused := cmd.check() != nil
@@ -73,7 +74,7 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 				refused = split(sc.words+" BLOCK 0 STREAMS s 0").check() != nil
 			}
 			require.True(t, refused, "%s blocks", sc.words)
-			require.NotEqual(t, noHold, table[word].hold, "nobody knows for how long %s blocks", sc.words)
+			require.NotEqual(t, command.NoHold, command.Entries[word].Hold, "nobody knows for how long %s blocks", sc.words)
 		}
 		if has("pubsub") && has("noscript") {
 			require.True(t, refused, "%s changes what the connection delivers", sc.words)
@@ -102,7 +103,7 @@ func TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer(t *testing.T
 		arity := max(sc.arity, -sc.arity)
 		for extra := range 3 {
 			cmd := split(sc.words)
-			for i := cmd.args.count(); i < arity+extra; i++ {
+			for i := cmd.args.Count(); i < arity+extra; i++ {
 				cmd.Arg("1")
 			}
 			token := fmt.Sprintf("%s/%d", sc.words, extra)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // split makes a command of words, half of its arguments as bytes.
@@ -94,8 +95,8 @@ func TestCommandsThatMustNotShareAreRefusedInAnyLetterCaseBeforeAnythingIsEncode
 func TestLookingACommandUpAllocatesNothing(t *testing.T) {
 	c, get := split("client Info"), Get("k")
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		e, _ := lookup(&c.args)
-		if e.class != carry.Replay || get.Name() != "GET" {
+		e, _ := command.Lookup(&c.args)
+		if e.Class != carry.Replay || get.Name() != "GET" {
 			panic("wrong entry")
 		}
 	}))
@@ -105,6 +106,6 @@ func BenchmarkLookup(b *testing.B) {
 	c := Get("k")
 	b.ReportAllocs()
 	for b.Loop() {
-		lookup(&c.args)
+		command.Lookup(&c.args)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 //go:generate go run ./internal/typedgen
@@ -113,7 +114,7 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 	case c.shared == nil:
 		call.direct = keepFrame // a custom Doer may read the reply
 		return c.doer.Do(ctx, cmd)
-	case cmd.entry.why == blocks:
+	case cmd.entry.Conflict == command.Blocks:
 		return c.shared.Blocking(ctx, cmd)
 	case c.cacheTTL > 0:
 		direct := call.direct

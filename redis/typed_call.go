@@ -8,17 +8,18 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // opcode is what the calls of one command share.
 type opcode struct {
-	entry *entry
+	entry *command.Entry
 	head  []byte // the encoded name and subcommand
 	words int32
 }
 
 func newOpcode(name string) *opcode {
-	op := &opcode{entry: table[name]}
+	op := &opcode{entry: command.Entries[name]}
 	for word := range strings.SplitSeq(name, "|") {
 		op.head = resp.AppendBulkString(op.head, word)
 		op.words++
@@ -44,8 +45,8 @@ type typedCall struct {
 	result   pendingResult
 	decoder  decoder
 
-	more           moreArgs
-	firstLarge     [1]largeArg
+	more           command.Extra
+	firstLarge     [1]command.Payload
 	request, reply spill
 }
 
@@ -74,8 +75,8 @@ var (
 )
 
 func (c *typedCall) init() {
-	c.cmd.answer, c.answer.call, c.cmd.args.enc = &c.answer, c, c.cmd.inline[:0]
-	c.more.large = c.firstLarge[:0]
+	c.cmd.answer, c.answer.call, c.cmd.args.Enc = &c.answer, c, c.cmd.inline[:0]
+	c.more.Payloads = c.firstLarge[:0]
 }
 
 // spill replaces a call's small buffer with a shared one until the call is released.
@@ -119,8 +120,8 @@ func (op *opcode) begin(direct directForm) *typedCall {
 
 func (op *opcode) start(c *typedCall, direct directForm, deferred bool) *typedCall {
 	a := &c.cmd.args
-	a.enc = append(a.enc, op.head...)
-	a.n, a.worded = op.words, true
+	a.Enc = append(a.Enc, op.head...)
+	a.N, a.Named = op.words, true
 	c.cmd.entry, c.cmd.looked = op.entry, true
 	c.direct, c.noop, c.deferred = direct, false, deferred
 	return c
@@ -169,7 +170,7 @@ func (b *callBlocks) rewind() {
 
 // seal completes the command, or returns why it cannot be sent.
 func (c *typedCall) seal(o *CallOptions) error {
-	c.cmd.entry = c.cmd.entry.with(&c.cmd.args)
+	c.cmd.entry = c.cmd.entry.With(&c.cmd.args)
 	if *o != (CallOptions{}) {
 		o.apply(&c.cmd)
 	}
@@ -181,7 +182,7 @@ func (c *typedCall) keep(frame []byte) error {
 	a, d := &c.answer, &c.decoder
 	a.answered = true
 	// A fan-out, which has no key, needs the frame.
-	if len(frame) > 1 && frame[0] == '$' && frame[1] != '-' && c.direct != keepFrame && c.cmd.entry.key != noKey {
+	if len(frame) > 1 && frame[0] == '$' && frame[1] != '-' && c.direct != keepFrame && c.cmd.entry.Key != command.NoKey {
 		payload := frame[bytes.IndexByte(frame, '\n')+1 : len(frame)-2]
 		if c.direct == directText {
 			d.readyText = string(payload)
@@ -215,12 +216,12 @@ func (c *typedCall) release() {
 
 // reset drops every reference to the caller's data or a large buffer.
 func (c *typedCall) reset() {
-	if c.cmd.args.more != nil {
-		clear(c.more.large)
-		c.more.large, c.more.bad, c.more.waited = c.more.large[:0], nil, 0
-		c.firstLarge[0] = largeArg{} // large may have outgrown it
+	if c.cmd.args.Extra != nil {
+		clear(c.more.Payloads)
+		c.more.Payloads, c.more.Invalid, c.more.Waited = c.more.Payloads[:0], nil, 0
+		c.firstLarge[0] = command.Payload{} // large may have outgrown it
 	}
-	a, enc := &c.answer, c.cmd.args.enc
+	a, enc := &c.answer, c.cmd.args.Enc
 	if c.spilled {
 		enc, a.reply = c.request.restore(&requestBuffers, enc), c.reply.restore(&replyBuffers, a.reply)
 	}
@@ -228,7 +229,7 @@ func (c *typedCall) reset() {
 		c.decoder = decoder{}
 	}
 	c.cmd = Cmd{}
-	c.cmd.args.enc, c.cmd.answer = enc[:0], a
+	c.cmd.args.Enc, c.cmd.answer = enc[:0], a
 	a.reply = a.reply[:0]
 	a.answered, a.copied, a.err = false, false, nil
 	c.decoder.ready, c.decoder.readyText = false, ""

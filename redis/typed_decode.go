@@ -23,10 +23,10 @@ type decoder struct {
 func decodeCall[T any](c *typedCall, decode func(*decoder) T) (zero T, err error) {
 	d := &c.decoder
 	switch hit := c.cmd.cached; {
-	case hit != nil && hit.text != "" && c.direct == directText:
-		d.ready, d.readyText = true, hit.text
+	case hit != nil && hit.Text != "" && c.direct == directText:
+		d.ready, d.readyText = true, hit.Text
 	case hit != nil:
-		c.answer.reply = append(c.reserve(&c.reply, &replyBuffers, c.answer.room(), len(hit.frame)), hit.frame...)
+		c.answer.reply = append(c.reserve(&c.reply, &replyBuffers, c.answer.room(), len(hit.Frame)), hit.Frame...)
 		d.r = resp.NewReader(c.answer.reply)
 	case !c.answer.answered:
 		return zero, ErrNoReply

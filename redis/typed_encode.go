@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // The methods in this file append arguments. The table in internal/typedgen refers to them by name.
@@ -13,21 +15,21 @@ import (
 // reject fails the call before it is sent. The reason must not quote keys or values.
 func (c *typedCall) reject(reason string) *typedCall {
 	if c.invalid == nil {
-		name := strings.ReplaceAll(c.cmd.entry.word, "|", " ")
-		c.invalid = notSent(nil, fmt.Errorf("%w for %s: %s", ErrInvalidArgument, name, reason))
+		name := strings.ReplaceAll(c.cmd.entry.Word, "|", " ")
+		c.invalid = failure.NotSent(nil, fmt.Errorf("%w for %s: %s", ErrInvalidArgument, name, reason))
 	}
 	return c
 }
 
 // next counts an argument of about size bytes and returns the buffer to append it to.
 func (c *typedCall) next(size int) []byte {
-	c.cmd.args.n++
-	return c.reserve(&c.request, &requestBuffers, c.cmd.args.enc, size)
+	c.cmd.args.N++
+	return c.reserve(&c.request, &requestBuffers, c.cmd.args.Enc, size)
 }
 
 // str copies s, which therefore does not escape to the heap.
 func (c *typedCall) str(s string) *typedCall {
-	c.cmd.args.enc = resp.AppendBulkString(c.next(len(s)), s)
+	c.cmd.args.Enc = resp.AppendBulkString(c.next(len(s)), s)
 	return c
 }
 
@@ -40,23 +42,23 @@ func (c *typedCall) strs(all []string) *typedCall {
 
 // value is str for a payload, which routing never reads.
 func (c *typedCall) value(s string) *typedCall {
-	if len(s) < referenceFrom || len(c.more.large) == maxReferences {
+	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences {
 		return c.str(s)
 	}
-	return c.reference(len(s), largeArg{s: s})
+	return c.reference(len(s), command.Payload{String: s})
 }
 
 func (c *typedCall) valueBytes(b []byte) *typedCall {
-	if len(b) < referenceFrom || len(c.more.large) == maxReferences || c.deferred {
-		c.cmd.args.enc = resp.AppendBulk(c.next(len(b)), b)
+	if len(b) < referenceFrom || len(c.more.Payloads) == maxReferences || c.deferred {
+		c.cmd.args.Enc = resp.AppendBulk(c.next(len(b)), b)
 		return c
 	}
-	return c.reference(len(b), largeArg{b: b})
+	return c.reference(len(b), command.Payload{Bytes: b})
 }
 
-func (c *typedCall) reference(size int, payload largeArg) *typedCall {
-	c.cmd.args.enc, c.cmd.args.more = c.next(0), &c.more
-	c.cmd.args.addLarge(size, payload)
+func (c *typedCall) reference(size int, payload command.Payload) *typedCall {
+	c.cmd.args.Enc, c.cmd.args.Extra = c.next(0), &c.more
+	c.cmd.args.AddPayload(size, payload)
 	return c
 }
 
@@ -126,7 +128,7 @@ func (c *typedCall) pairsBytes(all map[string][]byte) *typedCall {
 func (c *typedCall) count(n int) *typedCall { return c.int(int64(n)) }
 
 func (c *typedCall) int(n int64) *typedCall {
-	c.cmd.args.enc = resp.AppendBulkInt(c.next(0), n)
+	c.cmd.args.Enc = resp.AppendBulkInt(c.next(0), n)
 	return c
 }
 
@@ -138,12 +140,12 @@ func (c *typedCall) ints(all []int64) *typedCall {
 }
 
 func (c *typedCall) uint(n uint64) *typedCall {
-	c.cmd.args.enc = resp.AppendBulkUint(c.next(0), n)
+	c.cmd.args.Enc = resp.AppendBulkUint(c.next(0), n)
 	return c
 }
 
 func (c *typedCall) float(f float64) *typedCall {
-	c.cmd.args.enc = resp.AppendBulkFloat(c.next(0), f)
+	c.cmd.args.Enc = resp.AppendBulkFloat(c.next(0), f)
 	return c
 }
 

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // opScriptArgs starts a call without a name, which only encodes arguments.
-var opScriptArgs = &opcode{entry: table["EVALSHA"]}
+var opScriptArgs = &opcode{entry: command.Entries["EVALSHA"]}
 
 // RunScript is [Client.EvalScript] with the arguments and result of Eval and the settings of
 // [Client.With]. On a Conn or custom Doer it sends the source.
@@ -26,8 +27,8 @@ func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args
 		return Reply{}, encoded.invalid
 	}
 	cmd, err := c.shared.evalScript(ctx, s, c.settings, keys, func(cmd *Cmd) *Cmd {
-		cmd.args.n += encoded.cmd.args.n
-		return cmd.encoded(append(cmd.args.enc, encoded.cmd.args.enc...))
+		cmd.args.N += encoded.cmd.args.N
+		return cmd.encoded(append(cmd.args.Enc, encoded.cmd.args.Enc...))
 	})
 	if err != nil {
 		return Reply{}, err
@@ -69,14 +70,14 @@ func (c *typedCall) scalars(args []any) *typedCall {
 		case v.Kind() == reflect.String:
 			c.str(v.String())
 		case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
-			c.cmd.args.enc = resp.AppendBulk(c.next(v.Len()), v.Bytes())
+			c.cmd.args.Enc = resp.AppendBulk(c.next(v.Len()), v.Bytes())
 		case v.CanInt() && !duration:
 			c.int(v.Int())
 		case v.CanUint():
 			c.uint(v.Uint())
 		case v.Kind() == reflect.Float32:
 			var digits [64]byte
-			c.cmd.args.enc = resp.AppendBulk(c.next(0), strconv.AppendFloat(digits[:0], v.Float(), 'f', -1, 32))
+			c.cmd.args.Enc = resp.AppendBulk(c.next(0), strconv.AppendFloat(digits[:0], v.Float(), 'f', -1, 32))
 		case v.CanFloat():
 			c.float(v.Float())
 		case v.Kind() == reflect.Bool:

@@ -16,12 +16,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 func TestTypedValuesOfEverySizeRoundTrip(t *testing.T) {
 	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), t.Context()
 	p := c.Pipeline()
-	for _, size := range []int{0, 1, referenceFrom, spillFrom, largeFrom, 1 << 20, 2} {
+	for _, size := range []int{0, 1, referenceFrom, spillFrom, command.LargeFrom, 1 << 20, 2} {
 		want := strings.Repeat("v", size)
 		require.NoError(t, c.Set(ctx, "k", want))
 		got, err := c.Get(ctx, "k")

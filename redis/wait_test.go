@@ -10,7 +10,7 @@ import (
 
 func held(c *Cmd) time.Duration {
 	c.look()
-	return c.entry.holds(&c.args)
+	return c.entry.HoldTime(&c.args)
 }
 
 func TestTheBlockTimeOfACommandIsReadWhereTheCommandHasIt(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // A script answered "ERR Protocol error: no". That was taken for the server's word: the connection was cut, and what a
@@ -23,9 +24,9 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 		"ERR Protocol error: no", "ERR max number of clients reached", "ERR READONLY so", "ERR Error running script: mine",
 		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 127.0.0.1:1", "ASK 1 127.0.0.1:1",
 	}
-	for _, row := range refusals {
-		if row.v.Ran == fdengine.RanNo { // else it is what the server says about a script
-			words = append(words, row.code+" "+row.text+" mine")
+	for _, row := range failure.Refusals {
+		if row.Verdict.Ran == fdengine.RanNo { // else it is what the server says about a script
+			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
 	for _, protocol := range []int{2, 3} {

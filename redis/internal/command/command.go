@@ -1,6 +1,7 @@
 // Package command describes commands as a server's COMMAND reply does: arity, flags, key positions
 // and cluster routing policies. [Table] is generated from current servers, and [Parse] reads the
-// same facts at run time. Idempotence and connection state are left to package redis.
+// same facts at run time. An [Entry] adds what servers do not report, such as idempotence and
+// connection state. [Args] holds the encoded arguments of one command. The package does no I/O.
 package command
 
 //go:generate sh -c "go run ./gen table.go $(../../../.ci/matrix --path redis-8.8 valkey-9.1)"

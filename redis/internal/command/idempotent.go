@@ -1,4 +1,4 @@
-package redis
+package command
 
 // A command is Replay if running it twice in a row leaves the same data and gives the same reply as
 // running it once. That holds for commands with the readonly flag, for HELP subcommands and for the
@@ -32,27 +32,27 @@ const cacheableReads = `
 	ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCORE XLEN XRANGE XREVRANGE GEODIST GEOHASH
 	GEOPOS GEOSEARCH GEORADIUS_RO GEORADIUSBYMEMBER_RO TYPE DUMP DIGEST`
 
-// onlyExpiry says whether a SET has no options but those that set the expiry of the new value.
-func onlyExpiry(a *args) bool {
+// onlyExpiry reports whether a SET has no options other than an expiry.
+func onlyExpiry(a *Args) bool {
 	var c argCursor
-	for i := 3; i < a.count(); i += 2 {
+	for i := 3; i < a.Count(); i += 2 {
 		word := c.seek(a, i)
-		if !isWord(word, "EX") && !isWord(word, "PX") && !isWord(word, "EXAT") && !isWord(word, "PXAT") {
+		if !IsWord(word, "EX") && !IsWord(word, "PX") && !IsWord(word, "EXAT") && !IsWord(word, "PXAT") {
 			return false
 		}
 	}
 	return true
 }
 
-// answersOld says whether a SET has the option GET: a null is then the old value.
-func answersOld(a *args) bool {
+// AnswersOld reports whether a SET has the GET option, in which case a null reply is the old value.
+func AnswersOld(a *Args) bool {
 	var c argCursor
-	for i := 3; i < a.count(); i++ {
+	for i := 3; i < a.Count(); i++ {
 		word := c.seek(a, i)
 		switch {
-		case isWord(word, "GET"):
+		case IsWord(word, "GET"):
 			return true
-		case isWord(word, "NX"), isWord(word, "XX"), isWord(word, "KEEPTTL"):
+		case IsWord(word, "NX"), IsWord(word, "XX"), IsWord(word, "KEEPTTL"):
 		default: // all others have a value
 			i++
 		}

@@ -1,0 +1,256 @@
+// Package cache stores the replies of one primary for client-side caching, and invalidates them. It
+// does no I/O: package redis sends the reads and passes on the server's invalidations.
+package cache
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Cache holds replies by request. All come from one tracking connection, whose reader alone adds
+// them. It is safe for concurrent use. Stats, Lookup, Current, Track and Written accept a nil
+// Cache.
+type Cache struct {
+	limit        int                       // bytes
+	conn         atomic.Pointer[pool.Conn] // the tracking connection, or nil
+	hits, misses atomic.Uint64
+	writes       [stripes]atomic.Uint64 // of this client, by stripeOf their keys
+	opaque       atomic.Uint64          // writes of this client whose keys are not all known
+	synced       atomic.Uint64          // how many of those have had their invalidations delivered
+	mu           struct {
+		sync.RWMutex
+		replies map[string]*Reply // by arguments
+		keys    map[string]*cachedKey
+		bytes   int
+		fetches map[string]*Fetch // by arguments
+	}
+}
+
+// cachedKey groups the replies that one invalidation drops.
+type cachedKey struct {
+	requests []string // the encoded arguments of its replies
+	bytes    int
+	used     atomic.Bool // since the last eviction pass
+}
+
+// Reply is a cached reply. It is immutable.
+type Reply struct {
+	Frame string
+	Text  string // the part of frame that Cmd.Text returns, if that is a bulk string; else empty
+	until time.Time
+	key   *cachedKey
+}
+
+// New returns a cache of at most limit bytes.
+func New(limit int) *Cache {
+	s := &Cache{limit: limit}
+	s.mu.fetches = map[string]*Fetch{}
+	s.clearLocked()
+	return s
+}
+
+// Lookup returns the unexpired reply to a request, or nil. It also returns nil once the tracking
+// connection leads to a former primary.
+func (s *Cache) Lookup(a *command.Args) *Reply {
+	if s == nil || a.Extra != nil || !a.Named {
+		return nil
+	}
+	if conn := s.conn.Load(); conn == nil || conn.ShouldHandoff() {
+		return nil
+	}
+	s.mu.RLock()
+	r := s.mu.replies[string(a.Enc)]
+	s.mu.RUnlock()
+	if r == nil || time.Until(r.until) <= 0 {
+		return nil
+	}
+	return r
+}
+
+// Fetch is a read in flight, shared by concurrent misses.
+type Fetch struct {
+	request  string
+	failFast bool
+	done     chan struct{}
+	err      error // valid once done is closed
+}
+
+// Join returns the fetch for a request. The leader must send the read and then call Finish.
+func (s *Cache) Join(a *command.Args, failFast bool) (f *Fetch, leader bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f = s.mu.fetches[string(a.Enc)]; f != nil {
+		return f, false
+	}
+	f = &Fetch{request: string(a.Enc), failFast: failFast, done: make(chan struct{})}
+	s.mu.fetches[f.request] = f
+	return f, true
+}
+
+// Finish releases the callers that wait for f.
+func (s *Cache) Finish(f *Fetch, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.fetches, f.request)
+	f.err = err
+	close(f.done)
+}
+
+// overhead approximates the memory of a reply or key beyond its bytes.
+const overhead = 200
+
+// Keep stores the reply to a read of key, unless this client may have written the key since the
+// read was sent.
+func (s *Cache) Keep(a *command.Args, key, frame []byte, until time.Time, sent Version) {
+	size := len(a.Enc) + len(frame) + overhead
+	if len(key)+size+overhead > s.limit {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writes[stripeOf(key)].Load() != sent.writes {
+		return
+	}
+	k := s.mu.keys[string(key)]
+	if k == nil {
+		k = &cachedKey{bytes: len(key) + overhead}
+		s.mu.keys[string(key)] = k
+		s.mu.bytes += k.bytes
+	}
+	request, r := string(a.Enc), &Reply{Frame: string(frame), until: until, key: k}
+	reader := resp.NewReader(frame)
+	if text, err := reader.Bytes(); err == nil && frame[0] == byte(resp.TypeBulk) {
+		end := len(r.Frame) - len("\r\n")
+		r.Text = r.Frame[end-len(text) : end]
+	}
+	if old := s.mu.replies[request]; old != nil {
+		size -= len(request) + len(old.Frame) + overhead
+	} else {
+		k.requests = append(k.requests, request)
+	}
+	s.mu.replies[request] = r
+	k.bytes += size
+	s.mu.bytes += size
+	k.used.Store(true)
+	s.makeRoomLocked()
+}
+
+// makeRoomLocked evicts keys in map order until the rest fits. It spares keys that were used since
+// the last pass, up to 16 in a row.
+func (s *Cache) makeRoomLocked() {
+	for passed := 0; s.mu.bytes > s.limit; {
+		for key, k := range s.mu.keys {
+			if passed < 16 && k.used.Swap(false) {
+				passed++
+				continue
+			}
+			s.dropLocked(key)
+			if passed = 0; s.mu.bytes <= s.limit {
+				break
+			}
+		}
+	}
+}
+
+func (s *Cache) dropLocked(key string) {
+	if k := s.mu.keys[key]; k != nil {
+		s.mu.bytes -= k.bytes
+		delete(s.mu.keys, key)
+		for _, request := range k.requests {
+			delete(s.mu.replies, request)
+		}
+	}
+}
+
+// Invalidate drops the keys that r lists, or all keys if r holds a null.
+func (s *Cache) Invalidate(r resp.Reader) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.Null() {
+		s.clearLocked()
+		return
+	}
+	n, err := r.Array()
+	for ; n > 0 && err == nil; n-- {
+		var key string
+		if key, err = r.Text(); err == nil {
+			s.dropLocked(key)
+		}
+	}
+}
+
+func (s *Cache) clearLocked() {
+	s.mu.replies, s.mu.keys, s.mu.bytes = map[string]*Reply{}, map[string]*cachedKey{}, 0
+}
+
+// Track empties the cache and makes conn, which may be nil, the tracking connection.
+func (s *Cache) Track(conn *pool.Conn) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conn.Store(conn)
+	s.clearLocked()
+}
+
+// Hit is like Lookup, and counts the reply as used.
+func (s *Cache) Hit(a *command.Args) *Reply {
+	r := s.Lookup(a)
+	if r != nil {
+		if !r.key.used.Load() {
+			r.key.used.Store(true)
+		}
+		s.hits.Add(1)
+	}
+	return r
+}
+
+// Miss counts a read that goes to the server.
+func (s *Cache) Miss() { s.misses.Add(1) }
+
+// Stats has the fields of redis.CacheStats.
+type Stats struct {
+	Keys, Bytes  int
+	Hits, Misses uint64
+}
+
+// Stats returns a snapshot.
+func (s *Cache) Stats() Stats {
+	if s == nil {
+		return Stats{}
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return Stats{Keys: len(s.mu.keys), Bytes: s.mu.bytes, Hits: s.hits.Load(), Misses: s.misses.Load()}
+}
+
+// fetchWait bounds the wait for another caller's read, which cannot finish if the waiter is a
+// callback on the reader.
+const fetchWait = 5 * time.Second
+
+// Await waits for the fetch. Waiters share its failure in an outage, so that none waits for
+// MaxOutage twice.
+func (f *Fetch) Await(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := failure.Within(ctx, timeout)
+	defer cancel()
+	select {
+	case <-f.done:
+		if e, ok := errors.AsType[*fdengine.CallError](f.err); ok && !f.failFast && e.Class == fdengine.ErrUnavailable {
+			return failure.NotSent(e.Class, e.Cause)
+		}
+	case <-ctx.Done():
+		return failure.Canceled(ctx, fdengine.NotSent)
+	case <-time.After(fetchWait):
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package cache
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+// Read your own writes. The server sends an invalidation after the reply to the write, or on another
+// connection, so the writer could read the cache first. The client therefore invalidates locally
+// before it returns the reply. A script or an unknown command may also write keys that it does not
+// name: after one, a cache hit first waits for a round trip on the tracking connection, whose reply
+// follows all invalidations.
+
+// stripes is the number of write counters that keys are hashed to.
+const stripes = 1024
+
+func stripeOf(key []byte) uint64 { return xxhash.Sum64(key) % stripes }
+
+// Written invalidates what the encoded requests may have changed. It is called on any connection,
+// after their reply arrives and before their caller sees it.
+func (s *Cache) Written(requests []byte) {
+	for s != nil && len(requests) > 0 {
+		a, n, err := command.Split(requests)
+		if err != nil || n > len(requests) { // a custom Command may use the inline format
+			s.opaque.Add(1)
+			return
+		}
+		requests = requests[n:]
+		switch e, name := command.Lookup(&a); {
+		case name == "FLUSHALL", name == "FLUSHDB", name == "SWAPDB":
+			s.dropAll()
+		case e.Writes:
+			e.EachKey(&a, false, func(key []byte) bool { s.drop(key); return true })
+			if e.Script || !e.Known {
+				s.opaque.Add(1)
+			}
+		}
+	}
+}
+
+// drop removes a key, and prevents reads in flight from caching its old value.
+func (s *Cache) drop(key []byte) {
+	s.writes[stripeOf(key)].Add(1)
+	s.mu.RLock()
+	cached := s.mu.keys[string(key)] != nil
+	s.mu.RUnlock()
+	if cached {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.dropLocked(string(key))
+	}
+}
+
+// dropAll is drop for every key.
+func (s *Cache) dropAll() {
+	for i := range s.writes {
+		s.writes[i].Add(1)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.clearLocked()
+}
+
+// Current reports whether the invalidations of all opaque writes have arrived.
+func (s *Cache) Current() bool { return s != nil && s.opaque.Load() <= s.synced.Load() }
+
+// MarkSynced records a reply to a request that was sent after n opaque writes.
+func (s *Cache) MarkSynced(n uint64) {
+	for old := s.synced.Load(); old < n && !s.synced.CompareAndSwap(old, n); {
+		old = s.synced.Load()
+	}
+}
+
+// Version is a snapshot of the write counters, taken before a read is sent.
+type Version struct {
+	writes uint64 // of the stripe of the read's key
+	Opaque uint64 // see Cache.Opaque
+}
+
+// Version returns the counters for a read of key.
+func (s *Cache) Version(key []byte) Version {
+	return Version{s.writes[stripeOf(key)].Load(), s.opaque.Load()}
+}
+
+// Opaque returns the number of this client's writes whose keys are not all known.
+func (s *Cache) Opaque() uint64 { return s.opaque.Load() }
+
+// Synced reports whether the invalidations of the first n opaque writes have arrived.
+func (s *Cache) Synced(n uint64) bool { return s.synced.Load() >= n }

@@ -1,0 +1,137 @@
+package command
+
+import (
+	"bytes"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Args holds the name and arguments of a command. They are encoded as they are added, so that
+// submitting copies one buffer. Large ones are kept by reference until then.
+type Args struct {
+	Enc   []byte
+	Extra *Extra // usually nil
+	N     int32
+	Named bool // the first argument is text
+}
+
+// Extra holds the fields that few commands need, which keeps Args small.
+type Extra struct {
+	Payloads []Payload     // in order; Enc has only their headers
+	Invalid  error         // why the command cannot be sent
+	Waited   time.Duration // for the last COMMAND INFO; it counts against the timeout
+	Order    *ReplyOrder   // set while the command is in a pipeline with exposed reads
+}
+
+// EnsureExtra returns a.Extra, allocating it if needed.
+func (a *Args) EnsureExtra() *Extra {
+	if a.Extra == nil {
+		a.Extra = new(Extra)
+	}
+	return a.Extra
+}
+
+// Refuse records a reason why the command cannot be sent.
+func (a *Args) Refuse(err error) { a.EnsureExtra().Invalid = errors.Join(a.EnsureExtra().Invalid, err) }
+
+// Payloads returns the arguments that are kept by reference.
+func (a *Args) Payloads() []Payload {
+	if a.Extra == nil {
+		return nil
+	}
+	return a.Extra.Payloads
+}
+
+// Count returns the number of arguments, including the name.
+func (a *Args) Count() int { return int(a.N) }
+
+// Payload is an argument that is kept by reference, in String or Bytes. It belongs at Enc[At:].
+type Payload struct {
+	At     int
+	String string
+	Bytes  []byte
+}
+
+// LargeFrom is the size in bytes from which an argument is not copied when it is added.
+const LargeFrom = 16 << 10
+
+// AddPayload appends an argument by reference. The caller increments N.
+func (a *Args) AddPayload(size int, l Payload) {
+	a.Enc = append(strconv.AppendInt(append(a.Enc, '$'), int64(size), 10), "\r\n\r\n"...)
+	more := a.EnsureExtra()
+	more.Payloads = append(more.Payloads, Payload{})
+	last := &more.Payloads[len(more.Payloads)-1] // copying l whole would stall on its recent stores
+	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
+}
+
+// AppendTo appends the request.
+func (a *Args) AppendTo(dst []byte) []byte { return a.AppendWith(dst, a.Payloads()) }
+
+// AppendWith appends the request with only the given payloads.
+func (a *Args) AppendWith(dst []byte, large []Payload) []byte {
+	dst = resp.AppendArrayHeader(dst, int(a.N))
+	from := 0
+	for _, l := range large {
+		dst = append(append(append(dst, a.Enc[from:l.At]...), l.String...), l.Bytes...)
+		from = l.At
+	}
+	return append(dst, a.Enc[from:]...)
+}
+
+// At returns the argument at an index, which must exist. The result aliases a, unless the argument
+// is a Payload, which is copied.
+func (a *Args) At(at int) []byte {
+	var c argCursor
+	return c.seek(a, at)
+}
+
+// argCursor remembers a position in args, so that reading them in ascending order takes linear time.
+type argCursor struct{ index, pos, large int }
+
+// seek is like Args.At.
+func (c *argCursor) seek(a *Args, at int) []byte {
+	if at < c.index {
+		*c = argCursor{}
+	}
+	for large := a.Payloads(); ; c.index++ {
+		size, from := 0, c.pos+1 // after the dollar
+		for ; a.Enc[from] != '\r'; from++ {
+			size = size*10 + int(a.Enc[from]-'0')
+		}
+		from += 2
+		if c.large < len(large) && large[c.large].At == from {
+			if c.index == at {
+				return append([]byte(large[c.large].String), large[c.large].Bytes...)
+			}
+			c.large, size = c.large+1, 0
+		}
+		if c.index == at {
+			return a.Enc[from : from+size : from+size]
+		}
+		c.pos = from + size + 2
+	}
+}
+
+// AppendUpper appends text in capitals. It returns nil if text exceeds the capacity of dst or
+// contains '|', which separates a subcommand in the table.
+func AppendUpper(dst, text []byte) []byte {
+	if len(dst)+len(text) > cap(dst) || bytes.IndexByte(text, '|') >= 0 {
+		return nil
+	}
+	for _, c := range text {
+		if 'a' <= c && c <= 'z' {
+			c -= 'a' - 'A'
+		}
+		dst = append(dst, c)
+	}
+	return dst
+}
+
+// IsWord reports whether text is word in any letter case.
+func IsWord(text []byte, word string) bool {
+	return len(text) == len(word) && strings.EqualFold(string(text), word)
+}

@@ -1,0 +1,101 @@
+package command
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	maxCatalog = 1024 // names in a catalog
+	MaxName    = 128  // bytes of a name that is looked up
+
+	DescribedFor = time.Minute // until a description, or a denial, is refreshed
+	missingFor   = time.Second // until a missing command is looked up again: a module may be loaded
+)
+
+// Catalog caches the server's descriptions of commands that the table lacks. The zero value is
+// ready. Reading takes no lock.
+type Catalog struct {
+	mu     sync.Mutex // serializes writers
+	byName atomic.Pointer[map[string]*Description]
+}
+
+// Description is the result of one lookup.
+type Description struct {
+	Entry   *Entry            // nil: there is none
+	Subs    map[string]*Entry // by the name of the subcommand
+	Expires time.Time
+	Pending atomic.Bool // a background lookup is under way
+}
+
+func (c *Catalog) Get(name []byte) *Description {
+	if m := c.byName.Load(); m != nil {
+		return (*m)[string(name)]
+	}
+	return nil
+}
+
+// Put stores d, unless that would replace another description than old. A full catalog drops the
+// names that are not commands first, so that misspelled ones do not evict the others.
+func (c *Catalog) Put(name string, old, d *Description) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := map[string]*Description{}
+	if m := c.byName.Load(); m != nil {
+		next = maps.Clone(*m)
+	}
+	if next[name] != nil && next[name] != old {
+		return false
+	}
+	if delete(next, name); len(next) >= maxCatalog {
+		maps.DeleteFunc(next, func(_ string, d *Description) bool { return d.Entry == nil })
+		maps.DeleteFunc(next, func(string, *Description) bool { return len(next) >= maxCatalog })
+	}
+	next[name] = d
+	c.byName.Store(&next)
+	return true
+}
+
+// NewDescription converts a parsed COMMAND INFO reply.
+func NewDescription(infos []Info) *Description {
+	if len(infos) == 0 {
+		return &Description{Expires: time.Now().Add(missingFor)}
+	}
+	d := &Description{Expires: time.Now().Add(DescribedFor), Entry: learnedEntry(&infos[0]), Subs: map[string]*Entry{}}
+	for _, info := range infos[1:] {
+		_, sub, _ := strings.Cut(info.Name, "|")
+		d.Subs[sub] = learnedEntry(&info)
+	}
+	return d
+}
+
+// learnedEntry uses the table for a renamed command, which servers report under its original name.
+func learnedEntry(info *Info) *Entry {
+	builtin := Entries[info.Name]
+	if builtin == nil {
+		return newEntry(info)
+	}
+	e := *builtin
+	e.Known, e.Cacheable = false, false
+	if e.variant != nil {
+		e.variant = new(*e.variant)
+		e.variant.Known = false
+	}
+	return &e
+}
+
+// EntryFor returns the entry for these arguments, or the cautious one if d has none.
+func (d *Description) EntryFor(a *Args) *Entry {
+	e := d.Entry
+	if e != nil && (e.Container || len(d.Subs) > 0) && a.Count() > 1 {
+		var room [MaxName]byte
+		e = d.Subs[string(AppendUpper(room[:0], a.At(1)))]
+	}
+	if e == nil {
+		e, _ = Lookup(a)
+	}
+	return e.With(a)
+}

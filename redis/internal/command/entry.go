@@ -1,0 +1,157 @@
+package command
+
+import (
+	"strings"
+
+	"github.com/fdengine/fullduplex/carry"
+)
+
+// Entry describes a command or subcommand. Entries are shared and immutable.
+type Entry struct {
+	Word      string // in capitals, NAME or NAME|SUB
+	Class     carry.Class
+	Conflict  Conflict
+	Hold      HoldForm // where a blocking command has its timeout
+	Known     bool     // it is in the built-in table
+	Script    bool     // its reply may come from a user's script
+	Container bool     // it is a container: look up NAME|SUB
+	Writes    bool     // it may modify data
+	Cacheable bool     // Client.Cached may keep its reply
+	Replica   bool     // see replicaServes
+	Key       KeyRule
+	specs     []KeySpec
+
+	// In a cluster:
+	routing
+	Keyspace  bool // see spansKeyspace
+	Unchecked bool // some servers do not check the slots of its keys; see slotGuard
+
+	variant *Entry // replaces this entry for certain options; see with
+}
+
+// MaxWord bounds the names in the table.
+const MaxWord = 40
+
+// The cautious entries for commands without a description: NoRetry writes whose first argument is
+// assumed to be the key.
+var (
+	unknownEntry    = &Entry{Writes: true, Key: firstArg, specs: []KeySpec{{Index: 1, Step: 1}}}
+	unknownSubEntry = &Entry{Writes: true, Key: bySpecs, specs: []KeySpec{{Index: 2, Step: 1}}}
+)
+
+// Guessed reports whether neither the table nor the server has described the command.
+func (e *Entry) Guessed() bool { return e.Word == "" }
+
+// newEntry derives an entry from the server's description alone.
+func newEntry(info *Info) *Entry {
+	e := &Entry{Word: info.Name, Writes: info.Flags&Write != 0, Key: keyRuleOf(info), specs: info.Keys}
+	if info.Flags&ReadOnly != 0 && !e.Writes {
+		e.Class = carry.Replay
+	}
+	if info.Flags&Blocking != 0 {
+		e.Conflict, e.Hold = Blocks, holdUnknown
+	}
+	e.routing, e.Keyspace = routingOf(info), spansKeyspace(info)
+	return e
+}
+
+// Entries is the generated table plus what COMMAND does not report.
+var Entries = buildTable()
+
+func buildTable() map[string]*Entry {
+	t := make(map[string]*Entry, len(Table))
+	for name, info := range Table {
+		t[name] = newEntry(info)
+		t[name].Replica = replicaServes(info)
+	}
+	for why, names := range stateful {
+		for name := range strings.FieldsSeq(names) {
+			if t[name] == nil {
+				t[name] = &Entry{Word: name}
+			}
+			t[name].Conflict = why
+		}
+	}
+	for hold, names := range timeouts {
+		for name := range strings.FieldsSeq(names) {
+			t[name].Hold = hold
+		}
+	}
+	for name := range strings.FieldsSeq(idempotentWrites + " " + introspection) {
+		t[name].Class = carry.Replay
+	}
+	for name := range strings.FieldsSeq(cacheableReads) {
+		t[name].Cacheable = true
+	}
+	for name, e := range t {
+		e.Known = true
+		if strings.HasPrefix(name, "EVAL") || strings.HasPrefix(name, "FCALL") {
+			e.Script, e.Writes = true, e.Class != carry.Replay
+		}
+		if parent, sub, ok := strings.Cut(name, "|"); ok {
+			if t[parent].Container = true; sub == "HELP" {
+				e.Class = carry.Replay
+			}
+		}
+		if e.Conflict != Shares { // it concerns one connection, whatever its tips say
+			e.Scope = OneMaster
+		}
+		if e.Conflict == subscribes {
+			e.Key = NoKey
+		}
+	}
+	t["PUBLISH"].Key = firstArg // routing by channel keeps its messages in order
+	t["MSETEX"].Unchecked = true
+
+	vary := func(name string) *Entry {
+		t[name].variant = new(*t[name])
+		return t[name].variant
+	}
+	vary("SET").Class = carry.NoRetry
+	vary("XREAD").Conflict = Shares
+	vary("XREADGROUP").Conflict = Shares
+	vary("CLUSTER|SLOT-STATS").Scope = EachMaster
+	return t
+}
+
+// With returns the entry that applies to these arguments.
+func (e *Entry) With(a *Args) *Entry {
+	if e.variant == nil {
+		return e
+	}
+	var varies bool
+	switch e.Word {
+	case "SET":
+		varies = !onlyExpiry(a)
+	case "XREAD", "XREADGROUP":
+		varies = afterOption(a, 1, "BLOCK") == 0
+	case "CLUSTER|SLOT-STATS": // rankings cannot be concatenated
+		varies = a.Count() > 2 && IsWord(a.At(2), "ORDERBY")
+	}
+	if varies {
+		return e.variant
+	}
+	return e
+}
+
+// Lookup finds a command in the table without allocating. The name is empty for an unknown command,
+// and that of the container for an unknown subcommand.
+func Lookup(a *Args) (*Entry, string) {
+	if a.Count() == 0 {
+		return unknownEntry, ""
+	}
+	var room [MaxWord]byte
+	name := AppendUpper(room[:0], a.At(0))
+	e := Entries[string(name)]
+	if e == nil {
+		return unknownEntry, ""
+	}
+	if e.Container && a.Count() > 1 {
+		sub := Entries[string(AppendUpper(append(name, '|'), a.At(1)))]
+		if sub == nil {
+			return unknownSubEntry, e.Word
+		}
+		e = sub
+	}
+	return e.With(a), e.Word
+}

@@ -1,0 +1,99 @@
+package command
+
+// KeyRule is a shortcut to the first key of a command, which routing needs on every call.
+type KeyRule uint8
+
+const (
+	NoKey    KeyRule = iota
+	firstArg         // argument 1
+	bySpecs          // evaluate the key specs
+)
+
+func keyRuleOf(info *Info) KeyRule {
+	if len(info.Keys) == 0 {
+		return NoKey
+	}
+	if s := info.Keys[0]; s.Index == 1 && s.Keyword == "" && !s.Counted {
+		return firstArg
+	}
+	return bySpecs
+}
+
+// FirstKey returns the argument that selects the slot: a key, a channel or a CLUSTERSCAN cursor.
+func (e *Entry) FirstKey(a *Args) (key []byte, ok bool) {
+	switch {
+	case e.Key == NoKey || a.Count() < 2:
+		return nil, false
+	case e.Key == firstArg:
+		return a.At(1), true
+	}
+	e.EachKey(a, true, func(first []byte) bool {
+		key, ok = first, true
+		return false
+	})
+	return key, ok
+}
+
+// EachKey yields the keys, and with notKeys the other arguments that select a slot.
+func (e *Entry) EachKey(a *Args, notKeys bool, yield func([]byte) bool) {
+	// Key specs cannot locate the destination of SORT, and can mistake an option's value for a
+	// keyword. Servers parse the options of these commands too.
+	specs := e.specs
+	switch e.Word {
+	case "SORT":
+		specs = []KeySpec{specs[0], {Index: sortDestination(a), Step: 1}}
+	case "XREAD", "XREADGROUP":
+		specs = []KeySpec{{Index: afterOption(a, 1, "STREAMS"), Last: -1, Limit: 2, Step: 1}}
+	case "MIGRATE":
+		if specs = specs[:1]; a.Count() > 3 && len(a.At(3)) == 0 {
+			specs = []KeySpec{{Index: afterOption(a, 6, "KEYS"), Last: -1, Step: 1}}
+		}
+	}
+	var c argCursor
+	arg := func(i int) []byte { return c.seek(a, i) }
+	for i := range specs {
+		s := &specs[i]
+		if s.NotKey && !notKeys {
+			continue
+		}
+		for at, last := s.Range(a.Count(), arg); at <= last; at += s.Step {
+			if !yield(arg(at)) {
+				return
+			}
+		}
+	}
+}
+
+// sortDestination is the position after the last STORE option of a SORT, or 0.
+func sortDestination(a *Args) (at int) {
+	var c argCursor
+	for i := 2; i < a.Count()-1; i++ {
+		switch word := c.seek(a, i); {
+		case IsWord(word, "STORE"):
+			i++
+			at = i
+		case IsWord(word, "BY"), IsWord(word, "GET"):
+			i++
+		}
+	}
+	return at
+}
+
+// afterOption is the position after an option of XREAD, XREADGROUP or MIGRATE, or 0. It skips the values
+// of other options: a group or password may have the name of an option.
+func afterOption(a *Args, from int, option string) int {
+	var c argCursor
+	for i := from; i < a.Count(); i++ {
+		switch word := c.seek(a, i); {
+		case IsWord(word, option):
+			return i + 1
+		case IsWord(word, "STREAMS"):
+			return 0
+		case IsWord(word, "COUNT"), IsWord(word, "BLOCK"), IsWord(word, "CLAIM"), IsWord(word, "AUTH"):
+			i++
+		case IsWord(word, "GROUP"), IsWord(word, "AUTH2"):
+			i += 2
+		} // others, such as NOACK or those of a newer server, are taken to have no value
+	}
+	return 0
+}

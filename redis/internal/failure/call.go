@@ -1,0 +1,57 @@
+// Package failure classifies the error replies of Redis servers, removes secrets from them, and
+// builds the errors of calls that got no reply. It does no I/O.
+package failure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Within limits ctx by the timeout of a command, if d is positive.
+func Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if d <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, d, fdengine.ErrTimeout)
+}
+
+// Canceled returns the error of a command whose ctx is done.
+func Canceled(ctx context.Context, fate carry.Fate) *fdengine.CallError {
+	e := &fdengine.CallError{Fate: fate, Cause: ctx.Err()}
+	if context.Cause(ctx) == fdengine.ErrTimeout {
+		e.Class = fdengine.ErrTimeout
+	}
+	return e
+}
+
+// NotSent returns the error of a command that certainly was not sent.
+func NotSent(class, cause error) error {
+	return &fdengine.CallError{Fate: carry.NotSent, Class: class, Cause: cause}
+}
+
+// Unavailable marks e as caused by an outage, and adds the reason if it is not nil.
+func Unavailable(e *fdengine.CallError, why error) error {
+	e.Cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, e.Cause)
+	if why != nil {
+		e.Cause = fmt.Errorf("%w: %w", e.Cause, why)
+	}
+	return e
+}
+
+// WithFate turns the error of an auxiliary request into that of the caller's command. It keeps the
+// class and cause, and drops the request's own fate.
+func WithFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
+	e := &fdengine.CallError{Fate: fate, Cause: err}
+	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {
+		e.Class, e.Cause = inner.Class, inner.Cause
+	}
+	if context.Cause(ctx) == fdengine.ErrTimeout {
+		e.Class = fdengine.ErrTimeout
+	}
+	return e
+}

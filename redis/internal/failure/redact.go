@@ -1,0 +1,87 @@
+package failure
+
+import (
+	"slices"
+	"strings"
+)
+
+// standardCodes are the error codes that servers define. Any other code may be data: a script can
+// return whatever it likes as an error.
+var standardCodes = strings.Fields(`ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INPROG
+	INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGOODSLAVE NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM
+	NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE`)
+
+// fixedAuthError reports whether frame is an authentication error that quotes nothing. Masking a
+// part of such a well-known text would reveal the password.
+func fixedAuthError(frame []byte) bool {
+	switch strings.TrimRight(string(frame[1:]), ".\r\n") {
+	case "WRONGPASS invalid username-password pair or user is disabled", "WRONGPASS invalid username-password pair",
+		"NOAUTH Authentication required", "ERR invalid password", "ERR Client sent AUTH, but no password is set":
+		return true
+	}
+	return false
+}
+
+// insideWord reports whether there is an ASCII letter on both sides of offset i.
+func insideWord(text string, i int) bool {
+	letter := func(c byte) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+	return i > 0 && i < len(text) && letter(text[i-1]) && letter(text[i])
+}
+
+// Redact masks secret and long pieces of it in text: servers truncate what they quote, and replace
+// line ends with spaces. It keeps at most 4 KiB of text, to bound the search.
+func Redact(text, secret string) string {
+	text = text[:min(len(text), 4096)]
+	secret = strings.NewReplacer("\r", " ", "\n", " ").Replace(secret)
+	least := min(8, len(secret)) // so many bytes in a row are a quotation
+	var b strings.Builder
+	for whole := text; len(text) > 0; {
+		n := 0
+		for n < len(text) && strings.Contains(secret, text[:n+1]) {
+			n++
+		}
+		// Masking a short secret inside the server's own words would reveal it.
+		at := len(whole) - len(text)
+		if n >= least && (n >= 8 || !insideWord(whole, at) && !insideWord(whole, at+n)) {
+			b.WriteString("***")
+		} else {
+			n = 1
+			b.WriteByte(text[0])
+		}
+		text = text[n:]
+	}
+	return b.String()
+}
+
+// ParseRedacted is Parse without any quotation of secret, which may be empty.
+func ParseRedacted(frame []byte, secret string) *Reply {
+	e := Parse(frame)
+	if e != nil && secret != "" && !fixedAuthError(frame) {
+		e.Message = Redact(e.Message, secret)
+		// A known code quotes nothing, even if a short password happens to be part of it.
+		if !Permanent(&Reply{Code: e.Code}) && !slices.ContainsFunc(Refusals, func(r refusal) bool { return r.Code == e.Code }) {
+			e.Code = Redact(e.Code, secret)
+		}
+	}
+	return e
+}
+
+// SafeCode returns a standard code unchanged and "_OTHER" for any other, for use in telemetry.
+func SafeCode(code string) string {
+	if slices.Contains(standardCodes, code) {
+		return code
+	}
+	return "_OTHER"
+}
+
+// Reword returns an error that wraps cause and has another text.
+func Reword(cause error, text string) error { return &redactedError{cause, text} }
+
+type redactedError struct {
+	cause error
+	text  string
+}
+
+func (e *redactedError) Error() string { return e.text }
+
+func (e *redactedError) Unwrap() error { return e.cause }

@@ -1,0 +1,169 @@
+package failure
+
+import (
+	"errors"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Reply is an error reply. It has the fields of redis.ServerError, so their pointers convert.
+type Reply struct{ Code, Message string }
+
+// Split separates the code of an error reply from its message.
+func Split(e resp.Error) *Reply {
+	code := e.Code()
+	return &Reply{Code: code, Message: strings.TrimPrefix(string(e[len(code):]), " ")}
+}
+
+// Parse returns the error reply in a whole frame, or nil if the frame is not an error.
+func Parse(frame []byte) *Reply {
+	if len(frame) == 0 || strings.IndexByte("-!|", frame[0]) < 0 {
+		return nil
+	}
+	r := resp.NewReader(frame)
+	_, err := r.Bytes()
+	if e, ok := errors.AsType[resp.Error](err); ok {
+		return Split(e)
+	}
+	return nil
+}
+
+// refusal is one row of Refusals.
+type refusal struct {
+	Code    string           // exact
+	Text    string           // prefix of the message, in any letter case; empty: any
+	Verdict fdengine.Verdict // Judge fills in Hint
+}
+
+// Refusals lists the error replies that need a retry, a redirect or a new connection. The first
+// matching row applies. Any other error is delivered to the caller, and the connection is kept.
+// That includes MISCONF and OOM, which last until someone repairs the server.
+var Refusals = []refusal{
+	{Code: "LOADING", Verdict: notHere},
+	{Code: "MASTERDOWN", Verdict: notHere},
+	{Code: "READONLY", Text: "Can not run script", Verdict: fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
+	{Code: "READONLY", Verdict: notHere},
+	{Code: "ERR", Text: "READONLY", Verdict: notHere}, // as some proxies word it
+	{Code: "BUSY", Verdict: Later},
+	{Code: "TRYAGAIN", Verdict: Later},
+	{Code: "CLUSTERDOWN", Verdict: Later},
+	{Code: "NOREPLICAS", Verdict: Later},
+	{Code: "UNBLOCKED", Text: "client unblocked via", Verdict: fdengine.Verdict{Ran: fdengine.RanNo}},
+	{Code: "UNBLOCKED", Text: "the stream key no longer exists", Verdict: Later}, // deleted, or migrated
+	{Code: "UNBLOCKED", Verdict: notHere},
+	{Code: "MOVED", Verdict: redirect},
+	{Code: "ASK", Verdict: redirect},
+	{Code: "REDIRECT", Verdict: notHere}, // the next dial finds the primary
+	{Code: "NOAUTH", Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Retire}},
+	{Code: "ERR", Text: "Protocol error", Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},
+	{Code: "ERR", Text: MaxClients, Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},
+}
+
+var (
+	// Later means that nothing ran, and the same connection may accept the command later.
+	Later = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
+	// notHere is like Later, but the command needs a new connection.
+	notHere  = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}
+	redirect = fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
+)
+
+// AskingRequest precedes a command that follows an ASK redirect.
+const AskingRequest = "*1\r\n$6\r\nASKING\r\n"
+
+// MaxClients comes instead of the first reply when the server accepts no more connections.
+const MaxClients = "max number of clients reached"
+
+// Judge returns the verdict on an error reply, which may be nil. The verdict's Err is left to the
+// caller, to be made from cause. host completes a redirect that names only a port.
+func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
+	if e == nil {
+		return fdengine.Verdict{}, nil
+	}
+	for _, row := range Refusals {
+		if row.Code != e.Code || !HasPrefixFold(e.Message, row.Text) {
+			continue
+		}
+		v := row.Verdict
+		if v.Then == fdengine.Reroute {
+			v.Hint.Addr = RedirectAddr(e.Message, host)
+			if e.Code == "ASK" {
+				v.Hint.Prefix, v.Hint.Frames = []byte(AskingRequest), 1
+			}
+		}
+		// A command inside a script or function was refused: what that did before has taken effect.
+		// Servers since 7.0 add the place to the error.
+		if v.Then != fdengine.Deliver && (strings.Contains(e.Message, " script: ") || strings.Contains(e.Message, "@user_")) {
+			v.Ran = fdengine.RanMaybe
+		}
+		return v, e
+	}
+	// Older servers wrap such a refusal in an ERR.
+	if _, in, ok := strings.Cut(e.Message, ": -"); ok && e.Code == "ERR" && HasPrefixFold(e.Message, "Error running script") {
+		if v, inner := Judge(Split(resp.Error(in)), host); v.Then == fdengine.RetryHere {
+			v.Ran = fdengine.RanMaybe
+			return v, inner
+		}
+	}
+	return fdengine.Verdict{}, nil
+}
+
+// HasPrefixFold is strings.HasPrefix in any letter case.
+func HasPrefixFold(s, prefix string) bool {
+	return len(s) >= len(prefix) && strings.EqualFold(s[:len(prefix)], prefix)
+}
+
+// RedirectAddr reads host:port from the last word of a redirect. The port follows the last colon,
+// so bare IPv6 addresses work; an empty host means the host that answered, which may be unknown
+// here. The result is empty when the message names no usable address.
+func RedirectAddr(message, host string) string {
+	word := message[strings.LastIndexByte(message, ' ')+1:]
+	i := strings.LastIndexByte(word, ':')
+	if i < 0 {
+		return ""
+	}
+	if port, err := strconv.ParseUint(word[i+1:], 10, 16); err != nil || port == 0 {
+		return ""
+	}
+	if i > 0 {
+		host = strings.TrimSuffix(strings.TrimPrefix(word[:i], "["), "]")
+	}
+	if host == "?" || len(host) > 255 {
+		return ""
+	}
+	return net.JoinHostPort(host, word[i+1:])
+}
+
+// UnknownCommand reports whether the message of an ERR reply rejects the command itself.
+func UnknownCommand(message string) bool {
+	message = strings.ToLower(message)
+	return strings.Contains(message, "unknown") || strings.Contains(message, "support") || strings.Contains(message, "not allowed")
+}
+
+// Advice explain authentication errors, by reply code.
+var Advice = map[string]string{
+	"NOAUTH":    "the server wants a password, set Password in Options or in the URL",
+	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
+}
+
+// Permanent reports whether a new connection with the same settings would get the same refusal.
+func Permanent(e *Reply) bool {
+	switch e.Code {
+	case "WRONGPASS", "NOPERM", "NOAUTH":
+		return true
+	case "ERR":
+		for _, text := range []string{
+			"invalid password", "Client sent AUTH, but no password", "AUTH <password> called without any password",
+			"DB index is out of range", "invalid DB index", "SELECT is not allowed in cluster mode", "This instance has cluster support disabled", "value is not an integer",
+			"wrong number of arguments", "No such master with that name",
+		} {
+			if HasPrefixFold(e.Message, text) {
+				return true
+			}
+		}
+	}
+	return false
+}
