@@ -11,68 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/cache"
 )
 
-// Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of
-// this process if it has the reply:
-//
-//	name, err := redis.Ask(ctx, c.Cached(time.Minute), redis.Get("name"), (*redis.Cmd).Text)
-//
-// A cached read sees every write of this client whose reply was delivered before the read began. A
-// write of another client is seen once the server's invalidation arrives; servers send none for
-// SWAPDB. A reply is also dropped after ttl, when its key expires, and when the connection is lost.
-// A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
-// bounds how stale a reply can be.
-//
-// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
-// same reply at once one asks the server.
-func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
-
-type cached struct {
-	client *Client
-	ttl    time.Duration
-}
-
-// Do implements Doer.
-func (d cached) Do(ctx context.Context, cmd fdengine.Command) (err error) {
-	c := d.client
-	if c.tracer != nil {
-		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return cached{d.client.untraced, d.ttl}.Do(ctx, cmd) })
-	}
-	read, ok := cmd.(*Cmd)
-	if ok && c.cache.Current() && read.answerFrom(c.cache) { // asked first: only what is cacheable is there
-		return nil
-	}
-	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
-		return c.Do(c.onPrimary(ctx), cmd)
-	}
-	if c.router != nil {
-		if c, err = c.router.client(cmd); err != nil {
-			return err
-		}
-	}
-	opaque := c.cache.Opaque()
-	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
-		return err
-	}
-	if f, leader := c.cache.Join(&read.args, read.fast); leader {
-		defer func() { c.cache.Finish(f, err) }()
-	} else if !read.fast {
-		if err := f.Await(ctx, read.timeout); err != nil {
-			return err
-		}
-	}
-	if hit, err := c.fromCache(ctx, read, opaque); hit || err != nil {
-		return err
-	}
-	c.cache.Miss()
-	t := &trackedRead{Cmd: read, cache: c.cache, asked: time.Now(), ttl: d.ttl, cluster: d.client.router != nil}
-	err = c.engine.Do(ctx, t)
-	if t.again || t.cluster && errors.Is(err, fdengine.ErrClosed) { // the shard may have left
-		return d.client.Do(d.client.onPrimary(ctx), cmd)
-	}
-	return err
-}
-
-// cacheable says whether the reply stays the same until the key changes.
+// cacheable reports whether the reply stays the same until the key changes.
 func (c *Cmd) cacheable() bool {
 	if c.check() != nil || !c.entry.Cacheable || c.args.Extra != nil {
 		return false
@@ -81,12 +20,9 @@ func (c *Cmd) cacheable() bool {
 	return ok
 }
 
-// trackedRead is a read whose reply the cache keeps. It goes in a transaction that the server is told
-// to track, with the question when the key expires.
-//
-// The reader of the connection gets replies, and the word that a key has changed, in the order in
-// which the server has said them, and nothing comes between the two parts of the transaction. So what
-// the cache has is what the server said last.
+// trackedRead is a read whose reply the cache keeps. It runs in a tracked transaction with a PTTL
+// of its key. The connection's reader sees replies and invalidations in the server's order, so the
+// cache always holds the server's latest state.
 type trackedRead struct {
 	*Cmd
 	cache   *cache.Cache
@@ -149,24 +85,24 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 }
 
 // answered is the engine's OnReply for a client with a cache.
-func (c *Client) answered(request []byte) {
-	c.cache.Written(request)
-	if f := c.options.Engine.OnReply; f != nil {
+func (n *node) answered(request []byte) {
+	n.cache.Written(request)
+	if f := n.options.Engine.OnReply; f != nil {
 		f(request)
 	}
 }
 
-// invalidated is told of pushes on the shared connection.
-func (c *Client) invalidated(frame []byte) {
+// invalidated handles the pushes on the shared connection.
+func (n *node) invalidated(frame []byte) {
 	r := resp.NewReader(frame)
-	if n, err := r.Array(); err == nil && n == 2 {
+	if count, err := r.Array(); err == nil && count == 2 {
 		if word, err := r.Text(); err == nil && word == "invalidate" {
-			c.cache.Invalidate(r)
+			n.cache.Invalidate(r)
 			return
 		}
 	}
-	if c.options.OnPush != nil {
-		c.options.OnPush(frame)
+	if n.options.OnPush != nil {
+		n.options.OnPush(frame)
 	}
 }
 
@@ -176,21 +112,21 @@ type CacheStats struct {
 	Hits, Misses uint64 // reads answered from memory, and by the server
 }
 
-// fromCache answers read from the cache, once the invalidations of the first n opaque writes have
+// fromCache answers read from the cache, once the invalidations of the first count opaque writes have
 // arrived. It reports false for a miss.
-func (c *Client) fromCache(ctx context.Context, read *Cmd, n uint64) (bool, error) {
-	if !c.cache.Synced(n) {
-		if c.cache.Lookup(&read.args) == nil {
+func (n *node) fromCache(ctx context.Context, read *Cmd, count uint64) (bool, error) {
+	if !n.cache.Synced(count) {
+		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
 		ping := Ping()
 		ping.timeout, ping.fast = read.timeout, read.fast
-		if err := c.engine.Do(ctx, ping); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
+		if err := n.engine.Do(ctx, ping); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
 			return false, err
 		}
-		c.cache.MarkSynced(n)
+		n.cache.MarkSynced(count)
 	}
-	return read.answerFrom(c.cache), nil
+	return read.answerFrom(n.cache), nil
 }
 
 // answerFrom gives c its cached reply, and reports whether there is one.
@@ -200,4 +136,56 @@ func (c *Cmd) answerFrom(store *cache.Cache) bool {
 		c.cached = hit
 	}
 	return hit != nil
+}
+
+// Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of
+// this process if it has the reply:
+//
+//	name, err := redis.Ask(ctx, c.Cached(time.Minute), redis.Get("name"), (*redis.Cmd).Text)
+//
+// A cached read sees every write of this client whose reply was delivered before the read began. A
+// write of another client is seen once the server's invalidation arrives; servers send none for
+// SWAPDB. A reply is also dropped after ttl, when its key expires, and when the connection is lost.
+// A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
+// bounds how stale a reply can be.
+//
+// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
+// same reply at once one asks the server.
+func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
+
+type cached struct {
+	client *Client
+	ttl    time.Duration
+}
+
+// Do implements Doer.
+func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
+	c := d.client
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchCached(ctx, cmd, d.ttl) })
+	}
+	return c.dispatchCached(ctx, cmd, d.ttl)
+}
+
+// readCached answers a cacheable read from the cache, or else from the server. routed means that a
+// router selected n. If resend is set, the read did not run and must be sent without the cache.
+func (n *node) readCached(ctx context.Context, read *Cmd, ttl time.Duration, routed bool) (resend bool, err error) {
+	opaque := n.cache.Opaque()
+	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
+		return false, err
+	}
+	if f, leader := n.cache.Join(&read.args, read.fast); leader {
+		defer func() { n.cache.Finish(f, err) }()
+	} else if !read.fast {
+		if err := f.Await(ctx, read.timeout); err != nil {
+			return false, err
+		}
+	}
+	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
+		return false, err
+	}
+	n.cache.Miss()
+	t := &trackedRead{Cmd: read, cache: n.cache, asked: time.Now(), ttl: ttl, cluster: routed}
+	err = n.engine.Do(ctx, t)
+	return t.again || routed && errors.Is(err, fdengine.ErrClosed), err // the shard may have left
 }

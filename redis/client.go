@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
-	"sync/atomic"
+	"fmt"
+	"time"
 
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/cache"
-	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Client is a client of one server, of the primary among several, or of a cluster (see
@@ -19,22 +20,8 @@ import (
 // It dials on first use and reconnects automatically.
 type Client struct {
 	commands
-
-	options Options
-	router  *router          // of a cluster, whose masters have a Client each; else nil
-	engine  *fdengine.Engine // nil for a cluster, as pool is
-	pool    *sharedPool
-	cache   *cache.Cache // nil: there is none
-	finder  finder       // of the primary; nil when there is one address
-	leases  *leases
-	done    chan struct{}
-	primary *atomic.Pointer[string] // the address discovered last; nil for a cluster
-
-	producers *producerSet
-
-	// Set in the shallow copy that WithTracer makes, so no field may change after construction.
-	tracer   Tracer
-	untraced *Client
+	*core
+	hooks *hooks // nil without a tracer or interceptors
 }
 
 // New makes a Client. It does not dial; an error means that o is not valid.
@@ -42,121 +29,132 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	c := &Client{options: o.sealed(), pool: new(sharedPool), done: make(chan struct{}), producers: new(producerSet)}
-	c.shared = c
-	c.pool.router, _ = o.Engine.Rerouter.(*router)
-	c.options.peer = cmp.Or(o.peer, o.newPeer())
-	c.initDiscovery()
-	c.trackPrimary()
-	shared := c.options
-	if o.CacheBytes > 0 {
-		c.cache = cache.New(o.CacheBytes)
-		c.pool.cache, shared.tracks, shared.OnPush = c.cache, true, c.invalidated
-		shared.Engine.OnReply = c.answered
+	n, err := newNode(o, nodeSetup{})
+	if err != nil {
+		return nil, err
 	}
-	own, main := c.options.ownPool(), shared.pool()
-	if o.OnConnect != nil {
-		own.OnConnect, main.OnConnect = c.onConnect, c.onConnect
+	return n.handle, nil
+}
+
+// NewCluster makes a Client of a Redis Cluster, of which Options.Addrs, or Addr, names some nodes. It
+// does not dial. Each master has a Client of its own, which follows its shard over failovers, and
+// every command goes to the one that its first key belongs to. So the methods do what they do with
+// one server, with these differences:
+//
+//   - the keys of one command, of one Tx and of one Watch must be in one slot, which a {hash tag} in
+//     them achieves, and so must all commands of one Stream and the sharded channels of a Subscription;
+//   - the methods MGet, Del, Unlink and Exists take keys of any slots outside a transaction, and are then
+//     not atomic: see [ErrIncomplete];
+//   - what concerns all keys (DBSIZE, KEYS, FLUSHALL, SCRIPT LOAD and the like) runs on every master
+//     and gives one reply, when it is sent with Do or DoBatch; a SCAN with Do goes through all masters;
+//   - a slot that moves to another shard ends the Streams that use it with the refusal that says so, and while
+//     one shard has no master, all others refuse with CLUSTERDOWN too, which ends the Streams there, unless the
+//     cluster says cluster-require-full-coverage no. What is behind a refused command may have run already, so
+//     that cannot go again in order: Stream.Reset begins anew;
+//   - Lend waits with the first command, which says from which master the connection is;
+//   - Watch of a missing or already migrated key waits for the end of its slot's migration, up to MaxOutage;
+//   - a command that waits in Blocking when its slot begins to move goes on elsewhere when all of it has moved.
+//
+// Replicas are read from only with Options.ReplicaReads. The user needs the right to CLUSTER SLOTS,
+// and to MULTI and EXEC for scripts to follow a slot that has moved: else the redirect is their answer.
+// A DB other than 0 needs Valkey 9 with cluster-databases; on other servers commands fail at once.
+func NewCluster(o Options) (*Client, error) {
+	if o.Addr != "" && len(o.Addrs) == 0 {
+		o.Addrs, o.Addr = []string{o.Addr}, ""
 	}
-	second, err := pool.New(own)
-	if err == nil {
-		c.pool.Pool, err = pool.New(main)
+	err := o.Validate()
+	if o.MasterName != "" {
+		err = errors.Join(err, errors.New("redis: MasterName is for Sentinels, a cluster has none"))
 	}
-	if err == nil {
-		engine := shared.engine(c.pool)
-		if c.cache != nil {
-			engine.Protocol = shared.tracking(engine.Protocol)
-		}
-		c.engine, err = fdengine.New(engine)
+	if len(o.Addrs) == 0 {
+		return nil, errors.New("redis: Addrs is empty, it must name nodes of the cluster")
+	}
+	if o.Engine.Rerouter != nil {
+		err = errors.Join(err, errors.New("redis: Engine.Rerouter is set; leave it nil, NewCluster provides it"))
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.leases = newLeases(c, second)
-	c.startDiscovery()
-	go c.reap()
-	return c, nil
+	return newRouter(o).handle, nil
 }
 
-// reap closes what else there is when the engine has ended, and tells Done.
-func (c *Client) reap() {
-	<-c.engine.Done()
-	if c.leases.close() {
-		c.leases.kill() // no Shutdown waits for what runs there
+// Open detects whether the servers in o are cluster nodes. It calls [NewCluster] if most are, and
+// otherwise [New]. Use it when the address comes from configuration. It waits for a server until
+// ctx is done or for Engine.MaxOutage, which defaults to 5 s here, and then returns the last
+// connection error.
+//
+// A Sentinel address without MasterName is an error. With MasterName, Open is the same as New and
+// does not dial.
+func Open(ctx context.Context, o Options) (*Client, error) {
+	if err := o.Validate(); err != nil || o.MasterName != "" {
+		return New(o)
 	}
-	<-c.leases.alive.Done()
-	c.leases.users.Wait()
-	_ = c.pool.Close()
-	<-c.pool.Done()
-	<-c.leases.pool.Done()
-	c.stopDiscovery()
-	close(c.done)
+	addrs := []string{o.Addr}
+	if o.Addr == "" {
+		addrs, _ = cluster.ParseAddrs(o.Addrs, 6379)
+	}
+	most := o.outage()
+	if o.Engine.MaxOutage == 0 {
+		most = 5 * time.Second
+	}
+	limited, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	answer := discover.Modes(limited, o.dialConfig(), addrs, min(2*time.Second, most/20))
+	switch {
+	case answer.Addr == "":
+		last := cmp.Or(answer.Err, fmt.Errorf("nothing was heard from the server for %v", most))
+		if ctx.Err() != nil {
+			return nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
+		}
+		return nil, failure.NotSent(fdengine.ErrUnavailable, last)
+	case answer.Mode == "sentinel":
+		return nil, fmt.Errorf("redis: %s is a Sentinel: set MasterName (master_name in a URL) to the name of the master it monitors", answer.Addr)
+	case answer.Mode != "cluster":
+		return New(o)
+	}
+	if o.DB != 0 { // only some clusters have other databases
+		if _, err := discover.Slots(limited, o.dialConfig(), answer.Addr); pool.IsPermanent(err) {
+			return nil, failure.NotSent(fdengine.ErrUnavailable, err)
+		}
+	}
+	return NewCluster(o)
 }
 
-// moved says that the primary is at addr now.
-func (c *Client) moved(addr string, abort bool) {
-	c.primary.Store(&addr)
-	c.pool.Moved(addr, abort)
-	c.leases.pool.Moved(addr, abort)
+// view returns a handle on c with the given hooks, which may be nil.
+func (c *core) view(h *hooks) *Client {
+	v := &Client{core: c, hooks: h}
+	v.shared = v
+	return v
 }
 
 // Do sends cmd, usually a [*Cmd] or [*Tx], and waits for its reply. An error reply is a
 // [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
 // whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
-	if c.tracer != nil {
-		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.untraced.Do(ctx, cmd) })
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatch(ctx, cmd) })
 	}
-	if err := c.resolve(ctx, cmd, true); err != nil {
-		return err
-	}
-	if v, _ := cmd.(*Cmd); v != nil && v.entry.Conflict == command.Blocks && v.typed() { // also through a custom Doer
-		return c.Blocking(ctx, v)
-	}
-	if scan := cursorCommand(cmd); scan != nil {
-		return c.scan(ctx, scan)
-	}
-	if c.router != nil {
-		return c.router.do(ctx, cmd)
-	}
-	if c.options.ReplicaReads {
-		return c.doRead(ctx, cmd)
-	}
-	return c.engine.Do(ctx, cmd)
+	return c.dispatch(ctx, cmd)
 }
 
 // Submit queues cmd and returns without waiting for the reply. If and only if it returns nil, done
 // is called exactly once with the result; do not use cmd until then. While the queue is full,
 // Submit blocks until ctx is done. A deadline of ctx also applies to the queued command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
-	if c.tracer != nil {
-		return c.tracedSubmit(ctx, cmd, done, func(ctx context.Context, done fdengine.Completion) error {
-			return c.untraced.Submit(ctx, cmd, done)
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).submit(ctx, done, func(ctx context.Context, done fdengine.Completion) error {
+			return c.dispatchSubmit(ctx, cmd, done)
 		})
 	}
-	if err := c.resolve(ctx, cmd, c.router != nil); err != nil { // only routing is worth a wait
-		return err
-	}
-	if c.router != nil {
-		sent, told := routed(cmd, done)
-		return c.router.on(cmd, func(master *Client) error { return master.engine.Submit(ctx, sent, told) })
-	}
-	return c.engine.Submit(ctx, cmd, done)
+	return c.dispatchSubmit(ctx, cmd, done)
 }
 
 // TrySubmit is like [Client.Submit], but returns [fdengine.ErrQueueFull] instead of blocking.
 func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
-	if c.tracer != nil {
-		return c.tracedSubmit(context.Background(), cmd, done, func(_ context.Context, done fdengine.Completion) error {
-			return c.untraced.TrySubmit(cmd, done)
-		})
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).trySubmit(done, func(done fdengine.Completion) error { return c.dispatchTrySubmit(cmd, done) })
 	}
-	_ = c.resolve(context.Background(), cmd, false) // cannot fail without waiting
-	if c.router != nil {
-		sent, told := routed(cmd, done)
-		return c.router.on(cmd, func(master *Client) error { return master.engine.TrySubmit(sent, told) })
-	}
-	return c.engine.TrySubmit(cmd, done)
+	return c.dispatchTrySubmit(cmd, done)
 }
 
 // DoBatch pipelines cmds in order, waits for all of them and returns the first error. errs is nil
@@ -169,62 +167,100 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
 // several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	if c.tracer != nil {
-		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error {
-			return c.untraced.DoBatch(ctx, cmds, errs)
-		})
+	if c.hooks != nil {
+		return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, errs, func(ctx context.Context) error { return c.dispatchBatch(ctx, cmds, errs) })
 	}
-	if err := c.resolveBatch(ctx, cmds, errs); err != nil {
-		return err
-	}
-	if c.router != nil {
-		return c.router.doBatch(ctx, cmds, errs)
-	}
-	if c.options.ReplicaReads {
-		return c.doReads(ctx, cmds, errs)
-	}
-	return c.sendAll(ctx, cmds, errs, false)
+	return c.dispatchBatch(ctx, cmds, errs)
 }
 
 // Stream returns an ordered sequence of commands that stops sending after one that may not have
 // run. Ordinary error replies do not break it. Those that mean the server is unavailable, such as
 // READONLY or CLUSTERDOWN, break it until [fdengine.Stream.Reset].
 func (c *Client) Stream() *fdengine.Stream {
-	if c.tracer != nil {
-		s := c.untraced.Stream()
-		s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
-			return c.startCall(ctx, describe(cmd))
-		})
-		return s
+	if c.hooks != nil {
+		return c.hooks.stream()
 	}
-	if c.router != nil {
-		return c.router.stream()
-	}
-	return c.engine.Stream()
+	return c.backend.stream()
 }
 
 // Ping asks the server for a PONG; of a cluster any master.
 func (c *Client) Ping(ctx context.Context) error {
-	if c.tracer != nil {
-		return c.traced(ctx, operation{name: "PING"}, c.untraced.Ping)
+	ping := func(ctx context.Context) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
+	if c.hooks != nil {
+		return c.hooks.newCall(Ping()).run(ctx, ping)
 	}
-	return c.any().engine.Ping(ctx)
+	return ping(ctx)
 }
 
 // Ready is closed when there has been a first usable connection. The client dials only when there
 // is work: Ping asks for one.
-func (c *Client) Ready() <-chan struct{} { return c.any().engine.Ready() }
+func (c *Client) Ready() <-chan struct{} { return c.backend.primaryOf(nil).engine.Ready() }
 
 // Engine returns the underlying engine; closing it closes the client. It is nil for a cluster,
 // where each of [Client.Masters] has its own.
-func (c *Client) Engine() *fdengine.Engine { return c.engine }
-
-// any is c, or the client of a master that serves.
-func (c *Client) any() *Client {
+func (c *Client) Engine() *fdengine.Engine {
 	if c.router != nil {
-		return c.router.any()
+		return nil
 	}
-	return c
+	return c.node.engine
+}
+
+// Masters returns a Client for each master of a cluster, for what concerns each of them, such as
+// CLIENT LIST. They belong to c: do not close them, and ask again after a while, since shards come and
+// go. Of one server it is c alone. They have c's interceptors, and a master is always the same pointer.
+func (c *Client) Masters() []*Client {
+	nodes := c.backend.primaries()
+	masters := make([]*Client, len(nodes))
+	for i, n := range nodes {
+		masters[i] = c.handleOf(n)
+	}
+	return masters
+}
+
+// MasterOf returns the one of Masters that owns key in the current slot map, or for a nil key any
+// that answers. Interceptors rewrite key first, with a background context.
+func (c *Client) MasterOf(key []byte) *Client {
+	if key != nil && c.hooks != nil {
+		key = []byte(c.hooks.rewriteKey(string(key)))
+	}
+	return c.handleOf(c.backend.primaryOf(key))
+}
+
+// MasterAt returns the client of the cluster node that a MOVED or ASK reply names, even if that
+// node has no slots yet. addr is host:port as announced; Options.Map is applied. The client belongs
+// to c: do not close or keep it. The result is nil if c is not a cluster client or is closed, if
+// addr is unusable, or if 256 nodes outside the slot map are in use already.
+func (c *Client) MasterAt(addr string) *Client {
+	if c.router != nil {
+		if n := c.router.nodeAt(addr); n != nil {
+			return c.handleOf(n)
+		}
+	}
+	return nil
+}
+
+// handleOf returns the Client through which c's user reaches n.
+func (c *Client) handleOf(n *node) *Client {
+	switch {
+	case n == c.node:
+		return c
+	case c.hooks != nil && c.hooks.untraced != nil:
+		return c.hooks.untraced.viewOf(n)
+	}
+	return n.handle
+}
+
+// RefreshTopology makes the client check soon which server is the primary, or reload the slot map
+// of a cluster. It does not block. The client does this by itself for the replies that it reads;
+// call it for a READONLY or MOVED reply read from [Conn.NetConn].
+func (c *Client) RefreshTopology() {
+	c.backend.refresh()
+}
+
+// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
+// its masters.
+func (c *Client) Stats() Stats {
+	return c.backend.stats()
 }
 
 // Shutdown ends the subscriptions, takes no more commands, waits until those accepted have settled,
@@ -232,40 +268,14 @@ func (c *Client) any() *Client {
 // server is waited for like any other. Producers with unfinished jobs are shut down first. It may be
 // called again and by several goroutines.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
-	undrained := c.producers.shutdown(ctx)
-	var r fdengine.Report
-	var err error
-	if c.router != nil {
-		r, err = c.router.shutdown(ctx, c.leases)
-	} else {
-		c.leases.close()
-		r, err = c.engine.Shutdown(ctx)
-	}
-	return r, errors.Join(cmp.Or(err, undrained), c.leases.drain(ctx, &r))
+	return c.shutdown(ctx)
 }
 
 // Close fails all pending commands and closes the client without waiting. [Client.Shutdown] drains
 // them first.
 func (c *Client) Close() error {
-	c.producers.close()
-	c.leases.close()
-	c.leases.kill()
-	if c.router != nil {
-		c.router.close()
-		return nil
-	}
-	return c.engine.Close()
+	return c.close()
 }
 
 // Done is closed when the client has ended and its goroutines and connections are gone.
 func (c *Client) Done() <-chan struct{} { return c.done }
-
-// pushed hands a frame that answers nothing to OnPush.
-func (c *Client) pushed(frame []byte) {
-	if c.options.OnPush != nil {
-		err := panics.Catch("OnPush", func() error { c.options.OnPush(frame); return nil })
-		if err != nil {
-			c.options.Engine.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
-		}
-	}
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
 // startCluster runs three masters, each with a replica, and makes a client that knows one of them.
@@ -33,7 +34,7 @@ func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 func keysOf(c *Client) (keys []string) {
 	for _, master := range c.Masters() {
 		for i := 0; ; i++ {
-			if key := fmt.Sprint("k", i); c.router.at([]byte(key)) == master {
+			if key := fmt.Sprint("k", i); c.router.at([]byte(key)).handle == master {
 				keys = append(keys, key)
 				break
 			}
@@ -283,7 +284,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 			require.NoError(t, shard.Close())
 		}
 		_, err = c.SSubscribe(ctx, keys...)
-		require.ErrorIs(t, err, errChannelSlots)
+		require.ErrorIs(t, err, pubsub.ErrChannelSlots)
 		require.NoError(t, errors.Join(all.Close(), some.Close()))
 	})
 	t.Run("a StreamConsumer", func(t *testing.T) {

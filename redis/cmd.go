@@ -382,3 +382,7 @@ func (c *Cmd) SafeName() string {
 	}
 	return name
 }
+
+// Arguments yields the name of the command and then its arguments, as the server will see them. The
+// bytes belong to the command, as for Key.
+func (c *Cmd) Arguments() iter.Seq[[]byte] { return c.args.All() }

@@ -228,10 +228,10 @@ func TestResetMakesANewCommandOfTheOldMemory(t *testing.T) {
 }
 
 func TestErrorsOfTheBindingAreToldApart(t *testing.T) {
-	require.Equal(t, Nil, own(resp.ErrNull))
+	require.Equal(t, Nil, publicError(resp.ErrNull))
 	cause := errors.New("x")
-	require.Equal(t, cause, own(cause))
-	require.NoError(t, own(nil))
+	require.Equal(t, cause, publicError(cause))
+	require.NoError(t, publicError(nil))
 }
 
 func BenchmarkSetEncodeDecode(b *testing.B) {

@@ -14,7 +14,9 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
 var (
@@ -32,29 +34,26 @@ var (
 type Conn struct {
 	commands
 
-	router  *router // of a cluster, until there was a first command: nothing else is set then
-	cluster *router // set if a cluster client lent it, not one of its Masters
-	client  *Client
+	hooks   *hooks  // nil without a tracer or interceptors
+	unbound *router // set instead of the other fields until a first command selects a shard
+	lender  *router // set if a cluster client lent it, not one of its Masters
+	node    *node
 	conn    *pool.Conn
-	stream  *respConn
-	places  chan struct{} // where it is counted; nil: it is not lent, but being made
-	release func() bool   // ends the loan; false: the end of the client has done so
+	stream  *dial.Conn
+	loan    lease.Loan // zero for the Conn of OnConnect
 
-	unmonitor func()
-	tracer    Tracer // nil: none
-
-	lost    error // why nothing more can be sent; nil: it can
-	refused error // why the server does not serve here, such as one that is no primary any more
+	lost    error // if set, why the connection is unusable
+	refused error // the refusal that retired the connection, such as READONLY
 	dirty   bool  // it has a state that the next holder must not find
 	watches bool  // the server may watch keys for it
 	single  bool  // it is for one transaction: that of a Watch
-	over    bool  // which was given
+	over    bool  // that transaction has been sent
 	wrote   bool  // its holder has sent a write, which WAIT can confirm
 	closed  bool
 
-	asking    bool    // the slot of its command is being moved here, which the command must say that it knows
-	retryable bool    // the last reply proves that the command did not run and can be retried
-	importing *Client // the master that the last reply has named for one time; nil: none
+	asking    bool  // the next command follows an ASK redirect
+	retryable bool  // the last reply proves that the command did not run and can be retried
+	importing *node // the target if the last reply was ASK
 }
 
 // Do sends cmd and waits for its reply, as Client.Do and, for one that blocks, as Client.Blocking.
@@ -62,10 +61,17 @@ type Conn struct {
 // connection is cut. On a lost one errors match ErrSessionLost, and for a Tx ErrTxAborted too.
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
-	if c.tracer != nil {
-		return c.traced(ctx, describe(cmd), func(ctx context.Context) error { return c.Do(ctx, cmd) })
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).on(c).run(ctx, func(ctx context.Context) error { return c.do(ctx, cmd) })
 	}
-	if c.router != nil && !c.closed {
+	return c.do(ctx, cmd)
+}
+
+// lent reports whether c holds a loan.
+func (c *Conn) lent() bool { return c.loan.Conn != nil }
+
+func (c *Conn) do(ctx context.Context, cmd fdengine.Command) error {
+	if c.unbound != nil && !c.closed {
 		if err := c.bind(ctx, cmd); err != nil {
 			return err
 		}
@@ -100,7 +106,7 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		}
 		if err == nil || errors.Is(err, ErrTxAborted) {
 			c.watches = false // EXEC was answered
-		} else if errors.Is(err, ErrSessionLost) || errors.As(err, &t) && t.Aborted && c.client.elsewhere(err) {
+		} else if errors.Is(err, ErrSessionLost) || errors.As(err, &t) && t.Aborted && c.node.refusedAsFormerPrimary(err) {
 			return fmt.Errorf("%w: %w", ErrTxAborted, err)
 		}
 		return err
@@ -108,14 +114,14 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 		c.wrote = true
 		return c.run(ctx, v, 0)
 	}
-	c.dirty, c.wrote = true, true // nobody knows what it leaves behind
+	c.dirty, c.wrote = true, true // its effects are unknown
 	return c.run(ctx, cmd, 0)
 }
 
 // completed records the outcome of cmd and returns the error for its caller.
 func (c *Conn) completed(cmd *Cmd, err error) error {
 	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
-	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.client.elsewhere(err) {
+	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.node.refusedAsFormerPrimary(err) {
 		return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
 	}
 	return err
@@ -123,14 +129,14 @@ func (c *Conn) completed(cmd *Cmd, err error) error {
 
 // admit looks up unknown commands, and refuses those that this master alone cannot serve correctly.
 func (c *Conn) admit(ctx context.Context, cmd fdengine.Command) error {
-	if c.closed || c.places == nil || c.stale() {
+	if c.closed || !c.lent() || c.stale() {
 		return nil
 	}
-	if err := c.client.resolve(ctx, cmd, true); err != nil {
+	if err := c.node.resolve(ctx, cmd, true); err != nil {
 		return err
 	}
-	err := c.cluster.checkPinned(ctx, c.client, cmd)
-	if c.watches && c.client.elsewhere(err) {
+	err := c.lender.checkPinned(ctx, c.node, cmd)
+	if c.watches && c.node.refusedAsFormerPrimary(err) {
 		return fmt.Errorf("%w: %w", ErrTxAborted, err)
 	}
 	return err
@@ -139,16 +145,16 @@ func (c *Conn) admit(ctx context.Context, cmd fdengine.Command) error {
 // bind borrows the connection from the master that serves cmd.
 func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 	since := time.Now()
-	if err := c.router.learned(ctx); err != nil {
+	if err := c.unbound.awaitTopology(ctx); err != nil {
 		return err
 	}
-	if err := c.router.any().resolve(ctx, cmd, true); err != nil {
+	if err := c.unbound.any().resolve(ctx, cmd, true); err != nil {
 		return err
 	}
-	return c.router.on(cmd, func(master *Client) error {
-		lent, err := master.leases.take(ctx, master.leases.lent, "Lent", &since)
+	return c.unbound.on(cmd, func(master *node) error {
+		lent, err := master.take(ctx, lease.Lent, &since)
 		if err == nil {
-			lent.single, lent.cluster = c.single, c.router
+			lent.hooks, lent.single, lent.lender = c.hooks, c.single, c.unbound
 			*c = *lent
 			c.doer = c
 		}
@@ -158,45 +164,36 @@ func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 
 // connected runs Options.OnConnect, also while the client is shutting down: what it has accepted may need
 // the connection.
-func (c *Client) connected(ctx context.Context, conn *pool.Conn) error {
-	l := &Conn{client: c, conn: conn, stream: c.options.stream(conn)}
-	l.doer, l.stream.pushed = l, c.pushed
+func (n *node) connected(ctx context.Context, conn *pool.Conn) error {
+	l := &Conn{node: n, conn: conn, stream: n.dial.Wrap(conn)}
+	l.doer, l.stream.Pushed = l, n.pushed
 	defer func() { l.closed = true }()
-	if r := c.pool.router; r != nil {
+	if r := n.owner; r != nil {
 		ctx = context.WithValue(ctx, hookOf{r}, true)
 	}
-	if err := cmp.Or(c.options.OnConnect(ctx, l), l.lost); err != nil {
+	if err := cmp.Or(n.options.OnConnect(ctx, l), l.lost); err != nil {
 		return err
 	}
-	unread, err := l.stream.pushes()
+	unread, err := l.stream.Pushes()
 	conn.Unread = unread
 	return err
 }
 
 // Close gives the connection back. No command may be running. Repeated calls do nothing.
 func (c *Conn) Close() {
-	if c.closed || c.places == nil {
+	if c.closed || !c.lent() {
 		c.closed = true
 		return
 	}
 	c.closed = true
-	c.unmonitor()
-	if c.release() {
-		if c.lost == nil && !c.dirty && !c.watches && len(c.stream.buf) == 0 {
-			c.client.leases.pool.Put(c.conn)
-		} else {
-			c.client.leases.pool.Remove(c.conn, cmp.Or(c.lost, c.refused))
-		}
-		c.client.leases.users.Done()
-	}
-	<-c.places
+	c.loan.Return(c.lost == nil && !c.dirty && !c.watches && len(c.stream.Unread) == 0, cmp.Or(c.lost, c.refused))
 }
 
 // NetConn is the connection itself, for who speaks the protocol on it in place of Do, with all that
 // was received and not read. Close closes it then, unless Reuse was called. When its server stops
 // being the master the client closes it, so that Read and Write fail.
 func (c *Conn) NetConn() (conn net.Conn, received []byte) {
-	received, c.stream.buf, c.dirty = c.stream.buf, nil, true
+	received, c.stream.Unread, c.dirty = c.stream.Unread, nil, true
 	return c.conn, received
 }
 
@@ -224,12 +221,84 @@ func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
 
 // onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
 // ends where the server starts quoting; errors.As still finds the whole reply.
-func (c *Client) onConnect(ctx context.Context, conn *pool.Conn) error {
-	err := c.connected(ctx, conn)
+func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
+	err := n.connected(ctx, conn)
 	if e, ok := errors.AsType[*ServerError](err); ok {
 		if i := strings.IndexAny(e.Message, "'`\""); i >= 0 {
 			return failure.Reword(err, strings.ReplaceAll(err.Error(), e.Message, e.Message[:i]+"..."))
 		}
 	}
 	return err
+}
+
+// Lend borrows a dedicated connection; Close returns it. At most Options.Lent are out at a time, and
+// callers wait for one in FIFO order. In a cluster that wait and the dial happen with the first
+// command, which selects the master.
+func (c *Client) Lend(ctx context.Context) (*Conn, error) {
+	conn, err := c.lend(ctx)
+	if err == nil {
+		conn.hooks = c.hooks
+	}
+	return conn, err
+}
+
+// take borrows a connection to n; see lease.Pool.Take.
+func (n *node) take(ctx context.Context, kind lease.Kind, since *time.Time) (*Conn, error) {
+	loan, err := n.leases.Take(ctx, kind, since)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{node: n, conn: loan.Conn, loan: loan, stream: n.dial.Wrap(loan.Conn)}
+	c.doer, c.stream.Pushed = c, n.host.Pushed
+	return c, nil
+}
+
+// Watch lets the server watch keys on a connection that it borrows as Lend does, and runs fn, which
+// reads what it needs with tx.Do and then writes with tx.Do of one Tx, the last command: it runs if
+// no watched key has changed, else ErrTxAborted. Watch returns what fn returned, and tries once.
+//
+// When the connection is lost, nothing is sent on another one: tx.Do then fails with
+// ErrSessionLost, and that of the Tx with an error that matches ErrTxAborted as well, unless EXEC
+// was already on its way (MaybeExecuted). tx must not be used after fn returned.
+func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
+	if c.hooks == nil {
+		return c.watch(ctx, fn, keys)
+	}
+	cmd := putAll(Build("WATCH"), keys)
+	return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error {
+		var rewritten []string
+		for key := range cmd.Keys() {
+			rewritten = append(rewritten, string(key))
+		}
+		return c.watch(ctx, func(tx *Conn) error {
+			tx.hooks = c.hooks
+			return fn(tx)
+		}, rewritten)
+	})
+}
+
+func (c *core) watch(ctx context.Context, fn func(tx *Conn) error, keys []string) error {
+	tx, err := c.watching(ctx, keys)
+	if err != nil {
+		return err
+	}
+	defer tx.Close() // also when fn panics
+	tx.single = true
+	err = fn(tx)
+	if tx.over = false; tx.watches && tx.do(ctx, Build("UNWATCH")) == nil {
+		tx.watches = false
+	}
+	return err
+}
+
+// watching borrows a connection that watches keys.
+func (c *core) watching(ctx context.Context, keys []string) (*Conn, error) {
+	if len(keys) == 0 {
+		return c.lend(ctx)
+	}
+	first := firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true, since: time.Now()}
+	if err := c.backend.awaitTopology(ctx); err != nil {
+		return nil, err
+	}
+	return c.follow(ctx, first)
 }

@@ -10,9 +10,13 @@ import (
 // doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
 // blocks, changes the connection's state or selects its shard runs alone.
 func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	if c.tracer != nil {
-		return c.traced(ctx, describeBatch("PIPELINE", cmds), func(ctx context.Context) error { return c.doBatch(ctx, cmds, errs) })
+	if c.hooks != nil {
+		return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, errs, func(ctx context.Context) error { return c.sendBatch(ctx, cmds, errs) })
 	}
+	return c.sendBatch(ctx, cmds, errs)
+}
+
+func (c *Conn) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	for from := 0; from < len(cmds); {
 		to := from
 		for to < len(cmds) && c.batchable(ctx, cmds[to]) {
@@ -21,7 +25,7 @@ func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 		if to > from+1 {
 			c.runBatch(ctx, cmds[from:to], errs[from:to])
 		} else {
-			errs[from], to = c.Do(ctx, cmds[from]), from+1
+			errs[from], to = c.do(ctx, cmds[from]), from+1
 		}
 		from = to
 	}
@@ -29,7 +33,7 @@ func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 }
 
 func (c *Conn) batchable(ctx context.Context, cmd *Cmd) bool {
-	return c.router == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, cmd) == nil
+	return c.unbound == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, cmd) == nil
 }
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
@@ -66,6 +70,6 @@ func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdi
 
 // DecodeReply implements fdengine.Command.
 func (b *connBatch) DecodeReply(r fdengine.Reply) (err error) {
-	b.replies, err = rest(resp.NewReader(r.Frame))
+	b.replies, err = remainingValues(resp.NewReader(r.Frame))
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -20,22 +21,22 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	if c.closed {
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	l := c.client.leases
-	if c.stale() || c.places != nil && !l.enter(func() { l.mu.running++ }) {
+	l := c.node.leases
+	if c.stale() || c.lent() && !l.Begin(1) {
 		if c.stale() {
 			c.dirty = true
 			return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
 		}
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	if c.places != nil {
-		defer func() { l.finish(err) }()
+	if c.lent() {
+		defer func() { l.Finish(err) }()
 	}
-	var raw rawRequest
-	if err := panics.Catch("AppendRequest", func() error { return raw.encode(cmd) }); err != nil {
+	var raw dial.Request
+	if err := panics.Catch("AppendRequest", func() error { return encodeRequest(&raw, cmd) }); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	spec, req := raw.spec, raw.request
+	spec, req := raw.Settings, raw.Encoded
 	ctx, cancel := failure.Within(ctx, spec.Timeout)
 	defer cancel()
 	if ctx.Err() != nil {
@@ -55,7 +56,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	answered := c.interrupt(ctx, hold)
 	skip, fate, err := c.exchange(&raw, hold)
 	cut := answered()
-	c.client.cache.Written(req)
+	c.node.cache.Written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
 		_ = c.conn.Abort()                                          // the server must not go on with it
@@ -66,32 +67,32 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		}
 		return c.failed(ctx, fate, err, cut)
 	}
-	err = c.decode(cmd, raw.reply, skip)
+	err = c.decode(cmd, raw.Reply, skip)
 	if c.lost = cut; errors.As(err, new(*panics.Error)) {
 		c.lost = err
 	}
-	if r := resp.NewReader(raw.reply); hold != 0 && ctx.Err() != nil && r.Null() {
+	if r := resp.NewReader(raw.Reply); hold != 0 && ctx.Err() != nil && r.Null() {
 		return failure.Canceled(ctx, carry.Answered) // it had nothing
 	}
 	return err
 }
 
 // stale reports whether the connection leads to a former master.
-func (c *Conn) stale() bool { return c.places != nil && c.client.leases.monitor.stale(c.conn) }
+func (c *Conn) stale() bool { return c.lent() && c.node.leases.Stale(c.conn) }
 
 // settle reads what came since the last reply, which may only be pushes.
 func (c *Conn) settle() error {
-	for len(c.stream.buf) > 0 || !c.conn.Quiet() {
-		if err := c.conn.SetReadDeadline(deadline(time.Now(), c.replyTimeout(0))); err != nil {
+	for len(c.stream.Unread) > 0 || !c.conn.Quiet() {
+		if err := c.conn.SetReadDeadline(dial.Deadline(time.Now(), c.replyTimeout(0))); err != nil {
 			return err
 		}
-		switch frame, kind, err := c.stream.frame(); {
+		switch frame, kind, err := c.stream.Frame(); {
 		case err != nil:
 			return err
 		case kind != resp.Push:
-			return errSurplus
+			return dial.ErrSurplus
 		default:
-			c.client.pushed(frame)
+			c.node.pushed(frame)
 		}
 		if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
 			return err
@@ -102,7 +103,7 @@ func (c *Conn) settle() error {
 
 // replyTimeout is ReadTimeout more than hold; negative: none.
 func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
-	timeout := c.client.options.readTimeout()
+	timeout := c.node.options.readTimeout()
 	if timeout += hold; hold < 0 || timeout < hold {
 		return -1
 	}
@@ -111,16 +112,16 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 
 // exchange writes r and reads its reply; fate is that of the error. skip is the length of the
 // reply's first r.spec.Skip frames, which stay in it for the verdict.
-func (c *Conn) exchange(r *rawRequest, hold time.Duration) (skip int, fate carry.Fate, err error) {
-	skipped := r.spec.Skip
-	r.spec = fdengine.Spec{Frames: max(r.spec.Frames, 1)}
+func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
+	skipped := r.Settings.Skip
+	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
 	if c.asking {
-		r.request, r.preamble = append([]byte(failure.AskingRequest), r.request...), len(failure.AskingRequest)+r.preamble
-		r.spec.Frames, r.spec.Skip = r.spec.Frames+1, 1
+		r.Encoded, r.PreambleLen = append([]byte(failure.AskingRequest), r.Encoded...), len(failure.AskingRequest)+r.PreambleLen
+		r.Settings.Frames, r.Settings.Skip = r.Settings.Frames+1, 1
 	}
-	i := -r.spec.Skip
-	fate, err = c.stream.roundTrip(r, fdengine.ExchangeOptions{
-		ReadTimeout: c.replyTimeout(hold), WriteTimeout: c.client.options.writeTimeout(),
+	i := -r.Settings.Skip
+	fate, err = c.stream.RoundTrip(r, fdengine.ExchangeOptions{
+		ReadTimeout: c.replyTimeout(hold), WriteTimeout: c.node.options.writeTimeout(),
 		OnFrame: func(frame []byte) error {
 			if i++; 0 < i && i <= skipped {
 				skip += len(frame)
@@ -131,18 +132,18 @@ func (c *Conn) exchange(r *rawRequest, hold time.Duration) (skip int, fate carry
 	return skip, fate, err
 }
 
-// encode fills r from cmd.
-func (r *rawRequest) encode(cmd fdengine.Command) (err error) {
+// encodeRequest fills r from cmd.
+func encodeRequest(r *dial.Request, cmd fdengine.Command) (err error) {
 	if s, ok := cmd.(fdengine.Speccer); ok {
-		r.spec = s.Spec()
+		r.Settings = s.Spec()
 	}
-	if r.request, err = cmd.AppendRequest(nil); err != nil {
+	if r.Encoded, err = cmd.AppendRequest(nil); err != nil {
 		return err
 	}
 	if p, ok := cmd.(fdengine.Preambler); ok {
-		r.preamble = max(p.Preamble(r.request), 0)
-	} else if r.spec.Frames <= 1 {
-		r.preamble = len(r.request)
+		r.PreambleLen = max(p.Preamble(r.Encoded), 0)
+	} else if r.Settings.Frames <= 1 {
+		r.PreambleLen = len(r.Encoded)
 	}
 	return nil
 }
@@ -154,7 +155,7 @@ func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func
 	reply, gone := make(chan struct{}), make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(gone)
-		if hold == 0 || c.places == nil || !c.client.unblock(c.conn, reply) {
+		if hold == 0 || !c.lent() || !c.node.unblock(c.conn, reply) {
 			cut = ctx.Err()
 			_ = c.conn.Abort()
 		}
@@ -176,7 +177,7 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 		e = failure.Canceled(ctx, fate)
 	case c.stale() && !errors.Is(err, fdengine.ErrTooLarge):
 		e.Cause = fmt.Errorf("%w: %w", ErrMasterChanged, err)
-	case c.client.leases.alive.Err() != nil:
+	case c.node.leases.Alive.Err() != nil:
 		e.Class = fdengine.ErrClosed
 	case errors.Is(err, fdengine.ErrTooLarge):
 		e.Fate, e.Class = carry.Answered, fdengine.ErrTooLarge
@@ -203,11 +204,11 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
 		}
 		if v.Conn != fdengine.Keep {
-			c.client.RefreshTopology() // also resolves a script's ambiguous refusal
+			c.node.backend.refresh() // also resolves a script's ambiguous refusal
 		}
-		c.importing = c.client.redirected(v)
+		c.importing = c.node.redirected(v)
 		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})
-		c.retryable = refusedUnrun(cmd, v) && c.client.elsewhere(err)
+		c.retryable = refusedUnrun(cmd, v) && c.node.refusedAsFormerPrimary(err)
 		return err
 	})
 	if fdengine.FateOf(err) != carry.Answered {

@@ -126,7 +126,7 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 			failures = -1
 			continue
 		}
-		if ctx.Err() == nil && !passes(err) {
+		if ctx.Err() == nil && !transient(err) {
 			return nil, err
 		}
 		select {
@@ -145,9 +145,9 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	return nil, err
 }
 
-// passes says whether a Reserve goes on after err: a connection was lost, or the server cannot serve
+// transient says whether a Reserve goes on after err: a connection was lost, or the server cannot serve
 // now.
-func passes(err error) bool {
+func transient(err error) bool {
 	if e, ok := errors.AsType[*ServerError](err); ok {
 		return judge(e, "").Then == fdengine.RetryHere
 	}
@@ -246,7 +246,9 @@ func (c *StreamConsumer) readNew(ctx context.Context) ([]StreamEntry, error) {
 	if err == Nil {
 		err = nil
 	}
-	entries := streams[c.o.Stream]
+	var entries []StreamEntry
+	for _, entries = range streams { // at most one, whose key an interceptor may have rewritten
+	}
 	if c.inDoubt {
 		c.inDoubt, c.behind = false, true
 		if len(entries) > 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -47,31 +48,18 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	return nil
 }
 
-// scan is Do for a command with a cursor. It fails if the page does not come from the server process
-// that issued the cursor.
-func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
-	at := 2 // the index of the cursor
-	if command.IsWord(cmd.args.At(0), "SCAN") {
-		at = 1
-	}
-	malformed := cmd.check() != nil || cmd.args.Count() <= at
-	switch {
-	case c.router != nil && at == 1:
-		return c.router.scan(ctx, cmd)
-	case c.router != nil && malformed:
-		return c.router.do(ctx, cmd)
-	case malformed:
-		return c.engine.Do(ctx, cmd)
-	}
+// continueScan sends a command whose cursor is at the given index. It fails if the page does not come
+// from the server process that issued the cursor.
+func (c *core) continueScan(ctx context.Context, cmd *Cmd, at int) error {
 	key, _ := cmd.Key()
 	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
-	issuer := c.options.cursors.issuer(cursor)
+	issuer := c.cursors.issuer(cursor)
 	it, _ := ctx.Value(iterationKey{}).(*iteration)
 	if it != nil {
 		issuer = it.server
 	}
 	var server string
-	send := func(master *Client) (err error) {
+	send := func(master *node) (err error) {
 		server, err = master.doIdentified(ctx, cmd, func() bool {
 			r := resp.NewReader(cmd.reply)
 			cursor.value, _ = readCursor(&r)
@@ -79,12 +67,7 @@ func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
 		})
 		return err
 	}
-	var err error
-	if c.router != nil {
-		err = c.router.on(cmd, send)
-	} else {
-		err = send(c)
-	}
+	err := c.onNode(cmd, send)
 	switch {
 	case err != nil:
 	case issuer != "" && issuer != server:
@@ -93,7 +76,7 @@ func (c *Client) scan(ctx context.Context, cmd *Cmd) error {
 	case it != nil:
 		it.server = server
 	case cursor.value != "0":
-		c.options.cursors.record(cursor, server)
+		c.cursors.record(cursor, server)
 	}
 	return err
 }
@@ -141,17 +124,17 @@ func (l *cursorLog) record(c issuedCursor, server string) {
 // doIdentified sends the read-only cmd and, if needed returns true after the reply, identifies the
 // process that answered. That costs one INFO for each connection. Where INFO is denied the
 // connection stands for the process.
-func (c *Client) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (server string, err error) {
+func (n *node) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (server string, err error) {
 	for range 4 {
-		sent := &locatedCmd{Cmd: cmd, master: c}
-		if err := c.engine.Do(ctx, sent); err != nil || !needed() {
+		sent := &locatedCmd{Cmd: cmd, master: n}
+		if err := n.engine.Do(ctx, sent); err != nil || !needed() {
 			return "", err
 		}
-		last := &sent.master.options.cursors.server
+		last := &sent.master.cursors.server
 		if known := last.Load(); known != nil && known.conn == sent.conn {
 			return known.id, nil
 		}
-		if !c.options.peer.load().bare {
+		if !n.dial.Handshake.Peer.Bare() {
 			info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay().WithTimeout(cmd.timeout), master: sent.master}
 			info.fast = cmd.fast
 			if err := sent.master.engine.Do(ctx, info); err != nil && !errors.As(err, new(*ServerError)) {
@@ -161,7 +144,7 @@ func (c *Client) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool)
 			if info.conn != sent.conn {
 				continue
 			}
-			server = infoValue(info.reply, "run_id")
+			server = discover.InfoValue(info.reply, "run_id")
 		}
 		if sent.conn != nil {
 			server = cmp.Or(server, fmt.Sprint(sent.conn.Addr(), sent.conn.Created()))
@@ -177,7 +160,7 @@ func (c *Client) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool)
 // locatedCmd records the master and the connection that answered a command.
 type locatedCmd struct {
 	*Cmd
-	master *Client
+	master *node
 	conn   *pool.Conn
 }
 
@@ -188,7 +171,7 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 		host, _, _ = net.SplitHostPort(l.conn.Addr())
 	}
 	v := judge(errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))), host) // the reply to ASKING
-	if r := l.master.pool.router; r != nil && v.Then == fdengine.Reroute {
+	if r := l.master.owner; r != nil && v.Then == fdengine.Reroute {
 		next, exists := r.target(v.Hint.Addr)
 		if !exists {
 			return failure.Later

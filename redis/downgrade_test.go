@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // dropsAtHello closes each connection at HELLO while n is positive, and counts n down.
@@ -140,7 +141,7 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, conn.Do(bg, Get("k")))
 	require.Zero(t, c.Stats().Handshake)
-	conn.lost = errSurplus
+	conn.lost = dial.ErrSurplus
 	conn.Close()
 	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01"))) // Redis 6.2 rounds 0.001 down to forever
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)

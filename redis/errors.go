@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster/policy"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
 var (
@@ -68,8 +69,8 @@ func (e *NotSharedError) Is(target error) bool { return target == ErrNotShared }
 // Fate is NotSent.
 func (e *NotSharedError) Fate() carry.Fate { return carry.NotSent }
 
-// own turns an error of package resp into this package's: Nil, or a *ServerError.
-func own(err error) error {
+// publicError turns an error of package resp into this package's: Nil, or a *ServerError.
+func publicError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -114,3 +115,7 @@ func codeOf(err error) string {
 	}
 	return ""
 }
+
+// ErrMasterChanged is the cause when a dedicated connection is closed because its server is no longer
+// the master. The fate of the error says whether the command may have run there.
+var ErrMasterChanged = lease.ErrMasterChanged

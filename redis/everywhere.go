@@ -19,21 +19,21 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 			return r.fanOut(ctx, c)
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
-			r.splitPipeline(ctx, []*Cmd{c}, errs, r.options.forReplicas(ctx, c))
+			r.splitPipeline(ctx, []*Cmd{c}, errs, r.forReplicas(ctx, c))
 			return errs[0]
-		case r.options.ReplicaReads && r.options.forReplicas(ctx, c):
-			return r.on(c, func(master *Client) error { return master.options.replicas.read(ctx, c) })
+		case r.options.ReplicaReads && r.forReplicas(ctx, c):
+			return r.on(c, func(master *node) error { return master.replicas.read(ctx, c) })
 		}
 	}
-	sent, _ := routed(cmd, nil)
+	sent, _ := wrapForCluster(cmd, nil)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
-		if err := r.learned(ctx); errors.Is(err, fdengine.ErrUnavailable) {
+		if err := r.awaitTopology(ctx); errors.Is(err, fdengine.ErrUnavailable) {
 			return failure.WithFate(ctx, carry.NotSent, err)
 		}
 	}
-	send := func(master *Client) error { return master.engine.Do(ctx, sent) }
+	send := func(master *node) error { return master.engine.Do(ctx, sent) }
 	err := r.on(cmd, send)
-	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.learned(ctx) == nil {
+	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx) == nil {
 		return r.on(cmd, send) // the cluster may turn out to have a single shard
 	}
 	return err
@@ -45,14 +45,14 @@ func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
-	if err := r.learned(ctx); err != nil {
+	if err := r.awaitTopology(ctx); err != nil {
 		err = failure.WithFate(ctx, carry.NotSent, err)
 		for i := range errs {
 			errs[i] = err
 		}
 		return err
 	}
-	from, replicas := 0, r.options.forReplicas(ctx, cmds...)
+	from, replicas := 0, r.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
 		if cmd.described().Scope >= command.AllShards {
 			r.splitPipeline(ctx, cmds[from:i], errs[from:i], replicas)
@@ -69,10 +69,10 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replic
 		cmds    []*Cmd
 		indexes []int // in errs
 	}
-	parts := map[*Client]*part{}
+	parts := map[*node]*part{}
 	shards := r.shards.Load() // one map for all, so that the commands on a key stay in one part
 	for i, cmd := range cmds {
-		master, err := r.clientIn(shards, cmd)
+		master, err := r.nodeIn(shards, cmd)
 		if errs[i] = err; err != nil {
 			continue
 		}
@@ -88,7 +88,7 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replic
 		all.Go(func() {
 			outcomes := make([]error, len(p.cmds))
 			if replicas {
-				master.options.replicas.readBatch(ctx, p.cmds, outcomes)
+				master.replicas.readBatch(ctx, p.cmds, outcomes)
 			} else {
 				_ = master.sendBatch(ctx, p.cmds, outcomes)
 			}

@@ -101,13 +101,13 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 	if r.closing.Load() {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	if err := r.learned(ctx); err != nil {
+	if err := r.awaitTopology(ctx); err != nil {
 		return nil, failure.WithFate(ctx, carry.NotSent, err)
 	}
 	s := r.shards.Load()
 	for i, shard := range s.Shards() {
 		n := shard.Nodes[0]
-		b.members = append(b.members, &member{id: cmp.Or(n.ID, n.Addr), addr: n.Addr, options: &r.options, shared: s.clients[i]})
+		b.members = append(b.members, &member{id: cmp.Or(n.ID, n.Addr), addr: n.Addr, dial: r.dial, shared: s.nodes[i]})
 	}
 	defer func() {
 		for _, m := range b.members {
@@ -160,7 +160,7 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 	var known []*member
 	for _, m := range b.members {
 		switch {
-		case m.err != nil && !slices.Contains(b.router.shards.Load().clients, m.shared):
+		case m.err != nil && !slices.Contains(b.router.shards.Load().nodes, m.shared):
 			return errUnsettled
 		case m.err != nil:
 			return m.err
@@ -194,13 +194,13 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 			if b.seen[n.ID] || !b.concerns(n) {
 				continue
 			}
-			m := &member{id: n.ID, addr: via.addrOf(n, s), options: new(*via.options)}
+			m := &member{id: n.ID, addr: via.addrOf(n, s), dial: via.dial}
 			if b.cmd.entry.Scope == command.AllCaches && !n.Master {
-				m.options.DialTimeout = replicaWait
+				m.dial.Pool.DialTimeout = replicaWait
 			}
 			b.seen[n.ID], peers = true, append(peers, m)
 			all.Go(func() {
-				err := m.dial(ctx)
+				err := m.connect(ctx)
 				if err == nil {
 					m.view, err = m.askView(ctx, b.cmd)
 				}

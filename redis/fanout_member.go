@@ -13,6 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
 )
@@ -21,9 +23,9 @@ import (
 // which keeps the order of commands. Any other node gets a temporary connection.
 type member struct {
 	id, addr string
-	options  *Options
-	shared   *Client // nil: use direct
-	direct   *respConn
+	dial     dial.Config
+	shared   *node // nil: use direct
+	direct   *dial.Conn
 	release  func() // closes direct
 
 	view  fanout.View
@@ -31,11 +33,11 @@ type member struct {
 	err   error // of the first step that failed, with the fate of the caller's command on this node
 }
 
-// dial makes one attempt to open the temporary connection, which is cut when ctx ends.
-func (m *member) dial(ctx context.Context) error {
-	o := *m.options
-	o.Addr, o.peer = m.addr, &peer{rotates: o.Credentials != nil} // a dead node must not change how others are greeted
-	p, err := pool.New(o.pool())
+// connect makes one attempt to open the temporary connection, which is cut when ctx ends.
+func (m *member) connect(ctx context.Context) error {
+	c := m.dial.At(m.addr)
+	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil) // a dead node must not change how others are greeted
+	p, err := pool.New(c.PoolOptions())
 	if err != nil {
 		return err
 	}
@@ -44,8 +46,8 @@ func (m *member) dial(ctx context.Context) error {
 		_ = p.Close()
 		return failure.NotSent(fdengine.ErrUnavailable, err)
 	}
-	m.direct = o.stream(conn)
-	stop := context.AfterFunc(ctx, func() { _ = m.direct.conn.Close() })
+	m.direct = c.Wrap(conn)
+	stop := context.AfterFunc(ctx, func() { _ = m.direct.Net.Close() })
 	m.release = func() {
 		stop()
 		p.Remove(conn, nil)
@@ -58,12 +60,12 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	if m.shared != nil {
 		return m.shared.engine.Do(ctx, cmd)
 	}
-	r := rawRequest{request: cmd.appendTo(nil)}
-	r.preamble = len(r.request)
-	fate, err := m.direct.roundTrip(&r, fdengine.ExchangeOptions{ReadTimeout: m.options.readTimeout(), WriteTimeout: m.options.writeTimeout()})
+	r := dial.Request{Encoded: cmd.appendTo(nil)}
+	r.PreambleLen = len(r.Encoded)
+	fate, err := m.direct.RoundTrip(&r, fdengine.ExchangeOptions{ReadTimeout: m.dial.ReadTimeout, WriteTimeout: m.dial.WriteTimeout})
 	switch {
 	case err == nil:
-		return cmd.DecodeReply(fdengine.Reply{Frame: r.reply, Sends: 1})
+		return cmd.DecodeReply(fdengine.Reply{Frame: r.Reply, Sends: 1})
 	case fate == carry.NotSent:
 		return failure.NotSent(nil, errors.Join(ctx.Err(), err))
 	}
@@ -91,12 +93,12 @@ func (m *member) askView(ctx context.Context, cmd *Cmd) (v fanout.View, err erro
 	if err := m.do(ctx, query); err != nil {
 		return v, err
 	}
-	rows, err := readSlots(resp.NewReader(query.reply))
+	rows, err := discover.ReadSlots(resp.NewReader(query.reply))
 	v.Self.ID = m.id
 	for _, shard := range cluster.NewTopology(rows).Shards() {
 		n := fanout.Node{ID: shard.Nodes[0].ID, Addr: shard.Nodes[0].Addr, Master: true}
 		if n.ID == "" {
-			n.ID = cluster.Announced(n.Addr, m.addr, m.options.Map)
+			n.ID = cluster.Announced(n.Addr, m.addr, m.dial.Map)
 		}
 		for _, r := range shard.Slots {
 			n.Slots = append(n.Slots, [2]int{int(r.First), int(r.Last)})
@@ -122,5 +124,5 @@ func (m *member) addrOf(n fanout.Node, s *shards) string {
 	if colon := strings.LastIndexByte(n.Addr, ':'); colon >= 0 && n.Hostname != "" && net.ParseIP(host) == nil {
 		n.Addr = n.Hostname + n.Addr[colon:]
 	}
-	return cluster.Announced(n.Addr, m.addr, m.options.Map)
+	return cluster.Announced(n.Addr, m.addr, m.dial.Map)
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	returned, ended := make(chan struct{}), make(chan struct{})
-	got, err := ask(ctx, Options{}, testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), func(to *int) []step {
-		return []step{{name: "PING", read: func([]byte) error {
+	got, err := dial.Ask(ctx, Options{}.dialConfig(), testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), func(to *int) []dial.Step {
+		return []dial.Step{{Name: "PING", Read: func([]byte) error {
 			defer close(ended)
 			cancel()
 			for {

@@ -13,38 +13,6 @@ import (
 // reconnectWait is the default timeout of a fired command that waits during an outage.
 const reconnectWait = time.Second
 
-// Fire sends a copy of cmd and discards the reply, for heartbeats, counters and notifications. It
-// never blocks. cmd and its arguments stay the caller's and may be reused as soon as Fire returns.
-//
-// The command is dropped if the queue is full or the server is known to be unreachable. In an outage
-// Fire triggers a reconnect, and one command at a time for each primary waits up to a second (or its
-// own timeout) for it. If no dial has failed in the last second, all commands wait, so that an
-// infrequent sender loses nothing after the server is back.
-// Ordering, redirects and retries are those of [Client.TrySubmit]; Shutdown drains what is queued.
-//
-// An error means that the command was dropped at once, and may be ignored: Stats.Fire counts every
-// outcome. Blocking commands, and commands for all nodes of a cluster, are always dropped.
-func (c *Client) Fire(cmd *Cmd) error {
-	f := firedCmds.Get().(*firedCmd)
-	f.counts = c.options.fires
-	f.counts.calls.Add(1)
-	err := errNoName
-	if cmd != nil {
-		f.load(cmd)
-		err = f.cmd.check()
-	}
-	if err == nil {
-		f.limitWait(c)
-		err = c.TrySubmit(&f.cmd, f)
-	} else {
-		err = failure.NotSent(nil, err)
-	}
-	if err != nil {
-		f.Complete(nil, err)
-	}
-	return err
-}
-
 // FireStats counts the commands of [Client.Fire]. When none is pending, Calls is the sum of the others.
 type FireStats struct {
 	Calls     uint64
@@ -90,13 +58,11 @@ func (f *firedCmd) load(cmd *Cmd) {
 
 // limitWait makes the command fail fast, unless it is the first to wait for a reconnect, or follows
 // that one while the last failed dial is too old to prove an outage.
-func (f *firedCmd) limitWait(c *Client) {
-	if c.router != nil {
-		key, _ := f.cmd.Key()
-		c = c.MasterOf(key)
-	}
+func (f *firedCmd) limitWait(client *core) {
+	key, _ := f.cmd.Key()
+	c := client.backend.primaryOf(key)
 	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
-	waiting := &c.options.fires.waiting
+	waiting := &c.fires.waiting
 	switch {
 	case f.cmd.fast:
 		return
@@ -127,4 +93,48 @@ func (f *firedCmd) Complete(_ fdengine.Command, err error) {
 	f.cmd.Reset("") // releases large buffers
 	f.counts, f.waiting = nil, nil
 	firedCmds.Put(f)
+}
+
+// Fire sends a copy of cmd and discards the reply, for heartbeats, counters and notifications. It
+// never blocks. cmd and its arguments stay the caller's and may be reused as soon as Fire returns.
+//
+// The command is dropped if the queue is full or the server is known to be unreachable. In an outage
+// Fire triggers a reconnect, and one command at a time for each primary waits up to a second (or its
+// own timeout) for it. If no dial has failed in the last second, all commands wait, so that an
+// infrequent sender loses nothing after the server is back.
+// Ordering, redirects and retries are those of [Client.TrySubmit]; Shutdown drains what is queued.
+//
+// An error means that the command was dropped at once, and may be ignored: Stats.Fire counts every
+// outcome. Blocking commands, and commands for all nodes of a cluster, are always dropped.
+func (c *Client) Fire(cmd *Cmd) error {
+	f := firedCmds.Get().(*firedCmd)
+	f.counts = &c.fires
+	f.counts.calls.Add(1)
+	err := errPanicked
+	defer func() {
+		if err != nil {
+			f.Complete(nil, err)
+		}
+	}()
+	err = c.fire(f, cmd)
+	return err
+}
+
+// fire submits a copy of cmd in f.
+func (c *Client) fire(f *firedCmd, cmd *Cmd) error {
+	if cmd == nil {
+		return failure.NotSent(nil, errNoName)
+	}
+	f.load(cmd)
+	if err := f.cmd.check(); err != nil {
+		return failure.NotSent(nil, err)
+	}
+	submit := func(done fdengine.Completion) error {
+		f.limitWait(c.core)
+		return c.dispatchTrySubmit(&f.cmd, done)
+	}
+	if c.hooks != nil {
+		return c.hooks.newCall(&f.cmd).trySubmit(f, submit)
+	}
+	return submit(f)
 }

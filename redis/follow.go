@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
 // firstCommand is the command that selects the master of a dedicated connection.
@@ -20,20 +21,20 @@ type firstCommand struct {
 
 // follow runs a command on a dedicated connection to its master, and on success returns the connection
 // for the caller to close. Within MaxOutage it retries attempts that provably had no effect.
-func (c *Client) follow(ctx context.Context, f firstCommand) (_ *Conn, err error) {
+func (c *core) follow(ctx context.Context, f firstCommand) (_ *Conn, err error) {
 	migrating := false // the last reply to a WATCH was ASK or TRYAGAIN
 	defer func() {
 		if err != nil && migrating {
 			err = fmt.Errorf("redis: cannot watch a missing or moved key while its slot is migrating; retry when the migration ends: %w", err)
 		}
 	}()
-	var importing *Client // named by an ASK redirect
+	var importing *node // named by an ASK redirect
 	for failures := 0; ; failures++ {
 		conn, err := c.borrow(ctx, &f, importing)
 		if err != nil {
 			return nil, err
 		}
-		conn.cluster = c.router
+		conn.lender = c.router
 		sent := time.Now()
 		if err = f.run(ctx, conn); err == nil {
 			return conn, nil
@@ -55,7 +56,7 @@ func (c *Client) follow(ctx context.Context, f firstCommand) (_ *Conn, err error
 		end := f.since.Add(c.options.outage())
 		if importing == nil || asked { // two nodes may redirect to each other for a while
 			limited, cancel := context.WithDeadline(ctx, end)
-			c.leases.pause(limited, min(failures, 4), nil)
+			c.leases.Pause(limited, min(failures, 4), nil)
 			cancel()
 		}
 		if !time.Now().Before(end) {
@@ -65,13 +66,13 @@ func (c *Client) follow(ctx context.Context, f firstCommand) (_ *Conn, err error
 }
 
 // borrow takes a connection for one attempt.
-func (c *Client) borrow(ctx context.Context, f *firstCommand, importing *Client) (conn *Conn, err error) {
-	take := func(master *Client) (err error) {
-		if l := master.leases; f.watch {
-			conn, err = l.take(ctx, l.lent, "Lent", &f.since)
-		} else {
-			conn, err = l.take(ctx, l.blocking, "Blocking", &f.since)
-		}
+func (c *core) borrow(ctx context.Context, f *firstCommand, importing *node) (conn *Conn, err error) {
+	kind := lease.Blocking
+	if f.watch {
+		kind = lease.Lent
+	}
+	take := func(master *node) (err error) {
+		conn, err = master.take(ctx, kind, &f.since)
 		return err
 	}
 	if importing != nil {
@@ -82,11 +83,7 @@ func (c *Client) borrow(ctx context.Context, f *firstCommand, importing *Client)
 			return conn, err
 		}
 	}
-	if c.router == nil {
-		err = take(c)
-	} else {
-		err = c.router.on(f.cmd, take)
-	}
+	err = c.onNode(f.cmd, take)
 	return conn, err
 }
 
@@ -98,10 +95,10 @@ func (f *firstCommand) blocks() bool {
 // run sends the command and closes conn unless it succeeds.
 func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 	cmd := f.cmd
-	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.Script && conn.client.pool.router != nil {
-		cmd, _ = routed(script, nil) // tells a redirect from the script's own error
-	} else if conn.cluster != nil && slotGuard(cmd) != nil {
-		cmd, _ = routed(cmd, nil)
+	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.Script && conn.node.owner != nil {
+		cmd, _ = wrapForCluster(script, nil) // tells a redirect from the script's own error
+	} else if conn.lender != nil && slotGuard(cmd) != nil {
+		cmd, _ = wrapForCluster(cmd, nil)
 	}
 	err = errNoReturn // a callback may end the goroutine
 	defer func() {
@@ -109,7 +106,7 @@ func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 			conn.Close()
 		}
 	}()
-	return conn.Do(ctx, cmd)
+	return conn.do(ctx, cmd)
 }
 
 // refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.

@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // FuzzParseURL holds the reader of URLs to: no panic; what it accepts is valid and prints without its password; an
@@ -85,7 +86,7 @@ func FuzzReply(f *testing.F) {
 
 func checkReply(t *testing.T, p *protocol, frame []byte, kind fdengine.Kind) {
 	if kind == fdengine.KindPush {
-		_ = parts(frame)
+		_ = dial.Elements(frame)
 		return
 	}
 	shown := append([]byte(nil), frame...)
@@ -114,7 +115,7 @@ func checkReply(t *testing.T, p *protocol, frame []byte, kind fdengine.Kind) {
 	_, _ = c.Slice()
 	_, _ = c.Map()
 	_, _ = c.Any()
-	_ = parts(frame)
+	_ = dial.Elements(frame)
 }
 
 // checkTx reads four frames as the answer of a transaction of two commands. One that is no success names an error for
@@ -149,12 +150,12 @@ func FuzzHandshake(f *testing.F) {
 		_, err := server.Write(replies)
 		require.NoError(t, err)
 		require.NoError(t, server.CloseWrite())
-		h := handshake{protocol: 2, db: 0}
+		h := dial.Handshake{Protocol: 2, DB: 0, Types: exportedTypes{}}
 		if three {
-			h.protocol = 3
+			h.Protocol = 3
 		}
 		d := &pool.Dial{Conn: &pool.Conn{Conn: client}, Password: "s3cr3t-word"}
-		if err := h.run(context.Background(), d); err != nil {
+		if err := h.Run(context.Background(), d); err != nil {
 			if !strings.Contains(string(replies), d.Password) {
 				require.NotContains(t, err.Error(), d.Password)
 			}

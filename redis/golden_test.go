@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 var update = flag.Bool("update", false, "write testdata/refusals*.golden from what the server says")
@@ -63,13 +64,13 @@ func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.
 		s := start(t, testserver.RedisOptions{})
 		nc, err := new(net.Dialer).DialContext(context.Background(), "tcp", s.Addr())
 		require.NoError(t, err)
-		w := newRespConn(nc, "")
+		w := dial.NewConn(nc, "")
 		ask := func(line string) []byte {
 			req, err := split(line).appendTo(nil), error(nil)
 			require.NoError(t, err)
 			_, err = nc.Write(req)
 			require.NoError(t, err)
-			frame, _, err := w.frame()
+			frame, _, err := w.Frame()
 			require.NoError(t, err)
 			return frame
 		}

@@ -329,7 +329,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 		r, err := c.Shutdown(context.Background())
 		down <- result{r, err}
 	}()
-	<-c.leases.open.Done()
+	<-c.leases.Open.Done()
 	s.Text("RPUSH", "q", "job")
 	require.NoError(t, <-out)
 	require.Equal(t, result{r: fdengine.Report{Answered: 1}}, <-down)

@@ -2,25 +2,25 @@ package redis
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
-	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
-var errOtherCluster = fmt.Errorf("%w: the server at this address is not a node of this cluster", cluster.ErrClusterNotReady)
-
-// recordSeeds returns o.askSlots, extended to maintain seedViews.
-func (r *router) recordSeeds(o Options) func(context.Context, string) (cluster.Topology, error) {
-	return func(ctx context.Context, addr string) (cluster.Topology, error) {
-		t, err := o.askSlots(ctx, addr)
-		if view := r.seedViews[addr]; view != nil {
-			view.Store(&t)
-		}
-		return t, err
+// askSlots asks one server for the slot map, and maintains seedViews.
+func (r *router) askSlots(ctx context.Context, addr string) (cluster.Topology, error) {
+	t, err := discover.Slots(ctx, r.dial, addr)
+	if view := r.seedViews[addr]; view != nil {
+		view.Store(&t)
 	}
+	return t, err
+}
+
+func (r *router) checkMember(conn *dial.Conn, id string) error {
+	return discover.CheckMember(conn, r.shards.Load().Topology, id)
 }
 
 // likelyUp returns the first shard of t whose master is not known to be down or foreign, or else the
@@ -42,37 +42,11 @@ func (r *router) likelyUp(t cluster.Topology, probe bool) int {
 			if !probe || len(shards) == 1 || ctx.Err() != nil {
 				return i
 			}
-			o := r.options
-			o.Engine.Rerouter = nil // no member is known yet for the handshake to check
-			view, _ = o.askSlots(ctx, master.Addr)
+			view, _ = discover.Slots(ctx, r.dial, master.Addr)
 		}
 		if view.HasNode(master.ID) || master.ID == "" && view.Covered() > 0 {
 			return i
 		}
 	}
 	return max(slices.IndexFunc(shards, func(s cluster.Shard) bool { return s.Nodes[0].Addr != "" }), 0)
-}
-
-// checkMember fails a handshake with a server outside the cluster, which may have been given a dead
-// node's address. id is its reply to CLUSTER MYID, or "". A node that is not in the slot map costs
-// one more round trip.
-func (r *router) checkMember(w *respConn, id string) error {
-	known := r.shards.Load().Topology
-	if known.HasNode(id) {
-		return nil
-	}
-	member := false
-	err := w.exchange([]step{{name: "CLUSTER SLOTS", spare: true, read: func(reply []byte) error {
-		rows, err := readSlots(resp.NewReader(reply))
-		for _, row := range rows {
-			for _, node := range row.Nodes {
-				member = member || node.ID == "" || known.HasNode(node.ID) // a proxy may omit IDs
-			}
-		}
-		return err
-	}}})
-	if err == nil && !member {
-		return errOtherCluster
-	}
-	return err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
 // Message is what a Subscription receives: a published message, or word that some are missing.
@@ -130,4 +132,19 @@ func (b *inbox) end(err error) {
 		b.mu.err = err
 		b.changed.Broadcast()
 	}
+}
+
+// sink implements pubsub.Sink.
+type sink struct{ *inbox }
+
+func (s sink) Put(m pubsub.Message) {
+	s.put(Message{Channel: m.Channel, Pattern: m.Pattern, Payload: m.Payload})
+}
+func (s sink) Miss(m pubsub.Missed) { s.miss(Missed(m)) }
+func (s sink) End(err error)        { s.end(err) }
+
+func (s sink) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.err
 }

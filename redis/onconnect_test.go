@@ -45,7 +45,7 @@ func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 			_, err := r.Shutdown(bg)
 			down <- err
 		}()
-		<-r.leases.open.Done()
+		<-r.leases.Open.Done()
 		r.server.CloseConns()
 		r.server.FreezeExec(false)
 		<-outs[0].done

@@ -16,6 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // Options configure a [Client]. Exactly one of Addr and Addrs is required; other zero fields take
@@ -94,16 +96,7 @@ type Options struct {
 	// all other connections as well, and PingEvery for subscriptions.
 	Engine fdengine.Options
 
-	find    func(ctx context.Context, failed bool) (addr string, err error) // where the primary is, in place of Addr
-	tracks  bool                                                            // the server is to tell of keys that change
-	peer    *peer                                                           // of the client; nil: each pool has its own
-	roles   *roleChecker                                                    // of the client; nil for connections that only ask about the topology
-	tlsName string                                                          // host of a URL with several servers; see tlsFor
-	cursors *cursorLog                                                      // of the client
-
-	fires    *fireState  // of the client
-	replicas *replicaSet // of the client of one primary, with ReplicaReads
-	checks   []step      // further steps of each handshake
+	tlsName string // host of a URL with several servers; see dial.Config.TLSFor
 }
 
 // Validate returns all faults at once, each with value and bound; never a password. Faults of
@@ -138,6 +131,7 @@ func (o Options) Validate() error {
 	if o.MasterName != "" && len(o.Addrs) == 0 {
 		fault("MasterName is %q and there are no Addrs of Sentinels", o.MasterName)
 	}
+	server := o.dialConfig()
 	if len(o.Addrs) > 0 {
 		addrs, dropped := cluster.ParseAddrs(o.Addrs, 6379)
 		for _, err := range dropped {
@@ -146,7 +140,7 @@ func (o Options) Validate() error {
 		if len(addrs) == 0 {
 			fault("Addrs has no address")
 		}
-		o.Addr, o.find = "", func(context.Context, bool) (string, error) { return "", nil }
+		server.Pool.Addr, server.Pool.Find = "", func(context.Context, bool) (string, error) { return "", nil }
 	}
 	e := o.Engine
 	for i, set := range []bool{e.Protocol != nil, e.Leaser != nil, e.Ping != nil, e.OnPush != nil} {
@@ -154,26 +148,29 @@ func (o Options) Validate() error {
 			fault("Engine.%s is set; leave it nil, New provides it", []string{"Protocol", "Leaser", "Ping", "OnPush"}[i])
 		}
 	}
-	return errors.Join(errors.Join(faults...), o.pool().Validate(), o.engine((*pool.Pool)(nil)).Validate())
+	return errors.Join(errors.Join(faults...), server.PoolOptions().Validate(), o.engine((*pool.Pool)(nil)).Validate())
 }
 
-// pool makes the options of the pool that serves the client: one connection in use, one being
-// replaced.
-func (o Options) pool(questions ...step) pool.Options {
-	h := handshake{protocol: o.Protocol, db: o.DB, name: o.ClientName, peer: cmp.Or(o.peer, new(peer)), tracks: o.tracks, questions: questions}
-	h.questions = append(h.questions, o.checks...)
-	if o.find != nil {
-		h.questions = append(h.questions, primaryOnly())
-		h.router, _ = o.Engine.Rerouter.(*router)
-		o.Addr = ""
-	} else if o.roles != nil && o.roles.client.options.find == nil {
-		o.Addr, o.find = "", o.roles.resolve
+// dialConfig returns the configuration of connections to Addr.
+func (o Options) dialConfig() dial.Config {
+	return dial.Config{
+		Pool: pool.Options{
+			Network: o.Network, Addr: o.Addr, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
+			KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.MaxAge,
+			Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
+		},
+		Handshake: dial.Handshake{Protocol: o.Protocol, DB: o.DB, Name: o.ClientName, Types: exportedTypes{}},
+		TLSName:   o.tlsName, Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
+		ReadTimeout: o.readTimeout(), WriteTimeout: o.writeTimeout(), MaxOutage: o.outage(),
+		Backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 	}
-	return pool.Options{
-		Network: o.Network, Addr: o.Addr, Find: o.find, DialFunc: o.DialFunc, TLS: o.TLS, TLSFor: o.tlsFor, DialTimeout: o.DialTimeout,
-		KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.MaxAge, Size: 2,
-		Handshake: h.run, Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
-	}
+}
+
+// sentinels returns the settings for asking the Sentinels.
+func (o Options) sentinels() discover.Sentinels {
+	o.Username, o.Password, o.Credentials = o.SentinelUsername, o.SentinelPassword, nil
+	o.TLS, o.DB, o.Protocol = o.SentinelTLS, 0, 2
+	return discover.Sentinels{Dial: o.dialConfig(), MasterName: o.MasterName}
 }
 
 // sealed moves the password to where no formatting of what holds the Options finds it.
@@ -185,27 +182,18 @@ func (o Options) sealed() Options {
 	return o
 }
 
-// engine makes the options of the engine that leases from l.
+// engine returns the options of an engine that leases from l. A node replaces their Protocol.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo, addr, limits := o.Engine, o.Addr, o.limits()
-	eo.Protocol = func() fdengine.Protocol {
-		if p, ok := l.(*sharedPool); ok {
-			addr = p.addr // of the connection that was lent just now
-		}
-		p := newProtocol(addr, limits)
-		p.answered = true // in the handshake
-		p.watcher.roles, p.follows = o.roles, o.Engine.Rerouter == nil
-		return p
-	}
-	eo.Leaser, eo.Gate = l, unwrapping(eo.Gate)
+	eo.Protocol = func() fdengine.Protocol { return newProtocol(addr, limits) }
+	eo.Leaser, eo.Gate, eo.OnPush = l, unwrapping(eo.Gate), o.OnPush
 	eo.Ping = func() fdengine.Command { return Ping() }
-	eo.OnPush = o.OnPush
 	return eo
 }
 
-// ownPool makes the options of the pool behind all other connections. They are counted elsewhere.
-func (o Options) ownPool() pool.Options {
-	po := o.pool()
+// dedicatedPool returns the options of the pool of dedicated connections, which lease.Pool limits.
+func (o Options) dedicatedPool(c dial.Config) pool.Options {
+	po := c.PoolOptions()
 	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
 	return po
 }
@@ -219,13 +207,6 @@ func (o Options) outage() time.Duration {
 
 func (o Options) readTimeout() time.Duration  { return cmp.Or(o.Engine.ReadTimeout, 5*time.Second) }
 func (o Options) writeTimeout() time.Duration { return cmp.Or(o.Engine.WriteTimeout, 5*time.Second) }
-
-// stream makes what speaks on a connection of the second pool.
-func (o Options) stream(c *pool.Conn) *respConn {
-	w := &respConn{conn: c.Conn, lease: c, scan: resp.NewScanner(o.limits()), buf: c.Unread, limit: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk)}
-	w.watcher, c.Unread = replyWatcher{roles: o.roles, conn: c}, nil
-	return w
-}
 
 // limits let through replies longer than the usual. A lower MaxReply fails one command only.
 func (o Options) limits() resp.Limits {

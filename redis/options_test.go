@@ -72,20 +72,20 @@ func TestEveryOptionReachesThePool(t *testing.T) {
 	o := Options{
 		Network: "unix", Addr: "/s", TLS: &tls.Config{ServerName: "x"}, DialTimeout: 1, KeepAlive: 2, UserTimeout: 3, MaxAge: 4, DialFunc: dial,
 	}
-	p := o.pool()
+	p := o.dialConfig().PoolOptions()
 	require.Equal(t, []any{"unix", "/s", o.TLS, time.Duration(1), time.Duration(2), time.Duration(3), time.Duration(4)},
 		[]any{p.Network, p.Addr, p.TLS, p.DialTimeout, p.KeepAlive, p.UserTimeout, p.MaxAge})
 	require.NotNil(t, p.DialFunc)
 	require.NotNil(t, p.Handshake)
 	require.Nil(t, p.Credentials)
 	o.Username, o.Password = "u", "p"
-	u, pw, err := o.pool().Credentials(context.Background())
+	u, pw, err := o.dialConfig().PoolOptions().Credentials(context.Background())
 	require.NoError(t, err)
 	require.Equal(t, "u p", u+" "+pw)
 	calls := 0
 	o.Username, o.Password = "", ""
 	o.Credentials = func(context.Context) (string, string, error) { calls++; return "x", "y", nil }
-	_, _, _ = o.pool().Credentials(context.Background())
+	_, _, _ = o.dialConfig().PoolOptions().Credentials(context.Background())
 	require.Equal(t, 1, calls)
 }
 

@@ -57,7 +57,7 @@ func OverwritesRead(requests []byte) bool {
 }
 
 // sendInOrder is Engine.DoBatch for a pipeline with exposed reads. sent[i] is cmds[i] or its wrapper.
-func (c *Client) sendInOrder(ctx context.Context, cmds []*Cmd, sent []fdengine.Command, errs []error, exposed []int) error {
+func (n *node) sendInOrder(ctx context.Context, cmds []*Cmd, sent []fdengine.Command, errs []error, exposed []int) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
@@ -86,7 +86,7 @@ func (c *Client) sendInOrder(ctx context.Context, cmds []*Cmd, sent []fdengine.C
 			}
 		}
 	}()
-	err := c.engine.DoBatch(ctx, sent, errs)
+	err := n.engine.DoBatch(ctx, sent, errs)
 	if len(errs) != len(cmds) || !slices.ContainsFunc(exposed, func(i int) bool { return members[i].order.Resent }) {
 		return err
 	}

@@ -32,24 +32,24 @@ func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
 }
 
 // sendBatch runs cmds on the shared connection to one primary, wrapped as a cluster needs them.
-func (c *Client) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	return c.sendAll(ctx, cmds, errs, c.pool.router != nil)
+func (n *node) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	return n.sendAll(ctx, cmds, errs, n.owner != nil)
 }
 
-func (c *Client) sendAll(ctx context.Context, cmds []*Cmd, errs []error, wrap bool) (err error) {
+func (n *node) sendAll(ctx context.Context, cmds []*Cmd, errs []error, wrap bool) (err error) {
 	pooled := commandSlices.Get().(*[]fdengine.Command)
 	sent := *pooled
 	for _, cmd := range cmds {
 		var one fdengine.Command = cmd
 		if wrap {
-			one, _ = routed(cmd, nil)
+			one, _ = wrapForCluster(cmd, nil)
 		}
 		sent = append(sent, one)
 	}
 	if exposed := exposedReads(cmds); exposed != nil {
-		err = c.sendInOrder(ctx, cmds, sent, errs, exposed)
+		err = n.sendInOrder(ctx, cmds, sent, errs, exposed)
 	} else {
-		err = c.engine.DoBatch(ctx, sent, errs)
+		err = n.engine.DoBatch(ctx, sent, errs)
 	}
 	if len(cmds) <= maxPooledBatch {
 		clear(sent)

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
@@ -76,10 +77,10 @@ func (s *sender) useFast(size int, now time.Time) bool {
 	if s.verb == lane.XAdd || s.options.ScriptOnly || size < fastFrom || size > lane.MaxBytes {
 		return false
 	}
-	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < refusalsLast {
+	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < dial.RefusalsLast {
 		return false
 	}
-	return !s.client.options.peer.load().bare // that handshake has not tried MULTI
+	return !s.client.dial.Handshake.Peer.Bare() // that handshake has not tried MULTI
 }
 
 // failedAttempt classifies the error of a command that got no reply.
@@ -162,7 +163,7 @@ type createCmd struct {
 
 // Verdict implements fdengine.Verdicter.
 func (c createCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
-	if all, err := rest(resp.NewReader(frames)); err == nil && len(all) > 0 {
+	if all, err := remainingValues(resp.NewReader(frames)); err == nil && len(all) > 0 {
 		if e := errorOf(all[len(all)-1]); e != nil { // after the reply to ASKING
 			v = judge(e, "")
 			c.note(v, refusedBy("SET", e))
@@ -216,7 +217,7 @@ func (c *batchCmd) appendEnd(dst []byte) []byte {
 // Verdict implements fdengine.Verdicter. It ignores the reply to WAIT, which a demotion turns into an
 // error after the batch has run.
 func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
-	all, err := rest(resp.NewReader(frames))
+	all, err := remainingValues(resp.NewReader(frames))
 	if err != nil || len(all) < c.spec.Frames {
 		c.outcome = attempt{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
 		return v

@@ -13,11 +13,11 @@ import (
 // is one for each kind of confirmation, so that a producer that lacks replicas delays only its equals.
 
 // sendBatchCmd runs cmd on the primary of its key.
-func (c *Client) sendBatchCmd(ctx context.Context, cmd *batchCmd) error {
-	c = c.MasterOf(cmd.key)
-	engine := c.engine
+func (c *core) sendBatchCmd(ctx context.Context, cmd *batchCmd) error {
+	n := c.backend.primaryOf(cmd.key)
+	engine := n.engine
 	if cmd.confirms() {
-		if engine = c.confirmingEngine(cmd.confirm); engine == nil {
+		if engine = n.confirmingEngine(cmd.confirm); engine == nil {
 			return failure.NotSent(fdengine.ErrClosed, nil)
 		}
 	}
@@ -40,46 +40,48 @@ func (o Options) longestWait() time.Duration {
 	return 5 * time.Second
 }
 
-// confirmingEngine returns the engine of c, the client of one primary, for batches that wait for confirm.
-// It returns nil if c is closed. It does not block.
-func (c *Client) confirmingEngine(confirm WaitOptions) (e *fdengine.Engine) {
-	set, l := c.producers, c.leases
+// confirmingEngine returns the engine of n, the client of one primary, for batches that wait for confirm.
+// It returns nil if n is closed. It does not block.
+func (n *node) confirmingEngine(confirm WaitOptions) (e *fdengine.Engine) {
+	set, l := n.producers, n.leases
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	if e = set.mu.engines[confirm]; e != nil {
 		return e
 	}
-	l.enter(func() {
-		var err error
-		if e, err = fdengine.New(c.confirmingOptions(confirm)); err != nil {
-			panic(err) // New has validated them
-		}
-		l.users.Go(func() {
-			<-l.open.Done()
-			_ = e.Close()
-			<-e.Done()
-		})
-		if set.mu.engines == nil {
-			set.mu.engines = map[WaitOptions]*fdengine.Engine{}
-		}
-		set.mu.engines[confirm] = e
-	})
+	if !l.Hold() {
+		return nil
+	}
+	e, err := fdengine.New(n.confirmingOptions(confirm))
+	if err != nil {
+		panic(err) // New has validated them
+	}
+	go func() {
+		defer l.Release()
+		<-l.Open.Done()
+		_ = e.Close()
+		<-e.Done()
+	}()
+	if set.mu.engines == nil {
+		set.mu.engines = map[WaitOptions]*fdengine.Engine{}
+	}
+	set.mu.engines[confirm] = e
 	return e
 }
 
-func (c *Client) confirmingOptions(confirm WaitOptions) fdengine.Options {
-	route := &confirmingRoute{Pool: c.leases.pool, client: c, confirm: confirm}
-	o := c.options.engine(route)
-	o.Protocol, o.OnPush, o.IdleRelease = route.protocol, c.pushed, 30*time.Second
+func (n *node) confirmingOptions(confirm WaitOptions) fdengine.Options {
+	route := &confirmingRoute{Pool: n.leases.Conns, node: n, confirm: confirm}
+	o := n.options.engine(route)
+	o.Protocol, o.OnPush, o.IdleRelease = route.protocol, n.pushed, 30*time.Second
 	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's are for the shared connection
-	if c.cache != nil {
-		o.OnReply = c.cache.Written
+	if n.cache != nil {
+		o.OnReply = n.cache.Written
 	}
-	if c.pool.router != nil {
+	if n.owner != nil {
 		o.Rerouter = route
 	}
-	if limit := c.options.readTimeout(); limit > 0 {
-		o.ReadTimeout = max(limit+c.options.longestWait(), limit) // the sum may overflow
+	if limit := n.options.readTimeout(); limit > 0 {
+		o.ReadTimeout = max(limit+n.options.longestWait(), limit) // the sum may overflow
 	}
 	return o
 }
@@ -88,28 +90,26 @@ func (c *Client) confirmingOptions(confirm WaitOptions) fdengine.Options {
 // connections, and to its peers on the other primaries of a cluster.
 type confirmingRoute struct {
 	*pool.Pool
-	client  *Client
+	node    *node
 	confirm WaitOptions
 	conn    *pool.Conn // of the last Lease; the engine calls Lease and protocol in turn
 }
 
 // Lease implements pool.Leaser.
 func (r *confirmingRoute) Lease(ctx context.Context) (_ *pool.Conn, err error) {
-	r.conn, err = r.client.leases.lease(ctx)
+	r.conn, err = r.node.leases.DialOnce(ctx)
 	return r.conn, err
 }
 
 func (r *confirmingRoute) protocol() fdengine.Protocol {
-	o := &r.client.options
-	p := newProtocol(r.conn.Addr(), o.limits())
-	p.answered, p.follows = true, r.client.pool.router == nil
-	p.watcher = replyWatcher{roles: o.roles, conn: r.conn}
+	p := r.node.newProtocol(r.conn.Addr(), r.conn)
+	p.follows = r.node.owner == nil
 	return p
 }
 
 // Reroute implements fdengine.Rerouter.
 func (r *confirmingRoute) Reroute(h fdengine.Hint) *fdengine.Engine {
-	if c := r.client.pool.router.redirect(h); c != nil {
+	if c := r.node.owner.redirect(h); c != nil {
 		return c.confirmingEngine(r.confirm)
 	}
 	return nil

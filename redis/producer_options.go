@@ -96,7 +96,7 @@ func (o ProducerOptions) validateFor(c *Client, verb lane.Verb) error {
 	fault(verb == lane.XAdd && o.Left, "Left is set, which applies only to lists")
 	fault(verb != lane.XAdd && o.Trim != XTrimArgs{}, "Trim is set, which applies only to streams")
 	fault(c == nil, "the client is nil")
-	fault(c != nil && (c.router != nil || c.pool.router != nil) && !lane.SharesSlot(o.Key),
+	fault(c != nil && c.sharded && !lane.SharesSlot(o.Key),
 		"Key has braces but no valid {hash tag}, so its lanes would be in another slot of the cluster")
 	return err
 }

@@ -20,8 +20,8 @@ import (
 // sender sends the batches of one producer. The engine retries each attempt across connections and
 // redirects. The sender makes a further attempt only where the engine cannot; see lane.Decide.
 type sender struct {
-	client  *Client         // without a tracer
-	traced  *Client         // nil: there is no tracer
+	client  *core
+	hooks   *hooks          // may be nil
 	options ProducerOptions // with defaults
 	verb    lane.Verb
 	key     []byte
@@ -95,7 +95,7 @@ func (s *sender) Fatal(r batcher.Result) bool {
 
 // closed reports whether the producer or its client is closed. ctx is that of Send.
 func (s *sender) closed(ctx context.Context) bool {
-	return ctx.Err() != nil || s.client.leases.open.Err() != nil
+	return ctx.Err() != nil || s.client.leases.Open.Err() != nil
 }
 
 // pause waits before another attempt, except after the first failure.
@@ -103,7 +103,7 @@ func (s *sender) pause(ctx context.Context, failures int, deadline time.Time) {
 	if failures > 0 {
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
-		s.client.leases.pause(ctx, failures-1, nil)
+		s.client.leases.Pause(ctx, failures-1, nil)
 	}
 }
 
@@ -141,10 +141,10 @@ func openError(class, cause error) error {
 func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (a attempt) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
-		set := SetNX(fresh.Name, lane.Initial, lane.TTL).WithClass(fdengine.NoRetry).WithTimeout(max(time.Until(deadline), 1))
+		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry).WithTimeout(max(time.Until(deadline), 1))
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
-		err := s.client.Do(ctx, cmd)
+		err := s.client.dispatch(ctx, cmd)
 		if err == nil {
 			*l = fresh
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
@@ -247,8 +247,8 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			*d.lane = lane.Lane{}
 		}
 	case lane.Short:
-		if s.client.router != nil || s.client.finder != nil { // the replicas may follow a new primary
-			s.client.RefreshTopology()
+		if len(s.client.options.Addrs) > 0 { // the replicas may follow a new primary
+			s.client.backend.refresh()
 		}
 	}
 	if d.batch != nil && d.state.Unconfirmed {
@@ -307,7 +307,7 @@ func jobError(fate fdengine.Fate, sends int, class, cause error) error {
 func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 	if obstacle := s.obstacle.Load(); obstacle != nil {
 		cause = fmt.Errorf("%w: %w", cause, *obstacle)
-	} else if engine := s.client.MasterOf(s.key).engine.Stats(); engine.Outage > 0 {
+	} else if engine := s.client.backend.primaryOf(s.key).engine.Stats(); engine.Outage > 0 {
 		cause = fmt.Errorf("%w: %w: %s", cause, fdengine.ErrUnavailable, engine.LastError)
 	}
 	return jobError(fate, 0, class, cause)
@@ -346,6 +346,6 @@ func (s *sender) delete(ctx context.Context, lanes ...lane.Lane) {
 		}
 	}
 	if len(names) > 0 {
-		_ = s.client.Do(ctx, Del(names...).FailFast().WithTimeout(deleteTimeout))
+		_ = s.client.dispatch(ctx, Del(names...).FailFast().WithTimeout(deleteTimeout))
 	}
 }

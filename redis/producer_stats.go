@@ -153,7 +153,7 @@ func (s *sender) callName() string {
 
 // span starts a span on a worker's goroutine, where a panic of the tracer must not affect the batch.
 func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Context, end func(error)) {
-	if s.traced == nil {
+	if s.hooks == nil || s.hooks.traced == nil {
 		return ctx, func(error) {}
 	}
 	if jobs < 2 {
@@ -164,9 +164,9 @@ func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Con
 			s.Panicked(err)
 		}
 	}
-	finish := func(error) {}
-	catch(func() { ctx, finish = s.traced.startCall(ctx, operation{name: name, size: jobs, key: s.key}) })
-	return ctx, func(err error) { catch(func() { finish(err) }) }
+	call := &Call{Name: name, hooks: s.hooks.traced, size: jobs, key: s.key}
+	catch(func() { ctx, _ = call.begin(ctx) }) // a tracer refuses nothing
+	return ctx, func(err error) { catch(func() { call.end(err) }) }
 }
 
 // event counts something that happened to a batch, and marks it with an empty span.

@@ -1,10 +1,12 @@
 package redis
 
 import (
+	"errors"
 	"net"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -14,7 +16,7 @@ type protocol struct {
 	host     string // of the server, for redirects that name only a port
 	answered bool   // a reply has been seen
 	follows  bool   // a new connection follows REDIRECT, so no Rerouter is needed
-	watcher  replyWatcher
+	watcher  dial.Watcher
 }
 
 // NewProtocol returns what Options.Protocol of an engine returns, for the server at addr.
@@ -37,7 +39,7 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	case n == 0:
 		return 0, need, 0, nil
 	}
-	p.watcher.observe(buf[:n], k)
+	p.watcher.Observe(buf[:n], k)
 	first := !p.answered
 	p.answered = true
 	if k != resp.Refusal {
@@ -71,4 +73,32 @@ func judge(e *ServerError, host string) fdengine.Verdict {
 		v.Err = (*ServerError)(cause)
 	}
 	return v
+}
+
+// Session is what the handshake learns about its connection and leaves in pool.Conn.Session. It is
+// what a later handshake needs to fence the connection.
+type Session struct {
+	ID     int64  // CLIENT ID
+	Addr   string // the client's address as the server sees it; empty when the server did not say
+	Server string // which server gave ID: the address that was dialed, and its own if it said so
+}
+
+// exportedTypes implements dial.Types.
+type exportedTypes struct{}
+
+func (exportedTypes) ServerError(e *failure.Reply) error { return (*ServerError)(e) }
+func (exportedTypes) Session(s *dial.Session) any        { return (*Session)(s) }
+
+func (exportedTypes) ReplyOf(err error) *failure.Reply {
+	e, _ := errors.AsType[*ServerError](err)
+	return (*failure.Reply)(e)
+}
+
+func (exportedTypes) NotAtomic(e *failure.Reply) error {
+	return &TxError{Index: -1, Aborted: true, Err: (*ServerError)(e)}
+}
+
+func (exportedTypes) SessionOf(v any) *dial.Session {
+	s, _ := v.(*Session)
+	return (*dial.Session)(s)
 }

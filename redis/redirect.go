@@ -9,6 +9,8 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 const (
@@ -22,36 +24,25 @@ const (
 // redirectTarget is a node that a redirect named and the slot map lacks, such as a new master that
 // is importing its first slot.
 type redirectTarget struct {
-	client  *Client
+	node    *node
 	named   time.Time // by the last redirect
 	probing bool      // reach is running
 	reached bool      // the node has answered once
 }
 
-// MasterAt returns the client of the cluster node that a MOVED or ASK reply names, even if that
-// node has no slots yet. addr is host:port as announced; Options.Map is applied. The client belongs
-// to c: do not close or keep it. The result is nil if c is not a cluster client or is closed, if
-// addr is unusable, or if 256 nodes outside the slot map are in use already.
-func (c *Client) MasterAt(addr string) *Client {
-	if c.router == nil {
-		return nil
-	}
-	return c.router.masterAt(addr)
-}
-
-// masterAt implements Client.MasterAt. It does not block.
-func (r *router) masterAt(announced string) *Client {
+// nodeAt implements Client.MasterAt. It does not block.
+func (r *router) nodeAt(announced string) *node {
 	c, _ := r.target(announced)
 	return c
 }
 
 // target is masterAt, and also reports whether the node is in the slot map or has answered. Queued
 // commands are not handed to any other: a script can make up a redirect.
-func (r *router) target(announced string) (_ *Client, exists bool) {
+func (r *router) target(announced string) (_ *node, exists bool) {
 	addr := cluster.Announced(announced, "", r.options.Map)
 	s := r.shards.Load()
 	c := s.byAddr[addr]
-	if c == nil || s.master(slices.Index(s.clients, c)) != addr {
+	if c == nil || s.master(slices.Index(s.nodes, c)) != addr {
 		r.refresher.Refresh(addr)
 	}
 	if c != nil || addr == "" {
@@ -63,25 +54,25 @@ func (r *router) target(announced string) (_ *Client, exists bool) {
 		return c, true
 	}
 	t := r.targets.byAddr[addr]
-	if t.client == nil && len(r.targets.byAddr) < maxTargets {
-		t.client = r.newClient(addr)
+	if t.node == nil && len(r.targets.byAddr) < maxTargets {
+		t.node = r.addNode(addr)
 	}
-	if t.client == nil {
+	if t.node == nil {
 		return nil, false
 	}
-	if l := t.client.leases; !t.reached && !t.probing {
-		t.probing = l.enter(func() { l.users.Go(func() { r.reach(l.open, addr) }) })
+	if l := t.node.leases; !t.reached && !t.probing {
+		t.probing = l.Go(func() { r.reach(l.Open, addr) })
 	}
 	t.named = time.Now()
 	r.targets.byAddr[addr] = t
-	return t.client, t.reached
+	return t.node, t.reached
 }
 
 // reach checks that a redirect target answers.
 func (r *router) reach(ctx context.Context, addr string) {
-	_, err := r.options.askSlots(ctx, addr)
+	_, err := discover.Slots(ctx, r.dial, addr)
 	if err != nil {
-		sleepFor(ctx, roleCheckGap)
+		dial.Sleep(ctx, roleCheckGap)
 	}
 	r.targets.Lock()
 	defer r.targets.Unlock()
@@ -101,7 +92,7 @@ func (r *router) Reroute(h fdengine.Hint) *fdengine.Engine {
 
 // redirect returns the client that a redirect leads to, or nil if there is none yet. MOVED changes
 // the slot map; ASK does not.
-func (r *router) redirect(h fdengine.Hint) *Client {
+func (r *router) redirect(h fdengine.Hint) *node {
 	if len(h.Prefix) == 0 {
 		r.refresher.Refresh(cluster.Announced(h.Addr, "", r.options.Map))
 	}
@@ -111,8 +102,8 @@ func (r *router) redirect(h fdengine.Hint) *Client {
 	return nil
 }
 
-// learn refreshes the slot map after a dedicated connection failed, perhaps with a redirect.
-func (r *router) learn(err error) {
+// Learn refreshes the slot map after a dedicated connection failed, perhaps with a redirect.
+func (r *router) Learn(err error) {
 	e, _ := errors.AsType[*ServerError](err)
 	r.refresher.Refresh(cluster.Announced(judge(e, "").Hint.Addr, "", r.options.Map))
 }
@@ -128,9 +119,9 @@ func (r *router) expireTargets() {
 		}
 		r.targets.Lock()
 		maps.DeleteFunc(r.targets.byAddr, func(_ string, t redirectTarget) bool {
-			idle := time.Since(t.named) > targetIdle && t.client.leases.pool.Stats().Leased == 0
+			idle := time.Since(t.named) > targetIdle && t.node.leases.Conns.Stats().Leased == 0
 			if idle {
-				go t.client.retire()
+				go t.node.retire()
 			}
 			return idle
 		})
@@ -139,9 +130,9 @@ func (r *router) expireTargets() {
 }
 
 // retire closes the client of a node that serves no slots, after its commands were redirected.
-func (c *Client) retire() {
+func (n *node) retire() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	_ = c.engine.Flush(ctx)
-	_, _ = c.Shutdown(ctx)
+	_ = n.engine.Flush(ctx)
+	_, _ = n.shutdown(ctx)
 }

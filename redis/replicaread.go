@@ -19,7 +19,7 @@ func WithPrimary(ctx context.Context) context.Context {
 }
 
 // onPrimary is WithPrimary, but free for a client without replica reads.
-func (c *Client) onPrimary(ctx context.Context) context.Context {
+func (c *core) onPrimary(ctx context.Context) context.Context {
 	if c.options.ReplicaReads {
 		return WithPrimary(ctx)
 	}
@@ -27,36 +27,31 @@ func (c *Client) onPrimary(ctx context.Context) context.Context {
 }
 
 // forReplicas reports whether replicas may serve all of cmds.
-func (o *Options) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
-	return o.ReplicaReads && ctx.Value(primaryKey{}) == nil && !slices.ContainsFunc(cmds, func(c *Cmd) bool {
+func (c *core) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
+	return c.options.ReplicaReads && ctx.Value(primaryKey{}) == nil && !slices.ContainsFunc(cmds, func(cmd *Cmd) bool {
 		// A fallback is a retry.
-		return c == nil || c.check() != nil || !c.entry.Replica || c.Class() != fdengine.Replay || o.inCluster() && c.combinesKeys()
+		return cmd == nil || cmd.check() != nil || !cmd.entry.Replica || cmd.Class() != fdengine.Replay || c.sharded && cmd.combinesKeys()
 	})
 }
 
-func (o *Options) inCluster() bool {
-	_, ok := o.Engine.Rerouter.(*router)
-	return ok
-}
-
 // doRead is Do with Options.ReplicaReads, outside a cluster.
-func (c *Client) doRead(ctx context.Context, cmd fdengine.Command) error {
-	if read, ok := cmd.(*Cmd); ok && c.options.forReplicas(ctx, read) {
-		return c.options.replicas.read(ctx, read)
+func (n *node) doRead(ctx context.Context, cmd fdengine.Command) error {
+	if read, ok := cmd.(*Cmd); ok && n.forReplicas(ctx, read) {
+		return n.replicas.read(ctx, read)
 	}
-	return c.engine.Do(ctx, cmd)
+	return n.engine.Do(ctx, cmd)
 }
 
 // doReads is DoBatch with Options.ReplicaReads, outside a cluster.
-func (c *Client) doReads(ctx context.Context, cmds []*Cmd, errs []error) error {
+func (n *node) doReads(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
-	if len(errs) == len(cmds) && c.options.forReplicas(ctx, cmds...) {
-		c.options.replicas.readBatch(ctx, cmds, errs)
+	if len(errs) == len(cmds) && n.forReplicas(ctx, cmds...) {
+		n.replicas.readBatch(ctx, cmds, errs)
 		return fdengine.BatchError(errs...)
 	}
-	return c.sendBatch(ctx, cmds, errs)
+	return n.sendBatch(ctx, cmds, errs)
 }
 
 // read tries cmd on a replica, and then if necessary on the primary.
@@ -68,7 +63,7 @@ func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
 	timeout, began := cmd.timeout, time.Now()
 	defer func() { cmd.timeout = timeout }()
 	cmd.timeout = replicaShare(ctx, timeout)
-	err := r.client.engine.Do(ctx, s.attempt(cmd))
+	err := r.node.engine.Do(ctx, s.attempt(cmd))
 	if s.settle(ctx, r, cmd, err) {
 		return err
 	}
@@ -106,7 +101,7 @@ func (s *replicaSet) readChunk(ctx context.Context, r *replica, cmds []*Cmd, err
 	for i, cmd := range cmds { // a loop of its own: a command may be in the batch twice
 		cmd.timeout = replicaShare(ctx, timeouts[i])
 	}
-	_ = r.client.engine.DoBatch(ctx, reads, errs)
+	_ = r.node.engine.DoBatch(ctx, reads, errs)
 	var again []*Cmd
 	var indexes []int
 	for i, cmd := range cmds {
@@ -136,7 +131,7 @@ func replicaShare(ctx context.Context, timeout time.Duration) time.Duration {
 
 // settle accounts for a read on r and reports whether its outcome is final.
 func (s *replicaSet) settle(ctx context.Context, r *replica, cmd *Cmd, err error) (final bool) {
-	s.primary.leases.finish(err)
+	s.primary.leases.Finish(err)
 	refused, _ := errors.AsType[*ServerError](err)
 	switch {
 	case err == Nil: // see shardRead

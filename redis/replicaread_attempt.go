@@ -7,7 +7,7 @@ import (
 
 // attempt returns what a replica is sent for cmd.
 func (s *replicaSet) attempt(cmd *Cmd) fdengine.Command {
-	if s.primary.pool.router != nil {
+	if s.primary.owner != nil {
 		return shardRead{replicaRead{cmd}}
 	}
 	return replicaRead{cmd}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // awaitReadsOn reads key until the server's own statistics show that it serves the reads.
@@ -21,7 +22,7 @@ func awaitReadsOn(t *testing.T, c *Client, s *testserver.Redis, key string) {
 	pollUntil(t, func() bool {
 		before := c.Stats().Replicas.Reads
 		_, err := c.Get(bg, key)
-		return err == nil && c.Stats().Replicas.Reads > before && infoValue([]byte(s.Text("INFO", "commandstats")), "cmdstat_get") != ""
+		return err == nil && c.Stats().Replicas.Reads > before && discover.InfoValue([]byte(s.Text("INFO", "commandstats")), "cmdstat_get") != ""
 	})
 }
 
@@ -93,7 +94,9 @@ func TestOnlyPlainReadsGoToReplicas(t *testing.T) {
 	_, err = p.Get(bg, "who")
 	require.ErrorIs(t, err, fdengine.ErrClosed)
 	<-p.Done()
-	pollUntil(t, func() bool { return infoValue([]byte(p.replica.Text("INFO", "clients")), "connected_clients") == "2" }) // primary and witness
+	pollUntil(t, func() bool {
+		return discover.InfoValue([]byte(p.replica.Text("INFO", "clients")), "connected_clients") == "2"
+	}) // primary and witness
 }
 
 func TestShutdownWaitsForAReadOnAReplica(t *testing.T) {
@@ -166,7 +169,7 @@ func TestReplicaReadsFallBack(t *testing.T) {
 		pollUntil(t, func() (triedTwice bool) {
 			require.Equal(t, "primary", p.must(p.Get(bg, "who")))
 			var hellos int
-			_, _ = fmt.Sscanf(infoValue([]byte(foreign.Text("INFO", "commandstats")), "cmdstat_hello"), "calls=%d", &hellos)
+			_, _ = fmt.Sscanf(discover.InfoValue([]byte(foreign.Text("INFO", "commandstats")), "cmdstat_hello"), "calls=%d", &hellos)
 			return hellos >= 2
 		})
 	})
@@ -186,7 +189,7 @@ func TestReplicaReadsFollowASentinelFailover(t *testing.T) {
 		serving := 0
 		for _, node := range s.Nodes {
 			reply, _ := node.Do("INFO", "all")
-			if info := fmt.Append(nil, reply); infoValue(info, "role") == "slave" && infoValue(info, "cmdstat_get") != "" {
+			if info := fmt.Append(nil, reply); discover.InfoValue(info, "role") == "slave" && discover.InfoValue(info, "cmdstat_get") != "" {
 				serving++
 			}
 		}

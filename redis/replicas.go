@@ -50,47 +50,6 @@ type Acks struct {
 	LocalFsync bool // reported only with an fsync option
 }
 
-// DoAndWait runs a write, a *Cmd or *Tx, and waits for replicas to acknowledge it. Both use one
-// dedicated connection, which counts against Options.Blocking. The write follows redirects, and is
-// never resent once it may have run.
-//
-// A nil error means that o is satisfied. With [ErrUnconfirmed] the write ran and cmd has its reply, but
-// the wait timed out or failed. Any other error is that of the write, as from Do, and nothing was
-// waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
-func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
-	if c.tracer != nil {
-		err = c.traced(ctx, describe(cmd), func(ctx context.Context) (err error) {
-			acks, err = c.untraced.DoAndWait(ctx, cmd, o)
-			return err
-		})
-		return acks, err
-	}
-	if err := o.Validate(); err != nil {
-		return acks, failure.NotSent(nil, err)
-	}
-	if err := c.resolve(ctx, cmd, true); err != nil {
-		return acks, err
-	}
-	timeout, err := checkWrite(cmd)
-	if err != nil {
-		return acks, failure.NotSent(nil, err)
-	}
-	ctx, cancel := failure.Within(ctx, timeout)
-	defer cancel()
-	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
-	if err != nil {
-		return acks, err
-	}
-	defer conn.Close()
-	if acks, err = o.wait(ctx, conn); err == nil {
-		return acks, nil
-	}
-	if e, ok := errors.AsType[*fdengine.CallError](err); ok {
-		err = errors.Join(e.Class, e.Cause) // the fate of WAIT is not that of the write
-	}
-	return acks, &fdengine.CallError{Fate: carry.Answered, Sends: 1, Class: ErrUnconfirmed, Cause: err}
-}
-
 // checkWrite validates the command of DoAndWait and returns its timeout.
 func checkWrite(cmd fdengine.Command) (time.Duration, error) {
 	switch v := cmd.(type) {
@@ -113,7 +72,7 @@ func (o WaitOptions) wait(ctx context.Context, conn *Conn) (acks Acks, err error
 		millis = max(cmp.Or(o.Timeout, 5*time.Second).Milliseconds(), 1)
 	}
 	cmd := o.command(millis)
-	if err := conn.Do(ctx, cmd); err != nil {
+	if err := conn.do(ctx, cmd); err != nil {
 		return acks, err
 	}
 	if acks, err = As(cmd, readAcks); err != nil {
@@ -169,7 +128,7 @@ func (c *Cmd) mayWrite() bool {
 
 // canConfirm reports whether cmd, which was sent, may have left something for WAIT to confirm.
 func (c *Conn) canConfirm(cmd *Cmd) bool {
-	published := cmd.entry.Word == "PUBLISH" && c.client.pool.router == nil // a cluster does not replicate it
+	published := cmd.entry.Word == "PUBLISH" && c.node.owner == nil // a cluster does not replicate it
 	return (cmd.mayWrite() || published) && cmd.replied() && (cmd.err == nil || cmd.Spec().Opaque)
 }
 
@@ -194,4 +153,49 @@ func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 		none = "*2\r\n:0\r\n:0\r\n"
 	}
 	return cmd.DecodeReply(fdengine.Reply{Frame: []byte(none), Sends: 1})
+}
+
+// DoAndWait runs a write, a *Cmd or *Tx, and waits for replicas to acknowledge it. Both use one
+// dedicated connection, which counts against Options.Blocking. The write follows redirects, and is
+// never resent once it may have run.
+//
+// A nil error means that o is satisfied. With [ErrUnconfirmed] the write ran and cmd has its reply, but
+// the wait timed out or failed. Any other error is that of the write, as from Do, and nothing was
+// waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
+func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
+	if c.hooks == nil {
+		return c.doAndWait(ctx, cmd, o)
+	}
+	err = c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) (err error) {
+		acks, err = c.doAndWait(ctx, cmd, o)
+		return err
+	})
+	return acks, err
+}
+
+func (c *core) doAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
+	if err := o.Validate(); err != nil {
+		return acks, failure.NotSent(nil, err)
+	}
+	if err := c.resolve(ctx, cmd, true); err != nil {
+		return acks, err
+	}
+	timeout, err := checkWrite(cmd)
+	if err != nil {
+		return acks, failure.NotSent(nil, err)
+	}
+	ctx, cancel := failure.Within(ctx, timeout)
+	defer cancel()
+	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
+	if err != nil {
+		return acks, err
+	}
+	defer conn.Close()
+	if acks, err = o.wait(ctx, conn); err == nil {
+		return acks, nil
+	}
+	if e, ok := errors.AsType[*fdengine.CallError](err); ok {
+		err = errors.Join(e.Class, e.Cause) // the fate of WAIT is not that of the write
+	}
+	return acks, &fdengine.CallError{Fate: carry.Answered, Sends: 1, Class: ErrUnconfirmed, Cause: err}
 }

@@ -7,13 +7,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 const (
@@ -34,7 +35,7 @@ type ReplicaStats struct {
 
 // replicaSet tracks which replicas of one primary may serve reads.
 type replicaSet struct {
-	primary          *Client
+	primary          *node
 	members          atomic.Pointer[[]*replica]       // written by run alone
 	required         atomic.Pointer[replicationPoint] // likewise; set before there are members
 	reads, fallbacks atomic.Uint64
@@ -48,11 +49,11 @@ type replicaSet struct {
 }
 
 type replica struct {
-	client *Client
+	node   *node
 	usable atomic.Bool // it passed the last check and has failed no read since
 }
 
-func (r *replica) serves() bool { return r.usable.Load() && r.client.pool.conn.Load() != nil }
+func (r *replica) serves() bool { return r.usable.Load() && r.node.pool.conn.Load() != nil }
 
 // replicationPoint is a position in a primary's history.
 type replicationPoint struct {
@@ -61,11 +62,11 @@ type replicationPoint struct {
 }
 
 func replicationPointOf(info []byte) replicationPoint {
-	offset, _ := strconv.ParseInt(infoValue(info, "master_repl_offset"), 10, 64)
-	return replicationPoint{infoValue(info, "master_replid"), offset}
+	offset, _ := strconv.ParseInt(discover.InfoValue(info, "master_repl_offset"), 10, 64)
+	return replicationPoint{discover.InfoValue(info, "master_replid"), offset}
 }
 
-func newReplicaSet(primary *Client) *replicaSet {
+func newReplicaSet(primary *node) *replicaSet {
 	s := &replicaSet{primary: primary}
 	s.members.Store(new([]*replica))
 	return s
@@ -82,7 +83,7 @@ func (s *replicaSet) acquire(n int) (picked *replica) {
 			}
 		}
 	}
-	if l := s.primary.leases; picked == nil || !l.enter(func() { l.mu.running += n }) {
+	if picked == nil || !s.primary.leases.Begin(n) {
 		s.fallbacks.Add(uint64(n))
 		return nil
 	}
@@ -107,15 +108,15 @@ func (s *replicaSet) run() {
 	l := s.primary.leases
 	select {
 	case <-s.primary.engine.Ready():
-	case <-l.open.Done():
+	case <-l.Open.Done():
 	}
-	for pause := time.Duration(0); sleepFor(l.open, pause); pause = replicaCheckEvery {
-		if err := panics.Isolate("Map", func() error { s.check(l.open); return nil }); err != nil {
+	for pause := time.Duration(0); dial.Sleep(l.Open, pause); pause = replicaCheckEvery {
+		if err := panics.Isolate("Map", func() error { s.check(l.Open); return nil }); err != nil {
 			s.primary.options.Engine.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
 			s.setMembers(nil)
 		}
 	}
-	<-l.alive.Done()
+	<-l.Alive.Done()
 	s.setMembers(nil)
 	s.closing.Wait()
 }
@@ -123,11 +124,11 @@ func (s *replicaSet) run() {
 // check asks the primary, and then each replica, for its state of replication.
 func (s *replicaSet) check(ctx context.Context) {
 	info, err := s.primary.replicationInfo(ctx)
-	online := onlineReplicas(info)
+	online := discover.OnlineReplicas(info, maxReplicas)
 	switch {
 	case ctx.Err() != nil:
 		return
-	case infoValue(info, "role") == "master":
+	case discover.InfoValue(info, "role") == "master":
 		// A replica has one interval to catch up, or none would qualify under steady writes.
 		now := replicationPointOf(info)
 		if now.id != s.last.id {
@@ -138,7 +139,7 @@ func (s *replicaSet) check(ctx context.Context) {
 		s.setMembers(s.candidates(online))
 	case err == nil: // demoted
 		s.setMembers(nil)
-		s.primary.RefreshTopology()
+		s.primary.backend.refresh()
 	case time.Since(s.lastAt) > replicaGrace:
 		s.setMembers(nil)
 		if code := safeCode(err); code != "" && !s.warned {
@@ -149,56 +150,41 @@ func (s *replicaSet) check(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, r := range *s.members.Load() {
 		all.Go(func() {
-			info, _ := r.client.replicationInfo(ctx)
+			info, _ := r.node.replicationInfo(ctx)
 			r.usable.Store(s.follows(info) && replicationPointOf(info).offset >= s.required.Load().offset &&
-				infoValue(info, "replica_announced") != "0")
+				discover.InfoValue(info, "replica_announced") != "0")
 		})
 	}
 	all.Wait()
 	// The slot map may not have a new replica yet. Reload it at doubling intervals.
 	if s.lacking++; len(online) <= s.stats().Usable {
 		s.lacking = 0
-	} else if s.primary.pool.router != nil && s.lacking&(s.lacking-1) == 0 {
-		s.primary.RefreshTopology()
+	} else if s.primary.owner != nil && s.lacking&(s.lacking-1) == 0 {
+		s.primary.backend.refresh()
 	}
 }
 
 // follows reports whether info is that of a connected replica with the primary's history.
 func (s *replicaSet) follows(info []byte) bool {
-	return infoValue(info, "master_link_status") == "up" && infoValue(info, "master_replid") == s.required.Load().id
+	return discover.InfoValue(info, "master_link_status") == "up" && discover.InfoValue(info, "master_replid") == s.required.Load().id
 }
 
 // replicationInfo returns the reply to INFO replication on the shared connection.
-func (c *Client) replicationInfo(ctx context.Context) ([]byte, error) {
+func (n *node) replicationInfo(ctx context.Context) ([]byte, error) {
 	info := Build("INFO").Arg("replication").WithTimeout(replicaTimeout).FailFast()
-	if err := c.engine.Do(ctx, info); err != nil {
+	if err := n.engine.Do(ctx, info); err != nil {
 		return nil, err
 	}
 	return info.reply, nil
-}
-
-// onlineReplicas returns the announced addresses in a primary's INFO, which Sentinels use too.
-func onlineReplicas(info []byte) (addrs []string) {
-	for i := range maxReplicas {
-		fields := map[string]string{}
-		for field := range strings.SplitSeq(infoValue(info, "slave"+strconv.Itoa(i)), ",") {
-			name, value, _ := strings.Cut(field, "=")
-			fields[name] = value
-		}
-		if fields["state"] == "online" && fields["port"] != "0" {
-			addrs = append(addrs, fields["ip"]+":"+fields["port"])
-		}
-	}
-	return addrs
 }
 
 // candidates returns the addresses at which to look for replicas.
 func (s *replicaSet) candidates(online []string) (addrs []string) {
 	c, own := s.primary, s.primary.serverOf(nil)
 	switch o := &c.options; {
-	case c.pool.router != nil:
-		shards := c.pool.router.shards.Load()
-		if i := slices.Index(shards.clients, c); i >= 0 && i < len(shards.Shards()) {
+	case c.owner != nil:
+		shards := c.owner.shards.Load()
+		if i := slices.Index(shards.nodes, c); i >= 0 && i < len(shards.Shards()) {
 			addrs = slices.Clone(shards.Shards()[i].Addrs())
 		}
 	case len(o.Addrs) > 0 && o.MasterName == "":
@@ -217,35 +203,38 @@ func (s *replicaSet) candidates(online []string) (addrs []string) {
 func (s *replicaSet) setMembers(addrs []string) {
 	var next []*replica
 	for _, r := range *s.members.Load() {
-		if i := slices.Index(addrs, r.client.options.Addr); i >= 0 {
+		if i := slices.Index(addrs, r.node.options.Addr); i >= 0 {
 			next, addrs = append(next, r), slices.Delete(addrs, i, i+1)
 			continue
 		}
-		_ = r.client.Close()
-		s.closing.Go(func() { <-r.client.Done() })
+		_ = r.node.close()
+		s.closing.Go(func() { <-r.node.done })
 	}
 	for _, addr := range addrs {
-		if c, err := New(s.optionsFor(addr)); err == nil { // otherwise the address is malformed
-			next = append(next, &replica{client: c})
+		if c, err := s.connect(addr); err == nil { // otherwise the address is malformed
+			next = append(next, &replica{node: c})
 		}
 	}
 	s.members.Store(&next)
 }
 
-// optionsFor returns the options of a replica's client. Each connection is verified, since the
+// connect starts the node of a replica. Each connection is verified, since the
 // address may have passed to another server.
-func (s *replicaSet) optionsFor(addr string) Options {
+func (s *replicaSet) connect(addr string) (*node, error) {
 	o := s.primary.options
-	o.checks = []step{{name: "INFO", args: []any{"replication"}, read: func(info []byte) error {
+	checks := []dial.Step{{Name: "INFO", Args: []any{"replication"}, Read: func(info []byte) error {
 		if !s.follows(info) {
 			return errNotInSync
 		}
 		return nil
 	}}}
-	if o.inCluster() {
-		o.checks = append(o.checks, step{name: "READONLY"})
+	if s.primary.sharded {
+		checks = append(checks, dial.Step{Name: "READONLY"})
 	}
 	o.Addr, o.Addrs, o.MasterName, o.ReplicaReads, o.CacheBytes = addr, nil, "", false, 0
-	o.find, o.peer, o.roles, o.replicas, o.Engine.Rerouter = nil, nil, nil, nil, nil
-	return o
+	o.Engine.Rerouter = nil
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	return newNode(o, nodeSetup{checks: checks})
 }

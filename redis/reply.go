@@ -29,7 +29,7 @@ func As[T any](c *Cmd, f func(*resp.Reader) (T, error)) (v T, err error) {
 	if err == nil {
 		v, err = f(&r)
 	}
-	return v, own(err)
+	return v, publicError(err)
 }
 
 // Err is the error reply, or ErrNoReply; nil when there is another reply, also for a null.
@@ -44,7 +44,7 @@ func (c *Cmd) Int64() (n int64, err error) {
 	if err == nil {
 		n, err = r.Int()
 	}
-	return n, own(err)
+	return n, publicError(err)
 }
 
 // Float64 is a double or integer, or text that is one.
@@ -53,7 +53,7 @@ func (c *Cmd) Float64() (f float64, err error) {
 	if err == nil {
 		f, err = r.Float()
 	}
-	return f, own(err)
+	return f, publicError(err)
 }
 
 // Bool is a boolean, 0 or 1, or OK; false for a conditional write that has written nothing.
@@ -62,7 +62,7 @@ func (c *Cmd) Bool() (ok bool, err error) {
 	if err == nil && !c.unwritten() {
 		ok, err = r.Bool()
 	}
-	return ok, own(err)
+	return ok, publicError(err)
 }
 
 // Text is any scalar as a string.
@@ -74,7 +74,7 @@ func (c *Cmd) Text() (s string, err error) {
 	if err == nil {
 		s, err = r.Text()
 	}
-	return s, own(err)
+	return s, publicError(err)
 }
 
 // Bytes is any scalar as bytes, valid until Reset.
@@ -83,7 +83,7 @@ func (c *Cmd) Bytes() (b []byte, err error) {
 	if err == nil {
 		b, err = r.Bytes()
 	}
-	return b, own(err)
+	return b, publicError(err)
 }
 
 // Append appends the bytes of any scalar to dst, which then does not depend on the Cmd. It

@@ -12,22 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Resolve updates a request that the built-in table lacks with the server's description of it. It
-// waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
-// the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
-func (c *Client) Resolve(ctx context.Context, r *Request) error {
-	if r.entry == nil || r.entry.Known {
-		return nil
-	}
-	cmd := Cmd{args: r.args}
-	err := c.resolveCmd(ctx, &cmd, true)
-	r.setEntry(cmd.entry)
-	return err
-}
-
 // resolve gives the unknown commands in cmd the server's description. Without wait it uses only
 // cached ones, looks the others up in the background and never fails.
-func (c *Client) resolve(ctx context.Context, cmd fdengine.Command, wait bool) error {
+func (c *core) resolve(ctx context.Context, cmd fdengine.Command, wait bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
 		return c.resolveCmd(ctx, v, wait)
@@ -37,19 +24,7 @@ func (c *Client) resolve(ctx context.Context, cmd fdengine.Command, wait bool) e
 	return nil
 }
 
-// resolveBatch is resolve for DoBatch. It fills errs if it fails.
-func (c *Client) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	err := c.resolveAll(ctx, cmds, true)
-	if err == nil || c.router != nil { // other shards may be available
-		return nil
-	}
-	for i := range min(len(errs), len(cmds)) {
-		errs[i] = err
-	}
-	return err
-}
-
-func (c *Client) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
+func (c *core) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
 	if !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && !cmd.described().Known }) {
 		return nil
 	}
@@ -63,7 +38,7 @@ func (c *Client) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
 	return nil
 }
 
-func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
+func (c *core) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 	if cmd == nil || cmd.described().Known || !cmd.args.Named {
 		return nil
 	}
@@ -75,10 +50,10 @@ func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 	if cmd.args.Extra != nil {
 		cmd.args.Extra.Waited = 0
 	}
-	d := c.options.peer.commands.Get(name)
+	d := c.catalog.Get(name)
 	if now := time.Now(); d == nil || now.After(d.Expires) {
 		key, _ := cmd.Key()
-		q := &infoQuery{client: c.MasterOf(key), name: string(name), old: d}
+		q := &infoQuery{node: c.backend.primaryOf(key), name: string(name), old: d}
 		if wait && (d == nil || d.Entry == nil) {
 			var err error
 			if d, err = q.run(ctx, cmd.timeout, cmd.fast); err != nil {
@@ -97,18 +72,18 @@ func (c *Client) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 
 // infoQuery is one COMMAND INFO on a shared connection.
 type infoQuery struct {
-	client *Client
-	name   string
-	old    *command.Description // in the catalog; may be nil
-	cmd    Cmd
+	node *node
+	name string
+	old  *command.Description // in the catalog; may be nil
+	cmd  Cmd
 }
 
 // safe reports whether a handshake has shown that the peer tolerates COMMAND. Some proxies disconnect.
-func (q *infoQuery) safe() bool { return q.connected() && !q.client.options.peer.load().bare }
+func (q *infoQuery) safe() bool { return q.connected() && !q.node.dial.Handshake.Peer.Bare() }
 
 func (q *infoQuery) connected() bool {
 	select {
-	case <-q.client.engine.Ready():
+	case <-q.node.engine.Ready():
 		return true
 	default:
 		return false
@@ -126,7 +101,7 @@ func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (
 	var err error
 	send := func(cmd *Cmd) {
 		cmd.fast = fast
-		err = q.client.engine.Do(ctx, cmd)
+		err = q.node.engine.Do(ctx, cmd)
 	}
 	if !q.connected() {
 		send(Ping())
@@ -146,11 +121,11 @@ func (q *infoQuery) start() {
 		return
 	}
 	if q.old == nil {
-		if q.old = new(command.Description); !q.client.options.peer.commands.Put(q.name, nil, q.old) {
+		if q.old = new(command.Description); !q.node.catalog.Put(q.name, nil, q.old) {
 			return
 		}
 	}
-	if !q.old.Pending.Swap(true) && q.client.engine.TrySubmit(q.request(), q) != nil {
+	if !q.old.Pending.Swap(true) && q.node.engine.TrySubmit(q.request(), q) != nil {
 		q.old.Pending.Store(false)
 	}
 }
@@ -175,6 +150,6 @@ func (q *infoQuery) store(err error) *command.Description {
 			d = command.NewDescription(infos)
 		}
 	}
-	q.client.options.peer.commands.Put(q.name, q.old, d)
+	q.node.catalog.Put(q.name, q.old, d)
 	return d
 }

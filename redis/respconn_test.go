@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // Each read copied all that had been received of the frame so far. A message of some megabytes that came while a
@@ -23,13 +24,13 @@ func TestALargeFrameInAHandshakeIsNotCopiedWithEachRead(t *testing.T) {
 		_ = server.Close()
 		done <- err
 	}()
-	w := newRespConn(client, "")
-	w.limit = 8 << 20
-	first, _, err := w.frame()
+	w := dial.NewConn(client, "")
+	w.Limit = 8 << 20
+	first, _, err := w.Frame()
 	require.NoError(t, err)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	frame, _, err := w.frame()
+	frame, _, err := w.Frame()
 	runtime.ReadMemStats(&after)
 	require.NoError(t, err)
 	require.NoError(t, <-done)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // A new client queued its first commands for the shard of slot 0, or adopted the server at its address.
@@ -57,7 +58,7 @@ func TestAServerThatTheReplicaCannotSyncWithGetsNoWrites(t *testing.T) {
 	c := connect(t, Options{Addrs: []string{a.Addr(), b.Addr()}, DialFunc: reused.dial})
 	require.NoError(t, c.Ping(bg))
 	a.Kill9()
-	pollUntil(t, func() bool { return infoValue([]byte(b.Text("INFO")), "master_link_status") == "down" })
+	pollUntil(t, func() bool { return discover.InfoValue([]byte(b.Text("INFO")), "master_link_status") == "down" })
 	reused.to.Store(other)
 	done := make(chan error, 1)
 	before := reused.dials.Load()

@@ -11,7 +11,8 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -24,7 +25,7 @@ const (
 // roleChecker notices that a client's server is no longer the primary when no reply proves it. A
 // script can make up a READONLY, so such a reply only triggers a check. Nothing is resent here.
 type roleChecker struct {
-	client   *Client
+	node     *node
 	suspect  chan *pool.Conn        // capacity 1: the connection that got a refusal, or nil
 	redirect atomic.Pointer[string] // the address in the last REDIRECT; nil: there was none
 	cancel   context.CancelFunc
@@ -33,12 +34,12 @@ type roleChecker struct {
 
 // trigger requests a check of a dedicated connection, or with nil of the shared one. It does not block.
 func (r *roleChecker) trigger(conn *pool.Conn) {
-	if router := r.client.pool.router; router != nil {
+	if router := r.node.owner; router != nil {
 		router.refresher.Refresh("")
 		return
 	}
 	select {
-	case r.suspect <- cmp.Or(conn, r.client.pool.conn.Load()):
+	case r.suspect <- cmp.Or(conn, r.node.pool.conn.Load()):
 	default:
 	}
 }
@@ -48,38 +49,28 @@ func (r *roleChecker) run(ctx context.Context) {
 	for {
 		select {
 		case conn := <-r.suspect:
-			if c := r.client; c.finder != nil {
+			if c := r.node; c.finder != nil {
 				c.finder.Refresh()
 			} else {
 				r.checkAddr(ctx, conn)
 			}
-			sleepFor(ctx, roleCheckGap)
+			dial.Sleep(ctx, roleCheckGap)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// sleepFor waits for d and reports whether ctx is still live.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
 // poll checks the server of the shared connection, for Addrs. There nobody announces a failover,
 // and a demoted primary keeps serving reads.
 func (r *roleChecker) poll(ctx context.Context) {
-	c := r.client
-	probe := masterProbe{client: c}
-	defer probe.close()
-	for sleepFor(ctx, rolePollEvery) {
+	c := r.node
+	probe := c.newProbe()
+	defer probe.Close()
+	for dial.Sleep(ctx, rolePollEvery) {
 		if conn := c.pool.conn.Load(); conn == nil {
-			probe.close()
-			probe = masterProbe{client: c}
-		} else if !probe.check(ctx, conn.Addr()) {
+			probe.Close()
+		} else if !probe.Check(ctx, conn.Addr()) {
 			c.finder.Refresh()
 		}
 	}
@@ -88,10 +79,10 @@ func (r *roleChecker) poll(ctx context.Context) {
 // checkAddr replaces the connections of a client with one Addr if they lead to a replica and a new
 // one would not. A client that is meant to use a replica keeps its connections.
 func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
-	c, began := r.client, time.Now()
+	c, began := r.node, time.Now()
 	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
 	defer cancel()
-	sleepFor(ctx, 20*time.Millisecond) // after an unambiguous refusal the engine reconnects by itself
+	dial.Sleep(ctx, 20*time.Millisecond) // after an unambiguous refusal the engine reconnects by itself
 	shared := suspect != nil && suspect == c.pool.conn.Load()
 	if shared {
 		switch r.sharedRole(ctx) {
@@ -101,14 +92,14 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 			suspect.MarkHandoff()
 			return
 		}
-	} else if c.leases.pool.Stats().Open == 0 || c.options.peer.load().bare {
+	} else if c.leases.Conns.Stats().Open == 0 || c.dial.Handshake.Peer.Bare() {
 		return
 	}
 	// Any other connection cannot be asked. It is stale if the address leads to another server now.
 	server, primary := r.dialAgain(ctx)
 	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
 	if primary && (shared || stale(suspect)) {
-		c.leases.pool.Evict(began)
+		c.leases.Conns.Evict(began)
 		if shared || stale(c.pool.conn.Load()) {
 			c.pool.Evict(began)
 		}
@@ -118,7 +109,7 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 // dialAgain reports which server a new connection reaches, and whether that is a primary.
 func (r *roleChecker) dialAgain(ctx context.Context) (server string, primary bool) {
 	var role string
-	p, err := pool.New(r.client.options.pool(helloQuery(func(reply []byte) { role = helloRole(reply) })))
+	p, err := pool.New(r.node.dial.PoolOptions(discover.HelloQuery(func(reply []byte) { role = discover.HelloRole(reply) })))
 	if err != nil {
 		return "", false
 	}
@@ -142,24 +133,24 @@ func serverBehind(conn *pool.Conn) string {
 // sharedRole returns the role of the server on the shared connection, or "" if it reports none.
 func (r *roleChecker) sharedRole(ctx context.Context) string {
 	hello := Build("HELLO").FailFast()
-	if r.client.options.peer.load().bare || r.client.engine.Do(ctx, ownCmd{hello}) != nil {
+	if r.node.dial.Handshake.Peer.Bare() || r.node.engine.Do(ctx, ownCmd{hello}) != nil {
 		return ""
 	}
-	return helloRole(hello.reply)
+	return discover.HelloRole(hello.reply)
 }
 
 // resolve is pool.Options.Find for a client with one Addr: that address, unless its server has sent
 // a REDIRECT. The server's own account of its primary takes precedence, because a script can make
 // up a REDIRECT too.
 func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error) {
-	o, named := r.client.options, r.redirect.Load()
+	o, named := r.node.options, r.redirect.Load()
 	if named == nil {
 		return o.Addr, nil
 	}
-	defer func() { r.client.primary.Store(new(addr)) }()
+	defer func() { r.node.primary.Store(new(addr)) }()
 	ctx, cancel := context.WithTimeout(ctx, roleCheckTimeout)
 	defer cancel()
-	role, err := o.askRole(ctx, o.Addr)
+	role, err := discover.Role(ctx, r.node.dial, o.Addr)
 	if err == nil && role.Primary {
 		r.redirect.CompareAndSwap(named, nil)
 		return o.Addr, nil
@@ -167,51 +158,19 @@ func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error
 	return cmp.Or(cluster.Announced(cmp.Or(role.Master, *named), o.Addr, o.Map), o.Addr), nil
 }
 
-// replyWatcher looks for signs of a role change in the replies of one connection. The zero value
-// does nothing.
-type replyWatcher struct {
-	roles  *roleChecker
-	conn   *pool.Conn // nil: the shared connection
-	queued bool       // the last reply was QUEUED, so the next may be that of EXEC
-}
-
-// observe is called with each whole frame.
-func (w *replyWatcher) observe(frame []byte, kind resp.Kind) {
-	if kind == resp.Push {
-		return
-	}
-	if kind == resp.Refusal || w.queued && frame[0] == '*' {
-		w.inspect(frame)
-	}
-	w.queued = string(frame) == "+QUEUED\r\n"
-}
-
-// inspect examines an error reply, or the errors among the results of EXEC.
-func (w *replyWatcher) inspect(frame []byte) {
-	if w.roles == nil {
-		return
-	}
-	if frame[0] == '*' {
-		r := resp.NewReader(frame)
-		n, err := r.Array()
-		for ; n > 0 && err == nil; n-- {
-			if frame, err = r.Raw(); err == nil && (frame[0] == '-' || frame[0] == '!') {
-				w.inspect(frame)
-			}
-		}
-		return
-	}
+// Inspect implements dial.Inspector.
+func (r *roleChecker) Inspect(conn *pool.Conn, frame []byte) {
 	// Servers and scripts may put their own text before the code.
 	has := func(code string) bool { return bytes.Contains(frame, []byte(code)) }
-	switch c := w.roles.client; {
+	switch c := r.node; {
 	case has("REDIRECT "):
 		if e := errorOf(frame); e != nil && c.options.Network != "unix" {
-			w.roles.redirect.Store(new(failure.RedirectAddr(e.Message, "")))
+			r.redirect.Store(new(failure.RedirectAddr(e.Message, "")))
 		}
-		w.roles.trigger(w.conn)
+		r.trigger(conn)
 	case has("READONLY"), has("MASTERDOWN"),
-		c.pool.router != nil && (has("CLUSTERDOWN") || has("non local key")),
+		c.owner != nil && (has("CLUSTERDOWN") || has("non local key")),
 		c.finder != nil && has("NOREPLICAS"): // the replicas may follow a new primary
-		w.roles.trigger(w.conn)
+		r.trigger(conn)
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// on calls f with the client of the master that serves cmd: once more if that shard has gone meanwhile,
-// and its client has not taken the command.
-func (r *router) on(cmd fdengine.Command, f func(c *Client) error) error {
+// on calls f with the node that serves cmd. It tries again if that shard left the cluster before it
+// accepted the command.
+func (r *router) on(cmd fdengine.Command, f func(c *node) error) error {
 	for {
-		c, err := r.client(cmd)
+		c, err := r.nodeFor(cmd)
 		if err != nil {
 			return err
 		}
 		err = f(c)
 		gone := err != nil && errors.Is(err, fdengine.ErrClosed) && fdengine.FateOf(err) == fdengine.NotSent &&
-			!r.closing.Load() && !slices.Contains(r.shards.Load().clients, c)
+			!r.closing.Load() && !slices.Contains(r.shards.Load().nodes, c)
 		if !gone {
 			return err
 		}
@@ -33,20 +33,20 @@ func (r *router) on(cmd fdengine.Command, f func(c *Client) error) error {
 var (
 	errManySlots = errors.New("redis: the keys of a transaction are in different slots of the cluster; give them the same {hash tag}")
 	errEachHasIt = errors.New("redis: in a cluster this command applies to one master at a time; send it to each of Client.Masters")
-	errInTurn    = errors.New("redis: in a cluster this command iterates over the masters; use Client.Do, or Keys")
+	errInTurn    = errors.New("redis: in a cluster this command iterates over the masters; use Client.Do, or ScanIter")
 	errForAll    = errors.New("redis: in a cluster this command runs on all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
 )
 
-// keyed is a command that has a key, perhaps.
+// keyed is a command that may have a key.
 type keyed interface{ Key() (key []byte, ok bool) }
 
-// client is that of the master which serves cmd. One without a key is served by any that is there.
-func (r *router) client(cmd fdengine.Command) (*Client, error) {
-	return r.clientIn(r.shards.Load(), cmd)
+// nodeFor returns the node that serves cmd. Any node serves a command without a key.
+func (r *router) nodeFor(cmd fdengine.Command) (*node, error) {
+	return r.nodeIn(r.shards.Load(), cmd)
 }
 
-// clientIn is client for a given slot map.
-func (r *router) clientIn(s *shards, cmd fdengine.Command) (*Client, error) {
+// nodeIn is nodeFor with a given slot map.
+func (r *router) nodeIn(s *shards, cmd fdengine.Command) (*node, error) {
 	if r.closing.Load() {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
@@ -75,7 +75,7 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 		}
 		_, keyed := v.Key()
 		for _, c := range v.cmds {
-			keyed = keyed || c.described().Script // EvalScript without keys
+			keyed = keyed || c.described().Script // a script without keys
 		}
 		for _, c := range v.cmds {
 			if err := r.checkScope(c.described(), pinned || keyed); err != nil {
@@ -86,25 +86,25 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 	return nil
 }
 
-// at is the client of the master that has a key.
-func (r *router) at(key []byte) *Client { return r.shards.Load().at(key) }
+// at returns the node that owns a key.
+func (r *router) at(key []byte) *node { return r.shards.Load().at(key) }
 
-func (s *shards) at(key []byte) *Client { return s.clients[max(s.Shard(cluster.Slot(key)), 0)] }
+func (s *shards) at(key []byte) *node { return s.nodes[max(s.Shard(cluster.Slot(key)), 0)] }
 
-// any is a client whose master answers, as far as is known. It prefers one that has connected.
-func (r *router) any() *Client {
+// any returns a node that is not known to be stalled, preferably a connected one.
+func (r *router) any() *node {
 	s := r.shards.Load()
-	for _, c := range s.clients {
+	for _, c := range s.nodes {
 		if c.pool.session.Load() != nil && !c.pool.stalled.Load() {
 			return c
 		}
 	}
-	for i := range s.clients {
-		if c := s.clients[(s.fallback+i)%len(s.clients)]; !c.pool.stalled.Load() {
+	for i := range s.nodes {
+		if c := s.nodes[(s.fallback+i)%len(s.nodes)]; !c.pool.stalled.Load() {
 			return c
 		}
 	}
-	return s.clients[s.fallback]
+	return s.nodes[s.fallback]
 }
 
 // oneSlot reports whether the first keys of the commands share a slot. The server checks the others.
@@ -122,44 +122,14 @@ func (t *Tx) oneSlot() bool {
 	return true
 }
 
-// stream makes a Stream whose commands are all in one slot.
-func (r *router) stream() *fdengine.Stream {
-	var slot atomic.Int32
-	return fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
-		if err := r.learned(ctx); err != nil {
-			return nil, err
-		}
-		if err := r.any().resolve(ctx, cmd, true); err != nil {
-			return nil, err
-		}
-		c, err := r.client(cmd)
-		if err != nil {
-			return nil, err
-		}
-		if k, ok := cmd.(keyed); ok {
-			if key, ok := k.Key(); ok {
-				now := int32(cluster.Slot(key)) + 1
-				if before := slot.Swap(now); before != 0 && before != now {
-					slot.Store(before)
-					return nil, errStreamSlots
-				}
-			}
-		}
-		if err := r.checkPinned(ctx, c, cmd); err != nil {
-			return nil, err
-		}
-		return c.engine, nil
-	})
-}
-
 var errStreamSlots = errors.New("redis: the keys of one Stream are in different slots of the cluster; give them the same {hash tag}")
 
-// learned waits until there is a topology: for what a redirect would spoil.
-func (r *router) learned(ctx context.Context) error {
+// awaitTopology waits for the first slot map, for commands that cannot follow a redirect.
+func (r *router) awaitTopology(ctx context.Context) error {
 	if r.shards.Load().Covered() > 0 {
 		return nil
 	}
-	if err := r.any().Ping(ctx); err != nil && r.shards.Load().Covered() == 0 { // an ACL may deny PING
+	if err := r.any().engine.Ping(ctx); err != nil && r.shards.Load().Covered() == 0 { // an ACL may deny PING
 		return err
 	}
 	return nil
@@ -186,4 +156,38 @@ func (r *router) checkScope(e *command.Entry, pinned bool) error {
 		return failure.NotSent(nil, errInTurn)
 	}
 	return failure.NotSent(nil, errForAll)
+}
+
+func (r *router) stream() *fdengine.Stream {
+	var slot atomic.Int32
+	return fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
+		return r.streamEngine(ctx, cmd, &slot)
+	})
+}
+
+// streamEngine keeps all commands of a Stream in one slot. slot holds its number plus one, or 0.
+func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error) {
+	if err := r.awaitTopology(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.any().resolve(ctx, cmd, true); err != nil {
+		return nil, err
+	}
+	c, err := r.nodeFor(cmd)
+	if err != nil {
+		return nil, err
+	}
+	if k, ok := cmd.(keyed); ok {
+		if key, ok := k.Key(); ok {
+			now := int32(cluster.Slot(key)) + 1
+			if before := slot.Swap(now); before != 0 && before != now {
+				slot.Store(before)
+				return nil, errStreamSlots
+			}
+		}
+	}
+	if err := r.checkPinned(ctx, c, cmd); err != nil {
+		return nil, err
+	}
+	return c.engine, nil
 }

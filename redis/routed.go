@@ -18,8 +18,8 @@ type wrappedScript struct {
 	done fdengine.Completion // of the Cmd
 }
 
-// routed makes what the router sends in place of cmd, and whom it tells in place of done.
-func routed(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
+// wrapForCluster makes what the router sends in place of cmd, and whom it tells in place of done.
+func wrapForCluster(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
 	if guard := slotGuard(cmd); guard != nil {
 		g := newGuardedCmd(cmd, guard, done)
 		if done == nil {

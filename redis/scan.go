@@ -16,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -62,7 +63,7 @@ func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint
 	if cursor == 0 {
 		cursor, err = r.scanCheck(ctx, c.fast)
 	} else {
-		err = r.learned(ctx)
+		err = r.awaitTopology(ctx)
 	}
 	if err != nil {
 		return 0, nil, err
@@ -109,12 +110,12 @@ func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint
 }
 
 // scanOrder returns the masters in an order that does not depend on their slots, and its hash.
-func (s *shards) scanOrder() (masters []*Client, layout uint64) {
-	names := map[*Client]string{}
+func (s *shards) scanOrder() (masters []*node, layout uint64) {
+	names := map[*node]string{}
 	for i, shard := range s.Shards() {
-		names[s.clients[i]] = cmp.Or(shard.Nodes[0].ID, shard.Nodes[0].Addr)
+		names[s.nodes[i]] = cmp.Or(shard.Nodes[0].ID, shard.Nodes[0].Addr)
 	}
-	masters = slices.SortedFunc(slices.Values(s.clients), func(a, b *Client) int { return cmp.Compare(names[a], names[b]) })
+	masters = slices.SortedFunc(slices.Values(s.nodes), func(a, b *node) int { return cmp.Compare(names[a], names[b]) })
 	hash := xxhash.New()
 	for _, c := range masters {
 		_, _ = hash.WriteString(names[c])
@@ -125,7 +126,7 @@ func (s *shards) scanOrder() (masters []*Client, layout uint64) {
 // scanCheck asks every master for its state and returns the check bits of a cursor. If they are the
 // same before and after a scan, and no migration is open at either time, no key has changed servers.
 func (r *router) scanCheck(ctx context.Context, fast bool) (uint64, error) {
-	if err := r.learned(ctx); err != nil {
+	if err := r.awaitTopology(ctx); err != nil {
 		return 0, err
 	}
 	for refreshes := 0; ; refreshes++ {
@@ -164,12 +165,12 @@ type masterState struct {
 	assigned int    // the slots of all masters
 }
 
-// masterState asks the server of c, which is one of the clients in s.
-func (c *Client) masterState(ctx context.Context, s *shards, fast bool) (state masterState, err error) {
+// masterState asks the server of n, which is one of the clients in s.
+func (n *node) masterState(ctx context.Context, s *shards, fast bool) (state masterState, err error) {
 	query := func(subcommand string) (*Cmd, error) {
 		cmd := Build("CLUSTER").Arg(subcommand).AllowReplay()
 		cmd.fast = fast
-		state.identity, err = c.doIdentified(ctx, cmd, func() bool { return true })
+		state.identity, err = n.doIdentified(ctx, cmd, func() bool { return true })
 		return cmd, err
 	}
 	cmd, err := query("NODES")
@@ -185,8 +186,8 @@ func (c *Client) masterState(ctx context.Context, s *shards, fast bool) (state m
 	if cmd, err = query("SLOTS"); err != nil {
 		return state, err
 	}
-	rows, err := readSlots(resp.NewReader(cmd.reply))
-	self := s.Shards()[slices.Index(s.clients, c)].Nodes[0]
+	rows, err := discover.ReadSlots(resp.NewReader(cmd.reply))
+	self := s.Shards()[slices.Index(s.nodes, n)].Nodes[0]
 	for _, shard := range cluster.NewTopology(rows).Shards() {
 		node := shard.Nodes[0]
 		for _, r := range shard.Slots {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // maxScanRestarts is how often an iterator starts over before it returns ErrScanInterrupted.
@@ -39,7 +41,7 @@ func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd,
 				})
 			})
 			if errors.Is(err, ErrScanInterrupted) && restarts < maxScanRestarts {
-				sleepFor(ctx, time.Duration(restarts)*250*time.Millisecond)
+				dial.Sleep(ctx, time.Duration(restarts)*250*time.Millisecond)
 				restarts++
 				*it = iteration{cursor: "0"}
 				continue
@@ -86,7 +88,7 @@ func (d iterationDoer) Do(ctx context.Context, cmd fdengine.Command) error {
 		if err := d.Doer.Do(ctx, info); fdengine.FateOf(err) != fdengine.Answered {
 			return err
 		}
-		server := infoValue(info.reply, "run_id")
+		server := discover.InfoValue(info.reply, "run_id")
 		if !first && server != d.it.server {
 			return errServerChanged()
 		}

@@ -56,7 +56,7 @@ func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
 	for what, v := range map[string]any{
 		// Not the Client as a whole, which package fmt would read without its locks.
 		"Options": o, "*Options": &o, "what a Client keeps": struct{ options Options }{c.options},
-		"pool.Options": o.pool(), "pool.Options of lent ones": o.ownPool(), "fdengine.Options": o.engine(nil), "Stats": c.Stats(),
+		"pool.Options": o.dialConfig().PoolOptions(), "pool.Options of lent ones": o.dedicatedPool(o.dialConfig()), "fdengine.Options": o.engine(nil), "Stats": c.Stats(),
 		"pool.Dial": pool.Dial{Username: "u", Password: secret}, "*pool.Dial": &pool.Dial{Password: secret},
 		"Cmd": NewCmd("AUTH", "u", secret), "Tx": NewTx(NewCmd("AUTH", secret)), "SET": Set("k", secret),
 	} {

@@ -54,7 +54,7 @@ func TestShutdownCountsABlockingCommandThatEndsWhileOthersDrain(t *testing.T) {
 		r, _ := c.Shutdown(bg)
 		report <- r
 	}()
-	<-c.leases.open.Done()
+	<-c.leases.Open.Done()
 	blocked.Text("RPUSH", keys[0], "job")
 	require.NoError(t, <-out)
 	paused.Text("CLIENT", "UNPAUSE")

@@ -78,26 +78,9 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// CheckTx is for callers that write a transaction to a [Conn.NetConn] of a cluster. It fails if the
-// server would run cmds with a partial or misplaced result: one of them concerns several nodes, or
-// is an MSETEX for another slot. c is the cluster client or one of its Masters; otherwise the result
-// is nil. An error has the fate NotSent.
-func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
-	tx := &Tx{cmds: cmds}
-	key, _ := tx.Key()
-	master := c.MasterOf(key)
-	if master.pool.router == nil {
-		return nil
-	}
-	if err := c.resolve(ctx, tx, true); err != nil {
-		return err
-	}
-	return master.pool.router.checkPinned(ctx, master, tx)
-}
-
 // checkPinned checks a command that goes to master as it is, in a Stream or on a dedicated
 // connection. Its guard has to be sent ahead of it. A nil router accepts everything.
-func (r *router) checkPinned(ctx context.Context, master *Client, cmd fdengine.Command) error {
+func (r *router) checkPinned(ctx context.Context, master *node, cmd fdengine.Command) error {
 	if r == nil {
 		return nil
 	}
@@ -111,8 +94,25 @@ func (r *router) checkPinned(ctx context.Context, master *Client, cmd fdengine.C
 	s := master.engine.Stream() // which follows no redirect
 	defer s.Close()
 	if err := s.Do(ctx, guard); err != nil {
-		r.learn(err)
+		r.Learn(err)
 		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil
+}
+
+// CheckTx is for callers that write a transaction to a [Conn.NetConn] of a cluster. It fails if the
+// server would run cmds with a partial or misplaced result: one of them concerns several nodes, or
+// is an MSETEX for another slot. c is the cluster client or one of its Masters; otherwise the result
+// is nil. An error has the fate NotSent.
+func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
+	tx := &Tx{cmds: cmds}
+	key, _ := tx.Key()
+	master := c.backend.primaryOf(key)
+	if master.owner == nil {
+		return nil
+	}
+	if err := c.resolve(ctx, tx, true); err != nil {
+		return err
+	}
+	return master.owner.checkPinned(ctx, master, tx)
 }

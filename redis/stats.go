@@ -13,20 +13,21 @@ import (
 // stats adds up the statistics of all masters. Shards that have left keep contributing their
 // counters, so that no sum falls.
 func (r *router) stats() (sum Stats) {
-	sum.Fire, sum.Handshake = r.options.fires.stats(), r.options.peer.stats()
+	sum.Fire, sum.Handshake = r.fires.stats(), HandshakeStats(r.dial.Handshake.Peer.Stats())
 	r.mu.Lock()
 	sum.addCounters(r.mu.retired)
 	open := maps.Clone(r.mu.open)
 	r.mu.Unlock()
-	for _, c := range r.shards.Load().clients {
+	for _, c := range r.shards.Load().nodes {
 		if _, ok := open[c]; ok {
-			add(reflect.ValueOf(&sum).Elem(), reflect.ValueOf(c.Stats()))
+			add(reflect.ValueOf(&sum).Elem(), reflect.ValueOf(c.stats()))
 			delete(open, c)
 		}
 	}
 	for c := range open { // draining, or without slots
-		sum.addCounters(c.Stats())
+		sum.addCounters(c.stats())
 	}
+	sum.Producers = r.producers.stats()
 	sum.Engine.State = cmp.Or(sum.Engine.State, "closed")
 	return sum
 }
@@ -98,20 +99,20 @@ type Stats struct {
 	Handshake HandshakeStats // zero for the Masters of a cluster, which counts them together
 }
 
-// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
-// its masters.
-func (c *Client) Stats() Stats {
-	if c.router != nil {
-		s := c.router.stats()
-		s.Producers = c.producers.stats()
-		return s
-	}
+// HandshakeStats describes connections that lack RESP3, a name or fencing, because the server or a
+// proxy refuses HELLO or CLIENT. Options.Engine.Logger reports which commands are missing.
+type HandshakeStats struct {
+	Downgraded int    // 1 if the last handshake was downgraded, else 0
+	Downgrades uint64 // downgraded handshakes
+}
+
+func (n *node) stats() Stats {
 	s := Stats{
-		Engine: c.engine.Stats(), Pool: c.pool.Stats(), Lent: c.leases.pool.Stats(), Cache: CacheStats(c.cache.Stats()),
-		Fire: c.options.fires.stats(), Producers: c.producers.stats(), Replicas: c.options.replicas.stats(),
+		Engine: n.engine.Stats(), Pool: n.pool.Stats(), Lent: n.leases.Conns.Stats(), Cache: CacheStats(n.cache.Stats()),
+		Fire: n.fires.stats(), Producers: n.producers.stats(), Replicas: n.replicas.stats(),
 	}
-	if c.pool.router == nil {
-		s.Handshake = c.options.peer.stats()
+	if n.owner == nil {
+		s.Handshake = HandshakeStats(n.dial.Handshake.Peer.Stats())
 	}
 	return s
 }

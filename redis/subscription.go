@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
+	"strings"
 	"sync"
-	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
 // SubscribeOptions say what a Subscription begins with, and what it does when its receiver is slow.
@@ -41,29 +41,14 @@ func (o SubscribeOptions) command() string {
 //
 // On a cluster, keyspace notifications come from all masters, over one more connection to each.
 type Subscription struct {
-	client *Client
+	topics *pubsub.Subscription
 	box    *inbox
-	feeds  *keyspaceFeeds  // on a cluster; else nil
+	hooks  *hooks          // the interceptors without the tracer; may be nil
 	ctx    context.Context // ends with Close, or with the client
 	cancel context.CancelFunc
 	done   chan struct{}
 	out    chan Message
-	once   sync.Once // starts what writes to out
-	mu     struct {
-		sync.Mutex
-		topics map[topic]*request // subscribed to, or about to be
-		queue  []*request         // without an answer, in order
-		sent   int                // so many of queue are written on conn
-		conn   net.Conn           // nil: none
-		lost   time.Time          // when the last one ended
-		fault  error              // why the last one ended, or could not be had
-	}
-}
-
-// topic is one thing subscribed to.
-type topic struct {
-	form string // what goes before subscribe and unsubscribe: nothing for channels, p for patterns, s for shards
-	name string
+	once   sync.Once // starts the goroutine that writes to out
 }
 
 // Subscribe listens to channels; it returns when the server has confirmed all, or ctx ends. If
@@ -85,27 +70,47 @@ func (c *Client) SSubscribe(ctx context.Context, channels ...string) (*Subscript
 
 // SubscribeTo is the general form of Subscribe. An error means that there is no subscription.
 func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscription, err error) {
-	if c.tracer != nil {
-		err = c.traced(ctx, operation{name: o.command()}, func(ctx context.Context) (err error) {
-			s, err = c.untraced.SubscribeTo(ctx, o)
-			return err
-		})
-		return s, err
+	if c.hooks == nil {
+		return c.subscribe(ctx, o)
 	}
+	call := c.hooks.newBatch("", o.cmds())
+	call.Name, call.size = o.command(), 0
+	err = call.run(ctx, func(ctx context.Context) (err error) {
+		if s, err = c.subscribe(ctx, o); err == nil {
+			s.hooks = c.hooks.untraced
+		}
+		return err
+	})
+	return s, err
+}
+
+// cmds returns the commands that o stands for, for interceptors.
+func (o SubscribeOptions) cmds() (cmds []*Cmd) {
+	for i, names := range [][]string{o.Channels, o.Patterns, o.ShardChannels} {
+		if len(names) > 0 {
+			cmds = append(cmds, putAll(Build([]string{"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"}[i]), names))
+		}
+	}
+	return cmds
+}
+
+func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscription, err error) {
 	if o.Buffer < 0 {
 		return nil, fmt.Errorf("redis: Buffer is %d, it must be at least 0", o.Buffer)
 	}
-	if c.router.dialing(ctx) || c.any().leases.pool.Dialing(ctx) { // as in leases.take
+	if c.router.dialing(ctx) || c.backend.primaryOf(nil).leases.Conns.Dialing(ctx) { // as in lease.Pool.Take
 		return nil, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
-	if !c.leases.enter(func() { c.leases.users.Add(1) }) {
+	if !c.leases.Hold() {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	s = newSubscription(c.leases.open, c, newInbox(cmp.Or(o.Buffer, 1024), o.Block))
-	if c.router != nil {
-		s.feeds = newKeyspaceFeeds(s)
-	}
-	go (&subscriber{Subscription: s}).run()
+	s = &Subscription{box: newInbox(cmp.Or(o.Buffer, 1024), o.Block), done: make(chan struct{}), out: make(chan Message)}
+	s.ctx, s.cancel = context.WithCancel(c.leases.Open)
+	s.topics = pubsub.New(s.ctx, &c.host, sink{s.box})
+	go func() {
+		defer c.leases.Release()
+		s.run()
+	}()
 	err = s.Subscribe(ctx, o.Channels...)
 	if err == nil {
 		err = s.PSubscribe(ctx, o.Patterns...)
@@ -120,11 +125,28 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscr
 	return s, nil
 }
 
-func newSubscription(ctx context.Context, c *Client, box *inbox) *Subscription {
-	s := &Subscription{client: c, box: box, done: make(chan struct{}), out: make(chan Message)}
-	s.ctx, s.cancel = context.WithCancel(ctx)
-	s.mu.topics = map[topic]*request{}
-	return s
+// run serves the subscription, and then waits for the goroutine of Channel.
+func (s *Subscription) run() {
+	defer func() {
+		s.cancel()
+		s.once.Do(func() { close(s.out) })
+		for range s.out { // until its goroutine has ended
+		}
+		close(s.done)
+	}()
+	s.topics.Run()
+}
+
+// ask is pubsub.Subscription.Ask behind the interceptors.
+func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
+	if s.hooks == nil {
+		return s.topics.Ask(ctx, verb, form, names)
+	}
+	cmd := Build(strings.ToUpper(form + verb))
+	if verb != "ping" {
+		putAll(cmd, names)
+	}
+	return s.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return s.topics.Ask(ctx, verb, form, names) })
 }
 
 // Subscribe adds channels and returns when they are confirmed. After an error it has added none.
@@ -192,9 +214,7 @@ func (s *Subscription) Channel() <-chan Message {
 
 // Err is why the subscription has ended; nil while it has not.
 func (s *Subscription) Err() error {
-	s.box.mu.Lock()
-	defer s.box.mu.Unlock()
-	return s.box.mu.err
+	return sink{s.box}.Err()
 }
 
 // Close ends the subscription and its connection, without waiting.

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -169,7 +168,7 @@ type txReply struct {
 
 // split takes apart the last frames of a record: a redirect may have put frames before them.
 func (t *Tx) split(frames []byte) (x txReply, err error) {
-	all, err := rest(resp.NewReader(frames))
+	all, err := remainingValues(resp.NewReader(frames))
 	if err != nil {
 		return x, err
 	}
@@ -255,65 +254,21 @@ func (t *Tx) results(exec []byte) ([][]byte, error) {
 	if _, err := r.Array(); err == resp.ErrNull {
 		return nil, ErrTxAborted
 	} else if err != nil {
-		return nil, own(err)
+		return nil, publicError(err)
 	}
-	all, err := rest(r)
+	all, err := remainingValues(r)
 	if err == nil && len(all) != len(t.cmds) {
 		err = fmt.Errorf("redis: %d results for a transaction of %d commands", len(all), len(t.cmds))
 	}
 	return all, err
 }
 
-// rest are the values that r has left.
-func rest(r resp.Reader) (all [][]byte, err error) {
+// remainingValues are the values that r has left.
+func remainingValues(r resp.Reader) (all [][]byte, err error) {
 	for r.More() && err == nil {
 		var value []byte
 		value, err = r.Raw()
 		all = append(all, value)
 	}
 	return all, err
-}
-
-// Watch lets the server watch keys on a connection that it borrows as Lend does, and runs fn, which
-// reads what it needs with tx.Do and then writes with tx.Do of one Tx, the last command: it runs if
-// no watched key has changed, else ErrTxAborted. Watch returns what fn returned, and tries once.
-//
-// When the connection is lost, nothing is sent on another one: tx.Do then fails with
-// ErrSessionLost, and that of the Tx with an error that matches ErrTxAborted as well, unless EXEC
-// was already on its way (MaybeExecuted). tx must not be used after fn returned.
-func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
-	if c.tracer != nil {
-		return c.traced(ctx, keyedOperation("WATCH", keys), func(ctx context.Context) error {
-			return c.untraced.Watch(ctx, func(tx *Conn) error {
-				tx.tracer = c.tracer
-				defer func() { tx.tracer = nil }()
-				return fn(tx)
-			}, keys...)
-		})
-	}
-	tx, err := c.watching(ctx, keys)
-	if err != nil {
-		return err
-	}
-	defer tx.Close() // also when fn panics
-	tx.single = true
-	err = fn(tx)
-	if tx.over = false; tx.watches && tx.Do(ctx, Build("UNWATCH")) == nil {
-		tx.watches = false
-	}
-	return err
-}
-
-// watching borrows a connection that watches keys.
-func (c *Client) watching(ctx context.Context, keys []string) (*Conn, error) {
-	if len(keys) == 0 {
-		return c.Lend(ctx)
-	}
-	first := firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true, since: time.Now()}
-	if c.router != nil {
-		if err := c.router.learned(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return c.follow(ctx, first)
 }

@@ -47,7 +47,7 @@ func (d *decoder) failure() error {
 	if d.err == resp.ErrNull {
 		return Nil
 	}
-	err := own(d.err)
+	err := publicError(d.err)
 	if fdengine.FateOf(err) != carry.Answered {
 		return &fdengine.CallError{Fate: carry.Answered, Cause: err}
 	}

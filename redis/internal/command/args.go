@@ -3,6 +3,8 @@ package command
 import (
 	"bytes"
 	"errors"
+	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -98,11 +100,7 @@ func (c *argCursor) seek(a *Args, at int) []byte {
 		*c = argCursor{}
 	}
 	for large := a.Payloads(); ; c.index++ {
-		size, from := 0, c.pos+1 // after the dollar
-		for ; a.Enc[from] != '\r'; from++ {
-			size = size*10 + int(a.Enc[from]-'0')
-		}
-		from += 2
+		size, from := a.sizeAt(c.pos)
 		if c.large < len(large) && large[c.large].At == from {
 			if c.index == at {
 				return append([]byte(large[c.large].String), large[c.large].Bytes...)
@@ -134,4 +132,59 @@ func AppendUpper(dst, text []byte) []byte {
 // IsWord reports whether text is word in any letter case.
 func IsWord(text []byte, word string) bool {
 	return len(text) == len(word) && strings.EqualFold(string(text), word)
+}
+
+// All yields the arguments in order, as At returns them.
+func (a *Args) All() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		var c argCursor
+		for i := 0; i < a.Count() && yield(c.seek(a, i)); i++ {
+		}
+	}
+}
+
+// Replace returns a copy of a with other values at some indexes. It shares only the bytes of payloads.
+func (a *Args) Replace(values map[int]string) Args {
+	out := Args{Enc: make([]byte, 0, len(a.Enc)+32*len(values)), N: a.N, Named: a.Named}
+	if a.Extra != nil {
+		out.Extra = new(*a.Extra)
+		out.Extra.Payloads = nil
+	}
+	payloads, pos := a.Payloads(), 0
+	for i := range a.Count() {
+		size, from := a.sizeAt(pos)
+		byReference, end := len(payloads) > 0 && payloads[0].At == from, from+size+2
+		switch value, ok := values[i]; {
+		case ok:
+			out.Enc = resp.AppendBulkString(out.Enc, value)
+		case byReference:
+			out.AddPayload(size, payloads[0])
+		default:
+			out.Enc = append(out.Enc, a.Enc[pos:end]...)
+		}
+		if pos = end; byReference {
+			payloads, pos = payloads[1:], from+2
+		}
+	}
+	return out
+}
+
+// Detached returns arguments equal to a that do not refer to the caller's byte slices.
+func (a *Args) Detached() Args {
+	if !slices.ContainsFunc(a.Payloads(), func(p Payload) bool { return p.Bytes != nil }) {
+		return *a
+	}
+	out := a.Replace(nil)
+	for i, p := range out.Extra.Payloads {
+		out.Extra.Payloads[i].Bytes = bytes.Clone(p.Bytes)
+	}
+	return out
+}
+
+// sizeAt parses the header of the argument at Enc[pos:]. from is the offset of its data.
+func (a *Args) sizeAt(pos int) (size, from int) {
+	for from = pos + 1; a.Enc[from] != '\r'; from++ {
+		size = size*10 + int(a.Enc[from]-'0')
+	}
+	return size, from + 2
 }

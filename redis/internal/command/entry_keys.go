@@ -36,6 +36,21 @@ func (e *Entry) FirstKey(a *Args) (key []byte, ok bool) {
 
 // EachKey yields the keys, and with notKeys the other arguments that select a slot.
 func (e *Entry) EachKey(a *Args, notKeys bool, yield func([]byte) bool) {
+	e.eachKey(a, notKeys, func(_ int, key []byte) bool { return yield(key) })
+}
+
+// RewriteKeys returns a copy of a in which each key is replaced by the result of f.
+func (e *Entry) RewriteKeys(a *Args, f func(key string) string) Args {
+	keys := map[int]string{}
+	e.eachKey(a, false, func(at int, key []byte) bool {
+		keys[at] = f(string(key))
+		return true
+	})
+	return a.Replace(keys)
+}
+
+// eachKey is EachKey with the index of each key.
+func (e *Entry) eachKey(a *Args, notKeys bool, yield func(int, []byte) bool) {
 	// Key specs cannot locate the destination of SORT, and can mistake an option's value for a
 	// keyword. Servers parse the options of these commands too.
 	specs := e.specs
@@ -57,7 +72,7 @@ func (e *Entry) EachKey(a *Args, notKeys bool, yield func([]byte) bool) {
 			continue
 		}
 		for at, last := s.Range(a.Count(), arg); at <= last; at += s.Step {
-			if !yield(arg(at)) {
+			if !yield(at, arg(at)) {
 				return
 			}
 		}

@@ -1,4 +1,4 @@
-package redis
+package dial
 
 import (
 	"crypto/tls"
@@ -6,23 +6,23 @@ import (
 	"net"
 )
 
-// tlsFor returns the TLS configuration for one server. When a URL lists several, a certificate may
+// TLSFor returns the TLS configuration for one server. When a URL lists several, a certificate may
 // name either the server itself or the host of the URL: managed clusters announce IP addresses and
 // share one certificate, while self-hosted nodes often have one each.
-func (o Options) tlsFor(addr string) *tls.Config {
-	base := o.TLS
+func (c Config) TLSFor(addr string) *tls.Config {
+	base := c.Pool.TLS
 	host, _, err := net.SplitHostPort(addr)
-	if err != nil || o.tlsName == "" || host == o.tlsName || base.ServerName != "" && base.ServerName != o.tlsName {
+	if err != nil || c.TLSName == "" || host == c.TLSName || base.ServerName != "" && base.ServerName != c.TLSName {
 		return base
 	}
 	config := base.Clone()
 	if config.ServerName = host; net.ParseIP(host) != nil { // SNI cannot carry an IP address
-		config.ServerName = o.tlsName
+		config.ServerName = c.TLSName
 	}
 	if !base.InsecureSkipVerify {
 		// crypto/tls checks exactly one name, so verifyEither takes over all of its verification.
 		config.InsecureSkipVerify, config.VerifyPeerCertificate = true, nil
-		config.VerifyConnection = func(state tls.ConnectionState) error { return verifyEither(base, state, host, o.tlsName) }
+		config.VerifyConnection = func(state tls.ConnectionState) error { return verifyEither(base, state, host, c.TLSName) }
 	}
 	return config
 }

@@ -1,4 +1,4 @@
-package redis
+package discover
 
 import (
 	"context"
@@ -15,14 +15,14 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// sentinel are the options for a connection to a Sentinel.
-func (o Options) sentinel() Options {
-	o.Username, o.Password, o.Credentials, o.peer = o.SentinelUsername, o.SentinelPassword, nil, nil
-	o.TLS, o.DB, o.Protocol = o.SentinelTLS, 0, 2
-	return o
+// Sentinels describes how to ask Sentinels about one master.
+type Sentinels struct {
+	Dial       dial.Config
+	MasterName string
 }
 
 const (
@@ -30,11 +30,9 @@ const (
 	sentinelSilence = 3 * time.Second // before the subscription is replaced
 )
 
-// hearSentinel waits until a Sentinel announces a failover or stops answering, for cluster.Sentinel.
-func (o Options) hearSentinel(ctx context.Context, addr string) error {
-	o = o.sentinel()
-	o.Addr, o.find = addr, nil
-	p, err := pool.New(o.pool())
+// listen waits until a Sentinel announces a failover or stops answering, for cluster.Sentinel.
+func (o Sentinels) listen(ctx context.Context, addr string) error {
+	p, err := pool.New(o.Dial.At(addr).PoolOptions())
 	if err != nil {
 		return err
 	}
@@ -53,30 +51,30 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 	var timedOut atomic.Bool
 	silent := time.AfterFunc(sentinelSilence, func() { timedOut.Store(true); _ = c.Abort() })
 	defer silent.Stop()
-	// The Sentinel that leads a failover says +promoted-slave when the new primary serves, and +switch-master when all
-	// replicas follow that, which may take long. The others say +switch-master as soon as they know.
-	req := Build("SUBSCRIBE").Arg("+switch-master").args.AppendTo(nil)
-	req = Build("SUBSCRIBE").Arg("+promoted-slave").args.AppendTo(req)
+	// The leader of a failover publishes +promoted-slave when the new primary serves, and +switch-master
+	// only when all replicas follow it. The other Sentinels publish +switch-master at once.
+	req, _ := resp.AppendCommand(nil, "SUBSCRIBE", "+switch-master")
+	req, _ = resp.AppendCommand(req, "SUBSCRIBE", "+promoted-slave")
 	if _, err := c.Write(req); err != nil {
 		return err
 	}
 	ping := time.AfterFunc(sentinelPing, func() { // if the write fails, so does the read
-		_ = panics.Catch("conn.Write", func() error { _, err := c.Write(Ping().appendTo(nil)); return err })
+		_ = panics.Catch("conn.Write", func() error { _, err := c.Write([]byte("*1\r\n$4\r\nPING\r\n")); return err })
 	})
 	defer ping.Stop()
-	s, subscribed := o.stream(c), false
+	s, subscribed := o.Dial.Wrap(c), false
 	for {
-		frame, _, err := s.frame()
+		frame, _, err := s.Frame()
 		silent.Reset(sentinelSilence) // a denied PING is a sign of life too
 		ping.Reset(sentinelPing)
-		refused, p := errorOf(frame), parts(frame)
+		refused, p := failure.Parse(frame), dial.Elements(frame)
 		switch {
 		case err != nil && (subscribed || timedOut.Load()):
 			return nil
 		case err != nil:
 			return err
 		case refused != nil && !subscribed:
-			return refused
+			return o.Dial.Handshake.Types.ServerError(refused)
 		case string(p[0]) == "subscribe":
 			subscribed = true
 		case string(p[0]) == "message" && slices.Contains(strings.Fields(string(p[2])), o.MasterName):
@@ -85,22 +83,22 @@ func (o Options) hearSentinel(ctx context.Context, addr string) error {
 	}
 }
 
-// askSentinel asks a Sentinel for the master, for cluster.Sentinel. Only
+// ask asks a Sentinel for the master, for cluster.Sentinel. Only
 // GET-MASTER-ADDR-BY-NAME is required; the other commands add the epoch and the other Sentinels.
-func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, error) {
-	m, err := ask(ctx, o.sentinel(), addr, func(m *cluster.Master) []step {
-		return []step{{name: "SENTINEL MASTER", spare: true, args: []any{o.MasterName}, read: func(reply []byte) error {
+func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error) {
+	m, err := dial.Ask(ctx, o.Dial, addr, func(m *cluster.Master) []dial.Step {
+		return []dial.Step{{Name: "SENTINEL MASTER", Optional: true, Args: []any{o.MasterName}, Read: func(reply []byte) error {
 			r := resp.NewReader(reply)
 			fields, err := stringMap(&r)
 			m.Addr = net.JoinHostPort(fields["ip"], fields["port"])
 			m.Epoch, _ = strconv.ParseUint(fields["config-epoch"], 10, 64)
 			m.Down = strings.Contains(fields["flags"], "o_down")
 			return err
-		}}, {name: "SENTINEL GET-MASTER-ADDR-BY-NAME", args: []any{o.MasterName}, read: func(reply []byte) error {
+		}}, {Name: "SENTINEL GET-MASTER-ADDR-BY-NAME", Args: []any{o.MasterName}, Read: func(reply []byte) error {
 			// Until a failover has ended the reply above has the new epoch and the old address, this one the new address.
 			r := resp.NewReader(reply)
 			if n, err := r.Array(); errors.Is(err, resp.ErrNull) {
-				return pool.Permanent(&ServerError{Code: "ERR", Message: "No such master with that name"}) // as SENTINEL MASTER replies
+				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"})) // as SENTINEL MASTER replies
 			} else if err != nil || n != 2 {
 				return err
 			}
@@ -113,7 +111,7 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 				m.Addr, m.Down = now, false
 			}
 			return err
-		}}, {name: "SENTINEL SENTINELS", spare: true, args: []any{o.MasterName}, read: func(reply []byte) error {
+		}}, {Name: "SENTINEL SENTINELS", Optional: true, Args: []any{o.MasterName}, Read: func(reply []byte) error {
 			r := resp.NewReader(reply)
 			n, err := r.Array()
 			for ; n > 0 && err == nil; n-- {
@@ -124,7 +122,7 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 			return err
 		}}}
 	})
-	if e, ok := errors.AsType[*ServerError](err); ok && failure.Advice[e.Code] != "" {
+	if e := o.Dial.Handshake.Types.ReplyOf(err); e != nil && failure.Advice[e.Code] != "" {
 		const advice = "Sentinel authentication failed, check SentinelUsername and SentinelPassword in Options or the URL"
 		err = failure.Reword(err, strings.Replace(err.Error(), failure.Advice[e.Code], advice, 1))
 	}
@@ -132,4 +130,17 @@ func (o Options) askSentinel(ctx context.Context, addr string) (cluster.Master, 
 		err = fmt.Errorf("MasterName %q: %w", o.MasterName, err)
 	}
 	return m, err
+}
+
+// stringMap reads a map of text. A null value is empty.
+func stringMap(r *resp.Reader) (map[string]string, error) {
+	n, err := r.Map()
+	fields := map[string]string{}
+	for ; n > 0 && err == nil; n-- {
+		var name string
+		if name, err = r.Text(); err == nil && !r.Null() {
+			fields[name], err = r.Text()
+		}
+	}
+	return fields, err
 }

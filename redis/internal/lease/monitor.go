@@ -1,9 +1,8 @@
-package redis
+package lease
 
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,12 +10,12 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// ErrMasterChanged is the cause when a dedicated connection is closed because its server is no longer
-// the master. The fate of the error says whether the command may have run there.
+// ErrMasterChanged is exported as redis.ErrMasterChanged.
 var ErrMasterChanged = errors.New("redis: the server is no longer the master")
 
 const (
-	sweepEvery      = 250 * time.Millisecond
+	// SweepEvery is the interval at which connections are checked against the topology.
+	SweepEvery      = 250 * time.Millisecond
 	leaseProbeEvery = time.Second
 	// moveGrace lets a demoted master answer its blocked commands. Its refusal proves that they did
 	// not run, so they can be retried.
@@ -28,7 +27,7 @@ const (
 // server on another connection and requests a topology refresh when in doubt. It closes connections
 // only after the topology has changed. Its goroutine runs while dedicated connections are in use.
 type leaseMonitor struct {
-	leases *leases
+	leases *Pool
 	owned  atomic.Bool // the shard has been seen to own slots
 	mu     struct {
 		sync.Mutex
@@ -62,7 +61,7 @@ func (m *leaseMonitor) lease(ctx context.Context) (conn *pool.Conn, release func
 		defer m.mu.Unlock()
 		delete(m.mu.held, h)
 	}
-	if conn, err = l.lease(ctx); err != nil {
+	if conn, err = l.DialOnce(ctx); err != nil {
 		release()
 		return nil, nil, err
 	}
@@ -77,26 +76,26 @@ func (m *leaseMonitor) stale(conn *pool.Conn) bool { return conn.ShouldHandoff()
 
 // retired reports whether the client was shut down because its shard left the cluster.
 func (m *leaseMonitor) retired() bool {
-	r := m.leases.client.pool.router
-	return r != nil && m.leases.open.Err() != nil && !r.closing.Load()
+	l := m.leases
+	return l.Shard != nil && l.Open.Err() != nil && !l.Shard.ClusterClosing()
 }
 
 // departed reports whether the shard has lost its last slot since the previous call. That precedes
 // retired by as long as the shared connection takes to drain.
 func (m *leaseMonitor) departed() bool {
-	c := m.leases.client
-	owns := c.pool.router != nil && slices.Contains(c.pool.router.shards.Load().clients, c)
+	owns := m.leases.Shard != nil && m.leases.Shard.OwnsSlots()
 	return m.owned.Swap(owns) && !owns
 }
 
 func (m *leaseMonitor) run() {
-	c := m.leases.client
-	ctx, cancel := context.WithCancel(m.leases.alive)
+	ctx, cancel := context.WithCancel(m.leases.Alive)
 	targets := make(chan string)
 	defer cancel()
 	defer close(targets)
-	m.leases.users.Go(func() { c.probeMasters(ctx, targets) })
-	tick := time.NewTicker(sweepEvery)
+	if m.leases.NewProbe != nil {
+		m.leases.users.Go(func() { m.probe(ctx, targets) })
+	}
+	tick := time.NewTicker(SweepEvery)
 	defer tick.Stop()
 	var probed time.Time
 	for {
@@ -107,11 +106,11 @@ func (m *leaseMonitor) run() {
 		if !running {
 			return
 		}
-		due := time.Since(oldest.since) >= leaseProbeEvery && time.Since(probed) >= leaseProbeEvery-sweepEvery/2
-		if due && (len(c.options.Addrs) > 0 || c.pool.router != nil) {
+		due := time.Since(oldest.since) >= leaseProbeEvery && time.Since(probed) >= leaseProbeEvery-SweepEvery/2
+		if due && m.leases.NewProbe != nil {
 			probed = time.Now()
 			if oldest.conn == nil || !offerTarget(targets, oldest.conn.Addr()) {
-				c.RefreshTopology() // a dial or the previous probe hangs
+				m.leases.Refresh() // a dial or the previous probe hangs
 			}
 		}
 		select {
@@ -133,7 +132,7 @@ func offerTarget(targets chan<- string, addr string) bool {
 // sweep returns the connections to close, the oldest lease on the current master (one that begins now
 // if there is none), and whether the monitor is still needed.
 func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldConn, running bool) {
-	departed, closed := m.departed(), m.leases.alive.Err() != nil
+	departed, closed := m.departed(), m.leases.Alive.Err() != nil
 	oldest.since = now
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -154,4 +153,15 @@ func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldCo
 	}
 	m.mu.running = !closed && (len(m.mu.held) > 0 || now.Sub(m.mu.used) < 2*leaseProbeEvery)
 	return expired, oldest, m.mu.running
+}
+
+// probe checks each address from targets, and requests a refresh unless the check succeeds.
+func (m *leaseMonitor) probe(ctx context.Context, targets <-chan string) {
+	p := m.leases.NewProbe()
+	defer p.Close()
+	for addr := range targets {
+		if !p.Check(ctx, addr) && ctx.Err() == nil {
+			m.leases.Refresh()
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package redis
+package dial
 
 import (
 	"cmp"
@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // A downgraded connection lacks part of the handshake: RESP3, its name or fencing. Either the
@@ -25,15 +27,15 @@ const (
 	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second // between later checks
 )
 
-// HandshakeStats describes connections that lack RESP3, a name or fencing, because the server or a
-// proxy refuses HELLO or CLIENT. Options.Engine.Logger reports which commands are missing.
-type HandshakeStats struct {
-	Downgraded int    // 1 if the last handshake was downgraded, else 0
-	Downgrades uint64 // downgraded handshakes
+// Stats has the fields of redis.HandshakeStats.
+type Stats struct {
+	Downgraded int
+	Downgrades uint64
 }
 
-func (p *peer) stats() HandshakeStats {
-	s := HandshakeStats{Downgrades: p.downgrades.Load()}
+// Stats returns a snapshot.
+func (p *Peer) Stats() Stats {
+	s := Stats{Downgrades: p.downgrades.Load()}
 	if missing := p.missing.Load(); missing != nil && *missing != "" {
 		s.Downgraded = 1
 	}
@@ -55,7 +57,7 @@ func (t *traits) missing() string {
 }
 
 // report counts a successful handshake with addr, and logs a change in what is missing.
-func (p *peer) report(addr string, known *traits) {
+func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
 	if missing != "" {
 		p.downgrades.Add(1)
@@ -77,7 +79,7 @@ func (p *peer) report(addr string, known *traits) {
 
 // afterBreak returns the traits that follow a handshake that broke off. hungUp means that the
 // server had first answered the commands that every proxy knows.
-func (p *peer) afterBreak(known traits, hungUp bool) traits {
+func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	next := traits{doubt: true, killDenied: known.killDenied}
 	if !hungUp || p.probe == nil {
 		return next
@@ -91,7 +93,7 @@ func (p *peer) afterBreak(known traits, hungUp bool) traits {
 }
 
 // confirm checks a new guess that the server is a limited proxy, and withdraws it if it is wrong.
-func (p *peer) confirm(ctx context.Context, known *traits) {
+func (p *Peer) confirm(ctx context.Context, known *traits) {
 	limit := confirmTimeout
 	if end, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(end)/2)
@@ -108,27 +110,29 @@ func (p *peer) confirm(ctx context.Context, known *traits) {
 	p.proven.Store(false)
 }
 
-// allowBare lets c fall back to the bare handshake. The caller must run c.recheckBare.
-func (c *Client) allowBare() {
-	if len(c.options.checks) > 0 {
+// AllowBare lets the handshakes of c fall back to the bare one. addr returns the address of the server.
+// Call it before the first dial, and run RecheckBare afterwards.
+func (c Config) AllowBare(addr func() string) {
+	if len(c.Handshake.Steps) > 0 {
 		return // these need the full handshake
 	}
-	c.options.peer.bareInUse = make(chan struct{}, 1)
-	c.options.peer.probe = func(ctx context.Context) bool {
-		o := c.options
-		o.Engine.Logger, o.tracks = nil, c.cache != nil // a failure here is no outage
-		o.peer = o.newPeer()
-		_, err := ask(ctx, o, *c.primary.Load(), func(*struct{}) []step {
-			return []step{fence(&Session{ID: math.MaxInt64}, new(traits))} // no client has this id
+	p := c.Handshake.Peer
+	c.Pool.Logger = nil // a failure here is no outage
+	p.bareInUse = make(chan struct{}, 1)
+	p.probe = func(ctx context.Context) bool {
+		full := c
+		full.Handshake.Peer = new(Peer)
+		_, err := Ask(ctx, full, addr(), func(*struct{}) []Step {
+			return []Step{fence(&Session{ID: math.MaxInt64}, new(traits))} // no client has this id
 		})
 		return err == nil
 	}
 }
 
-// recheckBare tries the full handshake on a separate connection, with backoff, while bare
+// RecheckBare tries the full handshake on a separate connection, with backoff, while bare
 // connections are in use. Once it succeeds they are replaced. It returns when ctx is done.
-func (c *Client) recheckBare(ctx context.Context) {
-	p := c.options.peer
+func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
+	p := c.Handshake.Peer
 	var restored time.Time
 	var sweep <-chan time.Time
 	for {
@@ -136,12 +140,12 @@ func (c *Client) recheckBare(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-sweep:
-			c.pool.Evict(restored)
+			shared.Evict(restored)
 			continue
 		case <-p.bareInUse:
 		}
 		for pause := recheckMin; ; pause = min(2*pause, recheckMax) {
-			if !sleepFor(ctx, pause) {
+			if !Sleep(ctx, pause) {
 				return
 			}
 			if p.probe(ctx) {
@@ -155,10 +159,10 @@ func (c *Client) recheckBare(ctx context.Context) {
 		p.proven.Store(true)
 		p.known.Store(new(traits))
 		restored = time.Now()
-		c.leases.pool.Expire(restored) // Evict would interrupt loans and subscriptions
-		c.pool.Evict(restored)
-		if c.options.OnConnect != nil { // Evict misses a connection that is still in that hook
-			sweep = time.After(cmp.Or(c.options.DialTimeout, recheckMax))
+		dedicated.Expire(restored) // Evict would interrupt loans and subscriptions
+		shared.Evict(restored)
+		if c.Pool.OnConnect != nil { // Evict misses a connection that is still in that hook
+			sweep = time.After(cmp.Or(c.Pool.DialTimeout, recheckMax))
 		}
 	}
 }

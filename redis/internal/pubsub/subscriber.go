@@ -1,13 +1,11 @@
-package redis
+package pubsub
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,11 +13,14 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
-// subscriber is the goroutine of a Subscription that dials, writes and reads. Callers put requests
-// into the queue, and end its Read with a deadline that has passed.
+// subscriber is the goroutine that dials, writes and reads for a Subscription. Callers queue a
+// request and then interrupt its Read with an expired deadline.
 type subscriber struct {
 	*Subscription
 	feed     bool   // it is one of keyspaceFeeds
@@ -27,31 +28,11 @@ type subscriber struct {
 	failures int    // to connect, since the server was heard
 
 	// Of the connection.
-	stream      *respConn
+	stream      *dial.Conn
 	heard       time.Time // the server, last
 	since       time.Time // when the server was heard or asked last
 	unconfirmed int       // subscriptions that the server has not confirmed again
-	early       []Message // that came meanwhile
-}
-
-// run keeps a connection until the subscription ends.
-func (s *subscriber) run() {
-	defer func() {
-		s.cancel()
-		s.once.Do(func() { close(s.out) })
-		for range s.out { //nolint:revive // until its goroutine has ended
-		}
-		s.box.end(fdengine.ErrClosed) // unless it has ended for another reason
-		if s.feeds != nil {
-			s.feeds.wait()
-		}
-		close(s.done)
-		s.client.leases.users.Done()
-	}()
-	context.AfterFunc(s.ctx, func() { s.box.end(fdengine.ErrClosed) }) // run may wait for room there
-	if err := s.reconnect(); err != nil {
-		s.box.end(err)
-	}
+	early       []Message // received while unconfirmed is positive
 }
 
 // reconnect serves one connection after another until ctx ends, or returns a permanent error.
@@ -64,17 +45,17 @@ func (s *subscriber) reconnect() error {
 		}
 		if s.failures == 0 {
 			reported = time.Now()
-		} else if s.feed && time.Since(reported) >= s.client.options.outage() && s.subscribed() && s.ctx.Err() == nil {
+		} else if s.feed && time.Since(reported) >= s.host.Dial.MaxOutage && s.subscribed() && s.ctx.Err() == nil {
 			reported = time.Now() // the events of the other shards would hide this outage
-			s.box.miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
+			s.sink.Miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
 		}
 		s.mu.Lock()
 		s.mu.fault = err
 		s.mu.Unlock()
-		if r := s.client.router; r != nil {
-			r.learn(err)
+		if r := s.host.Cluster; r != nil {
+			r.Learn(err)
 		}
-		s.client.leases.pause(s.ctx, s.failures, nil)
+		s.host.Leases.Pause(s.ctx, s.failures, nil)
 	}
 	return nil
 }
@@ -91,61 +72,61 @@ func (s *subscriber) subscribed() bool {
 	return false
 }
 
-// master is the client whose server publishes what is subscribed to: in a cluster a sharded channel has
-// one, any other is heard everywhere.
-func (s *subscriber) master() *Client {
-	if s.client.router == nil {
-		return s.client
+// master returns the primary to connect to. In a cluster a sharded channel determines it; other
+// messages reach every node.
+func (s *subscriber) master() *Host {
+	if s.host.Cluster == nil {
+		return s.host
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for t := range s.mu.topics {
 		if t.form == "s" {
-			return s.client.router.at([]byte(t.name))
+			return s.host.Cluster.HostOf([]byte(t.name))
 		}
 	}
 	if s.failures > 1 { // the preferred master may be down without a replacement
-		masters := s.client.Masters()
+		masters := s.host.Cluster.Hosts()
 		return masters[s.failures%len(masters)]
 	}
-	return s.client.router.any()
+	return s.host.Cluster.HostOf(nil)
 }
 
 // listen serves one connection until it ends.
 func (s *subscriber) listen() (err error) {
 	master := s.master()
-	if !master.leases.enter(func() { master.leases.users.Add(1) }) {
+	if !master.Leases.Hold() {
 		return fdengine.ErrClosed
 	}
-	defer master.leases.users.Done()
-	conn, unmonitor, err := master.leases.monitor.lease(s.ctx)
+	defer master.Leases.Release()
+	conn, unmonitor, err := master.Leases.Monitored(s.ctx)
 	if err != nil {
 		return err
 	}
 	defer unmonitor()
 	abort := func() { _ = conn.Abort() }
 	defer context.AfterFunc(s.ctx, abort)()
-	defer context.AfterFunc(master.leases.alive, abort)() // its shard may leave the cluster
+	defer context.AfterFunc(master.Leases.Alive, abort)() // its shard may leave the cluster
 	defer func() {
-		if master.leases.monitor.stale(conn) {
-			err = fmt.Errorf("%w: %w", ErrMasterChanged, err)
+		if master.Leases.Stale(conn) {
+			err = fmt.Errorf("%w: %w", lease.ErrMasterChanged, err)
 		}
 		s.end(err)
 		if s.ctx.Err() != nil {
 			err = nil // nothing is left to be fenced
 		}
-		master.leases.pool.Remove(conn, err)
+		master.Leases.Conns.Remove(conn, err)
 	}()
 	return panics.Catch("subscription", func() error {
-		if s.feed && !slices.Contains(master.pool.router.shards.Load().clients, master) {
+		if s.feed && !master.Leases.Shard.OwnsSlots() {
 			return errShardLeft // its client dials another shard's master now
 		}
-		s.begin(s.client.options.stream(conn))
+		s.begin(s.host.Dial.Wrap(conn))
 		err := s.write()
 		for err == nil {
 			var frame []byte
 			var kind resp.Kind
-			frame, kind, err = s.stream.frame()
+			frame, kind, err = s.stream.Frame()
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				err = s.write()
 			} else if err == nil {
@@ -158,8 +139,8 @@ func (s *subscriber) listen() (err error) {
 	})
 }
 
-// begin asks for what was subscribed to on the connection before, ahead of what waits.
-func (s *subscriber) begin(stream *respConn) {
+// begin queues the confirmed topics for a new connection, ahead of the waiting requests.
+func (s *subscriber) begin(stream *dial.Conn) {
 	s.stream, s.heard, s.early = stream, time.Now(), nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,24 +152,24 @@ func (s *subscriber) begin(stream *respConn) {
 	}
 	s.unconfirmed = len(again)
 	s.mu.queue = append(again, s.mu.queue...)
-	s.mu.conn = stream.conn
+	s.mu.conn = stream.Net
 	if s.unconfirmed == 0 {
-		s.gap = Missed{} // nobody was to hear anything
+		s.gap = Missed{} // without topics nothing was missed
 	}
 }
 
-// complete tells the gap, and then what came while it ended.
+// complete reports the gap, and then the messages that arrived while topics were being restored.
 func (s *subscriber) complete() {
 	s.gap.To = s.heard
-	s.box.miss(s.gap)
+	s.sink.Miss(s.gap)
 	s.gap = Missed{}
 	for _, m := range s.early {
-		s.box.put(m)
+		s.sink.Put(m)
 	}
 	s.early = nil
 }
 
-// end forgets the connection, and notes since when nothing was heard.
+// end forgets the connection and starts a gap.
 func (s *subscriber) end(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,13 +180,13 @@ func (s *subscriber) end(why error) {
 	}
 }
 
-// write writes what is asked, when all before that is answered, and sets the deadline at which it
-// is called again. A server that was not heard for Engine.PingEvery is asked for a sign of life.
+// write sends the queued requests once all earlier ones are answered, and sets the read deadline at
+// which it runs again. It sends a PING after PingEvery of silence.
 func (s *subscriber) write() error {
-	o := &s.client.options
-	every, now := cmp.Or(o.Engine.PingEvery, 30*time.Second), time.Now()
-	// The deadline is set before the look at the queue: who asks later ends the Read with another.
-	if err := s.stream.conn.SetReadDeadline(deadline(s.heard, every)); err != nil {
+	o := s.host.Dial
+	every, now := s.host.PingEvery, time.Now()
+	// Set the deadline before checking the queue: a later caller interrupts the Read with another.
+	if err := s.stream.Net.SetReadDeadline(dial.Deadline(s.heard, every)); err != nil {
 		return err
 	}
 	var req []byte
@@ -214,13 +195,13 @@ func (s *subscriber) write() error {
 		if len(s.mu.queue) == 0 && every > 0 && now.Sub(s.heard) >= every {
 			s.requestLocked("ping", topic{})
 		}
-		s.mu.sent = min(len(s.mu.queue), 256) // nobody reads the answers meanwhile
+		s.mu.sent = min(len(s.mu.queue), 256) // bounded, because no reply is read during the write
 		for _, r := range s.mu.queue[:s.mu.sent] {
-			cmd := Build(strings.ToUpper(r.verb))
+			words := []any{strings.ToUpper(r.verb)}
 			if r.verb != "ping" {
-				cmd.Arg(r.topic.name)
+				words = append(words, r.topic.name)
 			}
-			req = cmd.args.AppendTo(req)
+			req, _ = resp.AppendCommand(req, words...) // strings cannot fail
 			r.written = true
 		}
 	}
@@ -231,19 +212,19 @@ func (s *subscriber) write() error {
 	}
 	if len(req) > 0 {
 		s.since = now
-		if _, err := s.stream.write(req, o.writeTimeout()); err != nil {
+		if _, err := s.stream.Write(req, o.WriteTimeout); err != nil {
 			return err
 		}
 	}
-	if limit := o.readTimeout(); limit > 0 && now.Sub(s.since) >= limit {
+	if limit := o.ReadTimeout; limit > 0 && now.Sub(s.since) >= limit {
 		return errors.New("redis: the server did not answer in time")
 	}
-	return s.stream.conn.SetReadDeadline(deadline(s.since, o.readTimeout()))
+	return s.stream.Net.SetReadDeadline(dial.Deadline(s.since, o.ReadTimeout))
 }
 
-// take deals with a frame. An error ends the connection.
+// take handles one frame. An error closes the connection.
 func (s *subscriber) take(frame []byte, kind resp.Kind) error {
-	p := parts(frame)
+	p := dial.Elements(frame)
 	switch word := string(p[0]); {
 	case word == "pmessage" && (s.feed || s.feeds != nil) && keyspace.Is(string(p[2])) != s.feed:
 		// Another connection of the subscription delivers it.
@@ -252,9 +233,9 @@ func (s *subscriber) take(frame []byte, kind resp.Kind) error {
 	case word == "pmessage":
 		s.deliver(Message{Pattern: string(p[1]), Channel: string(p[2]), Payload: bytes.Clone(p[3])})
 	case kind == resp.Push && !strings.HasSuffix(word, "subscribe"):
-		s.client.pushed(frame)
+		s.host.Pushed(frame)
 	default:
-		if err := s.answer(p, errorOf(frame)); err != nil {
+		if err := s.answer(p, failure.Parse(frame)); err != nil {
 			return err
 		}
 		if s.unconfirmed--; s.unconfirmed == 0 {
@@ -265,24 +246,14 @@ func (s *subscriber) take(frame []byte, kind resp.Kind) error {
 	return nil
 }
 
-// parts are the first elements of an array or push, as text.
-func parts(frame []byte) (p [4][]byte) {
-	r := resp.NewReader(frame)
-	n, err := r.Array()
-	for i := 0; i < min(n, len(p)) && err == nil; i++ {
-		p[i], err = r.Bytes()
-	}
-	return p
-}
-
 func (s *subscriber) deliver(m Message) {
 	switch {
 	case m.Payload == nil:
-		s.box.miss(Missed{Dropped: 1}) // a message without text is none that a server publishes
+		s.sink.Miss(Missed{Dropped: 1}) // a message without text is none that a server publishes
 	case s.unconfirmed > 0:
 		s.early = append(s.early, m)
 	default:
-		s.box.put(m)
+		s.sink.Put(m)
 	}
 }
 
@@ -291,9 +262,9 @@ var (
 	errChannelMoved = errors.New("redis: the slot of a sharded channel has moved to another master")
 )
 
-// answer gives the oldest request its answer: p, or the error that it is. It returns the error that
-// ends the connection. An answer to something else means that the subscriptions are not what we think.
-func (s *subscriber) answer(p [4][]byte, refused *ServerError) (err error) {
+// answer completes the oldest request with the reply p, or with refused. An error closes the
+// connection; a reply that does not fit the request is one.
+func (s *subscriber) answer(p [4][]byte, refused *failure.Reply) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.movedLocked(p) {
@@ -302,16 +273,18 @@ func (s *subscriber) answer(p [4][]byte, refused *ServerError) (err error) {
 	if s.mu.sent == 0 {
 		return errMixed
 	}
-	if s.client.router != nil && judge(refused, "").Then == fdengine.Reroute {
-		return refused // another master has the channel: the next connection leads there
+	types := s.host.Dial.Handshake.Types
+	verdict, _ := failure.Judge(refused, "")
+	if s.host.Cluster != nil && verdict.Then == fdengine.Reroute {
+		return types.ServerError(refused) // another master has the channel: the next connection leads there
 	}
 	r := s.mu.queue[0]
 	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1
 	switch verb := string(p[0]); {
 	case refused != nil && r.answered:
-		return fatal(r.verb, refused)
+		return dial.Refused(types, r.verb, refused)
 	case refused != nil:
-		err = refused
+		err = types.ServerError(refused)
 	case r.verb == "ping" && strings.HasSuffix(verb, "subscribe"), r.verb != "ping" && (verb != r.verb || string(p[1]) != r.topic.name):
 		err = errMixed
 	}
@@ -319,14 +292,14 @@ func (s *subscriber) answer(p [4][]byte, refused *ServerError) (err error) {
 		delete(s.mu.topics, r.topic)
 	}
 	r.answer(err)
-	if refused != nil && judge(refused, "").Conn == fdengine.Keep {
+	if refused != nil && verdict.Conn == fdengine.Keep {
 		return nil
 	}
 	return err
 }
 
-// movedLocked says whether p is the end of a subscription that nobody has asked for: so a server says that
-// it does not serve a sharded channel any more.
+// movedLocked reports whether p is an unsolicited sunsubscribe, which means that the slot of a
+// sharded channel has moved.
 func (s *subscriber) movedLocked(p [4][]byte) bool {
 	t := topic{"s", string(p[1])}
 	asked := s.mu.sent > 0 && s.mu.queue[0].verb == "sunsubscribe" && s.mu.queue[0].topic == t

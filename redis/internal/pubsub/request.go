@@ -1,4 +1,4 @@
-package redis
+package pubsub
 
 import (
 	"cmp"
@@ -13,11 +13,11 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// request is what a Subscription asks the server. Without a connection it waits for the next one.
+// request is one command of a Subscription. Without a connection it waits for the next one.
 type request struct {
 	verb     string // as the server confirms it, or ping
 	topic    topic
-	callers  int           // who wait for the answer, or had it
+	callers  int           // that wait for the reply, or have received it
 	written  bool          // on whatever connection
 	answered bool          // likewise
 	done     chan struct{} // closed when it is answered
@@ -31,8 +31,9 @@ func (r *request) answer(err error) {
 	}
 }
 
-// ask sends a request for each name and waits for the answers. After an error nothing of it stays.
-func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
+// Ask sends a request for each name and waits for the replies. verb is "subscribe", "unsubscribe"
+// or "ping", and form is that of a topic. A failed subscribe adds none of the names.
+func (s *Subscription) Ask(ctx context.Context, verb, form string, names []string) error {
 	if s.feeds != nil {
 		if local, broadcast := splitKeyspace(form, names); len(local) > 0 {
 			return s.feeds.ask(ctx, verb, form, local, broadcast)
@@ -41,7 +42,7 @@ func (s *Subscription) ask(ctx context.Context, verb, form string, names []strin
 	s.mu.Lock()
 	if verb == "subscribe" && form == "s" && !s.oneSlotLocked(names) {
 		s.mu.Unlock()
-		return failure.NotSent(nil, errChannelSlots)
+		return failure.NotSent(nil, ErrChannelSlots)
 	}
 	rs := s.enqueueLocked(verb, form, names)
 	s.unlock()
@@ -83,12 +84,12 @@ func (s *Subscription) withdraw(rs []*request) {
 	}
 }
 
-// closed is Err, but does not lag behind the client's Close.
+// closed returns the sink's error, without lagging behind the client's Close.
 func (s *Subscription) closed() error {
 	if s.ctx.Err() != nil {
-		return cmp.Or(s.Err(), fdengine.ErrClosed)
+		return cmp.Or(s.sink.Err(), fdengine.ErrClosed)
 	}
-	return s.Err()
+	return s.sink.Err()
 }
 
 var errMaxOutage = errors.New("redis: the subscription had no connection for MaxOutage")
@@ -107,7 +108,7 @@ func (s *Subscription) downtime() time.Duration {
 func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	var refused, ended error
 	var outage <-chan time.Time
-	limit := s.client.options.Engine.MaxOutage
+	limit := s.host.MaxOutage
 	if limit > 0 {
 		outage = time.After(limit)
 	}
@@ -125,11 +126,11 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 		case <-ctx.Done():
 			ended = ctx.Err()
 		case <-s.done:
-			ended = s.Err()
+			ended = s.sink.Err()
 		}
 	}
 	if refused == nil && ended == nil {
-		return s.Err()
+		return s.sink.Err()
 	}
 
 	s.mu.Lock()
@@ -149,11 +150,12 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	return e
 }
 
-var errChannelSlots = errors.New("redis: the sharded channels of one Subscription are in different slots of the cluster; use one for each slot")
+// ErrChannelSlots rejects sharded channels in several slots.
+var ErrChannelSlots = errors.New("redis: the sharded channels of one Subscription are in different slots of the cluster; use one for each slot")
 
-// oneSlotLocked says whether one master has all sharded channels, those of names included.
+// oneSlotLocked reports whether names and the current sharded channels share a slot.
 func (s *Subscription) oneSlotLocked(names []string) bool {
-	if s.client.router == nil || len(names) == 0 {
+	if s.host.Cluster == nil || len(names) == 0 {
 		return true
 	}
 	slot := cluster.Slot([]byte(names[0]))
@@ -177,7 +179,7 @@ func (s *Subscription) requestLocked(verb string, t topic) *request {
 	return r
 }
 
-// unlock makes the goroutine that reads look at the queue.
+// unlock releases mu and wakes the subscriber, which then checks the queue.
 func (s *Subscription) unlock() {
 	conn := s.mu.conn
 	if conn == nil {
@@ -189,7 +191,7 @@ func (s *Subscription) unlock() {
 	}
 }
 
-// pruneLocked leaves in the queue what the next connection is to be asked: it begins with nothing.
+// pruneLocked completes the requests that a new connection, which has no topics, does not need.
 func (s *Subscription) pruneLocked() {
 	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
 		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {

@@ -1,4 +1,4 @@
-package redis
+package pubsub
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
 var (
@@ -26,14 +27,14 @@ type keyspaceFeeds struct {
 	mu      struct {
 		sync.Mutex
 		topics map[topic]*int // how many calls have subscribed to each, or are trying to
-		feeds  map[*Client]*Subscription
+		feeds  map[*Host]*Subscription
 		since  time.Time // of the first subscription; zero: none yet
 	}
 }
 
 func newKeyspaceFeeds(parent *Subscription) *keyspaceFeeds {
 	k := &keyspaceFeeds{parent: parent}
-	k.mu.topics, k.mu.feeds = map[topic]*int{}, map[*Client]*Subscription{}
+	k.mu.topics, k.mu.feeds = map[topic]*int{}, map[*Host]*Subscription{}
 	return k
 }
 
@@ -117,9 +118,7 @@ func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	if started {
 		return nil
 	}
-	r := k.parent.client.router
-	_, _ = r.refresher.Wait(ctx) // a shard that is found later is reported as a gap
-	return r.learned(ctx)
+	return k.parent.host.Cluster.Reload(ctx) // a shard that is found later is reported as a gap
 }
 
 // reconcileLocked keeps one feed for each shard while there are topics, or some are about to be added.
@@ -127,9 +126,9 @@ func (k *keyspaceFeeds) reconcileLocked(adding bool) {
 	if k.parent.ctx.Err() != nil {
 		return
 	}
-	var masters []*Client
+	var masters []*Host
 	if adding || len(k.mu.topics) > 0 {
-		masters = k.parent.client.Masters()
+		masters = k.parent.host.Cluster.Hosts()
 	}
 	if adding && k.mu.since.IsZero() {
 		k.mu.since = time.Now()
@@ -149,7 +148,7 @@ func (k *keyspaceFeeds) reconcileLocked(adding bool) {
 }
 
 func (k *keyspaceFeeds) followShards() {
-	tick := time.NewTicker(sweepEvery)
+	tick := time.NewTicker(lease.SweepEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -165,8 +164,8 @@ func (k *keyspaceFeeds) followShards() {
 
 // startLocked starts a feed, which restores the current topics as it would after a reconnect. A new
 // shard serves imported keys before it owns a slot, so the start of its gap is unknown.
-func (k *keyspaceFeeds) startLocked(master *Client) {
-	feed := newSubscription(k.parent.ctx, master, k.parent.box)
+func (k *keyspaceFeeds) startLocked(master *Host) {
+	feed := New(k.parent.ctx, master, k.parent.sink)
 	for t := range k.mu.topics {
 		feed.requestLocked("subscribe", t).answer(nil)
 	}
@@ -176,10 +175,10 @@ func (k *keyspaceFeeds) startLocked(master *Client) {
 	k.running.Go(func() {
 		defer close(feed.done)
 		if err := s.reconnect(); err != nil {
-			feed.box.end(err)
+			feed.sink.End(err)
 			k.parent.cancel()
 		} else if k.parent.ctx.Err() == nil && s.subscribed() {
-			feed.box.miss(Missed{From: s.gap.From, To: time.Now(), Cause: errShardLeft})
+			feed.sink.Miss(Missed{From: s.gap.From, To: time.Now(), Cause: errShardLeft})
 		}
 	})
 }

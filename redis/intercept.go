@@ -1,0 +1,241 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Interceptor observes, rewrites or refuses the calls of a client; see [Client.WithInterceptors]. A
+// call is one command, or a whole pipeline, transaction or script. Any field may be nil. The functions
+// must be safe for concurrent use.
+//
+// A panic in one of them reaches its caller after the commands have been restored and the After of
+// each earlier interceptor has run.
+type Interceptor struct {
+	// Before runs on the caller's goroutine and returns the context for the rest of the call. An error
+	// refuses the whole call: nothing is sent, and the caller gets that error with the fate NotSent.
+	Before func(ctx context.Context, call *Call) (context.Context, error)
+
+	// Key runs after Before, and returns the key to send in place of each key of the call. Routing and
+	// the cache use the result. Patterns, channels, keys inside a script and keys in replies are left
+	// as they are. A call whose keys are unknown is refused with [ErrUnknownKeys].
+	//
+	// A producer's key is rewritten once, by its constructor, with a background context.
+	Key func(ctx context.Context, key string) string
+
+	// After runs once with the result, unless the call was refused by Before or did not get that far.
+	// It gets the context that Before returned, and sees the keys that Before saw. For an asynchronous
+	// call it runs just before the completion, on the same goroutine, and must not block.
+	After func(ctx context.Context, call *Call, err error)
+}
+
+// ErrUnknownKeys means that an [Interceptor] rewrites keys, and the client cannot locate those of a
+// command. The command has a custom type, or the server has not described it. Nothing was sent.
+var ErrUnknownKeys = errors.New("redis: cannot rewrite the keys of an unknown command")
+
+var errPanicked = errors.New("redis: the call panicked")
+
+// Call describes a call to an [Interceptor], which must not modify it or keep it after the call.
+type Call struct {
+	// Name is that of the command, such as GET. For several commands it is PIPELINE or MULTI, followed
+	// by their name if they all have the same. It never contains arguments.
+	Name string
+	// Cmds are the commands in order; see [Cmd.Name], [Cmd.Keys] and [Cmd.Arguments]. In After, their
+	// replies can be read too, except for Ping, Watch, subscriptions and producers. Cmds is empty for a
+	// custom fdengine.Command that embeds neither a *Cmd nor a *Tx.
+	Cmds  []*Cmd
+	Start time.Time
+
+	hooks     *hooks
+	conn      *Conn  // set for a call on a dedicated connection
+	size      int    // CallInfo.BatchSize
+	key       []byte // the first key after rewriting; nil if there is none
+	opaque    bool   // the command has a custom type
+	async     bool   // the caller may reuse its arguments before the call ends
+	noWait    bool   // the call must not block
+	keysFinal bool   // Key has been applied already
+	entered   []layer
+}
+
+// Addr returns the address of the server: that of a dedicated connection, or else the primary that
+// owns the first key as far as the client knows. Before discovery it is the first configured address.
+func (call *Call) Addr() string {
+	switch {
+	case call.conn == nil:
+		return call.hooks.core.serverOf(call.key)
+	case call.conn.conn == nil:
+		return ""
+	}
+	return call.conn.conn.Addr()
+}
+
+// WithInterceptors returns a view of c whose calls pass through the interceptors of c and then
+// through these, in order; After runs in the reverse order. Each call does so once, however often it
+// is retried, redirected or split, and also if the cache answers it.
+//
+// The view shares c's connections, so closing either closes both. Calls on c itself are unaffected.
+// The view's pipelines, Streams, lent connections, subscriptions, producers and Masters inherit the
+// interceptors. [Client.Engine], [Conn.NetConn] and the client's own commands bypass them.
+func (c *Client) WithInterceptors(interceptors ...Interceptor) *Client {
+	var t Tracer
+	if c.hooks != nil {
+		t = c.hooks.tracer
+	}
+	return c.withHooks(t, slices.Concat(c.hooks.interceptors(), interceptors))
+}
+
+// hooks are the tracer and interceptors of a view. Only views changes after construction.
+type hooks struct {
+	core     *core
+	tracer   Tracer        // may be nil
+	chain    []Interceptor // the tracer's comes first
+	traced   *hooks        // only the tracer; nil if there is none
+	untraced *hooks        // only the user's interceptors; nil if there are none
+
+	views struct {
+		sync.Mutex
+		byNode map[*node]*Client
+	}
+}
+
+// withHooks returns the view with a tracer and interceptors, either of which may be absent.
+func (c *core) withHooks(t Tracer, interceptors []Interceptor) *Client {
+	if t == nil && len(interceptors) == 0 {
+		return c.handle
+	}
+	return c.view(newHooks(c, t, interceptors))
+}
+
+func newHooks(c *core, t Tracer, interceptors []Interceptor) *hooks {
+	h := &hooks{core: c, tracer: t, chain: interceptors}
+	if t == nil {
+		h.untraced = h
+		return h
+	}
+	h.chain, h.traced = append([]Interceptor{tracing(t)}, interceptors...), h
+	if len(interceptors) > 0 {
+		h.traced, h.untraced = newHooks(c, t, nil), newHooks(c, nil, interceptors)
+	}
+	return h
+}
+
+// interceptors returns those of the user. h may be nil.
+func (h *hooks) interceptors() []Interceptor {
+	if h == nil || h.untraced == nil {
+		return nil
+	}
+	return h.untraced.chain
+}
+
+// viewOf returns the Client of n with the interceptors of h. It is the same one while n lives.
+func (h *hooks) viewOf(n *node) *Client {
+	h.views.Lock()
+	defer h.views.Unlock()
+	if h.views.byNode[n] == nil {
+		if h.views.byNode == nil {
+			h.views.byNode = map[*node]*Client{}
+		}
+		maps.DeleteFunc(h.views.byNode, func(n *node, _ *Client) bool { return n.leases.Alive.Err() != nil })
+		h.views.byNode[n] = n.withHooks(nil, h.chain)
+	}
+	return h.views.byNode[n]
+}
+
+// rewriteKey applies the interceptors to a key outside a call.
+func (h *hooks) rewriteKey(key string) string {
+	for _, in := range h.chain {
+		if in.Key != nil {
+			key = in.Key(context.Background(), key)
+		}
+	}
+	return key
+}
+
+// members returns the commands of a *Cmd or *Tx. It is promoted to the types that embed them.
+func (c *Cmd) members() []*Cmd { return []*Cmd{c} }
+func (t *Tx) members() []*Cmd  { return t.cmds }
+
+// newCall describes one command or transaction.
+func (h *hooks) newCall(cmd fdengine.Command) *Call {
+	if tx, ok := cmd.(*Tx); ok {
+		return h.newBatch("MULTI", tx.cmds)
+	}
+	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, opaque: true}
+	if m, ok := cmd.(interface{ members() []*Cmd }); ok {
+		call.Cmds, call.opaque = withoutNil(m.members()), false
+	}
+	if k, ok := cmd.(keyed); ok {
+		call.key, _ = k.Key()
+	}
+	return call
+}
+
+// newBatch describes a pipeline or transaction. kind is the start of its name.
+func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
+	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h}
+	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
+	switch cmds = call.Cmds; len(cmds) {
+	case 0:
+	case 1:
+		call.Name = cmds[0].SafeName()
+	default:
+		call.size = len(cmds)
+		if first := cmds[0].SafeName(); !slices.ContainsFunc(cmds, func(c *Cmd) bool { return c.SafeName() != first }) {
+			call.Name += " " + first
+		}
+	}
+	return call
+}
+
+func withoutNil(cmds []*Cmd) []*Cmd {
+	return slices.DeleteFunc(slices.Clone(cmds), func(c *Cmd) bool { return c == nil })
+}
+
+// on records that the call runs on conn.
+func (call *Call) on(conn *Conn) *Call {
+	call.conn = conn
+	return call
+}
+
+// stream returns a Stream whose commands pass through h. The hook of fdengine.Stream.Trace cannot
+// reject a command, so it leaves a refusal for the function that picks the engine, which runs next.
+func (h *hooks) stream() *fdengine.Stream {
+	var refusals sync.Map // by identityOf the command
+	var slot atomic.Int32
+	s := h.core.backend.stream()
+	if h.untraced != nil {
+		s = fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
+			if err, refused := refusals.Load(identityOf(cmd)); refused {
+				return nil, err.(error)
+			}
+			return h.core.backend.streamEngine(ctx, cmd, &slot)
+		})
+	}
+	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
+		call := h.newCall(cmd)
+		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
+		ctx, err := call.begin(ctx)
+		if err != nil {
+			refusals.Store(identityOf(cmd), err)
+			return ctx, func(error) { refusals.Delete(identityOf(cmd)) }
+		}
+		return ctx, call.end
+	})
+	return s
+}
+
+// identityOf returns a map key for a command.
+func identityOf(cmd fdengine.Command) any {
+	if v := reflect.ValueOf(cmd); v.IsValid() && !v.Comparable() {
+		return v.Type()
+	}
+	return cmd
+}

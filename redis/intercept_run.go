@@ -1,0 +1,200 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
+// caller's own *Cmd. Each step saves the commands first, and end restores them in the reverse order.
+
+// layer is a step of a call that end must undo.
+type layer struct {
+	ctx   context.Context
+	after func(context.Context, *Call, error) // may be nil
+	saved []savedCmd                          // for each of Call.Cmds, or nil
+}
+
+type savedCmd struct {
+	args    command.Args
+	entry   *command.Entry
+	timeout time.Duration
+}
+
+// run passes a synchronous call through the interceptors. send must not call methods of Client.
+func (call *Call) run(ctx context.Context, send func(context.Context) error) error {
+	ctx, err := call.begin(ctx)
+	if err != nil {
+		return err
+	}
+	err = errPanicked
+	defer func() { call.end(err) }()
+	err = send(ctx)
+	return err
+}
+
+// runBatch is run for a pipeline. If the call is refused, it fills errs with that error.
+func (call *Call) runBatch(ctx context.Context, errs []error, send func(context.Context) error) error {
+	sent := false
+	err := call.run(ctx, func(ctx context.Context) error {
+		sent = true
+		return send(ctx)
+	})
+	for i := 0; !sent && i < len(errs); i++ {
+		errs[i] = err
+	}
+	return err
+}
+
+// submit is run for an asynchronous call, which ends just before done runs.
+func (call *Call) submit(ctx context.Context, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
+	call.async = true
+	ctx, err := call.begin(ctx)
+	if err != nil {
+		return err
+	}
+	if done != nil {
+		done = interceptedCompletion{call, done}
+	}
+	err = errPanicked
+	defer func() {
+		if err != nil {
+			call.end(err)
+		}
+	}()
+	err = send(ctx, done)
+	return err
+}
+
+// trySubmit is submit for a call that has no context and must not block.
+func (call *Call) trySubmit(done fdengine.Completion, send func(fdengine.Completion) error) error {
+	call.noWait = true
+	return call.submit(context.Background(), done, func(_ context.Context, done fdengine.Completion) error { return send(done) })
+}
+
+type interceptedCompletion struct {
+	call *Call
+	next fdengine.Completion
+}
+
+// Complete implements fdengine.Completion.
+func (c interceptedCompletion) Complete(cmd fdengine.Command, err error) {
+	defer c.next.Complete(cmd, err) // even if an interceptor panics
+	c.call.end(err)
+}
+
+// begin runs Before and Key of each interceptor. If it succeeds, the caller must call end once.
+// Otherwise, also after a panic, the call has ended.
+func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
+	err = errPanicked
+	defer func() {
+		if err != nil {
+			call.end(err)
+		}
+	}()
+	call.Start = time.Now()
+	for _, cmd := range call.Cmds {
+		cmd.forget() // a refused command must not keep the reply of its last use
+	}
+	chain := call.hooks.chain
+	firstOfUser := len(chain) - len(call.hooks.interceptors())
+	for i, in := range chain {
+		if i == firstOfUser { // inside the tracer's span
+			if err := call.prepare(ctx); err != nil {
+				return ctx, err
+			}
+		}
+		if in.Before != nil {
+			next, err := in.Before(ctx, call)
+			if err != nil {
+				return ctx, failure.NotSent(nil, err)
+			}
+			if next != nil {
+				ctx = next
+			}
+		}
+		call.entered = append(call.entered, layer{ctx: ctx, after: in.After})
+		if in.Key != nil && !call.keysFinal {
+			if err := call.rewrite(func(key string) string { return in.Key(ctx, key) }); err != nil {
+				return ctx, failure.NotSent(nil, err)
+			}
+		}
+	}
+	return ctx, nil
+}
+
+// prepare makes the commands safe for the user's interceptors to read, and locates their keys.
+func (call *Call) prepare(ctx context.Context) error {
+	for _, cmd := range call.Cmds {
+		if err := call.hooks.core.resolveCmd(ctx, cmd, !call.noWait); err != nil {
+			return err
+		}
+		if cmd.typed() {
+			cmd.call.direct = keepFrame // After may read the reply
+		}
+	}
+	if !slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {
+		return nil
+	}
+	for i, was := range call.save() {
+		cmd := call.Cmds[i]
+		if call.async {
+			cmd.args = was.args.Detached()
+		}
+		if extra := was.args.Extra; extra != nil { // the lookup counts against the timeout
+			cmd.timeout = remaining(was.timeout, extra.Waited)
+		}
+	}
+	return nil
+}
+
+// save adds a layer that restores the commands. Deriving changes from its result keeps them from
+// being applied twice to a Cmd that is in a pipeline twice.
+func (call *Call) save() []savedCmd {
+	saved := make([]savedCmd, len(call.Cmds))
+	for i, cmd := range call.Cmds {
+		saved[i] = savedCmd{cmd.args, cmd.described(), cmd.timeout}
+	}
+	call.entered = append(call.entered, layer{saved: saved})
+	return saved
+}
+
+// rewrite replaces each key by the result of f.
+func (call *Call) rewrite(f func(key string) string) error {
+	if call.opaque {
+		return fmt.Errorf("%w: it is not a *Cmd or *Tx", ErrUnknownKeys)
+	}
+	for i, was := range call.save() {
+		cmd := call.Cmds[i]
+		if _, keyed := cmd.Key(); keyed && was.entry.Guessed() {
+			return fmt.Errorf("%w: the server has not described %s", ErrUnknownKeys, cmd.SafeName())
+		}
+		cmd.args = was.entry.RewriteKeys(&was.args, f)
+	}
+	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
+	return nil
+}
+
+// end undoes the layers from the last to the first, even if an After panics.
+func (call *Call) end(err error) {
+	last := len(call.entered) - 1
+	if last < 0 {
+		return
+	}
+	l := call.entered[last]
+	call.entered = call.entered[:last]
+	defer call.end(err)
+	for i, was := range l.saved {
+		cmd := call.Cmds[i]
+		cmd.args, cmd.entry, cmd.looked, cmd.timeout = was.args, was.entry, true, was.timeout
+	}
+	if l.after != nil {
+		l.after(l.ctx, call, err)
+	}
+}

@@ -1,0 +1,93 @@
+// Package dial sets up connections to Redis servers, and exchanges requests on those that no engine
+// owns. It knows the handshake and what servers and proxies support. It does not choose the server.
+package dial
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Config describes the connections to one server. It is copied freely; the copies share Peer.
+type Config struct {
+	Pool      pool.Options             // without Handshake, Size and TLSFor, which PoolOptions sets
+	TLSName   string                   // the host of a URL with several servers; see TLSFor
+	Map       func(addr string) string // translates the addresses that servers announce; may be nil
+	Handshake Handshake
+
+	// Verify are further steps of the handshake that hold only for the server that Pool.Find returns.
+	Verify []Step
+	// Inspector, if not nil, sees the error replies on every Conn from Wrap.
+	Inspector Inspector
+
+	ReadTimeout, WriteTimeout time.Duration // negative: none
+	MaxOutage                 time.Duration // positive
+	MaxReply                  int           // bytes
+	Limits                    resp.Limits
+	Backoff                   pool.Backoff
+}
+
+// Types converts to and from the exported types of package redis, which this package cannot import.
+type Types interface {
+	ServerError(*failure.Reply) error
+	// ReplyOf returns the error reply that err wraps, or nil.
+	ReplyOf(err error) *failure.Reply
+	// NotAtomic returns the error of every transaction on a connection that refused MULTI.
+	NotAtomic(*failure.Reply) error
+	// Session returns the value for pool.Conn.Session, which shares its memory with s.
+	Session(s *Session) any
+	// SessionOf reverses Session. It returns nil for any other value.
+	SessionOf(any) *Session
+}
+
+// At returns the configuration for a fixed address, whatever the role of its server.
+func (c Config) At(addr string) Config {
+	c.Pool.Addr, c.Pool.Find, c.Verify, c.Handshake.CheckMember = addr, nil, nil, nil
+	return c
+}
+
+// PoolOptions returns the options of a pool for one connection and its replacement. Each handshake
+// also runs questions.
+func (c Config) PoolOptions(questions ...Step) pool.Options {
+	h, o := c.Handshake, c.Pool
+	h.Peer, h.Steps = cmp.Or(h.Peer, new(Peer)), slices.Concat(questions, h.Steps, c.Verify)
+	o.Handshake, o.TLSFor, o.Size = h.Run, c.TLSFor, 2
+	return o
+}
+
+// Wrap returns a Conn for a connection that has finished its handshake.
+func (c *Config) Wrap(conn *pool.Conn) *Conn {
+	w := &Conn{Net: conn.Conn, lease: conn, scan: resp.NewScanner(c.Limits), Unread: conn.Unread, Limit: c.MaxReply, types: c.Handshake.Types}
+	w.watcher, conn.Unread = Watcher{Inspector: c.Inspector, Conn: conn}, nil
+	return w
+}
+
+// Ask opens a temporary connection to addr and runs steps, which store their result in *to.
+func Ask[T any](ctx context.Context, c Config, addr string, questions func(to *T) []Step) (answer T, err error) {
+	to := new(T)
+	p, err := pool.New(c.At(addr).PoolOptions(questions(to)...))
+	if err != nil {
+		return answer, err
+	}
+	defer p.Close()
+	conn, err := p.Lease(ctx)
+	if err != nil {
+		return answer, err // a dial that was given up may still write to it
+	}
+	p.Remove(conn, nil)
+	return *to, nil
+}
+
+// Sleep waits for d and reports whether ctx is still live.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,206 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Conn exchanges requests and replies on a connection that no engine owns. It belongs to one
+// goroutine at a time.
+type Conn struct {
+	Net     net.Conn
+	lease   *pool.Conn // of conn
+	scan    *resp.Scanner
+	Unread  []byte       // received and not consumed
+	Limit   int          // of the bytes of one frame
+	secret  string       // never to appear in an error; empty: none
+	Pushed  func([]byte) // gets the pushes between replies; may be nil
+	watcher Watcher
+	types   Types
+}
+
+// NewConn returns a Conn for a handshake. Its errors never quote secret.
+func NewConn(conn net.Conn, secret string) *Conn {
+	lease, _ := conn.(*pool.Conn)
+	return &Conn{Net: conn, lease: lease, scan: resp.NewScanner(resp.Limits{}), Limit: 1 << 20, secret: secret}
+}
+
+// Next implements fdengine.Protocol. It reports no refusals, because the callers judge the replies.
+func (w *Conn) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
+	n, need, k, err := w.scan.Next(buf)
+	if n > 0 && err == nil {
+		w.watcher.Observe(buf[:n], k)
+	}
+	if k == resp.Push {
+		kind = fdengine.KindPush
+	}
+	return n, need, kind, err
+}
+
+// Verdict implements fdengine.Protocol.
+func (*Conn) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
+
+// Request is a command that is already encoded, and keeps its reply undecoded.
+type Request struct {
+	Encoded     []byte
+	Settings    fdengine.Spec
+	PreambleLen int
+	Reply       []byte
+}
+
+// Spec implements fdengine.Speccer.
+func (r *Request) Spec() fdengine.Spec { return r.Settings }
+
+// Preamble implements fdengine.Preambler.
+func (r *Request) Preamble([]byte) int { return r.PreambleLen }
+
+// AppendRequest implements fdengine.Command.
+func (r *Request) AppendRequest(dst []byte) ([]byte, error) {
+	if len(dst) == 0 {
+		return r.Encoded, nil // spares the copy of a large value
+	}
+	return append(dst, r.Encoded...), nil
+}
+
+// DecodeReply implements fdengine.Command.
+func (r *Request) DecodeReply(reply fdengine.Reply) error {
+	r.Reply = reply.Frame // Exchange does not reuse it
+	return nil
+}
+
+// RoundTrip is fdengine.Exchange on this connection. The caller interrupts it by closing that.
+func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate, error) {
+	o.Protocol, o.OnPush, o.MaxFrame = w, w.Pushed, w.Limit
+	w.lease.Unread = w.Unread
+	defer func() { w.Unread, w.lease.Unread = w.lease.Unread, nil }()
+	fate, err := fdengine.Exchange(context.Background(), w.lease, r, o)
+	if framing, ok := err.(*fdengine.FramingError); ok {
+		err = framing.Err
+	}
+	return fate, err
+}
+
+// Exchange sends all steps at once and checks their replies in order. The first error ends it at
+// once, without waiting for the rest; except ErrNoHello and errAuthFirst, which are returned when
+// all replies are read.
+func (w *Conn) Exchange(steps []Step) error {
+	r := Request{Settings: fdengine.Spec{Frames: len(steps)}}
+	for _, s := range steps {
+		var words []any
+		for word := range strings.FieldsSeq(s.Name) {
+			words = append(words, word)
+		}
+		var err error
+		if r.Encoded, err = resp.AppendCommand(r.Encoded, append(words, s.Args...)...); err != nil {
+			return err
+		}
+	}
+	answered := 0
+	var fallback, failed error
+	_, err := w.RoundTrip(&r, fdengine.ExchangeOptions{OnFrame: func(frame []byte) error {
+		s := &steps[answered]
+		answered++
+		if fallback == nil {
+			if failed = s.check(w.types, frame, failure.ParseRedacted(frame, w.secret)); failed == ErrNoHello || failed == errAuthFirst {
+				fallback, failed = failed, nil
+			}
+		}
+		return failed
+	}})
+	switch {
+	case err == nil:
+		return fallback
+	case failed != nil || answered == len(steps):
+		return err
+	case answered == 0 && errors.As(err, new(*resp.ProtocolError)):
+		return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
+	}
+	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)
+}
+
+// Frame reads the next frame without sending a request. The result is never overwritten.
+func (w *Conn) Frame() ([]byte, resp.Kind, error) {
+	for {
+		n, need, kind, err := w.scan.Next(w.Unread)
+		switch {
+		case err != nil:
+			return nil, 0, err
+		case n > 0:
+			frame := w.Unread[:n:n]
+			w.Unread = w.Unread[n:]
+			w.watcher.Observe(frame, kind)
+			return frame, kind, nil
+		case need > w.Limit:
+			return nil, 0, fmt.Errorf("%w: at least %d bytes, the limit is %d", fdengine.ErrTooLarge, need, w.Limit)
+		}
+		// What was handed out lies before w.buf or in an older array: it is not written to.
+		w.Unread = slices.Grow(w.Unread, 4096)
+		n, err = w.Net.Read(w.Unread[len(w.Unread):cap(w.Unread)])
+		w.Unread = w.Unread[:len(w.Unread)+n]
+		if n == 0 && err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+// Write sends b, each piece within timeout, or without a limit if that is negative.
+func (w *Conn) Write(b []byte, timeout time.Duration) (n int, err error) {
+	const piece = 256 << 10
+	for n < len(b) && err == nil {
+		if err = w.Net.SetWriteDeadline(Deadline(time.Now(), timeout)); err == nil {
+			var m int
+			m, err = w.Net.Write(b[n:min(n+piece, len(b))])
+			n += m
+		}
+	}
+	return n, err
+}
+
+// Deadline returns the time d after t, or no deadline if d is negative.
+func Deadline(t time.Time, d time.Duration) time.Time {
+	if d < 0 {
+		return time.Time{}
+	}
+	return t.Add(d)
+}
+
+// ErrSurplus means that replies can no longer be paired with their commands.
+var ErrSurplus = errors.New("redis: unsolicited reply from server")
+
+// Pushes returns the data after the last reply. It must be pushes, of which the last may be
+// incomplete.
+func (w *Conn) Pushes() ([]byte, error) {
+	for left := w.Unread; len(left) > 0; {
+		n, _, kind, err := w.scan.Next(left)
+		switch t := resp.Type(left[0]); {
+		case err != nil:
+			return nil, err
+		case n > 0 && kind != resp.Push, n == 0 && t != resp.TypePush && t != resp.TypeAttribute:
+			return nil, ErrSurplus
+		case n == 0:
+			return w.Unread, nil
+		}
+		left = left[n:]
+	}
+	return w.Unread, nil
+}
+
+// Elements returns the first four elements of an array or push, as text.
+func Elements(frame []byte) (p [4][]byte) {
+	r := resp.NewReader(frame)
+	n, err := r.Array()
+	for i := 0; i < min(n, len(p)) && err == nil; i++ {
+		p[i], err = r.Bytes()
+	}
+	return p
+}

@@ -1,0 +1,306 @@
+package dial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Session has the fields of redis.Session, so their pointers convert.
+type Session struct {
+	ID           int64
+	Addr, Server string
+}
+
+// Handshake sets up a session: it authenticates, selects the database, records what is needed to
+// fence the session later, fences earlier ones, and ends with a PING. All commands are sent at once
+// and every reply is checked. A server without HELLO costs a second round trip.
+type Handshake struct {
+	Protocol int
+	DB       int
+	Name     string
+	Peer     *Peer
+	Tracking bool // enable CLIENT TRACKING
+	Types    Types
+
+	// CheckMember, if not nil, rejects a server outside the cluster. id is its reply to CLUSTER MYID, or "".
+	CheckMember func(w *Conn, id string) error
+
+	Steps []Step // sent after the standard ones
+}
+
+// Step is one command of a handshake.
+type Step struct {
+	Name     string // the command and subcommand, for errors
+	Args     []any
+	Optional bool                 // the server may lack or deny it
+	Read     func([]byte) error   // checks a successful reply; may be nil
+	Denied   func(*failure.Reply) // gets a refusal; if nil, later handshakes omit a refused step
+	login    bool                 // a HELLO with credentials
+	authed   bool                 // a HELLO after a successful AUTH
+	refused  bool                 // set if the server refused it
+}
+
+// ErrNoHello means that the server lacks HELLO or the requested protocol version.
+var ErrNoHello = errors.New("redis: HELLO not supported")
+
+// errAuthFirst means that the server accepts no HELLO before AUTH.
+var errAuthFirst = errors.New("redis: AUTH must precede HELLO")
+
+// errNoTracking prevents tracking over RESP2, where the server would send no invalidations.
+var errNoTracking = errors.New("redis: client-side caching (CacheBytes in Options) needs RESP3, but the server does not support HELLO 3")
+
+// Run implements pool.Options.Handshake. An error that another dial cannot cure is pool.Permanent.
+// No error contains the password.
+func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
+	if h.Peer == nil {
+		h.Peer = new(Peer)
+	}
+	known := h.Peer.load()
+	if time.Since(known.refusedAt) >= RefusalsLast {
+		known.refused = nil
+	}
+	if known.bare && !known.confirmed {
+		h.Peer.confirm(ctx, &known)
+	}
+	refused := known.refused
+	w := NewConn(d.Conn, d.Password)
+	w.types = h.Types
+	served, err := h.shake(w, d, &known)
+	if d.Conn.Session != nil {
+		h.Peer.proven.Store(true)
+	}
+	if err != nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), pool.ErrDialTimeout) {
+		return err // the caller gave up, which says nothing about the server
+	}
+	switch {
+	case err == nil:
+		h.Peer.report(d.Conn.Addr(), &known)
+	case h.Types.ReplyOf(err) != nil, errors.Is(err, cluster.ErrClusterNotReady):
+		known.refused = refused // a server in trouble may refuse anything
+	default:
+		known = h.Peer.afterBreak(known, served)
+	}
+	err = h.Peer.believe(err, &known)
+	h.Peer.known.Store(&known)
+	return err
+}
+
+// shake runs the handshake. After an unanswered one it first sends the required commands one by
+// one, and served reports whether those were answered. A bare peer gets no others.
+func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
+	if known.doubt || known.bare {
+		for _, s := range append(append(login(d), h.database()...), ping()) {
+			if err := w.Exchange([]Step{s}); err != nil { // one by one: the error names the step
+				return false, err
+			}
+		}
+		served = true
+	}
+	var node string
+	if h.CheckMember != nil {
+		h.Steps = append(slices.Clip(h.Steps), Step{Name: "CLUSTER MYID", Optional: true, Read: func(reply []byte) error {
+			r := resp.NewReader(reply)
+			node, _ = r.Text()
+			return nil
+		}})
+	}
+	if !known.bare || len(h.Steps) > 0 {
+		if err = h.all(w, d, known); err == nil && h.CheckMember != nil {
+			err = h.CheckMember(w, node)
+		}
+		if err != nil {
+			return served, err
+		}
+		known.doubt, known.bare, known.hangUps = false, false, 0
+	}
+	d.Conn.Unread, err = w.Pushes()
+	return false, err
+}
+
+// all runs the full handshake, with HELLO or else its fallback.
+func (h Handshake) all(w *Conn, d *pool.Dial, known *traits) error {
+	err := ErrNoHello
+	if h.Protocol != 2 && !slices.Contains(known.refused, "HELLO") {
+		greet := func(steps ...Step) error {
+			if h.Tracking {
+				steps = append(steps, Step{Name: "CLIENT TRACKING", Args: []any{"ON", "OPTIN"}})
+			}
+			return known.exchange(w, append(steps, h.session(d, known)...))
+		}
+		if err = greet(h.hello(d)); errors.Is(err, errAuthFirst) {
+			hello := h.hello(new(pool.Dial))
+			hello.authed = true
+			err = greet(append(login(d), hello)...)
+		}
+	}
+	if errors.Is(err, ErrNoHello) && h.Tracking {
+		return errNoTracking
+	}
+	if errors.Is(err, ErrNoHello) {
+		steps := login(d)
+		if h.Name != "" {
+			steps = append(steps, Step{Name: "CLIENT SETNAME", Args: []any{h.Name}, Optional: true})
+		}
+		err = known.exchange(w, append(steps, h.session(d, known)...))
+	}
+	return err
+}
+
+// hello is HELLO 3 with user and name.
+func (h Handshake) hello(d *pool.Dial) Step {
+	args := []any{3}
+	if d.Username != "" || d.Password != "" {
+		args = append(args, "AUTH", cmp.Or(d.Username, "default"), d.Password)
+	}
+	if h.Name != "" {
+		args = append(args, "SETNAME", h.Name)
+	}
+	return Step{Name: "HELLO", Args: args, login: login(d) != nil}
+}
+
+// login returns the AUTH step, if there are credentials.
+func login(d *pool.Dial) []Step {
+	switch {
+	case d.Username != "":
+		return []Step{{Name: "AUTH", Args: []any{d.Username, d.Password}}}
+	case d.Password != "":
+		return []Step{{Name: "AUTH", Args: []any{d.Password}}}
+	}
+	return nil
+}
+
+// database returns the SELECT step, unless the database is 0.
+func (h Handshake) database() []Step {
+	if h.DB == 0 {
+		return nil
+	}
+	return []Step{{Name: "SELECT", Args: []any{h.DB}}}
+}
+
+// session returns the steps that follow authentication.
+func (h Handshake) session(d *pool.Dial, known *traits) []Step {
+	steps := h.database()
+	s := &Session{Server: fmt.Sprint(d.Conn.RemoteAddr())}
+	steps = append(steps, Step{Name: "CLIENT ID", Optional: true, Read: func(reply []byte) (err error) {
+		r := resp.NewReader(reply)
+		if s.ID, err = r.Int(); err == nil {
+			d.Conn.Session = h.Types.Session(s)
+		}
+		return nil
+	}}, Step{Name: "CLIENT INFO", Optional: true, Read: func(reply []byte) error {
+		r := resp.NewReader(reply)
+		text, _ := r.Text()
+		for field := range strings.FieldsSeq(text) {
+			switch name, value, _ := strings.Cut(field, "="); name {
+			case "addr":
+				s.Addr = value
+			case "laddr":
+				s.Server += " " + value
+			}
+		}
+		return nil
+	}})
+	for i, f := range d.Fence {
+		// The server may have restarted if it closed the connection, and then an id alone is unsafe.
+		if old := h.Types.SessionOf(f); old != nil && (old.Addr != "" || !d.PeerClosed(i)) {
+			steps = append(steps, fence(old, known))
+		}
+	}
+	return append(append(steps, h.multi(d), Step{Name: "EXEC", Optional: true, Denied: func(*failure.Reply) {}}, ping()), h.Steps...)
+}
+
+// multi starts an empty transaction, which EXEC must end. A server that denies MULTI would run the
+// commands of a transaction one by one.
+func (h Handshake) multi(d *pool.Dial) Step {
+	return Step{Name: "MULTI", Optional: true, Denied: func(refused *failure.Reply) {
+		d.Conn.NotAtomic = h.Types.NotAtomic(refused)
+	}}
+}
+
+// ping proves that the server is serving. A denied PING proves it too.
+func ping() Step {
+	return Step{Name: "PING", Optional: true, Read: func(reply []byte) error {
+		r := resp.NewReader(reply)
+		if s, err := r.Text(); err != nil || s != "PONG" {
+			return errors.New("redis: the reply to PING was not PONG")
+		}
+		return nil
+	}}
+}
+
+// fence kills an earlier connection, so that the server runs none of its pending commands. The
+// address keeps a restarted server, which reuses ids, from killing another client. A refusal is
+// tolerated, although it leaves late execution possible.
+func fence(old *Session, known *traits) Step {
+	args := []any{"ID", old.ID}
+	if old.Addr != "" {
+		args = append(args, "ADDR", old.Addr)
+	}
+	return Step{
+		Name: "CLIENT KILL", Args: args, Optional: true,
+		Read:   func([]byte) error { known.killDenied = false; return nil },
+		Denied: func(e *failure.Reply) { known.killDenied = !failure.HasPrefixFold(e.Message, "No such client") },
+	}
+}
+
+// check judges the reply to a step. refused is its error reply, or nil. An optional step tolerates
+// any refusal except one that means that the server is not serving.
+func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
+	if refused == nil {
+		if s.Read != nil {
+			return s.Read(frame)
+		}
+		return nil
+	}
+	v, _ := failure.Judge(refused, "")
+	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS"
+	switch {
+	case s.login && refused.Code == "NOAUTH":
+		return errAuthFirst
+	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
+		s.refused = true // a server that knows HELLO uses those words, and then AUTH had no effect
+		return ErrNoHello
+	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
+		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.Args[0], types.ServerError(refused)))
+	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "DB index is out of range"):
+		return pool.Permanent(fmt.Errorf("SELECT: DB is %d, the server has no such database: %w", s.Args[0], types.ServerError(refused)))
+	case state, s.Name == "PING" && refused.Code == "ERR" && !failure.UnknownCommand(refused.Message):
+	case s.Name == "HELLO" && !s.Optional && refused.Code != "NOPERM":
+		s.refused = true
+		return ErrNoHello
+	case s.Optional && s.Denied != nil:
+		s.Denied(refused)
+		return nil
+	case s.Optional:
+		s.refused = s.Name != "PING"
+		return nil
+	}
+	return Refused(types, s.Name, refused)
+}
+
+// Refused turns the refusal of a command into the error of a dial, or returns nil if there is none.
+func Refused(types Types, what string, refused *failure.Reply) error {
+	if refused == nil {
+		return nil
+	}
+	doing := what
+	if advice := failure.Advice[refused.Code]; advice != "" {
+		doing = advice
+	}
+	err := fmt.Errorf("%s: %w", doing, types.ServerError(refused))
+	if failure.Permanent(refused) {
+		return pool.Permanent(err)
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// Peer holds what earlier handshakes learned about the server, which may be a proxy that
+// disconnects at commands that it lacks. All dials of a client share it. The zero value is ready.
+type Peer struct {
+	rotates bool // user and password are asked for at each dial; constant
+	known   atomic.Pointer[traits]
+
+	logger     *pool.Logger
+	downgrades atomic.Uint64
+	missing    atomic.Pointer[string] // traits.missing of the last successful handshake
+	proven     atomic.Bool            // the server has answered CLIENT ID
+
+	// Both are set before the first dial, or never: then the handshake is never bare.
+	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
+	bareInUse chan struct{}              // wakes RecheckBare
+}
+
+// traits is what is known about a peer. It is immutable once stored.
+type traits struct {
+	refused   []string  // optional steps that are omitted
+	doubt     bool      // the last handshake ended without an answer
+	bare      bool      // it disconnects at optional commands, so it gets only the required ones
+	unwelcome time.Time // start of a series of permanent refusals, or zero
+
+	refusedAt   time.Time // when the first of refused was added
+	killDenied  bool      // the last CLIENT KILL was not permitted
+	hangUps     int       // consecutive handshakes that broke off after the basic commands
+	firstHangUp time.Time // of those
+	confirmed   bool      // peer.confirm has checked bare
+}
+
+// RefusalsLast is how long a refused step is left out. Rights change, and servers are upgraded.
+const RefusalsLast = time.Minute
+
+func (p *Peer) load() traits {
+	if t := p.known.Load(); t != nil {
+		return *t
+	}
+	return traits{}
+}
+
+// rotation is how long rotated credentials may lag behind the server.
+const rotation = 2 * time.Second
+
+// believe returns the error of a handshake. If credentials rotate, a permanent refusal is reported
+// as temporary at first.
+func (p *Peer) believe(err error, known *traits) error {
+	switch {
+	case !p.rotates:
+	case !pool.IsPermanent(err):
+		known.unwelcome = time.Time{}
+	case known.unwelcome.IsZero():
+		known.unwelcome = time.Now()
+		fallthrough
+	case time.Since(known.unwelcome) < rotation:
+		return errors.Unwrap(err)
+	}
+	return err
+}
+
+// exchange runs steps without those that were refused before, and records new refusals.
+func (t *traits) exchange(w *Conn, steps []Step) error {
+	steps = slices.DeleteFunc(steps, func(s Step) bool { return s.Optional && s.Denied == nil && slices.Contains(t.refused, s.Name) })
+	err := w.Exchange(steps)
+	for _, s := range steps {
+		if s.refused {
+			if len(t.refused) == 0 {
+				t.refusedAt = time.Now()
+			}
+			t.refused = append(slices.Clip(t.refused), s.Name)
+		}
+	}
+	return err
+}
+
+// NewPeer returns a Peer that logs downgrades. rotates means that each dial asks for credentials.
+func NewPeer(rotates bool, logger *pool.Logger) *Peer { return &Peer{rotates: rotates, logger: logger} }
+
+// Bare reports whether the server gets only the required commands of the handshake.
+func (p *Peer) Bare() bool { return p.load().bare }

@@ -1,0 +1,35 @@
+// Package discover asks Redis servers and Sentinels for roles, modes and slots, on connections of
+// its own. It reports what they answer; package cluster and the client decide what follows.
+package discover
+
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+)
+
+// Finder locates the primary. Each dial calls Find, and Refresh requests a check in the background.
+type Finder interface {
+	Find(ctx context.Context, failed bool) (addr string, err error)
+	Refresh() // is a reason to ask
+	Close()
+	Done() <-chan struct{}
+}
+
+// NewPrimaries returns a Finder that asks each of addrs for its role. moved receives a new primary
+// that was found outside a dial.
+func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) Finder {
+	addrs, _ = cluster.ParseAddrs(addrs, 6379)
+	return cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: roleAsker(c), Moved: moved})
+}
+
+// NewSentinels is like NewPrimaries for the Sentinels at addrs. c is for the servers that they name.
+func NewSentinels(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
+	addrs, _ = cluster.ParseAddrs(addrs, 26379)
+	return cluster.NewSentinel(cluster.SentinelOptions{Sentinels: addrs, Map: c.Map, Ask: s.ask, Listen: s.listen, Role: roleAsker(c), Moved: moved})
+}
+
+func roleAsker(c dial.Config) func(context.Context, string) (cluster.Role, error) {
+	return func(ctx context.Context, addr string) (cluster.Role, error) { return Role(ctx, c, addr) }
+}

@@ -1,0 +1,89 @@
+package discover
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+)
+
+const leaseProbeTimeout = 5 * time.Second
+
+// Probe checks that a server is still a primary. It keeps its connection between checks, whereas a
+// topology refresh dials several servers. It belongs to one goroutine.
+type Probe struct {
+	Dial   dial.Config
+	Shards func() int // returns the number of known shards; nil outside a cluster
+
+	addr  string
+	pool  *pool.Pool // to addr; nil before the first check
+	epoch string     // of the cluster at the last check
+}
+
+// Close closes the connection. A later Check opens a new one.
+func (p *Probe) Close() {
+	if p.pool != nil {
+		_ = p.pool.Close()
+		<-p.pool.Done()
+		p.addr, p.pool = "", nil
+	}
+}
+
+// Check reports whether the server confirms the known topology. A denied command confirms nothing.
+func (p *Probe) Check(ctx context.Context, addr string) bool {
+	if addr != p.addr {
+		next, err := pool.New(p.Dial.At(addr).PoolOptions())
+		if err != nil {
+			return false
+		}
+		p.Close()
+		p.addr, p.pool = addr, next
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaseProbeTimeout)
+	defer cancel()
+	conn, err := p.pool.Lease(ctx)
+	if err != nil {
+		return false
+	}
+	master, agrees := false, p.Shards == nil
+	// Unlike ROLE, HELLO needs no ACL permission.
+	steps := []dial.Step{{Name: "HELLO", Optional: true, Read: func(reply []byte) error {
+		master = HelloRole(reply) == "master"
+		return nil
+	}}}
+	if !agrees {
+		steps = append(steps, dial.Step{Name: "CLUSTER INFO", Optional: true, Read: func(reply []byte) error {
+			agrees = p.sameCluster(reply)
+			return nil
+		}})
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Abort() })
+	err = panics.Isolate("connection", func() error { return p.Dial.Wrap(conn).Exchange(steps) })
+	if stop() && (err == nil || err == dial.ErrNoHello) {
+		p.pool.Put(conn)
+	} else {
+		p.pool.Remove(conn, err)
+	}
+	return master && agrees
+}
+
+// sameCluster reports whether a reply to CLUSTER INFO shows a healthy cluster with the known number of
+// shards and an unchanged epoch.
+func (p *Probe) sameCluster(reply []byte) bool {
+	r := resp.NewReader(reply)
+	info, _ := r.Text()
+	field := func(name string) string {
+		_, value, _ := strings.Cut(info, name+":")
+		value, _, _ = strings.Cut(value, "\r\n")
+		return value
+	}
+	before := p.epoch
+	p.epoch = field("cluster_current_epoch")
+	shards := p.Shards()
+	return p.epoch == before && field("cluster_state") == "ok" && field("cluster_size") == strconv.Itoa(shards)
+}

@@ -1,0 +1,123 @@
+package discover
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Role asks a server for its role and lineage. ROLE and INFO are in the ACL category @dangerous,
+// so HELLO, which every user may send, is the fallback.
+func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error) {
+	role, err := dial.Ask(ctx, c, addr, func(role *cluster.Role) []dial.Step {
+		return []dial.Step{{Name: "ROLE", Read: func(reply []byte) (err error) {
+			*role, err = readRole(resp.NewReader(reply))
+			return err
+		}}, {Name: "INFO", Optional: true, Read: func(reply []byte) error {
+			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
+				role.Lineage[i] = strings.TrimLeft(InfoValue(reply, field), "0") // all zeros: none
+			}
+			// master_sync_in_progress proves nothing: it is also set while a SYNC is being refused.
+			role.LinkDown = InfoValue(reply, "master_link_status") == "down"
+			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave")) || bytes.Contains(reply, []byte(",state=send_bulk"))
+			return nil
+		}}}
+	})
+	if e := c.Handshake.Types.ReplyOf(err); e == nil || e.Code != "NOPERM" && !failure.UnknownCommand(e.Message) {
+		return role, err
+	}
+	word, _ := dial.Ask(ctx, c, addr, func(word *string) []dial.Step {
+		return []dial.Step{HelloQuery(func(reply []byte) { *word = HelloRole(reply) })}
+	})
+	if word == "" {
+		return role, err
+	}
+	return cluster.Role{Primary: word == "master"}, nil
+}
+
+// HelloQuery is a HELLO that only asks for the server's properties. It may be refused.
+func HelloQuery(read func(reply []byte)) dial.Step {
+	return dial.Step{Name: "HELLO", Optional: true, Denied: func(*failure.Reply) {}, Read: func(reply []byte) error {
+		read(reply)
+		return nil
+	}}
+}
+
+// InfoValue returns a field of a reply to INFO, or "".
+func InfoValue(reply []byte, field string) string {
+	_, value, _ := bytes.Cut(reply, []byte("\n"+field+":"))
+	value, _, _ = bytes.Cut(value, []byte("\r\n"))
+	return string(value)
+}
+
+// readRole reads the reply of ROLE.
+func readRole(r resp.Reader) (role cluster.Role, err error) {
+	if _, err := r.Array(); err != nil {
+		return role, err
+	}
+	switch word, err := r.Text(); {
+	case err != nil:
+		return role, err
+	case word == "master":
+		role.Primary = true
+	case word == "slave":
+		host, err := r.Text()
+		if err != nil {
+			return role, err
+		}
+		port, err := r.Int()
+		role.Master = net.JoinHostPort(host, strconv.FormatInt(port, 10))
+		return role, err
+	}
+	return role, nil
+}
+
+// PrimaryOnly is a handshake step that rejects a replica. A server that denies ROLE passes; if it
+// is a replica, it refuses writes.
+func PrimaryOnly() dial.Step {
+	return dial.Step{Name: "ROLE", Optional: true, Read: func(reply []byte) error {
+		r := resp.NewReader(reply)
+		role, err := readRole(r)
+		if err == nil && !role.Primary {
+			err = fmt.Errorf("%w: this server is a replica", cluster.ErrClusterNotReady)
+		}
+		return err
+	}}
+}
+
+// HelloRole returns the role in a reply to HELLO, or "".
+func HelloRole(reply []byte) string {
+	r := resp.NewReader(reply)
+	n, err := r.Map()
+	for ; n > 0 && err == nil; n-- {
+		if name, _ := r.Text(); name == "role" {
+			role, _ := r.Text()
+			return role
+		}
+		err = r.Skip()
+	}
+	return ""
+}
+
+// OnlineReplicas returns the announced addresses in a primary's INFO, which Sentinels use too.
+func OnlineReplicas(info []byte, limit int) (addrs []string) {
+	for i := range limit {
+		fields := map[string]string{}
+		for field := range strings.SplitSeq(InfoValue(info, "slave"+strconv.Itoa(i)), ",") {
+			name, value, _ := strings.Cut(field, "=")
+			fields[name] = value
+		}
+		if fields["state"] == "online" && fields["port"] != "0" {
+			addrs = append(addrs, fields["ip"]+":"+fields["port"])
+		}
+	}
+	return addrs
+}

@@ -1,0 +1,298 @@
+// Package lease lends dedicated connections to one primary. It limits their number, retries dials,
+// closes connections to a former primary, and drains them at shutdown. It sends no commands on them.
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Options describe the primary that a Pool lends connections to.
+type Options struct {
+	Conns          *pool.Pool // nil for the Pool of a whole cluster, which only tracks subscriptions
+	Blocking, Lent int        // how many loans of each Kind may be out
+	MaxOutage      time.Duration
+	Backoff        pool.Backoff
+
+	Dialed   func(error)            // gets the result of each attempt to take a connection
+	Refresh  func()                 // requests a check of the topology, without blocking
+	NewProbe func() *discover.Probe // nil if the primary has a fixed address
+	Shard    Shard                  // nil outside a cluster
+}
+
+// Shard is the place of a primary in its cluster.
+type Shard interface {
+	OwnsSlots() bool
+	ClusterClosing() bool
+}
+
+// Kind selects the limit that a loan counts against. Its value is the name of that option.
+type Kind string
+
+// The kinds of loan.
+const (
+	Blocking Kind = "Blocking"
+	Lent     Kind = "Lent"
+)
+
+// Pool lends the dedicated connections of one client. It is safe for concurrent use.
+type Pool struct {
+	Options
+	Open  context.Context    // done when nothing more is lent; subscriptions end with it
+	Alive context.Context    // done when all connections are being closed
+	Kill  context.CancelFunc // ends Alive
+
+	monitor        leaseMonitor
+	blocking, lent chan struct{}              // hold one value for each loan
+	outage         atomic.Pointer[dialOutage] // nil: the last dial succeeded
+
+	shut  context.CancelFunc // ends Open; called under mu
+	users sync.WaitGroup     // loans and goroutines; raised under mu while Open is live
+	idle  chan struct{}      // closed when Open is done and no command runs
+	mu    struct {
+		sync.Mutex
+		running int    // commands
+		ended   [3]int // those that ended during a shutdown, by fate
+	}
+}
+
+// New returns an open Pool.
+func New(o Options) *Pool {
+	l := &Pool{Options: o, idle: make(chan struct{}), blocking: make(chan struct{}, o.Blocking), lent: make(chan struct{}, o.Lent)}
+	l.monitor.leases = l
+	l.Open, l.shut = context.WithCancel(context.Background())
+	l.Alive, l.Kill = context.WithCancel(context.Background())
+	return l
+}
+
+// Hold keeps Wait from returning until Release is called. It reports false if the pool is closed.
+func (l *Pool) Hold() bool { return l.enter(func() { l.users.Add(1) }) }
+
+// Release ends a Hold.
+func (l *Pool) Release() { l.users.Done() }
+
+// Go runs f on a goroutine that Wait waits for. It reports false if the pool is closed.
+func (l *Pool) Go(f func()) bool { return l.enter(func() { l.users.Go(f) }) }
+
+// Begin counts n running commands, each of which needs a Finish. It reports false if the pool is closed.
+func (l *Pool) Begin(n int) bool { return l.enter(func() { l.mu.running += n }) }
+
+// Wait returns when the pool has been killed and nothing uses it.
+func (l *Pool) Wait() {
+	<-l.Alive.Done()
+	l.users.Wait()
+}
+
+// Monitored makes one attempt to get a connection that counts against no limit, and monitors it until
+// release is called. The caller must have a Hold.
+func (l *Pool) Monitored(ctx context.Context) (conn *pool.Conn, release func(), err error) {
+	return l.monitor.lease(ctx)
+}
+
+// Stale reports whether conn leads to a former primary.
+func (l *Pool) Stale(conn *pool.Conn) bool { return l.monitor.stale(conn) }
+
+// Loan is a connection from Take.
+type Loan struct {
+	Conn *pool.Conn // nil in the zero Loan
+
+	from      *Pool
+	places    chan struct{}
+	unmonitor func()
+	release   func() bool // reports false if Kill has ended the loan
+}
+
+// Return ends the loan. The connection is kept if it is reusable, and otherwise closed because of why.
+func (loan *Loan) Return(reusable bool, why error) {
+	loan.unmonitor()
+	if l := loan.from; loan.release() {
+		if reusable {
+			l.Conns.Put(loan.Conn)
+		} else {
+			l.Conns.Remove(loan.Conn, why)
+		}
+		l.users.Done()
+	}
+	<-loan.places
+}
+
+type failFastKey struct{}
+
+// FailFast returns a context with which Take dials only once.
+func FailFast(ctx context.Context) context.Context {
+	return context.WithValue(ctx, failFastKey{}, true)
+}
+
+// dialOutage is a series of failed dials.
+type dialOutage struct {
+	since time.Time
+	last  error
+}
+
+// enter runs count under the lock, unless the pool is closed, and reports whether it did.
+func (l *Pool) enter(count func()) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.Open.Err() != nil {
+		return false
+	}
+	count()
+	return true
+}
+
+// DialOnce makes one attempt to get a connection, which is neither counted nor monitored.
+func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
+	conn, err := l.Conns.Lease(ctx)
+	l.Dialed(err)
+	if err == nil {
+		l.outage.Store(nil)
+	}
+	return conn, err
+}
+
+// dial retries until end. The function that it returns stops monitoring the connection.
+func (l *Pool) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), error) {
+	limited, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
+	var last error
+	for failures := 0; ; failures++ {
+		moves, began := l.Conns.Moves(), time.Now()
+		conn, unmonitor, err := l.monitor.lease(limited)
+		switch {
+		case err == nil:
+			return conn, unmonitor, nil
+		case l.Open.Err() != nil:
+			return nil, nil, failure.NotSent(fdengine.ErrClosed, err)
+		case ctx.Err() != nil:
+			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
+		case !errors.Is(err, context.DeadlineExceeded): // a dial may notice that before ctx does
+			last = err
+		}
+		if o := l.outage.Load(); o != nil {
+			began, last = o.since, cmp.Or(last, o.last)
+		}
+		l.outage.Store(&dialOutage{began, last})
+		if pool.IsPermanent(err) || ctx.Value(failFastKey{}) != nil || !time.Now().Before(end) {
+			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, err))
+		}
+		l.Pause(limited, failures, moves)
+	}
+}
+
+// Pause waits for the backoff after a number of failures, or until moves announces another address.
+func (l *Pool) Pause(ctx context.Context, failures int, moves <-chan struct{}) {
+	select {
+	case <-moves:
+	case <-time.After(l.Backoff.Pause(failures)):
+	case <-l.Open.Done():
+	case <-ctx.Done():
+	}
+}
+
+// Finish records a command's outcome for the report of a Shutdown in progress. On a cluster that
+// starts before the leases of each master close.
+func (l *Pool) Finish(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.running--
+	closed := l.Open.Err() != nil
+	if closed || l.Shard != nil && l.Shard.ClusterClosing() {
+		l.mu.ended[fdengine.FateOf(err)]++
+	}
+	if closed && l.mu.running == 0 {
+		close(l.idle)
+	}
+}
+
+// Close stops new loans and commands, and ends the subscriptions. It reports whether the pool was
+// open.
+func (l *Pool) Close() (first bool) {
+	l.mu.Lock()
+	if first = l.Open.Err() == nil; first && l.mu.running == 0 {
+		close(l.idle)
+	}
+	l.shut()
+	l.mu.Unlock()
+	if l.Conns != nil { // that of a cluster has none
+		_ = l.Conns.Close() // reports nothing that a caller could act on, and ends dials
+	}
+	return first
+}
+
+// Drain waits for the running commands until ctx is done, adds their fates to r, and kills the
+// pool.
+func (l *Pool) Drain(ctx context.Context, r *fdengine.Report) (err error) {
+	select {
+	case <-l.idle:
+	case <-ctx.Done():
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r.Answered += l.mu.ended[carry.Answered]
+	r.NotSent += l.mu.ended[carry.NotSent]
+	r.MaybeExecuted += l.mu.ended[carry.MaybeExecuted] + l.mu.running
+	if l.mu.running > 0 {
+		err = fmt.Errorf("redis: %d commands still running on dedicated connections: %w", l.mu.running, ctx.Err())
+	}
+	l.Kill()
+	return err
+}
+
+// Take waits its turn for a connection, and dials until MaxOutage after since. It advances since by
+// the time spent waiting while the server was reachable.
+func (l *Pool) Take(ctx context.Context, kind Kind, since *time.Time) (_ Loan, err error) {
+	places := l.lent
+	if kind == Blocking {
+		places = l.blocking
+	}
+	if ctx.Err() != nil {
+		return Loan{}, failure.Canceled(ctx, carry.NotSent)
+	}
+	if l.Conns.Dialing(ctx) { // its connection would need another one, and so on
+		return Loan{}, failure.NotSent(fdengine.ErrReentrant, nil)
+	}
+	if !l.Hold() {
+		return Loan{}, failure.NotSent(fdengine.ErrClosed, nil)
+	}
+	defer func() {
+		if err != nil {
+			l.users.Done()
+		}
+	}()
+	queued := time.Now()
+	select {
+	case places <- struct{}{}:
+	case <-l.Open.Done():
+		return Loan{}, failure.NotSent(fdengine.ErrClosed, nil)
+	case <-ctx.Done():
+		e := failure.Canceled(ctx, carry.NotSent)
+		e.Cause = fmt.Errorf("redis: all %d connections of Options.%s are in use: %w", cap(places), kind, e.Cause)
+		return Loan{}, e
+	}
+	healthyUntil := time.Now()
+	if o := l.outage.Load(); o != nil {
+		healthyUntil = o.since
+	}
+	*since = since.Add(max(healthyUntil.Sub(queued), 0))
+	conn, unmonitor, err := l.dial(ctx, since.Add(l.MaxOutage))
+	if err != nil {
+		<-places
+		return Loan{}, err
+	}
+	release := context.AfterFunc(l.Alive, func() {
+		l.Conns.Remove(conn, fdengine.ErrClosed)
+		l.users.Done()
+	})
+	return Loan{Conn: conn, from: l, places: places, unmonitor: unmonitor, release: release}, nil
+}

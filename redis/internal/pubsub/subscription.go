@@ -1,0 +1,109 @@
+// Package pubsub keeps subscriptions alive across reconnects, failovers and slot migrations, and
+// reports the gaps. Buffering is left to its [Sink].
+package pubsub
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
+)
+
+// Host is a client that subscriptions run on: that of one primary, or that of a whole cluster.
+type Host struct {
+	Dial    *dial.Config
+	Leases  *lease.Pool
+	Pushed  func(frame []byte) // gets the pushes that are not messages
+	Cluster Cluster            // nil unless the Host is a whole cluster
+
+	PingEvery time.Duration // of silence before a PING; negative: never
+	MaxOutage time.Duration // if positive, limits a request's wait for a connection
+}
+
+// Cluster is the topology of a cluster.
+type Cluster interface {
+	Hosts() []*Host
+	// HostOf returns the primary of a sharded channel, or for nil any primary that answers.
+	HostOf(channel []byte) *Host
+	// Learn refreshes the topology after a connection failed with err.
+	Learn(err error)
+	// Reload refreshes the topology and waits until there is one.
+	Reload(ctx context.Context) error
+}
+
+// Message is a published message.
+type Message struct {
+	Channel, Pattern string
+	Payload          []byte
+}
+
+// Missed has the fields of redis.Missed.
+type Missed struct {
+	Dropped  int
+	From, To time.Time
+	Cause    error
+}
+
+// Sink receives the output of a subscription. It must be safe for concurrent use.
+type Sink interface {
+	Put(Message) // may block until End is called
+	Miss(Missed)
+	End(error)  // the first error counts
+	Err() error // returns that error, or nil
+}
+
+// Subscription keeps a set of topics subscribed. It is safe for concurrent use.
+type Subscription struct {
+	host   *Host
+	sink   Sink
+	feeds  *keyspaceFeeds // nil outside a cluster
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   chan struct{} // closed when its goroutines have ended
+	mu     struct {
+		sync.Mutex
+		topics map[topic]*request // subscribed, or about to be
+		queue  []*request         // unanswered, in order
+		sent   int                // how many of queue are written on conn
+		conn   net.Conn           // nil while there is none
+		lost   time.Time          // when the last connection ended
+		fault  error              // why it ended, or why the last dial failed
+	}
+}
+
+// topic is a channel or pattern.
+type topic struct {
+	form string // the prefix of its commands: "" for a channel, "p" for a pattern, "s" for a sharded channel
+	name string
+}
+
+// New returns a subscription without topics. It stops when ctx is done or Run fails.
+func New(ctx context.Context, host *Host, sink Sink) *Subscription {
+	s := &Subscription{host: host, sink: sink, done: make(chan struct{})}
+	s.ctx, s.cancel = context.WithCancel(ctx)
+	s.mu.topics = map[topic]*request{}
+	if host.Cluster != nil {
+		s.feeds = newKeyspaceFeeds(s)
+	}
+	return s
+}
+
+// Run serves the subscription until it stops, and ends the sink. Call it once.
+func (s *Subscription) Run() {
+	defer func() {
+		s.cancel()
+		s.sink.End(fdengine.ErrClosed) // unless it has ended for another reason
+		if s.feeds != nil {
+			s.feeds.wait()
+		}
+		close(s.done)
+	}()
+	context.AfterFunc(s.ctx, func() { s.sink.End(fdengine.ErrClosed) }) // releases a blocked Put
+	if err := (&subscriber{Subscription: s}).reconnect(); err != nil {
+		s.sink.End(err)
+	}
+}

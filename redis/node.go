@@ -1,0 +1,204 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/cache"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
+)
+
+// node is the client of one primary: its shared connection, dedicated connections, cache and
+// replicas. It follows the role across failovers.
+type node struct {
+	core
+	owner    *router // nil unless the node is a shard of a cluster
+	engine   *fdengine.Engine
+	pool     *sharedPool
+	cache    *cache.Cache // nil without Options.CacheBytes
+	replicas *replicaSet  // nil without Options.ReplicaReads
+	roles    *roleChecker
+	finder   discover.Finder        // nil for a shard, and for a single Addr
+	primary  atomic.Pointer[string] // the address discovered last
+}
+
+// nodeSetup is how the node of a shard or replica differs from one that New makes.
+type nodeSetup struct {
+	owner  *router
+	find   func(ctx context.Context, n *node, failed bool) (addr string, err error) // set with owner
+	checks []dial.Step                                                              // further steps of each handshake
+}
+
+// newNode starts a node without dialing.
+func newNode(o Options, setup nodeSetup) (*node, error) {
+	n := &node{owner: setup.owner, pool: &sharedPool{owner: setup.owner}}
+	n.node, n.sharded = n, n.owner != nil
+	n.init(o, n)
+	n.dial.Handshake.Steps = setup.checks
+	leases := lease.Options{Dialed: n.pool.note}
+	if r := n.owner; r != nil {
+		n.dial.Handshake.Peer, n.catalog, leases.Shard = r.dial.Handshake.Peer, r.catalog, n
+	}
+	if n.initDiscovery(setup); n.discovers() {
+		leases.NewProbe = n.newProbe
+	}
+	if o.CacheBytes > 0 {
+		n.cache = cache.New(o.CacheBytes)
+		n.pool.cache = n.cache
+	}
+	dedicated, shared := n.options.dedicatedPool(n.dial), n.sharedDial().PoolOptions()
+	if o.OnConnect != nil {
+		dedicated.OnConnect, shared.OnConnect = n.onConnect, n.onConnect
+	}
+	var err error
+	if leases.Conns, err = pool.New(dedicated); err != nil {
+		return nil, err
+	}
+	if n.pool.Pool, err = pool.New(shared); err != nil {
+		return nil, err
+	}
+	if n.engine, err = fdengine.New(n.engineOptions()); err != nil {
+		return nil, err
+	}
+	n.initLeases(leases)
+	n.startDiscovery()
+	go n.reap()
+	return n, nil
+}
+
+// sharedDial returns the configuration of the shared connection.
+func (n *node) sharedDial() dial.Config {
+	c := n.dial
+	c.Handshake.Tracking = n.cache != nil
+	return c
+}
+
+func (n *node) engineOptions() fdengine.Options {
+	o := n.options.engine(n.pool)
+	o.Protocol = func() fdengine.Protocol { return n.newProtocol(n.pool.addr, nil) }
+	if n.cache != nil {
+		o.Protocol, o.OnPush, o.OnReply = n.options.tracking(o.Protocol), n.invalidated, n.answered
+	}
+	return o
+}
+
+// newProtocol returns the protocol of a connection after its handshake. conn is nil for the shared one.
+func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
+	p := newProtocol(addr, n.dial.Limits)
+	p.answered, p.follows = true, n.options.Engine.Rerouter == nil
+	p.watcher = dial.Watcher{Inspector: n.roles, Conn: conn}
+	return p
+}
+
+// reap closes the rest of the node once its engine has ended, and then closes done.
+func (n *node) reap() {
+	<-n.engine.Done()
+	if n.leases.Close() {
+		n.leases.Kill() // no Shutdown waits for what runs there
+	}
+	n.leases.Wait()
+	_ = n.pool.Close()
+	<-n.pool.Done()
+	<-n.leases.Conns.Done()
+	n.stopDiscovery()
+	close(n.done)
+}
+
+// moved records that the primary is now at addr. abort cuts the connections to the old one.
+func (n *node) moved(addr string, abort bool) {
+	n.primary.Store(&addr)
+	n.pool.Moved(addr, abort)
+	n.leases.Conns.Moved(addr, abort)
+}
+
+// The methods from here to abort implement backend.
+
+func (n *node) primaries() []*node                  { return []*node{n} }
+func (n *node) primaryOf([]byte) *node              { return n }
+func (n *node) awaitTopology(context.Context) error { return nil }
+func (n *node) refresh()                            { n.roles.trigger(nil) }
+func (n *node) stream() *fdengine.Stream            { return n.engine.Stream() }
+
+func (n *node) streamEngine(context.Context, fdengine.Command, *atomic.Int32) (*fdengine.Engine, error) {
+	return n.engine, nil
+}
+
+func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
+	n.leases.Close()
+	return n.engine.Shutdown(ctx)
+}
+
+func (n *node) abort() error { return n.engine.Close() }
+
+// OwnsSlots implements lease.Shard.
+func (n *node) OwnsSlots() bool { return slices.Contains(n.owner.shards.Load().nodes, n) }
+
+// ClusterClosing implements lease.Shard.
+func (n *node) ClusterClosing() bool { return n.owner.closing.Load() }
+
+// sharedPool is the pool of the shared connection. It records the connection in use and the health
+// of the server.
+type sharedPool struct {
+	*pool.Pool
+	owner   *router // of a cluster; else nil
+	session atomic.Pointer[Session]
+	conn    atomic.Pointer[pool.Conn] // on lease; nil: none
+	addr    string                    // of the connection; owned by the engine's goroutine
+	cache   *cache.Cache              // nil: there is none
+
+	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
+	stalled   atomic.Bool               // the server has stopped answering; set by watchSilence
+	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
+}
+
+// Dialing reports whether ctx belongs to a dial that the shared connection may have to wait for.
+func (p *sharedPool) Dialing(ctx context.Context) bool {
+	return p.Pool.Dialing(ctx) || p.owner.dialing(ctx)
+}
+
+// note records the result of a Lease from either pool.
+func (p *sharedPool) note(err error) {
+	if err == nil || errors.As(err, new(*pool.DialError)) {
+		if err != nil {
+			p.failedAt.Store(new(time.Now()))
+		}
+		p.unreached.Store(err != nil)
+	}
+}
+
+// Lease implements pool.Leaser.
+func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
+	c, err := p.Pool.Lease(ctx)
+	p.note(err)
+	if err != nil {
+		p.session.Store(nil)
+		return nil, err
+	}
+	s, _ := c.Session.(*Session)
+	p.session.Store(s)
+	p.conn.Store(c)
+	p.addr = c.Addr()
+	p.cache.Track(c)
+	return c, nil
+}
+
+// Put implements pool.Leaser.
+func (p *sharedPool) Put(c *pool.Conn) {
+	p.cache.Track(nil)
+	p.conn.CompareAndSwap(c, nil)
+	p.Pool.Put(c)
+}
+
+// Remove implements pool.Leaser.
+func (p *sharedPool) Remove(c *pool.Conn, why error) {
+	p.cache.Track(nil)
+	p.conn.CompareAndSwap(c, nil)
+	p.Pool.Remove(c, why)
+}
