@@ -279,3 +279,45 @@ func (c *Client) Close() error {
 
 // Done is closed when the client has ended and its goroutines and connections are gone.
 func (c *Client) Done() <-chan struct{} { return c.done }
+
+// Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of
+// this process if it has the reply:
+//
+//	name, err := redis.Ask(ctx, c.Cached(time.Minute), redis.Get("name"), (*redis.Cmd).Text)
+//
+// A cached read sees every write of this client whose reply was delivered before the read began. A
+// write of another client is seen once the server's invalidation arrives; servers send none for
+// SWAPDB. A reply is also dropped after ttl, when its key expires, and when the connection is lost.
+// A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
+// bounds how stale a reply can be.
+//
+// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
+// same reply at once one asks the server.
+func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
+
+type cached struct {
+	client *Client
+	ttl    time.Duration
+}
+
+// Do implements Doer.
+func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
+	c := d.client
+	if c.hooks != nil {
+		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchCached(ctx, cmd, d.ttl) })
+	}
+	return c.dispatchCached(ctx, cmd, d.ttl)
+}
+
+// Resolve updates a request that the built-in table lacks with the server's description of it. It
+// waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
+// the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
+func (c *Client) Resolve(ctx context.Context, r *Request) error {
+	if r.entry == nil || r.entry.Known {
+		return nil
+	}
+	cmd := Cmd{args: r.args}
+	err := c.resolveCmd(ctx, &cmd, true)
+	r.setEntry(cmd.entry)
+	return err
+}

@@ -1,10 +1,12 @@
 package redis
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -386,3 +388,26 @@ func (c *Cmd) SafeName() string {
 // Arguments yields the name of the command and then its arguments, as the server will see them. The
 // bytes belong to the command, as for Key.
 func (c *Cmd) Arguments() iter.Seq[[]byte] { return c.args.All() }
+
+// checkOwn is check for a connection that its caller alone uses. state: c may leave some behind.
+func (c *Cmd) checkOwn(state bool) error {
+	err := c.check()
+	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
+	if errors.Is(err, ErrNotShared) && (c.entry.Conflict == command.Blocks || state && leaves) {
+		return nil
+	}
+	return err
+}
+
+// ownCmd is a Cmd on a connection that its caller alone uses; what it may be was checked before.
+type ownCmd struct{ *Cmd }
+
+func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
+	o.forget()
+	return o.args.AppendTo(dst), nil
+}
+
+// inheritSettings gives c the retry class, budget, timeout and FailFast of another command.
+func (c *Cmd) inheritSettings(from *Cmd) {
+	c.class, c.chosen, c.budget, c.timeout, c.fast = from.class, from.chosen, from.budget, from.timeout, from.fast
+}

@@ -201,24 +201,6 @@ func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 // state behind.
 func (c *Conn) Reuse() { c.dirty = false }
 
-// checkOwn is check for a connection that its caller alone uses. state: c may leave some behind.
-func (c *Cmd) checkOwn(state bool) error {
-	err := c.check()
-	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
-	if errors.Is(err, ErrNotShared) && (c.entry.Conflict == command.Blocks || state && leaves) {
-		return nil
-	}
-	return err
-}
-
-// ownCmd is a Cmd on a connection that its caller alone uses; what it may be was checked before.
-type ownCmd struct{ *Cmd }
-
-func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
-	o.forget()
-	return o.args.AppendTo(dst), nil
-}
-
 // onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
 // ends where the server starts quoting; errors.As still finds the whole reply.
 func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
@@ -251,6 +233,23 @@ func (n *node) take(ctx context.Context, kind lease.Kind, since *time.Time) (*Co
 	c := &Conn{node: n, conn: loan.Conn, loan: loan, stream: n.dial.Wrap(loan.Conn)}
 	c.doer, c.stream.Pushed = c, n.host.Pushed
 	return c, nil
+}
+
+// CheckTx is for callers that write a transaction to a [Conn.NetConn] of a cluster. It fails if the
+// server would run cmds with a partial or misplaced result: one of them concerns several nodes, or
+// is an MSETEX for another slot. c is the cluster client or one of its Masters; otherwise the result
+// is nil. An error has the fate NotSent.
+func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
+	tx := &Tx{cmds: cmds}
+	key, _ := tx.Key()
+	master := c.backend.primaryOf(key)
+	if master.owner == nil {
+		return nil
+	}
+	if err := c.resolve(ctx, tx, true); err != nil {
+		return err
+	}
+	return master.owner.checkPinned(ctx, master, tx)
 }
 
 // Watch lets the server watch keys on a connection that it borrows as Lend does, and runs fn, which

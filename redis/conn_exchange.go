@@ -216,3 +216,70 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	}
 	return err
 }
+
+// doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
+// blocks, changes the connection's state or selects its shard runs alone.
+func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	if c.hooks != nil {
+		return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, errs, func(ctx context.Context) error { return c.sendBatch(ctx, cmds, errs) })
+	}
+	return c.sendBatch(ctx, cmds, errs)
+}
+
+func (c *Conn) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	for from := 0; from < len(cmds); {
+		to := from
+		for to < len(cmds) && c.batchable(ctx, cmds[to]) {
+			to++
+		}
+		if to > from+1 {
+			c.runBatch(ctx, cmds[from:to], errs[from:to])
+		} else {
+			errs[from], to = c.do(ctx, cmds[from]), from+1
+		}
+		from = to
+	}
+	return fdengine.BatchError(errs...)
+}
+
+func (c *Conn) batchable(ctx context.Context, cmd *Cmd) bool {
+	return c.unbound == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, cmd) == nil
+}
+
+func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
+	b := &connBatch{cmds: cmds}
+	err := c.run(ctx, b, 0)
+	for i, cmd := range cmds {
+		if errs[i] = err; err == nil {
+			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i], 0))
+		}
+	}
+}
+
+// connBatch is several commands with the same timeout as one request on a Conn.
+type connBatch struct {
+	cmds    []*Cmd
+	replies [][]byte
+}
+
+// Spec implements fdengine.Speccer.
+func (b *connBatch) Spec() fdengine.Spec {
+	return fdengine.Spec{Frames: len(b.cmds), Timeout: b.cmds[0].timeout}
+}
+
+// AppendRequest implements fdengine.Command.
+func (b *connBatch) AppendRequest(dst []byte) ([]byte, error) {
+	for _, cmd := range b.cmds {
+		dst = cmd.appendTo(dst)
+	}
+	return dst, nil
+}
+
+// Verdict implements fdengine.Verdicter. Each reply is judged when its command decodes it.
+func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
+
+// DecodeReply implements fdengine.Command.
+func (b *connBatch) DecodeReply(r fdengine.Reply) (err error) {
+	b.replies, err = remainingValues(resp.NewReader(r.Frame))
+	return err
+}

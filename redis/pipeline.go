@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
 // Pipeline queues typed commands and sends them together. Each method returns a [Result] that Exec
@@ -176,4 +177,112 @@ func (b *pipelineBatch) release() {
 	b.calls.rewind()
 	*b = pipelineBatch{calls: b.calls, cmds: b.cmds[:0], errs: b.errs[:0], results: b.results}
 	pipelineBatches.Put(b)
+}
+
+// opAny starts a command whose name is known only at run time.
+var opAny = &opcode{entry: &command.Entry{Word: "Pipeline.Do"}}
+
+// Do queues a command that has no typed method, such as that of a module. Its arguments and result
+// are like those of [Client.Eval].
+func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
+	call := opAny.beginIn(p, keepFrame).str(name).scalars(args)
+	call.cmd.entry, _ = command.Lookup(&call.cmd.args)
+	return enqueue(p, call, (*decoder).reply)
+}
+
+// doEach runs the commands of a pipeline on a target other than a Client, and fills errs.
+func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
+	if conn, ok := d.(*Conn); ok {
+		_ = conn.doBatch(ctx, cmds, errs)
+		return
+	}
+	for i, cmd := range cmds {
+		cmd.call.direct = keepFrame // a custom Doer may read the reply
+		errs[i] = d.Do(ctx, cmd)
+	}
+}
+
+// Result is the outcome of one command of a [Pipeline]. It reports ErrNoReply until Exec returns,
+// and never changes afterwards. Results are allocated in blocks, so store the value rather than
+// the Result if you keep it for long.
+type Result[T any] struct {
+	value  T
+	err    error
+	decode func(*decoder) T // nil once it is settled
+}
+
+// Status is the Result of a command that returns no value.
+type Status = Result[struct{}]
+
+// Result returns what the Client method of the same command would.
+func (r *Result[T]) Result() (T, error) { return r.value, r.Err() }
+
+// Val returns the value, which is zero after an error.
+func (r *Result[T]) Val() T { return r.value }
+
+// Err returns the command's own error.
+func (r *Result[T]) Err() error {
+	if r.decode != nil {
+		return ErrNoReply
+	}
+	return r.err
+}
+
+// pendingResult is a Result of any type.
+type pendingResult interface {
+	// settle decodes the call's reply unless sending it failed, and returns the Result's error.
+	settle(call *typedCall, sendErr error) error
+}
+
+func (r *Result[T]) settle(call *typedCall, err error) error {
+	_, status := pendingResult(r).(*Status)
+	if err == nil && !call.noop && !(status && call.answer.answered) {
+		r.value, err = decodeCall(call, r.decode)
+	}
+	r.err, r.decode = err, nil
+	return err
+}
+
+// resultSlabs allocates Results in blocks. A Result is never reused, so a caller may keep it.
+type resultSlabs struct {
+	byType []interface{ drop() }
+	bytes  int // of the replies decoded since the blocks were last dropped
+}
+
+const (
+	minSlab, maxSlab = 8, 512    // Results in a block
+	maxSlabBytes     = 256 << 10 // of earlier replies that partly used blocks may keep alive
+)
+
+type resultSlab[T any] struct {
+	block []Result[T]
+	used  int
+}
+
+func (s *resultSlab[T]) drop() { s.block = nil }
+
+func newResult[T any](all *resultSlabs) *Result[T] {
+	var s *resultSlab[T]
+	for i := 0; i < len(all.byType) && s == nil; i++ {
+		s, _ = all.byType[i].(*resultSlab[T])
+	}
+	if s == nil {
+		s = new(resultSlab[T])
+		all.byType = append(all.byType, s)
+	}
+	if s.used >= len(s.block) {
+		s.block, s.used = make([]Result[T], min(max(2*s.used, minSlab), maxSlab)), 0
+	}
+	s.used++
+	return &s.block[s.used-1]
+}
+
+// trim drops the blocks if their settled Results hold much memory.
+func (all *resultSlabs) trim() {
+	if all.bytes > maxSlabBytes {
+		for _, s := range all.byType {
+			s.drop()
+		}
+		all.bytes = 0
+	}
 }

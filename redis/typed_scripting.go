@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"encoding"
+	"errors"
 	"reflect"
 	"strconv"
 	"time"
 
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // opScriptArgs starts a call without a name, which only encodes arguments.
@@ -152,4 +156,190 @@ func (r Reply) failure(d *decoder) error {
 		return ErrNoReply
 	}
 	return d.failure()
+}
+
+// EvalScript runs a script by its digest, and where the server does not know it, by its source. It
+// returns the command with its reply, and the error of Do.
+//
+// A script may answer NOSCRIPT itself, in the server's own words, and must not run a second time for
+// that. So the server is asked in the same transaction whether it knows the script; one that may run
+// twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
+// each time.
+func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
+	return c.evalScript(ctx, s, CallOptions{}, keys, func(cmd *Cmd) *Cmd { return cmd.Args(args...) })
+}
+
+// evalScript runs s as one call, and returns the command with its reply.
+func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, addArgs func(*Cmd) *Cmd) (*Cmd, error) {
+	cmd := addArgs(s.EvalSha(keys))
+	if o.apply(cmd); c.hooks != nil {
+		return cmd, c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.runScript(ctx, s, cmd) })
+	}
+	return cmd, c.runScript(ctx, s, cmd)
+}
+
+// runScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
+func (c *core) runScript(ctx context.Context, s *Script, cmd *Cmd) error {
+	began := time.Now()
+	if !c.dial.Handshake.Peer.Bare() {
+		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
+		var err error
+		if s.whole || cmd.class == carry.Replay {
+			err = c.dispatch(ctx, s.vouched(cmd))
+		} else if err = c.dispatch(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
+			err = cmd.err
+		}
+		var e *ServerError
+		var t *TxError
+		if !errors.As(err, &e) {
+			return err
+		}
+		// A user may have the right to EVAL and to nothing else that was asked: then nothing has run.
+		fate := fdengine.FateOf(err)
+		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
+		if !mayNot && (!e.unknownScript() || fate != carry.Answered) {
+			return err
+		}
+		if is, _ := SliceOf(known, (*resp.Reader).Bool); len(is) == 1 && is[0] {
+			return err // the script itself replied NOSCRIPT
+		}
+	}
+	cmd.forget()
+	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
+	cmd.timeout = remaining(cmd.timeout, time.Since(began))
+	return c.dispatch(ctx, s.vouched(cmd))
+}
+
+// FunctionListQuery holds the options of FunctionList.
+type FunctionListQuery struct {
+	LibraryNamePattern string // a glob pattern; empty: all
+	WithCode           bool
+}
+
+func (c *typedCall) functionListQuery(q FunctionListQuery) *typedCall {
+	return c.strOption("LIBRARYNAME", q.LibraryNamePattern).flag("WITHCODE", q.WithCode)
+}
+
+// Library describes an installed function library.
+type Library struct {
+	Name, Engine string
+	Functions    []Function
+	Code         string // only with WithCode
+}
+
+func (d *decoder) libraries() []Library { return decodeList(d, (*decoder).library) }
+
+func (d *decoder) library() (v Library) {
+	d.fields(func(name []byte) bool {
+		switch string(name) {
+		case "library_name":
+			v.Name = d.text()
+		case "engine":
+			v.Engine = d.text()
+		case "functions":
+			v.Functions = d.functions()
+		case "library_code":
+			v.Code = d.text()
+		default:
+			return false
+		}
+		return true
+	})
+	return v
+}
+
+// Function describes a function of a Library.
+type Function struct {
+	Name, Description string
+	Flags             []string
+}
+
+func (d *decoder) functions() []Function { return decodeList(d, (*decoder).function) }
+
+func (d *decoder) function() (v Function) {
+	d.fields(func(name []byte) bool {
+		switch string(name) {
+		case "name":
+			v.Name = d.text()
+		case "description":
+			v.Description = d.text()
+		case "flags":
+			v.Flags = d.texts()
+		default:
+			return false
+		}
+		return true
+	})
+	return v
+}
+
+// FunctionStats is the result of FunctionStats.
+type FunctionStats struct {
+	Engines []FunctionEngine
+	Running RunningFunction // zero if none is running
+}
+
+func (d *decoder) functionStats() (v FunctionStats) {
+	d.fields(func(name []byte) bool {
+		switch string(name) {
+		case "engines":
+			v.Engines = d.functionEngines()
+		case "running_script":
+			v.Running = d.runningFunction()
+		default:
+			return false
+		}
+		return true
+	})
+	return v
+}
+
+// FunctionEngine counts what is installed for one language.
+type FunctionEngine struct {
+	Language                       string
+	LibrariesCount, FunctionsCount int64
+}
+
+func (d *decoder) functionEngines() []FunctionEngine {
+	return decodePairs(d, (*decoder).functionEngine)
+}
+
+func (d *decoder) functionEngine() (v FunctionEngine) {
+	v.Language = d.text()
+	d.fields(func(name []byte) bool {
+		switch string(name) {
+		case "libraries_count":
+			v.LibrariesCount = d.int()
+		case "functions_count":
+			v.FunctionsCount = d.int()
+		default:
+			return false
+		}
+		return true
+	})
+	return v
+}
+
+// RunningFunction describes the function that keeps a server busy.
+type RunningFunction struct {
+	Name     string
+	Command  []string
+	Duration time.Duration
+}
+
+func (d *decoder) runningFunction() (v RunningFunction) {
+	d.fields(func(name []byte) bool {
+		switch string(name) {
+		case "name":
+			v.Name = d.text()
+		case "command":
+			v.Command = d.texts()
+		case "duration_ms":
+			v.Duration = d.elapsed()
+		default:
+			return false
+		}
+		return true
+	})
+	return v
 }

@@ -38,13 +38,23 @@ var mayImport = map[string][]string{
 	"examples/":            {"cluster", "fdengine", "pool"},
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics"},
-	"redis/internal/":      {"redis/internal/", "cluster", "fdengine", "carry", "panics", "proto/", "internal/goroutine"},
+	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine"},
 	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/"},
 	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "fdengine", "cluster", "proto/"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
 	"internal/":            {""},                  // mostly test support, which may import everything
+
+	// The layers inside package redis, from the bottom.
+	"redis/internal/command":     {"redis/internal/fanout"},
+	"redis/internal/command/gen": {"redis/internal/command"},
+	"redis/internal/typedgen":    {"redis/internal/command"},
+	"redis/internal/cache":       {"redis/internal/command", "redis/internal/failure"},
+	"redis/internal/dial":        {"redis/internal/failure"},
+	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
+	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover"},
+	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace"},
 }
 
 // thirdParty is what the code of the root module may import beside the standard library; tests may also use
@@ -121,6 +131,8 @@ func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 	require.False(t, allowed("carry", false, ours+"panics"))
 	require.False(t, allowed("fdengine", true, ours+"redis"))
 	require.False(t, allowed("fdproxy", false, ours+"internal/testserver"))
+	require.False(t, allowed("redis/internal/dial", false, ours+"redis/internal/lease"))
+	require.False(t, allowed("redis/internal/pubsub", false, ours+"redis"))
 	require.False(t, allowed("pool", false, testOnly[0]))
 }
 

@@ -1,17 +1,12 @@
 package redis
 
 import (
-	"context"
 	"crypto/sha1"
 	"encoding/hex"
-	"errors"
 	"strings"
-	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Script is the source of a Lua script and its digest. It never changes; any goroutine may use it.
@@ -126,56 +121,4 @@ func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 		v.Ran = fdengine.RanNo
 	}
 	return v
-}
-
-// EvalScript runs a script by its digest, and where the server does not know it, by its source. It
-// returns the command with its reply, and the error of Do.
-//
-// A script may answer NOSCRIPT itself, in the server's own words, and must not run a second time for
-// that. So the server is asked in the same transaction whether it knows the script; one that may run
-// twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
-// each time.
-func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
-	return c.evalScript(ctx, s, CallOptions{}, keys, func(cmd *Cmd) *Cmd { return cmd.Args(args...) })
-}
-
-// evalScript runs s as one call, and returns the command with its reply.
-func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, addArgs func(*Cmd) *Cmd) (*Cmd, error) {
-	cmd := addArgs(s.EvalSha(keys))
-	if o.apply(cmd); c.hooks != nil {
-		return cmd, c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.runScript(ctx, s, cmd) })
-	}
-	return cmd, c.runScript(ctx, s, cmd)
-}
-
-// runScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
-func (c *core) runScript(ctx context.Context, s *Script, cmd *Cmd) error {
-	began := time.Now()
-	if !c.dial.Handshake.Peer.Bare() {
-		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
-		var err error
-		if s.whole || cmd.class == carry.Replay {
-			err = c.dispatch(ctx, s.vouched(cmd))
-		} else if err = c.dispatch(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
-			err = cmd.err
-		}
-		var e *ServerError
-		var t *TxError
-		if !errors.As(err, &e) {
-			return err
-		}
-		// A user may have the right to EVAL and to nothing else that was asked: then nothing has run.
-		fate := fdengine.FateOf(err)
-		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
-		if !mayNot && (!e.unknownScript() || fate != carry.Answered) {
-			return err
-		}
-		if is, _ := SliceOf(known, (*resp.Reader).Bool); len(is) == 1 && is[0] {
-			return err // the script itself replied NOSCRIPT
-		}
-	}
-	cmd.forget()
-	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
-	cmd.timeout = remaining(cmd.timeout, time.Since(began))
-	return c.dispatch(ctx, s.vouched(cmd))
 }

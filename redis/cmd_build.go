@@ -123,3 +123,50 @@ func XAdd(stream, id string, fieldsAndValues ...any) *Cmd {
 func Publish[T Text](channel string, message T) *Cmd {
 	return put(Build("PUBLISH").Arg(channel), message)
 }
+
+// XRange reads the entries of a stream from one id to another, both included; "-" is before all ids
+// and "+" behind them. Arg("COUNT").ArgInt(n) limits it. See Cmd.Entries.
+func XRange(stream, from, to string) *Cmd { return Build("XRANGE").Arg(stream).Arg(from).Arg(to) }
+
+// XRevRange is XRange backwards: from is the higher id.
+func XRevRange(stream, from, to string) *Cmd {
+	return Build("XREVRANGE").Arg(stream).Arg(from).Arg(to)
+}
+
+// XRead reads up to count entries of a stream with higher ids than after. With a block above 0 it
+// waits so long for one, to the millisecond, and is a command for Client.Blocking. See
+// Cmd.StreamEntries. For several streams use NewCmd.
+func XRead(stream, after string, count int, block time.Duration) *Cmd {
+	return Build("XREAD").readFrom(stream, after, count, block)
+}
+
+// XReadGroup is XRead for a consumer of a group. After ">" come entries that no consumer was given
+// yet, after an id those that this one was given and has not acknowledged. NoRetry.
+func XReadGroup(group, consumer, stream, after string, count int, block time.Duration) *Cmd {
+	return Build("XREADGROUP").Arg("GROUP").Arg(group).Arg(consumer).readFrom(stream, after, count, block)
+}
+
+func (c *Cmd) readFrom(stream, after string, count int, block time.Duration) *Cmd {
+	c.Arg("COUNT").ArgInt(int64(count))
+	if block > 0 {
+		c.Arg("BLOCK").ArgInt(max(block.Milliseconds(), 1)) // 0 is for ever
+	}
+	return c.Arg("STREAMS").Arg(stream).Arg(after)
+}
+
+// XAck ends the work on entries and answers how many of them were pending. NoRetry, because a second
+// run answers another number; it does no harm.
+func XAck(stream, group string, ids ...string) *Cmd {
+	return putAll(Build("XACK").Arg(stream).Arg(group), ids)
+}
+
+// XClaim gives a consumer those of the entries that nobody was given for so long, to the millisecond,
+// whoever has them. See Cmd.Entries. NoRetry.
+func XClaim(stream, group, consumer string, idle time.Duration, ids ...string) *Cmd {
+	return putAll(Build("XCLAIM").Arg(stream).Arg(group).Arg(consumer).ArgInt(idle.Milliseconds()), ids)
+}
+
+// XAutoClaim is XClaim for the pending entries from an id on. See Cmd.Claimed. NoRetry.
+func XAutoClaim(stream, group, consumer string, idle time.Duration, from string) *Cmd {
+	return Build("XAUTOCLAIM").Arg(stream).Arg(group).Arg(consumer).ArgInt(idle.Milliseconds()).Arg(from)
+}

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"iter"
 	"slices"
 
@@ -82,17 +81,4 @@ func (r *Request) setEntry(e *command.Entry) {
 	r.entry, r.Class, r.Opaque, r.Writes = e, e.Class, e.Script || !e.Known, e.Writes
 	r.Shares, r.Blocks = e.Conflict == command.Shares, e.Conflict == command.Blocks
 	r.Spread = e.Scope != command.OneMaster || e.Unchecked || !e.Known
-}
-
-// Resolve updates a request that the built-in table lacks with the server's description of it. It
-// waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
-// the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
-func (c *Client) Resolve(ctx context.Context, r *Request) error {
-	if r.entry == nil || r.entry.Known {
-		return nil
-	}
-	cmd := Cmd{args: r.args}
-	err := c.resolveCmd(ctx, &cmd, true)
-	r.setEntry(cmd.entry)
-	return err
 }

@@ -1,6 +1,13 @@
 package redis
 
-import "github.com/fdengine/fullduplex/proto/resp"
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
 
 // The methods here read the reply of a completed command, any number of times, by one goroutine at
 // a time. Each returns ErrNoReply when there is none, the *ServerError when the reply is one, Nil
@@ -212,4 +219,110 @@ func ownValue(v any) any {
 		}
 	}
 	return v
+}
+
+// Doer sends a command and waits for its reply, as a Client, a Stream and a Conn do.
+type Doer interface {
+	Do(ctx context.Context, cmd fdengine.Command) error
+}
+
+// Ask sends cmd, waits, and returns the reply as read reads it, which is a method of Cmd or a
+// function such as Struct:
+//
+//	name, err := redis.Ask(ctx, c, redis.Get("name"), (*redis.Cmd).Text)
+//
+// The error is that of Do or of read: Nil for a null, which is also what Do says when a conditional
+// write has written nothing; read as a Bool that is false. fdengine.FateOf is Answered for all that
+// read says.
+func Ask[T any](ctx context.Context, d Doer, cmd *Cmd, read func(*Cmd) (T, error)) (v T, err error) {
+	if err = d.Do(ctx, cmd); err != nil && !errors.Is(err, Nil) {
+		return v, err
+	}
+	if v, err = read(cmd); fdengine.FateOf(err) != fdengine.Answered {
+		err = &fdengine.CallError{Fate: fdengine.Answered, Cause: err}
+	}
+	return v, err
+}
+
+// StreamEntry is an entry of a stream.
+type StreamEntry struct {
+	ID string
+	// Fields are nil when the entry was deleted, or only ids were asked for (JUSTID). Of two equal
+	// fields the later one stays.
+	Fields map[string]string
+}
+
+// Entries are the reply of XRANGE, XREVRANGE and XCLAIM. One that was deleted is missing, or the zero
+// value where an old server says null.
+func (c *Cmd) Entries() ([]StreamEntry, error) { return As(c, streamEntries) }
+
+// StreamEntries are the reply of XREAD and XREADGROUP, by stream; Nil when there are none.
+func (c *Cmd) StreamEntries() (map[string][]StreamEntry, error) { return MapOf(c, streamEntries) }
+
+// Claimed is the reply of XAUTOCLAIM: the id to go on from, "0-0" at the end, and the entries, as
+// Entries describes.
+func (c *Cmd) Claimed() (next string, entries []StreamEntry, err error) {
+	entries, err = As(c, func(r *resp.Reader) (entries []StreamEntry, err error) {
+		_, err = r.Array() // a third element has the ids of deleted ones
+		if err == nil {
+			next, err = r.Text()
+		}
+		if err == nil {
+			entries, err = streamEntries(r)
+		}
+		return entries, err
+	})
+	return next, entries, err
+}
+
+func streamEntries(r *resp.Reader) ([]StreamEntry, error) {
+	return sliceOf(r, (*resp.Reader).Array, streamEntry)
+}
+
+func streamEntry(r *resp.Reader) (StreamEntry, error) {
+	d, err := streamDelivery(r)
+	return d.StreamEntry, err
+}
+
+// StreamDelivery is an entry with the history that XREADGROUP reports with its CLAIM option. Idle and
+// Deliveries are zero for a new entry, and without that option.
+type StreamDelivery struct {
+	StreamEntry
+	Idle       time.Duration // since the previous delivery
+	Deliveries int64         // before this one
+}
+
+// StreamDeliveries is StreamEntries with the delivery history of each entry.
+func (c *Cmd) StreamDeliveries() (map[string][]StreamDelivery, error) {
+	return MapOf(c, func(r *resp.Reader) ([]StreamDelivery, error) {
+		return sliceOf(r, (*resp.Reader).Array, streamDelivery)
+	})
+}
+
+func streamDelivery(r *resp.Reader) (d StreamDelivery, err error) {
+	if r.Type() != resp.TypeArray {
+		d.ID, err = r.Text()
+		return d, err
+	}
+	n, err := r.Array()
+	if err == nil && n < 2 {
+		err = &resp.TypeMismatch{Got: resp.TypeArray, Want: "a stream entry"}
+	}
+	for i := 0; i < n && err == nil; i++ {
+		switch {
+		case i == 0:
+			d.ID, err = r.Text()
+		case i == 1:
+			d.Fields, err = orZero(r, func(r *resp.Reader) (map[string]string, error) { return mapOf(r, (*resp.Reader).Text) })
+		case i == 2 && n >= 4:
+			var millis int64
+			millis, err = r.Int()
+			d.Idle = time.Duration(millis) * time.Millisecond
+		case i == 3:
+			d.Deliveries, err = r.Int()
+		default: // added by a newer server
+			err = r.Skip()
+		}
+	}
+	return d, err
 }

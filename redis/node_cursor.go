@@ -180,3 +180,19 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	}
 	return v
 }
+
+// iteration is the position of one scanAll.
+type iteration struct {
+	cursor string
+	server string // the process that issued the cursor
+}
+
+type iterationKey struct{}
+
+// readCursor reads the start of a page, up to its elements.
+func readCursor(r *resp.Reader) (string, error) {
+	if _, err := r.Array(); err != nil {
+		return "", err
+	}
+	return r.Text()
+}

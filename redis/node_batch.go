@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -109,3 +110,33 @@ func mayHaveRun(err error) bool {
 	refusal, refused := err.(*ServerError)
 	return fdengine.FateOf(err) != fdengine.NotSent && (!refused || judge(refusal, "").Ran != fdengine.RanNo)
 }
+
+// sendBatch runs cmds on the shared connection to one primary, wrapped as a cluster needs them.
+func (n *node) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	return n.sendAll(ctx, cmds, errs, n.owner != nil)
+}
+
+func (n *node) sendAll(ctx context.Context, cmds []*Cmd, errs []error, wrap bool) (err error) {
+	pooled := commandSlices.Get().(*[]fdengine.Command)
+	sent := *pooled
+	for _, cmd := range cmds {
+		var one fdengine.Command = cmd
+		if wrap {
+			one, _ = wrapForCluster(cmd, nil)
+		}
+		sent = append(sent, one)
+	}
+	if exposed := exposedReads(cmds); exposed != nil {
+		err = n.sendInOrder(ctx, cmds, sent, errs, exposed)
+	} else {
+		err = n.engine.DoBatch(ctx, sent, errs)
+	}
+	if len(cmds) <= maxPooledBatch {
+		clear(sent)
+		*pooled = sent[:0]
+		commandSlices.Put(pooled)
+	}
+	return err
+}
+
+var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}

@@ -138,35 +138,6 @@ func (c *Cmd) answerFrom(store *cache.Cache) bool {
 	return hit != nil
 }
 
-// Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of
-// this process if it has the reply:
-//
-//	name, err := redis.Ask(ctx, c.Cached(time.Minute), redis.Get("name"), (*redis.Cmd).Text)
-//
-// A cached read sees every write of this client whose reply was delivered before the read began. A
-// write of another client is seen once the server's invalidation arrives; servers send none for
-// SWAPDB. A reply is also dropped after ttl, when its key expires, and when the connection is lost.
-// A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
-// bounds how stale a reply can be.
-//
-// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
-// same reply at once one asks the server.
-func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
-
-type cached struct {
-	client *Client
-	ttl    time.Duration
-}
-
-// Do implements Doer.
-func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
-	c := d.client
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchCached(ctx, cmd, d.ttl) })
-	}
-	return c.dispatchCached(ctx, cmd, d.ttl)
-}
-
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
 // router selected n. If resend is set, the read did not run and must be sent without the cache.
 func (n *node) readCached(ctx context.Context, read *Cmd, ttl time.Duration, routed bool) (resend bool, err error) {
