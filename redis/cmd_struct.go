@@ -79,40 +79,6 @@ func pairsOf(all any) (pairs []any, err error) {
 	return []any{all}, nil
 }
 
-// Struct reads a hash into a struct by its tags, for Ask:
-//
-//	type user struct {
-//		Name string `redis:"name"`
-//	}
-//	u, err := redis.Ask(ctx, c, redis.HGetAll("user:1"), redis.Struct[user])
-//
-// Fields may be text, bytes, numbers, booleans, types with a method ScanRedis(string) error,
-// UnmarshalText or UnmarshalBinary, and pointers to these. What has no tag, or is not in the hash,
-// stays zero. An error names the field and its value. A hash without fields does not exist: Nil.
-func Struct[T any](c *Cmd) (v T, err error) {
-	hash, err := c.StringMap()
-	if err == nil && len(hash) == 0 {
-		err = Nil
-	}
-	if err != nil {
-		return v, err
-	}
-	return v, eachTag(reflect.ValueOf(&v).Elem(), func(name string, _ bool, f reflect.Value) error {
-		text, ok := hash[name]
-		if !ok {
-			return nil
-		}
-		err := scan(f, text)
-		if n, ok := err.(*strconv.NumError); ok {
-			err = n.Err
-		}
-		if err != nil {
-			return fmt.Errorf("redis: field %s of the hash is %.100q, which is no %v: %w", name, text, f.Type(), err)
-		}
-		return nil
-	})
-}
-
 // eachTag calls f for the fields of a struct that have a tag, until it fails.
 func eachTag(v reflect.Value, f func(name string, omit bool, field reflect.Value) error) error {
 	if v.Kind() != reflect.Struct {
@@ -174,4 +140,43 @@ func scan(v reflect.Value, text string) (err error) {
 		err = errors.New("it needs a method UnmarshalText")
 	}
 	return err
+}
+
+// Struct reads a hash into a struct by its tags, for Ask:
+//
+//	type user struct {
+//		Name string `redis:"name"`
+//	}
+//	u, err := redis.Ask(ctx, c, redis.HGetAll("user:1"), redis.Struct[user])
+//
+// Fields may be text, bytes, numbers, booleans, types with a method ScanRedis(string) error,
+// UnmarshalText or UnmarshalBinary, and pointers to these. What has no tag, or is not in the hash,
+// stays zero. An error names the field and its value. A hash without fields does not exist: Nil.
+func Struct[T any](c *Cmd) (v T, err error) {
+	hash, err := c.StringMap()
+	if err == nil {
+		err = scanStruct(reflect.ValueOf(&v).Elem(), hash)
+	}
+	return v, err
+}
+
+// scanStruct sets the tagged fields of v that are in hash. It returns Nil for an empty hash.
+func scanStruct(v reflect.Value, hash map[string]string) error {
+	if len(hash) == 0 {
+		return Nil
+	}
+	return eachTag(v, func(name string, _ bool, f reflect.Value) error {
+		text, ok := hash[name]
+		if !ok {
+			return nil
+		}
+		err := scan(f, text)
+		if n, ok := err.(*strconv.NumError); ok {
+			err = n.Err
+		}
+		if err != nil {
+			return fmt.Errorf("redis: field %s of the hash is %.100q, which is no %v: %w", name, text, f.Type(), err)
+		}
+		return nil
+	})
 }

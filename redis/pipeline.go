@@ -228,6 +228,25 @@ func (r *Result[T]) Err() error {
 	return r.err
 }
 
+// NewResult returns a settled Result, for test doubles. If err is not nil, the value is zero.
+func NewResult[T any](value T, err error) *Result[T] {
+	if err != nil {
+		return &Result[T]{err: err}
+	}
+	return &Result[T]{value: value}
+}
+
+// decodedStatus is a Status whose decoder must run, because it stores the reply elsewhere.
+type decodedStatus struct{ *Status }
+
+func (s decodedStatus) settle(call *typedCall, err error) error {
+	if err == nil {
+		_, err = decodeCall(call, s.decode)
+	}
+	s.err, s.decode = err, nil
+	return err
+}
+
 // pendingResult is a Result of any type.
 type pendingResult interface {
 	// settle decodes the call's reply unless sending it failed, and returns the Result's error.

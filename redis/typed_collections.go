@@ -1,6 +1,11 @@
 package redis
 
-import "time"
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"time"
+)
 
 // KeyValue is a hash field with its value, or the key of a list with an element taken from it.
 type KeyValue struct{ Key, Value string }
@@ -67,4 +72,65 @@ type LPosArgs struct {
 
 func (c *typedCall) lPosArgs(a LPosArgs) *typedCall {
 	return c.intOption("RANK", a.Rank).intOption("MAXLEN", a.MaxLen)
+}
+
+// HSetStruct stores the tagged fields of a struct, or of a pointer to one, in a hash, and returns how
+// many fields are new. [Struct] describes the tags and types. Nil pointers, and zero values tagged
+// omitempty, are left out; if no field remains, the error is ErrInvalidArgument.
+func (c *commands) HSetStruct(ctx context.Context, key string, value any) (int64, error) {
+	return invoke(ctx, c, opHSET.begin(keepFrame).str(key).structFields(value), (*decoder).int)
+}
+
+// HSetStruct queues [Client.HSetStruct].
+func (p *Pipeline) HSetStruct(key string, value any) *Result[int64] {
+	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).structFields(value), (*decoder).int)
+}
+
+func (c *typedCall) structFields(value any) *typedCall {
+	if reflect.Indirect(reflect.ValueOf(value)).Kind() != reflect.Struct {
+		return c.reject("the value is not a struct or a non-nil pointer to one")
+	}
+	pairs, err := fieldPairs([]any{value})
+	for i := 0; err == nil && i < len(pairs); i++ {
+		var word string
+		if word, err = wordOf(pairs[i]); err != nil {
+			err = fmt.Errorf("field %v: %w", pairs[i&^1], err)
+		}
+		c.str(word)
+	}
+	if err != nil {
+		return c.reject(err.Error())
+	}
+	return c
+}
+
+// HGetAllStruct reads a hash into the struct that dest points to, as [Struct] does, but leaves the
+// fields that the hash lacks unchanged. It returns Nil if the key is missing.
+func (c *commands) HGetAllStruct(ctx context.Context, key string, dest any) error {
+	_, err := invoke(ctx, c, opHGETALL.begin(keepFrame).str(key).structTarget(dest), structDecoder(dest))
+	return err
+}
+
+// HGetAllStruct queues [Client.HGetAllStruct]. Exec writes to dest.
+func (p *Pipeline) HGetAllStruct(key string, dest any) *Status {
+	call := opHGETALL.beginIn(p, keepFrame).str(key).structTarget(dest)
+	r := enqueue(p, call, structDecoder(dest))
+	call.result = decodedStatus{r}
+	return r
+}
+
+func (c *typedCall) structTarget(dest any) *typedCall {
+	if v := reflect.ValueOf(dest); v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
+		return c.reject("the destination is not a non-nil pointer to a struct")
+	}
+	return c
+}
+
+func structDecoder(dest any) func(*decoder) struct{} {
+	return func(d *decoder) struct{} {
+		if hash := d.textMap(); d.err == nil {
+			d.fail(scanStruct(reflect.ValueOf(dest).Elem(), hash))
+		}
+		return struct{}{}
+	}
 }

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -199,6 +200,25 @@ func decodeMap[T any](d *decoder, value func(*decoder) T) map[string]T {
 	for range n {
 		name := d.text()
 		all[name] = value(d)
+	}
+	return all
+}
+
+func (d *decoder) intMap() map[string]int64 { return decodeMap(d, (*decoder).int) }
+
+// infoMap reads the reply to INFO.
+func (d *decoder) infoMap() map[string]map[string]string {
+	all, section := map[string]map[string]string{}, ""
+	for line := range strings.Lines(d.text()) {
+		line = strings.TrimRight(line, "\r\n")
+		if title, ok := strings.CutPrefix(line, "# "); ok {
+			section = title
+		} else if field, value, ok := strings.Cut(line, ":"); ok {
+			if all[section] == nil {
+				all[section] = map[string]string{}
+			}
+			all[section][field] = value
+		}
 	}
 	return all
 }

@@ -5,8 +5,11 @@ package redis
 import "context"
 
 var (
-	opPUBLISH  = newOpcode("PUBLISH")
-	opSPUBLISH = newOpcode("SPUBLISH")
+	opPUBLISH        = newOpcode("PUBLISH")
+	opSPUBLISH       = newOpcode("SPUBLISH")
+	opPUBSUBCHANNELS = newOpcode("PUBSUB|CHANNELS")
+	opPUBSUBNUMSUB   = newOpcode("PUBSUB|NUMSUB")
+	opPUBSUBNUMPAT   = newOpcode("PUBSUB|NUMPAT")
 )
 
 // Publish sends a message and returns how many subscribers of that server received it.
@@ -47,4 +50,36 @@ func (c *commands) SPublishBytes(ctx context.Context, channel string, message []
 // SPublishBytes queues [Client.SPublishBytes].
 func (p *Pipeline) SPublishBytes(channel string, message []byte) *Result[int64] {
 	return enqueue(p, opSPUBLISH.beginIn(p, keepFrame).str(channel).valueBytes(message), (*decoder).int)
+}
+
+// PubSubChannels returns the channels that match a glob pattern and have subscribers, on all nodes
+// of a cluster.
+func (c *commands) PubSubChannels(ctx context.Context, pattern string) ([]string, error) {
+	return invoke(ctx, c, opPUBSUBCHANNELS.begin(keepFrame).str(pattern), (*decoder).texts)
+}
+
+// PubSubChannels queues [Client.PubSubChannels].
+func (p *Pipeline) PubSubChannels(pattern string) *Result[[]string] {
+	return enqueue(p, opPUBSUBCHANNELS.beginIn(p, keepFrame).str(pattern), (*decoder).texts)
+}
+
+// PubSubNumSub counts the subscribers of each channel, without those of patterns, on all nodes of a
+// cluster.
+func (c *commands) PubSubNumSub(ctx context.Context, channels ...string) (map[string]int64, error) {
+	return invoke(ctx, c, opPUBSUBNUMSUB.begin(keepFrame).strs(channels), (*decoder).intMap)
+}
+
+// PubSubNumSub queues [Client.PubSubNumSub].
+func (p *Pipeline) PubSubNumSub(channels ...string) *Result[map[string]int64] {
+	return enqueue(p, opPUBSUBNUMSUB.beginIn(p, keepFrame).strs(channels), (*decoder).intMap)
+}
+
+// PubSubNumPat counts the subscribed patterns. In a cluster it is the sum over all nodes.
+func (c *commands) PubSubNumPat(ctx context.Context) (int64, error) {
+	return invoke(ctx, c, opPUBSUBNUMPAT.begin(keepFrame), (*decoder).int)
+}
+
+// PubSubNumPat queues [Client.PubSubNumPat].
+func (p *Pipeline) PubSubNumPat() *Result[int64] {
+	return enqueue(p, opPUBSUBNUMPAT.beginIn(p, keepFrame), (*decoder).int)
 }

@@ -149,3 +149,9 @@ func (d *decoder) fieldSeconds() []Optional[time.Duration] { return fieldExpirie
 func (d *decoder) fieldMillis() []Optional[time.Duration] { return fieldExpiries(d, fromMillis) }
 
 func (d *decoder) fieldInstants() []Optional[time.Time] { return fieldExpiries(d, fromUnixMillis) }
+
+// serverTime reads the reply to TIME.
+func (d *decoder) serverTime() time.Time {
+	d.tuple(2)
+	return time.Unix(d.int(), d.int()*int64(time.Microsecond))
+}
