@@ -56,8 +56,11 @@ func SetEX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	return c
 }
 
-// SetNX stores a value if there is none, which expires after ttl as in SetEX; 0 = never. With Ask
-// and (*Cmd).Bool it answers whether it did; Do says Nil when it did not. NoRetry.
+// SetNX builds a SET with NX, which expires after ttl, or never if ttl is 0. Do returns Nil if the
+// key exists. NoRetry.
+//
+// Deprecated: Use [Client.SetNX], which takes [Forever] instead of 0. For a Cmd, add Arg("NX") to
+// [Set] or [SetEX].
 func SetNX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	if ttl == 0 {
 		return Set(key, value).Arg("NX")
@@ -77,7 +80,10 @@ func Del(keys ...string) *Cmd { return putAll(Build("DEL"), keys) }
 // Exists answers how many of the keys exist.
 func Exists(keys ...string) *Cmd { return putAll(Build("EXISTS"), keys) }
 
-// Expire lets a key expire after d, rounded up to a millisecond. NoRetry: a second run prolongs it.
+// Expire builds a PEXPIRE with d rounded up to a millisecond. A d of 0 or less deletes the key.
+// NoRetry.
+//
+// Deprecated: Use [Client.Expire], which rejects such a duration. For a Cmd, use [NewCmd].
 func Expire(key string, d time.Duration) *Cmd {
 	return Build("PEXPIRE").Arg(key).ArgInt(millis(d))
 }

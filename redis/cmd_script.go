@@ -38,8 +38,9 @@ func (s *Script) ReadOnly() *Script {
 	return &c
 }
 
-// RefusedWhole returns a Script of which the caller vouches what the type RefusedWhole says, for
-// EvalScript. What EvalSha or Eval made is to be wrapped in a RefusedWhole.
+// RefusedWhole returns a Script that RunScript retries as the type [RefusedWhole] describes. The
+// caller must give the guarantees listed there. A Cmd from EvalSha or Eval needs that wrapper
+// itself.
 func (s *Script) RefusedWhole() *Script {
 	c := *s
 	c.whole = true

@@ -31,7 +31,7 @@ func ExampleAsk() {
 	fmt.Println(redis.Ask(ctx, c, redis.HGetAll("user:1"), redis.Struct[user]))
 	fmt.Println(redis.Ask(ctx, c, redis.HGetAll("user:1"), (*redis.Cmd).StringMap))
 	fmt.Println(redis.Ask(ctx, c, redis.XAdd("log", "*", "user", 1, "did", "log in"), (*redis.Cmd).Text))
-	for key, err := range redis.Keys(ctx, c, "user:*") {
+	for key, err := range c.ScanIter(ctx, redis.ScanArgs{Match: "user:*"}) {
 		fmt.Println(key, err)
 	}
 }
@@ -60,21 +60,21 @@ var errBusy = errors.New("another one has the lock")
 // unlock frees a lock if it is still ours.
 var unlock = redis.NewScript(`return redis.call("GET", KEYS[1]) == ARGV[1] and redis.call("DEL", KEYS[1])`)
 
-func ExampleSetNX() {
+func ExampleClient_SetNX_lock() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
 	ctx := context.Background()
-	taken, err := redis.Ask(ctx, c, redis.SetNX("lock", "me", 30*time.Second), (*redis.Cmd).Bool)
+	taken, err := c.SetNX(ctx, "lock", "me", 30*time.Second)
 	if err == nil && !taken {
 		err = errBusy
 	}
 	if err != nil {
 		log.Fatal(err) // fdengine.MaybeExecuted: it may be taken, until it expires
 	}
-	defer c.EvalScript(ctx, unlock, []string{"lock"}, "me")
+	defer c.RunScript(ctx, unlock, []string{"lock"}, "me")
 	fmt.Println("working")
 }
 

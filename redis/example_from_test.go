@@ -36,10 +36,12 @@ func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	is("v")(redis.Ask(ctx, c.Cached(time.Minute), redis.Get("k"), (*redis.Cmd).Text))
 	is(1)(redis.Ask(ctx, c, redis.Incr("n"), (*redis.Cmd).Int64))
 	require.NoError(t, c.Do(ctx, redis.Incr("n").AllowReplay()))
-	is(true)(redis.Ask(ctx, c, redis.SetNX("lock", id, ttl), (*redis.Cmd).Bool))
+	is(true)(c.SetNX(ctx, "lock", id, ttl))
 	require.NoError(t, c.Do(ctx, redis.HSet("h", ann)))
 	got, err := redis.Ask(ctx, c, redis.HGetAll("h"), redis.Struct[user])
 	is("Ann")(got.Name, err)
+	is(0)(c.HSetStruct(ctx, "h", ann))
+	require.NoError(t, c.HGetAllStruct(ctx, "h", &ann))
 	all, err := redis.Ask(ctx, c, redis.HGetAll("h"), (*redis.Cmd).StringMap)
 	is("Ann")(all["name"], err)
 	require.NoError(t, c.Do(ctx, redis.XAdd("s", "*", m)))
@@ -48,7 +50,7 @@ func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	is(1)(a.Int64())
 	require.NoError(t, c.DoBatch(ctx, []*redis.Cmd{a, b}, nil))
 	is(2)(b.Int64())
-	for key, err := range redis.Keys(ctx, c, "user:*") {
+	for key, err := range c.ScanIter(ctx, redis.ScanArgs{Match: "user:*"}) {
 		t.Error(key, err)
 	}
 	require.ErrorContains(t, c.Do(ctx, redis.NewCmd("ANY", "k", 1)), "unknown command")
@@ -57,12 +59,13 @@ func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	sub, err := c.Subscribe(ctx, "news")
 	require.NoError(t, err)
 	require.NoError(t, sub.Close())
-	_, err = c.EvalScript(ctx, atomically, []string{"n"}, 2)
+	_, err = c.RunScript(ctx, atomically, []string{"n"}, 2)
 	require.NoError(t, err)
 	fn := func(tx *redis.Conn) error { return tx.Do(ctx, redis.NewTx(redis.Incr("n"))) }
 	require.NoError(t, c.Watch(ctx, fn, "n"))
 	_, err = redis.Ask(ctx, c, redis.Get("nothing"), (*redis.Cmd).Text)
 	require.True(t, errors.Is(err, redis.Nil))
+	require.NoError(t, c.FlushDB(ctx))
 }
 
 // Hot keys are read from the memory of this process until they change.

@@ -73,13 +73,13 @@ var take = redis.NewScript(`
 	if tonumber(redis.call("GET", KEYS[1]) or 0) < tonumber(ARGV[1]) then return -1 end
 	return redis.call("DECRBY", KEYS[1], ARGV[1])`)
 
-func ExampleClient_EvalScript() {
+func ExampleClient_RunScript_stock() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	reply, err := c.EvalScript(context.Background(), take, []string{"stock"}, 2)
+	reply, err := c.RunScript(context.Background(), take, []string{"stock"}, 2)
 	if err != nil {
 		log.Fatal(err) // fdengine.FateOf(err) says whether it may have been taken
 	}

@@ -27,7 +27,10 @@ type Page[T any] struct {
 	Cursor uint64 // for the next call; 0 after the last page
 }
 
-// ScanIter iterates over keys, on all shards of a cluster, with the guarantees of [Keys].
+// ScanIter iterates over keys with SCAN, on all shards of a cluster. A key that exists throughout
+// is yielded at least once. After a failover, restart or resharding the iteration starts over, so
+// keys may repeat; the fourth such interruption ends it with [ErrScanInterrupted]. An error is
+// yielded last, without a key.
 func (c *commands) ScanIter(ctx context.Context, a ScanArgs) iter.Seq2[string, error] {
 	return scanTyped(ctx, c, a, (*decoder).texts, "SCAN")
 }
@@ -93,17 +96,16 @@ func (d *decoder) scoredPage() Page[Z] { return Page[Z]{Cursor: d.cursor(), Item
 // maxScanRestarts is how often an iterator starts over before it returns ErrScanInterrupted.
 const maxScanRestarts = 3
 
-// Keys iterates over the keys that match a pattern, using SCAN. A key that exists throughout is
-// yielded at least once. After a failover, restart or resharding the iteration starts over, so keys
-// may repeat; the fourth such interruption ends it with [ErrScanInterrupted]. An error is yielded
-// last, without a key.
+// Keys is like ScanIter with a pattern.
+//
+// Deprecated: Use [Client.ScanIter], through [Typed] for another Doer.
 func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] {
 	return scanAll(ctx, d,
 		func(cursor string) *Cmd { return NewCmd("SCAN", cursor, "MATCH", pattern, "COUNT", 1000) },
 		func(r *resp.Reader) ([]string, error) { return sliceOf(r, (*resp.Reader).Array, (*resp.Reader).Text) })
 }
 
-// scanAll iterates with SCAN, HSCAN, SSCAN or ZSCAN and gives the guarantees of Keys. build makes
+// scanAll iterates with SCAN, HSCAN, SSCAN or ZSCAN and gives the guarantees of ScanIter. build makes
 // the command for a cursor; read decodes the array of elements in a page.
 func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd, read func(*resp.Reader) ([]T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {

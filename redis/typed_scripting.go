@@ -22,8 +22,13 @@ import (
 // opScriptArgs starts a call without a name, which only encodes arguments.
 var opScriptArgs = &opcode{entry: command.Entries["EVALSHA"]}
 
-// RunScript is [Client.EvalScript] with the arguments and result of Eval and the settings of
-// [Client.With]. On a Conn or custom Doer it sends the source.
+// RunScript runs a script by its digest, or by its source if the server lacks it. Arguments and
+// result are those of Eval. On a Conn or custom Doer it always sends the source.
+//
+// A script can reply NOSCRIPT itself, and must not run twice for that. RunScript therefore checks
+// in the same transaction whether the server has the script, unless the script is ReadOnly,
+// AllowReplay or RefusedWhole. A proxy that would disconnect at that check gets the source each
+// time.
 func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args ...any) (Reply, error) {
 	if c.shared == nil {
 		return invoke(ctx, c, s.bySource(s.opcode().begin(keepFrame), keys, args), (*decoder).reply)
@@ -214,13 +219,11 @@ func (r Reply) failure(d *decoder) error {
 	return d.failure()
 }
 
-// EvalScript runs a script by its digest, and where the server does not know it, by its source. It
-// returns the command with its reply, and the error of Do.
+// EvalScript is like RunScript, but takes the arguments of [Cmd.Args] and returns the command with
+// its reply. A null reply is not an error.
 //
-// A script may answer NOSCRIPT itself, in the server's own words, and must not run a second time for
-// that. So the server is asked in the same transaction whether it knows the script; one that may run
-// twice, or is RefusedWhole, does without. A proxy that would hang up at the question gets the source
-// each time.
+// Deprecated: Use [Client.RunScript]. For an argument with a MarshalBinary method, pass its bytes,
+// or send [Script.Eval] with [Client.Do].
 func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
 	return c.evalScript(ctx, s, CallOptions{}, keys, func(cmd *Cmd) *Cmd { return cmd.Args(args...) })
 }

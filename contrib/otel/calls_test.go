@@ -86,7 +86,7 @@ func TestEveryCallHasASpanWithItsServer(t *testing.T) {
 func callEverything(t *testing.T, c *fdotel.Client, key string) []string {
 	ctx, done := t.Context(), make(told, 1)
 	require.NoError(t, c.Do(ctx, redis.Set(key, 1)))
-	_, err := c.EvalScript(ctx, redis.NewScript("return 1"), []string{key})
+	_, err := c.RunScript(ctx, redis.NewScript("return 1"), []string{key})
 	require.NoError(t, err)
 	for range 2 {
 		require.NoError(t, c.Cached(time.Hour).Do(ctx, redis.Get(key)))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/faults/tally"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -106,9 +107,14 @@ func (o *operations) startWrites() {
 		})
 	}
 	script := redis.NewScript("return redis.call('XADD', KEYS[1], '*', 'n', ARGV[1])")
-	start("EvalScript", func(w *write) (err error) {
-		w.Cmd, err = c.EvalScript(ctx, script, []string{w.by.key}, w.n)
-		return err
+	start("RunScript", func(w *write) error {
+		reply, err := c.RunScript(ctx, script, []string{w.by.key}, w.n)
+		if err != nil {
+			return err
+		}
+		r := reply.Reader()
+		frame, _ := r.Raw()
+		return w.Cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
 	})
 	start("DoBatch", func(w *write) error { return c.DoBatch(ctx, []*redis.Cmd{w.Cmd}, nil) })
 	start("Tx", func(w *write) error { return c.Do(ctx, redis.NewTx(w.Cmd, redis.Exists(w.by.key))) })
@@ -147,7 +153,7 @@ func (o *operations) startScans() error {
 	o.repeat("Keys", func(op *operation, _ int64) error {
 		seen := map[string]bool{}
 		defer time.Sleep(50 * time.Millisecond) // a scan costs more than the other operations
-		for key, err := range redis.Keys(o.ctx, o.sender, "scan:*") {
+		for key, err := range o.sender.ScanIter(o.ctx, redis.ScanArgs{Match: "scan:*"}) {
 			if err != nil {
 				return err
 			}
