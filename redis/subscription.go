@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
@@ -108,10 +109,7 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	s = &Subscription{box: newInbox(cmp.Or(o.Buffer, 1024), o.Block), done: make(chan struct{}), out: make(chan Message)}
 	s.ctx, s.cancel = context.WithCancel(c.leases.Open)
 	s.topics = pubsub.New(s.ctx, &c.host, sink{s.box})
-	go func() {
-		defer c.leases.Release()
-		s.run()
-	}()
+	go s.run(c.leases)
 	err = s.Subscribe(ctx, o.Channels...)
 	if err == nil {
 		err = s.PSubscribe(ctx, o.Patterns...)
@@ -126,8 +124,9 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	return s, nil
 }
 
-// run serves the subscription, and then waits for the goroutine of Channel.
-func (s *Subscription) run() {
+// run serves the subscription, and then waits for the goroutine of Channel and releases the Hold.
+func (s *Subscription) run(held *lease.Pool) {
+	defer held.Release()
 	defer func() {
 		s.cancel()
 		s.once.Do(func() { close(s.out) })
