@@ -24,8 +24,11 @@
 //		name, err = "anonymous", nil
 //	}
 //
-// [Client.ScanIter] iterates over keys, and [Client.RunScript] runs a Lua [Script]. For a command
-// without a method, pass a [Cmd] from [NewCmd] to [Client.Do].
+// [Client.ScanIter] iterates over keys, and [Client.RunScript] runs a Lua [Script].
+//
+// Use a typed method wherever there is one: it checks its arguments and returns a Go value. Build a
+// [Cmd] with [NewCmd] for a command or option without a method, and pass it to [Client.Do]. Submit,
+// Fire and DoAndWait also take a Cmd.
 //
 // # Errors and retries
 //
@@ -83,6 +86,11 @@
 // For client-side caching with server invalidation, set CacheBytes in Options and read through
 // [Client.WithCache]. The option ReplicaReads sends reads to replicas. [Client.DoAndWait] waits
 // until replicas acknowledge a write.
+//
+// # Interceptors
+//
+// [Client.WithInterceptors] returns a view whose calls pass through an [Interceptor], which can
+// observe them, refuse them or rewrite their keys.
 //
 // # Monitoring and shutdown
 //

@@ -1,0 +1,148 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+func words(cmd *Cmd) string { return strings.Join(keyStrings(cmd.Arguments()), " ") }
+
+type tracerFunc func(context.Context, CallInfo) (context.Context, func(CallResult))
+
+func (f tracerFunc) StartCall(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {
+	return f(ctx, call)
+}
+
+func TestInterceptorsNestInsideTheTracer(t *testing.T) {
+	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
+		type tenant struct{}
+		var seen []string
+		named := func(name string) Interceptor {
+			return Interceptor{
+				Before: func(ctx context.Context, call *Call) (context.Context, error) {
+					seen = append(seen, name+" before "+words(call.Cmds[0]))
+					return context.WithValue(ctx, tenant{}, name), nil
+				},
+				Key: func(ctx context.Context, key string) string { return ctx.Value(tenant{}).(string) + ":" + key },
+				After: func(ctx context.Context, call *Call, err error) {
+					seen = append(seen, fmt.Sprint(ctx.Value(tenant{}), " after ", words(call.Cmds[0]), " at ", call.Addr(), " ", err))
+				},
+			}
+		}
+		tracer := tracerFunc(func(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {
+			seen = append(seen, "start "+call.Name)
+			return ctx, func(CallResult) { seen = append(seen, "end") }
+		})
+		c := r.WithInterceptors(named("a")).WithTracer(tracer).WithInterceptors(named("b"))
+		require.NoError(t, c.Do(bg, Set("k", "v")))
+		want := []string{"start SET", "a before SET k v", "b before SET a:k v", "b after SET a:k v at server <nil>", "a after SET k v at server <nil>", "end"}
+		require.Equal(t, want, seen)
+		sent := r.server.Requests(0)
+		require.Equal(t, "b:a:k", sent[len(sent)-1].Token())
+
+		seen = nil
+		require.NoError(t, c.WithTracer(nil).Do(bg, Set("k", "v")))
+		require.Equal(t, want[1:5], seen)
+		require.Same(t, r.Client, r.WithTracer(tracer).WithTracer(nil))
+	})
+}
+
+func TestInterceptorPanicRestoresCmds(t *testing.T) {
+	for stage, broken := range map[string]Interceptor{
+		"Before": {Before: func(context.Context, *Call) (context.Context, error) { panic("broken") }},
+		"Key": {Key: func(_ context.Context, key string) string {
+			if key == "p:b" {
+				panic("broken")
+			}
+			return "half:" + key
+		}},
+		"After": {After: func(context.Context, *Call, error) { panic("broken") }},
+	} {
+		bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
+			var log callLog
+			c, cmds := r.WithInterceptors(log.interceptor(), prefixing("p:"), broken), []*Cmd{Set("a", 1), Set("b", 2)}
+			require.PanicsWithValue(t, "broken", func() { _ = c.DoBatch(bg, cmds, nil) }, stage)
+			require.Equal(t, "SET a 1, SET b 2", words(cmds[0])+", "+words(cmds[1]), stage)
+			require.Equal(t, []string{"PIPELINE SET"}, log.after, stage)
+			require.NoError(t, r.DoBatch(bg, cmds, nil), stage)
+			if stage == "After" { // the completion still runs
+				require.NoError(t, awaited(func(done fdengine.Completion) error { return c.Submit(bg, cmds[0], done) }))
+				require.Equal(t, "SET a 1", words(cmds[0]))
+			}
+		})
+	}
+}
+
+func TestRefusedBatchFailsEachCommand(t *testing.T) {
+	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
+		denied := errors.New("denied")
+		c := r.WithInterceptors(prefixing("p:"), Interceptor{Before: func(context.Context, *Call) (context.Context, error) { return nil, denied }})
+		cmds, errs := []*Cmd{do(t, r.Client, Set("a", 1)), Set("b", 2)}, make([]error, 2)
+		require.ErrorIs(t, c.DoBatch(bg, cmds, errs), denied)
+		require.ErrorIs(t, errs[1], denied)
+		require.ErrorIs(t, cmds[0].Err(), ErrNoReply, "not the reply of its last use")
+		require.Equal(t, "SET a 1", words(cmds[0]))
+	})
+}
+
+func TestRewritingFindsEveryKey(t *testing.T) {
+	large := strings.Repeat("x", command.LargeFrom)
+	for line, want := range map[string]string{
+		"MSET a 1 b 2":                                    "MSET p:a 1 p:b 2",
+		"EVAL s 2 a b c":                                  "EVAL s 2 p:a p:b c",
+		"ZUNIONSTORE a 2 b c WEIGHTS 1 2":                 "ZUNIONSTORE p:a 2 p:b p:c WEIGHTS 1 2",
+		"XREAD COUNT 1 STREAMS a b 0 0":                   "XREAD COUNT 1 STREAMS p:a p:b 0 0",
+		"SORT a BY w STORE b":                             "SORT p:a BY w STORE p:b",
+		"SPUBLISH a b":                                    "SPUBLISH a b",
+		"MSET a " + large + " " + large + " 2 c " + large: "MSET p:a " + large + " p:" + large + " 2 p:c " + large,
+	} {
+		cmd := split(line)
+		args := cmd.described().RewriteKeys(&cmd.args, func(key string) string { return "p:" + key })
+		require.Equal(t, []string{want}, encoded(t, args.AppendTo(nil)))
+		require.Equal(t, line, words(cmd))
+	}
+}
+
+// A key that cannot be located must not reach the server without its prefix.
+func TestRewritingRefusesUnknownKeys(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: s.Addr()}).WithInterceptors(prefixing("p:"))
+	for _, cmd := range []fdengine.Command{NewCmd("NO.SUCH", "k"), struct{ fdengine.Command }{Set("k", 1)}} {
+		require.ErrorIs(t, c.Do(bg, cmd), ErrUnknownKeys)
+		require.ErrorIs(t, c.Stream().TrySubmit(cmd, newOutcome()), ErrUnknownKeys)
+	}
+	require.Zero(t, s.Int("DBSIZE"))
+}
+
+func TestAfterReadsRepliesAndSubmittedArguments(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	seen := make(chan string, 1)
+	c := connect(t, Options{Addr: s.Addr(), CacheBytes: 1 << 20}).WithInterceptors(Interceptor{After: func(_ context.Context, call *Call, _ error) {
+		reply, _ := call.Cmds[0].Text()
+		seen <- words(call.Cmds[0]) + " = " + reply
+	}})
+	value, done := bytes.Repeat([]byte("v"), command.LargeFrom), newOutcome()
+	want := string(value)
+	s.Stop()
+	require.NoError(t, c.Submit(bg, Set("k", value), done))
+	clear(value) // the caller may reuse it now
+	s.Cont()
+	require.Equal(t, "SET k "+want+" = OK", <-seen)
+	<-done.done
+	for _, c := range []*Commands{Typed(c), c.WithCache(time.Hour), c.WithCache(time.Hour)} {
+		require.NoError(t, equal(t, want)(c.Get(bg, "k")))
+		require.Equal(t, "GET k = "+want, <-seen)
+	}
+}
