@@ -36,24 +36,22 @@ func New(o Options) (*Client, error) {
 	return n.handle, nil
 }
 
-// NewCluster makes a Client of a Redis Cluster, of which Options.Addrs, or Addr, names some nodes. It
-// does not dial. Each master has a Client of its own, which follows its shard over failovers, and
-// every command goes to the one that its first key belongs to. So the methods do what they do with
-// one server, with these differences:
+// NewCluster makes a Client of a Redis Cluster. Options.Addrs, or Addr, names some of its nodes. It
+// does not dial. Each command goes to the master that owns its first key, and follows that shard
+// across failovers. The methods work as with one server, except that:
 //
-//   - the keys of one command, of one Tx and of one Watch must be in one slot, which a {hash tag} in
-//     them achieves, and so must all commands of one Stream and the sharded channels of a Subscription;
-//   - the methods MGet, Del, Unlink and Exists take keys of any slots outside a transaction, and are then
-//     not atomic: see [ErrIncomplete];
-//   - what concerns all keys (DBSIZE, KEYS, FLUSHALL, SCRIPT LOAD and the like) runs on every master
-//     and gives one reply, when it is sent with Do or DoBatch; a SCAN with Do goes through all masters;
-//   - a slot that moves to another shard ends the Streams that use it with the refusal that says so, and while
-//     one shard has no master, all others refuse with CLUSTERDOWN too, which ends the Streams there, unless the
-//     cluster says cluster-require-full-coverage no. What is behind a refused command may have run already, so
-//     that cannot go again in order: Stream.Reset begins anew;
-//   - Lend waits with the first command, which says from which master the connection is;
-//   - Watch of a missing or already migrated key waits for the end of its slot's migration, up to MaxOutage;
-//   - a command that waits in Blocking when its slot begins to move goes on elsewhere when all of it has moved.
+//   - The keys of one command, Tx, Watch or Stream must be in one slot, which a common {hash tag}
+//     ensures. So must the sharded channels of a Subscription.
+//   - Outside a transaction, the methods MGet, Del, Unlink and Exists take keys of any slots, and are
+//     then not atomic: see [ErrIncomplete].
+//   - With Do or DoBatch, commands such as DBSIZE, KEYS, FLUSHALL and SCRIPT LOAD run on every master
+//     and return one reply. A SCAN with Do visits all masters.
+//   - A Stream breaks when its slot moves, and on CLUSTERDOWN. All shards reply CLUSTERDOWN while one
+//     lacks a master, unless cluster-require-full-coverage is off. Later commands may have run already,
+//     so the refused one cannot be retried in order: call Stream.Reset.
+//   - Lend gets its connection with the first command, which selects the master.
+//   - Watch of a missing or migrated key waits for its slot's migration to end, up to MaxOutage.
+//   - A command that waits in Blocking continues on the new master once its slot has moved entirely.
 //
 // Replicas are read from only with Options.ReplicaReads. The user needs the right to CLUSTER SLOTS,
 // and to MULTI and EXEC for scripts to follow a slot that has moved: else the redirect is their answer.
@@ -183,7 +181,7 @@ func (c *Client) Stream() *fdengine.Stream {
 	return c.backend.stream()
 }
 
-// Ping asks the server for a PONG; of a cluster any master.
+// Ping sends a PING, in a cluster to any master.
 func (c *Client) Ping(ctx context.Context) error {
 	ping := func(ctx context.Context) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
 	if c.hooks != nil {
@@ -192,8 +190,8 @@ func (c *Client) Ping(ctx context.Context) error {
 	return ping(ctx)
 }
 
-// Ready is closed when there has been a first usable connection. The client dials only when there
-// is work: Ping asks for one.
+// Ready is closed once there has been a usable connection. The client dials only when it has work,
+// such as a Ping.
 func (c *Client) Ready() <-chan struct{} { return c.backend.primaryOf(nil).engine.Ready() }
 
 // Engine returns the underlying engine; closing it closes the client. It is nil for a cluster,
@@ -205,9 +203,9 @@ func (c *Client) Engine() *fdengine.Engine {
 	return c.node.engine
 }
 
-// Masters returns a Client for each master of a cluster, for what concerns each of them, such as
-// CLIENT LIST. They belong to c: do not close them, and ask again after a while, since shards come and
-// go. Of one server it is c alone. They have c's interceptors, and a master is always the same pointer.
+// Masters returns a Client for each master of a cluster, for commands such as CLIENT LIST; for one
+// server it returns c. The clients belong to c: do not close them, and call Masters again later,
+// since shards come and go. They have c's interceptors, and a master keeps the same pointer.
 func (c *Client) Masters() []*Client {
 	nodes := c.backend.primaries()
 	masters := make([]*Client, len(nodes))
@@ -291,8 +289,8 @@ func (c *Client) Done() <-chan struct{} { return c.done }
 // A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
 // bounds how stale a reply can be.
 //
-// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Of many who miss the
-// same reply at once one asks the server.
+// Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Concurrent misses
+// of the same read share one request.
 func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
 
 type cached struct {

@@ -58,9 +58,7 @@ func (f *firedCmd) load(cmd *Cmd) {
 
 // limitWait makes the command fail fast, unless it is the first to wait for a reconnect, or follows
 // that one while the last failed dial is too old to prove an outage.
-func (f *firedCmd) limitWait(client *core) {
-	key, _ := f.cmd.Key()
-	c := client.backend.primaryOf(key)
+func (f *firedCmd) limitWait(c *node) {
 	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
 	waiting := &c.fires.waiting
 	switch {
@@ -130,7 +128,7 @@ func (c *Client) fire(f *firedCmd, cmd *Cmd) error {
 		return failure.NotSent(nil, err)
 	}
 	submit := func(done fdengine.Completion) error {
-		f.limitWait(c.core)
+		f.limitWait(c.likelyNode(&f.cmd))
 		return c.dispatchTrySubmit(&f.cmd, done)
 	}
 	if c.hooks != nil {

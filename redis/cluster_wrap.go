@@ -10,11 +10,12 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// wrappedScript is a script on its way through a cluster: between MULTI and EXEC. Another master may have its key: there the server says so before anything runs, and it
-// cannot be a word of the script, which must not run again for that.
+// wrappedScript is a script that a cluster gets between MULTI and EXEC. A redirect then arrives
+// before the script runs, so it cannot be confused with an error that the script returns, after
+// which it must not run again.
 //
-// Where the user has no right to MULTI, the command between them runs by itself, which does no harm to
-// one. Then a redirect may be its own word, and is its answer unless it may run twice.
+// If the user lacks MULTI, the script runs by itself. A redirect is then its final reply, unless it
+// may run twice.
 type wrappedScript struct {
 	*Cmd
 	tx   Tx
@@ -22,7 +23,8 @@ type wrappedScript struct {
 	done fdengine.Completion // of the Cmd
 }
 
-// wrapForCluster makes what the router sends in place of cmd, and whom it tells in place of done.
+// wrapForCluster returns the command and completion that the router submits in place of cmd and
+// done.
 func wrapForCluster(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
 	if guard := slotGuard(cmd); guard != nil {
 		g := newGuardedCmd(cmd, guard, done)
@@ -107,8 +109,8 @@ func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	return m.Cmd.DecodeReply(fdengine.Reply{Frame: results[0], Sends: r.Sends, Maybe: r.Maybe})
 }
 
-// unknownCmd is a command that the table does not know, of a module or a newer server. That its key is elsewhere is
-// the word of the server.
+// unknownCmd is a command of a module or a newer server. A redirect is trusted to come from the
+// server; any other refusal may come from the module after it wrote.
 type unknownCmd struct {
 	*Cmd
 	done fdengine.Completion // of the Cmd
@@ -127,7 +129,7 @@ func (f *unknownCmd) Spec() fdengine.Spec {
 // Verdict implements fdengine.Verdicter.
 func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	v := judge(errorOf(frames), "")
-	if v.Then != fdengine.Reroute { // perhaps its own word
+	if v.Then != fdengine.Reroute { // the module may have produced it
 		v.Ran, v.Conn = fdengine.RanMaybe, fdengine.Keep
 	}
 	return v

@@ -30,7 +30,7 @@ type Cmd struct {
 	args   command.Args
 	class  carry.Class
 	chosen bool // class was set by WithClass
-	looked bool // entry holds what the table says
+	looked bool // entry is valid
 	fast   bool // FailFast was called
 	split  bool // a cluster may split it by slot
 	part   bool // it is several keys of a split command
@@ -150,14 +150,12 @@ func (c *Cmd) add(arg any) (err error) {
 	return err
 }
 
-// AllowReplay says that running the command twice does no harm: then it goes again when a
-// connection dies, within its budget, though it may have run. Reads and plain writes such as SET
-// need no such word.
+// AllowReplay marks the command as safe to run twice. After a lost connection it is then retried
+// within its budget, even if it may have run. Reads and plain writes such as SET need no mark.
 func (c *Cmd) AllowReplay() *Cmd { return c.WithClass(carry.Replay) }
 
-// WithClass says what may be done with the command when it may have run, in place of the class
-// table: for who decides that at run time, and for fdengine.NoRetry, where a SET that runs late
-// would undo what another client wrote.
+// WithClass overrides the command's retry class. Use it to decide at run time, or to make a SET
+// fdengine.NoRetry where a late retry could undo another client's write.
 func (c *Cmd) WithClass(class carry.Class) *Cmd {
 	c.class, c.chosen = class, true
 	return c
@@ -176,8 +174,7 @@ func (c *Cmd) WithTimeout(d time.Duration) *Cmd {
 	return c
 }
 
-// FailFast makes the command want a connection now or none: while there is none it ends with
-// fdengine.ErrUnavailable. A cache is not worth a wait.
+// FailFast makes the command fail with fdengine.ErrUnavailable instead of waiting for a connection.
 func (c *Cmd) FailFast() *Cmd {
 	c.fast = true
 	return c
@@ -196,7 +193,7 @@ func (c *Cmd) Name() string {
 	return string(name)
 }
 
-// check says why the command cannot be sent on a shared connection; nil when it can.
+// check returns the reason why the command cannot run on a shared connection, or nil.
 func (c *Cmd) check() error {
 	c.look()
 	if c.args.Extra != nil && c.args.Extra.Invalid != nil {
@@ -226,7 +223,7 @@ func (c *Cmd) described() *command.Entry {
 	return c.entry
 }
 
-// Class is what WithClass said, else what the class table says.
+// Class returns the retry class: that of WithClass, or else the default for the command.
 func (c *Cmd) Class() carry.Class {
 	if c.chosen {
 		return c.class
@@ -256,7 +253,7 @@ func (c *Cmd) Keys() iter.Seq[[]byte] {
 // Spec implements fdengine.Speccer.
 func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
-	// A script, or a module, may answer LOADING or BUSY in its own words after it wrote.
+	// A script, or a module, may return LOADING or BUSY itself after it wrote.
 	opaque := c.entry.Script || !c.entry.Known
 	class, timeout := c.Class(), c.timeout
 	if more := c.args.Extra; more != nil {
@@ -294,7 +291,7 @@ func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byt
 
 func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
-// forget is called before there is a new reply.
+// forget discards the reply of an earlier use.
 func (c *Cmd) forget() {
 	if c.cached != nil { // the reader should not write this cache line
 		c.cached = nil
@@ -305,11 +302,11 @@ func (c *Cmd) forget() {
 	c.answered, c.err = false, nil
 }
 
-// replied says whether there is a reply, or the reason why there is none.
+// replied reports whether the command has a reply, or an error in its place.
 func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 
-// DecodeReply implements fdengine.Command: it keeps a copy of the frame, and returns the
-// *ServerError that it may be, or Nil when it says that a conditional write has written nothing.
+// DecodeReply implements fdengine.Command. It keeps a copy of the frame. It returns the
+// *ServerError of an error reply, and Nil if a conditional write wrote nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	if more := c.args.Extra; more != nil && more.Order != nil {
 		more.Order.Record(r)
@@ -327,7 +324,7 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	return c.err
 }
 
-// room is where a reply goes.
+// room returns an empty buffer for the reply.
 func (a *answer) room() []byte {
 	if a.reply == nil {
 		return a.small[:0]
@@ -335,8 +332,8 @@ func (a *answer) room() []byte {
 	return a.reply[:0]
 }
 
-// unwritten reports whether the reply is the null by which a conditional write says that it has
-// written nothing: SET with NX or the like, XADD with NOMKSTREAM, ZADD with INCR.
+// unwritten reports whether the reply is the null of a conditional write that wrote nothing: SET
+// with NX or the like, XADD with NOMKSTREAM, or ZADD with INCR.
 func (c *Cmd) unwritten() bool {
 	switch string(c.reply) { // not copied
 	case "$-1\r\n", "_\r\n", "*-1\r\n":
@@ -389,7 +386,7 @@ func (c *Cmd) SafeName() string {
 // bytes belong to the command, as for Key.
 func (c *Cmd) Arguments() iter.Seq[[]byte] { return c.args.All() }
 
-// checkOwn is check for a connection that its caller alone uses. state: c may leave some behind.
+// checkOwn is check for a dedicated connection. state permits commands that change the connection.
 func (c *Cmd) checkOwn(state bool) error {
 	err := c.check()
 	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
@@ -399,7 +396,7 @@ func (c *Cmd) checkOwn(state bool) error {
 	return err
 }
 
-// ownCmd is a Cmd on a connection that its caller alone uses; what it may be was checked before.
+// ownCmd is a Cmd for a dedicated connection. It skips the check for shared ones.
 type ownCmd struct{ *Cmd }
 
 func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {

@@ -100,7 +100,7 @@ func millis(d time.Duration) int64 {
 // LPush puts values before the head of a list and answers its length. NoRetry.
 func LPush[T Text](key string, values ...T) *Cmd { return putAll(Build("LPUSH").Arg(key), values) }
 
-// RPush puts values behind the tail of a list and answers its length. NoRetry.
+// RPush appends values to a list and answers its length. NoRetry.
 func RPush[T Text](key string, values ...T) *Cmd { return putAll(Build("RPUSH").Arg(key), values) }
 
 // HSet sets fields of a hash, given as Cmd.Fields takes them, and answers how many are new.
@@ -166,8 +166,8 @@ func XAck(stream, group string, ids ...string) *Cmd {
 	return putAll(Build("XACK").Arg(stream).Arg(group), ids)
 }
 
-// XClaim gives a consumer those of the entries that nobody was given for so long, to the millisecond,
-// whoever has them. See Cmd.Entries. NoRetry.
+// XClaim transfers to a consumer those of the entries that have been idle for at least the given
+// time, to the millisecond. See Cmd.Entries. NoRetry.
 func XClaim(stream, group, consumer string, idle time.Duration, ids ...string) *Cmd {
 	return putAll(Build("XCLAIM").Arg(stream).Arg(group).Arg(consumer).ArgInt(idle.Milliseconds()), ids)
 }

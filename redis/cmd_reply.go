@@ -15,7 +15,7 @@ import (
 
 // Reader reads replies that the other methods do not fit. What it returns is valid until Reset.
 func (c *Cmd) Reader() (resp.Reader, error) {
-	if r := c.cached; r != nil { // others read that, too, and the caller may write to what he reads
+	if r := c.cached; r != nil { // copied, because it is shared and the caller may modify the result
 		c.forget()
 		c.answered, c.reply = true, append(c.room(), r.Frame...)
 	}
@@ -231,9 +231,8 @@ type Doer interface {
 //
 //	name, err := redis.Ask(ctx, c, redis.Get("name"), (*redis.Cmd).Text)
 //
-// The error is that of Do or of read: Nil for a null, which is also what Do says when a conditional
-// write has written nothing; read as a Bool that is false. fdengine.FateOf is Answered for all that
-// read says.
+// The error is that of Do or of read, whose errors have the fate Answered. A null is Nil, except that
+// Bool returns false for a conditional write that wrote nothing.
 func Ask[T any](ctx context.Context, d Doer, cmd *Cmd, read func(*Cmd) (T, error)) (v T, err error) {
 	if err = d.Do(ctx, cmd); err != nil && !errors.Is(err, Nil) {
 		return v, err

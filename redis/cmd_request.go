@@ -10,8 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// Request is what the class table says of a command in the form of the wire, for who passes on the
-// commands of others.
+// Request describes a command in wire format, for proxies that forward the commands of others.
 type Request struct {
 	Frame  []byte // the request itself
 	Name   string // in capitals, with its subcommand as in CLIENT|ID; empty: it is not in the table
@@ -46,8 +45,8 @@ func (r *Request) Keys() iter.Seq[[]byte] {
 // Cmd makes a command of the request. Frame belongs to it.
 func (r *Request) Cmd() *Cmd { return &Cmd{args: r.args} }
 
-// JudgeAll is the verdict on the replies to n requests that went out as one command, or are a transaction
-// from MULTI to EXEC: that on the refusal, where none of them has run, and else that the replies are the answer.
+// JudgeAll returns the verdict on the replies to n requests that were sent as one command, or with
+// tx as a transaction from MULTI to EXEC. A refusal leads to a retry only if none of them ran.
 func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	if tx {
 		return (&Tx{cmds: make([]*Cmd, n-2)}).Verdict(replies, false)

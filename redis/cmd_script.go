@@ -117,7 +117,7 @@ func (r RefusedWhole) Spec() fdengine.Spec {
 func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frames); e != nil {
 		if v = judge(e, ""); v.Then == fdengine.Deliver {
-			return fdengine.Verdict{} // its own words, which say nothing about the connection
+			return fdengine.Verdict{} // the script's own error
 		}
 		v.Ran = fdengine.RanNo
 	}

@@ -50,7 +50,8 @@ func (t *Tx) Add(cmds ...*Cmd) *Tx {
 	return t
 }
 
-// AllowReplay says that the whole may run twice. It holds if each command is of class Replay.
+// AllowReplay marks the transaction as safe to run twice. It takes effect only if each command has
+// the class Replay.
 func (t *Tx) AllowReplay() *Tx {
 	t.vouched = true
 	return t
@@ -114,12 +115,11 @@ func (t *Tx) Preamble(request []byte) int {
 	return len(request) - 1
 }
 
-// ErrTxAborted says that a transaction under Watch did not run: a watched key had changed, or moved to
-// another master of a cluster, or the connection was lost. Nothing took effect; the usual answer is to
-// begin again with Watch.
+// ErrTxAborted means that a transaction under Watch did not run: a watched key changed or moved to
+// another master, or the connection was lost. Nothing took effect, so call Watch again.
 var ErrTxAborted = errors.New("redis: the transaction was aborted and has changed nothing")
 
-// TxError says that a transaction did not run, or that a command in it failed: Err says why.
+// TxError reports that a transaction did not run, or that a command in it failed.
 type TxError struct {
 	Index   int  // of the command that was refused or failed; -1: none in particular
 	Aborted bool // nothing took effect; false: the other commands did
@@ -161,9 +161,9 @@ type txReply struct {
 	// Why nothing ran: MULTI, else a command, else EXEC was refused. nil: it ran.
 	cause *ServerError
 	index int  // of the first command that was not queued; -1: none, or others ran
-	apart bool // MULTI was refused for good: the server has taken each command behind it by itself
-	open  bool // EXEC was refused in words that leave the transaction open
-	ran   bool // MULTI was refused, and a command behind it ran by itself
+	apart bool // MULTI was denied, so the server handled each command by itself
+	open  bool // EXEC was refused, and the transaction is still open
+	ran   bool // MULTI was refused, and a later command ran by itself
 }
 
 // split takes apart the last frames of a record: a redirect may have put frames before them.
@@ -202,16 +202,16 @@ func (t *Tx) split(frames []byte) (x txReply, err error) {
 	return x, nil
 }
 
-// Verdict implements fdengine.Verdicter. A transaction that the server discarded ran nothing, so it
-// may go again when the reason permits. An error inside EXEC's reply is part of the answer, and so
-// is everything when MULTI itself was refused and a command ran by itself.
+// Verdict implements fdengine.Verdicter. A discarded transaction ran nothing, so it can be retried
+// if the reason permits. An error inside the reply to EXEC is final, and so is any reply once MULTI
+// was refused and a command ran by itself.
 func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	x, err := t.split(frames)
 	if err != nil || x.cause == nil {
 		return fdengine.Verdict{}
 	}
 	v := judge(x.cause, "")
-	if x.open { // what comes behind would be queued, and never run
+	if x.open { // later commands would be queued and never run
 		return fdengine.Verdict{Conn: fdengine.Cut, Err: x.cause}
 	}
 	if x.ran {
@@ -263,7 +263,7 @@ func (t *Tx) results(exec []byte) ([][]byte, error) {
 	return all, err
 }
 
-// remainingValues are the values that r has left.
+// remainingValues returns the raw values that r has not read yet.
 func remainingValues(r resp.Reader) (all [][]byte, err error) {
 	for r.More() && err == nil {
 		var value []byte

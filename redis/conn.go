@@ -20,17 +20,16 @@ import (
 )
 
 var (
-	// ErrSessionLost says that the connection of a Conn is gone, and what was set on it.
+	// ErrSessionLost means that the connection of a Conn is gone, and its state with it.
 	ErrSessionLost = errors.New("redis: the connection was lost")
 
 	errTxDone   = errors.New("redis: the transaction under Watch has finished; call Watch again")
 	errNoReturn = errors.New("redis: a callback panicked or called runtime.Goexit")
 )
 
-// Conn is a connection that its holder alone uses: for commands that block or change its state,
-// several in a row. It writes one request and reads its replies; it sends nothing twice and never
-// moves to another connection: after a failover its commands fail with ErrMasterChanged.
-// It belongs to one goroutine at a time.
+// Conn is a dedicated connection, for sequences of commands that block or change its state. It
+// never resends a command or moves to another connection: after a failover its commands fail with
+// ErrMasterChanged. It belongs to one goroutine at a time.
 type Conn struct {
 	commands
 
@@ -162,8 +161,8 @@ func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
 	})
 }
 
-// connected runs Options.OnConnect, also while the client is shutting down: what it has accepted may need
-// the connection.
+// connected runs Options.OnConnect, even during a shutdown, whose accepted commands may need the
+// connection.
 func (n *node) connected(ctx context.Context, conn *pool.Conn) error {
 	l := &Conn{node: n, conn: conn, stream: n.dial.Wrap(conn)}
 	l.doer, l.stream.Pushed = l, n.pushed
@@ -189,16 +188,16 @@ func (c *Conn) Close() {
 	c.loan.Return(c.lost == nil && !c.dirty && !c.watches && len(c.stream.Unread) == 0, cmp.Or(c.lost, c.refused))
 }
 
-// NetConn is the connection itself, for who speaks the protocol on it in place of Do, with all that
-// was received and not read. Close closes it then, unless Reuse was called. When its server stops
-// being the master the client closes it, so that Read and Write fail.
+// NetConn returns the network connection and the bytes received but not yet read, for callers that
+// speak the protocol themselves. Close then closes it, unless Reuse was called. The client closes
+// it when its server stops being the master, so that Read and Write fail.
 func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 	received, c.stream.Unread, c.dirty = c.stream.Unread, nil, true
 	return c.conn, received
 }
 
-// Reuse says that the connection is as it was lent: each command was answered, and none has left a
-// state behind.
+// Reuse lets Close keep the connection. Call it only if every command was answered and none changed
+// the state of the connection.
 func (c *Conn) Reuse() { c.dirty = false }
 
 // onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply

@@ -51,14 +51,14 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
-	// The id means something only to the server that gave it; a failover may lead to another.
+	// The id is valid only on the server that issued it, and a failover may have replaced that.
 	if fdengine.FateOf(n.engine.Ping(ctx)) != carry.Answered {
 		return false
 	}
 	if shared := n.pool.session.Load(); shared == nil || shared.Server != session.Server {
 		return false
 	}
-	// It may reach the server before the command does: then it is asked again.
+	// CLIENT UNBLOCK may arrive before the command, so it is repeated.
 	for pause := time.Millisecond; ; pause *= 2 {
 		if n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
 			return false
@@ -73,17 +73,16 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	}
 }
 
-// Blocking runs one command that may block (BLPOP and its relatives, XREAD and XREADGROUP with
-// BLOCK) on a connection of its own, and waits for its reply, for as long as the server holds
-// it, and before that while Options.Blocking others are waiting. The command runs at most once: it moves to
-// a new master if the old one refuses it, and otherwise fails with [ErrMasterChanged], fate
-// MaybeExecuted. To wait for replicas use [Client.DoAndWait].
+// Blocking runs a command that may block, such as BLPOP or XREAD with BLOCK, on a dedicated
+// connection and waits for its reply. It waits first if Options.Blocking others are running. The
+// command runs at most once: it moves to a new master if the old one refuses it, and otherwise
+// fails with [ErrMasterChanged], fate MaybeExecuted. To wait for replicas use [Client.DoAndWait].
 //
-// When ctx ends, the server is told to stop blocking, and nothing is lost: either the command has
-// taken something after all, and Blocking returns nil with that reply; or it returns an error that
-// matches ctx.Err(), with fate Answered when the server said that it took nothing. That takes two
-// round trips more, at most Options.CancelWait. When the server cannot be asked (no right to CLIENT
-// UNBLOCK, no answer, another server by now), the connection is cut, fate MaybeExecuted.
+// When ctx is done, the client unblocks the command, so nothing is lost. Blocking then returns nil
+// if the command got an element after all, or else an error that matches ctx.Err(), with fate
+// Answered. That takes two more round trips, and at most Options.CancelWait. If CLIENT UNBLOCK is
+// denied or unanswered, or the server has changed, the connection is cut and the fate is
+// MaybeExecuted.
 func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 	if c.hooks != nil {
 		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchBlocking(ctx, cmd) })

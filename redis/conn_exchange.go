@@ -16,7 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// run sends cmd and decodes its reply, which the server may hold for that long; negative: for ever.
+// run sends cmd and decodes its reply. The server may delay that by hold, or without limit if hold
+// is negative.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
 	if c.closed {
 		return failure.NotSent(fdengine.ErrClosed, nil)
@@ -80,7 +81,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 // stale reports whether the connection leads to a former master.
 func (c *Conn) stale() bool { return c.lent() && c.node.leases.Stale(c.conn) }
 
-// settle reads what came since the last reply, which may only be pushes.
+// settle reads the data that arrived since the last reply, which must be pushes.
 func (c *Conn) settle() error {
 	for len(c.stream.Unread) > 0 || !c.conn.Quiet() {
 		if err := c.conn.SetReadDeadline(dial.Deadline(time.Now(), c.replyTimeout(0))); err != nil {
@@ -148,8 +149,9 @@ func encodeRequest(r *dial.Request, cmd fdengine.Command) (err error) {
 	return nil
 }
 
-// interrupt makes the end of ctx end the command that is about to be sent: by an answer where the
-// server can be asked for one, else by a cut. answered undoes that, and says why there was a cut.
+// interrupt arranges for the next command to end when ctx does: by unblocking it if possible, or
+// else by cutting the connection. answered cancels that, and returns the reason if the connection
+// was cut.
 func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func() error) {
 	var cut error
 	reply, gone := make(chan struct{}), make(chan struct{})
@@ -199,7 +201,7 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 			v = j.Verdict(reply, false)
 		}
 		s, ok := cmd.(fdengine.Speccer)
-		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // perhaps a script's own word
+		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // a script may have produced it
 		if v.Conn != fdengine.Keep && !own {
 			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
 		}

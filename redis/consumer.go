@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// StreamOptions say what a StreamConsumer works on. Stream, Group and Name are required.
+// StreamOptions configure a StreamConsumer. Stream, Group and Name are required.
 type StreamOptions struct {
 	Stream string // its key
 	Group  string // made when it is missing, with all that is in the stream before it
@@ -65,7 +65,7 @@ type StreamConsumer struct {
 	ctx    context.Context // ends when the consumer is closed
 	close  context.CancelFunc
 
-	// busy is full while somebody reserves. Whoever filled it owns what follows.
+	// busy is a lock that a Reserve holds. It guards the fields below.
 	busy   chan struct{}
 	read   []StreamEntry // pending for this consumer and not handed out; those without Fields may have been
 	since  time.Time     // when they were read
@@ -145,8 +145,8 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	return nil, err
 }
 
-// transient says whether a Reserve goes on after err: a connection was lost, or the server cannot serve
-// now.
+// transient reports whether Reserve should retry after err: a connection was lost, or the server is
+// temporarily unable to serve.
 func transient(err error) bool {
 	if e, ok := errors.AsType[*ServerError](err); ok {
 		return judge(e, "").Then == fdengine.RetryHere
@@ -191,7 +191,8 @@ func (c *StreamConsumer) next(ctx context.Context) (job *Job, err error) {
 	return job, nil
 }
 
-// fresh says whether what was read cannot be another consumer's yet.
+// fresh reports whether the prefetched entries are too recent for another consumer to have claimed
+// them.
 func (c *StreamConsumer) fresh() bool { return time.Since(c.since) < c.o.TTR/2 }
 
 // fetch reads entries: first those that this consumer has and does not know of, then those whose time
@@ -285,8 +286,8 @@ func above(a, b string) bool {
 	return cmp.Or(len(am)-len(bm), strings.Compare(am, bm), len(as)-len(bs), strings.Compare(as, bs)) > 0
 }
 
-// pending lists up to n entries that this consumer has, from one id to another, without their fields,
-// and says how often the last one was delivered.
+// pending lists up to n of the pending entries of this consumer between two ids, without their
+// fields, and returns the delivery count of the last.
 func (c *StreamConsumer) pending(ctx context.Context, from, to string, n int) (has []StreamEntry, deliveries int, err error) {
 	entry := func(r *resp.Reader) (e StreamEntry, err error) {
 		fields, noArray := r.Array()
@@ -330,8 +331,8 @@ func (c *StreamConsumer) Close() error {
 	return c.client.Do(ctx, give)
 }
 
-// ErrReservationLost says that a job is pending for its consumer no more: its time to run was over and
-// another one has it, or it was acknowledged.
+// ErrReservationLost means that a job is no longer pending for its consumer: it was acknowledged,
+// or its time to run expired and another consumer claimed it.
 var ErrReservationLost = errors.New("redis: reservation lost")
 
 // Job is an entry of a stream that a StreamConsumer has reserved. It must be acknowledged, deleted or
@@ -348,12 +349,12 @@ type Job struct {
 	c          *StreamConsumer
 }
 
-// Ack says that the job is done. It stays in the stream, for other groups.
+// Ack marks the job as done. It stays in the stream, for other groups.
 func (j *Job) Ack(ctx context.Context) error { return j.c.client.Do(ctx, j.ack()) }
 
 func (j *Job) ack() *Cmd { return XAck(j.c.o.Stream, j.c.o.Group, j.ID).WithClass(carry.Replay) }
 
-// Delete says that the job is done and removes it from the stream, for all groups.
+// Delete marks the job as done and removes it from the stream, for all groups.
 func (j *Job) Delete(ctx context.Context) error {
 	del := Build("XDEL").Arg(j.c.o.Stream).Arg(j.ID).WithClass(carry.Replay)
 	return j.c.client.Do(ctx, NewTx(j.ack(), del).AllowReplay())

@@ -212,6 +212,15 @@ func (c *core) onNode(cmd fdengine.Command, f func(*node) error) error {
 	return f(c.node)
 }
 
+// likelyNode returns the node that owns the key of cmd, without checking that it can serve cmd.
+func (c *core) likelyNode(cmd *Cmd) *node {
+	if c.router != nil {
+		key, _ := cmd.Key()
+		return c.router.primaryOf(key)
+	}
+	return c.node
+}
+
 // lend borrows a connection. In a cluster that is put off until the first command selects a shard.
 func (c *core) lend(ctx context.Context) (*Conn, error) {
 	if c.router == nil {

@@ -69,7 +69,7 @@ func (e *NotSharedError) Is(target error) bool { return target == ErrNotShared }
 // Fate is NotSent.
 func (e *NotSharedError) Fate() carry.Fate { return carry.NotSent }
 
-// publicError turns an error of package resp into this package's: Nil, or a *ServerError.
+// publicError converts an error of package resp to Nil or a *ServerError.
 func publicError(err error) error {
 	if err == nil {
 		return nil
@@ -84,8 +84,8 @@ func publicError(err error) error {
 	return err
 }
 
-// Recognise says what an answer means for other servers, for cluster.NewEquals: one that is full, loads
-// its data or is no primary refuses a command before it runs anything of it.
+// Recognise classifies an error for cluster.NewEquals. A server that is full, loading or not a
+// primary refuses a command before running any of it, so another server may take it.
 func Recognise(err error) policy.Reason {
 	var e *ServerError
 	var tx *TxError

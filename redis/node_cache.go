@@ -75,7 +75,7 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 		if ms < 0 || left > t.ttl {
 			left = t.ttl
 		}
-		if ms == -2 && t.cluster { // the old master has nothing to tell when another one gets the key
+		if ms == -2 && t.cluster { // if the slot moves, the old master sends no invalidation for a missing key
 			left = min(left, time.Second)
 		}
 		key, _ := t.Key()

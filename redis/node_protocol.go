@@ -36,7 +36,7 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	case err != nil:
 		return 0, 0, 0, err
 	case k == resp.Push:
-		return n, need, fdengine.KindPush, nil // said also while it is not whole
+		return n, need, fdengine.KindPush, nil // also for an incomplete push
 	case n == 0:
 		return 0, need, 0, nil
 	}
@@ -76,12 +76,12 @@ func judge(e *ServerError, host string) fdengine.Verdict {
 	return v
 }
 
-// Session is what the handshake learns about its connection and leaves in pool.Conn.Session. It is
-// what a later handshake needs to fence the connection.
+// Session identifies a connection on its server. The handshake stores it in pool.Conn.Session, and
+// a later handshake uses it to fence the connection.
 type Session struct {
 	ID     int64  // CLIENT ID
-	Addr   string // the client's address as the server sees it; empty when the server did not say
-	Server string // which server gave ID: the address that was dialed, and its own if it said so
+	Addr   string // the client's address as the server sees it; empty if it is not reported
+	Server string // the dialed address, followed by the server's own if it reports one
 }
 
 // exportedTypes implements dial.Types.

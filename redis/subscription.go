@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
-// SubscribeOptions say what a Subscription begins with, and what it does when its receiver is slow.
+// SubscribeOptions select the initial topics of a Subscription, and its policy for a slow receiver.
 type SubscribeOptions struct {
 	Channels, Patterns, ShardChannels []string
 
@@ -37,9 +37,9 @@ func (o SubscribeOptions) command() string {
 	return "SUBSCRIBE"
 }
 
-// Subscription receives what is published on channels, over a connection of its own. When that is
-// lost, it is made again, all subscriptions are restored, and a Message with Missed says for how
-// long nothing was heard. Its methods may be called from any goroutine.
+// Subscription receives published messages over a dedicated connection. If that is lost, it
+// reconnects, restores all subscriptions, and reports the gap in a Message with Missed. It is safe
+// for concurrent use.
 //
 // On a cluster, keyspace notifications come from all masters, over one more connection to each.
 type Subscription struct {
@@ -227,7 +227,7 @@ func (s *Subscription) Close() error {
 // Done is closed when the subscription has ended and its goroutines and connection are gone.
 func (s *Subscription) Done() <-chan struct{} { return s.done }
 
-// Message is what a Subscription receives: a published message, or word that some are missing.
+// Message is a published message, or if Missed is set, a report of missing ones.
 type Message struct {
 	Channel string
 	Pattern string // the pattern that matched, for a PSubscribe; else empty
@@ -235,7 +235,8 @@ type Message struct {
 	Missed  *Missed
 }
 
-// Missed says that messages are missing here, or may be. One of Dropped and From is set, or both.
+// Missed reports that messages are, or may be, missing at this position. Dropped or From is set, or
+// both.
 type Missed struct {
 	Dropped int // messages that did not fit into the buffer; exact
 	// The connection was lost: what was published between From, when the server was last heard, and
@@ -262,9 +263,9 @@ type inbox struct {
 	changed sync.Cond
 	mu      struct {
 		sync.Mutex
-		queue  []Message // words of missing ones included
+		queue  []Message // including reports of gaps
 		held   int       // messages in queue
-		missed Missed    // behind the queue
+		missed Missed    // the gap after the queue
 		err    error     // why it ended
 	}
 }
@@ -294,7 +295,7 @@ func (b *inbox) put(m Message) {
 	}
 }
 
-// miss notes that something is missing behind what was put.
+// miss records a gap after the messages in the queue.
 func (b *inbox) miss(m Missed) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -302,7 +303,7 @@ func (b *inbox) miss(m Missed) {
 	b.changed.Broadcast()
 }
 
-// flushLocked puts the word of what is missing in its place.
+// flushLocked appends the recorded gap, if any, to the queue.
 func (b *inbox) flushLocked() {
 	if m := b.mu.missed; m != (Missed{}) {
 		b.mu.queue = append(b.mu.queue, Message{Missed: &m})
@@ -343,7 +344,7 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	}
 }
 
-// end makes put do nothing, and receive return the first err when the rest is received.
+// end makes put do nothing. Once the queue is empty, receive returns the first err.
 func (b *inbox) end(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,8 +17,8 @@ const stripes = 1024
 
 func stripeOf(key []byte) uint64 { return xxhash.Sum64(key) % stripes }
 
-// Written invalidates what the encoded requests may have changed. It is called on any connection,
-// after their reply arrives and before their caller sees it.
+// Written invalidates what the encoded requests may have changed. Call it for any connection, after
+// their reply arrives and before their caller sees it.
 func (s *Cache) Written(requests []byte) {
 	for s != nil && len(requests) > 0 {
 		a, n, err := command.Split(requests)

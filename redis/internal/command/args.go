@@ -91,7 +91,7 @@ func (a *Args) At(at int) []byte {
 	return c.seek(a, at)
 }
 
-// argCursor remembers a position in args, so that reading them in ascending order takes linear time.
+// argCursor remembers a position in Args, so that reading them in ascending order takes linear time.
 type argCursor struct{ index, pos, large int }
 
 // seek is like Args.At.

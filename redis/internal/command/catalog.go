@@ -31,6 +31,7 @@ type Description struct {
 	Pending atomic.Bool // a background lookup is under way
 }
 
+// Get returns the description of a name in capitals, or nil.
 func (c *Catalog) Get(name []byte) *Description {
 	if m := c.byName.Load(); m != nil {
 		return (*m)[string(name)]

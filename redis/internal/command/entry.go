@@ -24,9 +24,9 @@ type Entry struct {
 	// In a cluster:
 	routing
 	Keyspace  bool // see spansKeyspace
-	Unchecked bool // some servers do not check the slots of its keys; see slotGuard
+	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
 
-	variant *Entry // replaces this entry for certain options; see with
+	variant *Entry // replaces this entry for certain options; see With
 }
 
 // MaxWord bounds the names in the table.
@@ -55,7 +55,8 @@ func newEntry(info *Info) *Entry {
 	return e
 }
 
-// Entries is the generated table plus what COMMAND does not report.
+// Entries describes the built-in commands by name: Table plus what COMMAND does not report. It must
+// not be modified.
 var Entries = buildTable()
 
 func buildTable() map[string]*Entry {
@@ -93,7 +94,7 @@ func buildTable() map[string]*Entry {
 				e.Class = carry.Replay
 			}
 		}
-		if e.Conflict != Shares { // it concerns one connection, whatever its tips say
+		if e.Conflict != Shares { // it concerns one connection, regardless of its tips
 			e.Scope = OneMaster
 		}
 		if e.Conflict == subscribes {

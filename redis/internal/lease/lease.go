@@ -224,7 +224,7 @@ func (l *Pool) Close() (first bool) {
 	}
 	l.shut()
 	l.mu.Unlock()
-	if l.Conns != nil { // that of a cluster has none
+	if l.Conns != nil { // nil for a whole cluster
 		_ = l.Conns.Close() // reports nothing that a caller could act on, and ends dials
 	}
 	return first
