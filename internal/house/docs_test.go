@@ -37,15 +37,21 @@ func bare(code string) string {
 	return regexp.MustCompile(`(?m)^func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
 }
 
-// The Go code in the documents is that of examples and tests, which compile. A table that says what to write in place
-// of something else has it in its last column.
-func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
+// compiledCode returns the bare text of all examples and tests.
+func compiledCode(t *testing.T) string {
 	var all strings.Builder
 	for _, name := range files(t, true) {
 		b, err := os.ReadFile(filepath.Join(root, name))
 		require.NoError(t, err)
 		all.WriteString(bare(string(b)))
 	}
+	return all.String()
+}
+
+// The Go code in the documents is that of examples and tests, which compile. A table that says what to write in place
+// of something else has it in its last column.
+func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
+	compiled := compiledCode(t)
 	for name, text := range documents(t) {
 		var pieces []string
 		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text, -1) {
@@ -63,7 +69,7 @@ func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
 			}
 		}
 		for _, piece := range pieces {
-			if !strings.Contains(all.String(), piece) {
+			if !strings.Contains(compiled, piece) {
 				t.Errorf("%s has code that no example or test has:\n%s", name, piece)
 			}
 		}
