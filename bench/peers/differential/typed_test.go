@@ -139,7 +139,10 @@ func typedMethods() (names []string) {
 }
 
 func TestEveryTypedMethodIsCompared(t *testing.T) {
-	missing := typedMethods()
+	// These describe or reconfigure the server, or take a struct. Package redis tests them against the server itself.
+	elsewhere := strings.Fields(`Info InfoMap Time Echo ConfigGet ConfigSet ConfigResetStat ConfigRewrite FlushDB FlushDBAsync FlushAll
+		FlushAllAsync MemoryUsage ClientList PubSubChannels PubSubNumSub PubSubNumPat HSetStruct HGetAllStruct`)
+	missing := slices.DeleteFunc(typedMethods(), func(name string) bool { return slices.Contains(elsewhere, name) })
 	for _, k := range typedCases("", "") {
 		missing = slices.DeleteFunc(missing, func(name string) bool { return slices.Contains(strings.Fields(k.methods), name) })
 	}
