@@ -1,8 +1,7 @@
 package jobs_test
 
 import (
-	"bytes"
-	"io"
+	"bufio"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/wire"
+	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // During an upgrade a LEASE may run on one leader and be replayed to a version 1 leader, which
@@ -28,23 +28,36 @@ func TestALeaseFallbackKeepsTheFateOfTheFirstRequest(t *testing.T) {
 
 // leaseScript answers each LEASE with the next reply. After the last, it refuses logins.
 func leaseScript(t *testing.T, replies ...string) (addr string) {
+	var next atomic.Int64
+	return fakeNode(t, func(q wire.Request) []byte {
+		if int(next.Load()) == len(replies) {
+			return []byte("-NOAUTH\r\n")
+		}
+		switch q.(type) {
+		case wire.Lease, wire.LeaseOnce:
+			return []byte(replies[next.Add(1)-1])
+		}
+		return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+	})
+}
+
+// fakeNode answers the requests of each connection in order.
+func fakeNode(t *testing.T, answer func(wire.Request) []byte) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	var next atomic.Int64
 	serve := func(c net.Conn) {
 		defer c.Close()
-		for b := make([]byte, 4096); ; {
-			n, err := c.Read(b)
-			switch {
-			case err != nil:
-				return
-			case int(next.Load()) == len(replies):
-				_, _ = io.WriteString(c, "-NOAUTH\r\n")
-			case bytes.Contains(b[:n], []byte("LEASE")):
-				_, _ = io.WriteString(c, replies[next.Add(1)-1])
-			default:
-				_, _ = c.Write(wire.AppendWelcome(nil, wire.Welcome{Term: 1}))
+		frames, scanner := bufio.NewScanner(c), resp.NewScanner(resp.Limits{})
+		frames.Split(func(data []byte, _ bool) (int, []byte, error) {
+			n, _, _, err := scanner.Next(data)
+			if n == 0 {
+				return 0, nil, err
 			}
+			return n, data[:n], err
+		})
+		for frames.Scan() {
+			q, _ := wire.ReadRequest(frames.Bytes())
+			_, _ = c.Write(answer(q))
 		}
 	}
 	var wg sync.WaitGroup

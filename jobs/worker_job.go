@@ -20,13 +20,19 @@ type outcome struct {
 	err    error
 }
 
-// errHandBack is the outcome of a run that StopTimeout has interrupted or prevented.
+// errHandBack is the outcome of a run that StopTimeout has interrupted.
 var errHandBack = &delayError{error: ErrStopped, snooze: true}
 
 // work runs and reports one job. Until chaining ends, it returns the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
 	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
-	if j.Runs >= j.Tries && errors.Is(r.results.Renew(r.reporting, j, r.Lease), ErrStale) {
+	if j.Runs >= j.Tries && !r.isOverdue() && errors.Is(r.results.Renew(r.reporting, j, r.Lease), ErrStale) {
+		return nil
+	}
+	if r.isOverdue() { // the job has not run, so it must not fail where hand-backs are unsupported
+		if err := r.results.Release(r.reporting, j); err != nil {
+			r.Options.Logger.Log(slog.LevelWarn, "failed to hand back a job that has not run; its lease will expire", "job", j.ID, "reason", err)
+		}
 		return nil
 	}
 	o := r.run(j)
@@ -43,6 +49,16 @@ func (r *runner) work(chaining context.Context, j *Record) *Record {
 		return nil
 	}
 	return &next[0]
+}
+
+// isOverdue reports whether StopTimeout has passed.
+func (r *runner) isOverdue() bool {
+	select {
+	case <-r.overdue:
+		return true
+	default:
+		return false
+	}
 }
 
 // report commits the outcome, together with a lease if chain is set and the cluster supports it.
@@ -72,11 +88,6 @@ func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 
 // run calls the handler and renews the lease meanwhile. A short job starts no goroutine for that.
 func (r *runner) run(j *Record) outcome {
-	select {
-	case <-r.overdue:
-		return outcome{err: errHandBack}
-	default:
-	}
 	ctx, cancel := context.WithCancelCause(r.values)
 	stopped := make(chan struct{})
 	renewal := time.AfterFunc(r.Lease/3, func() {
