@@ -49,13 +49,14 @@ type Call struct {
 	// by their name if they all have the same. It never contains arguments.
 	Name string
 	// Cmds are the commands in order; see [Cmd.Name], [Cmd.Keys] and [Cmd.Arguments]. In After, their
-	// replies can be read too, except for Ping, Watch, subscriptions and producers. Cmds is empty for a
-	// custom fdengine.Command that embeds neither a *Cmd nor a *Tx.
+	// replies can be read too, except for Ping, Watch, subscriptions and producers. Cmds is empty for an
+	// empty batch or Tx, and for a custom fdengine.Command that embeds neither a *Cmd nor a *Tx.
 	Cmds  []*Cmd
 	Start time.Time
 
 	hooks     *hooks
 	conn      *Conn  // set for a call on a dedicated connection
+	tx        *Tx    // set if the call is a transaction
 	size      int    // CallInfo.BatchSize
 	key       []byte // the first key after rewriting; nil if there is none
 	opaque    bool   // the command has a custom type
@@ -166,7 +167,9 @@ func (t *Tx) members() []*Cmd  { return t.cmds }
 // newCall describes one command or transaction.
 func (h *hooks) newCall(cmd fdengine.Command) *Call {
 	if tx, ok := cmd.(*Tx); ok {
-		return h.newBatch("MULTI", tx.cmds)
+		call := h.newBatch("MULTI", tx.cmds)
+		call.tx = tx
+		return call
 	}
 	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, opaque: true}
 	if m, ok := cmd.(interface{ members() []*Cmd }); ok {
@@ -208,13 +211,13 @@ func (call *Call) on(conn *Conn) *Call {
 // stream returns a Stream whose commands pass through h. The hook of fdengine.Stream.Trace cannot
 // reject a command, so it leaves a refusal for the function that picks the engine, which runs next.
 func (h *hooks) stream() *fdengine.Stream {
-	var refusals sync.Map // by identityOf the command
+	var refused refusals
 	var slot atomic.Int32
 	s := h.core.backend.stream()
 	if h.untraced != nil {
 		s = fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
-			if err, refused := refusals.Load(identityOf(cmd)); refused {
-				return nil, err.(error)
+			if err := refused.of(cmd); err != nil {
+				return nil, err
 			}
 			return h.core.backend.streamEngine(ctx, cmd, &slot)
 		})
@@ -224,12 +227,55 @@ func (h *hooks) stream() *fdengine.Stream {
 		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
 		ctx, err := call.begin(ctx)
 		if err != nil {
-			refusals.Store(identityOf(cmd), err)
-			return ctx, func(error) { refusals.Delete(identityOf(cmd)) }
+			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
+				err = e.Cause // the Stream adds the fate
+			}
+			return ctx, refused.add(cmd, err)
 		}
 		return ctx, call.end
 	})
 	return s
+}
+
+// refusals holds the errors of a Stream's refused calls until they end. Custom commands that are not
+// pointers can share an identity, so entries are counted: a concurrent call may then be refused along
+// with another, but a refused one is never sent.
+type refusals struct {
+	mu    sync.Mutex
+	byCmd map[any]refusal // by identityOf the command
+}
+
+type refusal struct {
+	err   error
+	calls int
+}
+
+// add records a refusal and returns the function that removes it.
+func (r *refusals) add(cmd fdengine.Command, err error) (end func(error)) {
+	id := identityOf(cmd)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byCmd == nil {
+		r.byCmd = map[any]refusal{}
+	}
+	r.byCmd[id] = refusal{err, r.byCmd[id].calls + 1}
+	return func(error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if left := r.byCmd[id]; left.calls > 1 {
+			r.byCmd[id] = refusal{left.err, left.calls - 1}
+		} else {
+			delete(r.byCmd, id)
+		}
+	}
+}
+
+// of returns the error that cmd was refused with, or nil.
+func (r *refusals) of(cmd fdengine.Command) error {
+	id := identityOf(cmd)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byCmd[id].err
 }
 
 // identityOf returns a map key for a command.

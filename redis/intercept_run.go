@@ -131,10 +131,10 @@ func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
 
 // prepare makes the commands safe for the user's interceptors to read, and locates their keys.
 func (call *Call) prepare(ctx context.Context) error {
+	if err := call.resolve(ctx); err != nil {
+		return err
+	}
 	for _, cmd := range call.Cmds {
-		if err := call.hooks.core.resolveCmd(ctx, cmd, !call.noWait); err != nil {
-			return err
-		}
 		if cmd.typed() {
 			cmd.call.direct = keepFrame // After may read the reply
 		}
@@ -142,16 +142,62 @@ func (call *Call) prepare(ctx context.Context) error {
 	if !slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {
 		return nil
 	}
+	var waited time.Duration // for lookups, which count against the timeouts
 	for i, was := range call.save() {
-		cmd := call.Cmds[i]
 		if call.async {
-			cmd.args = was.args.Detached()
+			call.Cmds[i].args = was.args.Detached()
 		}
-		if extra := was.args.Extra; extra != nil { // the lookup counts against the timeout
-			cmd.timeout = remaining(was.timeout, extra.Waited)
+		if was.args.Extra != nil {
+			waited += was.args.Extra.Waited
+		}
+	}
+	if waited > 0 {
+		call.shortenTimeouts(waited)
+	}
+	return nil
+}
+
+// resolve looks up the unknown commands. Without a Key function it waits only where the call would
+// wait without interceptors. With one it has to wait, but not beyond any timeout of the call.
+func (call *Call) resolve(ctx context.Context) error {
+	var shortest time.Duration
+	if call.tx != nil {
+		shortest = max(call.tx.timeout, 0)
+	}
+	c, wait := call.hooks.core, !call.noWait
+	if !slices.ContainsFunc(call.hooks.chain, func(in Interceptor) bool { return in.Key != nil }) {
+		if wait = wait && !call.async && shortest == 0; len(call.Cmds) > 1 {
+			return c.resolveAll(ctx, call.Cmds, wait)
+		}
+	}
+	if !slices.ContainsFunc(call.Cmds, func(cmd *Cmd) bool { return !cmd.described().Known }) {
+		return nil
+	}
+	for _, cmd := range call.Cmds {
+		if call.tx == nil && cmd.timeout > 0 && (shortest == 0 || cmd.timeout < shortest) {
+			shortest = cmd.timeout
+		}
+	}
+	ctx, cancel := failure.Within(ctx, shortest)
+	defer cancel()
+	for _, cmd := range call.Cmds {
+		if err := c.resolveCmd(ctx, cmd, wait); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// shortenTimeouts subtracts d from the timeouts of the call until it ends.
+func (call *Call) shortenTimeouts(d time.Duration) {
+	for i, was := range call.save() {
+		call.Cmds[i].timeout = remaining(was.timeout, d)
+	}
+	if tx := call.tx; tx != nil {
+		was := tx.timeout
+		tx.timeout = remaining(was, d)
+		call.entered = append(call.entered, layer{after: func(context.Context, *Call, error) { tx.timeout = was }})
+	}
 }
 
 // save adds a layer that restores the commands. Deriving changes from its result keeps them from

@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -145,4 +148,71 @@ func TestAfterReadsRepliesAndSubmittedArguments(t *testing.T) {
 		require.NoError(t, equal(t, want)(c.Get(bg, "k")))
 		require.Equal(t, "GET k = "+want, <-seen)
 	}
+}
+
+// The lookup of an unknown command must not outlast the timeout of its transaction or of another
+// command in its pipeline.
+func TestInterceptorsKeepTimeoutsOfUnknownCommands(t *testing.T) {
+	for name, in := range map[string]Interceptor{"observing": {After: func(context.Context, *Call, error) {}}, "rewriting": prefixing("p:")} {
+		t.Run(name, func(t *testing.T) {
+			unreachable(t, func(t *testing.T, c *Client) {
+				c, tx := c.WithInterceptors(in), NewTx(NewCmd("MOD.SET", "k")).WithTimeout(time.Second)
+				began := time.Now()
+				require.Equal(t, fdengine.NotSent, fdengine.FateOf(c.Do(bg, tx)))
+				require.Less(t, time.Since(began), 2*time.Second, "in the bubble's time")
+				require.Equal(t, time.Second, tx.Spec().Timeout)
+			})
+		})
+	}
+	unreachable(t, func(t *testing.T, c *Client) {
+		began := time.Now()
+		err := c.WithInterceptors(prefixing("p:")).DoBatch(bg, []*Cmd{NewCmd("MOD.SET", "k"), Get("k").WithTimeout(time.Second)}, nil)
+		require.Equal(t, fdengine.NotSent, fdengine.FateOf(err))
+		require.Less(t, time.Since(began), 2*time.Second)
+	})
+}
+
+func TestObservedSubmitDoesNotWaitForLookup(t *testing.T) {
+	unreachable(t, func(t *testing.T, c *Client) {
+		c, began := c.WithInterceptors(Interceptor{After: func(context.Context, *Call, error) {}}), time.Now()
+		require.NoError(t, c.Submit(t.Context(), NewCmd("MOD.SET", "k"), newOutcome()))
+		require.NoError(t, c.Stream().Submit(t.Context(), NewCmd("MOD.SET", "k"), newOutcome()))
+		require.Zero(t, time.Since(began))
+	})
+}
+
+// unreachable runs f in a bubble with a client whose dials fail.
+func unreachable(t *testing.T, f func(*testing.T, *Client)) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := New(Options{Addr: "server:1", DialFunc: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("down") }})
+		require.NoError(t, err)
+		defer func() {
+			_ = c.Close()
+			<-c.Done()
+		}()
+		f(t, c)
+	})
+}
+
+// Calls whose commands are equal, or not comparable, must not clear each other's refusal.
+func TestStreamRefusesConcurrentEqualCommands(t *testing.T) {
+	type uncomparable struct {
+		fdengine.Command
+		_ []byte
+	}
+	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
+		s := r.WithInterceptors(prefixing("p:")).Stream()
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() {
+				for range 2000 {
+					if err := s.Do(bg, uncomparable{Command: Set("k", 1)}); !errors.Is(err, ErrUnknownKeys) || strings.Count(err.Error(), "not sent") != 1 {
+						t.Errorf("got %v, want one refusal", err)
+						return
+					}
+				}
+			})
+		}
+		callers.Wait()
+	})
 }
