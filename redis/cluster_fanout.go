@@ -153,7 +153,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 // concerns reports whether a node of some view has to be contacted.
 func (b *broadcast) concerns(n fanout.Node) bool {
 	e := b.cmd.entry
-	if n.Failed && len(n.Slots) == 0 { // it serves nobody, but could return without a change
+	if n.Failed && len(n.Slots) == 0 { // it serves no slot, but could return without a change
 		return e.Scope == command.AllNodes && e.Class != carry.Replay
 	}
 	return n.Master || e.Scope != command.AllShards

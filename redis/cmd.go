@@ -36,7 +36,7 @@ type Cmd struct {
 	part   bool // it is several keys of a split command
 	budget int16
 
-	// The reader needs only these and args.more, so they share the first cache line.
+	// The reader needs only these and args.Extra, so they share the first cache line.
 	*answer              // nil: there was none yet
 	cached  *cache.Reply // what Client.Cached has given in place of an answer; else nil
 

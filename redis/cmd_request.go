@@ -15,7 +15,7 @@ type Request struct {
 	Frame  []byte // the request itself
 	Name   string // in capitals, with its subcommand as in CLIENT|ID; empty: it is not in the table
 	Class  carry.Class
-	Opaque bool // its reply may be the words of user code, as fdengine.Spec says
+	Opaque bool // user code may have produced its reply; see fdengine.Spec
 	Shares bool // it may share a connection with the commands of others
 	Blocks bool // it may not, for no other reason than that the server may hold its reply
 	Spread bool // in a cluster only Client.Do routes it correctly; it may concern several nodes

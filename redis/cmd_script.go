@@ -56,10 +56,10 @@ func (s *Script) EvalSha(keys []string, args ...any) *Cmd {
 	return s.call("EVALSHA", s.digest, keys, args)
 }
 
-// Eval makes the command that runs the script and lets the server know it.
+// Eval makes the command that runs the script from its source, which the server then caches.
 func (s *Script) Eval(keys []string, args ...any) *Cmd { return s.call("EVAL", s.source, keys, args) }
 
-// Load makes the command that lets the server know the script.
+// Load makes the command that adds the script to the server's cache.
 func (s *Script) Load() *Cmd { return Build("SCRIPT").Arg("LOAD").Arg(s.source) }
 
 // command returns the variant of EVAL or EVALSHA that runs s.
@@ -81,7 +81,7 @@ func (e *ServerError) unknownScript() bool {
 	return e.Code == "NOSCRIPT" || e.Code == "ERR" && word == "NOSCRIPT"
 }
 
-// vouched is cmd with what the caller vouches for.
+// vouched wraps cmd in RefusedWhole if s has that mark.
 func (s *Script) vouched(cmd *Cmd) fdengine.Command {
 	if s.whole {
 		return RefusedWhole{cmd}

@@ -100,7 +100,7 @@ func eachTag(v reflect.Value, f func(name string, omit bool, field reflect.Value
 	return nil
 }
 
-// scan sets v to what text says.
+// scan parses text into v.
 func scan(v reflect.Value, text string) (err error) {
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))

@@ -63,7 +63,7 @@ func (t *Tx) WithBudget(n int) *Tx {
 	return t
 }
 
-// WithTimeout makes the transaction settle within d of its submit, whatever its commands say.
+// WithTimeout makes the transaction settle within d of its submit, ignoring its commands' timeouts.
 func (t *Tx) WithTimeout(d time.Duration) *Tx {
 	t.timeout = d
 	return t
@@ -72,7 +72,7 @@ func (t *Tx) WithTimeout(d time.Duration) *Tx {
 // Cmds returns the commands in order.
 func (t *Tx) Cmds() []*Cmd { return t.cmds }
 
-// Key is the first key of the first command that has one: all of it goes where that belongs.
+// Key returns the first key of the first command that has one. It routes the whole transaction.
 func (t *Tx) Key() (key []byte, ok bool) {
 	for _, c := range t.cmds {
 		if key, ok = c.Key(); ok {
@@ -145,7 +145,7 @@ func (e *TxError) Fate() carry.Fate { return carry.Answered }
 // Name is MULTI.
 func (t *Tx) Name() string { return "MULTI" }
 
-// String says how many commands there are.
+// String returns a description with the number of commands.
 func (t *Tx) String() string { return fmt.Sprintf("MULTI(%d commands)", len(t.cmds)) }
 
 // Format prints String for every verb.

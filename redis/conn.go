@@ -121,7 +121,7 @@ func (c *Conn) do(ctx context.Context, cmd fdengine.Command) error {
 func (c *Conn) completed(cmd *Cmd, err error) error {
 	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
 	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.node.refusedAsFormerPrimary(err) {
-		return fmt.Errorf("%w: %w", ErrTxAborted, err) // another server has the keys by now, which watches nothing
+		return fmt.Errorf("%w: %w", ErrTxAborted, err) // the new primary does not watch the keys
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	c.node.cache.Written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort()                                          // the server must not go on with it
+		_ = c.conn.Abort()                                          // the server must not continue the command
 		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply proves nothing about each command
 			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
@@ -73,7 +73,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		c.lost = err
 	}
 	if r := resp.NewReader(raw.Reply); hold != 0 && ctx.Err() != nil && r.Null() {
-		return failure.Canceled(ctx, carry.Answered) // it had nothing
+		return failure.Canceled(ctx, carry.Answered) // it was unblocked without an element
 	}
 	return err
 }
@@ -112,7 +112,7 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 }
 
 // exchange writes r and reads its reply; fate is that of the error. skip is the length of the
-// reply's first r.spec.Skip frames, which stay in it for the verdict.
+// reply's first r.Settings.Skip frames, which stay in it for the verdict.
 func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
 	skipped := r.Settings.Skip
 	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
@@ -165,7 +165,7 @@ func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func
 	return func() error {
 		close(reply)
 		if !stop() {
-			<-gone // an unblocking on its way must not meet the next command
+			<-gone // a pending CLIENT UNBLOCK must not hit the next command
 		}
 		return cut
 	}

@@ -8,8 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -204,6 +206,38 @@ func (c *core) dispatchScan(ctx context.Context, cmd *Cmd) error {
 	return c.continueScan(ctx, cmd, at)
 }
 
+// dispatchScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
+func (c *core) dispatchScript(ctx context.Context, s *Script, cmd *Cmd) error {
+	began := time.Now()
+	if !c.dial.Handshake.Peer.Bare() {
+		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
+		var err error
+		if s.whole || cmd.class == carry.Replay {
+			err = c.dispatch(ctx, s.vouched(cmd))
+		} else if err = c.dispatch(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
+			err = cmd.err
+		}
+		var e *ServerError
+		var t *TxError
+		if !errors.As(err, &e) {
+			return err
+		}
+		// The ACL may allow EVAL but deny another command of the attempt, which then did not run.
+		fate := fdengine.FateOf(err)
+		denied := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
+		if !denied && (!e.unknownScript() || fate != carry.Answered) {
+			return err
+		}
+		if exists, _ := SliceOf(known, (*resp.Reader).Bool); len(exists) == 1 && exists[0] {
+			return err // the script itself replied NOSCRIPT
+		}
+	}
+	cmd.forget()
+	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
+	cmd.timeout = remaining(cmd.timeout, time.Since(began))
+	return c.dispatch(ctx, s.vouched(cmd))
+}
+
 // onNode calls f with the node that serves cmd; see router.on.
 func (c *core) onNode(cmd fdengine.Command, f func(*node) error) error {
 	if c.router != nil {
@@ -248,7 +282,7 @@ func (c *core) close() error {
 	return c.backend.abort()
 }
 
-// pushed hands a frame that answers nothing to OnPush.
+// pushed passes a push frame to OnPush.
 func (c *core) pushed(frame []byte) {
 	if c.options.OnPush != nil {
 		err := panics.Catch("OnPush", func() error { c.options.OnPush(frame); return nil })

@@ -172,7 +172,7 @@ func (r *roleChecker) run(ctx context.Context) {
 	}
 }
 
-// poll checks the server of the shared connection, for Addrs. There nobody announces a failover,
+// poll checks the server of the shared connection, for Addrs. No event announces a failover there,
 // and a demoted primary keeps serving reads.
 func (r *roleChecker) poll(ctx context.Context) {
 	c := r.node

@@ -1,22 +1,14 @@
 package redis
 
 import (
-	"bytes"
 	"context"
 	"encoding"
-	"errors"
-	"fmt"
-	"math"
 	"reflect"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // opScriptArgs starts a call without a name, which only encodes arguments.
@@ -101,124 +93,6 @@ func (c *typedCall) scalars(args []any) *typedCall {
 	return c
 }
 
-// Reply is the result of a script, whose type only the caller knows. Its methods work like those of
-// [Cmd]. For the zero Reply they return ErrNoReply.
-type Reply struct{ frame []byte }
-
-// NewReply returns the Reply of a server that answered with value, for test doubles. value is a
-// string, []byte, integer, float, bool, nil for a null, *ServerError, or a slice of such values or a
-// map of them with string keys. Any other type is ErrInvalidArgument.
-func NewReply(value any) (Reply, error) {
-	frame, err := appendReply(nil, value, 0)
-	if err != nil {
-		return Reply{}, fmt.Errorf("%w for NewReply: %w", ErrInvalidArgument, err)
-	}
-	return Reply{frame}, nil
-}
-
-// maxReplyDepth stops NewReply at a value that contains itself.
-const maxReplyDepth = 64
-
-// appendReply encodes value in RESP3.
-func appendReply(dst []byte, value any, depth int) (_ []byte, err error) {
-	if e, ok := value.(*ServerError); ok && e != nil {
-		text := strings.TrimSpace(e.Code + " " + e.Message)
-		return fmt.Appendf(dst, "!%d\r\n%s\r\n", len(text), text), nil
-	}
-	switch v := reflect.ValueOf(value); {
-	case depth > maxReplyDepth:
-		err = fmt.Errorf("values are nested more than %d deep", maxReplyDepth)
-	case value == nil:
-		dst = append(dst, "_\r\n"...)
-	case v.Kind() == reflect.String:
-		dst = resp.AppendBulkString(dst, v.String())
-	case v.Kind() == reflect.Bool:
-		dst = fmt.Appendf(dst, "#%c\r\n", strconv.FormatBool(v.Bool())[0])
-	case v.CanInt(), v.CanUint() && v.Uint() <= math.MaxInt64:
-		dst = fmt.Appendf(dst, ":%d\r\n", v.Convert(reflect.TypeFor[int64]()).Int())
-	case v.CanFloat():
-		text := strconv.FormatFloat(v.Float(), 'g', -1, v.Type().Bits())
-		dst = fmt.Appendf(dst, ",%s\r\n", strings.ToLower(strings.TrimPrefix(text, "+")))
-	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
-		dst = resp.AppendBulk(dst, v.Bytes())
-	case v.Kind() == reflect.Slice:
-		dst = resp.AppendArrayHeader(dst, v.Len())
-		for i := 0; i < v.Len() && err == nil; i++ {
-			dst, err = appendReply(dst, v.Index(i).Interface(), depth+1)
-		}
-	case v.Kind() == reflect.Map && v.Type().Key().Kind() == reflect.String:
-		pairs, _ := pairsOf(value) // only a struct can fail
-		dst = fmt.Appendf(dst, "%%%d\r\n", v.Len())
-		for i := 0; i < len(pairs) && err == nil; i++ {
-			dst, err = appendReply(dst, pairs[i], depth+1)
-		}
-	default:
-		err = fmt.Errorf("a server cannot reply with this %T", value)
-	}
-	return dst, err
-}
-
-func (d *decoder) reply() Reply {
-	if d.r.Null() {
-		d.fail(resp.ErrNull)
-		return Reply{}
-	}
-	frame, err := d.r.Raw()
-	d.fail(err)
-	return Reply{bytes.Clone(frame)}
-}
-
-// Reader reads a reply that the other methods do not fit.
-func (r Reply) Reader() resp.Reader { return resp.NewReader(r.frame) }
-
-// Int64 reads an integer, or text that is one.
-func (r Reply) Int64() (int64, error) {
-	d := decoder{r: r.Reader()}
-	return d.int(), r.failure(&d)
-}
-
-// Float64 reads a number, or text that is one.
-func (r Reply) Float64() (float64, error) {
-	d := decoder{r: r.Reader()}
-	return d.float(), r.failure(&d)
-}
-
-// Bool reads a boolean, 0, 1 or OK.
-func (r Reply) Bool() (bool, error) {
-	d := decoder{r: r.Reader()}
-	return d.bool(), r.failure(&d)
-}
-
-// Text reads any scalar.
-func (r Reply) Text() (string, error) {
-	d := decoder{r: r.Reader()}
-	return d.text(), r.failure(&d)
-}
-
-// Bytes returns a copy of any scalar.
-func (r Reply) Bytes() ([]byte, error) {
-	d := decoder{r: r.Reader()}
-	return d.textBytes(), r.failure(&d)
-}
-
-// Strings reads an array of scalars. A null element is empty.
-func (r Reply) Strings() ([]string, error) { return r.cmd().Strings() }
-
-// Int64s reads an array of integers. A null element is 0.
-func (r Reply) Int64s() ([]int64, error) { return SliceOf(r.cmd(), (*resp.Reader).Int) }
-
-// Any reads a value of any type; see [Cmd.Any].
-func (r Reply) Any() (any, error) { return r.cmd().Any() }
-
-func (r Reply) cmd() *Cmd { return &Cmd{answer: &answer{reply: r.frame, answered: r.frame != nil}} }
-
-func (r Reply) failure(d *decoder) error {
-	if r.frame == nil {
-		return ErrNoReply
-	}
-	return d.failure()
-}
-
 // EvalScript is like RunScript, but takes the arguments of [Cmd.Args] and returns the command with
 // its reply. A null reply is not an error.
 //
@@ -232,41 +106,9 @@ func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args 
 func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, addArgs func(*Cmd) *Cmd) (*Cmd, error) {
 	cmd := addArgs(s.EvalSha(keys))
 	if o.apply(cmd); c.hooks != nil {
-		return cmd, c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.runScript(ctx, s, cmd) })
+		return cmd, c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchScript(ctx, s, cmd) })
 	}
-	return cmd, c.runScript(ctx, s, cmd)
-}
-
-// runScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
-func (c *core) runScript(ctx context.Context, s *Script, cmd *Cmd) error {
-	began := time.Now()
-	if !c.dial.Handshake.Peer.Bare() {
-		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
-		var err error
-		if s.whole || cmd.class == carry.Replay {
-			err = c.dispatch(ctx, s.vouched(cmd))
-		} else if err = c.dispatch(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
-			err = cmd.err
-		}
-		var e *ServerError
-		var t *TxError
-		if !errors.As(err, &e) {
-			return err
-		}
-		// A user may have the right to EVAL and to nothing else that was asked: then nothing has run.
-		fate := fdengine.FateOf(err)
-		mayNot := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
-		if !mayNot && (!e.unknownScript() || fate != carry.Answered) {
-			return err
-		}
-		if is, _ := SliceOf(known, (*resp.Reader).Bool); len(is) == 1 && is[0] {
-			return err // the script itself replied NOSCRIPT
-		}
-	}
-	cmd.forget()
-	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
-	cmd.timeout = remaining(cmd.timeout, time.Since(began))
-	return c.dispatch(ctx, s.vouched(cmd))
+	return cmd, c.dispatchScript(ctx, s, cmd)
 }
 
 // FunctionListQuery holds the options of FunctionList.

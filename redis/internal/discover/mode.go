@@ -12,7 +12,7 @@ import (
 // Mode is the result of asking a server what kind it is.
 type Mode struct {
 	Addr string // of the server; empty: none answered
-	Mode string // standalone, cluster or sentinel; empty: it does not say
+	Mode string // standalone, cluster or sentinel; empty if the server does not report it
 	Err  error  // the last failure, if none answered
 }
 
