@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/requestid"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -127,8 +128,11 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 		return 0, nil, err
 	}
 	// A known outage fails the batch as a whole. Once it is under way, its jobs wait for a new leader.
-	if _, err := s.BriefGet(r.Context(), "batch"); err != nil {
-		return 0, nil, err
+	// The check costs a round trip, so a connected client skips it.
+	if engine := s.Engine().Stats(); engine.Addr == "" || engine.Outage > 0 {
+		if _, err := s.BriefGet(r.Context(), "batch"); err != nil {
+			return 0, nil, err
+		}
 	}
 	answer := batchResults{Results: make([]batchResult, len(objects))}
 	var positions []int // of the jobs in flight
@@ -143,7 +147,11 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 			if j.ID == "" {
 				j.ID = rand.Text()
 			}
-			if positions = append(positions, i); !yield(&jobs.Submission{Job: j, Replace: q.RequestID}) {
+			next := &jobs.Submission{Job: j}
+			if q.Replace {
+				next.Replace = requestid.Derive(q.RequestID, "replace") // as in Client.Replace
+			}
+			if positions = append(positions, i); !yield(next) {
 				return
 			}
 		}

@@ -48,6 +48,25 @@ func TestABatchHasAResultForEachJob(t *testing.T) {
 	require.Equal(t, "q", f.await("y", jobs.Waiting).Queue)
 }
 
+func TestAReplaceIsRecognizedWhicheverWayItIsRepeated(t *testing.T) {
+	f := newFixture(t)
+	const replace = `{"id":"a","replace":true,"request_id":"r"}`
+	require.Equal(t, 1.0, f.want(200, "POST", "/jobs/batch", `{"jobs":[`+replace+`]}`)["created"])
+	f.want(204, "DELETE", "/jobs/a", "")
+	require.Equal(t, "canceled", f.want(200, "POST", "/jobs", replace)["state"])
+	s, err := f.c.WithRequestID("r").Replace(t.Context(), jobs.Job{ID: "a", Queue: "default"})
+	require.NoError(t, err)
+	require.Equal(t, jobs.Canceled, s.State)
+}
+
+func TestABatchSendsOnlyItsJobsToAConnectedLeader(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "default"})
+	before := f.c.Engine().Stats().Accepted
+	f.want(200, "POST", "/jobs/batch", `{"jobs":[{},{}]}`)
+	require.Equal(t, before+2, f.c.Engine().Stats().Accepted)
+}
+
 func TestABatchBeyondItsLimitsSubmitsNothing(t *testing.T) {
 	f := newFixture(t)
 	f.want(413, "POST", "/jobs/batch", `{"jobs":[{}`+strings.Repeat(",{}", maxBatch)+`]}`)

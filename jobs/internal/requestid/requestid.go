@@ -1,0 +1,14 @@
+// Package requestid derives the request ids that are sent to the server from those that users choose.
+package requestid
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+)
+
+// Derive returns the id for an operation and its target. Servers store the result, so it must never change.
+func Derive(id string, scope ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", id, scope))
+	return hex.EncodeToString(sum[:16])
+}
