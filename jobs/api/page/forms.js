@@ -12,6 +12,7 @@ async function submitJob() {
     tries: +$("new-tries").value, timeout_ms: Math.round($("new-timeout").value * 1000),
     payload_base64: btoa(Array.from(payload, b => String.fromCharCode(b)).join("")),
   })
+  if (replace) formID = "" // a further replacement is a new request
   await lookUp(encodeURIComponent(id))
   if (["done", "failed", "canceled"].includes(state)) {
     throw new Error(`Job ${visible(id)} already exists and will not run: its state is ${state}. Replace it, or choose another id.`)
