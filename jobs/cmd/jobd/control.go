@@ -80,27 +80,35 @@ func forEachArg(s std, past string, change func(*jobs.Client, context.Context, s
 }
 
 func queueListCommand(s std) *cobra.Command {
-	return withClient(s, &cobra.Command{
-		Use: "list", Short: "Show each queue's state and job counts", Example: "  jobd queue list", Args: cobra.NoArgs,
-	}, func(ctx context.Context, client *jobs.Client, _ []string) error {
+	c := &cobra.Command{
+		Use: "list", Short: "Show each queue's state and job counts", Example: "  jobd queue list\n  jobd queue list --wide", Args: cobra.NoArgs,
+	}
+	wide := c.Flags().Bool("wide", false, "add the jobs that wait for a retry, the longest wait and the limits")
+	return withClient(s, c, func(ctx context.Context, client *jobs.Client, _ []string) error {
 		stats, err := client.Stats(ctx)
 		if err != nil {
 			return err
 		}
 		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "QUEUE\tSTATE\tWAITING\tDELAYED\tRUNNING\tFAILED\tDONE\tRETRYING\tLONGEST-WAIT\tMAX-RUNNING\tMAX-RATE")
+		fmt.Fprint(table, "QUEUE\tSTATE\tWAITING\tDELAYED\tRUNNING\tFAILED\tDONE")
+		if *wide {
+			fmt.Fprint(table, "\tRETRYING\tLONGEST-WAIT\tMAX-RUNNING\tMAX-RATE")
+		}
+		fmt.Fprintln(table)
 		for _, q := range stats.Queues {
 			state := "active"
 			if _, paused := slices.BinarySearch(stats.Paused, q.Name); paused {
 				state = "paused"
 			}
-			var wait time.Duration
-			if !q.Oldest.IsZero() {
-				wait = max(0, time.Since(q.Oldest).Round(time.Second))
+			fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d", text.Terminal(q.Name), state, q.Waiting, q.Delayed, q.Running, q.Failed, q.Done)
+			if *wide {
+				var wait time.Duration
+				if !q.Oldest.IsZero() {
+					wait = max(0, time.Since(q.Oldest).Round(time.Second))
+				}
+				fmt.Fprintf(table, "\t%d\t%v\t%s\t%s", q.Retrying, wait, formatLimit(float64(q.Limits.Running), ""), formatLimit(q.Limits.Rate, "/s"))
 			}
-			fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%v\t%s\t%s\n", text.Terminal(q.Name), state,
-				q.Waiting, q.Delayed, q.Running, q.Failed, q.Done, q.Retrying, wait,
-				formatLimit(float64(q.Limits.Running), ""), formatLimit(q.Limits.Rate, "/s"))
+			fmt.Fprintln(table)
 		}
 		return table.Flush()
 	})

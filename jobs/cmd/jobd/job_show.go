@@ -43,7 +43,7 @@ func printJob(w io.Writer, j *jobs.Record) error {
 	var b bytes.Buffer
 	field := func(name, value string) {
 		for line := range strings.Lines(value) {
-			fmt.Fprintf(&b, "%-11s%s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
+			fmt.Fprintf(&b, "%-9s %s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
 			name = ""
 		}
 	}
@@ -65,11 +65,11 @@ func printJob(w io.Writer, j *jobs.Record) error {
 		field("timeout:", j.Timeout.String())
 	}
 	field("worker:", text.Terminal(j.Worker))
-	field("payload:", string(j.Payload))
-	field("output:", string(j.Output))
 	for _, e := range j.Errors {
 		field("error:", fmt.Sprintf("run %d at %s on %s\n%s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker), e.Output))
 	}
+	field("payload:", string(j.Payload))
+	field("output:", string(j.Output)) // last, so that scripts can read it to the end
 	_, err := b.WriteTo(w)
 	return err
 }

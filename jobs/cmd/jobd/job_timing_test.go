@@ -33,7 +33,7 @@ func TestTimingLimitsAndHistoryFromTheCommandLine(t *testing.T) {
 	require.Empty(t, lease())
 	cli(exitDone, "job run a", "ready a")
 	require.NoError(t, c.Fail(t.Context(), &lease()[0], []byte("boom\x1b")))
-	cli(exitDone, "job get a", `(?s)submitted: 2.*started: +2.*error: +run 1 at 2\S+ on w\n +boom\\x1b`)
+	cli(exitDone, "job get a", `(?s)^id: {7}a\n.*submitted: 2.*started: +2.*error: +run 1 at 2\S+ on w\n +boom\\x1b\npayload:  one\noutput:   boom\\x1b\n$`)
 	cli(exitDone, "job list --retrying --times", `^ID.*\na +q +waiting +1/16 +2\S+ +2\S+ +- +boom\\x1b\n$`)
 	cli(exitDone, "job list --newest --limit 1", `\na +q`)
 	cli(exitFailed, "job reschedule a", "due delay")
@@ -44,7 +44,8 @@ func TestTimingLimitsAndHistoryFromTheCommandLine(t *testing.T) {
 	cli(exitDone, "queue limit q --max-running 3", `running: +3\nmax rate: +none`)
 	cli(exitDone, "queue limit q --max-rate 2.5", `running: +3\nmax rate: +2.5/s`)
 	cli(exitFailed, "queue limit q --max-rate NaN", "rate")
-	cli(exitDone, "queue list", `q +active +0 +1 +0 +0 +0 +1 +0s +3 +2.5/s`)
+	cli(exitDone, "queue list", `FAILED +DONE\n.*\nq +active +0 +1 +0 +0 +0\n$`)
+	cli(exitDone, "queue list --wide", `q +active +0 +1 +0 +0 +0 +1 +0s +3 +2.5/s`)
 	cli(exitDone, "queue limit q --max-rate 0", `running: +3\nmax rate: +none`)
 
 	const replace = "job submit two --queue q --id a --replace --request-id r"
