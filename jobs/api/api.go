@@ -41,17 +41,23 @@ func New(c *jobs.Client) http.Handler {
 // routes returns the routes of openapi.json by their patterns.
 func routes(c *jobs.Client) map[string]route {
 	s, list := service{c}, strings.Fields
+	bulk := func(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) route {
+		return route{
+			handler: s.inBulk(change), params: list("queue state all request_id"), bulk: true,
+			lacks: list("id ids job_ids jobs filter where retrying before after since older_than count limit due tries priority dry_run"),
+		}
+	}
 	all := map[string]route{
 		"POST /jobs": {
 			handler: s.submit, body: maxBody, lenient: true,
 			params: list("id queue priority due tries backoff_ms timeout_ms"), lacks: list("payload payload_base64 replace wait_ms"),
 		},
-		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count"), lacks: list("id"), lenient: true},
+		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count limit"), lacks: list("id"), lenient: true},
 		"POST /jobs/batch": {handler: s.submitBatch, body: maxBatchBody},
 		"POST /leases":     {handler: newLeaser(c).serve, body: maxBody},
 
-		"POST /jobs/retry":  {handler: s.inBulk((*jobs.Client).RetryAll), params: list("queue state all request_id")},
-		"POST /jobs/cancel": {handler: s.inBulk((*jobs.Client).CancelAll), params: list("queue state all request_id")},
+		"POST /jobs/retry":  bulk((*jobs.Client).RetryAll),
+		"POST /jobs/cancel": bulk((*jobs.Client).CancelAll),
 		"GET /retention":    {handler: s.retention, lenient: true},
 		"PUT /retention":    {handler: s.setRetention, params: list("done_ms failed_ms request_id"), body: maxBody, lenient: true},
 
@@ -79,10 +85,10 @@ func routes(c *jobs.Client) map[string]route {
 	ofJob("POST", "/run", route{handler: s.runNow, params: once})
 	ofJob("POST", "/reschedule", route{handler: s.reschedule, params: once, body: maxBody})
 
-	ofJob("POST", "/renew", route{handler: s.renew, params: list("token lease_ms"), body: maxBody, lenient: true})
-	ofJob("POST", "/done", route{handler: s.done, params: list("token output"), lacks: list("output_base64"), body: maxBody, lenient: true})
+	ofJob("POST", "/renew", route{handler: s.renew, params: list("lease_ms"), body: maxBody, lenient: true})
+	ofJob("POST", "/done", route{handler: s.done, params: list("output"), lacks: list("output_base64"), body: maxBody, lenient: true})
 	ofJob("POST", "/fail", route{
-		handler: s.fail, params: list("token output retry retry_after_ms"), lacks: list("output_base64 due"), body: maxBody, lenient: true,
+		handler: s.fail, params: list("output retry retry_after_ms"), lacks: list("output_base64 due"), body: maxBody, lenient: true,
 	})
 	ofJob("POST", "/snooze", route{handler: s.snooze, body: maxBody})
 	ofJob("POST", "/release", route{handler: s.release, body: maxBody})

@@ -46,7 +46,7 @@ func TestMistakenRequestsChangeNothing(t *testing.T) {
 		"/jobs/a/done": {`{}`, `{"token":"1.5"}`, `{"token":"1","output":"a","output_base64":"YQ=="}`},
 		"/queue/pause": {""}, "/jobs/cancel": {""}, "/jobs/cancel?queue=": {""},
 
-		"/jobs/cancel?all=true":                   {`{"state":"failed"}`},
+		"/jobs/cancel?all=true":                   {`{"status":"failed"}`},
 		"/jobs/cancel?all=true&queue=q":           {""},
 		"/jobs/cancel?all=true&queue=%zz":         {""},
 		"/jobs/cancel?queue=default&queue=q":      {""},

@@ -23,10 +23,11 @@ func (s service) get(r *http.Request) (int, any, error) {
 
 func (s service) list(r *http.Request) (int, any, error) {
 	after, badAfter := numberParam(r, "after", 0)
-	count, badCount := numberParam(r, "count", 0)
+	limit, badLimit := numberParam(r, "limit", 0)
+	count, badCount := numberParam(r, "count", min(limit, wire.MaxCount))
 	newest, badOrder := switchParam(r, "order", "oldest", "newest")
 	retrying, badFilter := switchParam(r, "retrying", "false", "true")
-	if err := errors.Join(badAfter, badCount, badOrder, badFilter); err != nil {
+	if err := errors.Join(badAfter, badLimit, badCount, badOrder, badFilter); err != nil {
 		return 0, nil, err
 	}
 	p, err := s.List(r.Context(), wire.List{

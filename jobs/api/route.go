@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ type route struct {
 	lacks   []string // names that a client might expect to have an effect here
 	body    int64    // limit of the JSON body that the handler decodes; 0 = it takes none
 	lenient bool     // released servers ignored unknown input here, so such requests must still succeed
+	bulk    bool     // like lenient, but only for the fields of a body
 }
 
 const (
@@ -32,11 +34,21 @@ const (
 
 // synonyms maps the names that other APIs use to ours. Never written.
 var synonyms = map[string]string{
-	"status": "state", "limit": "count", "size": "count", "per_page": "count", "page_size": "count",
+	"status": "state", "size": "count", "per_page": "count", "page_size": "count",
 	"offset": "after", "page": "after", "cursor": "after", "next": "after", "sort": "order", "newest": "order",
 	"job_id": "id", "queue_name": "queue", "attempts": "tries", "max_attempts": "tries", "retries": "tries",
 	"run_at": "due", "delay": "due", "delay_ms": "due", "error": "output", "result": "output",
 }
+
+// defaults are parameters of other APIs with the values that ask for what we do anyway. Never written.
+var defaults = strings.Fields(`page=0 page=1 offset=0 cursor=0 next=0 order=asc sort=asc sort=oldest newest=false
+	delay=0 delay_ms=0 timeout=0 backoff=0 wait=0 wait=false wait_ms=0 replace=false all=false`)
+
+// The kinds of input, as messages name them.
+const (
+	queryParameter = "query parameter"
+	bodyField      = "body field"
+)
 
 // ignoredHeaders would change the meaning of a request if they were supported. Never written.
 var ignoredHeaders = []string{
@@ -69,7 +81,7 @@ type input struct {
 }
 
 func (in *input) read() error {
-	if err := in.readPairs("query parameter", in.request.URL.RawQuery); err != nil {
+	if err := in.readPairs(queryParameter, in.request.URL.RawQuery); err != nil {
 		return err
 	}
 	if in.body == 0 {
@@ -95,7 +107,7 @@ func (in *input) readPairs(kind, encoded string) error {
 		parsed, err := url.ParseQuery(pair)
 		if err != nil {
 			for part := range strings.SplitSeq(pair, ";") {
-				if name, _, _ := strings.Cut(part, "="); !in.lenient || in.resembles(name) != "" {
+				if name, _, _ := strings.Cut(part, "="); !in.tolerates(kind) || in.resembles(name) != "" {
 					return fmt.Errorf("%s %.40q is malformed: separate parameters with &, and write ; as %%3B and %% as %%25", kind, pair)
 				}
 			}
@@ -114,29 +126,50 @@ func (in *input) readPairs(kind, encoded string) error {
 func (in *input) readStrayBody() error {
 	body, err := io.ReadAll(io.LimitReader(in.request.Body, maxStrayBody))
 	switch body = trimJSON(body); {
-	case err != nil || len(body) == 0 || string(body) == "{}":
+	case err != nil || isEmptyBody(body):
 		return err
-	case !in.lenient:
+	case !in.tolerates(bodyField):
 		return errors.New("unexpected body: this route takes only query parameters")
-	case body[0] != '{' || !json.Valid(body):
-		return in.readPairs("body field", string(body))
+	case body[0] == '{' && json.Valid(body):
+	case in.bulk && (body[0] == '{' || body[0] == '['): // probably a selection of jobs
+		return fmt.Errorf("unexpected body: want an object of at most %d bytes, or none", maxStrayBody)
+	default:
+		return in.readPairs(bodyField, string(body))
 	}
 	for name, raw := range members(body) {
 		value := string(raw)
-		if raw[0] == '"' {
+		switch {
+		case value == "null":
+			continue
+		case raw[0] == '"':
 			value = unquote(raw)
-		} else if slices.Contains(in.params, name) && (raw[0] == '{' || raw[0] == '[' || raw[0] == 'n') {
+		case slices.Contains(in.params, name) && (raw[0] == '{' || raw[0] == '['):
 			return fmt.Errorf("%s: got %s, want a single value", name, jsonKind(raw))
 		}
-		if err := in.add("body field", name, value); err != nil {
+		if err := in.add(bodyField, name, value); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// isEmptyBody recognizes the forms in which HTTP libraries send no data.
+func isEmptyBody(body []byte) bool {
+	return slices.Contains([]string{"", "{}", "[]", `""`, "null"}, string(bytes.Join(bytes.Fields(body), nil)))
+}
+
+// tolerates reports whether unknown input of a kind gets a warning instead of an error.
+func (rt route) tolerates(kind string) bool { return rt.lenient || rt.bulk && kind == bodyField }
+
 func (in *input) add(kind, name, value string) error {
+	if in.lenient && slices.Contains(defaults, name+"="+strings.ToLower(value)) {
+		in.ignore(kind, name)
+		return nil
+	}
 	if slices.Contains(in.params, name) {
+		if value == "" && in.values.Has(name) && in.tolerates(kind) {
+			return nil
+		}
 		inPath := in.request.PathValue(name)
 		if in.values.Has(name) && in.values.Get(name) != value || inPath != "" && value != "" && inPath != value {
 			return errTwice(name)
@@ -145,7 +178,7 @@ func (in *input) add(kind, name, value string) error {
 		return nil
 	}
 	switch meant := in.resembles(name); {
-	case in.lenient && (meant == "" || value == ""):
+	case in.tolerates(kind) && (meant == "" || value == ""):
 		in.ignore(kind, name)
 		return nil
 	case slices.Contains(in.params, meant):

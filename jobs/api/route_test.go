@@ -32,42 +32,51 @@ func TestInputInTheOtherPlaceIsUsed(t *testing.T) {
 	for _, body := range []string{`{"queue":"other"}`, "queue=other"} {
 		require.Empty(t, f.want(200, "GET", "/jobs", body)["jobs"])
 	}
-	f.finish(204, f.lease(`{"queue":"mail"}`)[0], "fail?retry=false", "")
+	f.finish(204, f.lease(`{"queue":"mail"}`)[0], "fail?retry=false&token=of-a-gateway", "")
 	require.Equal(t, 1, f.await("a", jobs.Failed).Runs)
+	f.submit(jobs.Job{ID: "b", Queue: "default"})
+	require.Len(t, f.want(200, "GET", "/jobs?limit=1", "")["jobs"], 1)
+	require.Equal(t, 0.0, f.want(200, "POST", "/jobs/cancel?all=true", `{"state":"running"}`)["count"])
 }
 
 func TestInputThatWouldBeMisreadIsRefused(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default"})
 	for request, want := range map[string]string{
-		"POST /jobs null":                             "got null, want an object",
-		"POST /leases null":                           "got null",
-		"PUT /retention null":                         "got null",
-		`POST /jobs?queue=mail {"queue":"sms"}`:       "queue is given twice",
-		`POST /jobs {"queue":"mail","Queue":"sms"}`:   "queue is given twice",
-		`POST /jobs {"payload":1,"payload":2}`:        "payload is given twice",
-		"POST /jobs {\"id\":\"gr\xfcn\"}":             "id is not valid UTF-8",
-		`POST /jobs {"id":"\ud83d"}`:                  "id is not valid UTF-8",
-		`POST /leases {"queues":["\udc00"]}`:          "queues is not valid UTF-8",
-		"POST /jobs?qeue=mail {}":                     "did you mean queue?",
-		"POST /jobs?timeout=5 {}":                     "did you mean timeout_ms?",
-		"POST /jobs?payload=1 {}":                     `"payload"`,
-		"POST /jobs?tries=many {}":                    "want an integer",
-		"POST /leases?queue=mail {}":                  "takes none",
-		"GET /jobs?queue=a;b":                         "malformed",
-		"GET /jobs?x=1;queue=a":                       "malformed",
-		"GET /jobs?queue=100%":                        "malformed",
-		"GET /jobs?state=failed&state=done":           "state is given twice",
-		"GET /jobs?status=failed":                     "did you mean state?",
-		"GET /jobs?Queue=q":                           "did you mean queue?",
-		"GET /jobs?order=desc":                        "want oldest or newest",
-		"GET /jobs?retrying=yes":                      "want false or true",
-		"DELETE /jobs/a?id=b":                         "id is given twice",
-		"DELETE /job?id=a&id=b":                       "id is given twice",
-		"DELETE /jobs/a?state=failed":                 `"state"`,
-		`POST /jobs/a/retry {"delay_ms":5}`:           `"delay_ms"`,
-		`POST /queues/default/pause {"queue":"mail"}`: "queue is given twice",
-		`POST /jobs/a/run {"delay_ms":5}`:             "unexpected body",
+		"POST /jobs null":                              "got null, want an object",
+		"POST /leases null":                            "got null",
+		"PUT /retention null":                          "got null",
+		`POST /jobs?queue=mail {"queue":"sms"}`:        "queue is given twice",
+		`POST /jobs {"queue":"mail","Queue":"sms"}`:    "queue is given twice",
+		`POST /jobs {"payload":1,"payload":2}`:         "payload is given twice",
+		"POST /jobs {\"id\":\"gr\xfcn\"}":              "id is not valid UTF-8",
+		`POST /jobs {"id":"\ud83d"}`:                   "id is not valid UTF-8",
+		`POST /leases {"queues":["\udc00"]}`:           "queues is not valid UTF-8",
+		"POST /jobs?qeue=mail {}":                      "did you mean queue?",
+		"POST /jobs?timeout=5 {}":                      "did you mean timeout_ms?",
+		"POST /jobs?payload=1 {}":                      `"payload"`,
+		"POST /jobs?tries=many {}":                     "want an integer",
+		"POST /leases?queue=mail {}":                   "takes none",
+		"GET /jobs?queue=a;b":                          "malformed",
+		"GET /jobs?x=1;queue=a":                        "malformed",
+		"GET /jobs?queue=100%":                         "malformed",
+		"GET /jobs?state=failed&state=done":            "state is given twice",
+		"GET /jobs?status=failed":                      "did you mean state?",
+		"GET /jobs?Queue=q":                            "did you mean queue?",
+		"GET /jobs?order=desc":                         "want oldest or newest",
+		"GET /jobs?retrying=yes":                       "want false or true",
+		"DELETE /jobs/a?id=b":                          "id is given twice",
+		"DELETE /job?id=a&id=b":                        "id is given twice",
+		"DELETE /jobs/a?state=failed":                  `"state"`,
+		`POST /jobs/a/retry {"delay_ms":5}`:            `"delay_ms"`,
+		`POST /queues/default/pause {"queue":"mail"}`:  "queue is given twice",
+		"GET /jobs?page=2":                             "did you mean after?",
+		`POST /jobs/cancel?all=true {"ids":["b"]}`:     `"ids"`,
+		`POST /jobs/cancel?all=true ["b"]`:             "want an object",
+		`POST /jobs/cancel?all=true {"queue":"b"}`:     "either queue",
+		`POST /jobs/cancel?all=true {"stat":"failed"}`: "did you mean state?",
+		`POST /jobs/cancel?all=true&older=1`:           `"older"`,
+		`POST /jobs/a/run {"delay_ms":5}`:              "unexpected body",
 	} {
 		parts := strings.SplitN(request+" ", " ", 3)
 		require.Contains(t, f.want(400, parts[0], parts[1], parts[2])["error"], want, request)
@@ -97,6 +106,14 @@ func TestHarmlessInputKeepsItsStatus(t *testing.T) {
 		{"GET", "/jobs/a?id=a&%0d%0a%ff", "", "Accept", "*/*", 200, `ignored the query parameter "\r\n\xff"`},
 		{"GET", "/healthz?a;b", "", "Accept", "*/*", 200, `ignored the query parameter "a;b"`},
 		{"POST", "/queues/q/pause", `{"reason":"outage"}`, "Accept", "*/*", 204, `ignored the body field "reason"`},
+		{"GET", "/jobs?order=asc&queue=q&queue=", "", "Accept", "*/*", 200, `ignored the query parameter "order"`},
+		{"GET", "/jobs?page=1&limit=5", "", "Accept", "*/*", 200, `ignored the query parameter "page"`},
+		{"GET", "/jobs?offset=0", `{"state":null}`, "Accept", "*/*", 200, `ignored the query parameter "offset"`},
+		{"POST", "/jobs?delay=0", `{}`, "Accept", "*/*", 201, `ignored the query parameter "delay"`},
+		{"POST", "/jobs/retry?queue=q", `{"queue":"q"}`, "Accept", "*/*", 200, ""},
+		{"POST", "/jobs/retry?all=true", "null", "Accept", "*/*", 200, ""},
+		{"POST", "/jobs/cancel?queue=q", `{"reason":"outage"}`, "Accept", "*/*", 200, `ignored the body field "reason"`},
+		{"POST", "/jobs/a/run", "{ }", "Accept", "*/*", 204, ""},
 		{"DELETE", "/jobs/a", "{}", "If-Match", `"1"`, 204, "ignored the header If-Match"},
 	} {
 		w := f.send(c.method, c.path, c.body, c.header, c.value)
