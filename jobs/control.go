@@ -3,12 +3,11 @@ package jobs
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/requestid"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -27,8 +26,7 @@ func (c *Client) idFor(scope ...string) string {
 	if c.requestID == "" {
 		return rand.Text()
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", c.requestID, scope))
-	return hex.EncodeToString(sum[:16])
+	return requestid.Derive(c.requestID, scope...)
 }
 
 // Cancel ends a waiting, running or failed job. Errors: [ErrNotFound], [ErrEnded].
