@@ -23,8 +23,8 @@ type LeaseOptions struct {
 	Timeout time.Duration // of each run, unless the job's own is shorter; 0 = none
 	// RequestID lets the caller repeat the call and get the same jobs; empty = a random one.
 	RequestID string
-	// Confirm promises a Renew before a job's last try (Runs == Tries) begins. If the lease expires
-	// without one, the try is not spent.
+	// Confirm promises a call of [Client.Confirm] before a job's last try (Runs == Tries) begins. If
+	// the lease expires without one, the try is not spent.
 	Confirm bool
 }
 
@@ -100,3 +100,15 @@ func (c *Client) Snooze(ctx context.Context, j *Record, delay time.Duration) err
 
 // Release hands a job back for another worker, without spending a try. It is a [Client.Snooze] of zero.
 func (c *Client) Release(ctx context.Context, j *Record) error { return c.Snooze(ctx, j, 0) }
+
+// Confirm is the [Client.Renew] that precedes a job's last try; see [LeaseOptions]. Call it before the
+// job starts, and do not start the job after [ErrStale]: Confirm has then handed it back if it could.
+func (c *Client) Confirm(ctx context.Context, j *Record, d time.Duration) error {
+	err := c.Renew(ctx, j, d)
+	if errors.Is(err, ErrStale) {
+		// An earlier send may have spent the try, with the lease expiring before the retry found the
+		// queue at its limit. In every other case the server refuses this too.
+		_ = c.Release(ctx, j)
+	}
+	return err
+}

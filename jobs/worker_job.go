@@ -26,7 +26,7 @@ var errHandBack = &delayError{error: ErrStopped, snooze: true}
 // work runs and reports one job. Until chaining ends, it returns the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
 	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
-	if j.Runs >= j.Tries && !r.isOverdue() && errors.Is(r.results.Renew(r.reporting, j, r.Lease), ErrStale) {
+	if j.Runs >= j.Tries && !r.isOverdue() && errors.Is(r.results.Confirm(r.reporting, j, r.Lease), ErrStale) {
 		return nil
 	}
 	if r.isOverdue() { // the job has not run, so it must not fail where hand-backs are unsupported

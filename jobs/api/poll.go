@@ -140,7 +140,7 @@ func confirm(ctx context.Context, c *jobs.Client, leased []jobs.Record, d time.D
 	var wg sync.WaitGroup
 	for i := range leased {
 		if j := &leased[i]; j.Runs >= j.Tries {
-			wg.Go(func() { errs[i] = c.Renew(ctx, j, d) })
+			wg.Go(func() { errs[i] = c.Confirm(ctx, j, d) })
 		}
 	}
 	wg.Wait()
