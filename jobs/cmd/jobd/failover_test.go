@@ -149,14 +149,14 @@ func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
 	const file = "../../queue/limits.go"
 	source, err := os.ReadFile(file)
 	require.NoError(t, err)
-	const check = "if j := s.find(q.ID); j != nil && j.hash == sum {"
+	const check = "if j := s.find(q.ID);"
 	require.Contains(t, string(source), check) // before the skip, so that make test notices a stale patch
 	if !*control {
 		t.Skip("make failover runs it")
 	}
 	dir := t.TempDir()
 	without := filepath.Join(dir, "limits.go")
-	require.NoError(t, os.WriteFile(without, []byte(strings.Replace(string(source), check, "if j := (*job)(nil); j != nil {", 1)), 0o600))
+	require.NoError(t, os.WriteFile(without, []byte(strings.Replace(string(source), check, "if j := (*job)(nil);", 1)), 0o600))
 	real, err := filepath.Abs(file)
 	require.NoError(t, err)
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{real: without}})
