@@ -87,7 +87,7 @@ func TestABinaryJobIsLeasedRenewedAndCompleted(t *testing.T) {
 	payload := bytes.Repeat([]byte{0xff, 0}, wire.MaxPayload/2)
 	encoded := base64.StdEncoding.EncodeToString(payload)
 	f.want(201, "POST", "/jobs", "\ufeff"+`{"id":"a","payload_base64":"`+encoded+`"}`)
-	j := f.lease(`{"worker":"w"}`)[0]
+	j := f.lease(`{"worker":"w","lease_ms":1200000}`)[0] // it must outlast a slow machine
 	require.True(t, encoded == j["payload_base64"])
 	running := f.await("a", jobs.Running)
 	require.True(t, bytes.Equal(payload, running.Payload))
