@@ -169,13 +169,15 @@ func (l *ledger) ranInOrder(j *wire.Record) {
 func (l *ledger) audit(listing []wire.Record, began, retainedSince time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	listed := map[string]bool{}
+	listed, indexes := map[string]bool{}, map[string]uint64{}
 	for _, j := range listing {
-		if listed[j.ID] {
+		// A job that is replaced between two pages is listed again. sawGeneration checks those indexes.
+		e := l.observeLocked(j.ID, j.Index)
+		replacement := e != nil && e.generations != nil && j.Index > indexes[j.ID]
+		if listed[j.ID] && !replacement {
 			l.flagLocked(duplicated, j.ID, "is listed twice")
 		}
-		listed[j.ID] = true
-		l.observeLocked(j.ID, j.Index)
+		listed[j.ID], indexes[j.ID] = true, j.Index
 	}
 	for id, e := range l.mu.jobs {
 		forgettable := len(e.runs) > 0 && e.sent.Before(retainedSince)
