@@ -104,9 +104,17 @@ func eachMember(members []*member, f func(*member)) {
 }
 
 func (b *broadcast) run(ctx context.Context) ([]byte, error) {
-	r, c, e := b.router, b.cmd, b.cmd.entry
+	r, e := b.router, b.cmd.entry
 	if r.closing.Load() {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
+	}
+	if e.Rescue == command.Interrupts && r.shards.Load().Covered() == 0 {
+		if _ = r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // busy seeds give no slot map
+			one := b.copyOfCmd()
+			if answered, err := r.any().sendDirect(ctx, r.options.seeds(), one); answered {
+				return one.reply, err
+			}
+		}
 	}
 	if err := r.awaitTopology(ctx); err != nil {
 		return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -132,7 +140,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		targets = slices.DeleteFunc(slices.Clone(b.members), func(m *member) bool { return e.Scope == command.AllShards && !m.view.Self.Master })
 	}
 	eachMember(targets, func(m *member) {
-		one := &Cmd{args: c.args, entry: e, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: c.fast}
+		one := b.copyOfCmd()
 		if m.err = m.do(ctx, one); m.err == nil {
 			m.reply = one.reply
 		}
@@ -148,6 +156,12 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		})
 	}
 	return b.outcome(ctx, targets)
+}
+
+// copyOfCmd returns the command for one node.
+func (b *broadcast) copyOfCmd() *Cmd {
+	c := b.cmd
+	return &Cmd{args: c.args, entry: c.entry, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: c.fast}
 }
 
 // concerns reports whether a node of some view has to be contacted.
@@ -311,6 +325,9 @@ func (m *member) connect(ctx context.Context) error {
 }
 
 func (m *member) do(ctx context.Context, cmd *Cmd) error {
+	if m.shared != nil && cmd.described().Rescue != command.NoRescue {
+		return m.shared.rescue(ctx, cmd)
+	}
 	if m.shared != nil {
 		return m.shared.engine.Do(ctx, cmd)
 	}

@@ -216,6 +216,10 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 	}
 	send := func(master *node) error { return master.engine.Do(ctx, sent) }
 	err := r.on(cmd, send)
+	if m, ok := sent.(*wrappedScript); ok && m.needsUnwrapping(err) {
+		bare, master := r.unwrap(m)
+		return master.engine.Do(ctx, bare)
+	}
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx) == nil {
 		return r.on(cmd, send) // the cluster may turn out to have a single shard
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -15,12 +16,17 @@ import (
 // which it must not run again.
 //
 // If the user lacks MULTI, the script runs by itself. A redirect is then its final reply, unless it
-// may run twice.
+// may run twice. The same holds when it is resent as a bareScript.
 type wrappedScript struct {
 	*Cmd
 	tx   Tx
 	one  [1]*Cmd             // of tx
 	done fdengine.Completion // of the Cmd
+
+	router   *router       // set with done
+	deadline time.Time     // of the whole call; zero: none
+	redirect fdengine.Hint // the last one that it followed
+	full     bool          // OOM aborted the transaction
 }
 
 // wrapForCluster returns the command and completion that the router submits in place of cmd and
@@ -52,14 +58,37 @@ func wrapForCluster(cmd fdengine.Command, done fdengine.Completion) (fdengine.Co
 	}
 	m := &wrappedScript{Cmd: c, one: [1]*Cmd{c}, done: done}
 	m.tx.cmds = m.one[:]
+	if timeout := c.Spec().Timeout; timeout > 0 {
+		m.deadline = time.Now().Add(timeout)
+	}
 	if done == nil {
 		return m, nil
 	}
 	return m, m
 }
 
-// Complete implements fdengine.Completion.
-func (m *wrappedScript) Complete(_ fdengine.Command, err error) { m.done.Complete(m.Cmd, err) }
+// wrapAsync is wrapForCluster for a Submit with ctx.
+func (r *router) wrapAsync(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
+	sent, completion := wrapForCluster(cmd, done)
+	if m, ok := sent.(*wrappedScript); ok {
+		m.router = r
+		if d, ok := ctx.Deadline(); ok && (m.deadline.IsZero() || d.Before(m.deadline)) {
+			m.deadline = d
+		}
+	}
+	return sent, completion
+}
+
+// Complete implements fdengine.Completion. If the queue has no room for the bare script, the caller
+// gets the OOM error: waiting here could deadlock with the completions of another shard.
+func (m *wrappedScript) Complete(sent fdengine.Command, err error) {
+	if sent == m && m.needsUnwrapping(err) {
+		if bare, master := m.router.unwrap(m); master.engine.TrySubmit(bare, m) == nil {
+			return
+		}
+	}
+	m.done.Complete(m.Cmd, err)
+}
 
 // Spec implements fdengine.Speccer.
 func (m *wrappedScript) Spec() fdengine.Spec {
@@ -88,13 +117,18 @@ func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 		v := judge(errorOf(x.queued[0]), "")
 		return fdengine.Verdict{Then: v.Then, Hint: v.Hint}
 	}
-	return m.tx.Verdict(frames, maybe)
+	v := m.tx.Verdict(frames, maybe)
+	if v.Then == fdengine.Reroute {
+		m.redirect = v.Hint
+	}
+	return v
 }
 
 // DecodeReply implements fdengine.Command: the Cmd gets its reply as if it had been sent alone.
 func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	x, err := m.tx.split(r.Frame)
 	results := x.queued
+	m.full = x.cause != nil && x.cause.Code == "OOM" && !x.apart && !x.ran
 	switch {
 	case err != nil:
 	case x.cause == nil:
@@ -107,6 +141,61 @@ func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 		return err
 	}
 	return m.Cmd.DecodeReply(fdengine.Reply{Frame: results[0], Sends: r.Sends, Maybe: r.Maybe})
+}
+
+// At maxmemory, Redis up to 7.0 refuses every command after MULTI, including those that free memory.
+// A transaction that the client added by itself is then repeated as bare commands.
+
+// abortedByOOM reports whether err is that of a Tx that a full server discarded, and that never ran.
+func abortedByOOM(err error) bool {
+	t, ok := errors.AsType[*TxError](err)
+	return ok && t.Aborted && codeOf(t.Err) == "OOM" && fdengine.FateOf(err) == carry.Answered
+}
+
+// needsUnwrapping is abortedByOOM for the outcome of m.
+func (m *wrappedScript) needsUnwrapping(err error) bool {
+	return err != nil && fdengine.FateOf(err) == carry.Answered && m.full
+}
+
+// unwrap returns the script of m without MULTI, and the node that refused m. The script cannot
+// follow a redirect in that form, and the slot map may lag behind the last one.
+func (r *router) unwrap(m *wrappedScript) (*bareScript, *node) {
+	bare := &bareScript{Cmd: m.Cmd, deadline: m.deadline}
+	if addr := m.redirect.Addr; addr != "" {
+		if master := r.nodeAt(addr); master != nil {
+			bare.asking = len(m.redirect.Prefix) > 0
+			return bare, master
+		}
+	}
+	key, _ := m.Key()
+	return bare, r.at(key)
+}
+
+// bareScript is the second attempt of a wrappedScript that OOM aborted.
+type bareScript struct {
+	*Cmd
+	deadline time.Time
+	asking   bool // the node is importing the slot
+}
+
+// Spec implements fdengine.Speccer.
+func (b *bareScript) Spec() fdengine.Spec {
+	s := b.Cmd.Spec()
+	if !b.deadline.IsZero() {
+		s.Timeout = max(time.Until(b.deadline), 1)
+	}
+	if b.asking {
+		s.Frames, s.Skip = 2, 1
+	}
+	return s
+}
+
+// AppendRequest implements fdengine.Command.
+func (b *bareScript) AppendRequest(dst []byte) ([]byte, error) {
+	if b.asking {
+		dst = append(dst, failure.AskingRequest...)
+	}
+	return b.Cmd.AppendRequest(dst)
 }
 
 // unknownCmd is a command of a module or a newer server. A redirect is trusted to come from the
@@ -135,7 +224,7 @@ func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return v
 }
 
-// unwrapping shows a Gate the *Cmd inside a replica read or a part of a split command.
+// unwrapping shows a Gate the *Cmd inside the client's own wrappers.
 func unwrapping(gate func(context.Context, fdengine.Command) error) func(context.Context, fdengine.Command) error {
 	if gate == nil {
 		return nil
@@ -147,6 +236,8 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 		case shardRead:
 			cmd = v.Cmd
 		case divisiblePart:
+			cmd = v.Cmd
+		case failingFast:
 			cmd = v.Cmd
 		}
 		return gate(ctx, cmd)

@@ -184,7 +184,11 @@ func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 			conn.Close()
 		}
 	}()
-	return conn.do(ctx, cmd)
+	err = conn.do(ctx, cmd)
+	if m, ok := cmd.(*wrappedScript); ok && m.needsUnwrapping(err) {
+		return conn.do(ctx, m.Cmd)
+	}
+	return err
 }
 
 // refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.

@@ -92,6 +92,9 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	if c.router != nil {
 		return c.router.do(ctx, cmd)
 	}
+	if v, _ := cmd.(*Cmd); v != nil && v.entry.Rescue != command.NoRescue {
+		return c.node.rescue(ctx, v)
+	}
 	if c.options.ReplicaReads {
 		return c.node.doRead(ctx, cmd)
 	}
@@ -130,7 +133,7 @@ func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fd
 		return err
 	}
 	if c.router != nil {
-		sent, told := wrapForCluster(cmd, done)
+		sent, told := c.router.wrapAsync(ctx, cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.Submit(ctx, sent, told) })
 	}
 	return c.node.engine.Submit(ctx, cmd, done)
@@ -140,7 +143,7 @@ func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fd
 func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
 	_ = c.resolve(context.Background(), cmd, false) // cannot fail without waiting
 	if c.router != nil {
-		sent, told := wrapForCluster(cmd, done)
+		sent, told := c.router.wrapAsync(context.Background(), cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.TrySubmit(sent, told) })
 	}
 	return c.node.engine.TrySubmit(cmd, done)
@@ -222,10 +225,10 @@ func (c *core) dispatchScript(ctx context.Context, s *Script, cmd *Cmd) error {
 		if !errors.As(err, &e) {
 			return err
 		}
-		// The ACL may allow EVAL but deny another command of the attempt, which then did not run.
+		// The ACL or a full server may allow EVAL but refuse the transaction, which then did not run.
 		fate := fdengine.FateOf(err)
 		denied := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
-		if !denied && (!e.unknownScript() || fate != carry.Answered) {
+		if !denied && !abortedByOOM(err) && (!e.unknownScript() || fate != carry.Answered) {
 			return err
 		}
 		if exists, _ := SliceOf(known, (*resp.Reader).Bool); len(exists) == 1 && exists[0] {

@@ -107,8 +107,8 @@ func (p *Pipeline) ScriptFlush() *Status {
 	return enqueue(p, opSCRIPTFLUSH.beginIn(p, keepFrame), (*decoder).status)
 }
 
-// ScriptKill stops a running script that has not written yet. Use another client than the one that
-// waits for the script.
+// ScriptKill stops a running script that has not written yet. It reaches a busy server also from a
+// new client, or from the one that waits for the script.
 func (c *commands) ScriptKill(ctx context.Context) error {
 	return invokeStatus(ctx, c, opSCRIPTKILL.begin(keepFrame))
 }

@@ -18,6 +18,7 @@ type Entry struct {
 	Writes    bool     // it may modify data
 	Cacheable bool     // Client.Cached may keep its reply
 	Replica   bool     // see replicaServes
+	Rescue    Rescue
 	Key       KeyRule
 	specs     []KeySpec
 
@@ -80,6 +81,11 @@ func buildTable() map[string]*Entry {
 	}
 	for name := range strings.FieldsSeq(idempotentWrites + " " + introspection) {
 		t[name].Class = carry.Replay
+	}
+	for rescue, names := range rescues {
+		for name := range strings.FieldsSeq(names) {
+			t[name].Rescue = rescue
+		}
 	}
 	for name := range strings.FieldsSeq(cacheableReads) {
 		t[name].Cacheable = true

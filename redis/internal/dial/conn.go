@@ -94,6 +94,9 @@ func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate,
 // once, without waiting for the rest; except ErrNoHello and errAuthFirst, which are returned when
 // all replies are read.
 func (w *Conn) Exchange(steps []Step) error {
+	if len(steps) == 0 {
+		return nil
+	}
 	r := Request{Settings: fdengine.Spec{Frames: len(steps)}}
 	for _, s := range steps {
 		var words []any

@@ -33,6 +33,9 @@ type Handshake struct {
 	Tracking bool // enable CLIENT TRACKING
 	Types    Types
 
+	// LoginOnly omits all steps after authentication, which a server that is not serving refuses.
+	LoginOnly bool
+
 	// CheckMember, if not nil, rejects a server outside the cluster. id is its reply to CLUSTER MYID, or "".
 	CheckMember func(w *Conn, id string) error
 
@@ -190,6 +193,9 @@ func (h Handshake) database() []Step {
 
 // session returns the steps that follow authentication.
 func (h Handshake) session(d *pool.Dial, known *traits) []Step {
+	if h.LoginOnly {
+		return nil
+	}
 	steps := h.database()
 	s := &Session{Server: fmt.Sprint(d.Conn.RemoteAddr())}
 	steps = append(steps, Step{Name: "CLIENT ID", Optional: true, Read: func(reply []byte) (err error) {

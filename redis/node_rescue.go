@@ -1,0 +1,106 @@
+package redis
+
+import (
+	"context"
+	"errors"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// rescue sends a command with a command.Rescue. It uses the shared connection unless the server
+// refuses the handshake of that, or the command would queue behind the script that it concerns.
+func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
+	ctx, cancel := failure.Within(ctx, cmd.Spec().Timeout)
+	defer cancel()
+	defer func() {
+		if e, ok := errors.AsType[*fdengine.CallError](err); ok && context.Cause(ctx) == fdengine.ErrTimeout {
+			e.Class = fdengine.ErrTimeout
+		}
+	}()
+	var addrs []string
+	interrupts := cmd.entry.Rescue == command.Interrupts
+	switch conn := n.pool.conn.Load(); {
+	case n.dial.Handshake.Peer.Bare():
+	case conn != nil && interrupts:
+		if s := n.engine.Stats(); s.QueueCommands+s.InFlightCommands > 0 {
+			addrs = []string{conn.Addr()}
+		}
+	case conn == nil && (interrupts || !n.discovers()): // otherwise the server may no longer be the primary
+		err := n.engine.Do(ctx, failingFast{cmd})
+		if fdengine.FateOf(err) != carry.NotSent || !errors.Is(err, fdengine.ErrUnavailable) {
+			return err
+		}
+		addrs = n.refusingAddrs(err, interrupts)
+	}
+	if answered, err := n.sendDirect(ctx, addrs, cmd); answered {
+		return err
+	}
+	return n.engine.Do(ctx, cmd)
+}
+
+// failingFast is a Cmd with FailFast that leaves the caller's Cmd unchanged.
+type failingFast struct{ *Cmd }
+
+// Spec implements fdengine.Speccer.
+func (f failingFast) Spec() fdengine.Spec {
+	s := f.Cmd.Spec()
+	s.FailFast = true
+	return s
+}
+
+// refusingAddrs returns the servers that may have caused the outage by refusing the handshake. With
+// guess that includes all of Options.Addrs if none of them could be identified as the primary.
+func (n *node) refusingAddrs(outage error, guess bool) []string {
+	dial, ok := errors.AsType[*pool.DialError](outage)
+	switch code := codeOf(outage); {
+	case !ok:
+	case dial.Addr != "" && (code == "BUSY" || code == "LOADING" || code == "MASTERDOWN"):
+		return []string{dial.Addr}
+	case dial.Addr != "" || !guess:
+	case n.owner == nil && n.options.MasterName == "":
+		return n.options.seeds()
+	case n.primary.Load() != nil:
+		return []string{*n.primary.Load()}
+	}
+	return nil
+}
+
+// seeds returns Addrs with the default port filled in.
+func (o *Options) seeds() []string {
+	addrs, _ := cluster.ParseAddrs(o.Addrs, 6379) // Validate has checked them
+	return addrs
+}
+
+// sendDirect sends cmd on a temporary connection that only logs in, to one address after the other
+// while they reply NOTBUSY. It reports false if no server was reached, or none accepted cmd for now.
+func (n *node) sendDirect(ctx context.Context, addrs []string, cmd *Cmd) (answered bool, err error) {
+	if len(addrs) == 0 || n.leases.Open.Err() != nil || cmd.check() != nil {
+		return false, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.leases.Alive, cancel)()
+	for _, addr := range addrs {
+		m := &member{addr: addr, dial: n.dial}
+		h := &m.dial.Handshake
+		h.LoginOnly, h.Name, h.Steps = true, "", nil
+		if m.connect(ctx) != nil {
+			continue
+		}
+		outcome := m.do(ctx, cmd)
+		m.release()
+		refusal, _ := outcome.(*ServerError)
+		if v := judge(refusal, ""); fdengine.FateOf(outcome) == carry.NotSent || v.Then != fdengine.Deliver || v.Conn != fdengine.Keep {
+			continue
+		}
+		if answered, err = true, outcome; codeOf(err) != "NOTBUSY" {
+			break
+		}
+	}
+	return answered, err
+}

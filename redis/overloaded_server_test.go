@@ -1,0 +1,188 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+const popSource = `return redis.call("LPOP", KEYS[1])`
+
+type outcomeChan chan error
+
+func (c outcomeChan) Complete(_ fdengine.Command, err error) { c <- err }
+
+// popCalls are the ways to run popSource once on a key.
+func popCalls(c *Client) map[string]func(key string) (string, error) {
+	text := func(r Reply, err error) (string, error) {
+		if err != nil {
+			return "", err
+		}
+		return r.Text()
+	}
+	run := func(s *Script) func(string) (string, error) {
+		return func(key string) (string, error) { return text(c.RunScript(bg, s, []string{key})) }
+	}
+	raw := func(send func(*Cmd) error) func(string) (string, error) {
+		return func(key string) (string, error) {
+			cmd := NewScript(popSource).Eval([]string{key})
+			if err := send(cmd); err != nil {
+				return "", err
+			}
+			return cmd.Text()
+		}
+	}
+	async := func(submit func(*Cmd, fdengine.Completion) error) func(string) (string, error) {
+		return raw(func(cmd *Cmd) error {
+			done := make(outcomeChan, 1)
+			if err := submit(cmd, done); err != nil {
+				return err
+			}
+			return <-done
+		})
+	}
+	return map[string]func(string) (string, error){
+		"RunScript":             run(NewScript(popSource)),
+		"RunScript with replay": run(NewScript(popSource + " -- not cached yet").AllowReplay()),
+		"Eval":                  func(key string) (string, error) { return text(c.Eval(bg, popSource, []string{key})) },
+		"Do":                    raw(func(cmd *Cmd) error { return c.Do(bg, cmd.WithTimeout(time.Minute)) }),
+		"Blocking":              raw(func(cmd *Cmd) error { return c.Blocking(bg, cmd) }),
+		"Submit":                async(func(cmd *Cmd, done fdengine.Completion) error { return c.Submit(bg, cmd, done) }),
+		"TrySubmit":             async(func(cmd *Cmd, done fdengine.Completion) error { return c.TrySubmit(cmd, done) }),
+	}
+}
+
+// fillList stores a list of the numbers below n.
+func fillList(s *testserver.Redis, key string, n int) {
+	for i := range n {
+		s.Int("RPUSH", key, fmt.Sprint(i))
+	}
+}
+
+// requirePops pops twice in each way, and expects consecutive elements.
+func requirePops(t *testing.T, c *Client, key string) (popped int) {
+	t.Helper()
+	for name, pop := range popCalls(c) {
+		for range 2 {
+			got, err := pop(key)
+			require.NoError(t, err, name)
+			require.Equal(t, fmt.Sprint(popped), got, name)
+			popped++
+		}
+	}
+	return popped
+}
+
+func TestScriptsDrainAFullServer(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	fillList(s, "jobs", 50)
+	s.Text("CONFIG", "SET", "maxmemory", "1")
+	c := connect(t, Options{Addr: s.Addr()})
+	require.Equal(t, 50-requirePops(t, c, "jobs"), s.Int("LLEN", "jobs"))
+
+	// A script that writes and then reports OOM by itself has run, and must not run again.
+	left := s.Int("LLEN", "jobs")
+	liar := NewScript(`redis.call("LPOP", KEYS[1]) return redis.error_reply("OOM mine")`)
+	for _, limit := range []string{"1", "0"} {
+		s.Text("CONFIG", "SET", "maxmemory", limit)
+		require.Equal(t, "OOM", codeOf(second(c.RunScript(bg, liar, []string{"jobs"}))))
+		require.Equal(t, "OOM", codeOf(c.Do(bg, liar.Eval([]string{"jobs"}))))
+		left -= 2
+		require.Equal(t, left, s.Int("LLEN", "jobs"))
+	}
+
+	s.Text("CONFIG", "SET", "maxmemory", "1")
+	_, err := c.RunScript(bg, NewScript(`return redis.call("SET", KEYS[1], 1)`), []string{"more"})
+	require.ErrorContains(t, err, "OOM")
+	require.Equal(t, fdengine.Answered, fdengine.FateOf(err))
+	require.Zero(t, s.Int("EXISTS", "more"))
+}
+
+func TestScriptsFollowASlotToAFullServer(t *testing.T) {
+	t.Parallel()
+	nodes, c := startCluster(t, "--cluster-node-timeout", "60000")
+	require.NoError(t, c.Ping(bg))
+	slot := slotOfKey("jobs")
+	from, to := nodes.Master(slot), nodes.Master((slot+8192)%16384)
+	fillList(from, "jobs", 50)
+	to.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "IMPORTING", from.Text("CLUSTER", "MYID"))
+	from.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "MIGRATING", to.Text("CLUSTER", "MYID"))
+	host, port, _ := net.SplitHostPort(to.Addr())
+	from.Text("MIGRATE", host, port, "jobs", "0", "60000")
+	to.Text("CONFIG", "SET", "maxmemory", "1")
+	requirePops(t, c, "jobs")
+}
+
+// keepBusy runs an endless script with send, and returns once s replies BUSY. ended waits for the
+// script's outcome.
+func keepBusy(t *testing.T, s *testserver.Redis, send func() error) (ended func() error) {
+	t.Helper()
+	outcome := make(chan error, 1)
+	go func() { outcome <- send() }()
+	pollUntil(t, func() bool {
+		_, err := s.Do("PING")
+		return err != nil
+	})
+	return func() error { return <-outcome }
+}
+
+func TestKillReachesABusyServer(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Password: "secret", Args: []string{"--lua-time-limit", "10"}})
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	base := Options{Addr: s.Addr(), Password: "secret", Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	runner := connect(t, base)
+	loop := func() error { return second(runner.Eval(ctx, "while true do end", []string{"k"})) }
+
+	killers := map[string]*Client{"the script's own client": runner, "a new client": connect(t, base)}
+	o := base
+	o.Protocol, o.ClientName = 2, "killer"
+	killers["RESP2"] = connect(t, o)
+	if !onCluster() {
+		o = base
+		o.Addr, o.Addrs, o.DB = "", []string{testserver.FreeAddr(t), s.Addr()}, 3
+		killers["Addrs"] = connect(t, o)
+	}
+	for name, c := range killers {
+		ended := keepBusy(t, s, loop)
+		require.NoError(t, c.ScriptKill(ctx), name)
+		require.ErrorContains(t, ended(), "killed", name)
+	}
+	require.Equal(t, "NOTBUSY", codeOf(runner.ScriptKill(ctx)))
+
+	if since7() {
+		s.Text("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('spin', function() while true do end end)")
+		ended := keepBusy(t, s, func() error { return second(runner.FCall(ctx, "spin", []string{"k"})) })
+		stats, err := runner.Masters()[0].FunctionStats(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "spin", stats.Running.Name)
+		require.NoError(t, connect(t, base).FunctionKill(ctx))
+		require.ErrorContains(t, ended(), "killed")
+	}
+}
+
+func TestAReplicaThatRefusesReadsCanBeInspectedAndPromoted(t *testing.T) {
+	t.Parallel()
+	if onCluster() {
+		t.Skip(noReplicaOf)
+	}
+	host, port, _ := net.SplitHostPort(testserver.FreeAddr(t))
+	s := start(t, testserver.RedisOptions{Args: []string{"--replica-serve-stale-data", "no"}})
+	s.Text("REPLICAOF", host, port)
+	c := connect(t, Options{Addr: s.Addr()})
+	info, err := Ask(bg, c, split("INFO replication"), (*Cmd).Text)
+	require.NoError(t, err)
+	require.Contains(t, info, "master_link_status:down")
+	do(t, c, split("REPLICAOF NO ONE"))
+	do(t, c, Set("k", "v"))
+	require.Equal(t, "v", s.Text("GET", "k"))
+}
