@@ -160,7 +160,9 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // NotSent only if no command was sent.
 //
 // The commands are independent: a failure does not stop the others, so check errs before retrying
-// any of them. A read is not replayed if a later command of the batch may change its result.
+// any of them. Commands on one key take effect in order, or one fails with [ErrOvertaken]. A read is
+// not replayed if a later command of the batch may change its result. The timeout of each command
+// counts from the start of the call.
 //
 // Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
 // several transactions, use [fdengine.SubmitAll].

@@ -23,6 +23,7 @@ type router struct {
 	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last answer of each seed; the keys are fixed
 	shards    atomic.Pointer[shards]                       // written by the refresher's goroutine alone
 	closing   atomic.Bool                                  // nothing new is taken
+	resending atomic.Int64                                 // pipelines that hold refused commands, for drain
 	stopped   chan struct{}                                // closed when all clients have ended
 
 	targets struct { // locked before mu, and while shards is replaced
@@ -232,7 +233,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	r.leases.Close()
 	for busy := true; busy && ctx.Err() == nil; {
 		r.each(func(c *node) { _ = c.engine.Flush(ctx) })
-		busy = false
+		busy = r.resending.Load() > 0
 		r.each(func(c *node) {
 			if s := c.engine.Stats(); s.QueueCommands+s.InFlightCommands > 0 {
 				mu.Lock()
@@ -240,6 +241,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 				busy = true
 			}
 		})
+		busy = busy || r.resending.Load() > 0
 	}
 	r.each(func(c *node) {
 		c.leases.Close()

@@ -21,6 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
 // ErrIncomplete means that a command for several slots or nodes of a cluster cannot be shown to have
@@ -36,12 +37,23 @@ const (
 
 // fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
 // it asks the nodes for their roles and slots before the command and again after it.
-func (r *router) fanOut(ctx context.Context, cmd *Cmd) error {
+func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) error {
 	cmd.forget()
 	if err := cmd.check(); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	ctx, stop := failure.Within(ctx, cmd.Spec().Timeout)
+	l := limitsOf(cmd)
+	if l.timeout > 0 {
+		if l.timeout -= time.Since(clock.Began); l.timeout <= 0 {
+			cmd.fail(failure.Expired())
+			return cmd.err
+		}
+	}
+	if clock.GaveUp && !cmd.fast {
+		cmd.fast, l.fast = true, true
+		defer func() { cmd.fast = false }()
+	}
+	ctx, stop := l.apply(ctx)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

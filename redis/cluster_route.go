@@ -7,12 +7,15 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
 // on calls f with the node that serves cmd. It tries again if that shard left the cluster before it
@@ -128,14 +131,18 @@ var errStreamSlots = errors.New("redis: the keys of one Stream are in different 
 
 // awaitTopology waits for the first slot map, for commands that cannot follow a redirect.
 func (r *router) awaitTopology(ctx context.Context) error {
-	if r.shards.Load().Covered() > 0 {
+	if r.hasTopology() {
 		return nil
 	}
-	if err := r.any().engine.Ping(ctx); err != nil && r.shards.Load().Covered() == 0 { // an ACL may deny PING
-		return err
+	ping := Ping()
+	ping.fast = lease.FailsFast(ctx)
+	if err := r.any().engine.Do(ctx, ping); err != nil && !r.hasTopology() { // an ACL may deny PING
+		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil
 }
+
+func (r *router) hasTopology() bool { return r.shards.Load().Covered() > 0 }
 
 // checkScope returns why sending the command to a single master would give a partial result, or
 // nil. pinned means that a key or a dedicated connection has selected that master.
@@ -168,7 +175,19 @@ func (r *router) stream() *fdengine.Stream {
 }
 
 // streamEngine keeps all commands of a Stream in one slot. slot holds its number plus one, or 0.
-func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error) {
+func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (_ *fdengine.Engine, err error) {
+	if !r.hasTopology() || slotGuard(cmd) != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = limitsOf(cmd).apply(ctx)
+		defer cancel()
+		if c, ok := cmd.(*Cmd); ok && c.timeout > 0 {
+			defer func(began time.Time) {
+				if err == nil {
+					c.args.EnsureExtra().Waited = time.Since(began)
+				}
+			}(time.Now())
+		}
+	}
 	if err := r.awaitTopology(ctx); err != nil {
 		return nil, err
 	}
@@ -196,15 +215,30 @@ func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *a
 
 // do is Client.Do in a cluster.
 func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
+	if r.hasTopology() {
+		return r.route(ctx, cmd)
+	}
+	ctx, cancel := limitsOf(cmd).apply(ctx) // route may wait for the slot map
+	defer cancel()
+	return failure.Timed(ctx, r.route(ctx, cmd))
+}
+
+// route sends cmd to the nodes that it concerns.
+func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
 		switch {
 		case c.described().Scope >= command.AllShards:
-			return r.fanOut(ctx, c)
+			return r.fanOut(ctx, r.beginCall(), c)
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
-			r.splitPipeline(ctx, []*Cmd{c}, errs, r.forReplicas(ctx, c))
+			r.splitPipeline(ctx, r.beginCall(), []*Cmd{c}, errs, r.forReplicas(ctx, c))
 			return errs[0]
 		case r.options.ReplicaReads && r.forReplicas(ctx, c):
+			if r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
+				if err := r.awaitTopology(ctx); err != nil {
+					return err
+				}
+			}
 			return r.on(c, func(master *node) error { return master.replicas.read(ctx, c) })
 		}
 	}
@@ -228,30 +262,37 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 
 // doBatch is Client.DoBatch in a cluster. A command for all shards runs after the commands before
 // it have finished, and before the later ones start.
-func (r *router) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+func (r *router) doBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
-	if err := r.awaitTopology(ctx); err != nil {
-		err = failure.WithFate(ctx, carry.NotSent, err)
-		for i := range errs {
-			errs[i] = err
+	if !r.hasTopology() {
+		limited, cancel := loosestLimits(cmds).apply(ctx)
+		defer cancel()
+		if err := r.awaitTopology(limited); err != nil {
+			for i := range errs {
+				errs[i] = err
+			}
+			return err
 		}
-		return err
 	}
 	from, replicas := 0, r.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
 		if cmd.described().Scope >= command.AllShards {
-			r.splitPipeline(ctx, cmds[from:i], errs[from:i], replicas)
-			errs[i], from = r.fanOut(ctx, cmd), i+1
+			r.splitPipeline(ctx, clock, cmds[from:i], errs[from:i], replicas)
+			for _, err := range errs[from:i] {
+				clock.Note(err, replyOf(err))
+			}
+			errs[i], from = r.fanOut(ctx, clock, cmd), i+1
+			clock.Note(errs[i], replyOf(errs[i]))
 		}
 	}
-	r.splitPipeline(ctx, cmds[from:], errs[from:], replicas)
+	r.splitPipeline(ctx, clock, cmds[from:], errs[from:], replicas)
 	return fdengine.BatchError(errs[:len(cmds)]...)
 }
 
 // pipeline sends each master, or else its replicas, its commands in order, and waits for all.
-func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replicas bool) {
+func (r *router) pipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, replicas bool) {
 	type part struct {
 		cmds    []*Cmd
 		indexes []int // in errs
@@ -275,9 +316,9 @@ func (r *router) pipeline(ctx context.Context, cmds []*Cmd, errs []error, replic
 		all.Go(func() {
 			outcomes := make([]error, len(p.cmds))
 			if replicas {
-				master.replicas.readBatch(ctx, p.cmds, outcomes)
+				master.replicas.readBatch(ctx, clock, p.cmds, outcomes)
 			} else {
-				_ = master.sendBatch(ctx, p.cmds, outcomes)
+				_ = master.sendBatch(ctx, clock, p.cmds, outcomes)
 			}
 			for i, err := range outcomes {
 				errs[p.indexes[i]] = err

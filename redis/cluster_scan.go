@@ -44,13 +44,13 @@ func (r *router) scan(ctx context.Context, c *Cmd) error {
 	if err != nil {
 		return failure.NotSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.At(1)))
 	}
-	ctx, cancel := failure.Within(ctx, c.timeout)
+	ctx, cancel := limitsOf(c).apply(ctx)
 	defer cancel()
 	cursor, keys, err := r.scanPage(ctx, c, cursor)
 	if errors.Is(err, fdengine.ErrClosed) && !r.closing.Load() {
 		err = scanInterrupted("a master left the cluster")
 	}
-	if err != nil {
+	if err = failure.Timed(ctx, err); err != nil {
 		c.fail(err)
 		return err
 	}

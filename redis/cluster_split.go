@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
 // splitCmd is a typed MGET, DEL, UNLINK or EXISTS whose keys are in several slots.
@@ -85,7 +85,7 @@ func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
 }
 
 // divideRefused replaces each part that got TRYAGAIN with one for each key, and adds those to b.
-func (s *splitCmd) divideRefused(b *splitBatch, elapsed time.Duration) {
+func (s *splitCmd) divideRefused(b *splitBatch) {
 	for _, p := range s.parts {
 		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
 			continue
@@ -94,19 +94,10 @@ func (s *splitCmd) divideRefused(b *splitBatch, elapsed time.Duration) {
 		for _, at := range p.positions {
 			one := s.newPart()
 			one.add(s.keys[at], at)
-			one.cmd.timeout = remaining(one.cmd.timeout, elapsed)
 			b.add(&one.cmd, &one.err)
 		}
 		p.positions, p.err = nil, nil
 	}
-}
-
-// remaining is what is left of a command's timeout, if it has one.
-func remaining(timeout, elapsed time.Duration) time.Duration {
-	if timeout <= 0 {
-		return timeout
-	}
-	return max(timeout-elapsed, 1)
 }
 
 // finish gives the command the reply of a single server, or its error.
@@ -183,12 +174,12 @@ func (s *splitCmd) merge() ([]byte, error) {
 }
 
 // splitPipeline is pipeline for commands of which some may have to be split by slot.
-func (r *router) splitPipeline(ctx context.Context, cmds []*Cmd, errs []error, replicas bool) {
+func (r *router) splitPipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, replicas bool) {
 	if !slices.ContainsFunc(cmds, (*Cmd).needsSplit) {
-		r.pipeline(ctx, cmds, errs, replicas)
+		r.pipeline(ctx, clock, cmds, errs, replicas)
 		return
 	}
-	b := splitBatch{router: r, replicas: replicas, divisible: map[uint16]bool{}}
+	b := splitBatch{router: r, clock: clock, replicas: replicas, divisible: map[uint16]bool{}}
 	for i, cmd := range cmds {
 		if b.conflicts(cmd) {
 			b.flush(ctx)
@@ -211,6 +202,7 @@ func (r *router) splitPipeline(ctx context.Context, cmds []*Cmd, errs []error, r
 // splitBatch collects whole commands and the parts of split ones that can be sent together.
 type splitBatch struct {
 	router    *router
+	clock     inorder.Clock
 	replicas  bool // may serve it
 	cmds      []*Cmd
 	errs      []*error // where the outcome of each of cmds goes
@@ -236,10 +228,9 @@ func (b *splitBatch) conflicts(cmd *Cmd) bool {
 
 // flush runs the batch to its end and empties it.
 func (b *splitBatch) flush(ctx context.Context) {
-	began := time.Now()
 	b.send(ctx)
 	for _, s := range b.splits {
-		s.divideRefused(b, time.Since(began))
+		s.divideRefused(b)
 	}
 	b.send(ctx)
 	for i, s := range b.splits {
@@ -251,9 +242,10 @@ func (b *splitBatch) flush(ctx context.Context) {
 
 func (b *splitBatch) send(ctx context.Context) {
 	errs := make([]error, len(b.cmds))
-	b.router.pipeline(ctx, b.cmds, errs, b.replicas)
+	b.router.pipeline(ctx, b.clock, b.cmds, errs, b.replicas)
 	for i, err := range errs {
 		*b.errs[i] = err
+		b.clock.Note(err, replyOf(err))
 	}
 	b.cmds, b.errs = b.cmds[:0], b.errs[:0]
 }

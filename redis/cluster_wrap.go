@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
 // wrappedScript is a script that a cluster gets between MULTI and EXEC. A redirect then arrives
@@ -230,10 +231,9 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 		return nil
 	}
 	return func(ctx context.Context, cmd fdengine.Command) error {
+		cmd = inorder.Unwrap(cmd)
 		switch v := cmd.(type) {
-		case replicaRead:
-			cmd = v.Cmd
-		case shardRead:
+		case *replicaRead:
 			cmd = v.Cmd
 		case divisiblePart:
 			cmd = v.Cmd

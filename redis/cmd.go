@@ -255,22 +255,20 @@ func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
 	// A script, or a module, may return LOADING or BUSY itself after it wrote.
 	opaque := c.entry.Script || !c.entry.Known
-	class, timeout := c.Class(), c.timeout
+	timeout := c.timeout
 	if more := c.args.Extra; more != nil {
-		if timeout > 0 {
-			timeout = max(timeout-more.Waited, 1)
-		}
-		if more.Order != nil && more.Order.Exposed {
-			class = carry.NoRetry
-		}
+		timeout = remaining(timeout, more.Waited)
 	}
-	return fdengine.Spec{Class: class, Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
+	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
 }
 
 // AppendRequest implements fdengine.Command. A command that must not share the connection gives a
 // *NotSharedError. The reply of an earlier use is forgotten.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	c.forget()
+	if more := c.args.Extra; more != nil && more.Waited != 0 {
+		more.Waited = 0 // Spec has charged it
+	}
 	if err := c.check(); err != nil {
 		return dst, err
 	}
@@ -308,9 +306,6 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command. It keeps a copy of the frame. It returns the
 // *ServerError of an error reply, and Nil if a conditional write wrote nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	if more := c.args.Extra; more != nil && more.Order != nil {
-		more.Order.Record(r)
-	}
 	if c.forget(); c.call != nil {
 		return c.call.keep(r.Frame)
 	}

@@ -70,6 +70,15 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 func (c *Conn) lent() bool { return c.loan.Conn != nil }
 
 func (c *Conn) do(ctx context.Context, cmd fdengine.Command) error {
+	l := limitsOf(cmd)
+	l.fast = l.fast && c.unbound != nil // otherwise it has its connection
+	ctx, cancel := l.apply(ctx)
+	defer cancel()
+	return failure.Timed(ctx, c.send(ctx, cmd))
+}
+
+// send takes a connection if c has none yet, and runs cmd on it.
+func (c *Conn) send(ctx context.Context, cmd fdengine.Command) error {
 	if c.unbound != nil && !c.closed {
 		if err := c.bind(ctx, cmd); err != nil {
 			return err

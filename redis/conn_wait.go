@@ -50,19 +50,19 @@ type Acks struct {
 	LocalFsync bool // reported only with an fsync option
 }
 
-// checkWrite validates the command of DoAndWait and returns its timeout.
-func checkWrite(cmd fdengine.Command) (time.Duration, error) {
+// checkWrite validates the command of DoAndWait.
+func checkWrite(cmd fdengine.Command) error {
 	switch v := cmd.(type) {
 	case *Cmd:
 		if err := v.checkOwn(false); err != nil || v.mayWrite() {
-			return v.Spec().Timeout, err
+			return err
 		}
 	case *Tx:
 		if slices.ContainsFunc(v.cmds, (*Cmd).mayWrite) {
-			return v.Spec().Timeout, nil
+			return nil
 		}
 	}
-	return 0, errNotAWrite
+	return errNotAWrite
 }
 
 // wait sends WAIT or WAITAOF, and returns an error unless the reply satisfies o.
@@ -180,15 +180,14 @@ func (c *core) doAndWait(ctx context.Context, cmd fdengine.Command, o WaitOption
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return acks, err
 	}
-	timeout, err := checkWrite(cmd)
-	if err != nil {
+	if err := checkWrite(cmd); err != nil {
 		return acks, failure.NotSent(nil, err)
 	}
-	ctx, cancel := failure.Within(ctx, timeout)
+	ctx, cancel := limitsOf(cmd).apply(ctx)
 	defer cancel()
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err != nil {
-		return acks, err
+		return acks, failure.Timed(ctx, err)
 	}
 	defer conn.Close()
 	if acks, err = o.wait(ctx, conn); err == nil {

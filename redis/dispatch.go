@@ -78,6 +78,84 @@ func (c *core) initLeases(o lease.Options) {
 	c.host.Leases = c.leases
 }
 
+// limits are the timeout and FailFast of a call.
+type limits struct {
+	timeout time.Duration // 0: none
+	fast    bool
+}
+
+// limitsOf returns the limits of a command of this package. Those of other types apply only in the
+// engine.
+func limitsOf(cmd fdengine.Command) limits {
+	switch v := cmd.(type) {
+	case *Cmd:
+		if v != nil {
+			return limits{max(v.Spec().Timeout, 0), v.fast}
+		}
+	case *Tx:
+		return limits{max(v.timeout, 0), v.fast}
+	case RefusedWhole:
+		return limitsOf(v.Cmd)
+	}
+	return limits{}
+}
+
+// loosestLimits returns limits that none of cmds exceeds.
+func loosestLimits(cmds []*Cmd) (all limits) {
+	for i, cmd := range cmds {
+		one := limitsOf(cmd)
+		if i == 0 || all.timeout > 0 && (one.timeout == 0 || one.timeout > all.timeout) {
+			all.timeout = one.timeout
+		}
+		all.fast = one.fast && (all.fast || i == 0)
+	}
+	return all
+}
+
+// apply returns a context that imposes l on all steps of a call. Pass the call's error through
+// failure.Timed.
+func (l limits) apply(ctx context.Context) (context.Context, context.CancelFunc) {
+	if l.fast && !lease.FailsFast(ctx) {
+		ctx = lease.FailFast(ctx)
+	}
+	return failure.Within(ctx, l.timeout)
+}
+
+// timeLeft makes the timeout of a command span several steps, without the timer of a context.
+type timeLeft struct {
+	cmd     *Cmd
+	timeout time.Duration
+	began   time.Time
+}
+
+func startTimeout(cmd *Cmd) timeLeft {
+	if cmd.timeout <= 0 {
+		return timeLeft{}
+	}
+	return timeLeft{cmd, cmd.timeout, time.Now()}
+}
+
+// update shortens the command's timeout to what remains, until restore is called.
+func (t timeLeft) update() {
+	if t.cmd != nil {
+		t.cmd.timeout = remaining(t.timeout, time.Since(t.began))
+	}
+}
+
+func (t timeLeft) restore() {
+	if t.cmd != nil {
+		t.cmd.timeout = t.timeout
+	}
+}
+
+// remaining is what is left of a command's timeout, if it has one.
+func remaining(timeout, elapsed time.Duration) time.Duration {
+	if timeout <= 0 {
+		return timeout
+	}
+	return max(timeout-elapsed, 1)
+}
+
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, cmd, true); err != nil {
@@ -103,16 +181,17 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 
 // dispatchBatch sends a pipeline and waits for its replies.
 func (c *core) dispatchBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	clock := c.beginCall()
 	if err := c.resolveBatch(ctx, cmds, errs); err != nil {
 		return err
 	}
 	if c.router != nil {
-		return c.router.doBatch(ctx, cmds, errs)
+		return c.router.doBatch(ctx, clock, cmds, errs)
 	}
 	if c.options.ReplicaReads {
-		return c.node.doReads(ctx, cmds, errs)
+		return c.node.doReads(ctx, clock, cmds, errs)
 	}
-	return c.node.sendAll(ctx, cmds, errs, false)
+	return c.node.sendAll(ctx, clock, cmds, errs, nil)
 }
 
 // resolveBatch is resolve for DoBatch. It fills errs if it fails.
@@ -164,8 +243,11 @@ func (c *core) dispatchCached(ctx context.Context, cmd fdengine.Command, ttl tim
 			return err
 		}
 	}
-	resend, err := n.readCached(ctx, read, ttl, c.router != nil)
+	left := startTimeout(read)
+	defer left.restore()
+	resend, err := n.readCached(ctx, read, ttl, c.router != nil, left)
 	if resend {
+		left.update()
 		return c.dispatch(c.onPrimary(ctx), cmd)
 	}
 	return err
@@ -179,16 +261,13 @@ func (c *core) dispatchBlocking(ctx context.Context, cmd *Cmd) error {
 	if err := cmd.checkOwn(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	ctx, cancel := failure.Within(ctx, cmd.Spec().Timeout)
+	ctx, cancel := limitsOf(cmd).apply(ctx)
 	defer cancel()
-	if cmd.fast {
-		ctx = lease.FailFast(ctx)
-	}
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err == nil {
 		conn.Close()
 	}
-	return err
+	return failure.Timed(ctx, err)
 }
 
 // dispatchScan sends a command with a cursor.

@@ -18,8 +18,11 @@ import (
 // beginMove marks the slot of a key as being moved, and moves nothing yet: what is not there is asked for elsewhere.
 func beginMove(nodes *testserver.Cluster, key string) (finish func()) {
 	slot := int(cluster.Slot([]byte(key)))
+	return beginMoveTo(nodes, slot, nodes.Master((slot+cluster.Slots/2)%cluster.Slots))
+}
+
+func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (finish func()) {
 	from := nodes.Master(slot)
-	to := nodes.Master((slot + cluster.Slots/2) % cluster.Slots)
 	at := strconv.Itoa(slot)
 	to.Text("CLUSTER", "SETSLOT", at, "IMPORTING", from.Text("CLUSTER", "MYID"))
 	from.Text("CLUSTER", "SETSLOT", at, "MIGRATING", to.Text("CLUSTER", "MYID"))

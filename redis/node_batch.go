@@ -2,16 +2,21 @@ package redis
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
-var errOvertaken = errors.New("redis: the read was retried after a later write of its pipeline, so its reply was discarded")
+// ErrOvertaken fails a command of a pipeline that could no longer take effect in order. The server
+// refused it, as with TRYAGAIN while a slot migrates, and then ran a later command on the same key.
+// Its fate is NotSent, unless an earlier attempt may have run. A read whose reply was discarded for
+// the same reason has the fate MaybeExecuted.
+var ErrOvertaken = inorder.ErrOvertaken
 
 // exposedReads returns the indexes of the reads that a later command of cmds may affect.
 func exposedReads(cmds []*Cmd) (exposed []int) {
@@ -19,13 +24,13 @@ func exposedReads(cmds []*Cmd) (exposed []int) {
 	if first < 0 || !slices.ContainsFunc(cmds[first:], func(c *Cmd) bool { return c != nil && !c.described().IsRead() }) {
 		return nil
 	}
-	writes := command.NewLaterWrites()
+	writes := command.NewFootprints(false)
 	for i := len(cmds) - 1; i >= first; i-- {
 		switch c := cmds[i]; {
 		case c == nil:
 		case !c.described().IsRead():
-			writes.Add(c.entry, &c.args, 0)
-		case writes.Lowest(c.entry, &c.args) != command.Never:
+			writes.Add(c.entry, &c.args)
+		case writes.Conflicts(c.entry, &c.args):
 			exposed = append(exposed, i)
 		}
 	}
@@ -46,97 +51,95 @@ func OverwritesRead(requests []byte) bool {
 			all = append(all, r)
 		}
 	}
-	writes := command.NewLaterWrites()
+	writes := command.NewFootprints(false)
 	for i := len(all) - 1; i >= 0; i-- {
 		if r := &all[i]; !r.entry.IsRead() {
-			writes.Add(r.entry, &r.args, 0)
-		} else if writes.Lowest(r.entry, &r.args) != command.Never {
+			writes.Add(r.entry, &r.args)
+		} else if writes.Conflicts(r.entry, &r.args) {
 			return true
 		}
 	}
 	return false
 }
 
-// sendInOrder is Engine.DoBatch for a pipeline with exposed reads. sent[i] is cmds[i] or its wrapper.
-func (n *node) sendInOrder(ctx context.Context, cmds []*Cmd, sent []fdengine.Command, errs []error, exposed []int) error {
-	if errs == nil {
-		errs = make([]error, len(cmds))
-	}
-	type member struct {
-		order command.ReplyOrder
-		more  command.Extra  // replaces the command's own during the pipeline
-		own   *command.Extra // may be nil
-	}
-	first, replies := exposed[len(exposed)-1], new(atomic.Uint32)
-	members := make([]member, len(cmds))
-	for _, i := range exposed {
-		members[i].order.Exposed = true
-	}
-	for i := len(cmds) - 1; i >= first; i-- { // backwards, so that a repeated Cmd keeps its first record
-		if m, cmd := &members[i], cmds[i]; cmd != nil {
-			if m.own = cmd.args.Extra; m.own != nil {
-				m.more = *m.own
-			}
-			m.order.Replies, m.more.Order, cmd.args.Extra = replies, &m.order, &m.more
-		}
-	}
-	defer func() {
-		for i := first; i < len(cmds); i++ {
-			if cmds[i] != nil {
-				cmds[i].args.Extra = members[i].own
-			}
-		}
-	}()
-	err := n.engine.DoBatch(ctx, sent, errs)
-	if len(errs) != len(cmds) || !slices.ContainsFunc(exposed, func(i int) bool { return members[i].order.Resent }) {
-		return err
-	}
-	writes := command.NewLaterWrites()
-	for i := len(cmds) - 1; i >= first; i-- {
-		switch cmd, order := cmds[i], &members[i].order; {
-		case cmd == nil || !mayHaveRun(errs[i]):
-		case !cmd.entry.IsRead():
-			writes.Add(cmd.entry, &cmd.args, order.Rank)
-		case order.Resent && writes.Lowest(cmd.entry, &cmd.args) < order.Rank:
-			errs[i] = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: errOvertaken}
-			cmd.fail(errs[i])
-		}
-	}
-	return fdengine.BatchError(errs...)
-}
-
-// mayHaveRun reports whether a command with this outcome was neither unsent nor finally refused.
-func mayHaveRun(err error) bool {
-	refusal, refused := err.(*ServerError)
-	return fdengine.FateOf(err) != fdengine.NotSent && (!refused || judge(refusal, "").Ran != fdengine.RanNo)
+// beginCall starts the clock of a call that sends its commands in several steps.
+func (c *core) beginCall() inorder.Clock {
+	return inorder.Clock{Began: time.Now(), MaxOutage: c.options.outage()}
 }
 
 // sendBatch runs cmds on the shared connection to one primary, wrapped as a cluster needs them.
-func (n *node) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	return n.sendAll(ctx, cmds, errs, n.owner != nil)
+func (n *node) sendBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
+	return n.sendAll(ctx, clock, cmds, errs, n.owner)
 }
 
-func (n *node) sendAll(ctx context.Context, cmds []*Cmd, errs []error, wrap bool) (err error) {
-	pooled := commandSlices.Get().(*[]fdengine.Command)
-	sent := *pooled
+// sendAll is sendBatch. r is the router that selected n, or nil.
+func (n *node) sendAll(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, r *router) error {
+	b := nodeBatches.Get().(*nodeBatch)
+	b.node, b.routed, b.cmds = n, r, cmds
+	o := &n.options.Engine
+	b.run.Reset(b, inorder.Options{Clock: clock, Engine: n.engine, Rerouter: o.Rerouter, Budget: o.Budget, Sharded: n.owner != nil})
 	for _, cmd := range cmds {
 		var one fdengine.Command = cmd
-		if wrap {
+		if cmd != nil {
+			cmd.look() // a reader may describe it
+		}
+		if r != nil {
 			one, _ = wrapForCluster(cmd, nil)
 		}
-		sent = append(sent, one)
+		b.run.Add(one)
 	}
-	if exposed := exposedReads(cmds); exposed != nil {
-		err = n.sendInOrder(ctx, cmds, sent, errs, exposed)
-	} else {
-		err = n.engine.DoBatch(ctx, sent, errs)
+	for _, i := range exposedReads(cmds) {
+		b.run.NoReplay(i)
 	}
-	if len(cmds) <= maxPooledBatch {
-		clear(sent)
-		*pooled = sent[:0]
-		commandSlices.Put(pooled)
+	err := b.run.Do(ctx, errs)
+	if b.node, b.routed, b.cmds = nil, nil, nil; len(cmds) <= maxPooledBatch {
+		nodeBatches.Put(b)
 	}
 	return err
 }
 
-var commandSlices = sync.Pool{New: func() any { return new([]fdengine.Command) }}
+// nodeBatch is the part of a pipeline that goes to one primary. It implements inorder.Source.
+type nodeBatch struct {
+	run    inorder.Batch
+	node   *node
+	routed *router // nil unless it selected the node
+	cmds   []*Cmd
+}
+
+var nodeBatches = sync.Pool{New: func() any { return new(nodeBatch) }}
+
+func (b *nodeBatch) Describe(i int) (*command.Entry, *command.Args) {
+	if cmd := b.cmds[i]; cmd != nil {
+		return cmd.entry, &cmd.args
+	}
+	return nil, nil
+}
+
+func (b *nodeBatch) Home(i int) (*fdengine.Engine, string) {
+	n := b.node
+	if key, ok := b.cmds[i].Key(); ok && b.routed != nil {
+		n = b.routed.at(key)
+	}
+	return n.engine, n.serverOf(nil)
+}
+
+func (b *nodeBatch) Judge(frame []byte) fdengine.Verdict {
+	return (&protocol{follows: b.node.options.Engine.Rerouter == nil}).Verdict(frame, false)
+}
+
+func (b *nodeBatch) Fail(i int, err error) { b.cmds[i].fail(err) }
+
+func (b *nodeBatch) Resending(delta int64) {
+	if r := b.node.owner; r != nil {
+		r.resending.Add(delta)
+	}
+}
+
+func (*nodeBatch) ErrorOf(e *failure.Reply) error   { return (*ServerError)(e) }
+func (*nodeBatch) ReplyOf(err error) *failure.Reply { return replyOf(err) }
+
+// replyOf returns the error reply that err is, or nil. It does not unwrap err.
+func replyOf(err error) *failure.Reply {
+	e, _ := err.(*ServerError)
+	return (*failure.Reply)(e)
+}

@@ -140,21 +140,24 @@ func (c *Cmd) answerFrom(store *cache.Cache) bool {
 
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
 // router selected n. If resend is set, the read did not run and must be sent without the cache.
-func (n *node) readCached(ctx context.Context, read *Cmd, ttl time.Duration, routed bool) (resend bool, err error) {
+func (n *node) readCached(ctx context.Context, read *Cmd, ttl time.Duration, routed bool, left timeLeft) (resend bool, err error) {
 	opaque := n.cache.Opaque()
 	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
 		return false, err
 	}
+	left.update()
 	if f, leader := n.cache.Join(&read.args, read.fast); leader {
 		defer func() { n.cache.Finish(f, err) }()
 	} else if !read.fast {
 		if err := f.Await(ctx, read.timeout); err != nil {
 			return false, err
 		}
+		left.update()
 	}
 	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
 		return false, err
 	}
+	left.update()
 	n.cache.Miss()
 	t := &trackedRead{Cmd: read, cache: n.cache, asked: time.Now(), ttl: ttl, cluster: routed}
 	err = n.engine.Do(ctx, t)

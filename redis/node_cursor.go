@@ -125,7 +125,10 @@ func (l *cursorLog) record(c issuedCursor, server string) {
 // process that answered. That costs one INFO for each connection. Where INFO is denied the
 // connection stands for the process.
 func (n *node) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (server string, err error) {
+	left := startTimeout(cmd)
+	defer left.restore()
 	for range 4 {
+		left.update()
 		sent := &locatedCmd{Cmd: cmd, master: n}
 		if err := n.engine.Do(ctx, sent); err != nil || !needed() {
 			return "", err
@@ -135,6 +138,7 @@ func (n *node) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (
 			return known.id, nil
 		}
 		if !n.dial.Handshake.Peer.Bare() {
+			left.update()
 			info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay().WithTimeout(cmd.timeout), master: sent.master}
 			info.fast = cmd.fast
 			if err := sent.master.engine.Do(ctx, info); err != nil && !errors.As(err, new(*ServerError)) {

@@ -1,14 +1,19 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/hedge"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
 type primaryKey struct{}
@@ -44,32 +49,33 @@ func (n *node) doRead(ctx context.Context, cmd fdengine.Command) error {
 }
 
 // doReads is DoBatch with Options.ReplicaReads, outside a cluster.
-func (n *node) doReads(ctx context.Context, cmds []*Cmd, errs []error) error {
+func (n *node) doReads(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
 	if len(errs) == len(cmds) && n.forReplicas(ctx, cmds...) {
-		n.replicas.readBatch(ctx, cmds, errs)
+		n.replicas.readBatch(ctx, clock, cmds, errs)
 		return fdengine.BatchError(errs...)
 	}
-	return n.sendBatch(ctx, cmds, errs)
+	return n.sendBatch(ctx, clock, cmds, errs)
 }
 
 // read tries cmd on a replica, and then if necessary on the primary.
 func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
+	clock := inorder.Clock{MaxOutage: s.primary.options.outage()}
+	if cmd.timeout > 0 { // nothing else needs the time
+		clock.Began = time.Now()
+	}
+	waited := s.awaitFirstCheck(ctx, cmd)
 	r := s.acquire(1)
-	if r == nil {
+	if r == nil && !waited {
 		return s.primary.engine.Do(ctx, cmd)
 	}
-	timeout, began := cmd.timeout, time.Now()
-	defer func() { cmd.timeout = timeout }()
-	cmd.timeout = replicaShare(ctx, timeout)
-	err := r.node.engine.Do(ctx, s.attempt(cmd))
-	if s.settle(ctx, r, cmd, err) {
-		return err
-	}
-	cmd.timeout = remaining(timeout, time.Since(began))
-	return afterFallback(ctx, err, s.primary.engine.Do(ctx, cmd))
+	c := newReplicaCall(ctx, s, r, clock)
+	c.cmds = append(c.cmds, cmd)
+	err := c.run()[0]
+	c.release()
+	return err
 }
 
 // replicaChunk is how many commands of a batch go to one replica, so that a halted one delays a
@@ -77,80 +83,248 @@ func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
 const replicaChunk = 4096
 
 // readBatch is read for a batch.
-func (s *replicaSet) readBatch(ctx context.Context, cmds []*Cmd, errs []error) {
+func (s *replicaSet) readBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) {
+	s.awaitFirstCheck(ctx, cmds...)
 	for len(cmds) > 0 {
 		n := min(len(cmds), replicaChunk)
-		if r := s.acquire(n); r != nil {
-			s.readChunk(ctx, r, cmds[:n], errs[:n])
-		} else {
-			_ = s.primary.sendBatch(ctx, cmds[:n], errs[:n])
+		c := newReplicaCall(ctx, s, s.acquire(n), clock)
+		c.cmds = append(c.cmds, cmds[:n]...)
+		for i, err := range c.run() {
+			errs[i] = err
+			clock.Note(err, replyOf(err))
 		}
+		c.release()
 		cmds, errs = cmds[n:], errs[n:]
 	}
 }
 
-func (s *replicaSet) readChunk(ctx context.Context, r *replica, cmds []*Cmd, errs []error) {
-	timeouts, reads, began := make([]time.Duration, len(cmds)), make([]fdengine.Command, len(cmds)), time.Now()
-	for i, cmd := range cmds {
-		timeouts[i], reads[i] = cmd.timeout, s.attempt(cmd)
+// replicaCall is some reads on their way to one replica. If the replica is slow, copies of them go to
+// the primary as well, and the first answer counts.
+type replicaCall struct {
+	hedge.Call
+	ctx     context.Context
+	clock   inorder.Clock
+	set     *replicaSet
+	replica *replica // nil if none is usable
+	cmds    []*Cmd
+	reads   []replicaRead      // of cmds
+	sent    []fdengine.Command // point to reads
+	errs    []error
+
+	sentAt    time.Time
+	answered  atomic.Int32       // how many reads the replica has replied to
+	interrupt context.CancelFunc // ends the wait for a batch; nil for one read
+	served    bool               // the replica's replies are final; set before hedge.Timer.Stop
+
+	// What the primary is sent. The second attempt owns these until it is done.
+	copies   []*Cmd // of the last cmds; askPrimary reuses the memory
+	outcomes []error
+}
+
+var replicaCalls = sync.Pool{New: func() any {
+	c := new(replicaCall)
+	c.Start = c.askPrimaryToo
+	return c
+}}
+
+func newReplicaCall(ctx context.Context, s *replicaSet, r *replica, clock inorder.Clock) *replicaCall {
+	c := replicaCalls.Get().(*replicaCall)
+	c.ctx, c.set, c.replica, c.clock = ctx, s, r, clock
+	return c
+}
+
+func (c *replicaCall) release() {
+	clear(c.cmds)
+	clear(c.reads)
+	clear(c.errs)
+	clear(c.copies)
+	clear(c.outcomes)
+	*c = replicaCall{
+		Call: hedge.Call{Start: c.Start}, cmds: c.cmds[:0], reads: c.reads[:0], sent: c.sent[:0], errs: c.errs[:0],
+		copies: c.copies[:0], outcomes: c.outcomes[:0],
 	}
-	defer func() {
-		for i, cmd := range cmds {
-			cmd.timeout = timeouts[i]
+	replicaCalls.Put(c)
+}
+
+// run returns the outcome of each read.
+func (c *replicaCall) run() []error {
+	s := c.set
+	c.errs = slices.Grow(c.errs, len(c.cmds))[:len(c.cmds)]
+	if c.replica == nil {
+		_ = s.primary.sendBatch(c.ctx, c.clock, c.cmds, c.errs)
+		return c.errs
+	}
+	c.askReplica()
+	var room [8]int
+	again := room[:0]
+	for i, err := range c.errs {
+		s.primary.leases.Finish(err)
+		if isFinal(err) {
+			s.reads.Add(1)
+			continue
 		}
-	}()
-	for i, cmd := range cmds { // a loop of its own: a command may be in the batch twice
-		cmd.timeout = replicaShare(ctx, timeouts[i])
+		if refused := replyOf(err); refused != nil && refused.Code != "TRYAGAIN" && judge((*ServerError)(refused), "").Then == fdengine.RetryHere {
+			c.replica.usable.Store(false)
+		}
+		switch copied := i - len(c.cmds) + len(c.copies); {
+		case copied >= 0:
+			c.adopt(i, c.copies[copied], c.outcomes[copied])
+		case err != Nil && (c.ctx.Err() != nil || errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, fdengine.ErrTooLarge)):
+			continue
+		default:
+			again = append(again, i)
+		}
+		s.fallbacks.Add(1)
 	}
-	_ = r.node.engine.DoBatch(ctx, reads, errs)
-	var again []*Cmd
-	var indexes []int
-	for i, cmd := range cmds {
-		if !s.settle(ctx, r, cmd, errs[i]) {
-			cmd.timeout = remaining(timeouts[i], time.Since(began))
-			again, indexes = append(again, cmd), append(indexes, i)
+	if s.maxStale > 0 && slices.ContainsFunc(again, func(i int) bool { return c.errs[i] == Nil }) {
+		again = c.confirmBriefly(again)
+	}
+	if len(again) > 0 {
+		for j, err := range c.askPrimary(c.ctx, c.clock, again) {
+			c.errs[again[j]] = afterFallback(c.ctx, c.errs[again[j]], err)
 		}
 	}
-	outcomes := make([]error, len(again))
-	_ = s.primary.sendBatch(ctx, again, outcomes)
-	for i, at := range indexes {
-		errs[at] = afterFallback(ctx, errs[at], outcomes[i])
+	return c.errs
+}
+
+// isFinal reports whether the primary would have nothing to add to a replica's reply.
+func isFinal(err error) bool {
+	refused := replyOf(err)
+	return err == nil || refused != nil && refused.Code == "WRONGTYPE"
+}
+
+// askReplica fills errs, and also copies and outcomes if the replica was slow.
+func (c *replicaCall) askReplica() {
+	c.sentAt = time.Now()
+	c.reads = slices.Grow(c.reads, len(c.cmds))[:len(c.cmds)]
+	for i, cmd := range c.cmds {
+		c.reads[i] = replicaRead{Cmd: cmd, of: c}
+		c.sent = append(c.sent, &c.reads[i])
+	}
+	ctx, engine := c.ctx, c.replica.node.engine
+	if len(c.cmds) > 1 {
+		ctx, c.interrupt = context.WithCancel(ctx)
+		defer c.interrupt()
+	}
+	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.share(c.sentAt)))
+	if len(c.cmds) > 1 {
+		_ = engine.DoBatch(ctx, c.sent, c.errs)
+	} else {
+		c.errs[0] = engine.Do(ctx, c.sent[0])
+	}
+	c.served = !slices.ContainsFunc(c.errs, func(err error) bool { return !isFinal(err) })
+	if second := c.set.hedges.Stop(&c.Call); second != nil {
+		<-second.Done
 	}
 }
 
-// replicaShare is how long a read waits for a replica. It leaves half of its time to the primary.
-func replicaShare(ctx context.Context, timeout time.Duration) time.Duration {
+// share is how long to wait for one server alone. It leaves half of the time to the other.
+func (c *replicaCall) share(now time.Time) time.Duration {
 	share := replicaTimeout
-	if timeout > 0 {
-		share = min(share, timeout/2)
+	for _, cmd := range c.cmds {
+		if cmd.timeout > 0 {
+			share = min(share, (cmd.timeout-now.Sub(c.clock.Began))/2)
+		}
 	}
-	if deadline, ok := ctx.Deadline(); ok {
-		share = min(share, time.Until(deadline)/2)
+	if deadline, ok := c.ctx.Deadline(); ok {
+		share = min(share, deadline.Sub(now)/2)
 	}
-	return max(share, 1)
+	return share
 }
 
-// settle accounts for a read on r and reports whether its outcome is final.
-func (s *replicaSet) settle(ctx context.Context, r *replica, cmd *Cmd, err error) (final bool) {
-	s.primary.leases.Finish(err)
-	refused, _ := errors.AsType[*ServerError](err)
-	switch {
-	case err == Nil: // see shardRead
-	case err == nil, refused != nil && refused.Code == "WRONGTYPE":
-		s.reads.Add(1)
-		return true
-	case refused != nil:
-		if judge(refused, "").Then == fdengine.RetryHere && refused.Code != "TRYAGAIN" {
-			r.usable.Store(false)
-		}
-	case ctx.Err() != nil, errors.Is(err, fdengine.ErrTooLarge):
-		return true
-	case errors.Is(err, fdengine.ErrTimeout): // after a lost connection acquire skips it anyway
-		r.usable.Store(false)
+// askPrimaryToo is the second attempt. It runs while the caller still waits for the replica, and ends
+// that wait once the primary has answered.
+func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
+	engine := c.replica.node.engine
+	// The caller's deadline may have been short, so only the age of the overdue reply counts.
+	if engine.Stats().OldestAge >= replicaTimeout*9/10 {
+		c.replica.usable.Store(false)
 	}
-	cmd.forget()
-	s.fallbacks.Add(1)
-	return false
+	for _, cmd := range c.cmds[c.answered.Load():] {
+		one := &Cmd{args: cmd.args, entry: cmd.entry, looked: true, part: cmd.part}
+		one.inheritSettings(cmd)
+		c.copies = append(c.copies, one)
+	}
+	c.outcomes = make([]error, len(c.copies))
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	finished := make(chan struct{})
+	go func() {
+		defer close(finished)
+		_ = c.set.primary.sendBatch(ctx, c.clock, c.copies, c.outcomes)
+	}()
+	select {
+	case <-a.Returned:
+		if c.served {
+			cancel()
+		}
+		<-finished
+		return
+	case <-finished:
+	}
+	var pause time.Duration
+	if slices.ContainsFunc(c.outcomes, func(err error) bool { return fdengine.FateOf(err) != fdengine.Answered }) {
+		pause = replicaTimeout - time.Since(c.sentAt) // the replica may still do better
+	}
+	for ; ; pause = 5 * time.Millisecond { // Withdraw misses a read that is not queued yet
+		select {
+		case <-a.Returned:
+			return
+		case <-time.After(pause):
+		}
+		if c.interrupt != nil {
+			c.interrupt()
+		} else {
+			engine.Withdraw(c.sent[0])
+		}
+	}
+}
+
+// adopt gives read i the outcome of its copy.
+func (c *replicaCall) adopt(i int, copied *Cmd, err error) {
+	if cmd := c.cmds[i]; copied.replied() && fdengine.FateOf(err) == fdengine.Answered {
+		err = cmd.DecodeReply(fdengine.Reply{Frame: copied.reply, Sends: 1})
+	} else {
+		cmd.forget()
+	}
+	c.errs[i] = afterFallback(c.ctx, c.errs[i], err)
+}
+
+// askPrimary sends the reads at the given indexes to the primary, and returns their outcomes.
+func (c *replicaCall) askPrimary(ctx context.Context, clock inorder.Clock, indexes []int) []error {
+	c.copies = c.copies[:0]
+	for _, i := range indexes {
+		c.cmds[i].forget()
+		c.copies = append(c.copies, c.cmds[i])
+	}
+	c.outcomes = slices.Grow(c.outcomes[:0], len(indexes))[:len(indexes)]
+	_ = c.set.primary.sendBatch(ctx, clock, c.copies, c.outcomes)
+	return c.outcomes
+}
+
+// confirmBriefly is askPrimary for a primary that may have died since the last check. If it does not
+// answer, the replica's empty replies stand. It returns the indexes that still need the primary.
+func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
+	ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
+	defer cancel()
+	clock := c.clock
+	clock.GaveUp = true
+	trusted := sync.OnceValue(func() bool {
+		ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
+		defer cancel()
+		return c.set.noSlotIsImported(ctx)
+	})
+	for j, err := range c.askPrimary(ctx, clock, indexes) {
+		switch i := indexes[j]; {
+		case isFinal(err):
+			c.errs[i] = err
+		case c.errs[i] == Nil && fdengine.FateOf(err) != fdengine.Answered && trusted():
+			c.errs[i] = c.cmds[i].DecodeReply(fdengine.Reply{Frame: c.reads[i].empty, Sends: 1})
+		default:
+			rest = append(rest, i)
+		}
+	}
+	return rest
 }
 
 // afterFallback returns the primary's error, but not as NotSent if the replica may have run the read.
@@ -161,33 +335,33 @@ func afterFallback(ctx context.Context, replica, primary error) error {
 	return primary
 }
 
-// attempt returns what a replica is sent for cmd.
-func (s *replicaSet) attempt(cmd *Cmd) fdengine.Command {
-	if s.primary.owner != nil {
-		return shardRead{replicaRead{cmd}}
-	}
-	return replicaRead{cmd}
+// replicaRead is a single attempt: it waits for no reconnect and takes any refusal as its reply.
+type replicaRead struct {
+	*Cmd
+	of    *replicaCall
+	empty []byte // the reply that the primary must confirm; kept only with Options.ReplicaMaxStale
 }
 
-// replicaRead is a single attempt: it waits for no reconnect and takes any refusal as its reply.
-type replicaRead struct{ *Cmd }
-
 // Spec implements fdengine.Speccer.
-func (r replicaRead) Spec() fdengine.Spec { return fdengine.Spec{Timeout: r.timeout, FailFast: true} }
+func (r *replicaRead) Spec() fdengine.Spec {
+	return fdengine.Spec{Timeout: remaining(r.timeout, r.of.sentAt.Sub(r.of.clock.Began)), FailFast: true}
+}
 
 // Verdict implements fdengine.Verdicter.
-func (replicaRead) Verdict(frames []byte, _ bool) fdengine.Verdict {
+func (*replicaRead) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	v := judge(errorOf(frames), "")
 	v.Then = fdengine.Deliver
 	return v
 }
 
-// shardRead is a replicaRead in a cluster.
-type shardRead struct{ replicaRead }
-
-// DecodeReply implements fdengine.Command. It returns Nil for a reply that the primary must confirm.
-func (r shardRead) DecodeReply(reply fdengine.Reply) error {
-	if r.mayLackKey(reply.Frame) {
+// DecodeReply implements fdengine.Command. In a cluster it returns Nil for a reply that the primary
+// must confirm.
+func (r *replicaRead) DecodeReply(reply fdengine.Reply) error {
+	r.of.answered.Add(1)
+	if s := r.of.set; s.primary.owner != nil && !s.trustsEmpty.Load() && r.mayLackKey(reply.Frame) {
+		if s.maxStale > 0 {
+			r.empty = bytes.Clone(reply.Frame)
+		}
 		return Nil
 	}
 	return r.Cmd.DecodeReply(reply)

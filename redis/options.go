@@ -90,6 +90,9 @@ type Options struct {
 	// may miss the writes of the last few seconds, including this client's own: see [WithPrimary].
 	// The user needs the right to INFO. docs/FAILOVER.md lists the reads that stay on the primary.
 	ReplicaReads bool
+	// ReplicaMaxStale lets replicas go on serving those reads while their primary does not answer,
+	// until their data may be this old. Default 0: reads then wait for a primary.
+	ReplicaMaxStale time.Duration
 
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
 	// must be left empty. Of the rest, timeouts, MaxReply, MaxOutage, backoff and Logger hold for
@@ -124,6 +127,9 @@ func (o Options) Validate() error {
 	}
 	if o.CacheBytes < 0 || o.CacheBytes > 0 && o.Protocol == 2 {
 		fault("CacheBytes is %d, it must be at least 0, and 0 with Protocol 2: client-side caching needs RESP3", o.CacheBytes)
+	}
+	if o.ReplicaMaxStale < 0 || o.ReplicaMaxStale > 0 && !o.ReplicaReads {
+		fault("ReplicaMaxStale is %v, it must be at least 0, and 0 without ReplicaReads", o.ReplicaMaxStale)
 	}
 	if o.Addr != "" && len(o.Addrs) > 0 {
 		fault("Addr and Addrs are both set, only one of them can be used")

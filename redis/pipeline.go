@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Pipeline queues typed commands and sends them together. Each method returns a [Result] that Exec
@@ -39,7 +40,9 @@ const maxPooledBatch = 1 << 16
 var pipelineBatches = sync.Pool{New: func() any { return new(pipelineBatch) }}
 
 // Pipeline returns an empty pipeline whose commands succeed or fail independently. In a cluster
-// each goes to the primary of its key. A Stream or custom Doer runs them one round trip at a time.
+// each goes to the primary of its key. Commands on one key take effect in order, or one fails with
+// [ErrOvertaken]. A timeout bounds the whole Exec. A Stream or custom Doer runs them one round trip
+// at a time.
 func (c *commands) Pipeline() *Pipeline { return &Pipeline{target: *c} }
 
 // TxPipeline returns an empty pipeline that runs between MULTI and EXEC, with the guarantees and
@@ -192,13 +195,15 @@ func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 
 // doEach runs the commands of a pipeline on a target other than a Client, and fills errs.
 func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
+	ctx, cancel := failure.Within(ctx, cmds[0].timeout) // all have that of the pipeline
+	defer cancel()
 	if conn, ok := d.(*Conn); ok {
 		_ = conn.doBatch(ctx, cmds, errs)
 		return
 	}
 	for i, cmd := range cmds {
 		cmd.call.direct = keepFrame // a custom Doer may read the reply
-		errs[i] = d.Do(ctx, cmd)
+		errs[i] = failure.Timed(ctx, d.Do(ctx, cmd))
 	}
 }
 

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -236,4 +237,68 @@ func TestReplicaReadsInACluster(t *testing.T) {
 	demoted := nodes.Master(slotOfKey("b"))
 	nodes.Failover(slotOfKey("b"))
 	awaitReadsOn(t, c, demoted, "b")
+}
+
+// requireStaleReads reads "a" and a missing key with a client whose primary is dead, until that client
+// has checked its replicas since, and then with a new client.
+func requireStaleReads(t *testing.T, c *Client, newClient func() *Client) {
+	t.Helper()
+	read := func(c *Client) {
+		limited := c.With(CallOptions{Timeout: 20 * time.Second})
+		require.Equal(t, "a<nil>", fmt.Sprint(limited.Get(bg, "a")))
+		require.Equal(t, Nil, errorOnly(limited.Get(bg, "{a}missing")))
+	}
+	set := c.backend.primaryOf([]byte("a")).replicas
+	pollUntil(t, func() bool { read(c); return (*set.members.Load())[0].expires.Load() != nil })
+	read(c)
+	read(newClient())
+}
+
+func TestReplicaReadsWithoutAPrimary(t *testing.T) {
+	t.Parallel()
+	o := Options{ReplicaReads: true, ReplicaMaxStale: time.Hour}
+	t.Run("Addrs", func(t *testing.T) {
+		t.Parallel()
+		p, o := startMarked(t, "primary", "replica"), o
+		o.Addrs = []string{p.replica.Addr(), p.primary.Addr()}
+		c := connect(t, o)
+		require.NoError(t, c.Set(bg, "a", "a"))
+		awaitReadsOn(t, c, p.replica, "a")
+		p.primary.Kill9()
+		requireStaleReads(t, c, func() *Client { return connect(t, o) })
+	})
+	t.Run("Sentinel", func(t *testing.T) {
+		if t.Parallel(); onCluster() {
+			t.Skip("the first run covers it")
+		}
+		s, o := testserver.StartSentinel(t), o
+		for _, sentinel := range s.Sentinels {
+			sentinel.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "600000")
+		}
+		s.AwaitHealthy()
+		o.Addrs, o.MasterName = s.Addrs(), testserver.PrimaryName
+		c := connect(t, o)
+		require.NoError(t, c.Set(bg, "a", "a"))
+		primary, _ := s.AwaitPrimary(nil)
+		pollUntil(t, func() bool { return primary.Replicated(2) == nil && c.Stats().Replicas.Usable == 2 })
+		primary.Kill9()
+		requireStaleReads(t, c, func() *Client { return connect(t, o) })
+	})
+	t.Run("cluster", func(t *testing.T) {
+		t.Parallel()
+		nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
+		o := o
+		o.Addrs = nodes.Addrs()
+		c, master := connectCluster(t, o), nodes.Master(slotOfKey("a"))
+		other, id := nodes.Master(slotOfKey("b")), master.Text("CLUSTER", "MYID")
+		require.NoError(t, c.Set(bg, "a", "a"))
+		awaitReadsOn(t, c, nodes.Replica(master), "a")
+		master.Kill9()
+		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
+
+		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
+		pollUntil(t, func() bool {
+			return errors.Is(errorOnly(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
+		})
+	})
 }

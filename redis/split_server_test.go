@@ -18,8 +18,12 @@ func slotOfKey(key string) int { return int(cluster.Slot([]byte(key))) }
 
 // migrateKey moves one key to the target of beginMove.
 func migrateKey(nodes *testserver.Cluster, key string) {
-	host, port, _ := net.SplitHostPort(nodes.Master((slotOfKey(key) + cluster.Slots/2) % cluster.Slots).Addr())
-	nodes.Master(slotOfKey(key)).Text("MIGRATE", host, port, key, "0", "60000")
+	migrateKeyTo(key, nodes.Master(slotOfKey(key)), nodes.Master((slotOfKey(key)+cluster.Slots/2)%cluster.Slots))
+}
+
+func migrateKeyTo(key string, from, to *testserver.Redis) {
+	host, port, _ := net.SplitHostPort(to.Addr())
+	from.Text("MIGRATE", host, port, key, "0", "60000")
 }
 
 func connectCluster(t *testing.T, o Options) *Client {

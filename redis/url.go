@@ -99,6 +99,7 @@ var parameters = map[string]func(o *Options, text string) error{
 	"write_timeout":        func(o *Options, text string) error { return span(&o.Engine.WriteTimeout, text) },
 	"min_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMin, text) },
 	"max_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMax, text) },
+	"replica_max_stale":    func(o *Options, text string) error { return span(&o.ReplicaMaxStale, text) },
 	"read_only":            replicaSwitch,
 	"route_randomly":       replicaSwitch,
 	"skip_verify":          tlsSwitch(func(o *Options) { o.TLS.InsecureSkipVerify = true }),

@@ -51,6 +51,7 @@ var mayImport = map[string][]string{
 	"redis/internal/command/gen": {"redis/internal/command"},
 	"redis/internal/typedgen":    {"redis/internal/command"},
 	"redis/internal/cache":       {"redis/internal/command", "redis/internal/failure"},
+	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure"},
 	"redis/internal/dial":        {"redis/internal/failure"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
 	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover"},

@@ -25,8 +25,7 @@ type Args struct {
 type Extra struct {
 	Payloads []Payload     // in order; Enc has only their headers
 	Invalid  error         // why the command cannot be sent
-	Waited   time.Duration // for the last COMMAND INFO; it counts against the timeout
-	Order    *ReplyOrder   // set while the command is in a pipeline with exposed reads
+	Waited   time.Duration // before the command is sent; it counts against the timeout
 }
 
 // EnsureExtra returns a.Extra, allocating it if needed.

@@ -1,9 +1,7 @@
 package command
 
 import (
-	"math"
 	"strings"
-	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -12,8 +10,7 @@ import (
 
 // A read is idempotent only while its data is unchanged. In the pipeline GET k; SET k 0, a GET that
 // is sent again after the SET has run returns the new value. Such an exposed read is therefore not
-// replayed after a lost connection. It is still retried after a refusal, which its write usually
-// gets too, but fails if the write turns out to have run first.
+// replayed after a lost connection. Package inorder handles refusals.
 
 // footprint is the state that a command reads or changes.
 type footprint uint8
@@ -22,6 +19,7 @@ const (
 	noState    footprint = iota
 	ownKeys              // the keys in its arguments
 	anyKeys              // keys that cannot be listed
+	channel              // the subscribers of the channel that it publishes to
 	groupState           // server state that its container command manages, as for CONFIG GET
 )
 
@@ -34,6 +32,8 @@ func (e *Entry) footprint() footprint {
 	switch {
 	case e.Script, e.Guessed(), e.Word == "SORT_RO", e.Word == "INFO":
 		return anyKeys
+	case e.Word == "PUBLISH", e.Word == "SPUBLISH":
+		return channel
 	case len(e.specs) > 0:
 		return ownKeys
 	case e.Keyspace, !e.Known:
@@ -44,82 +44,81 @@ func (e *Entry) footprint() footprint {
 	return noState
 }
 
-// Never is the rank of a write that did not run.
-const Never = math.MaxUint32
-
-// LaterWrites collects the writes of a pipeline from its end, each with a rank, and finds the lowest
-// rank among those that affect a read.
-type LaterWrites struct {
-	byName  map[uint64]uint32 // by the hash of a key or container command
-	data    uint32            // of the writes to any key
-	unknown uint32            // of the writes to anyKeys
+// Footprints collects the state that some commands read or change.
+type Footprints struct {
+	sharded bool
+	byName  map[uint64]use // by the hash of a key or container command
+	data    use            // of all commands that touch a key
+	unknown use            // of those with anyKeys
 }
 
-// NewLaterWrites returns an empty collection.
-func NewLaterWrites() LaterWrites {
-	return LaterWrites{byName: map[uint64]uint32{}, data: Never, unknown: Never}
+// NewFootprints returns an empty collection. sharded limits each command to the keys that it names,
+// as a cluster requires. Otherwise a script or an unknown command may touch any key.
+func NewFootprints(sharded bool) Footprints {
+	return Footprints{sharded: sharded, byName: map[uint64]use{}}
 }
 
-// eachName yields the hashes of the keys or of the container command.
+// use is the strongest access to some state.
+type use uint8
+
+const (
+	unused use = iota
+	read
+	changed
+)
+
+func (u use) conflicts(other use) bool { return max(u, other) == changed && min(u, other) != unused }
+
+func (e *Entry) use() use {
+	if e.IsRead() {
+		return read
+	}
+	return changed
+}
+
+func (s *Footprints) of(e *Entry) footprint {
+	f := e.footprint()
+	if f == anyKeys && s.sharded {
+		return ownKeys
+	}
+	return f
+}
+
+// eachName yields the hashes of the keys, the channel or the container command.
 func eachName(e *Entry, a *Args, f footprint, yield func(uint64)) {
 	switch f {
 	case ownKeys:
 		e.EachKey(a, false, func(key []byte) bool { yield(xxhash.Sum64(key)); return true })
+	case channel:
+		name, _ := e.FirstKey(a)
+		yield(xxhash.Sum64(name) + 1)
 	case groupState:
 		container, _, _ := strings.Cut(e.Word, "|")
 		yield(^xxhash.Sum64String(container))
 	}
 }
 
-// Add records a write with its rank.
-func (w *LaterWrites) Add(e *Entry, a *Args, rank uint32) {
-	f := e.footprint()
+// Add records a command.
+func (s *Footprints) Add(e *Entry, a *Args) {
+	f, u := s.of(e), e.use()
 	if f == anyKeys {
-		w.unknown = min(w.unknown, rank)
+		s.unknown = max(s.unknown, u)
 	}
-	if f == anyKeys || f == ownKeys && (e.Writes || !e.Known) {
-		w.data = min(w.data, rank)
+	if f == anyKeys || f == ownKeys {
+		s.data = max(s.data, u)
 	}
-	eachName(e, a, f, func(name uint64) {
-		if lowest, ok := w.byName[name]; !ok || rank < lowest {
-			w.byName[name] = rank
-		}
-	})
+	eachName(e, a, f, func(name uint64) { s.byName[name] = max(s.byName[name], u) })
 }
 
-// Lowest returns the lowest rank among the writes that affect a read, or Never.
-func (w *LaterWrites) Lowest(e *Entry, a *Args) uint32 {
-	f := e.footprint()
-	switch f {
-	case noState:
-		return Never
-	case anyKeys:
-		return w.data
+// Conflicts reports whether the order of a command and a recorded one matters: they touch the same
+// state, and one of them changes it.
+func (s *Footprints) Conflicts(e *Entry, a *Args) (found bool) {
+	f, u := s.of(e), e.use()
+	if f == anyKeys && s.data.conflicts(u) || f == ownKeys && s.unknown.conflicts(u) {
+		return true
 	}
-	lowest := uint32(Never)
-	if f == ownKeys {
-		lowest = w.unknown
+	if len(s.byName) > 0 {
+		eachName(e, a, f, func(name uint64) { found = found || s.byName[name].conflicts(u) })
 	}
-	eachName(e, a, f, func(name uint64) {
-		if rank, ok := w.byName[name]; ok {
-			lowest = min(lowest, rank)
-		}
-	})
-	return lowest
-}
-
-// ReplyOrder records when a command of a pipeline with exposed reads was answered. The reader that
-// answers the command writes it, and the caller reads it after the pipeline has returned.
-type ReplyOrder struct {
-	Replies *atomic.Uint32 // counts those of the pipeline
-	Exposed bool           // set before the pipeline is sent
-	Rank    uint32         // among the replies, from 1; 0 if an earlier send may have run
-	Resent  bool
-}
-
-// Record notes the arrival of the reply.
-func (o *ReplyOrder) Record(r fdengine.Reply) {
-	if o.Rank, o.Resent = o.Replies.Add(1), r.Sends > 1; r.Maybe {
-		o.Rank = 0
-	}
+	return found
 }

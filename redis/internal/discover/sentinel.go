@@ -111,14 +111,8 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 				m.Addr, m.Down = now, false
 			}
 			return err
-		}}, {Name: "SENTINEL SENTINELS", Optional: true, Args: []any{o.MasterName}, Read: func(reply []byte) error {
-			r := resp.NewReader(reply)
-			n, err := r.Array()
-			for ; n > 0 && err == nil; n-- {
-				var fields map[string]string
-				fields, err = stringMap(&r)
-				m.Sentinels = append(m.Sentinels, net.JoinHostPort(fields["ip"], fields["port"]))
-			}
+		}}, {Name: "SENTINEL SENTINELS", Optional: true, Args: []any{o.MasterName}, Read: func(reply []byte) (err error) {
+			m.Sentinels, err = readAddrs(reply)
 			return err
 		}}}
 	})
@@ -130,6 +124,46 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 		err = fmt.Errorf("MasterName %q: %w", o.MasterName, err)
 	}
 	return m, err
+}
+
+// Replicas returns the replicas of the master, as announced, from the first Sentinel that lists any.
+func (o Sentinels) Replicas(ctx context.Context, sentinels []string) (replicas []string) {
+	addrs, _ := cluster.ParseAddrs(sentinels, 26379)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan []string)
+	for _, addr := range addrs {
+		go func() {
+			listed, _ := dial.Ask(ctx, o.Dial, addr, o.replicasQuery)
+			answers <- listed
+		}()
+	}
+	for range addrs {
+		if listed := <-answers; len(replicas) == 0 && len(listed) > 0 {
+			replicas = listed
+			cancel()
+		}
+	}
+	return replicas
+}
+
+func (o Sentinels) replicasQuery(addrs *[]string) []dial.Step {
+	return []dial.Step{{Name: "SENTINEL REPLICAS", Optional: true, Args: []any{o.MasterName}, Read: func(reply []byte) (err error) {
+		*addrs, err = readAddrs(reply)
+		return err
+	}}}
+}
+
+// readAddrs reads the addresses in a Sentinel's list of servers.
+func readAddrs(reply []byte) (addrs []string, err error) {
+	r := resp.NewReader(reply)
+	n, err := r.Array()
+	for ; n > 0 && err == nil; n-- {
+		var fields map[string]string
+		fields, err = stringMap(&r)
+		addrs = append(addrs, net.JoinHostPort(fields["ip"], fields["port"]))
+	}
+	return addrs, err
 }
 
 // stringMap reads a map of text. A null value is empty.

@@ -17,8 +17,25 @@ func Within(ctx context.Context, d time.Duration) (context.Context, context.Canc
 	if d <= 0 {
 		return ctx, func() {}
 	}
+	if end, ok := ctx.Deadline(); ok && time.Until(end) < d {
+		return ctx, func() {}
+	}
 	return context.WithTimeoutCause(ctx, d, fdengine.ErrTimeout)
 }
+
+// Timed gives err the class ErrTimeout if the limit of Within caused it.
+func Timed(ctx context.Context, err error) error {
+	e, ok := err.(*fdengine.CallError)
+	if !ok || e.Class != nil || context.Cause(ctx) != fdengine.ErrTimeout || !errors.Is(e.Cause, context.DeadlineExceeded) {
+		return err
+	}
+	timed := *e
+	timed.Class = fdengine.ErrTimeout
+	return &timed
+}
+
+// Expired returns the error of a command whose timeout passed before it could be sent.
+func Expired() error { return NotSent(fdengine.ErrTimeout, context.DeadlineExceeded) }
 
 // Canceled returns the error of a command whose ctx is done.
 func Canceled(ctx context.Context, fate carry.Fate) *fdengine.CallError {

@@ -134,6 +134,9 @@ func FailFast(ctx context.Context) context.Context {
 	return context.WithValue(ctx, failFastKey{}, true)
 }
 
+// FailsFast reports whether ctx comes from FailFast.
+func FailsFast(ctx context.Context) bool { return ctx.Value(failFastKey{}) != nil }
+
 // dialOutage is a series of failed dials.
 type dialOutage struct {
 	since time.Time
@@ -176,18 +179,26 @@ func (l *Pool) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), err
 			return nil, nil, failure.NotSent(fdengine.ErrClosed, err)
 		case ctx.Err() != nil:
 			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
-		case !errors.Is(err, context.DeadlineExceeded): // a dial may notice that before ctx does
+		case !errors.Is(err, context.DeadlineExceeded):
 			last = err
+		case expired(ctx): // a dial may notice that before ctx does; it is no outage
+			<-ctx.Done()
+			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
 		}
 		if o := l.outage.Load(); o != nil {
 			began, last = o.since, cmp.Or(last, o.last)
 		}
 		l.outage.Store(&dialOutage{began, last})
-		if pool.IsPermanent(err) || ctx.Value(failFastKey{}) != nil || !time.Now().Before(end) {
+		if pool.IsPermanent(err) || FailsFast(ctx) || !time.Now().Before(end) {
 			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, err))
 		}
 		l.Pause(limited, failures, moves)
 	}
+}
+
+func expired(ctx context.Context) bool {
+	end, ok := ctx.Deadline()
+	return ok && !time.Now().Before(end)
 }
 
 // Pause waits for the backoff after a number of failures, or until moves announces another address.
