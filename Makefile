@@ -158,6 +158,7 @@ faults: servers ## Run the full fault injection and soak tests (SEED=)
 .PHONY: cluster
 cluster: export FULLDUPLEX_REQUIRE_SERVERS := 1
 cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
+	@$(GO) test -count=1 ./redis -run TestPipelinesDuringSlotMigration -pipeline.moves 40 -pipeline.seed $(or $(SEED),1)
 	@$(GO) test -c -o bin/failover ./internal/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
 
