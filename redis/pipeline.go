@@ -201,6 +201,9 @@ func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
 		_ = conn.doBatch(ctx, cmds, errs)
 		return
 	}
+	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // d may wrap a Client with replica reads
+		ctx = WithPrimary(ctx)
+	}
 	for i, cmd := range cmds {
 		cmd.call.direct = keepFrame // a custom Doer may read the reply
 		errs[i] = failure.Timed(ctx, d.Do(ctx, cmd))

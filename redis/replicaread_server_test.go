@@ -246,7 +246,7 @@ func requireStaleReads(t *testing.T, c *Client, newClient func() *Client) {
 	read := func(c *Client) {
 		limited := c.With(CallOptions{Timeout: 20 * time.Second})
 		require.Equal(t, "a<nil>", fmt.Sprint(limited.Get(bg, "a")))
-		require.Equal(t, Nil, errorOnly(limited.Get(bg, "{a}missing")))
+		require.Equal(t, Nil, second(limited.Get(bg, "{a}missing")))
 	}
 	set := c.backend.primaryOf([]byte("a")).replicas
 	pollUntil(t, func() bool { read(c); return (*set.members.Load())[0].expires.Load() != nil })
@@ -298,7 +298,19 @@ func TestReplicaReadsWithoutAPrimary(t *testing.T) {
 
 		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
 		pollUntil(t, func() bool {
-			return errors.Is(errorOnly(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
+			return errors.Is(second(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
 		})
 	})
+}
+
+func TestReplicaReadDoesNotAllocate(t *testing.T) {
+	if raced() {
+		t.Skip("the race detector makes sync.Pool drop values")
+	}
+	p := startMarked(t, "primary", "replica") // not in parallel: allocations are counted for the process
+	p.Client = connect(t, Options{Addr: p.primary.Addr(), ReplicaReads: true})
+	p.await("replica")
+	for _, get := range []*Cmd{Get("who"), Get("who").WithTimeout(time.Minute)} {
+		require.Zero(t, testing.AllocsPerRun(1000, func() { _ = p.Do(bg, get) }))
+	}
 }

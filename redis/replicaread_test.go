@@ -128,6 +128,16 @@ func TestSlowReplicaRacesThePrimary(t *testing.T) {
 	}
 }
 
+func TestWritingPipelineOnACustomDoerReadsFromThePrimary(t *testing.T) {
+	withScriptedPair(t, Options{}, func(t *testing.T, p *scriptedPair) {
+		pipe := Typed(struct{ Doer }{p.Client}).Pipeline()
+		pipe.Set("k", "v")
+		who := pipe.Get("k")
+		require.NoError(t, pipe.Exec(bg))
+		require.Equal(t, "primary", who.Val())
+	})
+}
+
 func TestSilentReplicaDelaysOneRead(t *testing.T) {
 	withScriptedPair(t, Options{}, func(t *testing.T, p *scriptedPair) {
 		p.replica.FreezeReplies(true)
@@ -149,7 +159,7 @@ func TestReplicaMaxStale(t *testing.T) {
 				withScriptedPair(t, Options{ReplicaMaxStale: maxStale}, func(t *testing.T, p *scriptedPair) {
 					fail(p)
 					began := time.Now()
-					for errorOnly(readsWithin["timeout"](p.Client, 50*time.Millisecond)) == nil {
+					for second(readsWithin["timeout"](p.Client, 50*time.Millisecond)) == nil {
 						require.Less(t, time.Since(began), time.Minute)
 						time.Sleep(50 * time.Millisecond)
 					}

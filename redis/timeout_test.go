@@ -20,20 +20,20 @@ import (
 // limitedCalls make one call on each path with the given settings.
 var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 	"command":     func(c *Client, o CallOptions) error { return c.With(o).Set(bg, "k", "v") },
-	"split":       func(c *Client, o CallOptions) error { return errorOnly(c.With(o).Del(bg, "a", "b")) },
-	"all masters": func(c *Client, o CallOptions) error { return errorOnly(c.With(o).DBSize(bg)) },
+	"split":       func(c *Client, o CallOptions) error { return second(c.With(o).Del(bg, "a", "b")) },
+	"all masters": func(c *Client, o CallOptions) error { return second(c.With(o).DBSize(bg)) },
 	"scan":        func(c *Client, o CallOptions) error { return c.Do(bg, with(o, NewCmd("SCAN", 0))) },
 	"hash scan":   func(c *Client, o CallOptions) error { return c.Do(bg, with(o, NewCmd("HSCAN", "k", 0))) },
 	"blocking":    func(c *Client, o CallOptions) error { return c.Blocking(bg, with(o, NewCmd("BLPOP", "k", 0))) },
-	"cached":      func(c *Client, o CallOptions) error { return errorOnly(c.With(o).WithCache(time.Minute).Get(bg, "k")) },
+	"cached":      func(c *Client, o CallOptions) error { return second(c.With(o).WithCache(time.Minute).Get(bg, "k")) },
 	"stream":      func(c *Client, o CallOptions) error { return c.Stream().Do(bg, with(o, Incr("k"))) },
 	"one master":  func(c *Client, o CallOptions) error { return c.Do(bg, with(o, NewCmd("CLIENT", "LIST"))) },
 	"eval":        func(c *Client, o CallOptions) error { return c.Do(bg, with(o, NewCmd("EVAL", "return 1", 1, "k"))) },
 	"script": func(c *Client, o CallOptions) error {
-		return errorOnly(c.With(o).RunScript(bg, NewScript("return 1").AllowReplay(), []string{"k"}))
+		return second(c.With(o).RunScript(bg, NewScript("return 1").AllowReplay(), []string{"k"}))
 	},
 	"wait": func(c *Client, o CallOptions) error {
-		return errorOnly(c.DoAndWait(bg, with(o, Incr("k")), WaitOptions{Replicas: 1}))
+		return second(c.DoAndWait(bg, with(o, Incr("k")), WaitOptions{Replicas: 1}))
 	},
 	"transaction": func(c *Client, o CallOptions) error { return c.With(o).TxPipelined(bg, increments(2)) },
 	"pipeline":    func(c *Client, o CallOptions) error { return c.With(o).Pipelined(bg, increments(2)) },
@@ -60,8 +60,6 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 		return conn.With(o).Pipelined(bg, increments(10))
 	},
 }
-
-func errorOnly[T any](_ T, err error) error { return err }
 
 func with(o CallOptions, cmd *Cmd) *Cmd {
 	o.apply(cmd)

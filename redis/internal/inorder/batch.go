@@ -102,8 +102,10 @@ func (b *Batch) Do(ctx context.Context, errs []error) error {
 	}
 	err := f.engine.DoBatch(ctx, f.sent, errs)
 	if len(errs) == len(b.members) && (f.skipped || f.holding.Load()) {
-		f.collect(errs, errs)
-		b.resend(ctx, errs)
+		outcomes := make([]error, len(errs)) // so that errs can stay on the caller's stack
+		f.collect(errs, outcomes)
+		b.resend(ctx, outcomes)
+		copy(errs, outcomes)
 		err = fdengine.BatchError(errs...)
 	}
 	if b.holding.Load() {
