@@ -82,7 +82,7 @@ func (g *generator) options() {
 	o.BackoffMin, o.BackoffMax = pick(g, ms, 5*ms, 0), pick(g, 10*ms, 40*ms, 0)
 	o.MaxOutage = pick(g, 0, 100*ms, 500*ms, -1)
 	o.IdleRelease = pick(g, 0, 0, 0, 0, 0, 0, 0, 30*time.Second)
-	o.MaxHold = pick(g, 0, 0, 0, 0, 0, 0, 0, time.Second)
+	o.MaxHold = pick(g, 0, 0, 0, 0, 0, 0, time.Second, time.Second)
 	o.MaxReply = pick(g, 0, 0, 0, 0, 0, 2048)
 	o.MaxRequest = pick(g, 0, 0, 0, 0, 0, 0, 0, 8192)
 }

@@ -167,6 +167,9 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	w.leased = c.Conn.(*recordingConn)
 	w.leased.leaseCount++
 	w.leased.conn = c
+	if w.p.opt.MaxHold > 0 && w.leases%2 == 0 { // as a pool with MaxAge does; it strikes while calls are in flight
+		c.ExpireBy(time.Now().Add(time.Duration(w.leases) * 30 * time.Millisecond))
+	}
 	return c, nil
 }
 
@@ -188,6 +191,8 @@ func (w *world) Put(c *pool.Conn) {
 		panic("put")
 	case c.ShouldHandoff():
 		w.leaser.Remove(c, errHandoff) // simulate a handoff to another owner
+	case !c.Expires().IsZero() && time.Until(c.Expires()) <= 0:
+		w.leaser.Remove(c, nil) // as a pool does
 	default:
 		w.leaser.Put(c)
 	}

@@ -46,9 +46,10 @@ type Options struct {
 	// IdleRelease is how long a connection may be idle before the engine returns it to the Leaser.
 	// It must be at least 30 s. By default there is no limit.
 	IdleRelease time.Duration
-	// MaxHold is how long the engine uses one connection before returning it to the Leaser, for
-	// example because its credentials expire. It must be at least 1 s. By default there is no
-	// limit.
+	// MaxHold is how long the engine uses one connection, for example because its credentials
+	// expire. Before the next command it reads the outstanding replies and returns the connection
+	// to the Leaser as expired ([pool.Conn.Expires]), so a pool dials a new one. No command fails.
+	// The pool's MaxAge has the same effect. It must be at least 1 s. By default there is no limit.
 	MaxHold time.Duration
 
 	// Budget limits how often an idempotent command is resent after an attempt that may have

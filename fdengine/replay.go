@@ -22,6 +22,8 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 		case s.dead || r.w > r.r: // the connection failed, or has unconsumed bytes
 			why = reasonCut
 			e.mu.count.Cuts++
+		case s.renewingLocked():
+			e.mu.count.Renewals++
 		}
 		if s.cause != nil && why >= reasonRetire {
 			e.mu.lastFailure = connFailure{s.cause, e.now()}

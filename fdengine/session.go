@@ -63,6 +63,7 @@ type session struct {
 	// ReadTimeout counts from this time. The wait does not begin until the write has returned.
 	replyDueSince int64
 	began         int64 // when the session started
+	maxHold       int64 // how long after began the connection is renewed; 0 = never
 	// usedAt is when a command other than an idle ping was last written. Before the first one, it
 	// is the time at which the session began.
 	usedAt int64
@@ -82,7 +83,7 @@ type reason uint8
 const (
 	reasonNone    reason = iota // the session is running, or Shutdown drained it: Put
 	reasonIdle                  // idle for IdleRelease: Put
-	reasonRecycle               // held for MaxHold, or reclaimed by the pool: Put
+	reasonRecycle               // expired, or reclaimed by the pool: Put
 	reasonRetire                // a Retire verdict, or a panic in handling a reply: Remove
 	reasonCut                   // connection failed, or replies are out of step: Remove
 )
@@ -138,7 +139,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 // waiting but the connection ended before it answered any, so that the engine backs off as after a
 // failed dial.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
-	s := &session{e: e, conn: conn}
+	s := &session{e: e, conn: conn, maxHold: int64(e.holdLimit(conn))}
 	w, r := newWriter(s), newReader(s, proto)
 	s.reader = r
 	e.change(func() { e.beginLocked(s) })
@@ -160,6 +161,30 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 		return s.cause
 	}
 	return nil
+}
+
+// minHold keeps a connection that is about to expire long enough to be of use.
+const minHold = 100 * time.Millisecond
+
+// holdLimit returns how long the engine may use conn, or 0 for no limit. It makes conn expire by
+// then, so that the pool dials a new connection instead of leasing this one again.
+func (e *Engine) holdLimit(conn *pool.Conn) time.Duration {
+	if e.opt.MaxHold > 0 {
+		conn.ExpireBy(time.Now().Add(e.opt.MaxHold))
+	}
+	switch left := time.Until(conn.Expires()); {
+	case conn.Expires().IsZero():
+		return 0
+	case left <= 0 && e.opt.MaxHold > 0: // this Leaser reuses expired connections
+		return e.opt.MaxHold
+	default:
+		return max(left, minHold)
+	}
+}
+
+// renewingLocked reports whether the session is ending only because its connection has expired.
+func (s *session) renewingLocked() bool {
+	return s.ending == reasonRecycle && s.cause == nil && !s.conn.ShouldHandoff()
 }
 
 // beginLocked makes s the engine's current session and schedules its idle checks.

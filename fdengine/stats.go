@@ -51,6 +51,7 @@ type Stats struct {
 	// Cuts counts the connections that failed or were aborted. Retired counts other connections:
 	// those that the engine closed after reading their last replies, as when it switches servers.
 	Cuts, Retired uint64
+	Renewals      uint64 // connections given up at MaxHold or the pool's MaxAge, with all replies read
 	Panics        uint64 // recovered panics, normally of user code
 	State         string // "idle", "leasing" (obtaining a connection), "running" or "closed"
 

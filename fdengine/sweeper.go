@@ -127,7 +127,10 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
 	limit := int64(o.ReadTimeout)
-	if limit == 0 && s.ending != reasonNone {
+	if limit == 0 && s.renewingLocked() {
+		// A renewal must not fail a slow command. Check again, in case the pool reclaims the connection.
+		due(s.e.now() + int64(pruneEvery))
+	} else if limit == 0 && s.ending != reasonNone {
 		limit = int64(drainTimeout)
 	}
 	if s.deliveringSince > 0 {

@@ -75,11 +75,11 @@ func (s *session) next() []*call {
 	}
 }
 
-// retireIfDueLocked stops further writes if the connection has been held for MaxHold or the pool
+// retireIfDueLocked stops further writes if the connection has expired or the pool
 // has asked for it back. The connection goes back to the pool once its outstanding replies are
 // read. The writer calls this before it takes more calls from the queue.
 func (s *session) retireIfDueLocked() {
-	if limit := int64(s.e.opt.MaxHold); limit > 0 && s.e.now()-s.began >= limit {
+	if s.maxHold > 0 && s.e.now()-s.began >= s.maxHold {
 		s.retireLocked(reasonRecycle, nil)
 	} else if s.conn.ShouldHandoff() {
 		s.retireLocked(reasonRecycle, errHandoff)

@@ -58,6 +58,7 @@ type Conn struct {
 	raw     net.Conn // the transport connection, below any TLS layer
 	addr    string   // the address that was dialed
 	created time.Time
+	expires time.Time // see Expires; zero means never
 	// handoff is set by MarkHandoff, when the pool wants the connection back, as after a failover.
 	// It is a pointer because all leases of one connection share it.
 	handoff *atomic.Bool
@@ -87,7 +88,7 @@ func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 func (c *Conn) newLease() *Conn {
 	return &Conn{
 		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic,
-		raw: c.raw, addr: c.addr, created: c.created, handoff: c.handoff, owner: c.owner,
+		raw: c.raw, addr: c.addr, created: c.created, expires: c.expires, handoff: c.handoff, owner: c.owner,
 	}
 }
 
@@ -105,6 +106,19 @@ func (c *Conn) Addr() string { return c.addr }
 
 // Created returns the time at which the connection was opened.
 func (c *Conn) Created() time.Time { return c.created }
+
+// Expires returns the time from which the connection must not be leased again, or the zero time if
+// there is none. It is set by Options.MaxAge and [Conn.ExpireBy]. A long-term holder should return
+// the connection then.
+func (c *Conn) Expires() time.Time { return c.expires }
+
+// ExpireBy makes the connection expire at t, unless it expires earlier already. That also applies to
+// later leases. Only the holder of the lease may call it.
+func (c *Conn) ExpireBy(t time.Time) {
+	if c.expires.IsZero() || t.Before(c.expires) {
+		c.expires = t
+	}
+}
 
 // ExactWrite reports whether the byte count of a failed Write can be trusted to be exactly what the
 // kernel accepted.

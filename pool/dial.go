@@ -270,6 +270,9 @@ func (p *Pool) connect(a *attempt, addr string) error {
 		raw = t.NetConn()
 	}
 	a.conn = NewConn(stream, raw, time.Now())
+	if p.opts.MaxAge != forever {
+		a.conn.ExpireBy(a.conn.created.Add(p.opts.MaxAge))
+	}
 	a.conn.addr = addr
 	if tcp, ok := raw.(*net.TCPConn); ok {
 		return p.setSocketOptions(tcp, encrypted || p.opts.TLS != nil)

@@ -81,7 +81,8 @@ type Options struct {
 	// MaxIdle is how many idle connections are kept for IdleTimeout. Further ones are closed unless
 	// they are leased again within half a second. The default is no limit.
 	MaxIdle int
-	// MaxAge is the age at which a connection is no longer reused. The default is no limit.
+	// MaxAge is the age at which a connection is no longer reused, and at which an engine replaces
+	// the one that it holds. The default is no limit.
 	MaxAge time.Duration
 	// KeepAlive is the idle time before the first TCP keepalive probe. The default is 15 s;
 	// negative disables keepalive.
@@ -139,10 +140,12 @@ func (o Options) Validate() error {
 	return errors.Join(faults...)
 }
 
+// forever stands for a limit that is turned off.
+const forever = time.Duration(math.MaxInt64)
+
 // withDefaults returns o with defaults in its zero fields, and with each negative duration replaced
 // by the value that disables the feature.
 func (o Options) withDefaults() Options {
-	const forever = time.Duration(math.MaxInt64)
 	o.Network = cmp.Or(o.Network, "tcp")
 	o.Size = cmp.Or(o.Size, 10)
 	o.DialTimeout = duration(o.DialTimeout, 5*time.Second, forever)

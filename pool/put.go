@@ -16,7 +16,7 @@ import (
 //   - It is marked broken, or OnPut fails.
 //   - It was marked for replacement ([Conn.MarkHandoff]), and no OnPut hook can make it reusable.
 //   - Bytes remain in [Conn.Unread], or its deadlines cannot be cleared.
-//   - It is older than MaxAge, or a failover made its address stale.
+//   - It has expired ([Conn.Expires]), or a failover made its address stale.
 //   - The pool is closed.
 //
 // A Put or Remove of a lease that has already ended, or of another pool's connection, only
@@ -133,7 +133,7 @@ const surplusIdle = 500 * time.Millisecond
 // c immediately if c is too old, a failover made its address stale, or the pool is closed.
 func (p *Pool) addIdle(c *Conn) {
 	wait, why := p.opts.IdleTimeout, ReasonIdle
-	if left := p.opts.MaxAge - time.Since(c.created); left < wait {
+	if left := time.Until(c.expires); !c.expires.IsZero() && left < wait {
 		wait, why = left, ReasonAge
 	}
 	p.mu.Lock()

@@ -43,7 +43,7 @@ const (
 	ReasonUnfit Reason = "unfit"
 	// ReasonIdle means that the connection was idle for Options.IdleTimeout, or beyond MaxIdle.
 	ReasonIdle Reason = "idle"
-	// ReasonAge means that the connection reached Options.MaxAge or was expired by [Pool.Expire].
+	// ReasonAge means that the connection reached [Conn.Expires] or was expired by [Pool.Expire].
 	ReasonAge Reason = "age"
 	// ReasonFence means that an idle connection was closed to make room for a new one, whose
 	// handshake must kill the session of a failed connection.

@@ -52,7 +52,7 @@ type Options struct {
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
-	MaxAge      time.Duration // a connection this old is not lent again; default none
+	MaxAge      time.Duration // renews connections this old, without failing a command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// OnConnect runs behind the set-up of each new connection, before anything else is sent on it, after
@@ -162,7 +162,7 @@ func (o Options) dialConfig() dial.Config {
 	return dial.Config{
 		Pool: pool.Options{
 			Network: o.Network, Addr: o.Addr, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
-			KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.MaxAge,
+			KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.maxAge(),
 			Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
 		},
 		Handshake: dial.Handshake{Protocol: o.Protocol, DB: o.DB, Name: o.ClientName, Types: exportedTypes{}},
@@ -202,6 +202,14 @@ func (o Options) dedicatedPool(c dial.Config) pool.Options {
 	po := c.PoolOptions()
 	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
 	return po
+}
+
+// maxAge is the lower of MaxAge and Engine.MaxHold, so that either one renews every connection.
+func (o Options) maxAge() time.Duration {
+	if hold := o.Engine.MaxHold; hold > 0 && (o.MaxAge <= 0 || hold < o.MaxAge) {
+		return hold
+	}
+	return o.MaxAge
 }
 
 func (o Options) outage() time.Duration {

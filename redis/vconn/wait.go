@@ -27,7 +27,16 @@ type writeTarget struct {
 	master     *redis.Client
 	connection uint64 // fdengine.Stats.Sessions at the first write
 	moved      uint64 // fdengine.Stats.Moved, likewise
-	addr       string
+	renewals   uint64 // fdengine.Stats.Renewals, likewise
+	failures   uint64 // fdengine.Stats.LeaseErrors, likewise
+	addr       string // empty if there was no connection
+}
+
+// reaches reports whether an engine with these statistics is connected to the server that got the
+// writes: by the same connection, or by renewals of it that each succeeded at once.
+func (t *writeTarget) reaches(s fdengine.Stats) bool {
+	return s.Sessions == t.connection ||
+		s.Sessions-t.connection == s.Renewals-t.renewals && s.LeaseErrors == t.failures && s.Addr == t.addr
 }
 
 func (log writeLog) has(master *redis.Client) bool {
@@ -42,7 +51,10 @@ func (log *writeLog) note(client, master *redis.Client) {
 	if s.State != running {
 		s.Sessions++
 	}
-	*log = append(*log, writeTarget{client: client, master: master, connection: s.Sessions, moved: s.Moved})
+	*log = append(*log, writeTarget{
+		client: client, master: master, addr: s.Addr,
+		connection: s.Sessions, moved: s.Moved, renewals: s.Renewals, failures: s.LeaseErrors,
+	})
 }
 
 // noteWrite is called before a write is sent. One without a key may reach any master.
@@ -73,7 +85,7 @@ func (w *worker) waitTargets() (targets writeLog, err error) {
 			return nil, errUnconfirmable
 		}
 		s := t.master.Engine().Stats()
-		if s.Sessions != t.connection {
+		if !t.reaches(s) {
 			return nil, errUnconfirmable
 		}
 		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected

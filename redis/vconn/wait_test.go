@@ -2,7 +2,9 @@ package vconn
 
 import (
 	"net"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,4 +39,20 @@ func TestWaitCoversTheClientsOwnWrites(t *testing.T) {
 	s.Restart()
 	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
 	c.requireClosed()
+}
+
+func TestWaitCoversWritesFromBeforeARenewal(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.Options.MaxAge = 100 * time.Millisecond
+	c := dial(t, d, s.Addr())
+	dials := func() string {
+		_, count, _ := strings.Cut(s.Text("INFO", "stats"), "total_connections_received:")
+		return strings.Fields(count)[0]
+	}
+	c.do([]string{"DEL other"}, ":0")
+	for before := dials(); dials() == before; {
+		c.do([]string{"SET k 1"}, "+OK")
+	}
+	c.do([]string{"WAIT 0 0"}, ":0")
 }

@@ -15,7 +15,8 @@ import (
 
 // request is one command of a Subscription. Without a connection it waits for the next one.
 type request struct {
-	verb     string // as the server confirms it, or ping
+	verb     string // as the server confirms it, or ping or auth
+	login    []any  // the arguments of auth, until it is written
 	topic    topic
 	callers  int           // that wait for the reply, or have received it
 	written  bool          // on whatever connection

@@ -33,6 +33,8 @@ type subscriber struct {
 	since       time.Time // when the server was heard or asked last
 	unconfirmed int       // subscriptions that the server has not confirmed again
 	early       []Message // received while unconfirmed is positive
+	resp3       bool      // the server has sent a push
+	loginDue    time.Time // when the credentials are renewed; zero: never
 }
 
 // reconnect serves one connection after another until ctx ends, or returns a permanent error.
@@ -121,6 +123,7 @@ func (s *subscriber) listen() (err error) {
 		if s.feed && !master.Leases.Shard.OwnsSlots() {
 			return errShardLeft // its client dials another shard's master now
 		}
+		s.resp3, s.loginDue = false, conn.Expires()
 		s.begin(s.host.Dial.Wrap(conn))
 		err := s.write()
 		for err == nil {
@@ -131,7 +134,7 @@ func (s *subscriber) listen() (err error) {
 				err = s.write()
 			} else if err == nil {
 				s.heard, s.failures = time.Now(), 0
-				s.since = s.heard
+				s.since, s.resp3 = s.heard, s.resp3 || kind == resp.Push
 				err = s.take(frame, kind)
 			}
 		}
@@ -185,8 +188,12 @@ func (s *subscriber) end(why error) {
 func (s *subscriber) write() error {
 	o := s.host.Dial
 	every, now := s.host.PingEvery, time.Now()
+	wake := dial.Deadline(s.heard, every)
+	if due := s.renewLogin(); !due.IsZero() && (wake.IsZero() || due.Before(wake)) {
+		wake = due
+	}
 	// Set the deadline before checking the queue: a later caller interrupts the Read with another.
-	if err := s.stream.Net.SetReadDeadline(dial.Deadline(s.heard, every)); err != nil {
+	if err := s.stream.Net.SetReadDeadline(wake); err != nil {
 		return err
 	}
 	var req []byte
@@ -198,7 +205,9 @@ func (s *subscriber) write() error {
 		s.mu.sent = min(len(s.mu.queue), 256) // bounded, because no reply is read during the write
 		for _, r := range s.mu.queue[:s.mu.sent] {
 			words := []any{strings.ToUpper(r.verb)}
-			if r.verb != "ping" {
+			if r.verb == "auth" {
+				words, r.login = append(words, r.login...), nil
+			} else if r.verb != "ping" {
 				words = append(words, r.topic.name)
 			}
 			req, _ = resp.AppendCommand(req, words...) // strings cannot fail
@@ -211,6 +220,7 @@ func (s *subscriber) write() error {
 		return nil
 	}
 	if len(req) > 0 {
+		now = time.Now() // renewLogin may have taken long
 		s.since = now
 		if _, err := s.stream.Write(req, o.WriteTimeout); err != nil {
 			return err
@@ -281,6 +291,11 @@ func (s *subscriber) answer(p [4][]byte, refused *failure.Reply) (err error) {
 	r := s.mu.queue[0]
 	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1
 	switch verb := string(p[0]); {
+	case r.verb == "auth" && !strings.HasSuffix(verb, "subscribe"):
+		if refused != nil { // the old login stays in effect
+			s.retryLogin(refused.Code)
+		}
+		return nil
 	case refused != nil && r.answered:
 		return dial.Refused(types, r.verb, refused)
 	case refused != nil:

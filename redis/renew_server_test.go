@@ -1,0 +1,96 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// Every kind of connection leaves an old login behind, and neither commands nor messages are lost.
+func TestOldConnectionsGetNewCredentials(t *testing.T) {
+	fromURL, err := ParseURL("redis://h?conn_max_lifetime=150ms")
+	require.NoError(t, err)
+	for name, o := range map[string]Options{"conn_max_lifetime": fromURL, "MaxHold": {Engine: fdengine.Options{MaxHold: time.Second}}} {
+		t.Run(name, func(t *testing.T) {
+			s := start(t, testserver.RedisOptions{})
+			var user atomic.Value
+			for _, name := range []string{"new", "old"} {
+				s.Text("ACL", "SETUSER", name, "on", ">pw", "~*", "&*", "+@all")
+				user.Store(name)
+			}
+			o.Addr, o.CacheBytes = s.Addr(), 1<<20
+			o.Credentials = func(context.Context) (string, string, error) { return user.Load().(string), "pw", nil }
+			c := connect(t, o)
+			ctx, cancel := context.WithTimeout(bg, time.Minute)
+			defer cancel()
+			sub, err := c.Subscribe(ctx, "news")
+			require.NoError(t, err)
+			defer sub.Close()
+
+			var stop atomic.Bool
+			var sum atomic.Int64
+			var all sync.WaitGroup
+			defer all.Wait()
+			defer stop.Store(true)
+			for range 4 {
+				all.Go(func() {
+					for !stop.Load() {
+						if err := c.Do(ctx, Incr("n")); err != nil {
+							t.Error(err)
+							return
+						}
+						sum.Add(1)
+					}
+				})
+			}
+			for i := 0; i < 2 || strings.Contains(s.Text("CLIENT", "LIST"), "user=old"); i++ {
+				want := strconv.Itoa(i)
+				require.NoError(t, c.Do(ctx, Set("k", want)))
+				got, err := c.WithCache(time.Hour).Get(ctx, "k")
+				require.NoError(t, err)
+				require.Equal(t, want, got)
+				require.NoError(t, c.Do(ctx, RPush("l", want)))
+				require.NoError(t, c.Blocking(ctx, NewCmd("BLPOP", "l", 0)))
+				require.NoError(t, c.Do(ctx, Publish("news", want)))
+				m, err := sub.Receive(ctx)
+				require.NoError(t, err)
+				require.Equal(t, want, string(m.Payload), "%+v", m)
+				user.Store("new")
+			}
+			stop.Store(true)
+			all.Wait()
+			require.Equal(t, fmt.Sprint(sum.Load()), s.Text("GET", "n"))
+		})
+	}
+}
+
+func TestSubscriptionSurvivesRefusedLogin(t *testing.T) {
+	s := start(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~*", "&*", "+@all")
+	var password atomic.Value
+	password.Store("pw")
+	c := connect(t, Options{Addr: s.Addr(), MaxAge: 100 * time.Millisecond, Credentials: func(context.Context) (string, string, error) {
+		return "u", password.Load().(string), nil
+	}})
+	sub, err := c.Subscribe(bg, "news")
+	require.NoError(t, err)
+	defer sub.Close()
+	password.Store("wrong")
+	require.Eventually(t, func() bool {
+		return strings.Contains(s.Text("INFO", "errorstats"), "WRONGPASS")
+	}, time.Minute, 10*time.Millisecond)
+	s.Text("PUBLISH", "news", "still here")
+	m, err := sub.Receive(bg)
+	require.NoError(t, err)
+	require.Equal(t, "still here", string(m.Payload))
+}
