@@ -1,0 +1,185 @@
+package structs
+
+import (
+	"cmp"
+	"encoding"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// codec stores and reads the values of one type. A hash may hold a value in several forms:
+//
+//   - Earlier releases used MarshalText, else the number of a signed integer, else MarshalBinary,
+//     else the plain form. They did not see methods with a pointer receiver.
+//   - go-redis uses MarshalBinary.
+//
+// Where two forms look alike, that of earlier releases wins, and encode avoids the other.
+type codec struct {
+	t        reflect.Type // without pointers
+	pointers int          // how many lead to a t
+
+	write *form   // nil: the plain form
+	read  []*form // those with an unmarshal method, the most likely first
+	// wasPlain means that t has such methods, but earlier releases stored its plain form.
+	wasPlain bool
+}
+
+const maxPointers = 8 // a pointer type may refer to itself
+
+func newCodec(t reflect.Type) *codec {
+	c := &codec{t: t}
+	for ; c.t.Kind() == reflect.Pointer && c.pointers < maxPointers; c.pointers++ {
+		c.t = c.t.Elem()
+	}
+	zero := reflect.Zero(c.t)
+	text, binary := textForm(c.t), binaryForm(c.t)
+	forms := []*form{text, binary}
+	if !text.byValue && binary.byValue && !zero.CanInt() {
+		slices.Reverse(forms)
+	}
+	scans := reflect.PointerTo(c.t).Implements(reflect.TypeFor[scanner]())
+	if scans { // it replaces the other methods
+		scan := func(p reflect.Value, data []byte) error { return p.Interface().(scanner).ScanRedis(string(data)) }
+		text.unmarshal, binary.unmarshal = scan, scan
+	}
+	scalar := zero.CanInt() || zero.CanUint() || zero.CanFloat() || c.t.Kind() == reflect.String
+	wasPlain := scalar && !forms[0].byValue
+
+	// A form that can be read back goes before one that cannot.
+	if !forms[0].complete() && (forms[1].complete() || forms[0].marshal == nil && forms[1].marshal != nil) {
+		slices.Reverse(forms)
+	}
+	switch f := forms[0]; {
+	case f.marshal == nil:
+	case !wasPlain:
+		c.write = f
+	case !f.complete(), zero.CanInt() && f == binary:
+	case c.t.Kind() == reflect.String && mistakesWords(c.t, f):
+		return c
+	default:
+		c.write = f
+	}
+	if scans {
+		forms = forms[:1]
+	}
+	// Text without a marshal method is left to the unmarshal method, which may check or normalize
+	// it. ScanRedis is meant for the plain form then.
+	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
+	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
+	return c
+}
+
+// mistakesWords reports whether ordinary text passes for the marshaled form of other text, as with
+// base64. Stored text could then not be told from that form, so the string type t does without it.
+func mistakesWords(t reflect.Type, f *form) bool {
+	return slices.ContainsFunc([]string{"test", "TEST", "abcdef12", "12345678", "a b+c"}, func(word string) bool {
+		p, exact, _ := f.guess(t, word)
+		return exact && p.Elem().String() != word
+	})
+}
+
+// encode returns the argument that stores v, which is a c.t.
+func (c *codec) encode(v reflect.Value) (any, error) {
+	if c.write == nil {
+		if arg := plain(v); arg != nil {
+			return arg, nil
+		}
+		if m, ok := v.Interface().(encoding.TextMarshaler); ok { // in a field of interface type
+			return m.MarshalText()
+		}
+		if v.Kind() == reflect.Struct {
+			return nil, fmt.Errorf("%v cannot be sent: it needs a method MarshalText, or the tag option inline", c.t)
+		}
+		return v.Interface(), nil
+	}
+	if !v.CanAddr() || c.t == reflect.TypeFor[time.Time]() {
+		own := reflect.New(c.t).Elem()
+		own.Set(v)
+		v = own
+	}
+	if t, ok := v.Addr().Interface().(*time.Time); ok {
+		if _, offset := t.Zone(); offset%60 != 0 { // RFC 3339 would drop the seconds
+			*t = t.UTC()
+		}
+	}
+	if !c.wasPlain {
+		return c.write.marshal(v.Addr())
+	}
+	back := reflect.New(c.t).Elem()
+	if text, ok := c.write.try(v.Addr()); ok && c.decode(back, text) == nil && back.Equal(v) {
+		return text, nil
+	}
+	return plain(v), nil
+}
+
+// decode sets v, an addressable c.t, to the value that text stands for.
+func (c *codec) decode(v reflect.Value, text string) error {
+	isText := c.t.Kind() == reflect.String
+	switch {
+	case len(c.read) == 0:
+		return c.decodePlain(v, text)
+	case c.wasPlain && !isText:
+		if number, ok := exactPlain(c.t, text); ok {
+			v.Set(number)
+			return nil
+		}
+	case !c.wasPlain && len(c.read) == 1:
+		return c.read[0].unmarshal(v.Addr(), []byte(text))
+	}
+	p, exact, err := c.read[0].guess(c.t, text)
+	// Methods often accept more spellings than they produce, but those are printable.
+	if len(c.read) > 1 && !exact && (err != nil || !printable(text) || c.wasPlain && isText || c.write != nil && !c.writesText(p)) {
+		other, otherExact, otherErr := c.read[1].guess(c.t, text)
+		if otherExact || err != nil && otherErr == nil && c.read[1].marshal == nil {
+			p, exact, err = other, otherExact, nil
+		}
+	}
+	if c.wasPlain && isText && !exact && (err != nil || !c.varies(p)) {
+		v.SetString(text)
+		return nil
+	}
+	if err == nil {
+		v.Set(p.Elem())
+	}
+	return err
+}
+
+// decodePlain is decode for a type without unmarshal methods. It refuses text that its marshal
+// method would have made of another value.
+func (c *codec) decodePlain(v reflect.Value, text string) error {
+	if err := parsePlain(v, text); err != nil || c.write == nil {
+		return err
+	}
+	if again, ok := c.write.try(v.Addr()); ok && again != text {
+		if _, alike := exactPlain(c.t, again); alike {
+			return errNoUnmarshal
+		}
+	}
+	return nil
+}
+
+// writesText reports whether the stored form of *p is printable.
+func (c *codec) writesText(p reflect.Value) bool {
+	text, _ := c.write.try(p)
+	return printable(text)
+}
+
+// varies reports whether *p marshals differently each time, as with encryption.
+func (c *codec) varies(p reflect.Value) bool {
+	f := cmp.Or(c.write, c.read[0])
+	if f.marshal == nil {
+		return false
+	}
+	first, _ := f.try(p)
+	second, _ := f.try(p)
+	return first != second
+}
+
+func printable(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, unicode.IsControl)
+}

@@ -1,0 +1,129 @@
+// Package structs converts between structs with `redis` tags and the fields of a hash. It knows the
+// forms in which earlier releases and go-redis stored values. It does no I/O, and is safe for
+// concurrent use.
+package structs
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// field is a tagged field of a struct, or of a struct that is inlined in it.
+type field struct {
+	name      string
+	index     []int
+	omitEmpty bool
+	repeats   bool // an earlier field has the same name
+	codec     *codec
+}
+
+var layouts sync.Map // []field by reflect.Type
+
+func fieldsOf(t reflect.Type) ([]field, error) {
+	if known, ok := layouts.Load(t); ok {
+		return known.([]field), nil
+	}
+	if t.Kind() != reflect.Struct {
+		return nil, fmt.Errorf("redis: %v is no struct", t)
+	}
+	fields, err := appendFields(nil, []reflect.Type{t}, nil, "")
+	if err == nil {
+		layouts.Store(t, fields)
+	}
+	return fields, err
+}
+
+// appendFields appends the fields of the last struct in path, which is at index in the first.
+func appendFields(fields []field, path []reflect.Type, index []int, prefix string) (_ []field, err error) {
+	t := path[len(path)-1]
+	for i := 0; i < t.NumField() && err == nil; i++ {
+		f, at := t.Field(i), append(slices.Clip(index), i)
+		tag := strings.Split(f.Tag.Get("redis"), ",")
+		name, options, inner := tag[0], tag[1:], f.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		inline := slices.Contains(options, "inline") && (name == "" || inner.Kind() == reflect.Struct)
+		switch {
+		case name == "-", name == "" && !inline:
+		case !f.IsExported() && !(inline && f.Anonymous && f.Type == inner):
+			err = fmt.Errorf("redis: %v.%s has a tag and must be exported for it", t, f.Name)
+		case !inline:
+			name = prefix + name
+			repeats := slices.ContainsFunc(fields, func(other field) bool { return other.name == name })
+			fields = append(fields, field{name, at, slices.Contains(options, "omitempty"), repeats, newCodec(f.Type)})
+		case inner.Kind() != reflect.Struct || slices.Contains(path, inner):
+			err = fmt.Errorf("redis: %v.%s is tagged inline, but is no struct or contains itself", t, f.Name)
+		default:
+			fields, err = appendFields(fields, append(slices.Clip(path), inner), at, prefix+name)
+		}
+	}
+	return fields, err
+}
+
+// Pairs returns the names and values of the tagged fields of the struct v, in turn, as arguments
+// for resp.AppendArg. It leaves out nil pointers, and zero values that are tagged omitempty.
+func Pairs(v reflect.Value) (pairs []any, err error) {
+	fields, err := fieldsOf(v.Type())
+	for _, f := range fields {
+		value, absent := v.FieldByIndexErr(f.index)
+		if absent != nil || f.omitEmpty && value.IsZero() {
+			continue
+		}
+		for range f.codec.pointers {
+			value = reflect.Indirect(value)
+			if !value.IsValid() {
+				break
+			}
+		}
+		if !value.IsValid() {
+			continue
+		}
+		arg, err := f.codec.encode(value)
+		if err != nil {
+			return nil, fmt.Errorf("field %s: %w", f.name, err)
+		}
+		for i := 0; f.repeats && i < len(pairs); i += 2 {
+			if pairs[i] == f.name && textOf(pairs[i+1]) != textOf(arg) {
+				return nil, fmt.Errorf("field %s: %v has two different values with this name", f.name, v.Type())
+			}
+		}
+		pairs = append(pairs, f.name, arg)
+	}
+	return pairs, err
+}
+
+// Scan sets the tagged fields of the addressable struct v that are in hash.
+func Scan(v reflect.Value, hash map[string]string) error {
+	fields, err := fieldsOf(v.Type())
+	for _, f := range fields {
+		text, ok := hash[f.name]
+		if !ok {
+			continue
+		}
+		target := v
+		for _, i := range f.index {
+			if target.Kind() == reflect.Pointer && target.IsNil() {
+				target.Set(reflect.New(target.Type().Elem()))
+			}
+			target = reflect.Indirect(target).Field(i)
+		}
+		declared := target.Type()
+		for range f.codec.pointers {
+			target.Set(reflect.New(target.Type().Elem()))
+			target = target.Elem()
+		}
+		err := f.codec.decode(target, text)
+		if n, ok := err.(*strconv.NumError); ok {
+			err = n.Err
+		}
+		if err != nil {
+			return fmt.Errorf("redis: field %s of the hash is %.100q, which is no %v: %w", f.name, text, declared, err)
+		}
+	}
+	return err
+}

@@ -1,0 +1,285 @@
+package structs
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/big"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+type (
+	byteEnum   int8   // binary, by value
+	byteCount  uint8  // binary, by value
+	ptrCount   uint8  // binary, by pointer
+	ptrColor   int    // names, by pointer
+	ptrHex     uint16 // text that looks like a number, by pointer
+	ptrTagged  string // a prefix, by pointer
+	ptrBase64  string // text that looks like any other, by pointer
+	ptrSalted  string // different each time, by pointer
+	readsNames int    // only UnmarshalText
+	writesOnly string // only MarshalText
+	flag       bool
+	blob       []byte
+	ptrPoint   struct{ X, Y int32 } // binary, by pointer
+	halfText   struct{ N uint16 }   // MarshalText for logs, and both binary methods
+)
+
+func (v byteEnum) MarshalBinary() ([]byte, error)   { return []byte{byte(v)}, nil }
+func (v *byteEnum) UnmarshalBinary(b []byte) error  { *v = byteEnum(b[0]); return nil }
+func (v byteCount) MarshalBinary() ([]byte, error)  { return []byte{byte(v)}, nil }
+func (v *byteCount) UnmarshalBinary(b []byte) error { *v = byteCount(b[0]); return nil }
+func (v *ptrCount) MarshalBinary() ([]byte, error)  { return []byte{byte(*v)}, nil }
+func (v *ptrCount) UnmarshalBinary(b []byte) error  { *v = ptrCount(b[0]); return nil }
+
+var colorNames = []string{"red", "green", "blue"}
+
+func (v *ptrColor) MarshalText() ([]byte, error) { return []byte(colorNames[*v]), nil }
+func (v *ptrColor) UnmarshalText(b []byte) error {
+	if *v = ptrColor(slices.Index(colorNames, string(b))); *v < 0 {
+		return errors.New("no such color")
+	}
+	return nil
+}
+
+func (v *readsNames) UnmarshalText(b []byte) error { return (*ptrColor)(v).UnmarshalText(b) }
+func (v writesOnly) MarshalText() ([]byte, error)  { return []byte("<" + v + ">"), nil }
+
+func (v *ptrHex) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", uint16(*v)), nil }
+func (v *ptrHex) UnmarshalText(b []byte) error {
+	n, err := strconv.ParseUint(string(b), 16, 16)
+	*v = ptrHex(n)
+	return err
+}
+
+func (v *ptrTagged) MarshalText() ([]byte, error) { return []byte("v:" + *v), nil }
+func (v *ptrTagged) UnmarshalText(b []byte) error {
+	*v = ptrTagged(strings.TrimPrefix(string(b), "v:"))
+	return nil
+}
+
+func (v *ptrBase64) MarshalText() ([]byte, error) {
+	return base64.StdEncoding.AppendEncode(nil, []byte(*v)), nil
+}
+func (v *ptrBase64) UnmarshalText(b []byte) error {
+	b, err := base64.StdEncoding.AppendDecode(nil, b)
+	*v = ptrBase64(b)
+	return err
+}
+
+func (v *ptrSalted) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%d$%s", rand.Uint64(), *v), nil
+}
+func (v *ptrSalted) UnmarshalText(b []byte) error {
+	_, text, ok := strings.Cut(string(b), "$")
+	if *v = ptrSalted(text); !ok {
+		return errors.New("no salt")
+	}
+	return nil
+}
+
+func (v *ptrPoint) MarshalBinary() ([]byte, error) { return binary.Append(nil, binary.BigEndian, v) }
+func (v *ptrPoint) UnmarshalBinary(b []byte) error {
+	_, err := binary.Decode(b, binary.BigEndian, v)
+	return err
+}
+
+func (v halfText) MarshalText() ([]byte, error) { return fmt.Append(nil, "number ", v.N), nil }
+func (v halfText) MarshalBinary() ([]byte, error) {
+	return binary.BigEndian.AppendUint16(nil, v.N), nil
+}
+func (v *halfText) UnmarshalBinary(b []byte) error { v.N = binary.BigEndian.Uint16(b); return nil }
+
+// storedHash returns the hash that a struct, or a pointer to one, is stored as.
+func storedHash(value any) (map[string]string, error) {
+	pairs, err := Pairs(reflect.Indirect(reflect.ValueOf(value)))
+	hash := map[string]string{}
+	for ; len(pairs) > 0; pairs = pairs[2:] {
+		hash[textOf(pairs[0])] = textOf(pairs[1])
+	}
+	return hash, err
+}
+
+// readHash reads a hash into a new struct of type t.
+func readHash(t reflect.Type, hash map[string]string) (reflect.Value, error) {
+	v := reflect.New(t).Elem()
+	return v, Scan(v, hash)
+}
+
+// fieldValues generates values. old is what release 3b88ee2 stored for one, or nil if it could not.
+var fieldValues = []func(r *rand.Rand) (value, old any){
+	func(r *rand.Rand) (any, any) { n := int64(r.Uint64()); return n, n },
+	func(r *rand.Rand) (any, any) { n := r.Uint64(); return n, n },
+	func(r *rand.Rand) (any, any) { n := r.Float32() * 1e9; return n, n },
+	func(r *rand.Rand) (any, any) { n := r.NormFloat64() / 1e7; return n, n },
+	func(r *rand.Rand) (any, any) { b := r.IntN(2) == 0; return b, b },
+	func(r *rand.Rand) (any, any) { s := someWord(r); return s, s },
+	func(r *rand.Rand) (any, any) { b := []byte(someWord(r)); return b, b },
+	func(r *rand.Rand) (any, any) { n := r.Int64(); return time.Duration(n), n },
+	func(r *rand.Rand) (any, any) {
+		at := time.Unix(r.Int64N(1<<33), r.Int64N(1e9)).UTC()
+		return at, at.Format(time.RFC3339Nano)
+	},
+	func(r *rand.Rand) (any, any) { n := int8(r.Int()); return byteEnum(n), n },
+	func(r *rand.Rand) (any, any) { n := byte(r.Int()); return byteCount(n), []byte{n} },
+	func(r *rand.Rand) (any, any) { n := 40 + r.IntN(30); return ptrCount(n), n },
+	func(r *rand.Rand) (any, any) { n := r.IntN(5); return ptrColor(n), n },
+	func(r *rand.Rand) (any, any) { n := r.IntN(3); return readsNames(n), n },
+	func(r *rand.Rand) (any, any) { n := r.IntN(300); return ptrHex(n), n },
+	func(r *rand.Rand) (any, any) { s := someWord(r); return ptrTagged(s), s },
+	func(r *rand.Rand) (any, any) { s := someWord(r); return ptrBase64(s), s },
+	func(r *rand.Rand) (any, any) { s := someWord(r); return ptrSalted(s), s },
+	func(r *rand.Rand) (any, any) {
+		a := netip.AddrFrom4([4]byte{10, byte(r.Int()), 0, 1})
+		return a, a.String()
+	},
+	func(r *rand.Rand) (any, any) { return flag(r.IntN(2) == 0), nil },
+	func(r *rand.Rand) (any, any) { return blob(someWord(r) + "."), nil },
+	func(r *rand.Rand) (any, any) { return ptrPoint{r.Int32(), r.Int32()}, nil },
+	func(r *rand.Rand) (any, any) { return halfText{uint16(r.Int())}, nil },
+	func(r *rand.Rand) (any, any) { return *big.NewInt(1 + r.Int64N(1e18)), nil },
+	func(r *rand.Rand) (any, any) { return url.URL{Scheme: "https", Host: fmt.Sprint("h", r.Int())}, nil },
+}
+
+func someWord(r *rand.Rand) string {
+	word := make([]byte, r.IntN(9))
+	for i := range word {
+		word[i] = "abcXYZ0123 \x00"[r.IntN(12)]
+	}
+	return string(word)
+}
+
+// randomStruct returns a value of a new struct type, and adds what the release stored to old.
+func randomStruct(r *rand.Rand, prefix string, old map[string]string) (v reflect.Value, allOld bool) {
+	var fields []reflect.StructField
+	var values []reflect.Value
+	allOld = true
+	for i := range 1 + r.IntN(4) {
+		name := fmt.Sprint("F", i)
+		tag, pointers := name, r.IntN(5)/2
+		var value reflect.Value
+		if len(prefix) < 4 && r.IntN(6) == 0 {
+			var innerOld bool
+			value, innerOld = randomStruct(r, prefix+name, old)
+			tag, pointers, allOld = name+",inline", min(pointers, 1), allOld && innerOld
+		} else {
+			generated, stored := fieldValues[r.IntN(len(fieldValues))](r)
+			old[prefix+name] = textOf(stored)
+			value, allOld = reflect.ValueOf(generated), allOld && stored != nil
+			if i > 0 && r.IntN(3) == 0 {
+				tag += ",omitempty"
+			}
+		}
+		for range pointers {
+			p := reflect.New(value.Type())
+			p.Elem().Set(value)
+			value = p
+		}
+		if pointers > 0 && i > 0 && r.IntN(4) == 0 {
+			value, allOld = reflect.Zero(value.Type()), false
+		}
+		fields = append(fields, reflect.StructField{Name: name, Type: value.Type(), Tag: reflect.StructTag(`redis:"` + tag + `"`)})
+		values = append(values, value)
+	}
+	v = reflect.New(reflect.StructOf(fields)).Elem()
+	for i, value := range values {
+		v.Field(i).Set(value)
+	}
+	return v, allOld
+}
+
+func TestGeneratedStructsRoundTrip(t *testing.T) {
+	for seed := range uint64(2000) {
+		old := map[string]string{}
+		v, allOld := randomStruct(rand.New(rand.NewPCG(seed, 39)), "", old)
+		hash, err := storedHash([]any{v.Interface(), v.Addr().Interface()}[seed%2])
+		require.NoError(t, err, "seed %d", seed)
+		hashes := []map[string]string{hash}
+		if allOld {
+			hashes = append(hashes, old)
+		}
+		for _, hash := range hashes {
+			back, err := readHash(v.Type(), hash)
+			require.NoError(t, err, "seed %d", seed)
+			require.Equal(t, v.Interface(), back.Interface(), "seed %d: %q", seed, hash)
+		}
+	}
+}
+
+func TestStoredFormsOfFields(t *testing.T) {
+	at := time.Date(1800, 1, 2, 3, 4, 5, 0, time.UTC)
+	for _, c := range []struct {
+		value  any
+		stored string
+		others []string // as go-redis or other programs store it
+	}{
+		{byteEnum(2), "2", []string{"\x02"}},
+		{ptrColor(1), "green", []string{"1"}},
+		{ptrHex(16), "16", nil},
+		{ptrHex(26), "1a", []string{"26"}},
+		{ptrTagged("x"), "v:x", []string{"x"}},
+		{ptrBase64("test"), "test", nil},
+		{readsNames(2), "2", []string{"blue"}},
+		{float32(0.1), "0.1", []string{"0.10000000149011612"}},
+		{netip.MustParseAddr("10.0.0.1"), "10.0.0.1", []string{"\x0a\x00\x00\x01"}},
+		{netip.MustParseAddr("2001:db8::1"), "2001:db8::1", []string{"2001:DB8:0:0:0:0:0:1"}},
+		{net.ParseIP("10.0.0.1"), "10.0.0.1", []string{string(net.ParseIP("10.0.0.1"))}},
+		{at, "1800-01-02T03:04:05Z", nil},
+	} {
+		typ := reflect.StructOf([]reflect.StructField{{Name: "F", Type: reflect.TypeOf(c.value), Tag: `redis:"f"`}})
+		v := reflect.New(typ).Elem()
+		if v.Field(0).Set(reflect.ValueOf(c.value)); c.value == any(at) {
+			v.Field(0).Set(reflect.ValueOf(at.In(time.FixedZone("LMT", 3208)))) // RFC 3339 has no such offset
+		}
+		hash, err := storedHash(v.Interface())
+		require.NoError(t, err)
+		require.Equal(t, c.stored, hash["f"], "%T", c.value)
+		for _, text := range append(c.others, c.stored) {
+			back, err := readHash(typ, map[string]string{"f": text})
+			require.NoError(t, err, "%T %q", c.value, text)
+			require.Equal(t, c.value, back.Field(0).Interface(), "%q", text)
+		}
+	}
+}
+
+func TestValuesThatWouldChangeAreRefused(t *testing.T) {
+	type twice struct {
+		A int `redis:"n"`
+		B int `redis:"n"`
+	}
+	type loop struct {
+		Next *loop `redis:",inline"`
+	}
+	type nested struct {
+		T twice `redis:"t"`
+	}
+	for want, value := range map[string]any{
+		"two different values": twice{1, 2}, "contains itself": loop{}, "inline": nested{},
+	} {
+		_, err := storedHash(value)
+		require.ErrorContains(t, err, want)
+	}
+	type oneWay struct {
+		W writesOnly `redis:"w"`
+		C ptrColor   `redis:"c"`
+	}
+	_, err := readHash(reflect.TypeFor[oneWay](), map[string]string{"w": "<x>"})
+	require.ErrorContains(t, err, "needs a method UnmarshalText")
+	_, err = readHash(reflect.TypeFor[oneWay](), map[string]string{"c": "pink"})
+	require.ErrorContains(t, err, "no such color")
+}
