@@ -33,3 +33,23 @@ func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
 		require.Error(t, err, cut)
 	}
 }
+
+func TestModuleReadsThatChangeStateAreNotReplayed(t *testing.T) {
+	for line, want := range map[string]fdengine.Class{
+		"FT.CURSOR READ i 1": fdengine.NoRetry, "ft.cursor|read i 1": fdengine.NoRetry, "_FT.CURSOR|DEL i 1": fdengine.NoRetry,
+		"FT.AGGREGATE i * withcursor": fdengine.NoRetry, "FT.AGGREGATE i *": fdengine.Replay,
+		"FT.CONFIG SET a 1": fdengine.NoRetry, "FT.CONFIG|SET a 1": fdengine.NoRetry, "FT.CONFIG|GET a": fdengine.Replay,
+		"FT.SUGADD k a 1 INCR": fdengine.NoRetry, "FT.SUGGET k a": fdengine.Replay, "RG.TRIGGER t": fdengine.NoRetry,
+		"FT.SEARCH i cursor": fdengine.Replay, "JSON.GET k": fdengine.Replay, "BF.SCANDUMP k 0": fdengine.Replay,
+	} {
+		word := strings.ToUpper(strings.Fields(line)[0])
+		infos := []command.Info{{Name: word, Flags: command.ReadOnly}}
+		if container, _, ok := strings.Cut(word, "|"); ok {
+			infos = append([]command.Info{{Name: container}}, infos...)
+		}
+		c := split(strings.Replace(line, "|", " ", 1))
+		e := command.NewDescription(infos).EntryFor(&c.args)
+		require.Equal(t, want, e.Class, line)
+		require.False(t, e.Replica || e.Cacheable, line)
+	}
+}

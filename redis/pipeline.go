@@ -118,7 +118,11 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		sent = slices.DeleteFunc(slices.Clone(sent), func(cmd *Cmd) bool { return cmd.call.unsent() })
 	}
 	b.errs = slices.Grow(b.errs, len(sent))[:len(sent)]
-	switch {
+	switch first = p.target.adapt(ctx, sent); {
+	case first != nil:
+		for i := range b.errs {
+			b.errs[i] = first
+		}
 	case len(sent) == 0:
 	case p.atomic:
 		first = b.transact(ctx, &p.target, sent)

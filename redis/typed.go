@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 //go:generate go run ./internal/typedgen
@@ -109,6 +112,14 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
 	}
+	err := c.route(ctx, call)
+	if err != nil {
+		return c.fallBack(ctx, call, err)
+	}
+	return nil
+}
+
+func (c *commands) route(ctx context.Context, call *typedCall) error {
 	cmd := &call.cmd
 	switch {
 	case c.shared == nil:
@@ -124,6 +135,82 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 		return err
 	}
 	return c.shared.Do(ctx, cmd)
+}
+
+// Test servers such as miniredis lack some commands and options that typed methods add on their own.
+
+// fallBack sends an equivalent of a call that failed with err for that reason. It returns err if
+// there is none, or the server lacks that too.
+func (c *commands) fallBack(ctx context.Context, call *typedCall, err error) error {
+	if lacksCommand(err) && call.cmd.entry.HasOlder {
+		call.useOlder()
+		if next := c.route(ctx, call); !lacksCommand(next) {
+			err = next
+		}
+	}
+	if e, ok := errors.AsType[*ServerError](err); ok && e.Message == "syntax error" && call.dropGeoHash() {
+		return c.route(ctx, call)
+	}
+	return err
+}
+
+func lacksCommand(err error) bool {
+	e, ok := errors.AsType[*ServerError](err)
+	return ok && failure.HasPrefixFold(e.Message, "unknown command") && fdengine.FateOf(err) == carry.Answered
+}
+
+func (c *typedCall) useOlder() {
+	c.cmd.args, c.cmd.entry = c.cmd.entry.Older(&c.cmd.args)
+	c.decoder.inSeconds, c.decoded = true, true
+}
+
+// adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
+// afterwards would reorder the pipeline or split its transaction. It fails if a new client cannot connect.
+func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
+	var asked *command.Entry
+	var lacks bool
+	for _, cmd := range cmds {
+		if !cmd.entry.HasOlder || !strings.HasPrefix(cmd.entry.Word, "HP") {
+			continue
+		}
+		if _, raw := cmd.call.result.(*Result[Reply]); raw { // from Pipeline.Do
+			continue
+		}
+		if cmd.entry != asked {
+			n, err := c.connectedNode(ctx, cmd)
+			if n == nil {
+				return err
+			}
+			asked, lacks = cmd.entry, n.lacks(ctx, cmd)
+		}
+		if lacks {
+			cmd.call.useOlder()
+		}
+	}
+	return nil
+}
+
+// connectedNode returns a node of the target that has had a connection, or nil. It waits for the
+// first one, unless cmd has limits that this would prolong.
+func (c *commands) connectedNode(ctx context.Context, cmd *Cmd) (*node, error) {
+	if conn, ok := c.doer.(*Conn); ok {
+		return conn.node, nil
+	} else if c.shared == nil {
+		return nil, nil
+	}
+	n := c.shared.likelyNode(cmd)
+	select {
+	case <-n.engine.Ready():
+		return n, nil
+	default:
+	}
+	if cmd.timeout > 0 || cmd.fast {
+		return nil, nil
+	}
+	if err := n.engine.Ping(ctx); errors.Is(err, fdengine.ErrUnavailable) && c.shared.node == n { // other shards may be up
+		return nil, failure.WithFate(ctx, carry.NotSent, err)
+	}
+	return n, nil
 }
 
 // invoke sends a call, decodes its reply on the caller's goroutine and recycles it. After a panic

@@ -16,6 +16,8 @@ type decoder struct {
 	readyText  string
 	readyBytes []byte
 
+	inSeconds bool // an older command replied, which has no milliseconds
+
 	r   resp.Reader
 	err error
 }

@@ -1,6 +1,9 @@
 package redis
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // GeoUnit is a unit of distance. The zero value means Kilometers.
 type GeoUnit string
@@ -42,10 +45,28 @@ func (c *typedCall) locations(all []GeoLocation) *typedCall {
 
 func (d *decoder) locations() []GeoLocation {
 	return decodeList(d, func(d *decoder) GeoLocation {
-		defer d.skip(d.tuple(4))
-		name, dist, hash, at := d.text(), d.float(), d.int(), d.position()
-		return GeoLocation{name, at.Longitude, at.Latitude, dist, hash}
+		extra := d.tuple(3)
+		l := GeoLocation{Name: d.text(), Dist: d.float()}
+		if extra > 0 { // see dropGeoHash
+			l.GeoHash, extra = d.int(), extra-1
+		}
+		at := d.position()
+		l.Longitude, l.Latitude = at.Longitude, at.Latitude
+		d.skip(extra)
+		return l
 	})
+}
+
+// dropGeoHash removes the WITHHASH of a radius query, which miniredis lacks. It reports whether
+// there was one.
+func (c *typedCall) dropGeoHash() bool {
+	a := &c.cmd.args
+	at := a.Count() - 2
+	if !strings.HasPrefix(c.cmd.entry.Word, "GEORADIUS") || string(a.At(at)) != "WITHHASH" {
+		return false
+	}
+	*a = a.Replace(map[int]string{at: "WITHDIST"}) // an option may be repeated
+	return true
 }
 
 // GeoAddArgs are the options of GeoAddArgs, with the meaning they have in [ZAddArgs].

@@ -110,9 +110,12 @@ func lifetime(n int64, unit time.Duration) time.Duration {
 	return min(time.Duration(n), Forever/unit) * unit
 }
 
-func fromUnixMillis(n int64) time.Time {
-	if n == ttlNone {
+func (d *decoder) fromUnix(n int64) time.Time {
+	switch {
+	case n == ttlNone:
 		return time.Time{}
+	case d.inSeconds:
+		return time.Unix(n, 0)
 	}
 	return time.UnixMilli(n)
 }
@@ -129,7 +132,7 @@ func (d *decoder) seconds() time.Duration { return fromSeconds(d.keyExpiry()) }
 
 func (d *decoder) millis() time.Duration { return fromMillis(d.keyExpiry()) }
 
-func (d *decoder) instant() time.Time { return fromUnixMillis(d.keyExpiry()) }
+func (d *decoder) instant() time.Time { return d.fromUnix(d.keyExpiry()) }
 
 // elapsed reads milliseconds without special values.
 func (d *decoder) elapsed() time.Duration { return time.Duration(d.int()) * time.Millisecond }
@@ -148,7 +151,7 @@ func (d *decoder) fieldSeconds() []Optional[time.Duration] { return fieldExpirie
 
 func (d *decoder) fieldMillis() []Optional[time.Duration] { return fieldExpiries(d, fromMillis) }
 
-func (d *decoder) fieldInstants() []Optional[time.Time] { return fieldExpiries(d, fromUnixMillis) }
+func (d *decoder) fieldInstants() []Optional[time.Time] { return fieldExpiries(d, d.fromUnix) }
 
 // serverTime reads the reply to TIME.
 func (d *decoder) serverTime() time.Time {

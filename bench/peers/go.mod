@@ -3,6 +3,7 @@ module github.com/fdengine/fullduplex/bench/peers
 go 1.26.0
 
 require (
+	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/beanstalkd/go-beanstalk v0.2.0
 	github.com/fdengine/fullduplex v0.0.0-20261226035934-f6f1b07d176c
 	github.com/redis/go-redis/v9 v9.24.1
@@ -15,6 +16,7 @@ require (
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/valyala/bytebufferpool v1.0.0 // indirect
+	github.com/yuin/gopher-lua v1.1.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/sys v0.50.0 // indirect

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fdengine/fullduplex/carry"
 )
 
 const (
@@ -77,7 +79,11 @@ func NewDescription(infos []Info) *Description {
 func learnedEntry(info *Info) *Entry {
 	builtin := Entries[info.Name]
 	if builtin == nil {
-		return newEntry(info)
+		e := newEntry(info)
+		if e.Class == carry.Replay {
+			e.classifyModuleRead()
+		}
+		return e
 	}
 	e := *builtin
 	e.Known, e.Cacheable = false, false

@@ -19,6 +19,7 @@ type Entry struct {
 	Cacheable bool     // Client.Cached may keep its reply
 	Replica   bool     // see replicaServes
 	Rescue    Rescue
+	HasOlder  bool // see Older
 	Key       KeyRule
 	specs     []KeySpec
 
@@ -28,6 +29,7 @@ type Entry struct {
 	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
 
 	variant *Entry // replaces this entry for certain options; see With
+	option  string // selects the variant of a module's command
 }
 
 // MaxWord bounds the names in the table.
@@ -90,6 +92,9 @@ func buildTable() map[string]*Entry {
 	for name := range strings.FieldsSeq(cacheableReads) {
 		t[name].Cacheable = true
 	}
+	for name := range olderForms {
+		t[name].HasOlder = true
+	}
 	for name, e := range t {
 		e.Known = true
 		if strings.HasPrefix(name, "EVAL") || strings.HasPrefix(name, "FCALL") {
@@ -134,6 +139,8 @@ func (e *Entry) With(a *Args) *Entry {
 		varies = afterOption(a, 1, "BLOCK") == 0
 	case "CLUSTER|SLOT-STATS": // rankings cannot be concatenated
 		varies = a.Count() > 2 && IsWord(a.At(2), "ORDERBY")
+	default:
+		varies = hasWord(a, e.option)
 	}
 	if varies {
 		return e.variant

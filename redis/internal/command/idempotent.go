@@ -1,8 +1,15 @@
 package command
 
+import (
+	"slices"
+	"strings"
+
+	"github.com/fdengine/fullduplex/carry"
+)
+
 // A command is Replay if running it twice in a row leaves the same data and gives the same reply as
 // running it once. That holds for commands with the readonly flag, for HELP subcommands and for the
-// two lists below. Everything else is NoRetry.
+// two lists below, but not for statefulReads. Everything else is NoRetry.
 
 // idempotentWrites replace the whole value that they name. DEL, SADD, HSET and EXPIRE are absent:
 // their second reply differs, or they act on whatever value exists by then. A retried write can
@@ -22,6 +29,46 @@ const introspection = `
 	LATENCY|LATEST MEMORY|DOCTOR MEMORY|MALLOC-STATS MEMORY|STATS MODULE|LIST SLOWLOG|GET
 	SLOWLOG|LEN PUBSUB|CHANNELS PUBSUB|NUMPAT PUBSUB|NUMSUB PUBSUB|SHARDCHANNELS
 	PUBSUB|SHARDNUMSUB COMMANDLOG|GET COMMANDLOG|LEN HOTKEYS|GET CLUSTER|GETSLOTMIGRATIONS`
+
+// statefulReads are commands of modules that can have the readonly flag, which only means that they
+// write no key, although they change state. The coordinator of RediSearch gives it to the writes
+// that it forwards, and RedisGears to commands that run user code.
+var statefulReads = strings.Fields(`
+	FT.ADD FT.DEL FT.CREATE FT._CREATEIFNX FT.ALTER FT._ALTERIFNX FT.DROP FT._DROPIFX FT.DROPINDEX
+	FT._DROPINDEXIFX FT.DELETE FT.ALIASADD FT._ALIASADDIFNX FT.ALIASDEL FT._ALIASDELIFX FT.ALIASUPDATE
+	FT.DICTADD FT.DICTDEL FT.SUGADD FT.SUGDEL FT.SYNADD FT.SYNUPDATE FT.SYNFORCEUPDATE FT.DEBUG
+	FT.BROADCAST FT.CLUSTERSET FT.CLUSTERREFRESH SEARCH.CLUSTERSET SEARCH.CLUSTERREFRESH
+	TIMESERIES.CLUSTERSET TIMESERIES.REFRESHCLUSTER RG.PYEXECUTE RG.TRIGGER RG.TRIGGERONKEY
+	RG.ABORTEXECUTION RG.DROPEXECUTION RG.UNREGISTER RG.CONFIGSET TFCALL TFCALLASYNC TFUNCTION`)
+
+// statefulOptions make a module's read change state: they open a cursor, or set or clear something.
+var statefulOptions = map[string]string{
+	"FT.AGGREGATE": "WITHCURSOR", "FT.HYBRID": "WITHCURSOR", "FT.PROFILE": "WITHCURSOR",
+	"FT.CONFIG": "SET", "GRAPH.CONFIG": "SET", "GRAPH.SLOWLOG": "RESET",
+}
+
+// classifyModuleRead corrects the entry of a read-only command that is not in Table. A command that
+// is named after a cursor, such as FT.CURSOR, keeps its position on the server: if READ were
+// replayed, it would skip the rows of the lost reply.
+func (e *Entry) classifyModuleRead() {
+	name, _, _ := strings.Cut(strings.TrimPrefix(e.Word, "_"), "|") // _FT is the form for one shard
+	if strings.Contains(e.Word, "CURSOR") || slices.Contains(statefulReads, name) {
+		e.Class = carry.NoRetry
+	} else if e.option = statefulOptions[name]; e.option != "" {
+		e.variant = new(*e)
+		e.variant.Class = carry.NoRetry
+	}
+}
+
+// hasWord reports whether word is among the arguments.
+func hasWord(a *Args, word string) bool {
+	for arg := range a.All() {
+		if IsWord(arg, word) {
+			return true
+		}
+	}
+	return false
+}
 
 // cacheableReads read one key, and their reply changes only when that key does. Tips cannot decide
 // this: Valkey 9.1 does not mark HTTL as nondeterministic.

@@ -61,7 +61,7 @@ var ErrNoHello = errors.New("redis: HELLO not supported")
 var errAuthFirst = errors.New("redis: AUTH must precede HELLO")
 
 // errNoTracking prevents tracking over RESP2, where the server would send no invalidations.
-var errNoTracking = errors.New("redis: client-side caching (CacheBytes in Options) needs RESP3, but the server does not support HELLO 3")
+var errNoTracking = pool.Permanent(errors.New("redis: client-side caching (CacheBytes in Options) needs RESP3, but the server does not support HELLO 3"))
 
 // Run implements pool.Options.Handshake. An error that another dial cannot cure is pool.Permanent.
 // No error contains the password.
@@ -291,6 +291,12 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	case s.Optional:
 		s.refused = s.Name != "PING"
 		return nil
+	case refused.Code == "ERR" && failure.UnknownCommand(refused.Message):
+		what := s.Name
+		if what == "CLIENT TRACKING" {
+			what += ", which client-side caching (CacheBytes in Options) needs"
+		}
+		return pool.Permanent(fmt.Errorf("the server lacks %s: %w", what, types.ServerError(refused)))
 	}
 	return Refused(types, s.Name, refused)
 }

@@ -1,0 +1,174 @@
+// Package testservers_test runs the client against servers that applications use in their tests.
+package testservers_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/alicebob/miniredis/v2/server"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/vconn"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var bg = context.Background()
+
+func connect(t *testing.T, o redis.Options) *redis.Client {
+	c, err := redis.New(o)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	return c
+}
+
+func TestFieldExpiry(t *testing.T) {
+	queue := func(p *redis.Pipeline, ttl time.Duration) error {
+		set, left := p.HExpire("h", ttl, "f"), p.HTTL("h", "f")
+		if err := p.Exec(bg); err != nil {
+			return err
+		}
+		require.Equal(t, []int64{1}, set.Val())
+		require.GreaterOrEqual(t, left.Val()[0].Value, ttl, "the pipeline keeps its order")
+		return nil
+	}
+	for name, expire := range map[string]func(*redis.Client, time.Duration) error{
+		"HExpire": func(c *redis.Client, ttl time.Duration) error { return errOf(c.HExpire(bg, "h", ttl, "f")) },
+		"HExpireWithArgs": func(c *redis.Client, ttl time.Duration) error {
+			return errOf(c.HExpireWithArgs(bg, "h", ttl, redis.HExpireArgs{NX: true}, "f"))
+		},
+		"Pipeline":   func(c *redis.Client, ttl time.Duration) error { return queue(c.Pipeline(), ttl) },
+		"TxPipeline": func(c *redis.Client, ttl time.Duration) error { return queue(c.TxPipeline(), ttl) },
+		"Watch": func(c *redis.Client, ttl time.Duration) error {
+			return c.Watch(bg, func(tx *redis.Conn) error { return queue(tx.TxPipeline(), ttl) }, "h")
+		},
+	} {
+		for ttl, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, 1500 * time.Millisecond: 2 * time.Second} {
+			m := miniredis.RunT(t)
+			m.HSet("h", "f", "v")
+			require.NoError(t, expire(connect(t, redis.Options{Addr: m.Addr()}), ttl), name)
+			m.FastForward(want - time.Millisecond)
+			require.Equal(t, "v", m.HGet("h", "f"), name)
+			m.FastForward(time.Millisecond)
+			require.Empty(t, m.HGet("h", "f"), name)
+		}
+	}
+}
+
+func errOf[T any](_ T, err error) error { return err }
+
+func TestOlderCommandsStandIn(t *testing.T) {
+	m := miniredis.RunT(t)
+	m.Server().SetPreHook(func(p *server.Peer, name string, _ ...string) bool {
+		lacks := strings.HasPrefix(name, "PEXPIRE") || strings.HasSuffix(name, "_RO")
+		if lacks {
+			p.WriteError("ERR unknown command '" + name + "'")
+		}
+		return lacks
+	})
+	c, at := connect(t, redis.Options{Addr: m.Addr()}), time.Unix(4e9, 0)
+	m.SetTime(at.Add(-time.Hour))
+	require.NoError(t, c.Set(bg, "k", "v"))
+	require.NoError(t, errOf(c.Expire(bg, "k", time.Minute)))
+	require.Equal(t, time.Minute, m.TTL("k"))
+	require.NoError(t, errOf(c.ExpireAt(bg, "k", at)))
+	got, err := c.ExpireTime(bg, "k")
+	require.NoError(t, err)
+	require.Equal(t, at, got)
+
+	require.NoError(t, errOf(c.GeoAdd(bg, "g", redis.GeoLocation{Name: "a", Longitude: 13, Latitude: 38})))
+	near, err := c.GeoRadius(bg, "g", 13, 38.1, redis.GeoRadiusQuery{Radius: 50})
+	require.NoError(t, err)
+	require.Len(t, near, 1)
+	require.InDeltaSlice(t, []float64{11.1, 13, 38}, []float64{near[0].Dist, near[0].Longitude, near[0].Latitude}, 0.1)
+
+	require.ErrorContains(t, errOf(c.HExpireAt(bg, "h", at, "f")), "HPEXPIREAT")
+	require.ErrorContains(t, c.Do(bg, redis.NewCmd("PEXPIRE", "k", 1)), "unknown command", "a Cmd is sent as it is")
+}
+
+// With no limit on an outage, only a permanent error ends these calls.
+func TestMissingFeatureFailsAtOnce(t *testing.T) {
+	m := miniredis.RunT(t)
+	for want, o := range map[string]redis.Options{
+		"CLIENT TRACKING, which client-side caching (CacheBytes": {Addr: m.Addr(), CacheBytes: 1 << 20},
+		"lacks ROLE":     {Addrs: []string{m.Addr()}},
+		"lacks SENTINEL": {Addrs: []string{m.Addr()}, MasterName: "m"},
+	} {
+		o.Engine.MaxOutage = -1
+		ctx, cancel := context.WithTimeout(bg, time.Minute)
+		err := connect(t, o).Set(ctx, "k", "v")
+		require.NoError(t, ctx.Err())
+		cancel()
+		require.ErrorIs(t, err, fdengine.ErrUnavailable)
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestOtherFeaturesWork(t *testing.T) {
+	m := miniredis.RunT(t)
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	for _, o := range []redis.Options{{Addr: m.Addr(), ReplicaReads: true}, {Addr: m.Addr(), Protocol: 2}} {
+		c, err := redis.Open(ctx, o)
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(c.SetEx(ctx, "k", "v", time.Minute), errOf(c.Get(ctx, "k")), c.Close()))
+		<-c.Done()
+	}
+	c := connect(t, redis.Options{Addr: m.Addr()})
+	cluster, err := redis.NewCluster(redis.Options{Addrs: []string{m.Addr()}})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(cluster.Set(ctx, "k", "v"), errOf(cluster.HExpire(ctx, "h", time.Minute, "f")), cluster.Close()))
+	<-cluster.Done()
+	script := redis.NewScript("return 1")
+	require.NoError(t, errOf(c.RunScript(ctx, script, nil)))
+	require.NoError(t, errOf(c.RunScript(ctx, script.ReadOnly(), nil)))
+	require.NoError(t, errOf(c.RPush(ctx, "l", "v")))
+	require.NoError(t, errOf(c.BLPop(ctx, time.Second, "l")))
+
+	require.NoError(t, errOf(c.XAdd(ctx, redis.XAddArgs{Stream: "s", Values: []string{"f", "v"}})))
+	consumer, err := redis.NewStreamConsumer(c, redis.StreamOptions{Stream: "s", Group: "g", Name: "n"})
+	require.NoError(t, err)
+	job, err := consumer.Reserve(ctx)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(job.Touch(ctx), job.Delete(ctx), consumer.Close()))
+}
+
+// A module's cursor is imitated here, because the servers of the other tests have no modules.
+func TestLostCursorReadIsNotReplayed(t *testing.T) {
+	for name, wantRuns := range map[string]int32{"FT.CURSOR": 1, "FT.SEARCH": 2} {
+		for _, virtual := range []bool{false, true} {
+			m := miniredis.RunT(t)
+			var runs atomic.Int32
+			m.Server().SetPreHook(func(p *server.Peer, cmd string, _ ...string) bool {
+				switch {
+				case cmd == "COMMAND":
+					p.WriteRaw("*1\r\n*6\r\n+" + name + "\r\n:-2\r\n*1\r\n+readonly\r\n:0\r\n:0\r\n:0\r\n")
+				case cmd != name:
+					return false
+				case runs.Add(1) == 1:
+					p.Close()
+				default:
+					p.WriteOK()
+				}
+				return true
+			})
+			o, d, cmd := redis.Options{Addr: m.Addr()}, new(vconn.Dialer), redis.NewCmd(name, "READ", "index", 1)
+			if virtual {
+				o.DialFunc = d.DialContext
+				cmd.WithClass(fdengine.NoRetry) // only the Dialer may replay it
+			}
+			err := connect(t, o).Do(bg, cmd)
+			require.NoError(t, d.Close())
+			require.Equal(t, wantRuns, runs.Load(), "%s %v", name, virtual)
+			require.Equal(t, wantRuns == 1, err != nil, "%v", err)
+		}
+	}
+}
