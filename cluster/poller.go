@@ -36,7 +36,8 @@ type poller[T any] struct {
 		// next is where the next poll to start will store its result. Callers that need a fresh
 		// answer take this pointer and wait for its done channel. It is never nil.
 		next    *round[T]
-		current *round[T] // receives the result of the running poll; nil if none is running
+		current *round[T]      // receives the result of the running poll; nil if none is running
+		refused *partlyRefused // the error of the last poll, if it was of this kind
 	}
 }
 
@@ -74,8 +75,16 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 		next = r.mu.next
 		r.trigger()
 	}
+	refused := r.mu.refused
 	r.mu.Unlock()
+	// A silent server can make a poll outlast ctx, whose error would hide the refusal.
+	var expiring <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok && refused != nil {
+		expiring = time.After(time.Until(deadline) * 9 / 10)
+	}
 	select {
+	case <-expiring:
+		return answer, refused
 	case <-next.done:
 		return next.answer, next.err
 	case <-ctx.Done():
@@ -91,6 +100,7 @@ func (r *poller[T]) run() {
 	defer close(r.done)
 	var began time.Time
 	var due <-chan time.Time
+	ctx := context.WithValue(r.ctx, firstPoll{}, true)
 	for {
 		select {
 		case <-r.wake:
@@ -114,11 +124,13 @@ func (r *poller[T]) run() {
 		r.mu.Unlock()
 		began = time.Now()
 		var interval time.Duration
-		current.answer, interval, current.err = r.poll(r.ctx)
-		close(current.done)
+		current.answer, interval, current.err = r.poll(ctx)
+		refused, _ := errors.AsType[*partlyRefused](current.err)
 		r.mu.Lock()
-		r.mu.current = nil
+		r.mu.current, r.mu.refused = nil, refused
 		r.mu.Unlock()
+		close(current.done)
+		ctx = r.ctx
 		due = time.After(interval - rand.N(interval/4+1))
 	}
 }
@@ -128,6 +140,13 @@ type result[T any] struct {
 	answer T
 	err    error
 }
+
+// firstPoll is the key of a context value that marks the first poll of a poller.
+type firstPoll struct{}
+
+// refusalGrace is how long the first poll waits for any answer after a server has refused the client.
+// Callers thus learn of a wrong password early. Later polls wait in full for slow servers.
+const refusalGrace = 300 * time.Millisecond
 
 // errNoAnswer is the result of a server that had not replied when askAll returned.
 var errNoAnswer = errors.New("no answer in time")
@@ -159,7 +178,8 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 			outcomes <- o
 		}()
 	}
-	var graceOver <-chan time.Time
+	var graceOver, refusalOver <-chan time.Time
+	first := ctx.Value(firstPoll{}) != nil
 	for range addrs {
 		select {
 		case o := <-outcomes:
@@ -167,6 +187,13 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 			if graceOver == nil && enough(all) {
 				graceOver = time.After(grace) // give the remaining servers a last chance
 			}
+			if o.err == nil {
+				first, refusalOver = false, nil
+			} else if first && pool.IsPermanent(o.err) {
+				first, refusalOver = false, time.After(refusalGrace)
+			}
+		case <-refusalOver:
+			return all
 		case <-graceOver:
 			return all
 		case <-ctx.Done():
@@ -193,12 +220,33 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 			transient = append(transient, s.err)
 		}
 	}
-	// Omit the permanent failures while another server may work, so that callers keep retrying.
-	if len(transient)+len(good) > 0 {
+	switch {
+	case len(transient)+len(good) == 0:
+		return nil, errors.Join(permanent...)
+	case len(good) > 0 || len(permanent) == 0:
 		return good, errors.Join(transient...)
 	}
-	return nil, errors.Join(permanent...)
+	for i, err := range transient {
+		if errors.Is(err, context.DeadlineExceeded) { // a caller would take it for its own deadline
+			transient[i] = errors.New(err.Error())
+		}
+	}
+	refusal := permanent[0]
+	for pool.IsPermanent(refusal) {
+		refusal = errors.Unwrap(refusal)
+	}
+	return nil, &partlyRefused{errors.Join(append(permanent, transient...)...), errors.Join(append([]error{refusal}, transient...)...)}
 }
+
+// partlyRefused reports that some servers refused the client, as for a wrong password, and the others
+// did not answer. It is not permanent, because one of those may work later.
+type partlyRefused struct {
+	all    error // for the text
+	causes error // without the marks of pool.Permanent
+}
+
+func (e *partlyRefused) Error() string { return e.all.Error() }
+func (e *partlyRefused) Unwrap() error { return e.causes }
 
 // debounce is a timer that delays trusting a suspicious answer, such as a topology with fewer slots
 // than the known one. Such answers usually come from servers that have just restarted or are
