@@ -16,14 +16,15 @@ import (
 
 // ParseURL reads Options from a URL of one of the forms
 //
-//	redis://[[user]:password@]host[:port][/db][?query]
+//	redis://[[user]:password@]host[:port][,host[:port]...][/db][?query]
 //	rediss://... the same over TLS; valkey:// and valkeys:// mean the same
 //	unix://[[user]:password@]/path/of/socket[?query]
 //
-// A missing host is localhost, a missing port 6379. One word before the @, without a colon, is a
-// password, as redis-cli reads it. The query takes go-redis's parameters where they apply, such as
-// db, read_timeout, addr for further servers, and master_name for Sentinel. docs/OPTIONS.md lists
-// them all. Two that differ from go-redis:
+// Several hosts become Addrs, as with the parameter addr. A missing host is localhost, a missing
+// port 6379, or 26379 for a Sentinel. One word before the @, without a colon, is a password, as
+// redis-cli reads it. The query takes go-redis's parameters where they apply, such as db,
+// read_timeout, and master_name for Sentinel. docs/OPTIONS.md lists them all.
+// Two that differ from go-redis:
 //
 //   - A timeout of 0 selects the default. Use -1 for none.
 //   - With master_name, the credentials before the @ are the master's, unless the query has
@@ -31,6 +32,7 @@ import (
 //
 // What is not understood is an error. Errors never quote the URL, which may hold a password.
 func ParseURL(s string) (Options, error) {
+	s, more := cutHosts(s)
 	u, err := url.Parse(s)
 	if err != nil {
 		return Options{}, errors.New("redis: URL cannot be parsed, it must be like redis://host:port")
@@ -50,11 +52,14 @@ func ParseURL(s string) (Options, error) {
 			o.TLS = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host}
 		}
 		db = strings.Trim(u.Path, "/")
-		if q := u.Query(); q.Has("addr") || q.Has("master_name") {
+		if q := u.Query(); q.Has("addr") || q.Has("master_name") || more != nil {
+			if more != nil && (u.Hostname() == "" || slices.Contains(more, "")) {
+				return Options{}, errors.New("redis: URL: a host is empty; write redis://host:port,host:port")
+			}
 			if u.Port() != "" {
 				host = o.Addr // else it depends on what they are
 			}
-			o.Addrs, o.Addr = append([]string{host}, q["addr"]...), ""
+			o.Addrs, o.Addr = slices.Concat([]string{host}, more, q["addr"]), ""
 			if o.TLS != nil {
 				if o.tlsName = o.TLS.ServerName; q.Has("master_name") {
 					o.TLS.ServerName = "" // the host is a Sentinel, not the server
@@ -62,7 +67,7 @@ func ParseURL(s string) (Options, error) {
 			}
 		}
 	case "unix":
-		if u.Host != "" || u.Path == "" {
+		if u.Host != "" || u.Path == "" || more != nil {
 			return Options{}, errors.New("redis: URL of a socket must have an absolute path and no host")
 		}
 		o.Network, o.Addr = "unix", u.Path
@@ -79,6 +84,19 @@ func ParseURL(s string) (Options, error) {
 		return Options{}, errors.New("redis: URL: the host and each addr must be a plain host:port")
 	}
 	return o, o.Validate()
+}
+
+// cutHosts removes all hosts but the first from a URL, and returns them.
+func cutHosts(s string) (single string, more []string) {
+	_, rest, _ := strings.Cut(s, "://")
+	end := strings.IndexAny(rest+"/", "/?#")
+	hosts := rest[strings.LastIndexByte(rest[:end], '@')+1 : end]
+	_, others, several := strings.Cut(hosts, ",")
+	if !several {
+		return s, nil
+	}
+	end += len(s) - len(rest)
+	return s[:end-len(others)-1] + s[end:], strings.Split(strings.ReplaceAll(others, "%25", "%"), ",")
 }
 
 // parameters are what a query may have.

@@ -49,3 +49,30 @@ func TestURLErrorsGiveAReasonAndNoPassword(t *testing.T) {
 		require.NotContains(t, err.Error(), "hunter", url)
 	}
 }
+
+func TestURLWithListOfHosts(t *testing.T) {
+	for text, want := range map[string][]string{
+		"redis://a:7000,b:7001":                     {"a:7000", "b:7001"},
+		"redis://a,b:7001,c/2":                      {"a", "b:7001", "c"},
+		"rediss://u:p,w@a:7000,b?addr=c:1":          {"a:7000", "b", "c:1"},
+		"valkey://[::1]:7000,[::2],[fe80::1%25e]:1": {"[::1]:7000", "[::2]", "[fe80::1%e]:1"},
+		"redis://[::1],b?master_name=m":             {"::1", "b"},
+		"redis://:p,w@a?client_name=x,y":            nil,
+	} {
+		o, err := ParseURL(text)
+		require.NoError(t, err, text)
+		require.Equal(t, want, o.Addrs, text)
+		require.Equal(t, want == nil, o.Addr != "", text)
+	}
+	o, err := ParseURL("rediss://u:p,w@a:1,b:2/3")
+	require.NoError(t, err)
+	require.Equal(t, []any{"u", "p,w", 3, "b"}, []any{o.Username, o.Password, o.DB, o.dialConfig().TLSFor("b:2").ServerName})
+	for _, text := range []string{
+		"redis://a,", "redis://,b", "redis://a,,b", "redis://a:1,b:x", "redis://a:1,a:1", "unix://,b/s",
+		"redis://u:1,secret/x@h", "redis://u:1,secret:x?y@h", "redis://u:1,secret:x#@h",
+	} {
+		_, err := ParseURL(text)
+		require.Error(t, err, text)
+		require.NotContains(t, err.Error(), "secret")
+	}
+}

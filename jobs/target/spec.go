@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -28,6 +29,9 @@ type spec struct {
 	delay, ttr time.Duration
 }
 
+// hostList matches a URL with a comma in its host, which url.Parse may reject.
+var hostList = regexp.MustCompile(`^\w+://([^/?#]*@)?[^/?#@]*,[^/?#@]*([/?#]|$)`)
+
 // parseSpec returns all faults that it finds, joined. fit says that what it returns can be checked further.
 func parseSpec(text string) (s spec, fit bool, err error) {
 	s.scheme, _, _ = strings.Cut(text, ":")
@@ -45,13 +49,13 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 	default:
 		return s, false, errors.New("want embedded:, jobd://host:port,host:port, redis://host:port/db?stream=NAME, redis://host:port/db?list=NAME or beanstalk://host:port/TUBE")
 	}
+	if hostList.MatchString(text) {
+		return s, false, errors.New("several servers in one target: give each independent server its own target, or add cluster nodes and Sentinels with ?addr=HOST:PORT")
+	}
 	u, err := url.Parse(text)
 	if err != nil {
 		// The parser's own words quote the text, and with it a password.
 		return s, false, errors.New("cannot be parsed as a URL; a / # ? or @ in a password must be percent-encoded, and a port is a number")
-	}
-	if strings.Contains(u.Host, ",") {
-		return s, false, errors.New("several servers in one target: give each independent server its own target, or add cluster nodes and Sentinels with ?addr=HOST:PORT")
 	}
 	s.url = *u
 	if s.query, err = url.ParseQuery(u.RawQuery); err != nil {

@@ -33,6 +33,8 @@ func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
 		"a bad tube":        {"beanstalk://127.0.0.1:1/a/b c", "Tube"},
 		"no host":           {"beanstalk:///t", "no host"},
 		"several tubes":     {"beanstalk://h:1,i:1/t", "target 1 (beanstalk://h:1,i:1/t): several servers in one target"},
+		"a list, one port":  {"redis://h:7000,i/0", "?addr=HOST:PORT"},
+		"a list of IPv6":    {"rediss://u:secret@[::1]:7000,[::2]:7001", "?addr=HOST:PORT"},
 		"several servers":   {"redis://u:secret@h,i", "several servers in one target"},
 		"a bad address":     {"redis://h?addr=i:x", `target 1 (redis://h): redis: Addrs: address "i:x": port "x"`},
 		"users of a tube":   {"beanstalk://u:secret@127.0.0.1:1/t", "does not support a user"},
