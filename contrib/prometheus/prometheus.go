@@ -96,8 +96,12 @@ func snake(name string) string {
 // both a prometheus.Collector and the Observer of Options.Engine of the clients that share it.
 type Durations struct{ *prometheus.HistogramVec }
 
-// NewDurations returns a Durations with buckets, in seconds; prometheus.DefBuckets when there are none.
+// NewDurations returns a Durations with buckets, in seconds. The default is prometheus.DefBuckets, which
+// starts at 5 ms, and five finer ones from 100 us.
 func NewDurations(buckets ...float64) Durations {
+	if len(buckets) == 0 {
+		buckets = append([]float64{.0001, .00025, .0005, .001, .0025}, prometheus.DefBuckets...)
+	}
 	return Durations{prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "fullduplex_command_duration_seconds", Help: "Command latency from submission to completion, including queueing and retries.", Buckets: buckets,
 	}, []string{"command", "fate"})}

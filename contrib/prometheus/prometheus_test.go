@@ -76,3 +76,20 @@ func TestDurationsCountEachCommandByNameAndFate(t *testing.T) {
 	require.InDelta(t, 1, all["fullduplex_command_duration_seconds GET answered"], 0)
 	require.Len(t, all, 2)
 }
+
+func TestDefaultBucketsResolveFastCommands(t *testing.T) {
+	d := fdprometheus.NewDurations()
+	d.Observe(fdengine.Event{Samples: []fdengine.Sample{{Command: "GET", Took: 200 * time.Microsecond}}})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(d)
+	families, err := registry.Gather()
+	require.NoError(t, err)
+	counts := map[float64]uint64{}
+	for _, b := range families[0].Metric[0].Histogram.Bucket {
+		counts[b.GetUpperBound()] = b.GetCumulativeCount()
+	}
+	require.Subset(t, counts, map[float64]uint64{.0001: 0, .00025: 1})
+	for _, bound := range prometheus.DefBuckets {
+		require.Contains(t, counts, bound)
+	}
+}
