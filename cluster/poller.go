@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -189,7 +190,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 			}
 			if o.err == nil {
 				first, refusalOver = false, nil
-			} else if first && pool.IsPermanent(o.err) {
+			} else if first && refusedDial(o.err) {
 				first, refusalOver = false, time.After(refusalGrace)
 			}
 		case <-refusalOver:
@@ -220,10 +221,11 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 			transient = append(transient, s.err)
 		}
 	}
-	switch {
-	case len(transient)+len(good) == 0:
+	if len(transient)+len(good) == 0 {
 		return nil, errors.Join(permanent...)
-	case len(good) > 0 || len(permanent) == 0:
+	}
+	// Another server may work, so callers must keep retrying.
+	if permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) }); len(good) > 0 || len(permanent) == 0 {
 		return good, errors.Join(transient...)
 	}
 	for i, err := range transient {
@@ -236,6 +238,12 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 		refusal = errors.Unwrap(refusal)
 	}
 	return nil, &partlyRefused{errors.Join(append(permanent, transient...)...), errors.Join(append([]error{refusal}, transient...)...)}
+}
+
+// refusedDial reports whether err is a permanent failure to set up a connection, such as a wrong
+// password or a bad certificate.
+func refusedDial(err error) bool {
+	return pool.IsPermanent(err) && errors.As(err, new(*pool.DialError))
 }
 
 // partlyRefused reports that some servers refused the client, as for a wrong password, and the others
