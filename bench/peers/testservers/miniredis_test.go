@@ -133,12 +133,12 @@ func TestOtherFeaturesWork(t *testing.T) {
 	require.NoError(t, errOf(c.RPush(ctx, "l", "v")))
 	require.NoError(t, errOf(c.BLPop(ctx, time.Second, "l")))
 
-	require.NoError(t, errOf(c.XAdd(ctx, redis.XAddArgs{Stream: "s", Values: []string{"f", "v"}})))
-	consumer, err := redis.NewStreamConsumer(c, redis.StreamOptions{Stream: "s", Group: "g", Name: "n"})
+	list, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "l"})
 	require.NoError(t, err)
-	job, err := consumer.Reserve(ctx)
+	require.NoError(t, errors.Join(list.Push(ctx, "v"), list.Close()))
+	stream, err := redis.NewStreamProducer(c, redis.ProducerOptions{Key: "s"})
 	require.NoError(t, err)
-	require.NoError(t, errors.Join(job.Touch(ctx), job.Delete(ctx), consumer.Close()))
+	require.NoError(t, errors.Join(errOf(stream.Add(ctx, "f", "v")), stream.Close()))
 }
 
 // A module's cursor is imitated here, because the servers of the other tests have no modules.
