@@ -40,6 +40,9 @@ type Put struct {
 	encoded int // the length of the last request
 }
 
+// Name returns "put", the command's name in the protocol and in metrics.
+func (p *Put) Name() string { return "put" }
+
 // Spec implements fdengine.Speccer.
 func (p *Put) Spec() fdengine.Spec {
 	s := fdengine.Spec{Budget: p.Budget, Timeout: p.Timeout}

@@ -71,6 +71,9 @@ type Submission struct {
 	failFast bool
 }
 
+// Name returns "SUBMIT", the command's name in the protocol and in metrics.
+func (s *Submission) Name() string { return "SUBMIT" }
+
 // Spec implements fdengine.Speccer.
 func (s *Submission) Spec() fdengine.Spec {
 	return fdengine.Spec{Class: fdengine.Replay, FailFast: s.failFast}

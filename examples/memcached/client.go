@@ -11,6 +11,8 @@ import (
 // noop is the command mn, which only gets a reply.
 type noop struct{}
 
+func (noop) Name() string { return "mn" }
+
 func (noop) AppendRequest(dst []byte) ([]byte, error) { return append(dst, "mn\r\n"...), nil }
 
 func (noop) DecodeReply(r fdengine.Reply) error {

@@ -41,6 +41,8 @@ func incr(key string) *command {
 	return &command{verb: "ma", key: key, args: "k v N0 J1", class: fdengine.NoRetry}
 }
 
+func (c *command) Name() string { return c.verb }
+
 func (c *command) Spec() fdengine.Spec { return fdengine.Spec{Class: c.class} }
 
 func (c *command) AppendRequest(dst []byte) ([]byte, error) {

@@ -173,3 +173,8 @@ func TestFailover(t *testing.T) {
 	require.NoError(t, <-done)
 	require.Equal(t, "after", standby.value("k"))
 }
+
+func TestCommandsHaveNamesInMetrics(t *testing.T) {
+	require.Equal(t, "mg", fdengine.NameOf(get("k")))
+	require.Equal(t, "mn", fdengine.NameOf(noop{}))
+}

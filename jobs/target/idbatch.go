@@ -69,6 +69,9 @@ func (b *idBatch) build(jobs []*orderedJob) {
 	}
 }
 
+// Name labels the command in metrics and traces.
+func (b *idBatch) Name() string { return "EVAL" }
+
 // Key routes the command in a cluster.
 func (b *idBatch) Key() (key []byte, ok bool) { return b.t.slotKey, true }
 

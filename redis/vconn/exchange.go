@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
@@ -49,6 +50,22 @@ func exchangeOf(r *redis.Request) *exchange {
 
 // Spec implements fdengine.Speccer.
 func (x *exchange) Spec() fdengine.Spec { return x.spec }
+
+// Name labels the exchange in metrics and traces.
+func (x *exchange) Name() string { return nameOf(x.request, x.spec) }
+
+// nameOf names a group of requests. Names come from the command table, so that clients cannot
+// create labels.
+func nameOf(request []byte, spec fdengine.Spec) string {
+	switch {
+	case spec.Atomic:
+		return "MULTI"
+	case spec.Frames > 1:
+		return "PIPELINE"
+	}
+	name, _, _ := strings.Cut(parse(request).Name, "|")
+	return cmp.Or(name, "UNKNOWN")
+}
 
 // Key routes the exchange on a cluster.
 func (x *exchange) Key() (key []byte, ok bool) { return x.key, x.key != nil }

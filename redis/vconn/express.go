@@ -73,6 +73,9 @@ func (e *express) handBack(err error) {
 	signal(e.conn.work)
 }
 
+// Name labels the group in metrics.
+func (e *express) Name() string { return nameOf(e.request, e.spec) }
+
 // Spec implements fdengine.Speccer.
 func (e *express) Spec() fdengine.Spec { return e.spec }
 
