@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
 // Consumer reserves jobs over a connection of its own and works on them through their Job. One command
@@ -34,16 +34,19 @@ type Consumer struct {
 	tubes   *tubes
 	silence time.Duration // that a reply may take, or pause for; 0 = for ever
 	outage  time.Duration // that a call goes on dialing for; 0 = for ever
+	ping    time.Duration // that a connection may be idle for; 0 = for ever
 	backoff pool.Backoff
 	ctx     context.Context // ends when the Consumer is closed
 	close   context.CancelCauseFunc
 	running sync.WaitGroup // what the sessions have started
 	done    chan struct{}
 
-	// turn is full while a command is under way. Whoever filled it owns the two below.
-	turn     chan struct{}
-	session  *session // the last one; nil before the first
-	failures int      // of dials and connections since the last reply
+	// turn is a lock that is held while a command is in flight. It guards the fields below, and the
+	// reservations of the sessions.
+	turn      chan struct{}
+	session   *session  // the last one; nil before the first
+	failures  int       // of dials and connections since the last reply
+	timingOut time.Time // since when reserves have timed out for lack of a connection; zero if not
 
 	mu struct {
 		sync.Mutex
@@ -51,12 +54,16 @@ type Consumer struct {
 	}
 }
 
-// NewConsumer makes a Consumer that watches the given tubes and no other; without any, the tube
-// "default". It dials when there is work. Options.Tube is what its peeks and kicks are about. Of
-// Options.Engine it takes ReadTimeout, which bounds the wait for a reply beyond the time that a reserve
-// itself waits, BackoffMin and BackoffMax, for the pauses before it connects again, MaxOutage, after
-// which a call ends whose dials keep failing, and Logger. The rest of Engine, ManyTubes, MaxJobSize and MaxAge must
-// be left empty.
+// NewConsumer returns a Consumer that watches only the given tubes, or "default" if there are none.
+// It dials on first use. Options.Tube is the tube of its peeks and kicks. ManyTubes, MaxJobSize and
+// MaxAge must be zero, as must all of Options.Engine except:
+//
+//   - ReadTimeout, which bounds the wait for a reply, beyond the time that a reserve itself waits;
+//   - BackoffMin and BackoffMax, which bound the pauses between dials;
+//   - MaxOutage, after which a call fails if its dials keep failing;
+//   - PingEvery, which keeps the connection from being idle for longer, so that a load balancer does
+//     not close it and release its jobs. Unlike a Client, a Consumer sends no pings by default;
+//   - Logger.
 func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 	if err := errors.Join(o.Validate(), o.validateConsumer(tubes)); err != nil {
 		return nil, err
@@ -65,6 +72,7 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 		tubes:   o.tubes(),
 		silence: max(cmp.Or(o.Engine.ReadTimeout, 5*time.Second), 0),
 		outage:  max(cmp.Or(o.Engine.MaxOutage, 30*time.Second), 0),
+		ping:    max(o.Engine.PingEvery, 0),
 		backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 		turn:    make(chan struct{}, 1), done: make(chan struct{}),
 	}
@@ -78,40 +86,6 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 	c.ctx, c.close = context.WithCancelCause(context.Background())
 	context.AfterFunc(c.ctx, c.end)
 	return c, nil
-}
-
-// forever is the time that a reserve without a timeout takes.
-const forever = -1
-
-// Reserve waits for a job until ctx ends. ErrDeadlineSoon: a job held by this Consumer will be taken
-// back within a second, and there was none to reserve.
-func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
-	return c.reserve(ctx, newCmd("reserve"), forever)
-}
-
-// ReserveWithTimeout waits for a job for at most d, in whole seconds, rounded up; ErrTimedOut when there
-// was none, and ErrDeadlineSoon as in Reserve. With 0 it does not wait.
-func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
-	n, err := seconds("the reserve timeout", d)
-	n = min(n, math.MaxInt32) // the most that a server can read
-	cmd := newCmd("reserve-with-timeout", n)
-	cmd.bad = err
-	return c.reserve(ctx, cmd, time.Duration(n)*time.Second)
-}
-
-// ReserveJob reserves the job of that id, whatever its tube, and whether it is ready, delayed or buried.
-// ErrNotFound when there is none, or somebody has reserved it.
-func (c *Consumer) ReserveJob(ctx context.Context, id uint64) (*Job, error) {
-	return c.reserve(ctx, newCmd("reserve-job", id), 0)
-}
-
-func (c *Consumer) reserve(ctx context.Context, cmd *Cmd, takes time.Duration) (*Job, error) {
-	cmd.Budget = math.MaxInt // a job that was handed out on a dead connection is back
-	s, err := c.do(ctx, cmd, nil, takes)
-	if err != nil {
-		return nil, err
-	}
-	return &Job{ID: cmd.number, Body: cmd.text, c: c, session: s}, nil
 }
 
 // Watch adds a tube to those that jobs are reserved from and returns how many there are.
@@ -138,22 +112,28 @@ func (c *Consumer) Watched() []string {
 // Do sends a command. One of class Replay may go out on several connections, up to its budget, which is
 // 3 by default.
 func (c *Consumer) Do(ctx context.Context, cmd *Cmd) error {
-	_, err := c.do(ctx, cmd, nil, 0)
+	_, err := c.do(ctx, cmd, call{})
 	return err
 }
 
-// do sends cmd when its turn comes and reads its reply, to which the server takes that long by itself. A
-// command for a job goes out on the session on, which reserved it, and on no other. The others have no
-// such session: when their connection dies they go out on the next one, as far as class and budget
-// allow. The session returned is the one that answered.
-func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Duration) (*session, error) {
+// call is the part of a call that is not in its Cmd.
+type call struct {
+	held  *reservation  // of the job that the command is for; nil for other commands
+	takes time.Duration // how long the server may wait before it replies, or forever
+	until time.Time     // when the timeout of a reserve expires; zero if there is none
+}
+
+// do sends cmd when its turn comes, and reads the reply. A command for a job is sent only on the
+// connection that reserved it. Others are resent on a new connection, as far as their class and
+// budget allow. If the command reserved a job, do returns the reservation.
+func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, error) {
 	if cmd.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cmd.Timeout)
 		defer cancel()
 	}
 	failed := &fdengine.CallError{Fate: carry.NotSent}
-	fail := func(cause error) (*session, error) {
+	fail := func(cause error) (*reservation, error) {
 		failed.Cause = cause
 		return nil, failed
 	}
@@ -164,9 +144,18 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Dur
 	if err != nil {
 		return fail(err)
 	}
+	if k.held != nil && k.held.superseded.Load() { // need not wait for another goroutine's Reserve
+		return fail(errSuperseded)
+	}
+	var expired <-chan time.Time
+	if !k.until.IsZero() {
+		expired = time.After(time.Until(k.until))
+	}
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
+	case <-expired:
+		return fail(ErrTimedOut)
 	case <-ctx.Done():
 	case <-c.ctx.Done():
 	}
@@ -175,14 +164,20 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Dur
 		if err := c.ended(ctx); err != nil {
 			return fail(err)
 		}
-		s := on
-		if s == nil {
-			if s, err = c.connect(ctx); err != nil {
-				failed.Class = fdengine.ErrUnavailable
+		var s *session
+		if k.held != nil {
+			if s, err = k.held.session, k.held.check(); err != nil {
 				return fail(err)
 			}
-		} else if s.ctx.Err() != nil {
-			return fail(context.Cause(s.ctx))
+		} else if s, err = c.connect(ctx, k.until, tries > 0); err != nil {
+			failed.Class = fdengine.ErrUnavailable
+			return fail(err)
+		}
+		takes, last := k.takes, false
+		if !k.until.IsZero() { // a resend waits only for the rest of the timeout
+			left, _ := seconds("", max(time.Until(k.until), 0))
+			takes, last = min(takes, time.Duration(left)*time.Second), left == 0
+			req = beanstalk.AppendCommand(nil, cmd.name, uint64(takes/time.Second))
 		}
 		frame, sent, err := s.exchange(ctx, req, takes)
 		if sent {
@@ -190,12 +185,13 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Dur
 			failed.Sends++
 		}
 		if frame != nil {
-			c.failures = 0
+			c.failures, c.timingOut = 0, time.Time{}
 			if s.ctx.Err() != nil && ctx.Err() != nil && strings.HasPrefix(cmd.name, "reserve") {
 				return fail(ctx.Err()) // ctx cut the connection, which released the job
 			}
 			reply := fdengine.Reply{Frame: frame, Sends: failed.Sends, Maybe: failed.Sends > 1}
-			return s, c.settle(s, cmd, reply)
+			err := c.settle(s, cmd, reply)
+			return s.track(cmd, k.held, err), err
 		}
 		if c.ended(ctx) != nil {
 			return fail(err)
@@ -206,8 +202,12 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, on *session, takes time.Dur
 			err = &TornError{ID: t.ID, Times: torn, Cause: t.Cause}
 		}
 		mayRepeat := failed.Fate == carry.NotSent || cmd.Class == carry.Replay
-		if on != nil || !mayRepeat || tries >= cmp.Or(cmd.Budget, 3) || torn == maxTorn {
+		if k.held != nil || !mayRepeat || tries >= cmp.Or(cmd.Budget, 3) || torn == maxTorn {
 			return fail(err)
+		}
+		if last {
+			failed.Class = fdengine.ErrUnavailable
+			return fail(c.timedOut(time.Now(), err))
 		}
 	}
 }
@@ -243,23 +243,31 @@ func (c *Consumer) ended(ctx context.Context) error {
 	return context.Cause(c.ctx)
 }
 
-// connect returns the session in use when it is alive, else a new one.
-func (c *Consumer) connect(ctx context.Context) (*session, error) {
+// lateDial is how long a dial may continue after the timeout of its reserve.
+const lateDial = time.Second
+
+// connect returns the current session if it is alive, and otherwise a new one. It stops dialing at
+// until, unless that is zero. The first dial of a call always gets its whole DialTimeout, so that
+// short timeouts can work on a slow link; redial reports that the call has lost a connection.
+func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*session, error) {
 	if c.session != nil && c.session.ctx.Err() == nil {
 		return c.session, nil
 	}
-	limited := ctx
+	began, limited := time.Now(), ctx
 	if c.outage > 0 {
 		var cancel context.CancelFunc
 		limited, cancel = context.WithTimeout(ctx, c.outage)
 		defer cancel()
 	}
 	var last error // of a dial that failed
-	for {
+	for ; ; redial = true {
 		if c.failures > 0 {
 			pause := c.backoff.Pause(c.failures)
 			if c.outage > 0 { // every call gets a dial
 				pause = min(pause, c.outage/2)
+			}
+			if !until.IsZero() {
+				pause = min(pause, time.Until(until))
 			}
 			select {
 			case <-time.After(pause):
@@ -270,7 +278,12 @@ func (c *Consumer) connect(ctx context.Context) (*session, error) {
 		if err := c.ended(ctx); err != nil {
 			return nil, errors.Join(err, last)
 		}
-		conn, err := c.pool.Lease(limited)
+		dialing, cancel := limited, func() {}
+		if redial && !until.IsZero() {
+			dialing, cancel = context.WithTimeout(limited, max(time.Until(until), 0)+lateDial)
+		}
+		conn, err := c.pool.Lease(dialing)
+		cancel()
 		if err == nil {
 			c.session = c.open(conn)
 			return c.session, nil
@@ -284,6 +297,9 @@ func (c *Consumer) connect(ctx context.Context) (*session, error) {
 		}
 		if pool.IsPermanent(err) || limited.Err() != nil && ctx.Err() == nil {
 			return nil, cmp.Or(last, pool.ErrDialTimeout)
+		}
+		if !until.IsZero() && !time.Now().Before(until) {
+			return nil, c.timedOut(began, cmp.Or(last, pool.ErrDialTimeout))
 		}
 	}
 }

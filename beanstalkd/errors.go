@@ -13,7 +13,7 @@ import (
 // What a server says instead of doing what it was asked, for errors.Is.
 var (
 	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job, tube, or reservation of this connection
-	ErrTimedOut      error = &ServerError{"TIMED_OUT"}     // no job within the time of ReserveWithTimeout
+	ErrTimedOut      error = &ServerError{"TIMED_OUT"}     // the timeout of ReserveWithTimeout expired
 	ErrDeadlineSoon  error = &ServerError{"DEADLINE_SOON"} // a job held by this Consumer is about to be taken back
 	ErrNotIgnored    error = &ServerError{"NOT_IGNORED"}   // the last tube that is watched
 	ErrDraining      error = &ServerError{"DRAINING"}      // the server takes no more jobs

@@ -18,16 +18,17 @@ import (
 // more. Its fate, by fdengine.FateOf, says what became of the command: NotSent when the connection was
 // gone before; MaybeExecuted when it died meanwhile, so that the job may have been deleted, or may come
 // again. No command for a job ever goes out on another connection than that which reserved it.
+// Once the same Consumer has reserved the job again, only the new Job acts on it.
 type Job struct {
-	ID      uint64
-	Body    []byte // the caller's
-	c       *Consumer
-	session *session
+	ID   uint64
+	Body []byte // the caller's
+	c    *Consumer
+	held *reservation
 }
 
 // Lost is closed when the connection that reserved the job is gone: the server gives it to somebody
 // else. It is not closed when the time to run is over, which only the server sees.
-func (j *Job) Lost() <-chan struct{} { return j.session.ctx.Done() }
+func (j *Job) Lost() <-chan struct{} { return j.held.session.ctx.Done() }
 
 // Delete removes the job: it is done.
 func (j *Job) Delete(ctx context.Context) error { return j.do(ctx, Delete(j.ID)) }
@@ -50,9 +51,9 @@ func (j *Job) Bury(ctx context.Context, priority uint32) error {
 func (j *Job) Touch(ctx context.Context) error { return j.do(ctx, newCmd("touch", j.ID)) }
 
 func (j *Job) do(ctx context.Context, cmd *Cmd) error {
-	_, err := j.c.do(ctx, cmd, j.session, 0)
-	gone := j.session.ctx.Err() != nil && fdengine.FateOf(err) != carry.Answered
-	if gone || errors.Is(err, ErrNotFound) {
+	_, err := j.c.do(ctx, cmd, call{held: j.held})
+	gone := j.held.session.ctx.Err() != nil && fdengine.FateOf(err) != carry.Answered
+	if gone || errors.Is(err, ErrNotFound) || errors.Is(err, errSuperseded) {
 		return &LostError{ID: j.ID, Cause: err}
 	}
 	return err

@@ -68,7 +68,7 @@ func (o Options) validateConsumer(watched []string) error {
 		return !slices.Contains([]string{"ManyTubes", "MaxJobSize", "MaxAge"}, field)
 	})
 	faults = append(faults, refuse("Engine.", o.Engine, func(field string) bool {
-		return slices.Contains([]string{"ReadTimeout", "BackoffMin", "BackoffMax", "MaxOutage", "Logger"}, field)
+		return slices.Contains([]string{"ReadTimeout", "PingEvery", "BackoffMin", "BackoffMax", "MaxOutage", "Logger"}, field)
 	})...)
 	for _, t := range watched {
 		if err := beanstalk.CheckName(t); err != nil {

@@ -24,6 +24,9 @@ type session struct {
 	asked   atomic.Bool   // a request is out and has no reply yet
 	replies chan []byte   // has room for the one reply, so the reader never waits
 	begun   bool          // part of a reply was read; the reader's
+
+	reservations
+	traffic chan struct{} // signals a write to keepAlive; nil without pings
 }
 
 // open makes conn the session of c and starts its reader. The reader reads all the time, so that the
@@ -40,7 +43,27 @@ func (c *Consumer) open(conn *pool.Conn) *session {
 		defer s.cut(net.ErrClosed) // for a Read that ends its goroutine
 		s.cut(panics.Catch("conn.Read", s.read))
 	})
+	if c.ping > 0 {
+		s.traffic = make(chan struct{}, 1)
+		c.running.Go(func() { c.keepAlive(s) })
+	}
 	return s
+}
+
+// keepAlive pings the server whenever nothing has been sent on s for PingEvery. A ping that fails
+// has cut the connection, like any other command.
+func (c *Consumer) keepAlive(s *session) {
+	idle := time.NewTimer(c.ping)
+	defer idle.Stop()
+	for ; ; idle.Reset(c.ping) {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.traffic:
+		case <-idle.C:
+			_, _ = c.do(s.ctx, ListTubeUsed(), call{held: &reservation{session: s}})
+		}
+	}
 }
 
 var errLate = fmt.Errorf("beanstalkd: no reply within Engine.ReadTimeout: %w", context.DeadlineExceeded)
@@ -97,6 +120,10 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 		deadline = time.Now().Add(takes + s.silence)
 	}
 	s.asked.Store(true)
+	select {
+	case s.traffic <- struct{}{}:
+	default:
+	}
 	stop := context.AfterFunc(ctx, func() { s.cut(ctx.Err()) })
 	n := len(req) // where a Write panics nobody knows
 	err := panics.Guard("conn.Write", func(e *panics.Error) { s.cut(e) }, func() (err error) {

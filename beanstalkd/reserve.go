@@ -1,0 +1,89 @@
+package beanstalkd
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+)
+
+// forever is the time that a reserve without a timeout takes.
+const forever = -1
+
+// Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
+// TTR of one that this Consumer holds expires within a second.
+func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
+	if c.ping > 0 {
+		return c.reserveInSteps(ctx, time.Time{})
+	}
+	return c.reserve(ctx, newCmd("reserve"), call{takes: forever})
+}
+
+// ReserveWithTimeout is like Reserve, but returns ErrTimedOut after d, rounded up to whole seconds.
+// With 0 it does not wait for a job, but like any other command it waits for a connection.
+//
+// A positive timeout includes reconnects and the wait for other goroutines' commands. The server
+// counts in seconds, so a reconnect can prolong it by one. If it expires while the server is
+// unreachable, the error also matches [fdengine.ErrUnavailable], and after MaxOutage only that.
+func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
+	n, err := seconds("the reserve timeout", d)
+	n = min(n, math.MaxInt32) // the most that a server can read
+	k := call{takes: time.Duration(n) * time.Second}
+	if n > 0 {
+		if k.until = time.Now().Add(k.takes); c.ping > 0 {
+			return c.reserveInSteps(ctx, k.until)
+		}
+	}
+	cmd := newCmd("reserve-with-timeout", n)
+	cmd.bad = err
+	return c.reserve(ctx, cmd, k)
+}
+
+// ReserveJob reserves a ready, delayed or buried job of any tube. It returns ErrNotFound if the job
+// does not exist or is reserved.
+func (c *Consumer) ReserveJob(ctx context.Context, id uint64) (*Job, error) {
+	return c.reserve(ctx, newCmd("reserve-job", id), call{})
+}
+
+// reserveInSteps waits for a job in reserves of at most PingEvery, because the server does not
+// answer a ping while a reserve waits. It cannot wait for less than a second, so a shorter PingEvery
+// means polling. A zero until means no timeout.
+func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, error) {
+	step := min(c.ping/time.Second, math.MaxInt32)
+	for {
+		job, err := c.reserve(ctx, newCmd("reserve-with-timeout", uint64(step)), call{takes: step * time.Second, until: until})
+		if !errors.Is(err, ErrTimedOut) || !until.IsZero() && !time.Now().Before(until) {
+			return job, err
+		}
+		if step == 0 {
+			select {
+			case <-time.After(c.ping):
+			case <-ctx.Done():
+			case <-c.ctx.Done():
+			}
+		}
+	}
+}
+
+func (c *Consumer) reserve(ctx context.Context, cmd *Cmd, k call) (*Job, error) {
+	cmd.Budget = math.MaxInt // the server takes back a job that it sent on a dead connection
+	held, err := c.do(ctx, cmd, k)
+	if err != nil {
+		return nil, err
+	}
+	return &Job{ID: cmd.number, Body: cmd.text, c: c, held: held}, nil
+}
+
+// timedOut returns the cause for a reserve whose timeout expired without a working connection. It
+// stops matching ErrTimedOut after MaxOutage, so that a loop that ignores timeouts still learns of
+// a lasting outage. The caller holds the turn.
+func (c *Consumer) timedOut(since time.Time, cause error) error {
+	if c.timingOut.IsZero() {
+		c.timingOut = since
+	}
+	if c.outage > 0 && time.Since(c.timingOut) >= c.outage {
+		c.timingOut = time.Time{}
+		return cause
+	}
+	return errors.Join(ErrTimedOut, cause)
+}

@@ -1,0 +1,202 @@
+package beanstalkd
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// balanced is a connection that is closed when its client has written nothing for idle.
+type balanced struct {
+	net.Conn
+	idle  time.Duration
+	timer *time.Timer
+}
+
+func (b balanced) Write(p []byte) (int, error) {
+	b.timer.Reset(b.idle)
+	return b.Conn.Write(p)
+}
+
+func (s *fake) behindBalancer(idle, ping time.Duration) func(*Options) {
+	return func(o *Options) {
+		o.Engine.PingEvery = ping
+		o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := s.net.Dial(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return balanced{conn, idle, time.AfterFunc(idle, func() { _ = conn.Close() })}, nil
+		}
+	}
+}
+
+// emptyTube lets a reserve wait for its timeout. Only reserve-job finds a job.
+func emptyTube(r request) string {
+	var n time.Duration
+	if _, err := fmt.Sscanf(r.Line, "reserve-with-timeout %d", &n); err == nil {
+		time.Sleep(n * time.Second)
+		return "TIMED_OUT\r\n"
+	}
+	if r.Line == "reserve" {
+		return mute
+	}
+	return oneJob(r)
+}
+
+func TestReserveTimeoutSpansReconnects(t *testing.T) {
+	for _, idle := range []time.Duration{300 * time.Millisecond, 1700 * time.Millisecond, time.Hour} {
+		bubble(t, emptyTube, func(t *testing.T, s *fake) {
+			c := s.consumer(t, s.behindBalancer(idle, 0))
+			defer end(t, c)
+			ctx, cancel := context.WithTimeout(bg, time.Minute)
+			defer cancel()
+			began := time.Now()
+			_, err := c.ReserveWithTimeout(ctx, 3*time.Second)
+			require.ErrorIs(t, err, ErrTimedOut)
+			require.NotErrorIs(t, err, fdengine.ErrUnavailable)
+			require.InDelta(t, 3.5, time.Since(began).Seconds(), 0.5, "idle limit %v", idle)
+		})
+	}
+}
+
+func TestReserveTimeoutEndsWhenEveryReserveIsCut(t *testing.T) {
+	bubble(t, but("reserve", drop, nil), func(t *testing.T, s *fake) {
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		ctx, cancel := context.WithTimeout(bg, time.Minute)
+		defer cancel()
+		began := time.Now()
+		_, err := c.ReserveWithTimeout(ctx, 3*time.Second)
+		require.ErrorIs(t, err, ErrTimedOut)
+		require.ErrorIs(t, err, fdengine.ErrUnavailable)
+		require.Equal(t, 3*time.Second, time.Since(began))
+	})
+}
+
+func TestReserveTimeoutHoldsInAnOutageAndDoesNotHideIt(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error { return errDown }
+		c := s.consumer(t, func(o *Options) { o.Engine.MaxOutage = 10 * time.Second })
+		defer end(t, c)
+		for call := 1; call <= 4; call++ {
+			began := time.Now()
+			_, err := c.ReserveWithTimeout(bg, 3*time.Second)
+			require.Equal(t, 3*time.Second, time.Since(began))
+			require.ErrorIs(t, err, fdengine.ErrUnavailable)
+			require.ErrorIs(t, err, errDown)
+			if call < 4 {
+				require.ErrorIs(t, err, ErrTimedOut)
+			} else {
+				require.NotErrorIs(t, err, ErrTimedOut)
+			}
+		}
+	})
+}
+
+func TestReserveTimeoutIncludesTheWaitForItsTurn(t *testing.T) {
+	bubble(t, emptyTube, func(t *testing.T, s *fake) {
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { _, _ = c.ReserveWithTimeout(bg, time.Minute) })
+		synctest.Wait()
+		began := time.Now()
+		_, err := c.ReserveWithTimeout(bg, 2*time.Second)
+		require.ErrorIs(t, err, ErrTimedOut)
+		require.Equal(t, 2*time.Second, time.Since(began))
+	})
+}
+
+func TestPingsKeepAJobBehindABalancer(t *testing.T) {
+	for _, ping := range []time.Duration{200 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
+		bubble(t, emptyTube, func(t *testing.T, s *fake) {
+			c := s.consumer(t, s.behindBalancer(ping+100*time.Millisecond, ping))
+			defer end(t, c)
+			job, err := c.ReserveJob(bg, 7)
+			require.NoError(t, err)
+			time.Sleep(time.Minute)
+
+			began := time.Now()
+			_, err = c.ReserveWithTimeout(bg, 9*time.Second)
+			require.ErrorIs(t, err, ErrTimedOut)
+			require.Equal(t, 9*time.Second, time.Since(began))
+
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer c.Close()
+			wg.Go(func() { _, _ = c.Reserve(bg) })
+			time.Sleep(time.Minute)
+			require.NoError(t, job.Delete(bg))
+			require.Equal(t, 1, s.Conns())
+			require.Zero(t, s.ever("touch"), "a ping must not extend the TTR")
+		})
+	}
+}
+
+func TestConsumerSendsNoPingsByDefault(t *testing.T) {
+	bubble(t, oneJob, func(t *testing.T, s *fake) {
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		_, err := c.Reserve(bg)
+		require.NoError(t, err)
+		time.Sleep(time.Hour)
+		require.Equal(t, []string{"reserve"}, s.lines(0))
+	})
+}
+
+func TestStaleJobCannotActOnANewReservationOfItsConsumer(t *testing.T) {
+	t.Parallel()
+	srv := testserver.StartBeanstalkd(t)
+	witness := testserver.AskTubes(t, srv.Addr())
+	id, err := realClient(t, srv.Addr(), nil).Put(bg, &Put{TTR: time.Second})
+	require.NoError(t, err)
+	c := realConsumer(t, srv.Addr(), nil)
+	stale, err := c.Reserve(bg)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { // the server may notice the expiry only at the holder's next command
+		return c.Do(bg, ListTubeUsed()) == nil && strings.Contains(witness.Ask("stats-job %d", id), "state: ready")
+	}, time.Minute, 20*time.Millisecond)
+	current, err := c.Reserve(bg)
+	require.NoError(t, err)
+	for _, err := range []error{stale.Touch(bg), stale.Release(bg, 0, 0), stale.Bury(bg, 0), stale.Delete(bg)} {
+		require.ErrorIs(t, err, ErrReservationLost)
+		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
+	}
+	require.NoError(t, current.Delete(bg))
+}
+
+func TestDiscardedJobsAreNotRemembered(t *testing.T) {
+	s, cmd := new(session), newCmd("reserve")
+	kept := s.track(cmd, nil, nil)
+	for cmd.number = 1; cmd.number < 10_000; cmd.number++ {
+		if s.track(cmd, nil, nil); cmd.number%1000 == 0 {
+			runtime.GC()
+		}
+	}
+	require.Less(t, len(s.latest), 5000)
+	cmd.number = 0
+	s.track(cmd, nil, nil)
+	require.ErrorIs(t, kept.check(), errSuperseded)
+}
+
+func TestEveryCommandHasANameInMetrics(t *testing.T) {
+	require.Equal(t, "put", fdengine.NameOf(new(Put)))
+	for name := range table {
+		require.Equal(t, name, fdengine.NameOf(newCmd(name)))
+	}
+}
