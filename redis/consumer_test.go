@@ -222,11 +222,11 @@ func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.
 	for _, id := range []string{"1-0", "2-0", "3-0"} {
 		do(t, client, XAdd("jobs", id, "n", "1"))
 	}
-	c := consume(t, client, "me", func(o *StreamOptions) { o.TTR = 100 * time.Millisecond })
+	c := consume(t, client, "me", nil)
 	_, err := c.Reserve(bg)
 	require.NoError(t, err)
 	do(t, client, XClaim("jobs", "workers", "other", 0, "2-0"))
-	time.Sleep(c.o.TTR) // the work takes that long
+	time.Sleep(100 * time.Millisecond) // the work takes that long
 	job, err := c.Reserve(bg)
 	require.NoError(t, err)
 	require.Equal(t, "3-0", job.ID)

@@ -179,7 +179,7 @@ func interceptedPaths() []interceptedPath {
 			m, err := s.Receive(bg)
 			return equal(t, "news")(m.Channel, err)
 		}},
-		{"StreamConsumer", "XPENDING,XGROUP,XPENDING,XAUTOCLAIM,XREADGROUP,XACK", "XADD p:k * f v", func(t T, c *Client) error {
+		{"StreamConsumer", "XPENDING,XGROUP,XPENDING,XPENDING,XREADGROUP(,XPENDING|,XCLAIM)*,XACK,EVAL", "XADD p:k * f v", func(t T, c *Client) error {
 			consumer, err := NewStreamConsumer(c, StreamOptions{Stream: "k", Group: "g", Name: "n", TTR: time.Hour})
 			require.NoError(t, err)
 			defer consumer.Close()

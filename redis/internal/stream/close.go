@@ -1,0 +1,73 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Close releases the entries that were not delivered, and then tries to leave the group. Only a
+// failure of the first step is an error. Next must not be called afterwards.
+func (c *Consumer) Close(ctx context.Context) error {
+	var err error
+	if e := c.current; e != nil && e.count >= 0 {
+		err = c.giveBack(ctx, []candidate{*e})
+	}
+	err = errors.Join(err, c.giveBack(ctx, c.ahead))
+	c.inDoubt = c.inDoubt || err != nil || c.current != nil && c.current.claiming > 0
+	c.current, c.ahead = nil, nil
+	c.removeClosed(ctx)
+	c.Leave(ctx)
+	return err
+}
+
+// Leave removes a closed consumer from the group, unless entries are pending for it or a command
+// that may still run could add some. It only reads c, so calls may be concurrent.
+func (c *Consumer) Leave(ctx context.Context) {
+	if c.joined && !c.inDoubt {
+		_ = c.group.RemoveIfEmpty(ctx, c.name) // the ACL may deny it, and the name does no harm
+	}
+}
+
+// removeClosed removes consumers that could not leave, because the entries that they had released
+// were still pending for them.
+func (c *Consumer) removeClosed(ctx context.Context) {
+	for _, name := range c.scan.closed {
+		if name != c.name {
+			_ = c.group.RemoveIfEmpty(ctx, name) // as in Leave
+		}
+	}
+	if ctx.Err() == nil {
+		c.scan.closed = nil
+	}
+}
+
+// giveBack releases those of the candidates that are still this consumer's. They are in order of
+// id, and all prefetched or all recovered.
+func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	counts := make(map[string]int, len(entries))
+	for _, e := range entries {
+		counts[e.ID] = e.count
+	}
+	asked := time.Now()
+	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch, Consumer: c.name})
+	claim := Claim{MinIdle: c.expiry(), Idle: c.expiry(), Deliveries: -1}
+	if entries[0].Fields != nil {
+		claim.Deliveries = entries[0].count - 1 // the read counted a delivery that did not happen
+	}
+	for _, p := range list {
+		if count, ok := counts[p.ID]; ok && count == p.Deliveries {
+			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
+		}
+	}
+	if len(claim.IDs) == 0 {
+		return err
+	}
+	if _, err = c.claimBefore(ctx, asked.Add(c.ttr), claim); errors.Is(err, errWindow) {
+		return nil // a TTR has passed, so they expire by themselves
+	}
+	return err
+}

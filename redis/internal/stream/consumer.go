@@ -1,0 +1,229 @@
+package stream
+
+import (
+	"context"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// Consumer chooses the entries to deliver. It is not safe for concurrent use.
+//
+// Entries come from three sources. Recovered ones are pending for this consumer without its
+// knowledge, after a restart or a lost reply, and go first. Expired and new ones share the rest;
+// see scan.go.
+type Consumer struct {
+	member
+	batch int
+
+	current *candidate  // the entry being delivered; it stays here if that is interrupted
+	ahead   []candidate // prefetched or recovered entries, in order of id
+	scan    scan
+	joined  bool // the group has answered, so it may list this consumer
+
+	last   string // the highest id taken; recovery looks only above it
+	behind bool   // there may be unknown pending entries above last
+
+	// The server may run the read of a cut connection after the check for pending entries. Its
+	// entries then lie between last and the first entry of the next read.
+	inDoubt bool                           // a read was cut, and none has been answered since
+	gap     struct{ after, before string } // the ids still to check, exclusive; none if before is empty
+
+	epoch   *epoch
+	highest string // like last, but it survives Reset, to detect a rewound group
+}
+
+// candidate is an entry that may be delivered, subject to a check that nobody else holds it.
+type candidate struct {
+	Entry           // Fields is nil unless it was prefetched
+	read  time.Time // if it was prefetched: when that read was sent
+
+	expired  *observation // if a scan found it
+	count    int          // its delivery count while it waits here; negative if it is not yet ours
+	claiming int          // the count that an attempt to claim it may have set; 0 = no attempt
+}
+
+// NewConsumer returns a Consumer that prefetches batch entries at a time.
+func NewConsumer(group Group, name string, batch int, ttr time.Duration) *Consumer {
+	return &Consumer{
+		member: member{group, name, ttr}, batch: batch,
+		last: noID, highest: noID, behind: true, epoch: new(epoch),
+	}
+}
+
+// Reset forgets the entries of a group that no longer exists.
+func (c *Consumer) Reset() {
+	c.current, c.ahead, c.last, c.gap.before, c.scan.cursor = nil, nil, noID, "", ""
+}
+
+// Next takes one step toward a delivery. It returns nil if more steps are needed. An error loses
+// no entry, unless the server refuses that entry; it is then left to expire.
+func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
+	c.scan.resume()
+	if c.current == nil {
+		err = c.choose(ctx)
+	}
+	if err == nil && c.current != nil {
+		r, err = c.deliver(ctx, c.current)
+		if fdengine.FateOf(err) == carry.Answered {
+			c.current = nil
+		}
+	}
+	// Recovery uses the shared connection, which also knows how long to wait for a server.
+	c.behind = c.behind || err != nil
+	return r, err
+}
+
+// choose sets current, or makes progress toward that.
+func (c *Consumer) choose(ctx context.Context) error {
+	// No scan runs during recovery, which could take a reclaimed entry for an unknown one.
+	recovering := c.behind || c.gap.before != ""
+	switch {
+	case len(c.ahead) == 0 && recovering:
+		return c.recover(ctx)
+	case !recovering && c.scan.hasTurn():
+		return c.findExpired(ctx)
+	case len(c.ahead) == 0:
+		return c.prefetch(ctx)
+	}
+	c.advance()
+	return nil
+}
+
+func (c *Consumer) advance() { c.current, c.ahead, c.scan.yield = &c.ahead[0], c.ahead[1:], false }
+
+// recover lists entries that are pending for this consumer without its knowledge.
+func (c *Consumer) recover(ctx context.Context) error {
+	r := Range{From: "(" + c.last, To: "+", Count: c.batch, Consumer: c.name}
+	if c.gap.before != "" {
+		r.From, r.To = "("+c.gap.after, "("+c.gap.before
+	}
+	list, err := c.group.Pending(ctx, r)
+	if err != nil {
+		return err
+	}
+	c.joined = true
+	for _, p := range list {
+		c.ahead = append(c.ahead, candidate{Entry: Entry{ID: p.ID}, count: p.Deliveries})
+		c.gap.after = p.ID
+		c.took(p.ID)
+	}
+	switch {
+	case len(list) > 0:
+	case c.gap.before != "":
+		c.gap.before = ""
+	default:
+		c.behind = false
+	}
+	return nil
+}
+
+// prefetch reads new entries. It waits for them until the next scan is due.
+func (c *Consumer) prefetch(ctx context.Context) error {
+	sent, block := time.Now(), c.scan.wait()
+	entries, err := c.group.Read(ctx, c.batch, block)
+	if len(entries) == 0 {
+		c.scan.nothingNew()
+	}
+	if err != nil {
+		c.inDoubt = c.inDoubt || fdengine.FateOf(err) == carry.MaybeExecuted
+		return err
+	}
+	if len(entries) > 0 && !above(entries[0].ID, c.highest) {
+		next := &epoch{from: entries[0].ID}
+		c.epoch.next.Store(next)
+		c.epoch, c.last, c.highest = next, noID, noID
+	} else if len(entries) > 0 && c.inDoubt {
+		c.gap.after, c.gap.before = c.last, entries[0].ID
+	}
+	c.inDoubt, c.behind = false, c.inDoubt
+	for _, e := range entries {
+		c.ahead = append(c.ahead, candidate{Entry: e, read: sent, count: 1})
+		c.took(e.ID)
+	}
+	if len(entries) > 0 && time.Since(sent) < min(block, c.ttr/2) {
+		// The read was waiting, so its first entry has only just arrived and needs no claim.
+		c.ahead[0].read = time.Now()
+		c.advance()
+	}
+	return nil
+}
+
+func (c *Consumer) took(id string) {
+	if above(id, c.last) {
+		c.last = id
+	}
+	if above(id, c.highest) {
+		c.highest = id
+	}
+}
+
+// deliver starts the TTR of a candidate. It returns nil if the entry is gone or held elsewhere.
+func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, error) {
+	if e.Fields != nil && time.Since(e.read) < c.grace()/2 {
+		return c.reservation(e), nil
+	}
+	// A late reply has used up a part of the TTR. The claim is repeated only once, because every
+	// reply is late on a slow link.
+	for range 2 {
+		began := time.Now()
+		if ok, err := c.take(ctx, e); !ok {
+			return nil, err
+		}
+		if time.Since(began) < c.ttr/10 {
+			break
+		}
+	}
+	return c.reservation(e), nil
+}
+
+// take claims a candidate, after which it is like a prefetched one.
+func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) {
+	counted := e.Fields != nil // its read has already counted this delivery
+	var seen *observation
+	if e.claiming == 0 {
+		seen = e.expired
+	}
+	claimed, _, err := c.swap(ctx, e.ID, seen, func(p Pending) (Claim, bool) {
+		if !c.mayTake(e, p) {
+			return Claim{}, false
+		}
+		if p.Consumer == c.name && p.Deliveries == e.claiming {
+			e.count = e.claiming // in case the next attempt does not run
+		}
+		if e.claiming = p.Deliveries; !counted {
+			e.claiming++
+		}
+		return Claim{Deliveries: e.claiming, Fetch: !counted}, true
+	})
+	switch {
+	case claimed == nil:
+		return false, err
+	case counted:
+	case claimed.Fields == nil: // Redis 6.2 keeps a deleted entry pending
+		return false, c.group.Ack(ctx, e.ID)
+	default:
+		e.Fields = claimed.Fields
+	}
+	if e.expired != nil {
+		c.scan.reclaimed(e.expired.Pending)
+	}
+	*e = candidate{Entry: e.Entry, count: e.claiming}
+	return true, nil
+}
+
+// mayTake reports whether a candidate in state p can be delivered without displacing a worker.
+func (c *Consumer) mayTake(e *candidate, p Pending) bool {
+	if p.Consumer == c.name && e.claiming > 0 && p.Deliveries == e.claiming {
+		return true // an attempt whose reply was lost has claimed it
+	}
+	if e.expired != nil && p.Idle >= c.expiry() {
+		return true
+	}
+	return p.Consumer == c.name && p.Deliveries == e.count
+}
+
+func (c *Consumer) reservation(e *candidate) *Reservation {
+	return &Reservation{Entry: e.Entry, Deliveries: e.count, member: c.member, epoch: c.epoch, busy: make(chan struct{}, 1)}
+}

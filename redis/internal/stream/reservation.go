@@ -1,0 +1,86 @@
+package stream
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Reservation is one delivery of an entry. Its methods are safe for concurrent use.
+type Reservation struct {
+	Entry
+	Deliveries int
+
+	member member
+	epoch  *epoch
+
+	busy     chan struct{} // a lock, which orders Touch and Release and guards released
+	released bool          // a release has run, or may have
+}
+
+// epoch lasts until the group is rewound: recreated, reset by XGROUP SETID, or rolled back by a
+// failover. Delivery counts then start again, so they cannot identify older reservations.
+type epoch struct {
+	from string // the first id that was delivered again at the start of this epoch
+	next atomic.Pointer[epoch]
+}
+
+// holds reports whether p is still this delivery.
+func (r *Reservation) holds(p Pending) bool {
+	for e := r.epoch.next.Load(); e != nil; e = e.next.Load() {
+		if !above(e.from, r.ID) {
+			return false
+		}
+	}
+	return p.Consumer == r.member.name && p.Deliveries == r.Deliveries
+}
+
+// Touch restarts the TTR, and reports false if the reservation is lost or was released.
+func (r *Reservation) Touch(ctx context.Context) (held bool, err error) {
+	if err := r.lock(ctx); err != nil {
+		return false, err
+	}
+	defer r.unlock()
+	if r.released {
+		return false, nil
+	}
+	held, _, err = r.setIdle(ctx, 0)
+	return held, err
+}
+
+// Release makes the entry free to reclaim, and reports false if the reservation is lost.
+func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
+	if err := r.lock(ctx); err != nil {
+		return false, err
+	}
+	defer r.unlock()
+	held, doubt, err := r.setIdle(ctx, r.member.expiry())
+	held = held || doubt // an attempt whose reply was lost may be why another worker has the entry
+	r.released = r.released || held
+	return held, err
+}
+
+func (r *Reservation) setIdle(ctx context.Context, idle time.Duration) (held, doubt bool, err error) {
+	claimed, doubt, err := r.member.swap(ctx, r.ID, nil, func(p Pending) (Claim, bool) {
+		return Claim{Idle: idle, Deliveries: -1}, r.holds(p)
+	})
+	if doubt && err != nil && fdengine.FateOf(err) != carry.MaybeExecuted {
+		err = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err}
+	}
+	return claimed != nil, doubt, err
+}
+
+func (r *Reservation) lock(ctx context.Context) error {
+	select {
+	case r.busy <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return failure.Canceled(ctx, carry.NotSent)
+	}
+}
+
+func (r *Reservation) unlock() { <-r.busy }

@@ -1,0 +1,218 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// These tests check exact times, on a model of a group. Package redis has those with real servers.
+
+// model is a consumer group whose stream has the entries 1-0 to length-0.
+type model struct {
+	length, read int
+	pending      []*slot // in order of id
+}
+
+type slot struct {
+	Pending
+	since time.Time
+}
+
+// view is a model as one consumer sees it.
+type view struct {
+	Group // the methods that these tests do not reach
+	*model
+	name                    string
+	beforeClaim, afterClaim func()
+}
+
+var fields = map[string]string{"f": "v"}
+
+func (v *view) Read(_ context.Context, count int, block time.Duration) (entries []Entry, _ error) {
+	for ; v.read < v.length && len(entries) < count; v.read++ {
+		id := fmt.Sprint(v.read+1, "-0")
+		v.pending = append(v.pending, &slot{Pending{ID: id, Consumer: v.name, Deliveries: 1}, time.Now()})
+		entries = append(entries, Entry{id, fields})
+	}
+	if entries == nil {
+		time.Sleep(block)
+	}
+	return entries, nil
+}
+
+func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
+	from, open := strings.CutPrefix(r.From, "(")
+	for _, s := range v.pending {
+		s.Idle = time.Since(s.since)
+		inRange := (above(s.ID, from) || s.ID == from && !open) && (r.To == "+" || !above(s.ID, r.To))
+		if inRange && s.Idle >= r.MinIdle && (r.Consumer == "" || r.Consumer == s.Consumer) && len(list) < r.Count {
+			list = append(list, s.Pending)
+		}
+	}
+	return list, nil
+}
+
+func (v *view) LastPending(context.Context) (string, error) {
+	return v.pending[len(v.pending)-1].ID, nil
+}
+
+func callOnce(hook *func()) {
+	if f := *hook; f != nil {
+		*hook = nil
+		f()
+	}
+}
+
+func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
+	if callOnce(&v.beforeClaim); ctx.Err() != nil {
+		return nil, failure.Canceled(ctx, carry.NotSent)
+	}
+	defer callOnce(&v.afterClaim)
+	for _, s := range v.pending {
+		if slices.Contains(c.IDs, s.ID) && time.Since(s.since) >= c.MinIdle {
+			if s.Consumer, s.since = v.name, time.Now().Add(-c.Idle); c.Deliveries >= 0 {
+				s.Deliveries = c.Deliveries
+			}
+			entries = append(entries, Entry{s.ID, fields})
+		}
+	}
+	return entries, nil
+}
+
+func (v *view) Ack(_ context.Context, id string) error {
+	v.pending = slices.DeleteFunc(v.pending, func(s *slot) bool { return s.ID == id })
+	return nil
+}
+
+const ttr = 10 * time.Second
+
+type worker struct {
+	*view
+	t *testing.T
+	c *Consumer
+}
+
+func (m *model) join(t *testing.T, name string, batch int) worker {
+	v := &view{model: m, name: name}
+	return worker{v, t, NewConsumer(v, name, batch, ttr)}
+}
+
+func (w worker) reserve() *Reservation {
+	for range 1000 {
+		r, err := w.c.Next(w.t.Context())
+		if require.NoError(w.t, err); r != nil {
+			return r
+		}
+	}
+	w.t.Fatal("no job")
+	return nil
+}
+
+func (w worker) release(r *Reservation) {
+	held, err := r.Release(w.t.Context())
+	require.NoError(w.t, err)
+	require.True(w.t, held)
+}
+
+func TestFailingJobsTakeAboutHalfOfTheTime(t *testing.T) {
+	for _, batch := range []int{1, 10, 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			w := (&model{length: 1003}).join(t, "a", batch)
+			began, failures := time.Now(), 0 // the good jobs take 10 s, and the first three turns go to bad ones
+			for good := 0; good < 1000; {
+				require.Less(t, time.Since(began), 30*time.Second, "batch %d: %d good jobs", batch, good)
+				if r := w.reserve(); above(r.ID, "3-0") {
+					good++
+					time.Sleep(10 * time.Millisecond)
+					require.NoError(t, w.Ack(t.Context(), r.ID))
+				} else {
+					failures++
+					time.Sleep(1100 * time.Millisecond)
+					w.release(r)
+				}
+			}
+			require.GreaterOrEqual(t, failures, 10, "batch %d", batch)
+		})
+	}
+}
+
+func TestReleaseOvertakesPrefetchedJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1000}).join(t, "a", 1000)
+		w.release(w.reserve())
+		for released := time.Now(); w.reserve().ID != "1-0"; time.Sleep(100 * time.Millisecond) {
+			require.Less(t, time.Since(released), scanEvery)
+		}
+	})
+}
+
+func TestPassEndsWhileNewJobsKeepFailing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1000}).join(t, "a", 1)
+		for n := 0; ; n++ {
+			require.Less(t, n, 100, "the first job is not retried")
+			r := w.reserve()
+			if r.ID == "1-0" && r.Deliveries == 4 {
+				return
+			}
+			time.Sleep(time.Second / 2)
+			w.release(r)
+		}
+	})
+}
+
+func TestJobHasItsWholeTTRAfterAnyWait(t *testing.T) {
+	for _, wait := range []time.Duration{0, 99 * time.Millisecond, ttr / 3, 2 * ttr} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &model{length: 2}
+			a := m.join(t, "a", 10)
+			require.NoError(t, a.Ack(t.Context(), a.reserve().ID))
+			time.Sleep(wait)
+			require.Equal(t, 1, a.reserve().Deliveries)
+			time.Sleep(ttr)
+			b, expired := m.join(t, "b", 10), time.Now()
+			b.reserve()
+			require.Equal(t, scanEvery, time.Since(expired), "the first scan must not find it")
+		})
+	}
+}
+
+// A claim waits for a connection for so long that its check of the idle time proves nothing.
+func TestDelayedClaimIsCheckedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{length: 1}
+		a := m.join(t, "a", 1)
+		r := a.reserve()
+		a.beforeClaim = func() { m.join(t, "b", 1).reserve() }
+		held, err := r.Touch(t.Context())
+		require.NoError(t, err)
+		require.False(t, held)
+		require.Equal(t, "b", m.pending[0].Consumer)
+	})
+}
+
+func TestLateReplyDeliversNoJobOfAnotherWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{length: 1}
+		a := m.join(t, "a", 1)
+		a.release(a.reserve())
+		a.afterClaim = func() {
+			m.join(t, "b", 1).reserve()
+			m.length++
+		}
+		require.Equal(t, "2-0", a.reserve().ID)
+	})
+}

@@ -1,0 +1,68 @@
+// Package stream is the logic of redis.StreamConsumer: which entry to deliver next, and who holds
+// it. It knows the rules of consumer groups, and leaves encoding and retries of reads to a [Group].
+//
+// A reservation is identified by the consumer and the delivery count of a pending entry. Every
+// redelivery raises the count, so a stale holder is recognized even within one consumer. No script
+// is needed for that, because a consumer's ACL may not allow one; see claim.go.
+package stream
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+)
+
+// Entry is an entry of a stream. Fields is nil if it was deleted, or if only its id is known.
+type Entry struct {
+	ID     string
+	Fields map[string]string
+}
+
+// Pending is an entry that was delivered and not acknowledged.
+type Pending struct {
+	ID, Consumer string
+	Idle         time.Duration
+	Deliveries   int
+}
+
+// Range selects pending entries, as the arguments of XPENDING do.
+type Range struct {
+	From, To string
+	Count    int
+	MinIdle  time.Duration // 0 = any
+	Consumer string        // empty = any
+}
+
+// Claim is the arguments of an XCLAIM for this consumer.
+type Claim struct {
+	IDs        []string
+	MinIdle    time.Duration // entries with a shorter idle time are skipped
+	Idle       time.Duration // the new idle time
+	Deliveries int           // the new delivery count; negative = unchanged
+	Fetch      bool          // return the fields too
+}
+
+// Group runs commands for one consumer of one group. Its errors carry a fate.
+type Group interface {
+	// Read returns new entries. It waits for up to block, and not at all if that is 0.
+	Read(ctx context.Context, count int, block time.Duration) ([]Entry, error)
+	Pending(ctx context.Context, r Range) ([]Pending, error)
+	// LastPending returns the highest pending id, or "" if there is none.
+	LastPending(ctx context.Context) (string, error)
+	// Claim must not be resent once it may have run.
+	Claim(ctx context.Context, c Claim) ([]Entry, error)
+	Ack(ctx context.Context, id string) error
+	// RemoveIfEmpty atomically removes a consumer that has no pending entries.
+	RemoveIfEmpty(ctx context.Context, consumer string) error
+}
+
+// noID is below all ids.
+const noID = "0-0"
+
+// above compares two ids, each of which is a pair of decimal numbers.
+func above(a, b string) bool {
+	am, as, _ := strings.Cut(a, "-")
+	bm, bs, _ := strings.Cut(b, "-")
+	return cmp.Or(len(am)-len(bm), strings.Compare(am, bm), len(as)-len(bs), strings.Compare(as, bs)) > 0
+}
