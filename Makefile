@@ -149,7 +149,7 @@ histories: ## Check that jobd histories are linearizable (SEED=)
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
-	$(GO) test -race -count=1 -p 1 -timeout 30m ./internal/faults/{hostile,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
+	$(GO) test -race -count=1 -p 1 -timeout 30m ./internal/faults/{consumers,hostile,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
 	$(GO) test -race -count=1 ./internal/faults/proxy || bad=1; \
 	if [ -n "$$bad" ]; then echo "failed with seed $$seed"; exit 1; fi
 
