@@ -307,7 +307,7 @@ func (g *streamGroup) ack(id string) *Cmd { return XAck(g.key, g.group, id).With
 func (g *streamGroup) delete(ctx context.Context, id string) error {
 	del := func() *Cmd { return Build("XDEL").Arg(g.key).Arg(id).WithClass(carry.Replay) }
 	err := g.client.Do(ctx, NewTx(g.ack(id), del()).AllowReplay())
-	if e, ok := errors.AsType[*TxError](err); !ok || !e.Aborted || codeOf(err) != "OOM" {
+	if !abortedByOOM(err) {
 		return err
 	}
 	// At maxmemory Redis 7.0 refuses any transaction, but accepts these commands alone. XDEL goes

@@ -163,6 +163,16 @@ func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
 	}
 }
 
+func TestConsumerReclaimsAnEntryWithoutAnOwner(t *testing.T) {
+	s, client := withJobs(t, 1)
+	s.Need(t, "XNACK")
+	c := consume(t, client, "me", batchOf(1))
+	job := reserveJob(t, c)
+	s.Text("XNACK", "jobs", "workers", "FAIL", "IDS", "1", job.ID)
+	require.ErrorIs(t, job.Touch(bg), ErrReservationLost)
+	require.Equal(t, 2, reserveJob(t, c).Deliveries)
+}
+
 func TestConsumerTouchDoesNotUndoARelease(t *testing.T) {
 	_, client := withJobs(t, 1)
 	job := reserveJob(t, consume(t, client, "me", batchOf(1)))
@@ -226,6 +236,18 @@ func TestConsumerLeavesTheGroupOnceNothingIsPending(t *testing.T) {
 	}
 	require.NoError(t, heir.Close())
 	require.Empty(t, groupMembers(t, client))
+}
+
+func TestConsumerLeavesTheGroupFromAWaitingReserve(t *testing.T) {
+	s, admin := withJobs(t, 1)
+	c := consume(t, connect(t, Options{Addr: s.Addr(), CancelWait: time.Minute}), "me", nil)
+	require.NoError(t, reserveJob(t, c).Ack(bg))
+	reserved := make(chan error, 1)
+	go func() { reserved <- second(c.Reserve(bg)) }()
+	pollUntil(t, func() bool { return strings.Contains(s.Text("INFO", "clients"), "blocked_clients:1") })
+	require.NoError(t, c.Close())
+	require.ErrorIs(t, <-reserved, fdengine.ErrClosed)
+	require.Empty(t, groupMembers(t, admin))
 }
 
 func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {

@@ -36,6 +36,14 @@ type observation struct {
 	asked time.Time
 }
 
+// observe treats an entry that XNACK has left without an owner or an idle time as expired.
+func (m member) observe(p Pending, asked time.Time) *observation {
+	if p.Idle < 0 {
+		p.Idle = m.expiry()
+	}
+	return &observation{p, asked}
+}
+
 // maxClaims bounds the attempts of one swap that reach the server, or may have.
 const maxClaims = 4
 
@@ -56,7 +64,7 @@ func (m member) swap(ctx context.Context, id string, seen *observation, decide f
 			if err != nil || len(list) == 0 {
 				return nil, doubt, err
 			}
-			seen = &observation{list[0], asked}
+			seen = m.observe(list[0], asked)
 		}
 		claim, ok := decide(seen.Pending)
 		if !ok {

@@ -55,7 +55,7 @@ func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 // count of 0.
 func (s *scan) reclaimed(p Pending) {
 	s.delivered = time.Now()
-	if p.Deliveries == 0 && !slices.Contains(s.closed, p.Consumer) {
+	if p.Deliveries == 0 && p.Consumer != "" && !slices.Contains(s.closed, p.Consumer) {
 		s.closed = append(s.closed, p.Consumer)
 	}
 }
@@ -89,7 +89,7 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	// An entry that expired while it waited here was never delivered, so it keeps its count.
 	waiting := func(e candidate) bool { return e.ID == p.ID && p.Consumer == c.name && p.Deliveries == e.count }
 	if !slices.ContainsFunc(c.ahead, waiting) {
-		c.current = &candidate{Entry: Entry{ID: p.ID}, expired: &observation{p, asked}, count: -1}
+		c.current = &candidate{Entry: Entry{ID: p.ID}, expired: c.observe(p, asked), count: -1}
 		c.took(p.ID)
 	}
 	return nil
