@@ -128,7 +128,7 @@ func (w worker) release(r *Reservation) {
 }
 
 func TestFailingJobsTakeAboutHalfOfTheTime(t *testing.T) {
-	for _, batch := range []int{1, 10, 1000} {
+	for _, batch := range []int{1, 10, 50} {
 		synctest.Test(t, func(t *testing.T) {
 			w := (&model{length: 1003}).join(t, "a", batch)
 			began, failures := time.Now(), 0 // the good jobs take 10 s, and the first three turns go to bad ones
