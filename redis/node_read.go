@@ -66,7 +66,7 @@ func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
 	if cmd.timeout > 0 { // nothing else needs the time
 		clock.Began = time.Now()
 	}
-	waited := s.awaitFirstCheck(ctx, cmd)
+	waited := s.awaitServer(ctx, &clock, cmd)
 	r := s.acquire(1)
 	if r == nil && !waited {
 		return s.primary.engine.Do(ctx, cmd)
@@ -84,7 +84,7 @@ const replicaChunk = 4096
 
 // readBatch is read for a batch.
 func (s *replicaSet) readBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) {
-	s.awaitFirstCheck(ctx, cmds...)
+	s.awaitServer(ctx, &clock, cmds...)
 	for len(cmds) > 0 {
 		n := min(len(cmds), replicaChunk)
 		c := newReplicaCall(ctx, s, s.acquire(n), clock)

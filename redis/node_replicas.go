@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -20,6 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/hedge"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
 )
 
 const (
@@ -47,7 +49,7 @@ type replicaSet struct {
 	hedges           hedge.Timer
 
 	maxStale    time.Duration // Options.ReplicaMaxStale
-	wanted      chan struct{} // capacity 1: a read waits for the first check
+	wanted      chan struct{} // capacity 1: a read waits for a server
 	checked     chan struct{} // closed after the first check
 	trustsEmpty atomic.Bool   // a shard's primary is silent, and no key can have left it
 
@@ -90,28 +92,41 @@ func newReplicaSet(primary *node) *replicaSet {
 	return s
 }
 
-// awaitFirstCheck lets the first reads of a client find the replicas of a dead primary, for
-// Options.ReplicaMaxStale. It reports whether it had to wait.
-func (s *replicaSet) awaitFirstCheck(ctx context.Context, cmds ...*Cmd) bool {
-	if s.maxStale == 0 {
-		return false
+// A read that has no server looks for a usable replica at intervals that double between these.
+const minReplicaPoll, maxReplicaPoll = 5 * time.Millisecond, 250 * time.Millisecond
+
+// awaitServer waits until the primary is connected or a replica is usable, within the limits of cmds.
+// With Options.ReplicaMaxStale either may come first, so the reads must not queue for the primary. It
+// reports whether it had to wait.
+func (s *replicaSet) awaitServer(ctx context.Context, clock *inorder.Clock, cmds ...*Cmd) bool {
+	found := func() bool {
+		return s.primary.pool.conn.Load() != nil || slices.ContainsFunc(*s.members.Load(), (*replica).serves)
 	}
-	select {
-	case <-s.checked:
+	if s.maxStale == 0 || clock.GaveUp || found() {
 		return false
-	default:
 	}
 	select {
 	case s.wanted <- struct{}{}:
 	default:
 	}
-	ctx, cancel := failure.Within(ctx, loosestLimits(cmds).timeout)
+	l := loosestLimits(cmds)
+	ctx, cancel := failure.Within(ctx, remaining(l.timeout, time.Since(clock.Began)))
 	defer cancel()
-	select {
-	case <-s.checked:
-	case <-s.primary.engine.Ready():
-	case <-s.primary.leases.Open.Done():
-	case <-ctx.Done():
+	if l.fast { // the first check is its one attempt
+		select {
+		case <-s.checked:
+		case <-s.primary.engine.Ready():
+		case <-s.primary.leases.Open.Done():
+		case <-ctx.Done():
+		}
+		return true
+	}
+	for pause := minReplicaPoll; !found(); pause = min(2*pause, maxReplicaPoll) {
+		err := s.primary.engine.Do(ctx, Ping().WithTimeout(pause))
+		if e, _ := errors.AsType[*fdengine.CallError](err); e == nil || e.Class != fdengine.ErrTimeout {
+			clock.GaveUp = e != nil && e.Class == fdengine.ErrUnavailable
+			break
+		}
 	}
 	return true
 }

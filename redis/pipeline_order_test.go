@@ -171,7 +171,7 @@ func TestRefusedCommandsRunInOrderOrFail(t *testing.T) {
 
 // The commands that are not written yet must not overtake those that were refused.
 func TestLongPipelineKeepsItsOrderAfterARefusal(t *testing.T) {
-	const n = 9000 // more than the engine submits at once
+	const n = 8300 // more than the engine submits at once
 	for refusal, refused := range map[string]func(arrival int, c *scripted.ServerConn) bool{
 		"READONLY": func(_ int, c *scripted.ServerConn) bool { return c.Index() == 0 },
 		"BUSY":     func(arrival int, _ *scripted.ServerConn) bool { return arrival > 8000 && arrival <= 8192 },

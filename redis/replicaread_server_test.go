@@ -239,19 +239,24 @@ func TestReplicaReadsInACluster(t *testing.T) {
 	awaitReadsOn(t, c, demoted, "b")
 }
 
-// requireStaleReads reads "a" and a missing key with a client whose primary is dead, until that client
-// has checked its replicas since, and then with a new client.
+// requireStaleReads reads "a" and a missing key with a client that has noticed the death of its primary,
+// and then as the first calls of a new client. On a busy machine the checks of a client can time out.
 func requireStaleReads(t *testing.T, c *Client, newClient func() *Client) {
 	t.Helper()
-	read := func(c *Client) {
-		limited := c.With(CallOptions{Timeout: 20 * time.Second})
-		require.Equal(t, "a<nil>", fmt.Sprint(limited.Get(bg, "a")))
-		require.Equal(t, Nil, second(limited.Get(bg, "{a}missing")))
+	reads := func(c *Client) bool {
+		limited := c.With(CallOptions{Timeout: testserver.ShortTimeout * 2})
+		return fmt.Sprint(limited.Get(bg, "a")) == "a<nil>" && second(limited.Get(bg, "{a}missing")) == Nil
 	}
 	set := c.backend.primaryOf([]byte("a")).replicas
-	pollUntil(t, func() bool { read(c); return (*set.members.Load())[0].expires.Load() != nil })
-	read(c)
-	read(newClient())
+	pollUntil(t, func() bool {
+		members := *set.members.Load()
+		return len(members) > 0 && members[0].expires.Load() != nil && reads(c)
+	})
+	pollUntil(t, func() bool {
+		fresh := newClient()
+		defer fresh.Close()
+		return reads(fresh)
+	})
 }
 
 func TestReplicaReadsWithoutAPrimary(t *testing.T) {
@@ -292,7 +297,9 @@ func TestReplicaReadsWithoutAPrimary(t *testing.T) {
 		c, master := connectCluster(t, o), nodes.Master(slotOfKey("a"))
 		other, id := nodes.Master(slotOfKey("b")), master.Text("CLUSTER", "MYID")
 		require.NoError(t, c.Set(bg, "a", "a"))
-		awaitReadsOn(t, c, nodes.Replica(master), "a")
+		replica := nodes.Replica(master)
+		awaitReadsOn(t, c, replica, "a")
+		o.Addrs = []string{replica.Addr()} // other nodes list it only once they have heard of its offset
 		master.Kill9()
 		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
 

@@ -174,6 +174,22 @@ func TestReplicaMaxStale(t *testing.T) {
 			})
 		}
 	}
+	t.Run("a waiting read takes a replica that returns", func(t *testing.T) {
+		withScriptedPair(t, Options{ReplicaMaxStale: time.Hour}, func(t *testing.T, p *scriptedPair) {
+			require.NoError(t, p.primary.Close())
+			p.unlinked.Store(true)
+			p.replica.CloseConns()
+			synctest.Wait()
+			began := time.Now()
+			require.Equal(t, "replica<nil>", fmt.Sprint(p.Get(bg, "k")))
+			require.Less(t, time.Since(began), 3*time.Second)
+
+			require.NoError(t, p.replica.Close())
+			synctest.Wait()
+			require.ErrorIs(t, second(p.Get(bg, "k")), fdengine.ErrUnavailable)
+			require.InDelta(t, 30, time.Since(began).Seconds(), 1, "MaxOutage")
+		})
+	})
 	t.Run("not while the primary answers", func(t *testing.T) {
 		withScriptedPair(t, Options{ReplicaMaxStale: time.Hour}, func(t *testing.T, p *scriptedPair) {
 			p.unlinked.Store(true)

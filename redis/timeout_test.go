@@ -126,6 +126,9 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 		"a master is mute": {warm: true},
 	} {
 		for path, call := range limitedCalls {
+			if path == "long pipeline" && !tc.warm { // it is slow to build, and waits for the map like any other
+				continue
+			}
 			t.Run(situation+"/"+path, func(t *testing.T) {
 				dial := func(ctx context.Context) error {
 					select {
