@@ -114,6 +114,7 @@ func (m *wrappedScript) Preamble(request []byte) int { return len(request) - len
 // Verdict implements fdengine.Verdicter.
 func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	x, err := m.tx.split(frames)
+	m.full = x.cause != nil && x.cause.Code == "OOM" && !x.apart && !x.ran
 	if err == nil && x.apart {
 		v := judge(errorOf(x.queued[0]), "")
 		return fdengine.Verdict{Then: v.Then, Hint: v.Hint}
@@ -129,7 +130,6 @@ func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	x, err := m.tx.split(r.Frame)
 	results := x.queued
-	m.full = x.cause != nil && x.cause.Code == "OOM" && !x.apart && !x.ran
 	switch {
 	case err != nil:
 	case x.cause == nil:
@@ -152,6 +152,9 @@ func abortedByOOM(err error) bool {
 	t, ok := errors.AsType[*TxError](err)
 	return ok && t.Aborted && codeOf(t.Err) == "OOM" && fdengine.FateOf(err) == carry.Answered
 }
+
+// Aborted implements inorder.Wrapper.
+func (m *wrappedScript) Aborted() bool { return m.full }
 
 // needsUnwrapping is abortedByOOM for the outcome of m.
 func (m *wrappedScript) needsUnwrapping(err error) bool {

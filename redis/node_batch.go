@@ -129,6 +129,12 @@ func (b *nodeBatch) Judge(frame []byte) fdengine.Verdict {
 
 func (b *nodeBatch) Fail(i int, err error) { b.cmds[i].fail(err) }
 
+func (b *nodeBatch) Bare(w inorder.Wrapper) (fdengine.Command, *fdengine.Engine) {
+	bare, master := b.routed.unwrap(w.(*wrappedScript))
+	bare.deadline = time.Time{} // the batch keeps the time
+	return bare, master.engine
+}
+
 func (b *nodeBatch) Resending(delta int64) {
 	if r := b.node.owner; r != nil {
 		r.resending.Add(delta)

@@ -54,6 +54,7 @@ func popCalls(c *Client) map[string]func(key string) (string, error) {
 		"Eval":                  func(key string) (string, error) { return text(c.Eval(bg, popSource, []string{key})) },
 		"Do":                    raw(func(cmd *Cmd) error { return c.Do(bg, cmd.WithTimeout(time.Minute)) }),
 		"Blocking":              raw(func(cmd *Cmd) error { return c.Blocking(bg, cmd) }),
+		"DoBatch":               raw(func(cmd *Cmd) error { return c.DoBatch(bg, []*Cmd{cmd.WithTimeout(time.Minute)}, nil) }),
 		"Submit":                async(func(cmd *Cmd, done fdengine.Completion) error { return c.Submit(bg, cmd, done) }),
 		"TrySubmit":             async(func(cmd *Cmd, done fdengine.Completion) error { return c.TrySubmit(cmd, done) }),
 	}
@@ -87,6 +88,17 @@ func TestScriptsDrainAFullServer(t *testing.T) {
 	s.Text("CONFIG", "SET", "maxmemory", "1")
 	c := connect(t, Options{Addr: s.Addr()})
 	require.Equal(t, 50-requirePops(t, c, "jobs"), s.Int("LLEN", "jobs"))
+
+	p, length := c.Pipeline(), s.Int("LLEN", "jobs")
+	first, next := p.RunScript(NewScript(popSource), []string{"jobs"}), p.Eval(popSource, []string{"jobs"})
+	after := p.LLen("jobs")
+	require.NoError(t, p.Exec(bg))
+	for i, popped := range []*Result[Reply]{first, next} {
+		got, err := popped.Val().Text()
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprint(50-length+i), got)
+	}
+	require.EqualValues(t, length-2, after.Val())
 
 	// A script that writes and then reports OOM by itself has run, and must not run again.
 	left := s.Int("LLEN", "jobs")

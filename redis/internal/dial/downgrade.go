@@ -106,6 +106,9 @@ func (p *Peer) confirm(ctx context.Context, known *traits) {
 			return
 		}
 	}
+	if limit < confirmTimeout && ctx.Err() != nil {
+		return // one caller's deadline ended the probes, which proves nothing
+	}
 	known.confirmed = true
 	p.proven.Store(false)
 }

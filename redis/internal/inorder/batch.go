@@ -31,11 +31,20 @@ type Source interface {
 	Fail(i int, err error)
 	// Judge returns the protocol's verdict on an error reply.
 	Judge(frame []byte) fdengine.Verdict
+	// Bare returns what to resend in place of an aborted Wrapper, and the engine for it.
+	Bare(Wrapper) (fdengine.Command, *fdengine.Engine)
 	// Resending is called with 1 before an engine gives up a command, and with -1 when the batch ends.
 	Resending(delta int64)
 	// ErrorOf and ReplyOf convert between an error reply and the error that a caller gets for it.
 	ErrorOf(*failure.Reply) error
 	ReplyOf(error) *failure.Reply
+}
+
+// Wrapper is a command in a transaction that the client added.
+type Wrapper interface {
+	// Aborted reports whether its last verdict was on a refusal of that transaction, which the bare
+	// command may not get.
+	Aborted() bool
 }
 
 // Clock makes the limits of a call span all its steps.

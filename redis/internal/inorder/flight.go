@@ -119,6 +119,17 @@ func (f *flight) decide(m *member, v fdengine.Verdict, frames []byte, maybe bool
 	return v, withdrawn
 }
 
+// holdAborted holds a Wrapper, linked or not: the engine could only resend it as it is.
+func (f *flight) holdAborted(m *member, frames []byte, maybe bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.requeued[m] { // this is the next connection
+		f.takeRequeuedLocked()
+	}
+	f.holdLocked(m)
+	m.aborted, m.verdict, m.refusal, m.maybe = true, fdengine.Verdict{}, firstRefusal(frames), m.maybe || maybe
+}
+
 func (m *member) track() {
 	if m.attempt == nil {
 		m.attempt = new(attempt)

@@ -46,6 +46,7 @@ type attempt struct {
 	prefix  []byte           // the ASKING to send ahead of it
 	direct  bool             // the batch follows its redirects, not the engine
 	hops    int              // such redirects in a row
+	aborted bool             // it is a Wrapper, to be resent bare
 	maybe   bool             // an earlier send may have run
 	charged int              // sends that count against its budget
 	sends   int
@@ -155,6 +156,10 @@ func (m *member) Verdict(frames []byte, maybe bool) (v fdengine.Verdict) {
 		if last := lastFrame(frame); failure.Parse(last) == nil { // only ASKING was refused
 			v.Then = fdengine.Deliver
 		}
+	}
+	if w, ok := m.cmd.(Wrapper); ok && w.Aborted() {
+		m.flight.holdAborted(m, frames, maybe)
+		return v
 	}
 	if v.Then == fdengine.Deliver && !m.flight.requeuing.Load() {
 		return v

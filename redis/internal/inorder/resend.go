@@ -148,6 +148,10 @@ func (b *Batch) plan(held []*member, hosts map[*member]string) map[*fdengine.Eng
 				engine, addr, m.prefix, m.direct = to, v.Hint.Addr, v.Hint.Prefix, true
 			}
 		}
+		cmd := fdengine.Command(m.cmd)
+		if m.aborted {
+			cmd, engine = b.source.Bare(m.cmd.(Wrapper))
+		}
 		alone := v.Then != fdengine.Deliver && !m.direct
 		blocked := blocking.conflicts(m)
 		for other, content := range contents {
@@ -168,6 +172,7 @@ func (b *Batch) plan(held []*member, hosts map[*member]string) map[*fdengine.Eng
 			flights[engine], contents[engine] = f, b.footprints()
 		}
 		m.held, m.flight, hosts[m] = false, f, addr
+		m.cmd, m.aborted = cmd.(speccer), false
 		f.sent = append(f.sent, m.command())
 		contents[engine].add(m)
 	}
