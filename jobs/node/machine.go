@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/jobs/internal/memlimit"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -101,7 +102,8 @@ func (m *machine) failLocked(err error) error {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return snapshot{m.state.Snapshot(), m, m.lineage, m.logged, footprint(m.state)}, m.broken
+	released := memlimit.Transient(int64(m.state.Size()) / 4) // about the size of the rows
+	return snapshot{m.state.Snapshot(), m, m.lineage, m.logged, footprint(m.state), released}, m.broken
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
@@ -142,6 +144,12 @@ type snapshot struct {
 	m                 *machine
 	lineage           store.Lineage
 	logged, footprint int64
+	released          func()
+}
+
+func (s snapshot) Release() {
+	s.Snapshot.Release()
+	s.released()
 }
 
 func (s snapshot) Persist(to raft.SnapshotSink) error {

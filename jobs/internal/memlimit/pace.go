@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 )
 
 // Go lets the heap double between collections. A large heap of long-lived records does not need that
@@ -14,10 +15,23 @@ const (
 	minPercent = 40
 )
 
-// percentFor returns the GOGC value for a live heap of that many bytes.
-func percentFor(live uint64) int { return int(max(minPercent, 100*headroom/max(live, headroom))) }
+// percentFor returns the GOGC value for a live heap of that many bytes, of which some are transient.
+func percentFor(live, transient int64) int {
+	lasting := max(live-transient, 0)
+	return int(max(100*headroom, minPercent*lasting) / max(live, headroom))
+}
 
-var pacing sync.Once
+var (
+	pacing    sync.Once
+	transient atomic.Int64
+)
+
+// Transient declares that a large allocation will soon be garbage. Until release is called, it earns
+// the heap no further room.
+func Transient(bytes int64) (release func()) {
+	transient.Add(bytes)
+	return sync.OnceFunc(func() { transient.Add(-bytes) })
+}
 
 // PaceCollector adjusts GOGC after each collection, for the life of the process: from 100 for a small
 // heap down to 40 for a large one.
@@ -26,6 +40,6 @@ func PaceCollector() { pacing.Do(pace) }
 func pace() {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	debug.SetGCPercent(percentFor(live[0].Value.Uint64()))
+	debug.SetGCPercent(percentFor(int64(live[0].Value.Uint64()), transient.Load()))
 	runtime.AddCleanup(new(*byte), func(struct{}) { pace() }, struct{}{})
 }

@@ -21,6 +21,12 @@ func TestGOGCFollowsTheLiveHeap(t *testing.T) {
 	PaceCollector()
 	large := make([]byte, 170<<20)
 	await(40)
+	snapshot := make([]byte, 80<<20)
+	release := Transient(int64(len(snapshot)))
+	await(27) // 40 % of 170 MiB, in a heap of 250
+	release()
+	await(40)
+	runtime.KeepAlive(snapshot)
 	runtime.KeepAlive(large)
 	await(100)
 }
