@@ -40,6 +40,9 @@ const maxRun = 128 // words
 // search returns the position at which the word of n is or belongs. The set needs a run.
 func (s *indexSet) search(n uint64) (run, at int) {
 	n &^= 63
+	if first := s.runs[0]; len(first) > 0 && first[0].base >= n { // jobs leave at the front, and arrive at the end
+		return 0, 0
+	}
 	if run = len(s.runs) - 1; run > 0 && s.runs[run][0].base > n {
 		run = sort.Search(run, func(i int) bool { return s.runs[i+1][0].base > n })
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -100,6 +101,14 @@ func (c chunk) part(r queue.Ref) []byte {
 	return c.data[min(max(from, 0), len(c.data)):min(max(from+int(r.Size), 0), len(c.data))]
 }
 
+// lastRead holds the chunks that Load has read ahead. Its two buffers alternate, because every
+// collection that new ones would cause has to mark the whole backlog.
+type lastRead struct {
+	sync.Mutex
+	chunk chunk
+	spare []byte
+}
+
 // Load implements queue.Storage. Missing or damaged bytes fail the Store.
 func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	if e, _ := s.log.get(r.Segment - entryBase); e.data != nil {
@@ -108,14 +117,19 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	p, want := spanOf(r), len(dst)+int(r.Size)
 	dst = slices.Grow(dst, int(r.Size))
 	tail := chunk{address: address{p.segment, p.end - 1}} // from the last chunk of r on, for the next job
-	if c := s.lastChunk.Load(); c != nil && c.compare(p.from()) <= 0 && p.from().compare(c.end()) <= 0 {
+	last := &s.lastRead
+	last.Lock()
+	if c := &last.chunk; c.data != nil && c.compare(p.from()) <= 0 && p.from().compare(c.end()) <= 0 {
 		if dst = append(dst, c.part(r)...); len(dst) == want {
+			last.Unlock()
 			return dst, nil
 		}
 		p.first = c.end().chunk
 		p.end = max(p.end, p.first+readAhead)
 	}
-	tail.data = make([]byte, 0, (p.end-tail.chunk)*chunkSize)
+	tail.data, last.spare = last.spare[:0], nil
+	last.Unlock()
+	tail.data = slices.Grow(tail.data, int(p.end-tail.chunk)*chunkSize)
 	err := s.scan(p.from().key(), p.to().key(), func(it *pebble.Iterator) error {
 		_, err := visit(it, p, func(c chunk) {
 			if dst = append(dst, c.part(r)...); c.chunk >= tail.chunk {
@@ -130,7 +144,9 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.lastChunk.Store(new(tail))
+	last.Lock()
+	defer last.Unlock()
+	last.chunk, last.spare = tail, last.chunk.data
 	return dst, nil
 }
 

@@ -61,18 +61,18 @@ type Options struct {
 
 // Store is an open, locked directory. Stage and Create must not run concurrently with other methods.
 type Store struct {
-	o         Options
-	lock      io.Closer
-	scratch   string // a temporary directory to remove at Close
-	creating  bool   // the files belong to an unfinished creation
-	opened    atomic.Bool
-	manifest  atomic.Pointer[manifest] // as last committed; immutable
-	failure   atomic.Pointer[error]
-	memTable  int64 // the size of a write buffer
-	lastChunk atomic.Pointer[chunk]
-	rewrite   atomic.Pointer[rewriteInput]
-	voteTerm  atomic.Uint64 // of a vote whose candidate is not set yet
-	pending   operations
+	o        Options
+	lock     io.Closer
+	scratch  string // a temporary directory to remove at Close
+	creating bool   // the files belong to an unfinished creation
+	opened   atomic.Bool
+	manifest atomic.Pointer[manifest] // as last committed; immutable
+	failure  atomic.Pointer[error]
+	memTable int64 // the size of a write buffer
+	lastRead lastRead
+	rewrite  atomic.Pointer[rewriteInput]
+	voteTerm atomic.Uint64 // of a vote whose candidate is not set yet
+	pending  operations
 
 	// The locks, in their order.
 	imports  imports
