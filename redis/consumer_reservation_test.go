@@ -103,8 +103,12 @@ func TestConsumerSlowFailureStarvesNoNewJob(t *testing.T) {
 func TestConsumerExpiredBacklogStarvesNoNewJob(t *testing.T) {
 	s, client := withJobs(t, 31)
 	dead := consume(t, client, "dead", batchOf(30))
+	var held []*Job
 	for range 30 {
-		expireJob(s, "dead", reserveJob(t, dead))
+		held = append(held, reserveJob(t, dead))
+	}
+	for _, job := range held {
+		expireJob(s, "dead", job)
 	}
 	c := consume(t, client, "me", batchOf(10))
 	require.Equal(t, 2, reserveJob(t, c).Deliveries)
