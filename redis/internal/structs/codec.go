@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -27,9 +29,23 @@ type codec struct {
 	read  []*form // those with an unmarshal method, the most likely first
 	// wasPlain means that t has such methods, but earlier releases stored its plain form.
 	wasPlain bool
+	// oneWay means that earlier releases stored text for which t has no unmarshal method.
+	oneWay bool
+	// names has the values of an enum by that text.
+	names map[string]reflect.Value
 }
 
 const maxPointers = 8 // a pointer type may refer to itself
+
+var codecs sync.Map // *codec by reflect.Type
+
+func codecOf(t reflect.Type) *codec {
+	c, ok := codecs.Load(t)
+	if !ok {
+		c, _ = codecs.LoadOrStore(t, newCodec(t))
+	}
+	return c.(*codec)
+}
 
 func newCodec(t reflect.Type) *codec {
 	c := &codec{t: t}
@@ -50,6 +66,9 @@ func newCodec(t reflect.Type) *codec {
 	scalar := zero.CanInt() || zero.CanUint() || zero.CanFloat() || c.t.Kind() == reflect.String
 	wasPlain := scalar && !forms[0].byValue
 
+	if c.oneWay = text.byValue && text.marshal != nil && text.unmarshal == nil; c.oneWay && (zero.CanInt() || zero.CanUint()) {
+		c.names = enumNames(c.t, text)
+	}
 	// A form that can be read back goes before one that cannot.
 	if !forms[0].complete() && (forms[1].complete() || forms[0].marshal == nil && forms[1].marshal != nil) {
 		slices.Reverse(forms)
@@ -72,6 +91,24 @@ func newCodec(t reflect.Type) *codec {
 	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
 	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
 	return c
+}
+
+// enumNames inverts the marshal method of an integer type for the values from 0 to 255. It leaves out
+// a name that several of them, or 256, have.
+func enumNames(t reflect.Type, f *form) map[string]reflect.Value {
+	names, seen := map[string]reflect.Value{}, map[string]bool{}
+	for n := range 257 {
+		p := reflect.New(t)
+		if parsePlain(p.Elem(), strconv.Itoa(n)) != nil {
+			break
+		}
+		name, ok := f.try(p)
+		if delete(names, name); ok && !seen[name] && n < 256 {
+			names[name] = p.Elem()
+		}
+		seen[name] = true
+	}
+	return names
 }
 
 // mistakesWords reports whether ordinary text passes for the marshaled form of other text, as with
@@ -108,7 +145,11 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 		}
 	}
 	if !c.wasPlain {
-		return c.write.marshal(v.Addr())
+		data, err := c.write.marshal(v.Addr())
+		if named, ok := c.names[string(data)]; ok && !named.Equal(v) {
+			return v.Interface().(encoding.TextMarshaler).MarshalText() // data is the name of another value
+		}
+		return data, err
 	}
 	back := reflect.New(c.t).Elem()
 	if text, ok := c.write.try(v.Addr()); ok && c.decode(back, text) == nil && back.Equal(v) {
@@ -120,6 +161,10 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 // decode sets v, an addressable c.t, to the value that text stands for.
 func (c *codec) decode(v reflect.Value, text string) error {
 	isText := c.t.Kind() == reflect.String
+	if named, ok := c.names[text]; ok {
+		v.Set(named)
+		return nil
+	}
 	switch {
 	case len(c.read) == 0:
 		return c.decodePlain(v, text)
@@ -128,7 +173,7 @@ func (c *codec) decode(v reflect.Value, text string) error {
 			v.Set(number)
 			return nil
 		}
-	case !c.wasPlain && len(c.read) == 1:
+	case !c.wasPlain && !c.oneWay && len(c.read) == 1:
 		return c.read[0].unmarshal(v.Addr(), []byte(text))
 	}
 	p, exact, err := c.read[0].guess(c.t, text)
@@ -142,6 +187,11 @@ func (c *codec) decode(v reflect.Value, text string) error {
 	if c.wasPlain && isText && !exact && (err != nil || !c.varies(p)) {
 		v.SetString(text)
 		return nil
+	}
+	if c.oneWay && !exact && err == nil && printable(text) {
+		if again, _ := c.write.try(p); len(again) != len(text) {
+			return errNoUnmarshal // UnmarshalBinary has accepted the result of MarshalText
+		}
 	}
 	if err == nil {
 		v.Set(p.Elem())

@@ -55,7 +55,7 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		case !inline:
 			name = prefix + name
 			repeats := slices.ContainsFunc(fields, func(other field) bool { return other.name == name })
-			fields = append(fields, field{name, at, slices.Contains(options, "omitempty"), repeats, newCodec(f.Type)})
+			fields = append(fields, field{name, at, slices.Contains(options, "omitempty"), repeats, codecOf(f.Type)})
 		case inner.Kind() != reflect.Struct || slices.Contains(path, inner):
 			err = fmt.Errorf("redis: %v.%s is tagged inline, but is no struct or contains itself", t, f.Name)
 		default:

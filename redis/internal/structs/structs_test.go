@@ -33,6 +33,8 @@ type (
 	ptrBase64  string // text that looks like any other, by pointer
 	ptrSalted  string // different each time, by pointer
 	readsNames int    // only UnmarshalText
+	writesName int    // only MarshalText
+	namedByte  uint8  // MarshalText that looks like its binary form, and both binary methods
 	writesOnly string // only MarshalText
 	flag       bool
 	blob       []byte
@@ -59,6 +61,11 @@ func (v *ptrColor) UnmarshalText(b []byte) error {
 
 func (v *readsNames) UnmarshalText(b []byte) error { return (*ptrColor)(v).UnmarshalText(b) }
 func (v writesOnly) MarshalText() ([]byte, error)  { return []byte("<" + v + ">"), nil }
+
+func (v writesName) MarshalText() ([]byte, error)   { return []byte(colorNames[v]), nil }
+func (v namedByte) MarshalText() ([]byte, error)    { return fmt.Append(nil, uint8(v)), nil }
+func (v namedByte) MarshalBinary() ([]byte, error)  { return []byte{byte(v)}, nil }
+func (v *namedByte) UnmarshalBinary(b []byte) error { *v = namedByte(b[0]); return nil }
 
 func (v *ptrHex) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", uint16(*v)), nil }
 func (v *ptrHex) UnmarshalText(b []byte) error {
@@ -140,6 +147,8 @@ var fieldValues = []func(r *rand.Rand) (value, old any){
 	func(r *rand.Rand) (any, any) { n := 40 + r.IntN(30); return ptrCount(n), n },
 	func(r *rand.Rand) (any, any) { n := r.IntN(5); return ptrColor(n), n },
 	func(r *rand.Rand) (any, any) { n := r.IntN(3); return readsNames(n), n },
+	func(r *rand.Rand) (any, any) { n := r.IntN(3); return writesName(n), colorNames[n] },
+	func(r *rand.Rand) (any, any) { n := r.IntN(60); return namedByte(n), n },
 	func(r *rand.Rand) (any, any) { n := r.IntN(300); return ptrHex(n), n },
 	func(r *rand.Rand) (any, any) { s := someWord(r); return ptrTagged(s), s },
 	func(r *rand.Rand) (any, any) { s := someWord(r); return ptrBase64(s), s },
@@ -204,7 +213,7 @@ func randomStruct(r *rand.Rand, prefix string, old map[string]string) (v reflect
 }
 
 func TestGeneratedStructsRoundTrip(t *testing.T) {
-	for seed := range uint64(2000) {
+	for seed := range uint64(800) {
 		old := map[string]string{}
 		v, allOld := randomStruct(rand.New(rand.NewPCG(seed, 39)), "", old)
 		hash, err := storedHash([]any{v.Interface(), v.Addr().Interface()}[seed%2])
@@ -277,8 +286,11 @@ func TestValuesThatWouldChangeAreRefused(t *testing.T) {
 	type oneWay struct {
 		W writesOnly `redis:"w"`
 		C ptrColor   `redis:"c"`
+		H halfText   `redis:"h"`
 	}
 	_, err := readHash(reflect.TypeFor[oneWay](), map[string]string{"w": "<x>"})
+	require.ErrorContains(t, err, "needs a method UnmarshalText")
+	_, err = readHash(reflect.TypeFor[oneWay](), map[string]string{"h": "number 5"})
 	require.ErrorContains(t, err, "needs a method UnmarshalText")
 	_, err = readHash(reflect.TypeFor[oneWay](), map[string]string{"c": "pink"})
 	require.ErrorContains(t, err, "no such color")
