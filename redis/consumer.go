@@ -256,7 +256,8 @@ func (g *streamGroup) Pending(ctx context.Context, r stream.Range) ([]stream.Pen
 	if r.MinIdle > 0 {
 		cmd.Arg("IDLE").ArgInt(r.MinIdle.Milliseconds())
 	}
-	if cmd.Arg(r.From).Arg(r.To).ArgInt(int64(r.Count)); r.Consumer != "" {
+	from, to := r.Bounds()
+	if cmd.Arg(from).Arg(to).ArgInt(int64(r.Count)); r.Consumer != "" {
 		cmd.Arg(r.Consumer)
 	}
 	return Ask(ctx, g.client, cmd, func(c *Cmd) ([]stream.Pending, error) { return SliceOf(c, readPending) })

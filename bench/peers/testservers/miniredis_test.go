@@ -139,6 +139,16 @@ func TestOtherFeaturesWork(t *testing.T) {
 	stream, err := redis.NewStreamProducer(c, redis.ProducerOptions{Key: "s"})
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(errOf(stream.Add(ctx, "f", "v")), stream.Close()))
+
+	consumer, err := redis.NewStreamConsumer(c, redis.StreamOptions{Stream: "s", Group: "g", Name: "n"})
+	require.NoError(t, err)
+	job, err := consumer.Reserve(ctx)
+	require.NoError(t, err)
+	require.NoError(t, job.Touch(ctx))
+	require.NoError(t, job.Release(ctx))
+	job, err = consumer.Reserve(ctx)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(job.Delete(ctx), consumer.Close()))
 }
 
 // A module's cursor is imitated here, because the servers of the other tests have no modules.

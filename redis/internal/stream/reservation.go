@@ -66,7 +66,7 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 
 func (r *Reservation) setIdle(ctx context.Context, idle time.Duration) (held, doubt bool, err error) {
 	claimed, doubt, err := r.member.swap(ctx, r.ID, nil, func(p Pending) (Claim, bool) {
-		return Claim{Idle: idle, Deliveries: -1}, r.holds(p)
+		return Claim{Idle: idle, Deliveries: p.Deliveries}, r.holds(p) // miniredis would count a delivery
 	})
 	if doubt && err != nil && fdengine.FateOf(err) != carry.MaybeExecuted {
 		err = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err}
