@@ -20,6 +20,7 @@ type Consumer struct {
 	current *candidate  // the entry being delivered; it stays here if that is interrupted
 	ahead   []candidate // prefetched or recovered entries, in order of id
 	scan    scan
+	pace    pace
 	joined  bool // the group has answered, so it may list this consumer
 
 	last   string // the highest id taken; recovery looks only above it
@@ -37,7 +38,7 @@ type Consumer struct {
 // candidate is an entry that may be delivered, subject to a check that nobody else holds it.
 type candidate struct {
 	Entry           // Fields is nil unless it was prefetched
-	read  time.Time // if it was prefetched: when that read was sent
+	read  time.Time // if it was prefetched: when that read, or its last renewal, was sent
 
 	expired  *observation // if a scan found it
 	count    int          // its delivery count while it waits here; negative if it is not yet ours
@@ -61,6 +62,7 @@ func (c *Consumer) Reset() {
 // no entry, unless the server refuses that entry; it is then left to expire.
 func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	c.scan.resume()
+	c.pace.resume(c.freshFor())
 	if c.current == nil {
 		err = c.choose(ctx)
 	}
@@ -69,6 +71,9 @@ func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 		if fdengine.FateOf(err) == carry.Answered {
 			c.current = nil
 		}
+	}
+	if r != nil {
+		c.pace.count()
 	}
 	// Recovery uses the shared connection, which also knows how long to wait for a server.
 	c.behind = c.behind || err != nil
@@ -161,8 +166,15 @@ func (c *Consumer) took(id string) {
 
 // deliver starts the TTR of a candidate. It returns nil if the entry is gone or held elsewhere.
 func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, error) {
-	if e.Fields != nil && time.Since(e.read) < c.grace()/2 {
-		return c.reservation(e), nil
+	if prefetched := !e.read.IsZero(); prefetched {
+		if time.Since(e.read) < c.freshFor() {
+			return c.reservation(e), nil
+		}
+		if ok, err := c.renew(ctx, e); err != nil {
+			return nil, err
+		} else if ok {
+			return c.reservation(e), nil
+		}
 	}
 	// A late reply has used up a part of the TTR. The claim is repeated only once, because every
 	// reply is late on a slow link.

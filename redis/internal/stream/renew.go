@@ -1,0 +1,72 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+)
+
+// A prefetched entry is delivered without a round trip only while it is fresh. After that it needs
+// a check and a claim, which restart its TTR. Busy workers would spend most of their time on those,
+// so one claim also renews the entries that they are likely to take next. A slow worker renews no
+// others, which therefore still expire and go to other consumers.
+
+// freshFor is how long a prefetched entry stays fresh after its read or renewal was sent.
+func (m member) freshFor() time.Duration { return m.grace() / 2 }
+
+// pace estimates how many entries the workers take while one stays fresh.
+type pace struct {
+	streak    int       // deliveries since the last renewal or pause
+	delivered time.Time // of an entry, if that was the last step
+}
+
+// resume ends the streak if no worker came back for pause after a delivery.
+func (p *pace) resume(pause time.Duration) {
+	if !p.delivered.IsZero() && time.Since(p.delivered) >= pause {
+		p.streak = 0
+	}
+	p.delivered = time.Time{}
+}
+
+func (p *pace) count() { p.streak, p.delivered = p.streak+1, time.Now() }
+
+// renew restarts the TTR of a prefetched entry together with some that follow it. It reports false
+// if e still needs a claim of its own.
+func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
+	next := c.ahead[:min(2*c.pace.streak, len(c.ahead))]
+	if c.pace.streak = 0; len(next) == 0 {
+		return false, nil
+	}
+	asked := time.Now()
+	list, err := c.group.Pending(ctx, Range{From: e.ID, To: next[len(next)-1].ID, Count: 1 + len(next), Consumer: c.name})
+	if err != nil {
+		return false, err
+	}
+	wanted := map[string]*candidate{e.ID: e}
+	for i := range next {
+		wanted[next[i].ID] = &next[i]
+	}
+	// One MinIdle guards entries of different ages poorly, so the claim names only entries that
+	// cannot expire before its deadline.
+	claim := Claim{MinIdle: c.ttr, Deliveries: e.count}
+	for _, p := range list {
+		if wanted[p.ID] != nil && p.Deliveries == e.count && p.Idle < c.ttr/2 {
+			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
+		}
+	}
+	if !slices.Contains(claim.IDs, e.ID) {
+		return false, nil
+	}
+	sent := time.Now()
+	renewed, err := c.claimBefore(ctx, asked.Add(c.ttr/2), claim)
+	for _, r := range renewed {
+		if w := wanted[r.ID]; w != nil {
+			w.read = sent
+		}
+	}
+	if errors.Is(err, errWindow) {
+		return false, nil
+	}
+	return e.read.Equal(sent) && time.Since(sent) < c.ttr/10, err
+}
