@@ -3,10 +3,12 @@ package redis
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -24,13 +26,16 @@ func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 	}()
 	var addrs []string
 	interrupts := cmd.entry.Rescue == command.Interrupts
-	switch conn := n.pool.conn.Load(); {
+	conn, maxAge := n.pool.conn.Load(), n.options.maxAge()
+	mustDial := conn == nil || maxAge > 0 && time.Since(conn.Created()) >= maxAge
+	switch {
 	case n.dial.Handshake.Peer.Bare():
-	case conn != nil && interrupts:
-		if s := n.engine.Stats(); s.QueueCommands+s.InFlightCommands > 0 {
-			addrs = []string{conn.Addr()}
+	case conn != nil && interrupts && n.hasPending():
+		if err := n.options.gate(ctx, cmd); err != nil {
+			return err
 		}
-	case conn == nil && (interrupts || !n.discovers()): // otherwise the server may no longer be the primary
+		addrs = []string{conn.Addr()}
+	case interrupts || mustDial && !n.discovers(): // otherwise the server may no longer be the primary
 		err := n.engine.Do(ctx, failingFast{cmd})
 		if fdengine.FateOf(err) != carry.NotSent || !errors.Is(err, fdengine.ErrUnavailable) {
 			return err
@@ -41,6 +46,21 @@ func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 		return err
 	}
 	return n.engine.Do(ctx, cmd)
+}
+
+func (n *node) hasPending() bool {
+	s := n.engine.Stats()
+	return s.QueueCommands+s.InFlightCommands > 0
+}
+
+// gate applies Engine.Gate to a command that bypasses the engine.
+func (o *Options) gate(ctx context.Context, cmd *Cmd) error {
+	if o.Engine.Gate != nil {
+		if err := panics.Catch("Gate", func() error { return o.Engine.Gate(ctx, cmd) }); err != nil {
+			return failure.NotSent(nil, err)
+		}
+	}
+	return nil
 }
 
 // failingFast is a Cmd with FailFast that leaves the caller's Cmd unchanged.

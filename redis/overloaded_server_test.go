@@ -2,8 +2,10 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -180,6 +182,40 @@ func TestKillReachesABusyServer(t *testing.T) {
 		require.NoError(t, connect(t, base).FunctionKill(ctx))
 		require.ErrorContains(t, ended(), "killed")
 	}
+}
+
+// A connection that is due for renewal cannot be replaced while the server is busy.
+func TestKillReachesABusyServerAtARenewal(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
+	runner := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}})
+	killer := connect(t, Options{Addr: s.Addr(), MaxAge: 100 * time.Millisecond})
+	require.NoError(t, killer.Set(bg, "k", "v"))
+	expired := time.After(100 * time.Millisecond)
+	ended := keepBusy(t, s, func() error { return second(runner.Eval(bg, "while true do end", []string{"k"})) })
+	<-expired
+	require.NoError(t, killer.ScriptKill(bg))
+	require.ErrorContains(t, ended(), "killed")
+}
+
+func TestGateAppliesToAKillOnATemporaryConnection(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
+	forbidden := errors.New("forbidden")
+	o := Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	killer := connect(t, o)
+	o.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
+		if c, ok := cmd.(*Cmd); ok && strings.HasPrefix(c.Name(), "SCRIPT") {
+			return forbidden
+		}
+		return nil
+	}
+	runner := connect(t, o)
+	ended := keepBusy(t, s, func() error { return second(runner.Eval(bg, "while true do end", []string{"k"})) })
+	require.ErrorIs(t, runner.ScriptKill(bg), forbidden)
+	require.ErrorIs(t, connect(t, o).ScriptKill(bg), forbidden)
+	require.NoError(t, killer.ScriptKill(bg))
+	require.ErrorContains(t, ended(), "killed")
 }
 
 func TestAReplicaThatRefusesReadsCanBeInspectedAndPromoted(t *testing.T) {
