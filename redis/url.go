@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -52,6 +53,11 @@ func ParseURL(s string) (Options, error) {
 			o.TLS = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host}
 		}
 		db = strings.Trim(u.Path, "/")
+		_, notIP := netip.ParseAddr(host)
+		severalURLs := more != nil && strings.HasPrefix(u.Path, "//") || strings.Contains(db, ",")
+		if severalURLs || notIP != nil && strings.ContainsAny(host, ":;") {
+			return Options{}, errors.New("redis: URL: write several servers as redis://host:port,host:port/db, and an IPv6 address in brackets")
+		}
 		if q := u.Query(); q.Has("addr") || q.Has("master_name") || more != nil {
 			if more != nil && (u.Hostname() == "" || slices.Contains(more, "")) {
 				return Options{}, errors.New("redis: URL: a host is empty; write redis://host:port,host:port")

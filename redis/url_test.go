@@ -50,6 +50,22 @@ func TestURLErrorsGiveAReasonAndNoPassword(t *testing.T) {
 	}
 }
 
+func TestMisspelledListOfHostsIsRefused(t *testing.T) {
+	for _, text := range []string{
+		"redis://a:7000;b:7001", "redis://a;b", "redis://a:7000:7001", "redis://::1",
+		"redis://a:7000,redis://b:7001", "redis://:secret@a:7000,rediss://:secret@b:7001", "redis://a:7000/0,b:7001/0",
+	} {
+		_, err := ParseURL(text)
+		require.ErrorContains(t, err, "redis://host:port,host:port", text)
+		require.NotContains(t, err.Error(), "secret")
+	}
+	for text, want := range map[string]string{"redis://::1:7000": "[::1]:7000", "redis://[fe80::1%25e]": "[fe80::1%e]:6379"} {
+		o, err := ParseURL(text)
+		require.NoError(t, err, text)
+		require.Equal(t, want, o.Addr)
+	}
+}
+
 func TestURLWithListOfHosts(t *testing.T) {
 	for text, want := range map[string][]string{
 		"redis://a:7000,b:7001":                     {"a:7000", "b:7001"},
