@@ -40,6 +40,7 @@ func TestModuleReadsThatChangeStateAreNotReplayed(t *testing.T) {
 		"FT.AGGREGATE i * withcursor": fdengine.NoRetry, "FT.AGGREGATE i *": fdengine.Replay,
 		"FT.CONFIG SET a 1": fdengine.NoRetry, "FT.CONFIG|SET a 1": fdengine.NoRetry, "FT.CONFIG|GET a": fdengine.Replay,
 		"FT.SUGADD k a 1 INCR": fdengine.NoRetry, "FT.SUGGET k a": fdengine.Replay, "RG.TRIGGER t": fdengine.NoRetry,
+		"RG.JEXECUTE main jar": fdengine.NoRetry, "RG.PAUSEREGISTRATIONS id": fdengine.NoRetry, "RG.GETRESULTS id": fdengine.Replay,
 		"FT.SEARCH i cursor": fdengine.Replay, "JSON.GET k": fdengine.Replay, "BF.SCANDUMP k 0": fdengine.Replay,
 	} {
 		word := strings.ToUpper(strings.Fields(line)[0])
