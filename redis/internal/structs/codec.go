@@ -130,7 +130,7 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 			return m.MarshalText()
 		}
 		if v.Kind() == reflect.Struct {
-			return nil, fmt.Errorf("%v cannot be sent: it needs a method MarshalText, or the tag option inline", c.t)
+			return nil, fmt.Errorf("%v cannot be sent: it needs a method MarshalText, or the tag option inline and tags on its fields", c.t)
 		}
 		return v.Interface(), nil
 	}

@@ -47,7 +47,7 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
-		inline := slices.Contains(options, "inline") && (name == "" || inner.Kind() == reflect.Struct)
+		inline := slices.Contains(options, "inline") && (name == "" || hasTags(inner))
 		switch {
 		case name == "-", name == "" && !inline:
 		case !f.IsExported() && !(inline && f.Anonymous && f.Type == inner):
@@ -63,6 +63,16 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		}
 	}
 	return fields, err
+}
+
+// hasTags reports whether t is a struct with a tagged field.
+func hasTags(t reflect.Type) bool {
+	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+		if t.Field(i).Tag.Get("redis") != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // Pairs returns the names and values of the tagged fields of the struct v, in turn, as arguments

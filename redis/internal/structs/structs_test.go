@@ -266,6 +266,25 @@ func TestStoredFormsOfFields(t *testing.T) {
 	}
 }
 
+// A struct without tagged fields has nothing to inline, so a named field of it is stored whole.
+func TestInlineDropsNoValue(t *testing.T) {
+	type event struct {
+		At time.Time `redis:"at,inline"`
+	}
+	want := event{time.Unix(0, 0).UTC()}
+	hash, err := storedHash(want)
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"at": "1970-01-01T00:00:00Z"}, hash)
+	back, err := readHash(reflect.TypeFor[event](), hash)
+	require.NoError(t, err)
+	require.Equal(t, want, back.Interface())
+
+	_, err = storedHash(struct {
+		P struct{ X int } `redis:"p.,inline"`
+	}{})
+	require.ErrorContains(t, err, "tags on its fields")
+}
+
 func TestValuesThatWouldChangeAreRefused(t *testing.T) {
 	type twice struct {
 		A int `redis:"n"`
