@@ -70,14 +70,14 @@ func (c *core) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 	return nil
 }
 
-// lacks reports whether the server is known not to have the command of cmd. Only a server that lacks
+// lacks reports whether the server is known not to have the named command. Only a server that lacks
 // a part of the handshake is asked, by sending the name alone, which cannot run.
-func (n *node) lacks(ctx context.Context, cmd *Cmd) bool {
-	name, peer := cmd.entry.Word, n.dial.Handshake.Peer
+func (n *node) lacks(ctx context.Context, name string, timeout time.Duration) bool {
+	peer := n.dial.Handshake.Peer
 	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {
 		return false
 	}
-	probe := Build(name).WithTimeout(cmd.timeout).FailFast()
+	probe := Build(name).WithTimeout(timeout).FailFast()
 	err := n.engine.Do(ctx, probe)
 	if probe.replied() && !lacksCommand(err) {
 		n.catalog.Put(name, nil, new(command.Description)) // built-in commands have no other

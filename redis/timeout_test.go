@@ -50,7 +50,9 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 			return nil
 		})
 	},
-	"pipeline on a stream": func(c *Client, o CallOptions) error { return Typed(c.Stream()).With(o).Pipelined(bg, increments(10)) },
+	"pipeline with field expiry":    func(c *Client, o CallOptions) error { return c.With(o).Pipelined(bg, expireField) },
+	"transaction with field expiry": func(c *Client, o CallOptions) error { return c.With(o).TxPipelined(bg, expireField) },
+	"pipeline on a stream":          func(c *Client, o CallOptions) error { return Typed(c.Stream()).With(o).Pipelined(bg, increments(10)) },
 	"pipeline on a lent connection": func(c *Client, o CallOptions) error {
 		conn, err := c.Lend(bg)
 		if err != nil {
@@ -64,6 +66,11 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 func with(o CallOptions, cmd *Cmd) *Cmd {
 	o.apply(cmd)
 	return cmd
+}
+
+func expireField(p *Pipeline) error {
+	p.HExpire("k", time.Minute, "f")
+	return nil
 }
 
 func increments(n int) func(*Pipeline) error {
@@ -205,6 +212,25 @@ func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 			require.ErrorIs(t, limitedCalls[path](r.Client, CallOptions{Timeout: 100 * time.Millisecond}), fdengine.ErrTimeout, path)
 			require.LessOrEqual(t, time.Since(began), 110*time.Millisecond, path)
 		})
+	}
+}
+
+// A new client connects first, to learn whether the server has the command.
+func TestTimeoutSpansTheFirstDialOfAFieldExpiry(t *testing.T) {
+	mute := func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Verb() == "PING" {
+			return scripted.Action{Delay: 30 * time.Millisecond}
+		}
+		return scripted.Action{Stall: true}
+	}
+	for _, path := range []string{"pipeline with field expiry", "transaction with field expiry"} {
+		for _, timeout := range []time.Duration{20 * time.Millisecond, 100 * time.Millisecond} {
+			bubble(t, scripted.Options{Script: mute}, Options{}, func(t *testing.T, r *rig) {
+				began := time.Now()
+				require.ErrorIs(t, limitedCalls[path](r.Client, CallOptions{Timeout: timeout}), fdengine.ErrTimeout, path)
+				require.LessOrEqual(t, time.Since(began), timeout+10*time.Millisecond, path)
+			})
+		}
 	}
 }
 

@@ -165,10 +165,12 @@ func (c *typedCall) useOlder() {
 }
 
 // adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
-// afterwards would reorder the pipeline or split its transaction. It fails if a new client cannot connect.
+// afterwards would reorder the pipeline or split its transaction. It fails if a new client cannot
+// connect. The time that it takes is deducted from the timeouts of cmds.
 func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 	var asked *command.Entry
 	var lacks bool
+	var began time.Time
 	for _, cmd := range cmds {
 		if !cmd.entry.HasOlder || !strings.HasPrefix(cmd.entry.Word, "HP") {
 			continue
@@ -177,21 +179,30 @@ func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 			continue
 		}
 		if cmd.entry != asked {
+			if asked == nil {
+				began = time.Now()
+			}
 			n, err := c.connectedNode(ctx, cmd)
 			if n == nil {
 				return err
 			}
-			asked, lacks = cmd.entry, n.lacks(ctx, cmd)
+			asked, lacks = cmd.entry, n.lacks(ctx, cmd.entry.Word, remaining(cmd.timeout, time.Since(began)))
 		}
 		if lacks {
 			cmd.call.useOlder()
+		}
+	}
+	if asked != nil {
+		spent := time.Since(began)
+		for _, cmd := range cmds {
+			cmd.timeout = remaining(cmd.timeout, spent)
 		}
 	}
 	return nil
 }
 
 // connectedNode returns a node of the target that has had a connection, or nil. It waits for the
-// first one, unless cmd has limits that this would prolong.
+// first one within the limits of cmd, except in a cluster, where the other shards need that time.
 func (c *commands) connectedNode(ctx context.Context, cmd *Cmd) (*node, error) {
 	if conn, ok := c.doer.(*Conn); ok {
 		return conn.node, nil
@@ -204,10 +215,19 @@ func (c *commands) connectedNode(ctx context.Context, cmd *Cmd) (*node, error) {
 		return n, nil
 	default:
 	}
-	if cmd.timeout > 0 || cmd.fast {
+	var err error
+	standalone := c.shared.node == n
+	switch {
+	case cmd.timeout <= 0 && !cmd.fast:
+		err = n.engine.Ping(ctx)
+	case standalone:
+		ping := Ping()
+		ping.timeout, ping.fast = cmd.timeout, cmd.fast
+		err = n.engine.Do(ctx, ping)
+	default:
 		return nil, nil
 	}
-	if err := n.engine.Ping(ctx); errors.Is(err, fdengine.ErrUnavailable) && c.shared.node == n { // other shards may be up
+	if standalone && (errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout)) {
 		return nil, failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return n, nil

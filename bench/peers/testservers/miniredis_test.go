@@ -47,6 +47,12 @@ func TestFieldExpiry(t *testing.T) {
 		},
 		"Pipeline":   func(c *redis.Client, ttl time.Duration) error { return queue(c.Pipeline(), ttl) },
 		"TxPipeline": func(c *redis.Client, ttl time.Duration) error { return queue(c.TxPipeline(), ttl) },
+		"Timeout": func(c *redis.Client, ttl time.Duration) error {
+			return queue(c.With(redis.CallOptions{Timeout: time.Minute}).Pipeline(), ttl)
+		},
+		"FailFast": func(c *redis.Client, ttl time.Duration) error {
+			return queue(c.With(redis.CallOptions{FailFast: true}).TxPipeline(), ttl)
+		},
 		"Watch": func(c *redis.Client, ttl time.Duration) error {
 			return c.Watch(bg, func(tx *redis.Conn) error { return queue(tx.TxPipeline(), ttl) }, "h")
 		},
