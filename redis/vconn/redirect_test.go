@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -71,6 +72,22 @@ func TestNoStateOfAConnectionShowsARedirect(t *testing.T) {
 		require.Contains(t, c.ask("SSUBSCRIBE c"), "-CROSSSLOT")
 		move()
 		c.requireClosed()
+	})
+	run("a refused DEL does not erase a later SET", func(t *testing.T, c *client) {
+		testserver.NeedVersion(t, 7, 0) // older servers reply ASK
+		slot := int(cluster.Slot([]byte("c")))
+		from, to := nodes.Master(slot), nodes.Master(16383)
+		from.Text("SET", "{c}cart", "old")
+		to.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "IMPORTING", from.Text("CLUSTER", "MYID"))
+		from.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "MIGRATING", to.Text("CLUSTER", "MYID"))
+		c.send("DEL {c}cart {c}coupon", "SET {c}cart new")
+		for end := time.Now().Add(time.Minute); !strings.Contains(from.Text("INFO", "errorstats"), "TRYAGAIN"); time.Sleep(time.Millisecond) {
+			require.True(t, time.Now().Before(end), "the DEL was not refused")
+		}
+		require.Equal(t, "old", from.Text("GET", "{c}cart"))
+		nodes.MoveSlots(slot, slot, from, to)
+		require.Equal(t, []string{":1", "+OK"}, []string{c.reply(), c.reply()})
+		require.Equal(t, "new", to.Text("GET", "{c}cart"))
 	})
 	run("ASK", func(t *testing.T, c *client) {
 		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "IMPORTING", owner.Text("CLUSTER", "MYID"))
