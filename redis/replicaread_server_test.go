@@ -208,7 +208,7 @@ func TestReplicaReadsFollowASentinelFailover(t *testing.T) {
 
 func TestReplicaReadsInACluster(t *testing.T) {
 	t.Parallel()
-	nodes, _ := startCluster(t, "--cluster-node-timeout", "60000")
+	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
 	c := connectCluster(t, Options{Addrs: nodes.Addrs(), ReplicaReads: true})
 	for _, key := range []string{"a", "b"} {
 		require.NoError(t, c.Set(bg, key, key))
@@ -237,6 +237,23 @@ func TestReplicaReadsInACluster(t *testing.T) {
 	demoted := nodes.Master(slotOfKey("b"))
 	nodes.Failover(slotOfKey("b"))
 	awaitReadsOn(t, c, demoted, "b")
+
+	t.Run("without a primary", func(t *testing.T) {
+		o := Options{Addrs: nodes.Addrs(), ReplicaReads: true, ReplicaMaxStale: time.Hour}
+		c, master := connectCluster(t, o), nodes.Master(slotOfKey("a"))
+		other, id := nodes.Master(slotOfKey("b")), master.Text("CLUSTER", "MYID")
+		require.NoError(t, c.Set(bg, "a", "a"))
+		replica := nodes.Replica(master)
+		awaitReadsOn(t, c, replica, "a")
+		o.Addrs = []string{replica.Addr()} // other nodes list it only once they have heard of its offset
+		master.Kill9()
+		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
+
+		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
+		pollUntil(t, func() bool {
+			return errors.Is(second(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
+		})
+	})
 }
 
 // requireStaleReads reads "a" and a missing key with a client that has noticed the death of its primary,
@@ -288,25 +305,6 @@ func TestReplicaReadsWithoutAPrimary(t *testing.T) {
 		pollUntil(t, func() bool { return primary.Replicated(2) == nil && c.Stats().Replicas.Usable == 2 })
 		primary.Kill9()
 		requireStaleReads(t, c, func() *Client { return connect(t, o) })
-	})
-	t.Run("cluster", func(t *testing.T) {
-		t.Parallel()
-		nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
-		o := o
-		o.Addrs = nodes.Addrs()
-		c, master := connectCluster(t, o), nodes.Master(slotOfKey("a"))
-		other, id := nodes.Master(slotOfKey("b")), master.Text("CLUSTER", "MYID")
-		require.NoError(t, c.Set(bg, "a", "a"))
-		replica := nodes.Replica(master)
-		awaitReadsOn(t, c, replica, "a")
-		o.Addrs = []string{replica.Addr()} // other nodes list it only once they have heard of its offset
-		master.Kill9()
-		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
-
-		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
-		pollUntil(t, func() bool {
-			return errors.Is(second(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
-		})
 	})
 }
 
