@@ -23,7 +23,8 @@ type Doer interface {
 //
 // A server counts as unreachable once its client stops waiting for a reconnect. The wait lasts for
 // fdengine.Options.MaxOutage, so keep that option short. A command with fdengine.Spec.FailFast does
-// not wait.
+// not wait. A command's own timeout applies to each server in turn, so that a dead server leaves time
+// for the next. Use the deadline of the context to bound the whole call.
 type Equals[C Doer] struct {
 	clients   []C
 	recognise func(error) policy.Reason
