@@ -23,7 +23,6 @@ type router struct {
 	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last answer of each seed; the keys are fixed
 	shards    atomic.Pointer[shards]                       // written by the refresher's goroutine alone
 	closing   atomic.Bool                                  // nothing new is taken
-	resending atomic.Int64                                 // pipelines that hold refused commands, for drain
 	stopped   chan struct{}                                // closed when all clients have ended
 
 	targets struct { // locked before mu, and while shards is replaced
@@ -246,10 +245,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	r.each(func(c *node) {
 		c.leases.Close()
 		_, cut := c.engine.Shutdown(ctx) // which reports what has ended since now only
-		was, now := before[c], c.engine.Stats()
-		one := fdengine.Report{
-			Answered: int(now.Answered - was.Answered), NotSent: int(now.NotSent - was.NotSent), MaybeExecuted: int(now.Maybe - was.Maybe),
-		}
+		one := c.reportSince(before[c])
 		cut = errors.Join(cut, c.leases.Drain(ctx, &one))
 		mu.Lock()
 		defer mu.Unlock()

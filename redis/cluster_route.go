@@ -180,13 +180,11 @@ func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *a
 		var cancel context.CancelFunc
 		ctx, cancel = limitsOf(cmd).apply(ctx)
 		defer cancel()
-		if c, ok := cmd.(*Cmd); ok && c.timeout > 0 {
-			defer func(began time.Time) {
-				if err == nil {
-					c.args.EnsureExtra().Waited = time.Since(began)
-				}
-			}(time.Now())
-		}
+		defer func(began time.Time) {
+			if err == nil {
+				chargeWait(cmd, time.Since(began))
+			}
+		}(time.Now())
 	}
 	if err := r.awaitTopology(ctx); err != nil {
 		return nil, err

@@ -84,10 +84,13 @@ func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return judge(e, "")
 }
 
+// mustDivide reports whether cmd is a divisiblePart that has taken TRYAGAIN as its reply.
+func mustDivide(cmd *Cmd, err error) bool { return cmd.part && codeOf(err) == "TRYAGAIN" }
+
 // divideRefused replaces each part that got TRYAGAIN with one for each key, and adds those to b.
 func (s *splitCmd) divideRefused(b *splitBatch) {
 	for _, p := range s.parts {
-		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
+		if !mustDivide(&p.cmd, p.err) {
 			continue
 		}
 		s.maybe = s.maybe || fdengine.FateOf(p.err) == fdengine.MaybeExecuted
@@ -244,8 +247,9 @@ func (b *splitBatch) send(ctx context.Context) {
 	errs := make([]error, len(b.cmds))
 	b.router.pipeline(ctx, b.clock, b.cmds, errs, b.replicas)
 	for i, err := range errs {
-		*b.errs[i] = err
-		b.clock.Note(err, replyOf(err))
+		if *b.errs[i] = err; !mustDivide(b.cmds[i], err) {
+			b.clock.Note(err, replyOf(err))
+		}
 	}
 	b.cmds, b.errs = b.cmds[:0], b.errs[:0]
 }

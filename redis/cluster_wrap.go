@@ -234,7 +234,10 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 		return nil
 	}
 	return func(ctx context.Context, cmd fdengine.Command) error {
-		cmd = inorder.Unwrap(cmd)
+		cmd, again := inorder.Unwrap(cmd)
+		if again { // as for the engine's own retries
+			return nil
+		}
 		switch v := cmd.(type) {
 		case *replicaRead:
 			cmd = v.Cmd

@@ -29,6 +29,7 @@ type Tx struct {
 	fast    bool
 	budget  int
 	timeout time.Duration
+	waited  time.Duration // before it is sent; it counts against the timeout
 
 	encoded  int  // the length of the last request
 	extended bool // a command that embeds the Tx has added to that request
@@ -88,11 +89,14 @@ func (t *Tx) Spec() fdengine.Spec {
 	if !t.vouched || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
 		class = carry.NoRetry
 	}
-	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
+	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: remaining(t.timeout, t.waited), Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
 }
 
 // AppendRequest implements fdengine.Command. It refuses commands that must not share, too.
 func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
+	if t.waited != 0 {
+		t.waited = 0 // Spec has charged it
+	}
 	if len(t.cmds) == 0 || len(t.cmds) > maxTx {
 		return dst, fmt.Errorf("redis: a transaction of %d commands, it must have 1 to %d", len(t.cmds), maxTx)
 	}

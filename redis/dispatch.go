@@ -42,6 +42,7 @@ type core struct {
 	cursors   cursorLog
 	fires     fireState
 	producers *producerSet
+	resending atomic.Int64 // pipelines that hold refused commands, for drain
 	done      chan struct{}
 }
 
@@ -100,6 +101,21 @@ func limitsOf(cmd fdengine.Command) limits {
 	return limits{}
 }
 
+// chargeWait counts d against the timeout of the next send of cmd.
+func chargeWait(cmd fdengine.Command, d time.Duration) {
+	if limitsOf(cmd).timeout == 0 {
+		return
+	}
+	switch v := cmd.(type) {
+	case *Cmd:
+		v.args.EnsureExtra().Waited = d
+	case *Tx:
+		v.waited = d
+	case RefusedWhole:
+		chargeWait(v.Cmd, d)
+	}
+}
+
 // loosestLimits returns limits that none of cmds exceeds.
 func loosestLimits(cmds []*Cmd) (all limits) {
 	for i, cmd := range cmds {
@@ -156,8 +172,20 @@ func remaining(timeout, elapsed time.Duration) time.Duration {
 	return max(timeout-elapsed, 1)
 }
 
+// accepting returns the error of a call that begins while a node drains its pipelines. At other times
+// the engine or the router refuses it.
+func (c *core) accepting() error {
+	if c.router == nil && c.node.draining.Load() {
+		return failure.NotSent(fdengine.ErrClosed, nil)
+	}
+	return nil
+}
+
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
+	if err := c.accepting(); err != nil {
+		return err
+	}
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return err
 	}
@@ -196,7 +224,10 @@ func (c *core) dispatchBatch(ctx context.Context, cmds []*Cmd, errs []error) err
 
 // resolveBatch is resolve for DoBatch. It fills errs if it fails.
 func (c *core) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	err := c.resolveAll(ctx, cmds, true)
+	err := c.accepting()
+	if err == nil {
+		err = c.resolveAll(ctx, cmds, true)
+	}
 	if err == nil || c.router != nil { // other shards may be available
 		return nil
 	}
@@ -215,6 +246,9 @@ func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fd
 		sent, told := c.router.wrapAsync(ctx, cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.Submit(ctx, sent, told) })
 	}
+	if err := c.accepting(); err != nil {
+		return err
+	}
 	return c.node.engine.Submit(ctx, cmd, done)
 }
 
@@ -224,6 +258,9 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	if c.router != nil {
 		sent, told := c.router.wrapAsync(context.Background(), cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.TrySubmit(sent, told) })
+	}
+	if err := c.accepting(); err != nil {
+		return err
 	}
 	return c.node.engine.TrySubmit(cmd, done)
 }
@@ -235,7 +272,7 @@ func (c *core) dispatchCached(ctx context.Context, cmd fdengine.Command, ttl tim
 	if ok && c.router == nil && n.cache.Current() && read.answerFrom(n.cache) { // only cacheable reads are there
 		return nil
 	}
-	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
+	if !ok || c.options.CacheBytes == 0 || !read.cacheable() || c.accepting() != nil {
 		return c.dispatch(c.onPrimary(ctx), cmd)
 	}
 	if c.router != nil {

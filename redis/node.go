@@ -27,6 +27,10 @@ type node struct {
 	roles    *roleChecker
 	finder   discover.Finder        // nil for a shard, and for a single Addr
 	primary  atomic.Pointer[string] // the address discovered last
+
+	// Outside a cluster, for drain.
+	pipelines atomic.Int64 // that are running
+	draining  atomic.Bool  // the node refuses new calls, although its engine still accepts them
 }
 
 // nodeSetup is how the node of a shard or replica differs from one that New makes.
@@ -124,18 +128,41 @@ func (n *node) primaries() []*node                  { return []*node{n} }
 func (n *node) primaryOf([]byte) *node              { return n }
 func (n *node) awaitTopology(context.Context) error { return nil }
 func (n *node) refresh()                            { n.roles.trigger(nil) }
-func (n *node) stream() *fdengine.Stream            { return n.engine.Stream() }
 
-func (n *node) streamEngine(context.Context, fdengine.Command, *atomic.Int32) (*fdengine.Engine, error) {
-	return n.engine, nil
+func (n *node) stream() *fdengine.Stream {
+	return fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
+		return n.streamEngine(ctx, cmd, nil)
+	})
 }
 
+func (n *node) streamEngine(context.Context, fdengine.Command, *atomic.Int32) (*fdengine.Engine, error) {
+	return n.engine, n.accepting()
+}
+
+// drain keeps the engine open while a pipeline may have to resend refused commands.
 func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 	n.leases.Close()
-	return n.engine.Shutdown(ctx)
+	if n.pipelines.Load() == 0 {
+		return n.engine.Shutdown(ctx)
+	}
+	before := n.engine.Stats()
+	n.draining.Store(true)
+	for busy := true; busy; {
+		busy = n.engine.Flush(ctx) == nil && n.resending.Load() > 0 && dial.Sleep(ctx, time.Millisecond)
+	}
+	_, err := n.engine.Shutdown(ctx)
+	return n.reportSince(before), err
 }
 
 func (n *node) abort() error { return n.engine.Close() }
+
+// reportSince counts the commands that have ended since the engine's statistics were was.
+func (n *node) reportSince(was fdengine.Stats) fdengine.Report {
+	now := n.engine.Stats()
+	return fdengine.Report{
+		Answered: int(now.Answered - was.Answered), NotSent: int(now.NotSent - was.NotSent), MaybeExecuted: int(now.Maybe - was.Maybe),
+	}
+}
 
 // OwnsSlots implements lease.Shard.
 func (n *node) OwnsSlots() bool { return slices.Contains(n.owner.shards.Load().nodes, n) }

@@ -74,6 +74,10 @@ func (n *node) sendBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, 
 
 // sendAll is sendBatch. r is the router that selected n, or nil.
 func (n *node) sendAll(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, r *router) error {
+	if n.owner == nil && len(cmds) > 1 {
+		n.pipelines.Add(1)
+		defer n.pipelines.Add(-1)
+	}
 	b := nodeBatches.Get().(*nodeBatch)
 	b.node, b.routed, b.cmds = n, r, cmds
 	o := &n.options.Engine
@@ -138,6 +142,8 @@ func (b *nodeBatch) Bare(w inorder.Wrapper) (fdengine.Command, *fdengine.Engine)
 func (b *nodeBatch) Resending(delta int64) {
 	if r := b.node.owner; r != nil {
 		r.resending.Add(delta)
+	} else {
+		b.node.resending.Add(delta)
 	}
 }
 

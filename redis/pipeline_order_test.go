@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -204,6 +205,75 @@ func TestRefusedPipelineWaitsOutOneOutage(t *testing.T) {
 		for _, err := range errs {
 			require.Equal(t, "BUSY", codeOf(err))
 		}
+	})
+}
+
+// busyFor is a server that takes 10 ms for a command, and refuses the first n.
+func busyFor(n int32) scripted.Options {
+	var arrivals atomic.Int32
+	return scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
+		a := scripted.Delay(10 * time.Millisecond)
+		if arrivals.Add(1) <= n {
+			a.Refuse = "BUSY not now"
+		}
+		return a
+	}}
+}
+
+func TestShutdownDrainsARefusedPipeline(t *testing.T) {
+	for name, after := range map[string]time.Duration{"before the refusal": 5 * time.Millisecond, "during the resend": 35 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, busyFor(5), Options{}, func(t *testing.T, r *rig) {
+				stream, piped, shut := r.Stream(), make(chan error, 1), make(chan error, 1)
+				var report fdengine.Report
+				go func() { piped <- r.DoBatch(bg, parseCmds("DEL 1 k; DEL 2 k; DEL 3 k"), nil) }()
+				time.Sleep(after)
+				go func() {
+					var err error
+					report, err = r.Shutdown(bg)
+					shut <- err
+				}()
+				synctest.Wait()
+				for path, err := range map[string]error{
+					"Do": r.Do(bg, Incr("late")), "DoBatch": r.DoBatch(bg, parseCmds("INCR late; INCR late"), nil),
+					"Submit": r.Submit(bg, Incr("late"), &witnessed{server: r.server}), "TrySubmit": r.TrySubmit(Incr("late"), &witnessed{server: r.server}),
+					"Fire": r.Fire(Incr("late")), "Stream": stream.Do(bg, Incr("late")), "Ping": r.Ping(bg),
+				} {
+					require.ErrorIs(t, err, fdengine.ErrClosed, path)
+					require.ErrorIs(t, err, fdengine.ErrNotSent, path)
+				}
+				require.NoError(t, <-piped)
+				require.NoError(t, <-shut)
+				require.Equal(t, []string{"1", "2", "3"}, r.server.Order())
+				require.GreaterOrEqual(t, report.Answered, 3)
+			})
+		})
+	}
+}
+
+func TestShutdownOfARefusedPipelineEndsWithItsContext(t *testing.T) {
+	bubble(t, busyFor(1<<30), Options{}, func(t *testing.T, r *rig) {
+		piped := make(chan error, 1)
+		go func() { piped <- r.DoBatch(bg, parseCmds("INCR k; INCR k"), nil) }()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(bg, time.Second)
+		defer cancel()
+		_, err := r.Shutdown(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorIs(t, <-piped, fdengine.ErrClosed)
+	})
+}
+
+func TestGateSeesEachCommandOfARefusedPipelineOnce(t *testing.T) {
+	cmds := parseCmds("INCR k; DECR k; DEL k")
+	var seen []*Cmd
+	o := Options{Engine: fdengine.Options{Gate: func(_ context.Context, cmd fdengine.Command) error {
+		seen = append(seen, cmd.(*Cmd))
+		return nil
+	}}}
+	bubble(t, busyFor(4), o, func(t *testing.T, r *rig) {
+		require.NoError(t, r.DoBatch(bg, cmds, nil))
+		require.True(t, slices.Equal(cmds, seen), "it saw %d commands", len(seen))
 	})
 }
 

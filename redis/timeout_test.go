@@ -53,6 +53,9 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 	"pipeline with field expiry":    func(c *Client, o CallOptions) error { return c.With(o).Pipelined(bg, expireField) },
 	"transaction with field expiry": func(c *Client, o CallOptions) error { return c.With(o).TxPipelined(bg, expireField) },
 	"pipeline on a stream":          func(c *Client, o CallOptions) error { return Typed(c.Stream()).With(o).Pipelined(bg, increments(10)) },
+	"transaction on a stream": func(c *Client, o CallOptions) error {
+		return Typed(c.Stream()).With(o).TxPipelined(bg, increments(2))
+	},
 	"pipeline on a lent connection": func(c *Client, o CallOptions) error {
 		conn, err := c.Lend(bg)
 		if err != nil {
@@ -92,6 +95,11 @@ func splitDels(p *Pipeline) error {
 // scriptedCluster runs f with the client of a cluster of one scripted master, in a bubble. dial may
 // delay or fail each connection attempt. The master answers no data command.
 func scriptedCluster(t *testing.T, dial func(context.Context) error, f func(t *testing.T, c *Client, s *scripted.Server)) {
+	clusterAnswering(t, func(scripted.Request) scripted.Action { return scripted.Action{Stall: true} }, dial, f)
+}
+
+// clusterAnswering is scriptedCluster with a master that passes data commands to data.
+func clusterAnswering(t *testing.T, data func(scripted.Request) scripted.Action, dial func(context.Context) error, f func(t *testing.T, c *Client, s *scripted.Server)) {
 	synctest.Test(t, func(t *testing.T) {
 		const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$4\r\nnode\r\n:1\r\n$2\r\nid\r\n"
 		answer := func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -103,7 +111,10 @@ func scriptedCluster(t *testing.T, dial func(context.Context) error, f func(t *t
 			case "ROLE":
 				return scripted.Action{Reply: []byte("*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n")}
 			}
-			return scripted.Action{Stall: !req.Handshake}
+			if req.Handshake {
+				return scripted.Action{}
+			}
+			return data(req)
 		}
 		server, network := scripted.New(scripted.Options{Script: answer, OnHandshake: answer}), &memnet.Network{}
 		l, err := network.Listen("node:1")
@@ -190,6 +201,35 @@ func TestPipelineOfSplitCommandsWaitsOutOneOutage(t *testing.T) {
 		require.ErrorIs(t, c.Pipelined(bg, splitDels), fdengine.ErrUnavailable)
 		require.Less(t, time.Since(began), 35*time.Second)
 	})
+}
+
+// A part that is divided after TRYAGAIN has waited out no outage, however late that reply came.
+func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
+	for name, replies := range map[string][]string{
+		"in the first attempt": {":1", "-TRYAGAIN", ":1", "-CLUSTERDOWN"},
+		"in a resend":          {"-BUSY", "-BUSY", ":1", ":1", "-TRYAGAIN", "-CLUSTERDOWN"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var arrivals atomic.Int32
+			data := func(req scripted.Request) scripted.Action {
+				a := scripted.Action{Reply: []byte(":1\r\n")}
+				if req.Verb() == "PING" {
+					return scripted.Action{}
+				}
+				if n := int(arrivals.Add(1)); n <= len(replies) {
+					a.Reply, a.Delay = []byte(replies[n-1]+"\r\n"), 2*time.Second
+				}
+				return a
+			}
+			clusterAnswering(t, data, func(context.Context) error { return nil }, func(t *testing.T, c *Client, _ *scripted.Server) {
+				p := c.Pipeline()
+				p.IncrBy("{a}1", 1)
+				deleted := p.Del("{a}1", "{a}2", "b")
+				require.NoError(t, p.Exec(bg))
+				require.EqualValues(t, 3, deleted.Val())
+			})
+		})
+	}
 }
 
 // Each step takes most of the timeout, so only a restarted timeout lets the call succeed.

@@ -46,6 +46,7 @@ type attempt struct {
 	prefix  []byte           // the ASKING to send ahead of it
 	direct  bool             // the batch follows its redirects, not the engine
 	hops    int              // such redirects in a row
+	final   bool             // its last reply was not one to wait out
 	aborted bool             // it is a Wrapper, to be resent bare
 	maybe   bool             // an earlier send may have run
 	charged int              // sends that count against its budget
@@ -72,15 +73,15 @@ func (m *member) command() fdengine.Command {
 	return m
 }
 
-// Unwrap returns the command that cmd stands for in a Batch, or else cmd.
-func Unwrap(cmd fdengine.Command) fdengine.Command {
-	switch m := cmd.(type) {
-	case *member:
-		return m.cmd
-	case compound:
-		return m.cmd
+// Unwrap returns the command that cmd stands for in a Batch, or else cmd. again means that the Batch
+// has submitted it before. Call it only during the submission.
+func Unwrap(cmd fdengine.Command) (_ fdengine.Command, again bool) {
+	switch cmd.(type) {
+	case *member, compound:
+		m := memberOf(cmd)
+		return m.cmd, m.attempt != nil
 	}
-	return cmd
+	return cmd, false
 }
 
 func (m *member) asking() []byte {
@@ -156,6 +157,9 @@ func (m *member) Verdict(frames []byte, maybe bool) (v fdengine.Verdict) {
 		if last := lastFrame(frame); failure.Parse(last) == nil { // only ASKING was refused
 			v.Then = fdengine.Deliver
 		}
+	}
+	if m.attempt != nil {
+		m.final = v.Then == fdengine.Deliver
 	}
 	if w, ok := m.cmd.(Wrapper); ok && w.Aborted() {
 		m.flight.holdAborted(m, frames, maybe)

@@ -47,7 +47,9 @@ func (b *Batch) complete(m *member, errs []error) {
 		return
 	}
 	reply := b.source.ReplyOf(err)
-	b.Note(err, reply)
+	if reply == nil || !m.final {
+		b.Note(err, reply)
+	}
 	if fdengine.FateOf(err) != fdengine.Answered {
 		b.source.Fail(int(m.index), err) // a repeated read may still have its first reply
 	}
