@@ -43,17 +43,17 @@ func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) erro
 		return failure.NotSent(nil, err)
 	}
 	l := limitsOf(cmd)
-	if l.timeout > 0 {
-		if l.timeout -= time.Since(clock.Began); l.timeout <= 0 {
+	if l.Timeout > 0 {
+		if l.Timeout -= time.Since(clock.Began); l.Timeout <= 0 {
 			cmd.fail(failure.Expired())
 			return cmd.err
 		}
 	}
 	if clock.GaveUp && !cmd.fast {
-		cmd.fast, l.fast = true, true
+		cmd.fast, l.FailFast = true, true
 		defer func() { cmd.fast = false }()
 	}
-	ctx, stop := l.apply(ctx)
+	ctx, stop := l.Apply(ctx)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

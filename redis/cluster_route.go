@@ -178,7 +178,7 @@ func (r *router) stream() *fdengine.Stream {
 func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (_ *fdengine.Engine, err error) {
 	if !r.hasTopology() || slotGuard(cmd) != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = limitsOf(cmd).apply(ctx)
+		ctx, cancel = limitsOf(cmd).Apply(ctx)
 		defer cancel()
 		defer func(began time.Time) {
 			if err == nil {
@@ -216,7 +216,7 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 	if r.hasTopology() {
 		return r.route(ctx, cmd)
 	}
-	ctx, cancel := limitsOf(cmd).apply(ctx) // route may wait for the slot map
+	ctx, cancel := limitsOf(cmd).Apply(ctx) // route may wait for the slot map
 	defer cancel()
 	return failure.Timed(ctx, r.route(ctx, cmd))
 }
@@ -265,7 +265,7 @@ func (r *router) doBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, 
 		errs = make([]error, len(cmds))
 	}
 	if !r.hasTopology() {
-		limited, cancel := loosestLimits(cmds).apply(ctx)
+		limited, cancel := loosestLimits(cmds).Apply(ctx)
 		defer cancel()
 		if err := r.awaitTopology(limited); err != nil {
 			for i := range errs {

@@ -44,7 +44,7 @@ func (r *router) scan(ctx context.Context, c *Cmd) error {
 	if err != nil {
 		return failure.NotSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.At(1)))
 	}
-	ctx, cancel := limitsOf(c).apply(ctx)
+	ctx, cancel := limitsOf(c).Apply(ctx)
 	defer cancel()
 	cursor, keys, err := r.scanPage(ctx, c, cursor)
 	if errors.Is(err, fdengine.ErrClosed) && !r.closing.Load() {

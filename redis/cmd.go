@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/cache"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 // Cmd is one command and the place for its reply. Build it, give it to a Client, Stream or Tx, and
@@ -257,9 +258,79 @@ func (c *Cmd) Spec() fdengine.Spec {
 	opaque := c.entry.Script || !c.entry.Known
 	timeout := c.timeout
 	if more := c.args.Extra; more != nil {
-		timeout = remaining(timeout, more.Waited)
+		timeout = limit.Remaining(timeout, more.Waited)
 	}
 	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
+}
+
+// limitsOf returns the limits of a command of this package. Those of other types apply only in the
+// engine.
+func limitsOf(cmd fdengine.Command) limit.Call {
+	switch v := cmd.(type) {
+	case *Cmd:
+		if v != nil {
+			return limit.Call{Timeout: max(v.Spec().Timeout, 0), FailFast: v.fast}
+		}
+	case *Tx:
+		return limit.Call{Timeout: max(v.timeout, 0), FailFast: v.fast}
+	case RefusedWhole:
+		return limitsOf(v.Cmd)
+	}
+	return limit.Call{}
+}
+
+// chargeWait counts d against the timeout of the next send of cmd.
+func chargeWait(cmd fdengine.Command, d time.Duration) {
+	if limitsOf(cmd).Timeout == 0 {
+		return
+	}
+	switch v := cmd.(type) {
+	case *Cmd:
+		v.args.EnsureExtra().Waited = d
+	case *Tx:
+		v.waited = d
+	case RefusedWhole:
+		chargeWait(v.Cmd, d)
+	}
+}
+
+// loosestLimits returns limits that none of cmds exceeds.
+func loosestLimits(cmds []*Cmd) (all limit.Call) {
+	for i, cmd := range cmds {
+		if i == 0 {
+			all = limitsOf(cmd)
+		} else {
+			all = all.Widen(limitsOf(cmd))
+		}
+	}
+	return all
+}
+
+// timeLeft makes the timeout of a command span several steps, without the timer of a context.
+type timeLeft struct {
+	cmd     *Cmd
+	timeout time.Duration
+	began   time.Time
+}
+
+func startTimeout(cmd *Cmd) timeLeft {
+	if cmd.timeout <= 0 {
+		return timeLeft{}
+	}
+	return timeLeft{cmd, cmd.timeout, time.Now()}
+}
+
+// update shortens the command's timeout to what remains, until restore is called.
+func (t timeLeft) update() {
+	if t.cmd != nil {
+		t.cmd.timeout = limit.Remaining(t.timeout, time.Since(t.began))
+	}
+}
+
+func (t timeLeft) restore() {
+	if t.cmd != nil {
+		t.cmd.timeout = t.timeout
+	}
 }
 
 // AppendRequest implements fdengine.Command. A command that must not share the connection gives a

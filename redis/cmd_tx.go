@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 // Tx runs commands between MULTI and EXEC, with no command of another caller in between. Either all
@@ -89,7 +90,7 @@ func (t *Tx) Spec() fdengine.Spec {
 	if !t.vouched || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
 		class = carry.NoRetry
 	}
-	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: remaining(t.timeout, t.waited), Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
+	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: limit.Remaining(t.timeout, t.waited), Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
 }
 
 // AppendRequest implements fdengine.Command. It refuses commands that must not share, too.

@@ -71,8 +71,8 @@ func (c *Conn) lent() bool { return c.loan.Conn != nil }
 
 func (c *Conn) do(ctx context.Context, cmd fdengine.Command) error {
 	l := limitsOf(cmd)
-	l.fast = l.fast && c.unbound != nil // otherwise it has its connection
-	ctx, cancel := l.apply(ctx)
+	l.FailFast = l.FailFast && c.unbound != nil // otherwise it has its connection
+	ctx, cancel := l.Apply(ctx)
 	defer cancel()
 	return failure.Timed(ctx, c.send(ctx, cmd))
 }

@@ -183,7 +183,7 @@ func (c *core) doAndWait(ctx context.Context, cmd fdengine.Command, o WaitOption
 	if err := checkWrite(cmd); err != nil {
 		return acks, failure.NotSent(nil, err)
 	}
-	ctx, cancel := limitsOf(cmd).apply(ctx)
+	ctx, cancel := limitsOf(cmd).Apply(ctx)
 	defer cancel()
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
@@ -77,99 +78,6 @@ func (c *core) initLeases(o lease.Options) {
 	o.MaxOutage, o.Backoff, o.Refresh = c.dial.MaxOutage, c.dial.Backoff, c.backend.refresh
 	c.leases = lease.New(o)
 	c.host.Leases = c.leases
-}
-
-// limits are the timeout and FailFast of a call.
-type limits struct {
-	timeout time.Duration // 0: none
-	fast    bool
-}
-
-// limitsOf returns the limits of a command of this package. Those of other types apply only in the
-// engine.
-func limitsOf(cmd fdengine.Command) limits {
-	switch v := cmd.(type) {
-	case *Cmd:
-		if v != nil {
-			return limits{max(v.Spec().Timeout, 0), v.fast}
-		}
-	case *Tx:
-		return limits{max(v.timeout, 0), v.fast}
-	case RefusedWhole:
-		return limitsOf(v.Cmd)
-	}
-	return limits{}
-}
-
-// chargeWait counts d against the timeout of the next send of cmd.
-func chargeWait(cmd fdengine.Command, d time.Duration) {
-	if limitsOf(cmd).timeout == 0 {
-		return
-	}
-	switch v := cmd.(type) {
-	case *Cmd:
-		v.args.EnsureExtra().Waited = d
-	case *Tx:
-		v.waited = d
-	case RefusedWhole:
-		chargeWait(v.Cmd, d)
-	}
-}
-
-// loosestLimits returns limits that none of cmds exceeds.
-func loosestLimits(cmds []*Cmd) (all limits) {
-	for i, cmd := range cmds {
-		one := limitsOf(cmd)
-		if i == 0 || all.timeout > 0 && (one.timeout == 0 || one.timeout > all.timeout) {
-			all.timeout = one.timeout
-		}
-		all.fast = one.fast && (all.fast || i == 0)
-	}
-	return all
-}
-
-// apply returns a context that imposes l on all steps of a call. Pass the call's error through
-// failure.Timed.
-func (l limits) apply(ctx context.Context) (context.Context, context.CancelFunc) {
-	if l.fast && !lease.FailsFast(ctx) {
-		ctx = lease.FailFast(ctx)
-	}
-	return failure.Within(ctx, l.timeout)
-}
-
-// timeLeft makes the timeout of a command span several steps, without the timer of a context.
-type timeLeft struct {
-	cmd     *Cmd
-	timeout time.Duration
-	began   time.Time
-}
-
-func startTimeout(cmd *Cmd) timeLeft {
-	if cmd.timeout <= 0 {
-		return timeLeft{}
-	}
-	return timeLeft{cmd, cmd.timeout, time.Now()}
-}
-
-// update shortens the command's timeout to what remains, until restore is called.
-func (t timeLeft) update() {
-	if t.cmd != nil {
-		t.cmd.timeout = remaining(t.timeout, time.Since(t.began))
-	}
-}
-
-func (t timeLeft) restore() {
-	if t.cmd != nil {
-		t.cmd.timeout = t.timeout
-	}
-}
-
-// remaining is what is left of a command's timeout, if it has one.
-func remaining(timeout, elapsed time.Duration) time.Duration {
-	if timeout <= 0 {
-		return timeout
-	}
-	return max(timeout-elapsed, 1)
 }
 
 // accepting returns the error of a call that begins while a node drains its pipelines. At other times
@@ -298,7 +206,7 @@ func (c *core) dispatchBlocking(ctx context.Context, cmd *Cmd) error {
 	if err := cmd.checkOwn(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	ctx, cancel := limitsOf(cmd).apply(ctx)
+	ctx, cancel := limitsOf(cmd).Apply(ctx)
 	defer cancel()
 	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
 	if err == nil {
@@ -353,7 +261,7 @@ func (c *core) dispatchScript(ctx context.Context, s *Script, cmd *Cmd) error {
 	}
 	cmd.forget()
 	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
-	cmd.timeout = remaining(cmd.timeout, time.Since(began))
+	cmd.timeout = limit.Remaining(cmd.timeout, time.Since(began))
 	return c.dispatch(ctx, s.vouched(cmd))
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 // Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
@@ -191,11 +192,11 @@ func (call *Call) resolve(ctx context.Context) error {
 // shortenTimeouts subtracts d from the timeouts of the call until it ends.
 func (call *Call) shortenTimeouts(d time.Duration) {
 	for i, was := range call.save() {
-		call.Cmds[i].timeout = remaining(was.timeout, d)
+		call.Cmds[i].timeout = limit.Remaining(was.timeout, d)
 	}
 	if tx := call.tx; tx != nil {
 		was := tx.timeout
-		tx.timeout = remaining(was, d)
+		tx.timeout = limit.Remaining(was, d)
 		call.entered = append(call.entered, layer{after: func(context.Context, *Call, error) { tx.timeout = was }})
 	}
 }

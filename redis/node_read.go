@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/hedge"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 type primaryKey struct{}
@@ -344,7 +345,7 @@ type replicaRead struct {
 
 // Spec implements fdengine.Speccer.
 func (r *replicaRead) Spec() fdengine.Spec {
-	return fdengine.Spec{Timeout: remaining(r.timeout, r.of.sentAt.Sub(r.of.clock.Began)), FailFast: true}
+	return fdengine.Spec{Timeout: limit.Remaining(r.timeout, r.of.sentAt.Sub(r.of.clock.Began)), FailFast: true}
 }
 
 // Verdict implements fdengine.Verdicter.

@@ -22,6 +22,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/hedge"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 const (
@@ -110,9 +111,9 @@ func (s *replicaSet) awaitServer(ctx context.Context, clock *inorder.Clock, cmds
 	default:
 	}
 	l := loosestLimits(cmds)
-	ctx, cancel := failure.Within(ctx, remaining(l.timeout, time.Since(clock.Began)))
+	ctx, cancel := failure.Within(ctx, limit.Remaining(l.Timeout, time.Since(clock.Began)))
 	defer cancel()
-	if l.fast { // the first check is its one attempt
+	if l.FailFast { // the first check is its one attempt
 		select {
 		case <-s.checked:
 		case <-s.primary.engine.Ready():

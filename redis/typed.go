@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 //go:generate go run ./internal/typedgen
@@ -186,7 +187,7 @@ func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 			if n == nil {
 				return err
 			}
-			asked, lacks = cmd.entry, n.lacks(ctx, cmd.entry.Word, remaining(cmd.timeout, time.Since(began)))
+			asked, lacks = cmd.entry, n.lacks(ctx, cmd.entry.Word, limit.Remaining(cmd.timeout, time.Since(began)))
 		}
 		if lacks {
 			cmd.call.useOlder()
@@ -195,7 +196,7 @@ func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 	if asked != nil {
 		spent := time.Since(began)
 		for _, cmd := range cmds {
-			cmd.timeout = remaining(cmd.timeout, spent)
+			cmd.timeout = limit.Remaining(cmd.timeout, spent)
 		}
 	}
 	return nil
