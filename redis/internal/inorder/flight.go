@@ -90,7 +90,8 @@ func (f *flight) decide(m *member, v fdengine.Verdict, frames []byte, maybe bool
 	if f.mu.requeued[m] { // this is the next connection
 		f.takeRequeuedLocked()
 	}
-	s := m.spec()
+	s := m.cmd.Spec()
+	m.adjust(&s)
 	unrun := v.Ran == fdengine.RanNo && !s.Opaque
 	behind := f.mu.touched != nil && f.mu.touched.conflicts(m)
 	switch {

@@ -100,7 +100,8 @@ func (m *member) SafeName() string { return fdengine.NameOf(m.cmd) }
 // a long batch is after the replies to earlier parts.
 func (m *member) Spec() fdengine.Spec {
 	f := m.flight
-	s := m.spec()
+	s := m.cmd.Spec()
+	m.adjust(&s)
 	if s.Timeout > 0 {
 		if s.Timeout -= time.Since(f.batch.Began); s.Timeout <= 0 {
 			m.skip, f.skipped = expired, true
@@ -116,20 +117,22 @@ func (m *member) Spec() fdengine.Spec {
 // defaultBudget is that of fdengine.Options.
 const defaultBudget = 3
 
-func (m *member) spec() fdengine.Spec {
-	s, b := m.cmd.Spec(), m.flight.batch
-	s.FailFast = s.FailFast || b.GaveUp
+// adjust applies the state of the batch to the command's own Spec.
+func (m *member) adjust(s *fdengine.Spec) {
+	b := m.flight.batch
+	if b.GaveUp {
+		s.FailFast = true
+	}
 	if m.noReplay {
 		s.Class = fdengine.NoRetry
 	}
 	if m.attempt == nil {
-		return s
+		return
 	}
 	if m.prefix != nil {
 		s.Frames, s.Skip = max(s.Frames, 1)+1, s.Skip+1
 	}
 	s.Budget = cmp.Or(cmp.Or(s.Budget, b.Budget, defaultBudget)-m.charged, -1)
-	return s
 }
 
 // AppendRequest implements fdengine.Command.
