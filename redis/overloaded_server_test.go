@@ -171,6 +171,12 @@ func TestKillReachesABusyServer(t *testing.T) {
 		require.NoError(t, c.ScriptKill(ctx), name)
 		require.ErrorContains(t, ended(), "killed", name)
 	}
+	ended := keepBusy(t, s, loop)
+	detected, err := Open(ctx, base)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = detected.Close(); <-detected.Done() })
+	require.NoError(t, detected.ScriptKill(ctx))
+	require.ErrorContains(t, ended(), "killed")
 	require.Equal(t, "NOTBUSY", codeOf(runner.ScriptKill(ctx)))
 
 	if since7() {

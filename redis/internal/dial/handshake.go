@@ -33,7 +33,7 @@ type Handshake struct {
 	Tracking bool // enable CLIENT TRACKING
 	Types    Types
 
-	// LoginOnly omits all steps after authentication, which a server that is not serving refuses.
+	// LoginOnly omits the standard steps after authentication, which a server that is not serving refuses.
 	LoginOnly bool
 
 	// CheckMember, if not nil, rejects a server outside the cluster. id is its reply to CLUSTER MYID, or "".
@@ -194,7 +194,7 @@ func (h Handshake) database() []Step {
 // session returns the steps that follow authentication.
 func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 	if h.LoginOnly {
-		return nil
+		return h.Steps
 	}
 	steps := h.database()
 	s := &Session{Server: fmt.Sprint(d.Conn.RemoteAddr())}

@@ -64,6 +64,9 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 		if ctx.Err() == nil { // otherwise err only reports that time is up
 			a.Err = err
 		}
+		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" { // the client may be for SCRIPT KILL
+			c.Handshake.LoginOnly, c.Handshake.Name, c.Handshake.Peer = true, "", new(dial.Peer)
+		}
 		pause = c.Backoff.Pause(failures)
 	}
 	return a
