@@ -133,7 +133,7 @@ func TestPipelinesDuringSlotMigration(t *testing.T) {
 		if since7() { // older servers reply ASK
 			require.ErrorIs(t, err, ErrOvertaken)
 			require.ErrorIs(t, del.Err(), fdengine.ErrNotSent)
-			require.ErrorContains(t, del.Err(), "did not run: redis: TRYAGAIN")
+			require.ErrorContains(t, del.Err(), "was not resent: redis: TRYAGAIN")
 		}
 	})
 

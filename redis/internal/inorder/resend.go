@@ -111,7 +111,7 @@ func (b *Batch) overtaken(m *member, errs []error) {
 	b.source.Fail(int(m.index), err)
 }
 
-var errNotRun = errors.New("this command did not run")
+var errNotRun = errors.New("the refused command was not resent")
 
 // refused adds the server's refusal to an explanation, which may be nil.
 type refused struct{ what, reply error }
