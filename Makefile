@@ -8,7 +8,7 @@ MAKEFLAGS += --no-print-directory
 
 # tools/ has the versions of the tools and no package.
 MODULES := $(sort $(dir $(shell find . -name go.mod -not -path './.*/*' -not -path './tools/*')))
-SYSTEMS := linux darwin windows
+SYSTEMS ?= linux darwin windows
 FUZZTIME ?= 5s
 # For each package. It only catches hangs, so it leaves room for a busy machine.
 TIMEOUT ?= 20m
@@ -51,6 +51,9 @@ dist: tools/bin/nfpm ## Build archives, .deb packages and checksums in dist/ (VE
 installcheck: tools/bin/nfpm ## Install from git, the archive and the .deb, and run the result
 	@.ci/installcheck
 
+.PHONY: portability
+portability: vet installcheck ## Run vet for all systems, and installcheck
+
 pin: ## Update the root module's version in the nested modules, offline
 	@.ci/pin update $(COMMIT)
 
@@ -65,7 +68,7 @@ format: ## Check formatting
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not formatted:"; echo "$$bad"; exit 1; fi
 
 # Code compiled for another system only supplies types, so it is not optimized.
-vet: ## Run go vet for Linux, macOS and Windows
+vet: ## Run go vet for Linux, macOS and Windows (SYSTEMS=)
 	@for s in $(SYSTEMS); do echo "vet $$s"; \
 	  if [ $$s = "$$($(GO) env GOHOSTOS)" ]; then GOOS=$$s $(GO) vet work; \
 	  else GOOS=$$s $(GO) vet -gcflags='all=-N -l -dwarf=false' work; fi; \

@@ -15,6 +15,10 @@ concurrency:
 
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, make portability]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -26,4 +30,4 @@ jobs:
         with:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
-      - run: .ci/run
+      - run: ${{ matrix.command }}
