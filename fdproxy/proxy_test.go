@@ -195,11 +195,17 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	conn, r := connect(t, socket)
 	say(t, conn, r, "SELECT 3", "+OK")
 	say(t, conn, r, "INCR k", ":1")
-	_, body := get(t, page, "/?stats")
-	var stats map[string]map[string]any
-	require.NoError(t, json.Unmarshal([]byte(body), &stats))
-	require.EqualValues(t, 1, stats["fdproxy"]["Clients"])
-	require.EqualValues(t, 2, stats[s.Addr()+" db 3 RESP2"]["Engine"].(map[string]any)["Answered"])
+	var stats map[string]struct {
+		Clients int
+		Engine  struct{ Answered int }
+	}
+	answered := func() int { return stats[s.Addr()+" db 3 RESP2"].Engine.Answered }
+	for end := time.Now().Add(time.Minute); answered() < 2 && time.Now().Before(end); { // a reply is counted after it is forwarded
+		_, body := get(t, page, "/?stats")
+		require.NoError(t, json.Unmarshal([]byte(body), &stats))
+	}
+	require.Equal(t, 1, stats["fdproxy"].Clients)
+	require.Equal(t, 2, answered())
 }
 
 func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
