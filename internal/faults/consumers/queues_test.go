@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,6 +81,8 @@ func tube(t *testing.T, jobs int) queue {
 	}
 	q := queue{ttr: time.Second, lost: beanstalkd.ErrReservationLost, cut: func() {}}
 	q.has = func(n int) bool { return strings.HasPrefix(witness.Ask("peek %d", n), "FOUND") }
+	// At equal priority the server prefers low ids, so failing jobs could starve released good ones.
+	var releases atomic.Uint32
 	q.open = func(string) (func() (*job, error), func(bool)) {
 		o := beanstalkd.Options{Addr: s.Addr()}
 		o.Engine.PingEvery, o.Engine.ReadTimeout = 50*time.Millisecond, -1
@@ -93,7 +96,7 @@ func tube(t *testing.T, jobs int) queue {
 			} else if err != nil {
 				return nil, err
 			}
-			release := func(ctx context.Context) error { return j.Release(ctx, 1, time.Second) }
+			release := func(ctx context.Context) error { return j.Release(ctx, releases.Add(1), time.Second) }
 			return &job{int(j.ID), j.Touch, release, j.Delete}, nil
 		}
 		return reserve, func(bool) { _ = c.Close(); <-c.Done() }
