@@ -55,6 +55,9 @@ func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) erro
 	}
 	ctx, stop := l.Apply(ctx)
 	defer stop()
+	if more := cmd.args.Extra; more != nil {
+		more.Waited = 0 // it is charged, and the copies for the nodes share more
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { // Close must cut the temporary connections too
