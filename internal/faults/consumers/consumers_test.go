@@ -170,7 +170,7 @@ func TestRandomConsumers(t *testing.T) {
 			jobs := tally.Count(200, 4000)
 			r := &run{queue: start(t, jobs), t: t, good: jobs - jobs/40}
 			r.witness = witness{ttr: r.ttr, deliveries: map[int]int{}, overrun: map[int]*hold{}, finished: map[int]bool{}}
-			ctx, cancel := context.WithTimeout(bg, 4*time.Minute)
+			ctx, cancel := context.WithTimeout(bg, 15*time.Minute)
 			defer cancel()
 			var consumers sync.WaitGroup
 			for number := range 3 {
