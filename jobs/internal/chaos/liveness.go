@@ -15,11 +15,11 @@ const resumeLimit = 20 * time.Second
 
 // requireService submits a job that needs large packets. The caller knows of a healthy majority.
 func (r *run) requireService(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, resumeLimit)
+	ctx, cancel := context.WithTimeout(ctx, r.resume)
 	defer cancel()
 	began := time.Now()
 	if err := r.load.submitBatch(ctx, bulkQueue, 1, largePayload); err != nil {
-		return fmt.Errorf("a healthy majority accepted no job within %v: %w", resumeLimit, err)
+		return fmt.Errorf("a healthy majority accepted no job within %v: %w", r.resume, err)
 	}
 	r.slowestResume = max(r.slowestResume, time.Since(began))
 	r.log.Printf("a job was accepted after %v", time.Since(began).Round(time.Millisecond))

@@ -32,10 +32,11 @@ type options struct {
 	gap     time.Duration
 	revert  string
 	verbose bool
+	resume  time.Duration // see resumeLimit
 }
 
 func main() {
-	var o options
+	o := options{resume: resumeLimit}
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1e6), "seed of the schedule; random if omitted")
 	flag.IntVar(&o.faults, "faults", 200, "minimum number of faults")
 	flag.DurationVar(&o.gap, "gap", time.Second, "mean time between faults; a fault lasts up to four times as long")
