@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
@@ -89,7 +88,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	addrs := []string{o.Addr}
 	if o.Addr == "" {
-		addrs, _ = cluster.ParseAddrs(o.Addrs, 6379)
+		addrs = o.seeds()
 	}
 	most := o.outage()
 	if o.Engine.MaxOutage == 0 {

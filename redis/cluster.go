@@ -54,7 +54,7 @@ type shards struct {
 }
 
 func newRouter(o Options) *router {
-	seeds, _ := cluster.ParseAddrs(o.Addrs, 6379)
+	seeds := o.seeds()
 	r := &router{stopped: make(chan struct{})}
 	r.router, r.sharded = r, true
 	r.init(o, r)

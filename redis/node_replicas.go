@@ -344,7 +344,7 @@ func (s *replicaSet) candidates(online []string) (addrs []string) {
 			own = cmp.Or(own, shards.master(i))
 		}
 	case len(o.Addrs) > 0 && o.MasterName == "":
-		addrs, _ = cluster.ParseAddrs(o.Addrs, 6379)
+		addrs = o.seeds()
 	case o.Network != "unix":
 		for _, addr := range online {
 			addrs = append(addrs, cluster.Announced(addr, own, o.Map))

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -19,11 +18,7 @@ import (
 func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 	ctx, cancel := failure.Within(ctx, cmd.Spec().Timeout)
 	defer cancel()
-	defer func() {
-		if e, ok := errors.AsType[*fdengine.CallError](err); ok && context.Cause(ctx) == fdengine.ErrTimeout {
-			e.Class = fdengine.ErrTimeout
-		}
-	}()
+	defer func() { err = failure.Timed(ctx, err) }()
 	var addrs []string
 	interrupts := cmd.entry.Rescue == command.Interrupts
 	conn, maxAge := n.pool.conn.Load(), n.options.maxAge()
@@ -88,12 +83,6 @@ func (n *node) refusingAddrs(outage error, guess bool) []string {
 		return []string{*n.primary.Load()}
 	}
 	return nil
-}
-
-// seeds returns Addrs with the default port filled in.
-func (o *Options) seeds() []string {
-	addrs, _ := cluster.ParseAddrs(o.Addrs, 6379) // Validate has checked them
-	return addrs
 }
 
 // sendDirect sends cmd on a temporary connection that only logs in, to one address after the other

@@ -219,6 +219,12 @@ func (o Options) outage() time.Duration {
 	return cmp.Or(o.Engine.MaxOutage, 30*time.Second)
 }
 
+// seeds returns Addrs with the default port filled in.
+func (o *Options) seeds() []string {
+	addrs, _ := cluster.ParseAddrs(o.Addrs, 6379) // Validate has checked them
+	return addrs
+}
+
 func (o Options) readTimeout() time.Duration  { return cmp.Or(o.Engine.ReadTimeout, 5*time.Second) }
 func (o Options) writeTimeout() time.Duration { return cmp.Or(o.Engine.WriteTimeout, 5*time.Second) }
 
