@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -183,21 +184,29 @@ func (r *rig) account() {
 	}
 }
 
-// has reads what the servers have of c.
+// has returns the entries that the servers have of c. It waits for a server to answer, because a
+// master can reply CLUSTERDOWN for a moment while it learns of a failover in another shard.
 func (r *rig) has(c *caller) (has []entry) {
-	for _, n := range r.holds(c) {
-		v, err := n.Do("XRANGE", c.key, "-", "+")
-		if err != nil {
-			continue // it is another one's
+	var entries []any
+	holders := r.holds(c)
+	require.EventuallyWithT(r, func(t *assert.CollectT) {
+		var errs []error
+		for _, n := range holders {
+			v, err := n.Do("XRANGE", c.key, "-", "+")
+			if err == nil {
+				entries = v.([]any)
+				return
+			}
+			errs = append(errs, err)
 		}
-		for _, e := range v.([]any) {
-			fields := e.([]any)[1].([]any)
-			has = append(has, r.add(c.key, e.([]any)[0].(string), fields[1].(string)))
-		}
-		return has
+		r.Logf("no server answers for %s: %q", c.key, errs)
+		t.FailNow()
+	}, 30*time.Second, 10*time.Millisecond)
+	for _, e := range entries {
+		fields := e.([]any)[1].([]any)
+		has = append(has, r.add(c.key, e.([]any)[0].(string), fields[1].(string)))
 	}
-	r.wrong(fmt.Errorf("no server has %s", c.key))
-	return nil
+	return has
 }
 
 // exact wants that nobody was told anything but an answer, and that all of it is there.
