@@ -224,19 +224,21 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 // route sends cmd to the nodes that it concerns.
 func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
-		switch {
-		case c.described().Scope >= command.AllShards:
+		if c.described().Scope >= command.AllShards {
 			return r.fanOut(ctx, r.beginCall(), c)
+		}
+		replicas := r.options.ReplicaReads && r.forReplicas(ctx, c)
+		if replicas && r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
+			if err := r.awaitTopology(ctx); err != nil {
+				return err
+			}
+		}
+		switch {
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
-			r.splitPipeline(ctx, r.beginCall(), []*Cmd{c}, errs, r.forReplicas(ctx, c))
+			r.splitPipeline(ctx, r.beginCall(), []*Cmd{c}, errs, replicas)
 			return errs[0]
-		case r.options.ReplicaReads && r.forReplicas(ctx, c):
-			if r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
-				if err := r.awaitTopology(ctx); err != nil {
-					return err
-				}
-			}
+		case replicas:
 			return r.on(c, func(master *node) error { return master.replicas.read(ctx, c) })
 		}
 	}

@@ -248,6 +248,12 @@ func TestReplicaReadsInACluster(t *testing.T) {
 		o.Addrs = []string{replica.Addr()} // other nodes list it only once they have heard of its offset
 		master.Kill9()
 		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
+		pollUntil(t, func() bool { // a split read as the first call
+			fresh := connectCluster(t, o)
+			defer fresh.Close()
+			values, err := fresh.With(CallOptions{Timeout: testserver.ShortTimeout * 2}).MGet(bg, "a", "b")
+			return err == nil && values[0] == Some("a")
+		})
 
 		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
 		pollUntil(t, func() bool {
