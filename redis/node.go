@@ -180,6 +180,7 @@ type sharedPool struct {
 	addr    string                    // of the connection; owned by the engine's goroutine
 	cache   *cache.Cache              // nil: there is none
 
+	renewing  atomic.Bool               // conn has expired, and the dial of the next one has not ended
 	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
 	stalled   atomic.Bool               // the server has stopped answering; set by watchSilence
 	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
@@ -188,6 +189,12 @@ type sharedPool struct {
 // Dialing reports whether ctx belongs to a dial that the shared connection may have to wait for.
 func (p *sharedPool) Dialing(ctx context.Context) bool {
 	return p.Pool.Dialing(ctx) || p.owner.dialing(ctx)
+}
+
+// connected reports whether there is a shared connection, or it is only being renewed.
+func (p *sharedPool) connected() bool {
+	// The second load sees a renewal that ends between the other two.
+	return p.conn.Load() != nil || p.renewing.Load() || p.conn.Load() != nil
 }
 
 // note records the result of a Lease from either pool.
@@ -203,6 +210,7 @@ func (p *sharedPool) note(err error) {
 // Lease implements pool.Leaser.
 func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 	c, err := p.Pool.Lease(ctx)
+	defer p.renewing.Store(false)
 	p.note(err)
 	if err != nil {
 		p.session.Store(nil)
@@ -219,6 +227,7 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 // Put implements pool.Leaser.
 func (p *sharedPool) Put(c *pool.Conn) {
 	p.cache.Track(nil)
+	p.renewing.Store(!c.Expires().IsZero() && !time.Now().Before(c.Expires()))
 	p.conn.CompareAndSwap(c, nil)
 	p.Pool.Put(c)
 }

@@ -71,7 +71,7 @@ type replica struct {
 
 func (r *replica) serves() bool {
 	expires := r.expires.Load()
-	return r.usable.Load() && r.node.pool.conn.Load() != nil && (expires == nil || time.Now().Before(*expires))
+	return r.usable.Load() && r.node.pool.connected() && (expires == nil || time.Now().Before(*expires))
 }
 
 // replicationPoint is a position in a primary's history.

@@ -3,11 +3,13 @@ package redis
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -188,6 +190,23 @@ func TestReplicaMaxStale(t *testing.T) {
 			synctest.Wait()
 			require.ErrorIs(t, second(p.Get(bg, "k")), fdengine.ErrUnavailable)
 			require.InDelta(t, 30, time.Since(began).Seconds(), 1, "MaxOutage")
+		})
+	})
+	t.Run("a renewal fails no read", func(t *testing.T) {
+		slowLogin := func(context.Context) (string, string, error) {
+			time.Sleep(30 * time.Millisecond)
+			return "", "", nil
+		}
+		withScriptedPair(t, Options{ReplicaMaxStale: time.Hour, MaxAge: 700 * time.Millisecond, Credentials: slowLogin}, func(t *testing.T, p *scriptedPair) {
+			require.NoError(t, p.primary.Close())
+			p.unlinked.Store(true)
+			time.Sleep(3 * time.Second)
+			var readers sync.WaitGroup
+			for range 500 {
+				readers.Go(func() { assert.Equal(t, "replica<nil>", fmt.Sprint(p.With(CallOptions{FailFast: true}).Get(bg, "k"))) })
+				time.Sleep(10 * time.Millisecond)
+			}
+			readers.Wait()
 		})
 	})
 	t.Run("not while the primary answers", func(t *testing.T) {
