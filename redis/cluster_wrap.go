@@ -133,7 +133,7 @@ func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	switch {
 	case err != nil:
 	case x.cause == nil:
-		results, err = m.tx.results(x.exec)
+		results, err = x.results()
 	case x.index < 0 && !x.apart: // EXEC was refused
 		err = x.cause
 	}

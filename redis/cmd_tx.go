@@ -71,6 +71,12 @@ func (t *Tx) WithTimeout(d time.Duration) *Tx {
 	return t
 }
 
+// FailFast is like [Cmd.FailFast]. That setting of the transaction's commands is ignored.
+func (t *Tx) FailFast() *Tx {
+	t.fast = true
+	return t
+}
+
 // Cmds returns the commands in order.
 func (t *Tx) Cmds() []*Cmd { return t.cmds }
 
@@ -234,7 +240,7 @@ func (t *Tx) DecodeReply(r fdengine.Reply) error {
 	x, err := t.split(r.Frame)
 	results := x.queued
 	if err == nil && x.cause == nil {
-		results, err = t.results(x.exec)
+		results, err = x.results()
 	} else if err == nil {
 		err = &TxError{Index: x.index, Aborted: !x.ran, Err: x.cause}
 	}
@@ -253,17 +259,22 @@ func (t *Tx) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// results are the elements of EXEC's reply.
-func (t *Tx) results(exec []byte) ([][]byte, error) {
-	r := resp.NewReader(exec)
+// results returns the reply to each command of a transaction that ran.
+func (x *txReply) results() ([][]byte, error) {
+	r := resp.NewReader(x.exec)
 	if _, err := r.Array(); err == resp.ErrNull {
 		return nil, ErrTxAborted
 	} else if err != nil {
 		return nil, publicError(err)
 	}
 	all, err := remainingValues(r)
-	if err == nil && len(all) != len(t.cmds) {
-		err = fmt.Errorf("redis: %d results for a transaction of %d commands", len(all), len(t.cmds))
+	for i := 0; len(all) < len(x.queued) && i <= len(all); i++ {
+		if errorOf(x.queued[i]) != nil { // miniredis runs the other commands after it has refused one
+			all = slices.Insert(all, i, x.queued[i])
+		}
+	}
+	if err == nil && len(all) != len(x.queued) {
+		err = fmt.Errorf("redis: %d results for a transaction of %d commands", len(all), len(x.queued))
 	}
 	return all, err
 }

@@ -278,7 +278,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	x, err := tx.split(frames)
 	results := x.queued // if MULTI was refused, the commands ran one by one
 	if err == nil && x.cause == nil {
-		results, err = tx.results(x.exec)
+		results, err = x.results()
 	} else if err == nil {
 		v = tx.Verdict(frames, false)
 	}
