@@ -129,7 +129,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	case p.target.shared != nil:
 		_ = p.target.shared.DoBatch(ctx, sent, b.errs)
 	default:
-		doEach(ctx, p.target.doer, sent, b.errs)
+		p.target.doEach(ctx, sent, b.errs)
 	}
 	errs := b.errs
 	for _, cmd := range b.cmds {
@@ -198,19 +198,18 @@ func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 }
 
 // doEach runs the commands of a pipeline on a target other than a Client, and fills errs.
-func doEach(ctx context.Context, d Doer, cmds []*Cmd, errs []error) {
+func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
 	ctx, cancel := failure.Within(ctx, cmds[0].timeout) // all have that of the pipeline
 	defer cancel()
-	if conn, ok := d.(*Conn); ok {
+	if conn, ok := c.doer.(*Conn); ok {
 		_ = conn.doBatch(ctx, cmds, errs)
 		return
 	}
-	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // d may wrap a Client with replica reads
+	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // the Doer may wrap a Client with replica reads
 		ctx = WithPrimary(ctx)
 	}
 	for i, cmd := range cmds {
-		cmd.call.direct = keepFrame // a custom Doer may read the reply
-		errs[i] = failure.Timed(ctx, d.Do(ctx, cmd))
+		errs[i] = failure.Timed(ctx, c.routeOrFallBack(ctx, cmd.call))
 	}
 }
 

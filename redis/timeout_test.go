@@ -53,6 +53,19 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 	"pipeline with field expiry":    func(c *Client, o CallOptions) error { return c.With(o).Pipelined(bg, expireField) },
 	"transaction with field expiry": func(c *Client, o CallOptions) error { return c.With(o).TxPipelined(bg, expireField) },
 	"pipeline on a stream":          func(c *Client, o CallOptions) error { return Typed(c.Stream()).With(o).Pipelined(bg, increments(10)) },
+	"scan on a stream": func(c *Client, o CallOptions) (err error) {
+		for _, err = range Typed(c.Stream()).With(o).HScanIter(bg, "k", ScanArgs{}) {
+		}
+		return err
+	},
+	"built transaction": func(c *Client, o CallOptions) error {
+		tx := NewTx(Incr("k")).WithTimeout(o.Timeout)
+		if o.FailFast {
+			tx.FailFast()
+		}
+		return c.Do(bg, tx)
+	},
+	"older command": func(c *Client, o CallOptions) error { return second(c.With(o).HExpire(bg, "k", time.Minute, "f")) },
 	"transaction on a stream": func(c *Client, o CallOptions) error {
 		return Typed(c.Stream()).With(o).TxPipelined(bg, increments(2))
 	},
@@ -243,10 +256,12 @@ func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 			a.Reply = []byte(":1\r\n")
 		case "EVALSHA":
 			a.Refuse = "NOSCRIPT unknown"
+		case "HPEXPIRE":
+			a.Refuse = "ERR unknown command"
 		}
 		return a
 	}}
-	for _, path := range []string{"hash scan", "script", "pipeline on a stream"} {
+	for _, path := range []string{"hash scan", "script", "pipeline on a stream", "scan on a stream", "older command"} {
 		bubble(t, slow, Options{}, func(t *testing.T, r *rig) {
 			began := time.Now()
 			require.ErrorIs(t, limitedCalls[path](r.Client, CallOptions{Timeout: 100 * time.Millisecond}), fdengine.ErrTimeout, path)

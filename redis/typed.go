@@ -113,11 +113,7 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
 	}
-	err := c.route(ctx, call)
-	if err != nil {
-		return c.fallBack(ctx, call, err)
-	}
-	return nil
+	return c.routeOrFallBack(ctx, call)
 }
 
 func (c *commands) route(ctx context.Context, call *typedCall) error {
@@ -140,16 +136,29 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 
 // Test servers such as miniredis lack some commands and options that typed methods add on their own.
 
-// fallBack sends an equivalent of a call that failed with err for that reason. It returns err if
-// there is none, or the server lacks that too.
-func (c *commands) fallBack(ctx context.Context, call *typedCall, err error) error {
-	if lacksCommand(err) && call.cmd.entry.HasOlder {
+// mayFallBack reports whether a typed method chose the command, and has an equivalent for it.
+func (c *typedCall) mayFallBack() bool {
+	_, raw := c.result.(*Result[Reply]) // from Pipeline.Do
+	return c.cmd.entry.HasOlder && !raw
+}
+
+// routeOrFallBack sends call, and then its equivalent if the server lacks the command or an option.
+// It returns the first error if the server lacks both commands.
+func (c *commands) routeOrFallBack(ctx context.Context, call *typedCall) error {
+	if !call.mayFallBack() {
+		return c.route(ctx, call)
+	}
+	left := startTimeout(&call.cmd)
+	err := c.route(ctx, call)
+	if lacksCommand(err) {
 		call.useOlder()
+		left.update()
 		if next := c.route(ctx, call); !lacksCommand(next) {
 			err = next
 		}
 	}
 	if e, ok := errors.AsType[*ServerError](err); ok && e.Message == "syntax error" && call.dropGeoHash() {
+		left.update()
 		return c.route(ctx, call)
 	}
 	return err
@@ -173,10 +182,7 @@ func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 	var lacks bool
 	var began time.Time
 	for _, cmd := range cmds {
-		if !cmd.entry.HasOlder || !strings.HasPrefix(cmd.entry.Word, "HP") {
-			continue
-		}
-		if _, raw := cmd.call.result.(*Result[Reply]); raw { // from Pipeline.Do
+		if !cmd.entry.HasOlder || !strings.HasPrefix(cmd.entry.Word, "HP") || !cmd.call.mayFallBack() {
 			continue
 		}
 		if cmd.entry != asked {
@@ -202,33 +208,40 @@ func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
 	return nil
 }
 
-// connectedNode returns a node of the target that has had a connection, or nil. It waits for the
-// first one within the limits of cmd, except in a cluster, where the other shards need that time.
+// connectedNode returns the node for cmd once the client has completed a handshake, which shows what
+// the servers lack. It waits for that within the limits of cmd. It returns nil for a custom Doer.
 func (c *commands) connectedNode(ctx context.Context, cmd *Cmd) (*node, error) {
-	if conn, ok := c.doer.(*Conn); ok {
-		return conn.node, nil
-	} else if c.shared == nil {
+	var target *core
+	switch conn, _ := c.doer.(*Conn); {
+	case c.shared != nil:
+		target = c.shared.core
+	case conn == nil:
 		return nil, nil
+	case conn.unbound == nil:
+		return conn.node, nil
+	default:
+		target = &conn.unbound.core
 	}
-	n := c.shared.likelyNode(cmd)
+	if r := target.router; r != nil {
+		if !r.hasTopology() {
+			ctx, cancel := limitsOf(cmd).Apply(ctx)
+			defer cancel()
+			if err := r.awaitTopology(ctx); err != nil {
+				return nil, err
+			}
+		}
+		return r.likelyNode(cmd), nil
+	}
+	n := target.node
 	select {
 	case <-n.engine.Ready():
 		return n, nil
 	default:
 	}
-	var err error
-	standalone := c.shared.node == n
-	switch {
-	case cmd.timeout <= 0 && !cmd.fast:
-		err = n.engine.Ping(ctx)
-	case standalone:
-		ping := Ping()
-		ping.timeout, ping.fast = cmd.timeout, cmd.fast
-		err = n.engine.Do(ctx, ping)
-	default:
-		return nil, nil
-	}
-	if standalone && (errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout)) {
+	ping := Ping()
+	ping.timeout, ping.fast = cmd.timeout, cmd.fast
+	err := n.engine.Do(ctx, ping)
+	if errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout) || err != nil && ctx.Err() != nil {
 		return nil, failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return n, nil

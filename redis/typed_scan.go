@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // ScanArgs are the options of the scan iterators.
@@ -149,14 +150,19 @@ type iterationDoer struct {
 	it *iteration
 }
 
-func (d iterationDoer) Do(ctx context.Context, cmd fdengine.Command) error {
+func (d iterationDoer) Do(ctx context.Context, cmd fdengine.Command) (err error) {
 	switch d.Doer.(type) {
 	case *fdengine.Engine, *fdengine.Stream:
 	default:
 		return d.Doer.Do(ctx, cmd)
 	}
+	l := limitsOf(cmd)
+	ctx, cancel := failure.Within(ctx, l.Timeout)
+	defer cancel()
+	defer func() { err = failure.Timed(ctx, err) }()
 	check := func(first bool) error {
 		info := Build("INFO").Arg("server")
+		info.fast = l.FailFast
 		if err := d.Doer.Do(ctx, info); fdengine.FateOf(err) != fdengine.Answered {
 			return err
 		}

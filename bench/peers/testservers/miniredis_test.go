@@ -56,17 +56,48 @@ func TestFieldExpiry(t *testing.T) {
 		"Watch": func(c *redis.Client, ttl time.Duration) error {
 			return c.Watch(bg, func(tx *redis.Conn) error { return queue(tx.TxPipeline(), ttl) }, "h")
 		},
+		"Lend": func(c *redis.Client, ttl time.Duration) error {
+			conn, err := c.Lend(bg)
+			require.NoError(t, err)
+			defer conn.Close()
+			return queue(conn.Pipeline(), ttl)
+		},
+		"Doer": func(c *redis.Client, ttl time.Duration) error {
+			return queue(redis.Typed(struct{ redis.Doer }{c}).Pipeline(), ttl)
+		},
 	} {
 		for ttl, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, 1500 * time.Millisecond: 2 * time.Second} {
-			m := miniredis.RunT(t)
-			m.HSet("h", "f", "v")
-			require.NoError(t, expire(connect(t, redis.Options{Addr: m.Addr()}), ttl), name)
-			m.FastForward(want - time.Millisecond)
-			require.Equal(t, "v", m.HGet("h", "f"), name)
-			m.FastForward(time.Millisecond)
-			require.Empty(t, m.HGet("h", "f"), name)
+			for mode, open := range modes {
+				m := miniredis.RunT(t)
+				m.HSet("h", "f", "v")
+				c, err := open(redis.Options{Addr: m.Addr()})
+				require.NoError(t, err)
+				require.NoError(t, errors.Join(expire(c, ttl), c.Close()), "%s %s", mode, name)
+				<-c.Done()
+				m.FastForward(want - time.Millisecond)
+				require.Equal(t, "v", m.HGet("h", "f"), name)
+				m.FastForward(time.Millisecond)
+				require.Empty(t, m.HGet("h", "f"), name)
+			}
 		}
 	}
+}
+
+var modes = map[string]func(redis.Options) (*redis.Client, error){
+	"New": redis.New, "NewCluster": redis.NewCluster,
+	"Open": func(o redis.Options) (*redis.Client, error) { return redis.Open(bg, o) },
+}
+
+// miniredis runs the rest of a transaction after it has refused a command.
+func TestTransactionNamesAMissingCommand(t *testing.T) {
+	p := connect(t, redis.Options{Addr: miniredis.RunT(t).Addr()}).TxPipeline()
+	before, missing, after := p.Incr("n"), p.Do("LCS", "a", "b"), p.Incr("n")
+	var failed *redis.TxError
+	require.ErrorAs(t, p.Exec(bg), &failed)
+	require.Equal(t, 1, failed.Index)
+	require.False(t, failed.Aborted)
+	require.ErrorContains(t, missing.Err(), "unknown command `LCS`")
+	require.Equal(t, []int64{1, 2}, []int64{before.Val(), after.Val()})
 }
 
 func errOf[T any](_ T, err error) error { return err }
