@@ -124,13 +124,16 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if e.Rescue == command.Interrupts && r.shards.Load().Covered() == 0 {
-		if _ = r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // busy seeds give no slot map
+		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // busy seeds give no slot map
 			one := b.copyOfCmd()
 			if err := r.options.gate(ctx, one); err != nil {
 				return nil, err
 			}
 			if answered, err := r.any().sendDirect(ctx, r.options.seeds(), one); answered {
 				return one.reply, err
+			}
+			if outage != nil && ctx.Err() != nil {
+				return nil, failure.Interrupted(ctx, outage)
 			}
 		}
 	}

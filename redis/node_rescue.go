@@ -20,6 +20,7 @@ func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 	defer cancel()
 	defer func() { err = failure.Timed(ctx, err) }()
 	var addrs []string
+	var outage error
 	interrupts := cmd.entry.Rescue == command.Interrupts
 	conn, maxAge := n.pool.conn.Load(), n.options.maxAge()
 	mustDial := conn == nil || maxAge > 0 && time.Since(conn.Created()) >= maxAge
@@ -31,14 +32,17 @@ func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 		}
 		addrs = []string{conn.Addr()}
 	case interrupts || mustDial && !n.discovers(): // otherwise the server may no longer be the primary
-		err := n.engine.Do(ctx, failingFast{cmd})
-		if fdengine.FateOf(err) != carry.NotSent || !errors.Is(err, fdengine.ErrUnavailable) {
-			return err
+		outage = n.engine.Do(ctx, failingFast{cmd})
+		if fdengine.FateOf(outage) != carry.NotSent || !errors.Is(outage, fdengine.ErrUnavailable) || ctx.Err() != nil {
+			return outage
 		}
-		addrs = n.refusingAddrs(err, interrupts)
+		addrs = n.refusingAddrs(outage, interrupts)
 	}
 	if answered, err := n.sendDirect(ctx, addrs, cmd); answered {
 		return err
+	}
+	if outage != nil && ctx.Err() != nil {
+		return failure.Interrupted(ctx, outage)
 	}
 	return n.engine.Do(ctx, cmd)
 }

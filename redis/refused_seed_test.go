@@ -26,8 +26,10 @@ func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
 		},
 	}
 	calls := map[string]func(context.Context, *Client) error{
-		"Do":       func(ctx context.Context, c *Client) error { return c.Do(ctx, Get("k")) },
-		"Blocking": func(ctx context.Context, c *Client) error { return c.Blocking(ctx, NewCmd("BLPOP", "k", 0)) },
+		"Do":         func(ctx context.Context, c *Client) error { return c.Do(ctx, Get("k")) },
+		"Blocking":   func(ctx context.Context, c *Client) error { return c.Blocking(ctx, NewCmd("BLPOP", "k", 0)) },
+		"HExpire":    func(ctx context.Context, c *Client) error { return c.Pipelined(ctx, expireField) },
+		"ScriptKill": func(ctx context.Context, c *Client) error { return c.ScriptKill(ctx) },
 	}
 	limits := []struct{ ctx, outage, dial time.Duration }{
 		{ctx: time.Hour}, {ctx: time.Second}, {ctx: time.Hour, outage: time.Second},

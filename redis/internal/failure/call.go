@@ -60,6 +60,12 @@ func Unavailable(e *fdengine.CallError, why error) error {
 	return e
 }
 
+// Interrupted returns the error of an unsent command whose ctx ended while it tried to get around an
+// outage. It keeps the cause of that outage, such as a refused password.
+func Interrupted(ctx context.Context, outage error) error {
+	return Unavailable(Canceled(ctx, carry.NotSent), WithFate(ctx, carry.NotSent, outage).Cause)
+}
+
 // WithFate turns the error of an auxiliary request into that of the caller's command. It keeps the
 // class and cause, and drops the request's own fate.
 func WithFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
