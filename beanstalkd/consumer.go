@@ -155,7 +155,12 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
 	case <-expired:
-		return fail(ErrTimedOut)
+		select {
+		case c.turn <- struct{}{}: // the last poll of a reserve starts at its timeout
+			defer func() { <-c.turn }()
+		default:
+			return fail(ErrTimedOut)
+		}
 	case <-ctx.Done():
 	case <-c.ctx.Done():
 	}

@@ -56,8 +56,12 @@ func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, e
 			return job, err
 		}
 		if step == 0 {
+			pause := c.ping
+			if !until.IsZero() {
+				pause = min(pause, time.Until(until))
+			}
 			select {
-			case <-time.After(c.ping):
+			case <-time.After(pause):
 			case <-ctx.Done():
 			case <-c.ctx.Done():
 			}

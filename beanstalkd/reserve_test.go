@@ -148,6 +148,28 @@ func TestPingsKeepAJobBehindABalancer(t *testing.T) {
 	}
 }
 
+// Polling ends at the timeout, and finds a job that arrived during the last pause.
+func TestPollingReserveEndsAtItsTimeout(t *testing.T) {
+	var readyAt time.Time
+	script := func(r request) string {
+		if time.Now().Before(readyAt) {
+			return emptyTube(r)
+		}
+		return oneJob(r)
+	}
+	bubble(t, script, func(t *testing.T, s *fake) {
+		readyAt = time.Now().Add(1950 * time.Millisecond)
+		c := s.consumer(t, func(o *Options) { o.Engine.PingEvery = 900 * time.Millisecond })
+		defer end(t, c)
+		for _, want := range []error{ErrTimedOut, nil} {
+			began := time.Now()
+			_, err := c.ReserveWithTimeout(bg, time.Second)
+			require.ErrorIs(t, err, want)
+			require.Equal(t, time.Second, time.Since(began))
+		}
+	})
+}
+
 func TestConsumerSendsNoPingsByDefault(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
