@@ -18,7 +18,8 @@ import (
 // more. Its fate, by fdengine.FateOf, says what became of the command: NotSent when the connection was
 // gone before; MaybeExecuted when it died meanwhile, so that the job may have been deleted, or may come
 // again. No command for a job ever goes out on another connection than that which reserved it.
-// Once the same Consumer has reserved the job again, only the new Job acts on it.
+// Once the same Consumer has reserved the job again, only the new Job acts on it. Only [Job.Delete]
+// can succeed after the reservation has ended.
 type Job struct {
 	ID   uint64
 	Body []byte // the caller's
@@ -30,7 +31,10 @@ type Job struct {
 // else. It is not closed when the time to run is over, which only the server sees.
 func (j *Job) Lost() <-chan struct{} { return j.held.session.ctx.Done() }
 
-// Delete removes the job: it is done.
+// Delete removes the job. Because the work is done, it also succeeds after the time to run, Release
+// or Bury, even if another worker has since released or buried the job. It returns
+// ErrReservationLost if the job is gone, another worker holds it, this Consumer has reserved it
+// again, or the connection is lost.
 func (j *Job) Delete(ctx context.Context) error { return j.do(ctx, Delete(j.ID)) }
 
 // Release gives the job back with a new priority, to be reserved again after delay, in whole seconds,

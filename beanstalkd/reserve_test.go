@@ -202,6 +202,39 @@ func TestStaleJobCannotActOnANewReservationOfItsConsumer(t *testing.T) {
 	require.NoError(t, current.Delete(bg))
 }
 
+// Delete removes a job that no other worker holds, even after its reservation has ended.
+func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
+	t.Parallel()
+	srv := testserver.StartBeanstalkd(t)
+	witness := testserver.AskTubes(t, srv.Addr())
+	client, c, other := realClient(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
+	reserve := func(ttr time.Duration) *Job {
+		id, err := client.Put(bg, &Put{TTR: ttr})
+		require.NoError(t, err)
+		job, err := c.ReserveJob(bg, id)
+		require.NoError(t, err)
+		return job
+	}
+	released, buried, overrun := reserve(time.Hour), reserve(time.Hour), reserve(time.Second)
+	require.NoError(t, released.Release(bg, 0, time.Hour))
+	require.NoError(t, buried.Bury(bg, 0))
+	require.Eventually(t, func() bool {
+		return c.Do(bg, ListTubeUsed()) == nil && strings.Contains(witness.Ask("stats-job %d", overrun.ID), "state: ready")
+	}, time.Minute, 20*time.Millisecond)
+	current, err := other.ReserveJob(bg, overrun.ID)
+	require.NoError(t, err)
+	require.ErrorIs(t, overrun.Delete(bg), ErrReservationLost, "another worker holds it")
+	require.NoError(t, current.Bury(bg, 0))
+
+	for _, job := range []*Job{released, buried, overrun} {
+		for _, err := range []error{job.Touch(bg), job.Release(bg, 0, 0), job.Bury(bg, 0)} {
+			require.ErrorIs(t, err, ErrReservationLost)
+		}
+		require.NoError(t, job.Delete(bg))
+		require.Contains(t, witness.Ask("stats-job %d", job.ID), "NOT_FOUND")
+	}
+}
+
 func TestDiscardedJobsAreNotRemembered(t *testing.T) {
 	s, cmd := new(session), newCmd("reserve")
 	kept := s.track(cmd, nil, nil)
