@@ -33,7 +33,7 @@ import (
 //
 // What is not understood is an error. Errors never quote the URL, which may hold a password.
 func ParseURL(s string) (Options, error) {
-	s, more := cutHosts(s)
+	s, userinfo, more := cutHosts(s)
 	u, err := url.Parse(s)
 	if err != nil {
 		return Options{}, errors.New("redis: URL cannot be parsed, it must be like redis://host:port")
@@ -57,6 +57,9 @@ func ParseURL(s string) (Options, error) {
 		severalURLs := more != nil && strings.HasPrefix(u.Path, "//") || strings.Contains(db, ",")
 		if severalURLs || notIP != nil && strings.ContainsAny(host, ":;") {
 			return Options{}, errors.New("redis: URL: write several servers as redis://host:port,host:port/db, and an IPv6 address in brackets")
+		}
+		if repeatsCredentials(userinfo) {
+			return Options{}, errors.New("redis: URL: give the credentials once, as in redis://user:password@host:port,host:port; write an @ in a password as %40")
 		}
 		if q := u.Query(); q.Has("addr") || q.Has("master_name") || more != nil {
 			if more != nil && (u.Hostname() == "" || slices.Contains(more, "")) {
@@ -92,17 +95,34 @@ func ParseURL(s string) (Options, error) {
 	return o, o.Validate()
 }
 
-// cutHosts removes all hosts but the first from a URL, and returns them.
-func cutHosts(s string) (single string, more []string) {
+// cutHosts removes all hosts but the first from a URL, and returns them. userinfo is the text before
+// the hosts, with its escapes and its final @.
+func cutHosts(s string) (single, userinfo string, more []string) {
 	_, rest, _ := strings.Cut(s, "://")
 	end := strings.IndexAny(rest+"/", "/?#")
-	hosts := rest[strings.LastIndexByte(rest[:end], '@')+1 : end]
-	_, others, several := strings.Cut(hosts, ",")
+	userinfo = rest[:strings.LastIndexByte(rest[:end], '@')+1]
+	_, others, several := strings.Cut(rest[len(userinfo):end], ",")
 	if !several {
-		return s, nil
+		return s, userinfo, nil
 	}
 	end += len(s) - len(rest)
-	return s[:end-len(others)-1] + s[end:], strings.Split(strings.ReplaceAll(others, "%25", "%"), ",")
+	return s[:end-len(others)-1] + s[end:], userinfo, strings.Split(strings.ReplaceAll(others, "%25", "%"), ",")
+}
+
+// repeatsCredentials reports whether userinfo is the start of a list with credentials before each
+// host. A password may contain @ and commas, so it takes the same credentials after a comma, or the
+// same user after "@host:port,".
+func repeatsCredentials(userinfo string) bool {
+	first, rest, _ := strings.Cut(userinfo, "@")
+	user, _, hasUser := strings.Cut(first, ":")
+	addr, next, _ := strings.Cut(rest, ",")
+	_, port, _ := net.SplitHostPort(addr)
+	return first != "" && strings.HasSuffix(rest, ","+first+"@") || hasUser && isPort(port) && strings.HasPrefix(next, user+":")
+}
+
+func isPort(text string) bool {
+	_, err := strconv.ParseUint(text, 10, 16)
+	return err == nil
 }
 
 // parameters are what a query may have.

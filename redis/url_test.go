@@ -92,3 +92,22 @@ func TestURLWithListOfHosts(t *testing.T) {
 		require.NotContains(t, err.Error(), "secret")
 	}
 }
+
+func TestURLWithCredentialsPerHostIsRefused(t *testing.T) {
+	for _, text := range []string{
+		"redis://u:secret@a:1,u:secret@b:2", "redis://:secret@a,:secret@b", "rediss://secret@a:1,secret@b:2/3",
+		"redis://u:secret1@a:1,u:secret2@b:2,u:secret3@c:3", "redis://u:secret@x@a:1,u:secret@x@b:2",
+	} {
+		_, err := ParseURL(text)
+		require.ErrorContains(t, err, "redis://user:password@host:port,host:port", text)
+		require.NotContains(t, err.Error(), "secret")
+	}
+	for written, want := range map[string]string{
+		"p@w": "p@w", "p@a,b": "p@a,b", "p,w@a:1": "p,w@a:1", "p@a:1,w": "p@a:1,w", "p@a:1,v:w": "p@a:1,v:w",
+		"p@a:x,u:w": "p@a:x,u:w", "p%40a:1,u:p": "p@a:1,u:p",
+	} {
+		o, err := ParseURL("redis://u:" + written + "@b:2")
+		require.NoError(t, err, written)
+		require.Equal(t, []string{want, "b:2"}, []string{o.Password, o.Addr})
+	}
+}
