@@ -62,8 +62,8 @@ func ParseURL(s string) (Options, error) {
 			return Options{}, errors.New("redis: URL: give the credentials once, as in redis://user:password@host:port,host:port; write an @ in a password as %40")
 		}
 		if q := u.Query(); q.Has("addr") || q.Has("master_name") || more != nil {
-			if more != nil && (u.Hostname() == "" || slices.Contains(more, "")) {
-				return Options{}, errors.New("redis: URL: a host is empty; write redis://host:port,host:port")
+			if more != nil && (u.Hostname() == "" || slices.ContainsFunc(more, lacksHost)) {
+				return Options{}, errors.New("redis: URL: a host is missing; write redis://host:port,host:port")
 			}
 			if u.Port() != "" {
 				host = o.Addr // else it depends on what they are
@@ -119,6 +119,9 @@ func repeatsCredentials(userinfo string) bool {
 	_, port, _ := net.SplitHostPort(addr)
 	return first != "" && strings.HasSuffix(rest, ","+first+"@") || hasUser && isPort(port) && strings.HasPrefix(next, user+":")
 }
+
+// lacksHost reports whether an element of a list of servers is empty or only a port.
+func lacksHost(addr string) bool { return addr == "" || isPort(strings.TrimPrefix(addr, ":")) }
 
 func isPort(text string) bool {
 	_, err := strconv.ParseUint(text, 10, 16)

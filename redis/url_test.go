@@ -54,6 +54,7 @@ func TestMisspelledListOfHostsIsRefused(t *testing.T) {
 	for _, text := range []string{
 		"redis://a:7000;b:7001", "redis://a;b", "redis://a:7000:7001", "redis://::1",
 		"redis://a:7000,redis://b:7001", "redis://:secret@a:7000,rediss://:secret@b:7001", "redis://a:7000/0,b:7001/0",
+		"redis://a:7000,7001", "redis://:secret@a:7000,b:7001,7002/0", "redis://a:7000,:7001",
 	} {
 		_, err := ParseURL(text)
 		require.ErrorContains(t, err, "redis://host:port,host:port", text)
