@@ -31,7 +31,7 @@ type codec struct {
 	wasPlain bool
 	// oneWay means that earlier releases stored text for which t has no unmarshal method.
 	oneWay bool
-	// names has the values of an enum by that text.
+	// names has the values of an enum by that text, or by its bytes if it has only MarshalBinary.
 	names map[string]reflect.Value
 }
 
@@ -67,7 +67,7 @@ func newCodec(t reflect.Type) *codec {
 	wasPlain := scalar && !forms[0].byValue
 
 	if c.oneWay = text.byValue && text.marshal != nil && text.unmarshal == nil; c.oneWay && (zero.CanInt() || zero.CanUint()) {
-		c.names = enumNames(c.t, text)
+		c.names = enumNames(c.t, text, 256)
 	}
 	// A form that can be read back goes before one that cannot.
 	if !forms[0].complete() && (forms[1].complete() || forms[0].marshal == nil && forms[1].marshal != nil) {
@@ -90,14 +90,17 @@ func newCodec(t reflect.Type) *codec {
 	// it. ScanRedis is meant for the plain form then.
 	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
 	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
+	if zero.CanUint() && c.write == binary && len(c.read) == 0 {
+		c.names = enumNames(c.t, binary, 255) // the method may keep only the low byte
+	}
 	return c
 }
 
 // enumNames inverts the marshal method of an integer type for the values from 0 to 255. It leaves out
-// a name that several of them, or 256, have.
-func enumNames(t reflect.Type, f *form) map[string]reflect.Value {
+// a name that several values from 0 to last have.
+func enumNames(t reflect.Type, f *form, last int) map[string]reflect.Value {
 	names, seen := map[string]reflect.Value{}, map[string]bool{}
-	for n := range 257 {
+	for n := range last + 1 {
 		p := reflect.New(t)
 		if parsePlain(p.Elem(), strconv.Itoa(n)) != nil {
 			break
@@ -146,8 +149,11 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 	}
 	if !c.wasPlain {
 		data, err := c.write.marshal(v.Addr())
-		if named, ok := c.names[string(data)]; ok && !named.Equal(v) {
-			return v.Interface().(encoding.TextMarshaler).MarshalText() // data is the name of another value
+		if named, ok := c.names[string(data)]; ok && !named.Equal(v) { // data is the name of another value
+			if !c.oneWay {
+				return plain(v), nil
+			}
+			return v.Interface().(encoding.TextMarshaler).MarshalText()
 		}
 		return data, err
 	}

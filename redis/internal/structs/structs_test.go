@@ -36,6 +36,8 @@ type (
 	writesName int    // only MarshalText
 	namedByte  uint8  // MarshalText that looks like its binary form, and both binary methods
 	writesOnly string // only MarshalText
+	writesByte uint8  // only MarshalBinary
+	writesLow  uint   // only MarshalBinary, of its low byte
 	flag       bool
 	blob       []byte
 	ptrPoint   struct{ X, Y int32 } // binary, by pointer
@@ -66,6 +68,9 @@ func (v writesName) MarshalText() ([]byte, error)   { return []byte(colorNames[v
 func (v namedByte) MarshalText() ([]byte, error)    { return fmt.Append(nil, uint8(v)), nil }
 func (v namedByte) MarshalBinary() ([]byte, error)  { return []byte{byte(v)}, nil }
 func (v *namedByte) UnmarshalBinary(b []byte) error { *v = namedByte(b[0]); return nil }
+
+func (v writesByte) MarshalBinary() ([]byte, error) { return []byte{byte(v)}, nil }
+func (v writesLow) MarshalBinary() ([]byte, error)  { return []byte{byte(v)}, nil }
 
 func (v *ptrHex) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%x", uint16(*v)), nil }
 func (v *ptrHex) UnmarshalText(b []byte) error {
@@ -144,6 +149,7 @@ var fieldValues = []func(r *rand.Rand) (value, old any){
 	},
 	func(r *rand.Rand) (any, any) { n := int8(r.Int()); return byteEnum(n), n },
 	func(r *rand.Rand) (any, any) { n := byte(r.Int()); return byteCount(n), []byte{n} },
+	func(r *rand.Rand) (any, any) { n := byte(r.Int()); return writesByte(n), []byte{n} },
 	func(r *rand.Rand) (any, any) { n := 40 + r.IntN(30); return ptrCount(n), n },
 	func(r *rand.Rand) (any, any) { n := r.IntN(5); return ptrColor(n), n },
 	func(r *rand.Rand) (any, any) { n := r.IntN(3); return readsNames(n), n },
@@ -238,6 +244,11 @@ func TestStoredFormsOfFields(t *testing.T) {
 		others []string // as go-redis or other programs store it
 	}{
 		{byteEnum(2), "2", []string{"\x02"}},
+		{writesByte(50), "2", nil},
+		{writesByte(2), "\x02", nil},
+		{writesByte(200), "\xc8", []string{"200"}},
+		{writesLow(0), "\x00", nil},
+		{writesLow(258), "258", nil},
 		{ptrColor(1), "green", []string{"1"}},
 		{ptrHex(16), "16", nil},
 		{ptrHex(26), "1a", []string{"26"}},
