@@ -166,6 +166,29 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 
 // decode sets v, an addressable c.t, to the value that text stands for.
 func (c *codec) decode(v reflect.Value, text string) error {
+	err := c.decodeForms(v, text)
+	if err == nil || c.oneWay || c.write == nil || !c.write.complete() || !v.CanInt() && !v.CanUint() && !v.CanFloat() {
+		return err
+	}
+	// Maps and argument lists store the bare number. Accept it if it is a valid value, unless the
+	// marshaled form is a number too, which may have another unit.
+	number, ok := exactPlain(c.t, text)
+	if !ok {
+		return err
+	}
+	name, ok := c.write.try(number.Addr())
+	if _, notNumber := strconv.ParseFloat(name, 64); !ok || notNumber == nil {
+		return err
+	}
+	if back, exact, _ := c.write.guess(c.t, name); !exact || !back.Elem().Equal(number) {
+		return err
+	}
+	v.Set(number)
+	return nil
+}
+
+// decodeForms is decode for the forms in which a struct field may have been stored.
+func (c *codec) decodeForms(v reflect.Value, text string) error {
 	isText := c.t.Kind() == reflect.String
 	if named, ok := c.names[text]; ok {
 		v.Set(named)

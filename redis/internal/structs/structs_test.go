@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/big"
 	"math/rand/v2"
 	"net"
@@ -324,4 +325,56 @@ func TestValuesThatWouldChangeAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, "needs a method UnmarshalText")
 	_, err = readHash(reflect.TypeFor[oneWay](), map[string]string{"c": "pink"})
 	require.ErrorContains(t, err, "no such color")
+}
+
+// holder is a struct with one field of any type.
+type holder[T any] struct {
+	V T `redis:"v"`
+}
+
+// readValue reads text into a field of type T.
+func readValue[T any](text string) (T, error) {
+	var h holder[T]
+	err := Scan(reflect.ValueOf(&h).Elem(), map[string]string{"v": text})
+	return h.V, err
+}
+
+type (
+	color   int     // names, by value
+	tenths  int     // text that is another number, by value
+	percent float64 // only MarshalText, which is another number, and both binary methods
+)
+
+func (v percent) MarshalText() ([]byte, error)   { return fmt.Append(nil, float64(100*v)), nil }
+func (v percent) MarshalBinary() ([]byte, error) { return binary.Append(nil, binary.BigEndian, v) }
+func (v *percent) UnmarshalBinary(b []byte) error {
+	_, err := binary.Decode(b, binary.BigEndian, v)
+	return err
+}
+
+func (v color) MarshalText() ([]byte, error)  { return []byte(colorNames[v]), nil }
+func (v *color) UnmarshalText(b []byte) error { return (*ptrColor)(v).UnmarshalText(b) }
+func (v tenths) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%d.%d", v/10, v%10), nil }
+func (v *tenths) UnmarshalText(b []byte) error {
+	var whole, part tenths
+	_, err := fmt.Sscanf(string(b), "%d.%d", &whole, &part)
+	*v = 10*whole + part
+	return err
+}
+
+// A map or an argument list stores the bare number of a type with MarshalText.
+func TestBareNumberIsReadIfUnambiguous(t *testing.T) {
+	level, err := readValue[slog.Level](textOf(slog.LevelWarn))
+	require.NoError(t, err)
+	require.Equal(t, slog.LevelWarn, level)
+	c, err := readValue[*color](textOf(color(2)))
+	require.NoError(t, err)
+	require.Equal(t, color(2), *c)
+
+	_, err = readValue[color]("7")
+	require.ErrorContains(t, err, "no such color")
+	_, err = readValue[tenths]("15")
+	require.Error(t, err, "it may be 1.5 or 15.0")
+	_, err = readValue[percent]("300")
+	require.Error(t, err, "earlier releases stored 3 like this")
 }
