@@ -33,6 +33,9 @@ type codec struct {
 	oneWay bool
 	// names has the values of an enum by that text, or by its bytes if it has only MarshalBinary.
 	names map[string]reflect.Value
+	// added has the indexes of the fields that t adds to an embedded marshaler, if t has both forms.
+	// The methods of write may then be promoted ones, which do not know those fields.
+	added [][]int
 }
 
 const maxPointers = 8 // a pointer type may refer to itself
@@ -93,6 +96,9 @@ func newCodec(t reflect.Type) *codec {
 	if zero.CanUint() && c.write == binary && len(c.read) == 0 {
 		c.names = enumNames(c.t, binary, 255) // the method may keep only the low byte
 	}
+	if !scans && text.complete() && binary.complete() {
+		c.added = addedFields(c.t, nil)
+	}
 	return c
 }
 
@@ -149,6 +155,9 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 	}
 	if !c.wasPlain {
 		data, err := c.write.marshal(v.Addr())
+		if err == nil && c.added != nil {
+			return c.keepAdded(v, string(data))
+		}
 		if named, ok := c.names[string(data)]; ok && !named.Equal(v) { // data is the name of another value
 			if !c.oneWay {
 				return plain(v), nil
@@ -209,7 +218,7 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 	// Methods often accept more spellings than they produce, but those are printable.
 	if len(c.read) > 1 && !exact && (err != nil || !printable(text) || c.wasPlain && isText || c.write != nil && !c.writesText(p)) {
 		other, otherExact, otherErr := c.read[1].guess(c.t, text)
-		if otherExact || err != nil && otherErr == nil && c.read[1].marshal == nil {
+		if otherExact || err != nil && otherErr == nil && (c.read[1].marshal == nil || c.added != nil) {
 			p, exact, err = other, otherExact, nil
 		}
 	}

@@ -3,6 +3,7 @@ package structs
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -377,4 +378,68 @@ func TestBareNumberIsReadIfUnambiguous(t *testing.T) {
 	require.Error(t, err, "it may be 1.5 or 15.0")
 	_, err = readValue[percent]("300")
 	require.Error(t, err, "earlier releases stored 3 like this")
+}
+
+// These types embed a marshaler, add a field, and declare only one of the two forms.
+type (
+	notedTime struct {
+		time.Time
+		Note string
+	}
+	notedText struct { // its own methods have pointer receivers
+		time.Time
+		note string
+	}
+	notedWord struct { // the promoted UnmarshalText accepts anything
+		word
+		Note string
+	}
+	word string
+)
+
+func (v notedTime) MarshalBinary() ([]byte, error) { return json.Marshal([]any{v.Time, v.Note}) }
+func (v *notedTime) UnmarshalBinary(b []byte) error {
+	return json.Unmarshal(b, &[]any{&v.Time, &v.Note})
+}
+func (v *notedText) MarshalText() ([]byte, error) { // different each time
+	return json.Marshal([]any{v.Time, v.note, rand.Int()})
+}
+func (v *notedText) UnmarshalText(b []byte) error  { return json.Unmarshal(b, &[]any{&v.Time, &v.note}) }
+func (v notedWord) MarshalBinary() ([]byte, error) { return json.Marshal([]any{v.word, v.Note}) }
+func (v *notedWord) UnmarshalBinary(b []byte) error {
+	return json.Unmarshal(b, &[]any{&v.word, &v.Note})
+}
+func (v word) MarshalText() ([]byte, error)  { return []byte(v), nil }
+func (v *word) UnmarshalText(b []byte) error { *v = word(b); return nil }
+
+// requireRoundTrip checks that a struct reads back unchanged, and returns its hash.
+func requireRoundTrip(t *testing.T, value any) map[string]string {
+	t.Helper()
+	hash, err := storedHash(value)
+	require.NoError(t, err)
+	back, err := readHash(reflect.TypeOf(value), hash)
+	require.NoError(t, err)
+	require.Equal(t, value, back.Interface())
+	return hash
+}
+
+func TestPromotedMarshalerDropsNoField(t *testing.T) {
+	const released = "1970-01-01T00:00:05Z"
+	at := time.Unix(5, 0).UTC()
+	type wrapped struct{ notedTime }
+	requireRoundTrip(t, holder[notedTime]{notedTime{at, "n"}})
+	requireRoundTrip(t, holder[*wrapped]{&wrapped{notedTime{at, "n"}}})
+	requireRoundTrip(t, holder[notedText]{notedText{at, "n"}})
+	require.Equal(t, released, requireRoundTrip(t, holder[notedTime]{notedTime{Time: at}})["v"])
+
+	type promotedOnly struct {
+		time.Time
+		cached string
+	}
+	hash, err := storedHash(holder[promotedOnly]{promotedOnly{at.In(time.FixedZone("", 0)), "c"}})
+	require.NoError(t, err)
+	require.Equal(t, released, hash["v"])
+
+	_, err = storedHash(holder[notedWord]{notedWord{"w", "n"}})
+	require.ErrorContains(t, err, "would lose its field Note")
 }
