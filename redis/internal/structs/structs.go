@@ -19,6 +19,9 @@ type field struct {
 	omitEmpty bool
 	repeats   bool // an earlier field has the same name
 	codec     *codec
+	// unstored is the reason why the field cannot be stored, if any. It must then be zero, and is
+	// not read.
+	unstored string
 }
 
 var layouts sync.Map // []field by reflect.Type
@@ -31,6 +34,11 @@ func fieldsOf(t reflect.Type) ([]field, error) {
 		return nil, fmt.Errorf("redis: %v is no struct", t)
 	}
 	fields, err := appendFields(nil, []reflect.Type{t}, nil, "")
+	for i, f := range fields {
+		if slices.ContainsFunc(fields, func(outer field) bool { return outer.name == f.name && len(outer.index) < len(f.index) }) {
+			fields[i].unstored = "an outer field has the same name"
+		}
+	}
 	if err == nil {
 		layouts.Store(t, fields)
 	}
@@ -55,7 +63,7 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		case !inline:
 			name = prefix + name
 			repeats := slices.ContainsFunc(fields, func(other field) bool { return other.name == name })
-			fields = append(fields, field{name, at, slices.Contains(options, "omitempty"), repeats, codecOf(f.Type)})
+			fields = append(fields, field{name: name, index: at, omitEmpty: slices.Contains(options, "omitempty"), repeats: repeats, codec: codecOf(f.Type)})
 		case inner.Kind() != reflect.Struct || slices.Contains(path, inner):
 			err = fmt.Errorf("redis: %v.%s is tagged inline, but is no struct or contains itself", t, f.Name)
 		default:
@@ -81,8 +89,11 @@ func Pairs(v reflect.Value) (pairs []any, err error) {
 	fields, err := fieldsOf(v.Type())
 	for _, f := range fields {
 		value, absent := v.FieldByIndexErr(f.index)
-		if absent != nil || f.omitEmpty && value.IsZero() {
+		if absent != nil || (f.omitEmpty || f.unstored != "") && value.IsZero() {
 			continue
+		}
+		if f.unstored != "" {
+			return nil, fmt.Errorf("field %s: the inlined value in %v cannot be stored: %s", f.name, v.Type(), f.unstored)
 		}
 		for range f.codec.pointers {
 			value = reflect.Indirect(value)
@@ -112,7 +123,7 @@ func Scan(v reflect.Value, hash map[string]string) error {
 	fields, err := fieldsOf(v.Type())
 	for _, f := range fields {
 		text, ok := hash[f.name]
-		if !ok {
+		if !ok || f.unstored != "" {
 			continue
 		}
 		target := v

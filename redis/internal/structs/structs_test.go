@@ -443,3 +443,26 @@ func TestPromotedMarshalerDropsNoField(t *testing.T) {
 	_, err = storedHash(holder[notedWord]{notedWord{"w", "n"}})
 	require.ErrorContains(t, err, "would lose its field Note")
 }
+
+// An outer field hides an inlined one of the same name, which must then be zero.
+func TestOuterFieldHidesAnInlinedOne(t *testing.T) {
+	type base struct {
+		ID string `redis:"id"`
+		N  int    `redis:"n"`
+	}
+	type outer struct {
+		base `redis:",inline"`
+		ID   string `redis:"id,omitempty"`
+	}
+	_, err := storedHash(outer{base: base{ID: "a"}})
+	require.ErrorContains(t, err, "an outer field has the same name")
+	require.Equal(t, map[string]string{"id": "b", "n": "1"}, requireRoundTrip(t, outer{base{N: 1}, "b"}))
+	require.Equal(t, map[string]string{"n": "1"}, requireRoundTrip(t, outer{base: base{N: 1}}))
+
+	hash, err := storedHash(struct {
+		Text   string `redis:"v,omitempty"`
+		Number int    `redis:"v,omitempty"`
+	}{Number: 1})
+	require.NoError(t, err, "alternatives on one level")
+	require.Equal(t, map[string]string{"v": "1"}, hash)
+}
