@@ -55,17 +55,25 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
-		inline := slices.Contains(options, "inline") && (name == "" || hasTags(inner))
+		inline, omitEmpty := slices.Contains(options, "inline"), slices.Contains(options, "omitempty")
+		// A value without fields to inline is stored whole. Earlier releases skipped it if the tag
+		// has no name, so its zero value must neither fail nor add to the hash.
+		unnamed := inline && name == "" && !hasTags(inner)
+		if inline = inline && hasTags(inner); unnamed {
+			name, omitEmpty = f.Name, true
+		}
 		switch {
 		case name == "-", name == "" && !inline:
+		case unnamed && !f.IsExported():
+			fields = append(fields, field{name: prefix + name, index: at, unstored: "it needs tags on its fields"})
 		case !f.IsExported() && !(inline && f.Anonymous && f.Type == inner):
 			err = fmt.Errorf("redis: %v.%s has a tag and must be exported for it", t, f.Name)
 		case !inline:
 			name = prefix + name
 			repeats := slices.ContainsFunc(fields, func(other field) bool { return other.name == name })
-			fields = append(fields, field{name: name, index: at, omitEmpty: slices.Contains(options, "omitempty"), repeats: repeats, codec: codecOf(f.Type)})
-		case inner.Kind() != reflect.Struct || slices.Contains(path, inner):
-			err = fmt.Errorf("redis: %v.%s is tagged inline, but is no struct or contains itself", t, f.Name)
+			fields = append(fields, field{name: name, index: at, omitEmpty: omitEmpty, repeats: repeats, codec: codecOf(f.Type)})
+		case slices.Contains(path, inner):
+			err = fmt.Errorf("redis: %v.%s is tagged inline, but contains itself", t, f.Name)
 		default:
 			fields, err = appendFields(fields, append(slices.Clip(path), inner), at, prefix+name)
 		}

@@ -466,3 +466,20 @@ func TestOuterFieldHidesAnInlinedOne(t *testing.T) {
 	require.NoError(t, err, "alternatives on one level")
 	require.Equal(t, map[string]string{"v": "1"}, hash)
 }
+
+// Without a name in the tag, a value that has no fields to inline is stored under its Go name.
+func TestInlineWithoutANameDropsNoValue(t *testing.T) {
+	type point struct{ X int }
+	type event struct {
+		time.Time `redis:",inline"`
+		point     `redis:",inline"`
+		Where     point `redis:",inline"`
+		N         int   `redis:"n"`
+	}
+	require.Equal(t, map[string]string{"Time": "1970-01-01T00:00:05Z", "n": "0"}, requireRoundTrip(t, event{Time: time.Unix(5, 0).UTC()}))
+	require.Equal(t, map[string]string{"n": "1"}, requireRoundTrip(t, event{N: 1}))
+	for _, value := range []event{{Where: point{1}}, {point: point{1}}} {
+		_, err := storedHash(value)
+		require.ErrorContains(t, err, "tags on its fields")
+	}
+}
