@@ -75,7 +75,8 @@ func pairsOf(all any) (pairs []any, err error) {
 // Fields may be text, bytes, numbers, booleans, types with MarshalText and UnmarshalText or their
 // binary counterparts, and pointers to these. A method ScanRedis(string) error replaces the
 // unmarshal method. The tag `redis:",inline"` includes the fields of an embedded or nested struct,
-// and a name before the comma prefixes theirs. docs/REDIS.md lists the stored forms.
+// and a name before the comma prefixes theirs. Any other tag without a name counts as no tag.
+// docs/REDIS.md lists the stored forms.
 //
 // What has no tag, or is not in the hash, stays zero. An error names the field and its value. A
 // hash without fields does not exist: Nil.

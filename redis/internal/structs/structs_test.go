@@ -483,3 +483,19 @@ func TestInlineWithoutANameDropsNoValue(t *testing.T) {
 		require.ErrorContains(t, err, "tags on its fields")
 	}
 }
+
+// As in earlier releases and go-redis, a tag with neither a name nor inline excludes its field.
+func TestTagWithoutANameIsNoTag(t *testing.T) {
+	type record struct {
+		holder[int] `redis:",omitempty"`
+		Misspelled  holder[int] `redis:",inlined"`
+		Name        string      `redis:",omitempty"`
+		N           int         `redis:"n"`
+	}
+	hash, err := storedHash(record{holder[int]{1}, holder[int]{2}, "a", 3})
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"n": "3"}, hash)
+	back, err := readHash(reflect.TypeFor[record](), map[string]string{"v": "1", "Name": "a", "n": "3"})
+	require.NoError(t, err)
+	require.Equal(t, record{N: 3}, back.Interface())
+}
