@@ -152,8 +152,9 @@ var errDown = errors.New("down")
 
 func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
-		fault := errDown
-		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error { return fault }
+		var fault atomic.Pointer[error] // a dial can outlive the call that started it
+		fault.Store(&errDown)
+		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error { return *fault.Load() }
 		c := s.consumer(t, func(o *Options) { o.Engine.MaxOutage = 10 * time.Second })
 		defer end(t, c)
 		start := time.Now()
@@ -169,7 +170,8 @@ func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
 		for _, want := range []error{fdengine.ErrUnavailable, errDown, context.DeadlineExceeded} {
 			require.ErrorIs(t, err, want)
 		}
-		fault, start = pool.Permanent(errDown), time.Now()
+		fault.Store(new(pool.Permanent(errDown)))
+		start = time.Now()
 		_, err = c.Reserve(bg)
 		require.ErrorIs(t, err, errDown)
 		require.Less(t, time.Since(start), 3*time.Second, "it will not heal")
