@@ -61,6 +61,7 @@ type backend struct {
 	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
 	dials      atomic.Int64
 	dialed     sync.Map    // the dialed address of each master, by the remote address
+	servers    serverLog   // of the shared connections
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
@@ -252,6 +253,7 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)
 	server := serverSession(conn)
+	b.servers.note(fmt.Sprint(conn.RemoteAddr()), server)
 	if server.ID != 0 {
 		b.upstream.restoreScripts(ctx, c)
 	}

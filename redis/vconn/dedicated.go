@@ -147,7 +147,7 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 		master, x.asking = nil, false
 		if target := w.redirectTarget(l, v); redirected && target != nil {
 			master, x.asking = target, len(v.Hint.Prefix) > 0
-			w.writes.note(w.backend.client, master)
+			w.writes.note(w.backend, master)
 		}
 	}
 }

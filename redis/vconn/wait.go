@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -23,36 +25,68 @@ const maxWriteTargets = 1024
 type writeLog []writeTarget
 
 type writeTarget struct {
-	client     *redis.Client // of the session
+	backend    *backend // of the session
 	master     *redis.Client
 	connection uint64 // fdengine.Stats.Sessions at the first write
 	moved      uint64 // fdengine.Stats.Moved, likewise
 	renewals   uint64 // fdengine.Stats.Renewals, likewise
 	failures   uint64 // fdengine.Stats.LeaseErrors, likewise
+	switches   uint64 // serverLog.switches, likewise
 	addr       string // empty if there was no connection
+	server     string // behind addr; set by waitTargets
+}
+
+// serverLog tells apart the servers behind one address, as with a balancer, by the address that each
+// reports for itself. It knows nothing of a server that denies CLIENT INFO.
+type serverLog struct {
+	latest   sync.Map      // redis.Session.Server by the remote address
+	switches atomic.Uint64 // how often one of those has changed
+}
+
+func (l *serverLog) note(addr string, s redis.Session) {
+	if s.Addr == "" {
+		return
+	}
+	if old, known := l.latest.Swap(addr, s.Server); known && old != s.Server {
+		l.switches.Add(1)
+	}
+}
+
+// behind returns the server that addr led to last, or "".
+func (l *serverLog) behind(addr string) string {
+	v, _ := l.latest.Load(addr)
+	server, _ := v.(string)
+	return server
 }
 
 // reaches reports whether an engine with these statistics is connected to the server that got the
 // writes: by the same connection, or by renewals of it that each succeeded at once.
 func (t *writeTarget) reaches(s fdengine.Stats) bool {
 	return s.Sessions == t.connection ||
-		s.Sessions-t.connection == s.Renewals-t.renewals && s.LeaseErrors == t.failures && s.Addr == t.addr
+		s.Sessions-t.connection == s.Renewals-t.renewals && s.LeaseErrors == t.failures && s.Addr == t.addr &&
+			t.backend.servers.switches.Load() == t.switches
+}
+
+// isServedBy reports whether l leads to the server of t, as far as that is known.
+func (t *writeTarget) isServedBy(l *link) bool {
+	return (t.addr == "" || t.addr == l.conn.RemoteAddr().String()) &&
+		(t.server == "" || l.server.Addr == "" || t.server == l.server.Server)
 }
 
 func (log writeLog) has(master *redis.Client) bool {
 	return slices.ContainsFunc(log, func(t writeTarget) bool { return t.master == master })
 }
 
-func (log *writeLog) note(client, master *redis.Client) {
+func (log *writeLog) note(b *backend, master *redis.Client) {
 	if len(*log) == maxWriteTargets || log.has(master) {
 		return
 	}
-	s := master.Engine().Stats()
+	switches, s := b.servers.switches.Load(), master.Engine().Stats()
 	if s.State != running {
 		s.Sessions++
 	}
 	*log = append(*log, writeTarget{
-		client: client, master: master, addr: s.Addr,
+		backend: b, master: master, addr: s.Addr, switches: switches,
 		connection: s.Sessions, moved: s.Moved, renewals: s.Renewals, failures: s.LeaseErrors,
 	})
 }
@@ -61,12 +95,12 @@ func (log *writeLog) note(client, master *redis.Client) {
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
-		w.writes.note(w.backend.client, w.held.master)
+		w.writes.note(w.backend, w.held.master)
 	case key != nil || !w.cluster:
-		w.writes.note(w.backend.client, w.masterOf(key))
+		w.writes.note(w.backend, w.masterOf(key))
 	default:
 		for _, master := range w.backend.client.Masters() {
-			w.writes.note(w.backend.client, master)
+			w.writes.note(w.backend, master)
 		}
 	}
 }
@@ -89,16 +123,16 @@ func (w *worker) waitTargets() (targets writeLog, err error) {
 			return nil, errUnconfirmable
 		}
 		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected
-		if t.addr = s.Addr; !w.cluster {
-			t.client, t.master = w.backend.client, w.backend.client
+		if t.addr, t.server = s.Addr, t.backend.servers.behind(s.Addr); !w.cluster {
+			t.backend, t.master = w.backend, w.backend.client
 		}
-		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return other.addr == t.addr }) {
+		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return other.addr == t.addr && other.server == t.server }) {
 			targets = append(targets, t)
 		}
 	}
 	if everywhere {
 		for _, master := range w.backend.client.Masters() {
-			targets.note(w.backend.client, master)
+			targets.note(w.backend, master)
 		}
 	}
 	return targets, nil
@@ -165,7 +199,7 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 		}
 		defer w.release(l)
 	}
-	if t.addr != "" && t.addr != l.conn.RemoteAddr().String() {
+	if !t.isServedBy(l) {
 		return nil, w.failAndClose(errUnconfirmable)
 	}
 	for _, marker := range w.markers(t, command) {
@@ -193,7 +227,7 @@ func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 		markers = append(markers, single("SPUBLISH", name, ""))
 	}
 	for i := range 1 << 17 { // enough to hit any single slot
-		if key := fmt.Sprint(name, ":", i); t.client.MasterOf([]byte(key)) == t.master {
+		if key := fmt.Sprint(name, ":", i); t.backend.client.MasterOf([]byte(key)) == t.master {
 			x := single("SET", key, "", "PX", "1000")
 			x.request, x.spec.Frames = appendRequest(x.request, "DEL", key), 2
 			return append(markers, x)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/faults/proxy"
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
@@ -55,4 +56,28 @@ func TestWaitCoversWritesFromBeforeARenewal(t *testing.T) {
 		c.do([]string{"SET k 1"}, "+OK")
 	}
 	c.do([]string{"WAIT 0 0"}, ":0")
+}
+
+// A balancer sends new connections to another server, which has a replica but not the write.
+func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
+	t.Parallel()
+	first := testserver.StartRedis(t, testserver.RedisOptions{})
+	second, _ := testserver.StartReplicated(t)
+	for _, renew := range []bool{false, true} {
+		balancer, err := proxy.New(first.Addr())
+		require.NoError(t, err)
+		defer balancer.Close()
+		d := &Dialer{ErrorReplies: true}
+		defer d.Close()
+		if renew {
+			d.Options.MaxAge = 100 * time.Millisecond
+		}
+		c := dial(t, d, balancer.Addr())
+		c.do([]string{"GET other", "SET k 1"}, "$-1", "+OK")
+		balancer.SetBackend(second.Addr())
+		for renew && c.ask("EXISTS k") == ":1" {
+			time.Sleep(10 * time.Millisecond)
+		}
+		require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN", "renew: %v", renew)
+	}
 }

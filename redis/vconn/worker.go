@@ -289,7 +289,7 @@ func (w *worker) disconnect() {
 	if b == nil {
 		return
 	}
-	if slices.ContainsFunc(w.writes, func(t writeTarget) bool { return t.client == b.client }) && !slices.Contains(w.written, b) {
+	if slices.ContainsFunc(w.writes, func(t writeTarget) bool { return t.backend == b }) && !slices.Contains(w.written, b) {
 		w.written = append(w.written, b)
 		b.addWriters(1)
 	}
