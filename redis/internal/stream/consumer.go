@@ -82,12 +82,11 @@ func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 
 // choose sets current, or makes progress toward that.
 func (c *Consumer) choose(ctx context.Context) error {
-	// No scan runs during recovery, which could take a reclaimed entry for an unknown one.
-	recovering := c.behind || c.gap.before != ""
-	switch {
-	case len(c.ahead) == 0 && recovering:
+	// Recovery goes before a scan, because it could take a reclaimed entry for an unknown one.
+	switch scan := c.scan.hasTurn(); {
+	case c.recovering() && (scan || len(c.ahead) == 0):
 		return c.recover(ctx)
-	case !recovering && c.scan.hasTurn():
+	case scan:
 		return c.findExpired(ctx)
 	case len(c.ahead) == 0:
 		return c.prefetch(ctx)
@@ -98,7 +97,10 @@ func (c *Consumer) choose(ctx context.Context) error {
 
 func (c *Consumer) advance() { c.current, c.ahead, c.scan.yield = &c.ahead[0], c.ahead[1:], false }
 
-// recover lists entries that are pending for this consumer without its knowledge.
+func (c *Consumer) recovering() bool { return c.behind || c.gap.before != "" }
+
+// recover lists entries that are pending for this consumer without its knowledge. It takes them only
+// once no others wait here.
 func (c *Consumer) recover(ctx context.Context) error {
 	r := Range{From: "(" + c.last, To: "+", Count: c.batch, Consumer: c.name}
 	if c.gap.before != "" {
@@ -109,6 +111,10 @@ func (c *Consumer) recover(ctx context.Context) error {
 		return err
 	}
 	c.joined = true
+	if len(list) > 0 && len(c.ahead) > 0 {
+		c.scan.postpone()
+		return nil
+	}
 	for _, p := range list {
 		c.ahead = append(c.ahead, candidate{Entry: Entry{ID: p.ID}, count: p.Deliveries})
 		c.gap.after = p.ID

@@ -48,6 +48,9 @@ func (s *scan) wait() time.Duration {
 // hasTurn reports whether to look for an expired entry before taking a new one.
 func (s *scan) hasTurn() bool { return !s.yield && s.wait() == 0 && !time.Now().Before(s.yieldUntil) }
 
+// postpone gives the turn to other entries for one interval.
+func (s *scan) postpone() { s.yieldUntil = time.Now().Add(scanEvery) }
+
 // nothingNew ends the turn of new entries early.
 func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 

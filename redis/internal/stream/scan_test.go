@@ -159,6 +159,23 @@ func TestReleaseOvertakesPrefetchedJobs(t *testing.T) {
 	})
 }
 
+// After an error the consumer checks for entries that it does not know of, which must not hold up scans.
+func TestReleaseOvertakesPrefetchedJobsAfterATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1000}).join(t, "a", 1000)
+		w.release(w.reserve())
+		released := time.Now()
+		time.Sleep(200 * time.Millisecond) // the next entry needs a claim
+		ctx, cancel := context.WithCancel(t.Context())
+		w.beforeClaim = cancel
+		_, err := w.c.Next(ctx)
+		require.ErrorIs(t, err, context.Canceled)
+		for ; w.reserve().ID != "1-0"; time.Sleep(100 * time.Millisecond) {
+			require.Less(t, time.Since(released), scanEvery)
+		}
+	})
+}
+
 func TestPassEndsWhileNewJobsKeepFailing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := (&model{length: 1000}).join(t, "a", 1)
