@@ -144,7 +144,9 @@ const closeWait = 5 * time.Second
 
 // Close interrupts Reserve and releases the prefetched entries, which other consumers then get in
 // about a second. An error means that the release failed, and that they get them after the TTR.
-// Reserved jobs can still be completed. Close takes at most 5 s plus Options.CancelWait.
+// If the reply to a read was lost, Close looks for its entries for up to a second, and any that it
+// misses also wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus
+// Options.CancelWait.
 //
 // The consumer is removed from the group once nothing is pending for it, which a script checks
 // atomically. It stays if one of its commands is in doubt, or if the ACL denies EVAL or XGROUP

@@ -254,6 +254,29 @@ func TestConsumerLeavesTheGroupFromAWaitingReserve(t *testing.T) {
 	require.Empty(t, groupMembers(t, admin))
 }
 
+func TestConsumerCloseReleasesTheEntriesOfALostRead(t *testing.T) {
+	_, client := withJobs(t, 3)
+	h := hookable(client)
+	c := consume(t, h, "cut", batchOf(10))
+	ctx, cancel := context.WithCancel(bg)
+	defer cancel()
+	require.NoError(t, c.group.create(bg))
+	h.hooks["XREADGROUP"] = func(run func() error) error {
+		require.NoError(t, run())
+		cancel()
+		return errReplyLost
+	}
+	_, err := c.Reserve(ctx)
+	require.ErrorIs(t, err, context.Canceled)
+	require.Equal(t, 3, pendingOf(t, client))
+	require.NoError(t, c.Close())
+
+	other := consume(t, client, "other", batchOf(10))
+	for range 3 {
+		require.NoError(t, reserveJob(t, other).Ack(bg))
+	}
+}
+
 func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {
 	s, client := withJobs(t, 2)
 	h := hookable(client)

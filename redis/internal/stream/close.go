@@ -14,11 +14,29 @@ func (c *Consumer) Close(ctx context.Context) error {
 		err = c.giveBack(ctx, []candidate{*e})
 	}
 	err = errors.Join(err, c.giveBack(ctx, c.ahead))
+	c.ahead = nil
+	if err == nil && (c.inDoubt || c.gap.before != "") {
+		c.giveBackUnknown(ctx)
+	}
 	c.inDoubt = c.inDoubt || err != nil || c.current != nil && c.current.claiming > 0
-	c.current, c.ahead = nil, nil
+	c.current = nil
 	c.removeClosed(ctx)
 	c.Leave(ctx)
 	return err
+}
+
+// unknownWait limits giveBackUnknown, because a read is often cut by an outage.
+const unknownWait = time.Second
+
+// giveBackUnknown releases the entries of a read whose reply was lost. Those that it misses expire.
+func (c *Consumer) giveBackUnknown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, unknownWait)
+	defer cancel()
+	c.behind = true
+	for c.recovering() && c.recover(ctx) == nil && c.giveBack(ctx, c.ahead) == nil {
+		c.ahead = nil
+	}
+	c.ahead = nil
 }
 
 // Leave removes a closed consumer from the group, unless entries are pending for it or a command
