@@ -52,6 +52,9 @@ func awaitServer(ctx context.Context, master *redis.Client) error {
 // borrow gets a link to a master for the client's commands.
 func (w *worker) borrow(master *redis.Client) (*link, error) {
 	l, err := w.borrowFrom(w.ctx, w.backend, master)
+	if err == nil {
+		w.noteServer(l)
+	}
 	if err == nil && w.labels.name != "" && l.server.ID != 0 {
 		l.named = true
 		l.prepend("CLIENT", "SETNAME", w.labels.name) // for CLIENT LIST at the server and at other proxies

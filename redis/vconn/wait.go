@@ -91,10 +91,17 @@ func (log *writeLog) note(b *backend, master *redis.Client) {
 	})
 }
 
+// noteServer is called for a link that may carry writes.
+func (w *worker) noteServer(l *link) {
+	shared := l.backend.servers.behind(fmt.Sprint(l.conn.RemoteAddr()))
+	w.strayed = w.strayed || shared != "" && l.server.Addr != "" && l.server.Server != shared
+}
+
 // noteWrite is called before a write is sent. One without a key may reach any master.
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
+		w.noteServer(w.held)
 		w.writes.note(w.backend, w.held.master)
 	case key != nil || !w.cluster:
 		w.writes.note(w.backend, w.masterOf(key))
@@ -115,7 +122,7 @@ func (w *worker) waitTargets() (targets writeLog, err error) {
 	everywhere := false
 	for _, t := range w.writes {
 		// The PING proves that the connection is still alive.
-		if err := w.share(t.master, single("PING")); err != nil || len(w.writes) == maxWriteTargets {
+		if err := w.share(t.master, single("PING")); err != nil || w.strayed || len(w.writes) == maxWriteTargets {
 			return nil, errUnconfirmable
 		}
 		s := t.master.Engine().Stats()

@@ -81,3 +81,21 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 		require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN", "renew: %v", renew)
 	}
 }
+
+// The write takes a dedicated connection to one server, and WAIT would take one to the other.
+func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
+	t.Parallel()
+	usual, _ := testserver.StartReplicated(t)
+	other, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies = true
+	balancer, err := proxy.New(usual.Addr())
+	require.NoError(t, err)
+	defer balancer.Close()
+	c := dial(t, d, balancer.Addr())
+	c.do([]string{"GET k"}, "$-1")
+	balancer.SetBackend(other.Addr())
+	c.do([]string{"WATCH k", "MULTI", "SET k 1", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 +OK")
+	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // it keeps that connection
+	balancer.SetBackend(usual.Addr())
+	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
+}

@@ -35,6 +35,7 @@ type worker struct {
 	watch    *watch // on a cluster, where WATCH has a link of its own
 	scripts  usedScripts
 	writes   writeLog
+	strayed  bool       // a link has led to another server than the shared connection
 	written  []*backend // of earlier sessions in writes
 
 	reply     []byte   // of the current step
