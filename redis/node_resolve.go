@@ -19,7 +19,7 @@ func (c *core) resolve(ctx context.Context, cmd fdengine.Command, wait bool) err
 	case *Cmd:
 		return c.resolveCmd(ctx, v, wait)
 	case *Tx:
-		return c.resolveAll(ctx, v.cmds, wait && v.timeout <= 0)
+		return c.resolveAll(ctx, v.cmds, wait && v.timeout <= 0 && !v.fast)
 	}
 	return nil
 }

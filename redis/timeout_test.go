@@ -59,7 +59,7 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 		return err
 	},
 	"built transaction": func(c *Client, o CallOptions) error {
-		tx := NewTx(Incr("k")).WithTimeout(o.Timeout)
+		tx := NewTx(Incr("k"), NewCmd("MODULE.WRITE", "k")).WithTimeout(o.Timeout)
 		if o.FailFast {
 			tx.FailFast()
 		}
