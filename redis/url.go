@@ -106,7 +106,10 @@ func cutHosts(s string) (single, userinfo string, more []string) {
 		return s, userinfo, nil
 	}
 	end += len(s) - len(rest)
-	return s[:end-len(others)-1] + s[end:], userinfo, strings.Split(strings.ReplaceAll(others, "%25", "%"), ",")
+	for host := range strings.SplitSeq(strings.ReplaceAll(others, "%25", "%"), ",") {
+		more = append(more, strings.TrimSpace(host))
+	}
+	return s[:end-len(others)-1] + s[end:], userinfo, more
 }
 
 // repeatsCredentials reports whether userinfo is the start of a list with credentials before each

@@ -70,6 +70,7 @@ func TestMisspelledListOfHostsIsRefused(t *testing.T) {
 func TestURLWithListOfHosts(t *testing.T) {
 	for text, want := range map[string][]string{
 		"redis://a:7000,b:7001":                     {"a:7000", "b:7001"},
+		"redis://a:7000, b:7001":                    {"a:7000", "b:7001"},
 		"redis://a,b:7001,c/2":                      {"a", "b:7001", "c"},
 		"rediss://u:p,w@a:7000,b?addr=c:1":          {"a:7000", "b", "c:1"},
 		"valkey://[::1]:7000,[::2],[fe80::1%25e]:1": {"[::1]:7000", "[::2]", "[fe80::1%e]:1"},
