@@ -159,10 +159,13 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 			return c.keepAdded(v, string(data))
 		}
 		if named, ok := c.names[string(data)]; ok && !named.Equal(v) { // data is the name of another value
-			if !c.oneWay {
-				return plain(v), nil
+			if c.oneWay {
+				return v.Interface().(encoding.TextMarshaler).MarshalText()
 			}
-			return v.Interface().(encoding.TextMarshaler).MarshalText()
+			if c.decode(reflect.New(c.t).Elem(), textOf(plain(v))) != nil {
+				return nil, fmt.Errorf("%v cannot be read back: %v needs a method UnmarshalBinary", plain(v), c.t)
+			}
+			return plain(v), nil
 		}
 		return data, err
 	}

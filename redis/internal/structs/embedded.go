@@ -6,17 +6,16 @@ import (
 	"slices"
 )
 
-// addedFields returns the indexes of the fields that t, which is at index, has beside an embedded
-// marshaler. It returns nil if t embeds none.
+// addedFields returns the indexes of the fields that promoted methods may ignore: all fields of t,
+// which is at index, and of embedded types like it. It returns nil if t embeds no marshaler.
 func addedFields(t reflect.Type, index []int) (added [][]int) {
 	embeds := false
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
 		f, at := t.Field(i), append(slices.Clip(index), i)
 		if f.Anonymous && marshals(f.Type) {
 			embeds, added = true, append(added, addedFields(f.Type, at)...)
-		} else {
-			added = append(added, at)
 		}
+		added = append(added, at)
 	}
 	if !embeds {
 		return nil

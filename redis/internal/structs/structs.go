@@ -19,9 +19,25 @@ type field struct {
 	omitEmpty bool
 	repeats   bool // an earlier field has the same name
 	codec     *codec
-	// unstored is the reason why the field cannot be stored, if any. It must then be zero, and is
-	// not read.
+	// unstored is the reason why the field cannot be stored, if any. It must then be redundant, and
+	// is not read.
 	unstored string
+	hiddenBy []int // the index of an outer field with the same name
+	unnamed  bool  // it is tagged inline, but has neither a name nor tagged fields
+}
+
+// redundant reports whether leaving out value, which is f in the struct v, loses nothing. Earlier
+// releases skipped the fields that this concerns, so those must not fail then.
+func (f *field) redundant(v, value reflect.Value) bool {
+	if f.hiddenBy != nil {
+		outer, absent := v.FieldByIndexErr(f.hiddenBy)
+		return value.IsZero() || absent == nil && value.CanInterface() && outer.CanInterface() && reflect.DeepEqual(value.Interface(), outer.Interface())
+	}
+	if !f.unnamed {
+		return false
+	}
+	value = reflect.Indirect(value)
+	return !value.IsValid() || value.IsZero() || (value.Kind() == reflect.Map || value.Kind() == reflect.Slice) && value.Len() == 0
 }
 
 var layouts sync.Map // []field by reflect.Type
@@ -35,8 +51,8 @@ func fieldsOf(t reflect.Type) ([]field, error) {
 	}
 	fields, err := appendFields(nil, []reflect.Type{t}, nil, "")
 	for i, f := range fields {
-		if slices.ContainsFunc(fields, func(outer field) bool { return outer.name == f.name && len(outer.index) < len(f.index) }) {
-			fields[i].unstored = "an outer field has the same name"
+		if j := slices.IndexFunc(fields, func(outer field) bool { return outer.name == f.name && len(outer.index) < len(f.index) }); j >= 0 {
+			fields[i].unstored, fields[i].hiddenBy = "an outer field has the same name", fields[j].index
 		}
 	}
 	if err == nil {
@@ -56,22 +72,21 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 			inner = inner.Elem()
 		}
 		inline, omitEmpty := slices.Contains(options, "inline"), slices.Contains(options, "omitempty")
-		// A value without fields to inline is stored whole. Earlier releases skipped it if the tag
-		// has no name, so its zero value must neither fail nor add to the hash.
+		// A value without fields to inline is stored whole.
 		unnamed := inline && name == "" && !hasTags(inner)
 		if inline = inline && hasTags(inner); unnamed {
-			name, omitEmpty = f.Name, true
+			name = f.Name
 		}
 		switch {
 		case name == "-", name == "" && !inline:
 		case unnamed && !f.IsExported():
-			fields = append(fields, field{name: prefix + name, index: at, unstored: "it needs tags on its fields"})
+			fields = append(fields, field{name: prefix + name, index: at, unnamed: true, unstored: "it needs tags on its fields"})
 		case !f.IsExported() && !(inline && f.Anonymous && f.Type == inner):
 			err = fmt.Errorf("redis: %v.%s has a tag and must be exported for it", t, f.Name)
 		case !inline:
 			name = prefix + name
 			repeats := slices.ContainsFunc(fields, func(other field) bool { return other.name == name })
-			fields = append(fields, field{name: name, index: at, omitEmpty: omitEmpty, repeats: repeats, codec: codecOf(f.Type)})
+			fields = append(fields, field{name: name, index: at, omitEmpty: omitEmpty, repeats: repeats, unnamed: unnamed, codec: codecOf(f.Type)})
 		case slices.Contains(path, inner):
 			err = fmt.Errorf("redis: %v.%s is tagged inline, but contains itself", t, f.Name)
 		default:
@@ -97,7 +112,7 @@ func Pairs(v reflect.Value) (pairs []any, err error) {
 	fields, err := fieldsOf(v.Type())
 	for _, f := range fields {
 		value, absent := v.FieldByIndexErr(f.index)
-		if absent != nil || (f.omitEmpty || f.unstored != "") && value.IsZero() {
+		if absent != nil || f.omitEmpty && value.IsZero() || f.redundant(v, value) {
 			continue
 		}
 		if f.unstored != "" {

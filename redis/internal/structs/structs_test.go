@@ -328,6 +328,11 @@ func TestValuesThatWouldChangeAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, "no such color")
 }
 
+func TestValueThatCannotBeReadBackIsRefused(t *testing.T) {
+	_, err := storedHash(holder[writesLow]{'2' + 256})
+	require.ErrorContains(t, err, "UnmarshalBinary")
+}
+
 // holder is a struct with one field of any type.
 type holder[T any] struct {
 	V T `redis:"v"`
@@ -394,8 +399,17 @@ type (
 		word
 		Note string
 	}
-	word string
+	word    string
+	twoWays struct { // it has the text methods of time.Time
+		time.Time
+		writesByte
+	}
 )
+
+func (v twoWays) MarshalBinary() ([]byte, error) { return json.Marshal([]any{v.Time, v.writesByte}) }
+func (v *twoWays) UnmarshalBinary(b []byte) error {
+	return json.Unmarshal(b, &[]any{&v.Time, &v.writesByte})
+}
 
 func (v notedTime) MarshalBinary() ([]byte, error) { return json.Marshal([]any{v.Time, v.Note}) }
 func (v *notedTime) UnmarshalBinary(b []byte) error {
@@ -430,6 +444,7 @@ func TestPromotedMarshalerDropsNoField(t *testing.T) {
 	requireRoundTrip(t, holder[notedTime]{notedTime{at, "n"}})
 	requireRoundTrip(t, holder[*wrapped]{&wrapped{notedTime{at, "n"}}})
 	requireRoundTrip(t, holder[notedText]{notedText{at, "n"}})
+	requireRoundTrip(t, holder[twoWays]{twoWays{at, 7}})
 	require.Equal(t, released, requireRoundTrip(t, holder[notedTime]{notedTime{Time: at}})["v"])
 
 	type promotedOnly struct {
@@ -444,7 +459,7 @@ func TestPromotedMarshalerDropsNoField(t *testing.T) {
 	require.ErrorContains(t, err, "would lose its field Note")
 }
 
-// An outer field hides an inlined one of the same name, which must then be zero.
+// An outer field hides an inlined one of the same name, which must then be zero or equal to it.
 func TestOuterFieldHidesAnInlinedOne(t *testing.T) {
 	type base struct {
 		ID string `redis:"id"`
@@ -458,8 +473,11 @@ func TestOuterFieldHidesAnInlinedOne(t *testing.T) {
 	require.ErrorContains(t, err, "an outer field has the same name")
 	require.Equal(t, map[string]string{"id": "b", "n": "1"}, requireRoundTrip(t, outer{base{N: 1}, "b"}))
 	require.Equal(t, map[string]string{"n": "1"}, requireRoundTrip(t, outer{base: base{N: 1}}))
+	hash, err := storedHash(outer{base{ID: "a"}, "a"})
+	require.NoError(t, err, "equal values")
+	require.Equal(t, map[string]string{"id": "a", "n": "0"}, hash)
 
-	hash, err := storedHash(struct {
+	hash, err = storedHash(struct {
 		Text   string `redis:"v,omitempty"`
 		Number int    `redis:"v,omitempty"`
 	}{Number: 1})
@@ -482,6 +500,12 @@ func TestInlineWithoutANameDropsNoValue(t *testing.T) {
 		_, err := storedHash(value)
 		require.ErrorContains(t, err, "tags on its fields")
 	}
+	hash, err := storedHash(struct {
+		Extra map[string]string `redis:",inline"`
+		Where *point            `redis:",inline"`
+	}{map[string]string{}, new(point)})
+	require.NoError(t, err, "empty values")
+	require.Empty(t, hash)
 }
 
 // As in earlier releases and go-redis, a tag with neither a name nor inline excludes its field.
