@@ -71,7 +71,10 @@ type replica struct {
 
 func (r *replica) serves() bool {
 	expires := r.expires.Load()
-	return r.usable.Load() && r.node.pool.connected() && (expires == nil || time.Now().Before(*expires))
+	if expires == nil { // the primary can take the reads during a renewal
+		return r.usable.Load() && r.node.pool.conn.Load() != nil
+	}
+	return r.usable.Load() && r.node.pool.connected() && time.Now().Before(*expires)
 }
 
 // replicationPoint is a position in a primary's history.
