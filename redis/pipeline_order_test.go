@@ -128,6 +128,7 @@ func TestRefusedCommandsRunInOrderOrFail(t *testing.T) {
 		"a mix of refusals":               {"INCR k; DECR k; DEL k", "READONLY BUSY READONLY", "INCR DECR DEL", nil},
 		"a read between both":             {"INCR k; MGET k j; DEL j", "TRYAGAIN", "MGET DEL INCR", []int{1}},
 		"a flush after a refused write":   {"SET k 0; FLUSHDB", "BUSY", "FLUSHDB", []int{0}},
+		"keys that a pattern names":       {"SORT l GET w* STORE d; DEL w1", "BUSY", "DEL", []int{0}},
 		"messages of one channel":         {"PUBLISH c a; PUBLISH c b", "BUSY", "PUBLISH", []int{0}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -30,7 +30,7 @@ func (e *Entry) IsRead() bool {
 
 func (e *Entry) footprint() footprint {
 	switch {
-	case e.Script, e.Guessed(), e.Word == "SORT_RO", e.Word == "INFO":
+	case e.Script, e.Guessed(), e.Word == "SORT", e.Word == "SORT_RO", e.Word == "INFO":
 		return anyKeys
 	case e.Word == "PUBLISH", e.Word == "SPUBLISH":
 		return channel
