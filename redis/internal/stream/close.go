@@ -15,7 +15,7 @@ func (c *Consumer) Close(ctx context.Context) error {
 	}
 	err = errors.Join(err, c.giveBack(ctx, c.ahead))
 	c.ahead = nil
-	if err == nil && (c.inDoubt || c.gap.before != "") {
+	if err == nil && c.wasCut {
 		c.giveBackUnknown(ctx)
 	}
 	c.inDoubt = c.inDoubt || err != nil || c.current != nil && c.current.claiming > 0

@@ -29,6 +29,7 @@ type Consumer struct {
 	// The server may run the read of a cut connection after the check for pending entries. Its
 	// entries then lie between last and the first entry of the next read.
 	inDoubt bool                           // a read was cut, and none has been answered since
+	wasCut  bool                           // a read was cut at any time
 	gap     struct{ after, before string } // the ids still to check, exclusive; none if before is empty
 
 	epoch   *epoch
@@ -91,11 +92,9 @@ func (c *Consumer) choose(ctx context.Context) error {
 	case len(c.ahead) == 0:
 		return c.prefetch(ctx)
 	}
-	c.advance()
+	c.current, c.ahead, c.scan.yield = &c.ahead[0], c.ahead[1:], false
 	return nil
 }
-
-func (c *Consumer) advance() { c.current, c.ahead, c.scan.yield = &c.ahead[0], c.ahead[1:], false }
 
 func (c *Consumer) recovering() bool { return c.behind || c.gap.before != "" }
 
@@ -132,13 +131,15 @@ func (c *Consumer) recover(ctx context.Context) error {
 
 // prefetch reads new entries. It waits for them until the next scan is due.
 func (c *Consumer) prefetch(ctx context.Context) error {
-	sent, block := time.Now(), c.scan.wait()
-	entries, err := c.group.Read(ctx, c.batch, block)
+	sent := time.Now() // a long wait for an entry looks like a slow reply, so both count as its age
+	entries, err := c.group.Read(ctx, c.batch, c.scan.wait())
 	if len(entries) == 0 {
 		c.scan.nothingNew()
 	}
 	if err != nil {
-		c.inDoubt = c.inDoubt || fdengine.FateOf(err) == carry.MaybeExecuted
+		if fdengine.FateOf(err) == carry.MaybeExecuted {
+			c.inDoubt, c.wasCut = true, true
+		}
 		return err
 	}
 	if len(entries) > 0 && !above(entries[0].ID, c.highest) {
@@ -152,11 +153,6 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	for _, e := range entries {
 		c.ahead = append(c.ahead, candidate{Entry: e, read: sent, count: 1})
 		c.took(e.ID)
-	}
-	if len(entries) > 0 && time.Since(sent) < min(block, c.ttr/2) {
-		// The read was waiting, so its first entry has only just arrived and needs no claim.
-		c.ahead[0].read = time.Now()
-		c.advance()
 	}
 	return nil
 }

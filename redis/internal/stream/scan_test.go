@@ -37,6 +37,7 @@ type view struct {
 	*model
 	name                    string
 	beforeClaim, afterClaim func()
+	afterRead               func()
 }
 
 var fields = map[string]string{"f": "v"}
@@ -50,6 +51,7 @@ func (v *view) Read(_ context.Context, count int, block time.Duration) (entries 
 	if entries == nil {
 		time.Sleep(block)
 	}
+	callOnce(&v.afterRead)
 	return entries, nil
 }
 
@@ -205,6 +207,20 @@ func TestJobHasItsWholeTTRAfterAnyWait(t *testing.T) {
 			require.Equal(t, scanEvery, time.Since(expired), "the first scan must not find it")
 		})
 	}
+}
+
+// A consumer cannot tell a read that waited for an entry from one whose reply was slow.
+func TestJobHasItsWholeTTRAfterALateRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{length: 1}
+		a := m.join(t, "a", 10)
+		a.afterRead = func() { time.Sleep(800 * time.Millisecond) }
+		a.reserve()
+		time.Sleep(ttr)
+		b, expired := m.join(t, "b", 10), time.Now()
+		b.reserve()
+		require.Equal(t, scanEvery, time.Since(expired), "the first scan must not find it")
+	})
 }
 
 // A claim waits for a connection for so long that its check of the idle time proves nothing.
