@@ -72,11 +72,17 @@ func (c *Cluster) meet(n, other *Redis) {
 	n.Text("CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(other.place.Port))
 }
 
-// replicate makes n a replica, as soon as it knows the master.
+// replicate makes n a replica once all nodes know each other. A node that is still meeting n or the
+// master would miss the change until the next ping, which can take half the node timeout.
 func (c *Cluster) replicate(n, master *Redis) {
 	c.tb.Helper()
 	id := master.Text("CLUSTER", "MYID")
 	await(c.tb, func() error {
+		for _, other := range running(c.Nodes) {
+			if nodes := view(other); len(nodes) < len(c.Nodes) {
+				return fmt.Errorf("%s has not met all nodes: %q", other.Addr(), nodes)
+			}
+		}
 		_, err := n.Do("CLUSTER", "REPLICATE", id)
 		return err
 	})
@@ -177,6 +183,9 @@ func view(n *Redis) []string {
 	var nodes []string
 	for line := range strings.Lines(text(v)) {
 		f := strings.Fields(line)
+		if strings.Contains(f[2], "handshake") {
+			continue // Valkey can keep such a duplicate of a known node for the node timeout
+		}
 		nodes = append(nodes, fmt.Sprint(f[0], strings.TrimPrefix(f[2], "myself,"), f[3], f[8:]))
 	}
 	slices.Sort(nodes)
