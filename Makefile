@@ -26,7 +26,7 @@ test: servers tools/bin/gotestsum ## Run all tests under the race detector, agai
 	@GO=$(GO) .ci/test $(TIMEOUT)
 
 # -short skips the slow tests and those that need a server.
-QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... beanstalkd
+QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... beanstalkd internal/faults/recovery
 .PHONY: quick
 quick: ## Test the core and the clients without servers, in under a minute (ARGS=)
 	$(GO) test -short -timeout $(TIMEOUT) $(QUICK_PACKAGES:%=./%) $(ARGS)

@@ -1,0 +1,212 @@
+package recovery
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// outcome is what the manual promises for a cell.
+type outcome struct {
+	failed bool
+	fate   fdengine.Fate
+	class  error  // that the error matches, if the manual names one
+	code   string // of the error reply in the error, if the manual promises that
+	runs   int
+	sends  []string // the requests that reach a server
+	more   bool     // the last one is repeated until the time is up
+	// The call takes from atLeast to atMost.
+	atLeast, atMost time.Duration
+}
+
+// prompt bounds a call that waits for nothing but a few backoffs and reconnects.
+const prompt = time.Second
+
+// model follows one call through its faults. Each rule is from docs/ERRORS.md unless it names another
+// page. A rule marked "exception" is a deliberate difference between paths.
+type model struct {
+	*path
+	column  *column
+	cluster bool
+	outcome
+
+	request   string // the form that is sent next
+	wrapped   bool   // the client has put that in a transaction of its own
+	onReplica bool
+	maybe     bool // a send may have run
+	charged   int
+}
+
+func expect(p *path, c *column, cluster bool) outcome {
+	m := model{path: p, column: c, cluster: cluster, request: p.request, onReplica: p.is(fromReplica)}
+	m.wrapped = p.is(cached) || p.is(script) && (cluster || p.is(byDigest) && !p.is(idempotent))
+	m.atMost = prompt
+	if c.outage {
+		m.unreachable()
+		return m.outcome
+	}
+	for faults := c.faults; ; {
+		var f fault
+		if len(faults) > 0 {
+			if f = faults[0]; !f.forever {
+				faults = faults[1:]
+			}
+		}
+		if !m.send(f) {
+			break
+		}
+		m.onReplica = false
+	}
+	if m.failed && p.is(several) { // SERVERS.md: the other master has run its part
+		m.fate = fdengine.MaybeExecuted
+	}
+	return m.outcome
+}
+
+// fail ends the call. It returns false, as the methods below do if no further send follows.
+func (m *model) fail(fate fdengine.Fate, class error, code string) bool {
+	// Exception: a virtual connection to one server passes on the last reply, whatever came before.
+	if m.maybe && !(m.is(virtual) && !m.cluster && fate == fdengine.Answered) {
+		fate = fdengine.MaybeExecuted
+	}
+	m.failed, m.fate, m.class, m.code = true, fate, class, code
+	return false
+}
+
+// lasts bounds the time of a call that ends at a limit. A Timeout may fire 5 ms late.
+func (m *model) lasts(d, late time.Duration) { m.atLeast, m.atMost = d, d+late }
+
+// interrupted ends a call at its timeout or cancel.
+func (m *model) interrupted(fate fdengine.Fate) bool {
+	if m.lasts(limit, 10*time.Millisecond); m.column.cancel {
+		return m.fail(fate, context.Canceled, "")
+	}
+	return m.fail(fate, fdengine.ErrTimeout, "")
+}
+
+func (m *model) unreachable() {
+	switch {
+	case m.column.timeout && !m.is(fateOnly):
+		m.interrupted(fdengine.NotSent)
+	case m.column.failFast, m.is(fateOnly): // Fire waits a second at most
+		m.atMost = time.Second + limit
+		m.fail(fdengine.NotSent, fdengine.ErrUnavailable, "")
+	default:
+		m.lasts(maxOutage, prompt)
+		m.fail(fdengine.NotSent, fdengine.ErrUnavailable, "")
+	}
+}
+
+// send applies a fault to the next send, and reports whether another follows.
+func (m *model) send(f fault) bool {
+	if f.kind == cutBefore {
+		if m.is(lent | watch) {
+			return m.fail(fdengine.NotSent, redis.ErrSessionLost, "")
+		}
+		return true
+	}
+	if m.sends = append(m.sends, m.request); f.code != "" {
+		return m.refused(f)
+	}
+	if m.runs++; m.is(deduplicated) {
+		m.runs = 1
+	}
+	switch {
+	case f.kind == silence && m.onReplica && m.column.timeout: // FAILOVER.md: the primary is asked too
+		return true
+	case f.kind == silence:
+		return m.interrupted(fdengine.MaybeExecuted)
+	case f.kind == cutAfter && m.is(deduplicated) && f.forever: // PRODUCER.md: only Timeout ends a batch
+		m.more, m.atMost = true, 3*time.Minute
+		return m.fail(fdengine.MaybeExecuted, nil, "")
+	case f.kind == cutAfter:
+		m.maybe = true
+		return m.replay(fdengine.MaybeExecuted, fdengine.ErrBudget)
+	case f.kind == cutAfterReply && m.is(waits):
+		return m.fail(fdengine.Answered, redis.ErrUnconfirmed, "")
+	case f.kind == cutAfterReply && m.is(cursor): // FAILOVER.md: the issuer of the cursor is unknown
+		return m.replay(fdengine.Answered, redis.ErrScanInterrupted)
+	case f.kind == reshard && m.is(fanOut): // SERVERS.md
+		return m.replay(fdengine.MaybeExecuted, redis.ErrIncomplete)
+	}
+	return false
+}
+
+// replay decides on a command that may have run. spent is the error at the end of its budget.
+func (m *model) replay(fate fdengine.Fate, spent error) bool {
+	switch m.charged++; {
+	case !m.is(idempotent) || m.is(dedicated):
+		return m.fail(fate, nil, "")
+	case m.charged > budget && !m.is(deduplicated):
+		return m.fail(fate, spent, "")
+	}
+	return true
+}
+
+// refused handles an error reply.
+func (m *model) refused(f fault) bool {
+	redirect, retires := f.code == "MOVED" || f.code == "ASK", f.code == "LOADING" || f.code == "READONLY"
+	switch transient := redirect || retires || f.code == "TRYAGAIN"; {
+	case m.onReplica:
+		return true
+	case f.code == "NOSCRIPT" && m.is(transaction): // an error inside EXEC: the transaction has run
+		m.maybe = false
+		return m.fail(fdengine.Answered, nil, f.code)
+	case f.code == "NOSCRIPT" && m.is(deduplicated): // exception: only known errors prove that a batch had no effect
+		return m.fail(fdengine.MaybeExecuted, nil, f.code)
+	case !transient:
+		return m.otherForm(f.code) || m.fail(fdengine.Answered, nil, f.code)
+	case m.is(ordered | lent):
+		return m.fail(fdengine.Answered, nil, f.code)
+	case m.is(dedicated) && !m.is(virtual) && !m.cluster:
+		// Exception: with one address, a borrowed connection has no other server to move to.
+		return m.fail(fdengine.Answered, nil, f.code)
+	case m.is(script) && !m.wrapped: // FAILOVER.md: it may have run in part
+		if !m.is(idempotent) || m.charged == budget {
+			return m.fail(fdengine.Answered, nil, f.code)
+		}
+		m.charged, m.maybe = m.charged+1, true
+		return true
+	case f.code == "ASK" && m.is(watch): // REDIS.md: it waits for the migration to end
+		m.lasts(maxOutage, prompt)
+		return m.fail(fdengine.Answered, nil, f.code)
+	case !f.forever:
+		return true
+	}
+	if m.more = true; m.column.timeout || m.column.cancel {
+		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: the batch goes on
+		return m.interrupted(fdengine.NotSent)
+	}
+	m.lasts(maxOutage, prompt)
+	switch {
+	case m.is(deduplicated) && m.maybe: // PRODUCER.md: only a resend can remove the doubt
+		m.atMost = 3 * time.Minute
+		return m.fail(fdengine.MaybeExecuted, fdengine.ErrTimeout, "")
+	case retires && m.is(fateOnly): // Fire does not wait in an outage
+		m.atLeast = 0
+		return m.fail(fdengine.NotSent, nil, "")
+	case m.is(deduplicated), retires && !m.is(dedicated|virtual):
+		// Exception: a shared connection that is refused again and again counts as unusable.
+		return m.fail(fdengine.NotSent, fdengine.ErrUnavailable, f.code)
+	}
+	return m.fail(fdengine.Answered, nil, f.code)
+}
+
+// otherForm selects the request that replaces one with a final error reply, if there is one.
+func (m *model) otherForm(code string) bool {
+	digest := strings.HasPrefix(m.request, "EVALSHA")
+	switch ownTx := digest && !m.is(idempotent); {
+	case code == "NOSCRIPT" && digest, (code == "OOM" || code == "ERR") && ownTx: // REDIS.md
+		m.request, m.wrapped = eval, m.cluster
+	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md, CACHE.md
+		m.wrapped = false
+	case code == "ERR" && m.is(hasOlder): // REDIS.md
+		m.request = byKey("EXPIRE") + "|1"
+	default:
+		return false
+	}
+	return true
+}

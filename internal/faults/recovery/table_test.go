@@ -1,0 +1,188 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/vconn"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// disagree lists the paths that do not follow the manual yet.
+var disagree = []string{
+	"Submit of a script", "Fire of a script", "pipelined idempotent script", "idempotent RunScript", "typed call with an older form",
+	"Blocking", "DoAndWait", "DoAndWait of a script", "cached read", "replica read", "fan-out read", "vconn blocking",
+}
+
+func TestRecoveryTable(t *testing.T) {
+	for _, p := range paths {
+		if slices.Contains(disagree, p.name) {
+			continue
+		}
+		for _, topology := range []string{"one server", "cluster"} {
+			t.Run(p.name+"/"+topology, func(t *testing.T) {
+				t.Parallel()
+				for _, c := range columns {
+					cluster := topology == "cluster"
+					if !applies(&p, &c, cluster) {
+						continue
+					}
+					// Cells are not subtests, which would add thousands of lines to a verbose run.
+					for _, intercepted := range []bool{false, true} {
+						var err error
+						synctest.Test(t, func(t *testing.T) { err = runCell(t, &p, &c, cluster, intercepted) })
+						if err != nil {
+							t.Errorf("%s (intercepted: %v): %v", c.name, intercepted, err)
+							break
+						}
+					}
+				}
+			})
+		}
+	}
+}
+
+// applies reports whether a cell exists.
+func applies(p *path, c *column, cluster bool) bool {
+	switch {
+	case !cluster && p.is(clusterOnly), c.redirects() && (!cluster || p.is(keyless)):
+	case (c.timeout || c.failFast) && p.is(noCallOptions), c.cancel && p.is(async|virtual):
+	case c.outage && p.is(lent) && !cluster && (c.timeout || c.failFast): // Lend dials, and has no options
+	default:
+		return true
+	}
+	return false
+}
+
+// matches reports whether words are the request that a pattern of path.request describes.
+func matches(pattern string, words []string) bool {
+	request := strings.Join(words, "|")
+	if head, tail, ok := strings.Cut(pattern, "*"); ok {
+		return strings.HasPrefix(request, head) && strings.HasSuffix(request, tail)
+	}
+	return request == pattern
+}
+
+// isSubject recognizes every form of the path's command, also one with wrong arguments.
+func (p *path) isSubject(words []string) bool {
+	if p.is(deduplicated | keyless) {
+		return matches(p.request, words)
+	}
+	name, _, _ := strings.Cut(p.request, "|")
+	return slices.Contains(words, key) && (words[0] == name || words[0] == "EVAL" || words[0] == "EXPIRE")
+}
+
+// runCell makes one call on a connected client, and returns how it differs from the model.
+func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error {
+	d := deploy(cluster)
+	defer d.close()
+	x, stop := connect(t, d, p)
+	defer stop()
+	var before, after atomic.Int32
+	if intercepted {
+		x.client = x.client.WithInterceptors(redis.Interceptor{
+			Before: func(ctx context.Context, _ *redis.Call) (context.Context, error) { before.Add(1); return ctx, nil },
+			After:  func(context.Context, *redis.Call, error) { after.Add(1) },
+		})
+	}
+	if x.options.FailFast = c.failFast; c.timeout {
+		x.options.Timeout = limit
+	}
+	var cancel context.CancelFunc
+	x.ctx, cancel = context.WithCancel(context.Background())
+	defer cancel()
+	if c.cancel {
+		time.AfterFunc(limit, cancel)
+	}
+	if c.outage {
+		d.disconnect()
+		synctest.Wait()
+	}
+	d.mu.Lock()
+	d.isSubject, d.faults = p.isSubject, c.faults
+	d.mu.Unlock()
+
+	began := time.Now()
+	err := p.call(x)
+	took := time.Since(began)
+	synctest.Wait()
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	want := expect(p, c, cluster)
+	var wrong []string
+	check := func(ok bool, format string, args ...any) {
+		if !ok {
+			wrong = append(wrong, fmt.Sprintf(format, args...))
+		}
+	}
+	check((err != nil) == want.failed, "want failure: %v", want.failed)
+	if err != nil && want.failed {
+		check(fdengine.FateOf(err) == want.fate, "want the fate %q", want.fate)
+		if !p.is(fateOnly | virtual) {
+			check(want.class == nil || errors.Is(err, want.class), "want the class %q", want.class)
+		}
+		if !p.is(fateOnly) && (!p.is(virtual) || want.fate == fdengine.Answered) {
+			e, _ := errors.AsType[*redis.ServerError](err)
+			check(want.code == "" || e != nil && e.Code == want.code, "want the code %s", want.code)
+		}
+	}
+	check(d.runs == want.runs, "%d executions, want %d", d.runs, want.runs)
+	check(len(d.sends) == len(want.sends) || want.more && len(d.sends) > len(want.sends), "%d sends, want %d", len(d.sends), len(want.sends))
+	for i := 0; i < len(d.sends) && len(want.sends) > 0; i++ {
+		pattern := want.sends[min(i, len(want.sends)-1)]
+		check(matches(pattern, d.sends[i]), "send %d is %.80q, want %.80q", i, strings.Join(d.sends[i], "|"), pattern)
+	}
+	check(d.detours <= len(c.faults) || p.is(watch), "%d sends went to a node that had redirected the command", d.detours)
+	check(want.atLeast <= took && took <= want.atMost, "it took %v, want %v to %v", took, want.atLeast, want.atMost)
+	if intercepted && !p.is(virtual) && !(p.is(lent) && c.outage && !cluster) { // Lend is not a call
+		check(before.Load() == 1 && after.Load() == 1, "Before ran %d times and After %d", before.Load(), after.Load())
+	}
+	if len(wrong) > 0 {
+		return fmt.Errorf("%s; the call returned: %.200v", strings.Join(wrong, "; "), err)
+	}
+	return nil
+}
+
+// connect returns a caller whose client has reached the deployment. stop closes it, and checks that
+// each accepted command was counted once.
+func connect(t *testing.T, d *deployment, p *path) (x *caller, stop func()) {
+	o := redis.Options{Addr: first, DialFunc: d.dial, CacheBytes: 1 << 20, CancelWait: -1, ReplicaReads: p.is(fromReplica)}
+	o.Engine.MaxOutage = maxOutage
+	open := redis.New
+	if d.cluster {
+		open = redis.NewCluster
+	}
+	client, err := open(o)
+	require.NoError(t, err)
+	o.CacheBytes = 0
+	x = &caller{ctx: context.Background(), client: client, dialer: &vconn.Dialer{Options: o, FindCluster: d.cluster, ErrorReplies: true}}
+	if p.is(virtual) {
+		require.NoError(t, x.dialed("EXISTS", key))
+	} else {
+		require.NoError(t, errOf(client.Exists(x.ctx, key, otherKey)))
+	}
+	time.Sleep(prompt + limit) // for the first check of the replicas
+	return x, func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		require.NoError(t, x.dialer.Shutdown(ctx))
+		require.NoError(t, client.Close())
+		<-client.Done()
+		s := client.Stats().Engine
+		require.Equal(t, s.Accepted, s.Settled+s.Moved)
+	}
+}
