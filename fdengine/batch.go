@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/fdengine/fullduplex/internal/attempt"
 )
 
 // DoBatch sends its commands in parts of at most this size, each after the previous part has
@@ -26,11 +28,15 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))
 	}
+	if a, ok := ctx.(*attempt.Pipeline); ok {
+		return e.doPipeline(a, cmds, errs)
+	}
+	ctx, a := stateOf(ctx)
 	p := e.parts.Get().(*part)
 	var first error
 	anySent := false
 	for n := 0; n < len(cmds); {
-		calls := e.beginPart(ctx, p, cmds[n:])
+		calls := e.beginPart(ctx, p, cmds[n:], a)
 		var err error
 		// Wait for the last call first, so that one wakeup usually covers the whole part.
 		for i := len(calls) - 1; i >= 0; i-- {
@@ -103,7 +109,18 @@ func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) 
 // part is one chunk of a batch; DoBatch submits a large batch a chunk at a time. It holds one call
 // struct, the state of a pending command, per command in the chunk. A part is reused together with
 // its calls, which saves two sync.Pool operations per command.
-type part struct{ calls []*call }
+type part struct {
+	calls   []*call
+	section section // of the calls, if they are a pipeline
+}
+
+// callAt returns the call for command i of the chunk. The earlier ones must exist.
+func (p *part) callAt(e *Engine, i int) *call {
+	if i == len(p.calls) {
+		p.calls = append(p.calls, e.newAwaitedCall())
+	}
+	return p.calls[i]
+}
 
 // trim keeps the first n of the call structs that DoBatch reuses, and recycles the rest, so that
 // small batches do not pin the memory of an earlier, large one.
@@ -118,14 +135,11 @@ func (p *part) trim(e *Engine, n int) {
 // partCommands of them or their size reaches partBytes. It returns a call for each command in the
 // chunk, reusing the structs in p. If a command is rejected, its call is already finished and holds
 // the error.
-func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command) []*call {
+func (e *Engine) beginPart(ctx context.Context, p *part, cmds []Command, a *attempt.State) []*call {
 	n := 0
 	for size := 0; n < min(len(cmds), partCommands) && size < partBytes; n++ {
-		if n == len(p.calls) {
-			p.calls = append(p.calls, e.newAwaitedCall())
-		}
-		c := p.calls[n]
-		if err := e.prepare(ctx, c, cmds[n]); err != nil {
+		c := p.callAt(e, n)
+		if err := e.prepare(ctx, c, cmds[n], a); err != nil {
 			c.rejected(e.reject(err))
 		}
 		size += c.size()

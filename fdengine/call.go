@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -80,8 +81,8 @@ type call struct {
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
-	// section points to the flag that is set when a command of this call's Stream fails, so that
-	// the later ones are not sent. Stream.Reset starts a new flag for new commands.
+	// section points to the flag that is set when a command of this call's Stream fails, or one of
+	// its pipeline is refused, so that the later ones are not sent.
 	section  *section
 	deadline int64 // when the call times out, on the engine's clock; 0 = never
 	*details       // rarely needed fields; nil until needDetails allocates them
@@ -143,7 +144,7 @@ func (c *call) reset() {
 		c.payload, c.tail = "", 0
 	}
 	c.charged, c.counted, c.maybe = 0, false, false
-	if c.err != nil || c.stream != nil || c.deadline != 0 {
+	if c.err != nil || c.stream != nil || c.section != nil || c.deadline != 0 {
 		c.err, c.stream, c.section, c.deadline = nil, nil, nil, 0
 	}
 	if c.details != nil {
@@ -162,8 +163,8 @@ var (
 
 // prepare makes c ready to be queued for cmd. On the caller's goroutine, it checks ctx, runs
 // Options.Gate, reads the command's Spec and encodes the request. It queues nothing, so its errors
-// have the fate NotSent.
-func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
+// have the fate NotSent. a is nil unless the submission continues a call that began earlier.
+func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.State) error {
 	if cmd == nil {
 		return notSent(nil, errNoCommand)
 	}
@@ -173,7 +174,7 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	if c.done == nil && e.blocksReader() || e.dispatcher.inSubmitAll.Load() && currentDispatcher() == e.dispatcher {
 		return notSent(ErrReentrant, nil)
 	}
-	if e.opt.Gate != nil && c.done != (pingCompletion{}) {
+	if e.opt.Gate != nil && c.done != (pingCompletion{}) && (a == nil || !a.Gated) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)
 		}
@@ -195,11 +196,14 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command) error {
 	t := &c.spec
 	t.Class, t.Opaque, t.Atomic, t.FailFast = spec.Class, spec.Opaque, spec.Atomic, spec.FailFast
 	t.Budget, t.Frames, t.Skip = int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)
-	if spec.Timeout > 0 {
-		c.tightenDeadline(time.Duration(e.now()) + min(spec.Timeout, maxDuration))
-	}
 	if e.opt.Observer != nil {
 		c.start = e.now()
+	}
+	if a != nil {
+		return e.resume(c, spec.Timeout, a)
+	}
+	if spec.Timeout > 0 {
+		c.tightenDeadline(time.Duration(e.now()) + min(spec.Timeout, maxDuration))
 	}
 	return nil
 }

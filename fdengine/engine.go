@@ -86,6 +86,11 @@ type Engine struct {
 		sweepAt     int64     // when the timer for timeouts next fires; 0 if it is not set
 		spare       [][]*call // empty slices left over from old batches, to reuse for queue
 
+		// halted counts the pipelines whose client may still resend commands, and held has those
+		// commands. They take no room in the queue.
+		halted int
+		held   map[*heldCall]struct{}
+
 		// hasDeadlines is set once any call with a deadline was submitted. Until then, timeout
 		// checks skip the search for expired calls.
 		hasDeadlines bool
@@ -219,8 +224,11 @@ func (e *Engine) awaitWork() bool {
 
 // shouldExitLocked reports whether the engine is closed, or is shutting down with no pending calls.
 func (e *Engine) shouldExitLocked() bool {
-	return e.mu.closed || e.mu.stopping && e.mu.pending.calls == 0
+	return e.mu.closed || e.mu.stopping && e.drainedLocked()
 }
+
+// drainedLocked reports whether no call is pending, here or in a halted pipeline.
+func (e *Engine) drainedLocked() bool { return e.mu.pending.calls == 0 && e.mu.halted == 0 }
 
 // park sleeps until another goroutine signals that there is work to do. The caller must hold the
 // engine's lock, which is released during the sleep. The main loop parks while there is no
@@ -274,7 +282,7 @@ func (e *Engine) applyChange(f func()) (wake bool) {
 		e.mu.streamBroke = false
 		e.failUnsentLocked(ErrStreamBroken, nil, func(c *call) bool { return c.section != nil && c.section.broken })
 	}
-	if e.mu.drained != nil && e.mu.pending.calls == 0 {
+	if e.mu.drained != nil && e.drainedLocked() {
 		close(e.mu.drained)
 		e.mu.drained = nil
 	}

@@ -58,7 +58,7 @@ func (e *Engine) acceptWaitingLocked() {
 	if len(e.mu.waiting) == 0 {
 		e.mu.waiting = nil
 	}
-	if e.mu.stopping && e.mu.pending.calls == 0 {
+	if e.mu.stopping && e.drainedLocked() {
 		e.stopNow() // a Shutdown has nothing left to wait for
 	}
 }

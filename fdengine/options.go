@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -122,7 +123,7 @@ func (o *Options) complete() error {
 		{"QueueBytes", &o.QueueBytes, 64 << 20, 1, maxBytes},
 		{"MaxRequest", &o.MaxRequest, 512 << 20, 1, maxFrame},
 		{"MaxReply", &o.MaxReply, 512 << 20, 1, maxFrame},
-		{"Budget", &o.Budget, 3, math.MinInt, maxCount},
+		{"Budget", &o.Budget, defaults.Budget, math.MinInt, maxCount},
 	} {
 		fault(*f.v != 0 && *f.v < f.low, "%s is %d, must be at least %d", f.name, *f.v, f.low)
 		fault(*f.v > f.high, "%s is %d, must be at most %d", f.name, *f.v, f.high)
@@ -135,12 +136,12 @@ func (o *Options) complete() error {
 		v        *time.Duration
 		def, low time.Duration
 	}{
-		{"ReadTimeout", &o.ReadTimeout, 5 * time.Second, time.Millisecond},
-		{"WriteTimeout", &o.WriteTimeout, 5 * time.Second, time.Millisecond},
-		{"PingEvery", &o.PingEvery, 30 * time.Second, 10 * time.Millisecond},
+		{"ReadTimeout", &o.ReadTimeout, defaults.ReadTimeout, time.Millisecond},
+		{"WriteTimeout", &o.WriteTimeout, defaults.WriteTimeout, time.Millisecond},
+		{"PingEvery", &o.PingEvery, defaults.PingEvery, 10 * time.Millisecond},
 		{"IdleRelease", &o.IdleRelease, 0, 30 * time.Second},
 		{"MaxHold", &o.MaxHold, 0, time.Second},
-		{"MaxOutage", &o.MaxOutage, 30 * time.Second, 0},
+		{"MaxOutage", &o.MaxOutage, defaults.MaxOutage, 0},
 		{"BackoffMin", &o.BackoffMin, 10 * time.Millisecond, 0},
 		{"BackoffMax", &o.BackoffMax, 500 * time.Millisecond, 0},
 	} {

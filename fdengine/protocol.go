@@ -44,7 +44,8 @@ const (
 
 // Verdicter is an optional interface that lets a Command decide how its own reply is handled,
 // overriding Protocol.Verdict. It is called for every reply, error or not, with all the reply's
-// frames. maybe is true if the command was sent before and may have run then.
+// frames, but not those for the Prefix of a redirect. maybe is true if the command was sent before
+// and may have run then.
 //
 // If the command and the Protocol both ask for a redirect, the engine takes the details
 // (Verdict.Hint) from the Protocol. They can depend on which server replied, and only the Protocol

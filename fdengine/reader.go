@@ -40,8 +40,9 @@ type reader struct {
 
 	// These fields track a reply of several frames while it arrives. frames and replyLen are the
 	// number and total size of the frames parsed so far. skip is how many bytes at the start of the
-	// reply are hidden from DecodeReply; see Spec.Skip.
-	frames, replyLen, skip int
+	// reply are hidden from DecodeReply; see Spec.Skip. The first prefixLen of them answer the prefix
+	// of a redirect, and are hidden from a Verdicter too.
+	frames, replyLen, skip, prefixLen int
 	// refusals locates the server's error replies to the current command, which decide whether it
 	// is retried. There may be several, because each request of a transaction gets its own reply.
 	refusals []refusedFrame
@@ -192,8 +193,10 @@ func (r *reader) answer() error {
 		}
 		r.frames++
 		r.replyLen += n
-		if r.frames == int(c.spec.Skip) {
-			r.skip = r.replyLen
+		if r.frames <= int(c.spec.Skip) {
+			if r.skip = r.replyLen; r.frames == c.prefixFrames() {
+				r.prefixLen = r.replyLen
+			}
 		}
 		if r.frames == int(c.spec.Frames) {
 			if err := r.reply(c); err != nil {

@@ -68,7 +68,7 @@ func (r *reader) refusedPreamble(c *call) bool {
 
 // retry schedules another attempt of a call that the server refused, as the verdict directs. It
 // returns false if the call may not be retried; the caller must then deliver the error reply.
-func (r *reader) retry(c *call, v *Verdict) bool {
+func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 	e := r.s.e
 	sent := carry.Whole
 	if v.Ran == RanNo && !c.spec.Opaque {
@@ -99,6 +99,11 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 	if !willRetry {
 		return false
 	}
+	if c.inPipeline() {
+		r.returnRefused(c, v, reply, sent, to)
+		return true
+	}
+	atOnce := r.fallBack(c)
 	r.current = nil
 	c.sends.Add(1)
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
@@ -115,9 +120,12 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 		return true
 	}
 	e.change(func() {
-		if onNextConn {
+		switch {
+		case onNextConn:
 			e.mu.resend = append(e.mu.resend, c)
-		} else {
+		case atOnce:
+			e.requeueLocked(e.mu.requeued, c)
+		default:
 			e.delayLocked(c, pause)
 		}
 		e.mu.count.Refusals++

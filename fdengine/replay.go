@@ -75,12 +75,19 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 
 // carryLocked decides whether to retry a call whose connection was lost, given how much of it was
 // sent. If it returns true, the caller must put the call back in the queue. Otherwise the call has
-// been failed or was already canceled.
+// been failed or returned to its pipeline, or was already canceled.
 func (e *Engine) carryLocked(c *call, part carry.Sent, now int64) bool {
 	d := carry.Decide(carry.Call{
 		Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe,
 		Sent: part, Expired: c.deadline != 0 && c.deadline <= now,
 	})
+	if d.Next == carry.Again && c.inPipeline() && c.section.broken && !e.mu.closed {
+		// A replay would overtake the command that was refused.
+		if c.state.CompareAndSwap(sent, deciding) {
+			e.returnLostLocked(c, part)
+		}
+		return false
+	}
 	alone := part != carry.None && c.onLastSend()
 	c.charged, c.maybe = int32(d.Charged), d.Maybe
 	if part == carry.Whole {

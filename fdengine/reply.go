@@ -29,7 +29,7 @@ func (r *reader) reply(c *call) error {
 		if c.hasVerdicter {
 			r.boundary = "Verdict of the command"
 			byProtocol := v
-			if v = c.cmd.(Verdicter).Verdict(frames, c.maybe); v.Then == Reroute && byProtocol.Then == Reroute {
+			if v = c.cmd.(Verdicter).Verdict(frames[r.prefixLen:], c.maybe); v.Then == Reroute && byProtocol.Then == Reroute {
 				v.Hint = byProtocol.Hint
 			}
 			r.boundary = ""
@@ -49,21 +49,22 @@ func (r *reader) reply(c *call) error {
 		if !r.refusedHere {
 			r.goodReplies++
 		}
-	case owned && r.retry(c, &v):
+	case owned && r.retry(c, &v, reply):
 		owned = false
 	default:
 		r.breakStream(c)
 	}
 	if owned {
-		r.decode(c, reply, refused)
+		fate, err := r.decode(c, reply, refused)
+		r.settle(c, fate, err)
 	}
 	return r.applyConnVerdict(v, frames)
 }
 
-// decode passes the reply to the command's DecodeReply, and finishes c with the result. refused
+// decode passes the reply to the command's DecodeReply, and returns the outcome of c. refused
 // says that the server replied with an error. If so, and an earlier attempt may have run, an error
 // from DecodeReply is reported as MaybeExecuted.
-func (r *reader) decode(c *call, reply Reply, refused bool) {
+func (r *reader) decode(c *call, reply Reply, refused bool) (carry.Fate, error) {
 	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
 	if err != nil {
@@ -71,7 +72,7 @@ func (r *reader) decode(c *call, reply Reply, refused bool) {
 		fate = FateOf(err)
 	}
 	r.boundary = ""
-	r.settle(c, fate, err)
+	return fate, err
 }
 
 // breakStream stops the Stream that c belongs to, if any, from sending further commands. It is
@@ -88,7 +89,7 @@ func (r *reader) breakStream(c *call) {
 func (r *reader) advance(c *call) {
 	r.next++
 	r.r += r.replyLen
-	r.frames, r.replyLen, r.skip, r.refusals = 0, 0, 0, r.refusals[:0]
+	r.frames, r.replyLen, r.skip, r.prefixLen, r.refusals = 0, 0, 0, 0, r.refusals[:0]
 	r.answered.add(c)
 }
 

@@ -3,7 +3,9 @@ package fdengine
 import (
 	"context"
 	"sync"
+	"time"
 
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -43,12 +45,15 @@ type Stream struct {
 
 // section records whether any command has failed in one stretch of a Stream, from one Reset to the
 // next. Each stretch has its own, so that a late failure of an old command cannot stop the commands
-// submitted after a Reset.
+// submitted after a Reset. The calls of a pipeline share one too.
 type section struct {
 	// broken is set when a Stream's command fails. From then on, no command that shares this flag
 	// is sent. It is never cleared: Stream.Reset gives later commands a new flag. The engine's lock
 	// guards it.
 	broken bool
+
+	calls  []*call // of a pipeline
+	resent bool    // that pipeline is a resend, so an earlier halt already counts in Engine.mu.halted
 }
 
 // Stream returns a new [Stream] on e. An unused Stream costs nothing and need not be closed.
@@ -63,7 +68,7 @@ func (e *Engine) Stream() *Stream {
 // while earlier commands are pending, or while a failure has not been cleared by [Stream.Reset].
 //
 // An error from pick rejects the command. pick may block until ctx is done; TrySubmit passes it a
-// ctx that is already canceled.
+// ctx that is already canceled. That time counts toward the command's [Spec.Timeout].
 func NewStream(pick func(ctx context.Context, cmd Command) (*Engine, error)) *Stream {
 	return &Stream{pick: pick, section: new(section)}
 }
@@ -87,8 +92,17 @@ func (t tracedCompletion) Complete(cmd Command, err error) {
 	t.end(err)
 }
 
+// begin starts the timeout of a command that may have to wait for its engine to be chosen.
+func (s *Stream) begin() (a attempt.State) {
+	if s.pick != nil {
+		a.Began = time.Now()
+	}
+	return a
+}
+
 // Do is like [Engine.Do], but sends cmd as part of the stream.
 func (s *Stream) Do(ctx context.Context, cmd Command) (err error) {
+	a := s.begin()
 	if s.trace != nil {
 		var end func(error)
 		ctx, end = s.trace(ctx, cmd)
@@ -99,7 +113,7 @@ func (s *Stream) Do(ctx context.Context, cmd Command) (err error) {
 		return err
 	}
 	defer s.leave()
-	return e.do(ctx, cmd, s)
+	return e.do(ctx, cmd, s, &a)
 }
 
 // Submit is like [Engine.Submit], but sends cmd as part of the stream.
@@ -113,6 +127,7 @@ func (s *Stream) TrySubmit(cmd Command, done Completion) error {
 }
 
 func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait bool) (err error) {
+	a := s.begin()
 	if s.trace != nil && done != nil {
 		var end func(error)
 		ctx, end = s.trace(ctx, cmd)
@@ -137,7 +152,7 @@ func (s *Stream) submit(ctx context.Context, cmd Command, done Completion, wait 
 			s.leave()
 		}
 	}()
-	err = e.submitFor(ctx, cmd, done, s, wait)
+	err = e.submitFor(ctx, cmd, done, s, &a, wait)
 	accepted = err == nil
 	return err
 }
@@ -252,7 +267,7 @@ func (s *Stream) leave() {
 // lock. Before that helper unlocks, it gives the Stream's unsent calls ErrStreamBroken.
 func (e *Engine) breakStreamLocked(c *call) {
 	s := c.section
-	if s == nil || s.broken {
+	if c.stream == nil || s == nil || s.broken {
 		return
 	}
 	s.broken = true

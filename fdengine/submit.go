@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -12,14 +13,17 @@ import (
 // ctx bounds the whole call. If it is canceled before the write, the command is never sent
 // ([NotSent]). After the write, Do returns at once with [MaybeExecuted] and the reply is discarded.
 // In both cases the error matches ctx.Err() under [errors.Is], and cmd can be reused.
-func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, cmd, nil) }
+func (e *Engine) Do(ctx context.Context, cmd Command) error {
+	ctx, a := stateOf(ctx)
+	return e.do(ctx, cmd, nil, a)
+}
 
-func (e *Engine) do(ctx context.Context, cmd Command, s *Stream) error {
+func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.State) error {
 	c := e.newAwaitedCall()
 	if s != nil {
 		c.stream = s
 	}
-	err := e.prepare(ctx, c, cmd)
+	err := e.prepare(ctx, c, cmd, a)
 	if err == nil {
 		_, err = e.submit(c, true)
 	}
@@ -123,23 +127,24 @@ func (e *Engine) release(c *call) {
 // While the queue is full, callers block in FIFO order until ctx is done. A deadline of ctx also
 // applies to the queued command.
 func (e *Engine) Submit(ctx context.Context, cmd Command, done Completion) error {
-	return e.submitFor(ctx, cmd, done, nil, true)
+	ctx, a := stateOf(ctx)
+	return e.submitFor(ctx, cmd, done, nil, a, true)
 }
 
 // TrySubmit is like [Engine.Submit], but returns [ErrQueueFull] instead of blocking.
 func (e *Engine) TrySubmit(cmd Command, done Completion) error {
-	return e.submitFor(context.Background(), cmd, done, nil, false)
+	return e.submitFor(context.Background(), cmd, done, nil, nil, false)
 }
 
 var errNoCompletion = errors.New("fdengine: the completion is nil")
 
-func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s *Stream, wait bool) error {
+func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s *Stream, a *attempt.State, wait bool) error {
 	if done == nil {
 		return e.reject(notSent(nil, errNoCompletion))
 	}
 	c := e.calls.Get().(*call)
 	c.stream, c.done = s, done
-	err := e.prepare(ctx, c, cmd)
+	err := e.prepare(ctx, c, cmd, a)
 	if at, ok := ctx.Deadline(); ok {
 		c.tightenDeadline(at.Sub(e.base))
 	}
@@ -185,11 +190,10 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 		return notSent(e.closedClassLocked(), nil)
 	case c.stream != nil && c.stream.section.broken:
 		return notSent(ErrStreamBroken, nil)
-	case c.spec.Atomic && e.notAtomicLocked() != nil:
-		return notSent(nil, e.notAtomicLocked())
-	case c.spec.FailFast && e.mu.sess == nil && e.mu.outage.err != nil:
-		e.mu.outage.probe = true // reconnect, so that a later command can succeed
-		return notSent(ErrUnavailable, e.mu.outage.err)
+	case c.spec.Atomic || c.spec.FailFast:
+		if err := e.cannotServeLocked(c); err != nil {
+			return err
+		}
 	}
 	c.noSession = e.mu.sess == nil
 	if c.stream != nil {
@@ -207,6 +211,18 @@ func (e *Engine) admitLocked(c *call, wait bool) error {
 	}
 	e.watchReaderLocked()
 	e.watchDeadlineLocked(c)
+	return nil
+}
+
+// cannotServeLocked returns an error if c needs a kind of connection that the engine does not have.
+func (e *Engine) cannotServeLocked(c *call) error {
+	switch {
+	case c.spec.Atomic && e.notAtomicLocked() != nil:
+		return notSent(nil, e.notAtomicLocked())
+	case c.spec.FailFast && e.mu.sess == nil && e.mu.outage.err != nil:
+		e.mu.outage.probe = true // reconnect, so that a later command can succeed
+		return notSent(ErrUnavailable, e.mu.outage.err)
+	}
 	return nil
 }
 

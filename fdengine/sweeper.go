@@ -179,7 +179,7 @@ func (e *Engine) idlePing() {
 	c.done = pingCompletion{}
 	ping, err := e.newPing()
 	if err == nil {
-		err = panics.Isolate("Ping", func() error { return e.prepare(context.Background(), c, idlePing{ping}) })
+		err = panics.Isolate("Ping", func() error { return e.prepare(context.Background(), c, idlePing{ping}, nil) })
 	}
 	if err != nil {
 		e.recordPanic(err)

@@ -1,0 +1,248 @@
+package fdengine
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
+)
+
+// A pipeline is a batch whose refused commands go back to the client, which knows when their order
+// matters; see attempt.Pipeline. Its calls share a section, as those of a Stream do. Until the first
+// refusal they are ordinary calls.
+
+type returned = attempt.Returned[*Engine]
+
+var errHalted = errors.New("fdengine: an earlier command of the pipeline was refused")
+
+func (c *call) inPipeline() bool { return c.section != nil && c.stream == nil }
+
+// doPipeline is DoBatch for a pipeline.
+func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) (failed error) {
+	p := e.parts.Get().(*part)
+	calls := e.beginPipeline(a, p, cmds)
+	// A halt visits all calls, so none is recycled until each has its outcome.
+	for i := len(calls) - 1; i >= 0; i-- {
+		if _, errs[i] = e.await(a.Context, calls[i]); errs[i] != nil {
+			failed = errs[i]
+		}
+	}
+	for i, c := range calls {
+		if c.state.Load() == settled {
+			c.reset()
+		} else {
+			calls[i] = e.newAwaitedCall()
+		}
+	}
+	if a.Submitted, a.Release = len(calls), nil; p.section.broken && !a.Resend {
+		a.Release = e.releaseHalted
+	}
+	p.trim(e, len(calls))
+	e.parts.Put(p)
+	return failed
+}
+
+// beginPipeline is beginPart for a pipeline.
+func (e *Engine) beginPipeline(a *attempt.Pipeline, p *part, cmds []Command) []*call {
+	stateAt := func(i int) *attempt.State {
+		if a.Each != nil {
+			return &a.Each[i]
+		}
+		return &a.State
+	}
+	n := 0
+	for size := 0; n < len(cmds) && (a.Resend || n < partCommands && size < partBytes); n++ {
+		c := p.callAt(e, n)
+		if err := e.prepare(a.Context, c, cmds[n], stateAt(n)); err != nil {
+			c.rejected(err)
+		}
+		if c.section = &p.section; a.NoReplay != nil && a.NoReplay[n] {
+			c.spec.Class = carry.NoRetry
+		}
+		size += c.size()
+	}
+	calls := p.calls[:n]
+	var moved []*heldCall
+	e.change(func() {
+		p.section = section{calls: calls, resent: a.Resend}
+		for i, c := range calls {
+			held, _ := stateAt(i).Held.(*heldCall)
+			err := c.err
+			switch {
+			case err != nil:
+			case a.Resend:
+				err = e.readmitLocked(c)
+			default:
+				err = e.admitLocked(c, true)
+			}
+			switch {
+			case err != nil:
+				if c.rejected(err); held == nil {
+					e.rejected.Add(1)
+				}
+			case held == nil:
+			case held.engine == e:
+				held.resumeLocked(c)
+			default:
+				moved = append(moved, held)
+			}
+		}
+	})
+	for _, held := range moved {
+		held.moved()
+	}
+	return calls
+}
+
+// readmitLocked queues a command that was returned to its pipeline, whether or not the queue has
+// room. Like a redirect, it is part of the work that Shutdown waits for.
+func (e *Engine) readmitLocked(c *call) error {
+	if e.shouldExitLocked() {
+		return notSent(e.closedClassLocked(), nil)
+	}
+	if err := e.cannotServeLocked(c); err != nil {
+		return err
+	}
+	c.noSession = e.mu.sess == nil
+	e.acceptLocked(c)
+	e.watchReaderLocked()
+	e.watchDeadlineLocked(c)
+	return nil
+}
+
+// returnRefused halts the pipeline of a call that would otherwise be retried, and returns the call
+// to it. to is the target of a redirect, or nil.
+func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent, to *Engine) {
+	e := r.s.e
+	ret := &returned{Sent: sent, Refused: true}
+	if v.Conn == Retire && v.Err != nil { // like a command that waits in vain for the next connection
+		ret.Err = &CallError{Fate: c.fate(), Sends: reply.Sends, Class: ErrUnavailable, Cause: v.Err}
+	} else if _, ret.Err = r.decode(c, reply, true); ret.Err == nil { // only its prefix was refused
+		r.settle(c, carry.Answered, nil)
+		return
+	}
+	if r.fallBack(c) {
+		ret.To, ret.Prefix = e, attempt.Prefix{Requests: slices.Clone(c.request[:c.prefix.bytes]), Frames: int(c.prefix.frames)}
+	} else if to != e {
+		ret.To, ret.Prefix = to, attempt.Prefix{Requests: slices.Clone(v.Hint.Prefix), Frames: v.Hint.Frames}
+	}
+	r.current = nil
+	c.sends.Add(1)
+	e.change(func() {
+		e.haltLocked(c.section)
+		e.returnLocked(c, settled, ret)
+	})
+}
+
+// haltLocked returns the unsent calls of a pipeline. From now on, carryLocked returns those that
+// lose their connection.
+func (e *Engine) haltLocked(s *section) {
+	if s.broken {
+		return
+	}
+	if s.broken = true; !s.resent {
+		e.mu.halted++
+	}
+	for _, c := range s.calls {
+		if c.state.CompareAndSwap(queued, deciding) {
+			e.returnLocked(c, withdrawn, &returned{Sent: carry.None, Err: &CallError{Fate: c.fate(), Cause: errHalted}})
+		}
+	}
+	e.acceptWaitingLocked()
+}
+
+func (e *Engine) releaseHalted() {
+	e.change(func() {
+		e.mu.halted--
+		e.acceptWaitingLocked()
+	})
+}
+
+// returnLostLocked returns a call of a halted pipeline that lost its connection and could be replayed.
+func (e *Engine) returnLostLocked(c *call, part carry.Sent) {
+	err := &CallError{Fate: c.fate(), Cause: e.mu.sess.cause}
+	if part == carry.Whole {
+		c.sends.Add(1)
+		err.Fate = carry.MaybeExecuted
+	}
+	err.Sends = int(c.sends.Load())
+	e.returnLocked(c, settled, &returned{Sent: part, Err: err})
+}
+
+// returnLocked completes ret and makes it the outcome of c, which the caller must own. final is as
+// for outcomes.settle.
+func (e *Engine) returnLocked(c *call, final uint32, ret *returned) {
+	ret.History = attempt.History{Sends: int(c.sends.Load()), Charged: int(c.charged), Maybe: c.maybe}
+	if c.counted {
+		held := &heldCall{call: call{engine: e, counted: true, maybe: c.maybe || ret.Sent == carry.Whole}}
+		held.sends.Store(c.sends.Load())
+		if c.details != nil {
+			held.details = &details{start: c.start, name: c.name}
+		}
+		if ret.Refused {
+			held.retries = &e.mu.count.Refusals
+		} else if ret.Sent != carry.None {
+			held.retries = &e.mu.count.Replays
+		}
+		if e.mu.held == nil {
+			e.mu.held = map[*heldCall]struct{}{}
+		}
+		e.mu.held[held], ret.Held, c.counted = struct{}{}, held, false
+	}
+	e.mu.out.settle(c, final, c.fate(), ret)
+}
+
+// heldCall stands for a returned call in Stats and for the Observer, which thus count each command
+// once. It implements attempt.Held.
+type heldCall struct {
+	call            // only the fields that outcomes.count reads
+	retries *uint64 // the counter of its engine that a resend increments, or nil
+}
+
+// leaveLocked removes h from its engine, and reports whether it was still there.
+func (h *heldCall) leaveLocked() bool {
+	_, held := h.engine.mu.held[h]
+	delete(h.engine.mu.held, h)
+	return held
+}
+
+// resumeLocked makes c, which the same engine has just accepted, count as the call that h stands for.
+func (h *heldCall) resumeLocked(c *call) {
+	if !h.leaveLocked() {
+		return
+	}
+	if h.engine.mu.count.Accepted--; h.retries != nil {
+		*h.retries++
+	}
+	if h.engine.opt.Observer != nil {
+		c.start = h.start
+	}
+}
+
+// moved counts a call that another engine has accepted.
+func (h *heldCall) moved() {
+	h.engine.change(func() {
+		if h.leaveLocked() {
+			h.engine.mu.count.Moved++
+		}
+	})
+}
+
+// Settle implements attempt.Held.
+func (h *heldCall) Settle(err error) {
+	fate := FateOf(err)
+	h.engine.change(func() {
+		if h.leaveLocked() {
+			h.engine.mu.out.count(&h.call, fate, err)
+		}
+	})
+}
+
+// failHeldLocked counts the returned calls of a closed engine as failed, for the report of Shutdown.
+func (e *Engine) failHeldLocked(class error) {
+	for h := range e.mu.held {
+		e.mu.out.count(&h.call, h.fate(), &CallError{Fate: h.fate(), Sends: int(h.sends.Load()), Class: class})
+	}
+	clear(e.mu.held)
+}

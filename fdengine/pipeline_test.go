@@ -1,0 +1,148 @@
+package fdengine_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/scripted"
+)
+
+type returned = attempt.Returned[*fdengine.Engine]
+
+// firstSends is a server that treats the first send of some tokens as given, and serves all others.
+func firstSends(actions map[string]scripted.Action) scripted.Options {
+	return scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Attempt == 1 {
+			return actions[req.Token()]
+		}
+		return scripted.Action{}
+	}}
+}
+
+// pipeline sends idempotent commands with the given tokens as p.
+func (r *rig) pipeline(p *attempt.Pipeline, tokens string) []error {
+	var cmds []fdengine.Command
+	for token := range strings.FieldsSeq(tokens) {
+		cmds = append(cmds, scripted.ReplayEcho(token))
+	}
+	errs := make([]error, len(cmds))
+	p.Context = context.Background()
+	_ = r.DoBatch(p, cmds, errs)
+	return errs
+}
+
+// resend returns the pipeline that continues returned commands.
+func resend(errs ...error) *attempt.Pipeline {
+	p := &attempt.Pipeline{Resend: true}
+	for _, err := range errs {
+		ret := err.(*returned)
+		p.Each = append(p.Each, attempt.State{History: ret.History, Held: ret.Held, Prefix: ret.Prefix})
+	}
+	return p
+}
+
+func TestPipelineWritesNothingAfterARefusal(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("WRONGTYPE"), "b": scripted.Refuse("BUSY")})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{Window: 1, Queue: 2}}, func(t *testing.T, r *rig) {
+		p := new(attempt.Pipeline)
+		errs := r.pipeline(p, "a b c d e f")
+		require.Equal(t, fdengine.Answered, fdengine.FateOf(errs[0]), "an ordinary error reply halts nothing")
+		require.True(t, errs[1].(*returned).Refused)
+		require.Empty(t, r.server.Order())
+		require.NoError(t, errors.Join(r.pipeline(resend(errs[1:]...), "b c d e f")...))
+		p.Release()
+		require.Equal(t, strings.Fields("b c d e f"), r.server.Order())
+		s := r.Stats()
+		require.Equal(t, []uint64{6, 6, 1, 0}, []uint64{s.Accepted, s.Answered, s.Refusals, s.Rejected})
+	})
+}
+
+func TestPipelineIsReplayedOnlyUntilItIsHalted(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.DropAfter(), "c": scripted.Refuse("BUSY"), "d": scripted.DropAfter()})
+	bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+		p := new(attempt.Pipeline)
+		require.NoError(t, errors.Join(r.pipeline(p, "a")...))
+		require.Nil(t, p.Release)
+		require.NoError(t, errors.Join(r.pipeline(p, strings.Repeat("b ", 1<<10))...)) // ends the slow start
+
+		errs := r.pipeline(p, "c d")
+		lost := errs[1].(*returned)
+		require.Equal(t, carry.Whole, lost.Sent)
+		require.Equal(t, attempt.History{Sends: 1}, lost.History, "the client charges the last send")
+		require.ErrorIs(t, lost.Err, fdengine.ErrMaybeExecuted)
+		for _, err := range errs {
+			err.(*returned).Held.Settle(err.(*returned).Err)
+		}
+		p.Release()
+		require.EqualValues(t, 1, r.Stats().Maybe)
+	})
+}
+
+func TestShutdownWaitsForAHaltedPipeline(t *testing.T) {
+	for _, resent := range []bool{true, false} {
+		bubble(t, setup{Server: firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY")})}, func(t *testing.T, r *rig) {
+			p, reports := new(attempt.Pipeline), make(chan fdengine.Report, 1)
+			errs := r.pipeline(p, "a")
+			require.Equal(t, 1, r.Stats().QueueCommands)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			go func() {
+				report, _ := r.Shutdown(ctx)
+				reports <- report
+			}()
+			synctest.Wait()
+			require.Empty(t, reports)
+			if resent {
+				require.NoError(t, r.pipeline(resend(errs...), "a")[0])
+				p.Release()
+				require.Equal(t, fdengine.Report{Answered: 1}, <-reports)
+				require.NoError(t, ctx.Err())
+				return
+			}
+			require.Equal(t, fdengine.Report{NotSent: 1}, <-reports)
+			require.ErrorIs(t, r.pipeline(resend(errs...), "a")[0], fdengine.ErrClosed)
+			errs[0].(*returned).Held.Settle(fdengine.ErrClosed) // it is counted already
+			p.Release()
+		})
+	}
+}
+
+func TestContinuedCallKeepsItsTimeAndHistory(t *testing.T) {
+	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		return map[string]scripted.Action{"lost": scripted.DropAfter(), "slow": scripted.Delay(time.Second)}[req.Token()]
+	}}
+	bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+		call := &attempt.Context{Context: context.Background(), State: attempt.State{History: attempt.History{Sends: 2, Charged: 2, Maybe: true}}}
+		require.ErrorIs(t, r.Do(call, scripted.ReplayEcho("lost")), fdengine.ErrBudget)
+		require.Len(t, r.server.Order(), 2)
+
+		call.State = attempt.State{Began: time.Now(), Timeout: 100 * time.Millisecond}
+		time.Sleep(60 * time.Millisecond)
+		require.ErrorIs(t, r.Do(call, scripted.Echo("slow")), fdengine.ErrTimeout)
+		require.InDelta(t, 102, time.Since(call.Began).Milliseconds(), 3)
+		err := r.Do(call, scripted.Echo("late"))
+		require.ErrorIs(t, err, fdengine.ErrTimeout)
+		require.ErrorIs(t, err, fdengine.ErrNotSent)
+	})
+}
+
+func TestStreamTimeoutIncludesThePick(t *testing.T) {
+	bubble(t, setup{Server: firstSends(map[string]scripted.Action{"a": scripted.Delay(time.Second)})}, func(t *testing.T, r *rig) {
+		s := fdengine.NewStream(func(context.Context, fdengine.Command) (*fdengine.Engine, error) {
+			time.Sleep(60 * time.Millisecond)
+			return r.Engine, nil
+		})
+		began, cmd := time.Now(), &scripted.Cmd{Token: "a", Traits: fdengine.Spec{Timeout: 100 * time.Millisecond}}
+		require.ErrorIs(t, s.Do(context.Background(), cmd), fdengine.ErrTimeout)
+		require.InDelta(t, 102, time.Since(began).Milliseconds(), 3)
+	})
+}

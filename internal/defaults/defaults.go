@@ -1,0 +1,14 @@
+// Package defaults holds the defaults of fdengine.Options that the clients also apply outside an
+// engine, as on dedicated connections. fdengine.Options documents them.
+package defaults
+
+import "time"
+
+// The values of the options that are left zero.
+const (
+	Budget       = 3
+	MaxOutage    = 30 * time.Second
+	ReadTimeout  = 5 * time.Second
+	WriteTimeout = 5 * time.Second
+	PingEvery    = 30 * time.Second
+)
