@@ -23,7 +23,15 @@ func Within(ctx context.Context, d time.Duration) (context.Context, context.Canc
 	return context.WithTimeoutCause(ctx, d, fdengine.ErrTimeout)
 }
 
-// Timed gives err the class ErrTimeout if the limit of Within caused it.
+// Until limits ctx by the deadline of a call, unless that is zero.
+func Until(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); deadline.IsZero() || ok && end.Before(deadline) {
+		return ctx, func() {}
+	}
+	return context.WithDeadlineCause(ctx, deadline, fdengine.ErrTimeout)
+}
+
+// Timed gives err the class ErrTimeout if the limit of Until caused it.
 func Timed(ctx context.Context, err error) error {
 	e, ok := err.(*fdengine.CallError)
 	if !ok || e.Class != nil || context.Cause(ctx) != fdengine.ErrTimeout || !errors.Is(e.Cause, context.DeadlineExceeded) {

@@ -1,0 +1,174 @@
+package retry
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+)
+
+// Remedy is what could cure a failed attempt.
+type Remedy uint8
+
+const (
+	None      Remedy = iota // nothing: the error is final
+	Again                   // another send at once, perhaps in another form or by another route
+	Later                   // another send after a backoff, within MaxOutage
+	Elsewhere               // a send to the target of a redirect
+	waited                  // the backoff of the last decision has ended
+)
+
+// Outcome describes one attempt.
+type Outcome struct {
+	Err    error // what the caller gets if no attempt follows; nil: success
+	Remedy Remedy
+	// Sent tells whether the attempt may have run, and whether it counts against the budget. It is
+	// carry.None also for a refusal that proves that the command did not run.
+	Sent      carry.Sent
+	Discarded bool // the command ran, but its reply is of no use; set Sent to carry.None
+	Served    bool // the server held a blocking command for long, so an earlier outage has ended
+
+	Target string         // of a redirect
+	Prefix attempt.Prefix // likewise
+
+	Canceled error // of the caller's context; Record.Apply sets it
+}
+
+const notRun = carry.None
+
+// Final describes an attempt that nothing can cure. err may be nil.
+func Final(err error) Outcome {
+	if err != nil && fdengine.FateOf(err) == fdengine.NotSent {
+		return Outcome{Err: err, Sent: notRun}
+	}
+	return Outcome{Err: err}
+}
+
+// NotRun describes an attempt that provably had no effect.
+func NotRun(err error, remedy Remedy) Outcome { return Outcome{Err: err, Remedy: remedy, Sent: notRun} }
+
+// Redirected describes an attempt that the server redirected.
+func Redirected(err error, h fdengine.Hint) Outcome {
+	return Outcome{Err: err, Remedy: Elsewhere, Sent: notRun, Target: h.Addr, Prefix: attempt.Prefix{Requests: h.Prefix, Frames: h.Frames}}
+}
+
+// Action is what follows an attempt. The zero value ends the call.
+type Action uint8
+
+const (
+	Fail     Action = iota // return an error that is not the server's answer
+	Deliver                // return the reply, which may be an error reply
+	Resend                 // send again at once
+	Redirect               // send at once to Record.Target
+	Wait                   // back off, then send again, to Record.Target if that is set
+)
+
+// Again reports whether another attempt follows.
+func (a Action) Again() bool { return a >= Resend }
+
+// Decision is the result of [Decide].
+type Decision struct {
+	Action Action
+	Err    error // of the call, with its fate, unless another attempt follows
+
+	// For Wait:
+	Doublings int       // of the backoff
+	Until     time.Time // the backoff must end by then; zero: no limit
+}
+
+// maxHops is how many redirects a command follows without a backoff: a MOVED and then an ASK. Beyond
+// that, two nodes are probably redirecting to each other.
+const maxHops = 2
+
+// Decide returns what follows an attempt that ended at the given time, and the call's new record. It
+// does no I/O and reads no clock. The first matching rule applies:
+//
+//	there is no remedy                            deliver or fail
+//	carry.Decide forbids a resend (class, budget) deliver or fail
+//	the deadline has passed, or ctx has ended     fail
+//	the remedy needs no backoff                   resend or redirect
+//	MaxOutage has passed                          deliver or fail
+//	otherwise                                     wait
+func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
+	if o.Err == nil {
+		return r, Decision{Action: Deliver}
+	}
+	if o.Remedy == None {
+		e, ok := o.Err.(*fdengine.CallError)
+		r.GaveUp = r.GaveUp || ok && e.Class == fdengine.ErrUnavailable && !r.FailFast
+		return r, r.end(o)
+	}
+	class := r.Class
+	if r.NoReplay {
+		class = carry.NoRetry
+	}
+	replay := carry.Decide(carry.Call{Class: class, Budget: r.Budget, Charged: r.Charged, Maybe: r.Maybe, Sent: o.Sent})
+	if replay.Next != carry.Again {
+		return r, r.end(o)
+	}
+	next := r
+	next.Charged, next.Maybe, next.Discarded = replay.Charged, replay.Maybe, r.Discarded || o.Discarded
+	switch {
+	case r.Expired(now):
+		return next, next.interrupt(o.Err, fdengine.ErrTimeout, context.DeadlineExceeded)
+	case o.Canceled != nil:
+		return next, next.interrupt(o.Err, nil, o.Canceled)
+	case o.Remedy == Again:
+		return next, Decision{Action: Resend}
+	}
+	if o.Served {
+		next.Since, next.pauses, next.redirects = now, 0, 0
+	} else if next.Since.IsZero() {
+		next.Since = now
+	}
+	if o.Remedy != waited {
+		next.Target, next.Prefix = o.Target, o.Prefix
+	}
+	if o.Remedy == Elsewhere && next.redirects < maxHops {
+		next.redirects++
+		return next, Decision{Action: Redirect}
+	}
+	left := r.MaxOutage - now.Sub(next.Since)
+	switch {
+	case r.GaveUp || left <= 0:
+		next.GaveUp = true
+		return next, r.end(o)
+	case o.Remedy == waited:
+		return next, Decision{Action: Resend}
+	}
+	d := Decision{Action: Wait, Doublings: min(next.pauses, r.Doublings), Until: r.Deadline()}
+	if r.MaxOutage != Forever && (d.Until.IsZero() || d.Until.Sub(now) > left) {
+		d.Until = now.Add(left)
+	}
+	next.pauses++
+	return next, d
+}
+
+// end returns the error of the last attempt, as MaybeExecuted if its own fate would hide an earlier run.
+func (r *Record) end(o Outcome) Decision {
+	err := o.Err
+	fate := fdengine.FateOf(err)
+	if r.Maybe && o.Sent != carry.Whole && fate != fdengine.MaybeExecuted || r.Discarded && fate == fdengine.NotSent {
+		doubt := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: r.Sends, Cause: err}
+		if e, ok := err.(*fdengine.CallError); ok {
+			doubt.Class, doubt.Cause = e.Class, e.Cause
+		}
+		return Decision{Action: Fail, Err: doubt}
+	}
+	if fate == fdengine.Answered {
+		return Decision{Action: Deliver, Err: err}
+	}
+	return Decision{Action: Fail, Err: err}
+}
+
+// interrupt fails a call that would have been sent again. If the last attempt had no reply, the error
+// keeps the reason for that.
+func (r *Record) interrupt(last, class, cause error) Decision {
+	if e, ok := last.(*fdengine.CallError); ok && e.Cause != nil && e.Cause != cause {
+		cause = fmt.Errorf("%w: %w", cause, e.Cause)
+	}
+	return r.end(NotRun(&fdengine.CallError{Fate: fdengine.NotSent, Sends: r.Sends, Class: class, Cause: cause}, None))
+}

@@ -1,0 +1,220 @@
+// Package retry is the recovery path of every Redis call. The engine replays a command after a lost
+// shared connection, and retries a single refused one. Every other resend is decided here: a call has
+// one [Record], the path that made an attempt describes its [Outcome], and [Decide] returns what
+// follows. The path supplies only where to send next, and in which form.
+//
+// The package knows no commands, reply codes or connections.
+package retry
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Forever is the MaxOutage of a call that waits without limit.
+const Forever time.Duration = math.MaxInt64
+
+// Policy is the limits that all calls of a client share. It is immutable.
+type Policy struct {
+	Budget    int
+	MaxOutage time.Duration
+	Backoff   pool.Backoff
+	Closed    <-chan struct{} // ends every pause; may be nil
+}
+
+// NewPolicy returns the policy of a client whose engines have the options o.
+func NewPolicy(o fdengine.Options) Policy {
+	p := Policy{
+		Budget: cmp.Or(o.Budget, defaults.Budget), MaxOutage: cmp.Or(o.MaxOutage, defaults.MaxOutage),
+		Backoff: pool.Backoff{Min: o.BackoffMin, Max: o.BackoffMax},
+	}
+	if p.MaxOutage < 0 {
+		p.MaxOutage = Forever
+	}
+	return p
+}
+
+// Record is the state of one call across its attempts. It belongs to one goroutine, and a first send
+// needs neither the heap nor the clock for it, unless the call has a timeout.
+type Record struct {
+	attempt.State // the deadline, FailFast, the sends so far and the ASKING of a pending redirect
+
+	Class     fdengine.Class
+	Budget    int
+	MaxOutage time.Duration
+	// Doublings is how often the backoff may double. It starts low, because a server that refuses a
+	// command is reachable.
+	Doublings int
+
+	Target    string    // the address in a pending redirect
+	Since     time.Time // when the outage began; zero if none has
+	GaveUp    bool      // the call has waited out an outage, so its later commands wait for none
+	Discarded bool      // the command has run, but its reply was of no use
+
+	pauses, redirects int
+	continued         bool // the next send is not the call's first step
+	policy            *Policy
+}
+
+// Begin returns the record of a call with the limits and class in s.
+func (p *Policy) Begin(s fdengine.Spec) Record {
+	return Record{
+		State: attempt.State{Timeout: max(s.Timeout, 0), FailFast: s.FailFast},
+		Class: s.Class, Budget: max(cmp.Or(s.Budget, p.Budget), 0), MaxOutage: p.MaxOutage, Doublings: 4, policy: p,
+	}
+}
+
+// Start starts the timeouts of the call, unless they are running.
+func (r *Record) Start() {
+	if r.continued = true; r.Began.IsZero() {
+		r.Began = time.Now()
+	}
+}
+
+// step records that the call is about to take time.
+func (r *Record) step() {
+	if r.continued = true; r.Timeout > 0 {
+		r.Start()
+	}
+}
+
+// For returns the record of one command of the call, such as a pipeline, or of one of its steps. Its
+// timeout counts from the start of the call.
+func (r *Record) For(s fdengine.Spec) Record {
+	r.Start()
+	one := r.policy.Begin(s)
+	one.Began, one.GaveUp, one.Gated, one.continued = r.Began, r.GaveUp, r.Gated, true
+	return one
+}
+
+// Deadline returns when the call times out, or the zero time if it has no timeout.
+func (r *Record) Deadline() time.Time {
+	if r.Timeout <= 0 || r.Began.IsZero() {
+		return time.Time{}
+	}
+	return r.Began.Add(r.Timeout)
+}
+
+// Expired reports whether the call's deadline has passed at the given time.
+func (r *Record) Expired(now time.Time) bool {
+	end := r.Deadline()
+	return !end.IsZero() && !now.Before(end)
+}
+
+// FailsFast reports whether the call must not wait for a connection.
+func (r *Record) FailsFast() bool { return r.FailFast || r.GaveUp }
+
+// Bound limits ctx by the call's deadline, for a wait outside an engine. Pass the error of that wait
+// through [Record.Next] or failure.Timed.
+func (r *Record) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	r.step()
+	return failure.Until(ctx, r.Deadline())
+}
+
+// Submission returns what an engine must know for the next send.
+func (r *Record) Submission() attempt.State {
+	s := r.State
+	s.FailFast = r.FailsFast()
+	return s
+}
+
+// attach returns the context for the next send. The first step of a call needs none of the record,
+// because the engine reads the same limits from the command.
+func (r *Record) attach(ctx context.Context) context.Context {
+	if r.continued {
+		r.step()
+		ctx = &attempt.Context{Context: ctx, State: r.Submission()}
+	}
+	r.step()
+	r.Gated = true
+	return ctx
+}
+
+// Do sends the call's command through e.
+func (r *Record) Do(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
+	err := e.Do(r.attach(ctx), cmd)
+	failed, ok := err.(*fdengine.CallError)
+	if !ok {
+		r.Sends++
+		return err
+	}
+	// The error does not say which of the engine's earlier sends were only refused. Charging them all
+	// keeps the command within its budget.
+	if replays := failed.Sends - r.Sends - 1; failed.Fate == fdengine.MaybeExecuted && replays > 0 {
+		r.Maybe, r.Charged = true, min(r.Charged+replays, r.Budget)
+	}
+	r.Sends = max(r.Sends, failed.Sends)
+	return r.Conclude(err)
+}
+
+// Submit queues the call's command in e.
+func (r *Record) Submit(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command, done fdengine.Completion) error {
+	return e.Submit(r.attach(ctx), cmd, done)
+}
+
+// Ask sends an auxiliary command, such as PING, within the limits of the call.
+func (r *Record) Ask(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
+	if r.step(); r.Timeout > 0 || r.FailsFast() {
+		ctx = &attempt.Context{Context: ctx, State: attempt.State{Began: r.Began, Timeout: r.Timeout, FailFast: r.FailsFast()}}
+	}
+	return e.Do(ctx, cmd)
+}
+
+// Next applies [Decide] to an attempt and waits if that is the decision. It reports whether another
+// attempt follows, and otherwise returns the error of the call.
+func (r *Record) Next(ctx context.Context, o Outcome) (again bool, err error) {
+	if o.Err == nil {
+		return false, nil
+	}
+	d := r.Apply(ctx, o)
+	if d.Action == Wait {
+		r.Sleep(ctx, r.PauseEnd(d))
+		d = r.Apply(ctx, Outcome{Err: o.Err, Remedy: waited, Sent: notRun})
+	}
+	return d.Action.Again(), d.Err
+}
+
+// Apply is [Decide] for the present state of ctx and the clock. It updates r.
+func (r *Record) Apply(ctx context.Context, o Outcome) (d Decision) {
+	var now time.Time
+	if o.Remedy != None {
+		now = time.Now()
+		r.step()
+	}
+	o.Err, o.Canceled = failure.Timed(ctx, o.Err), ctx.Err()
+	*r, d = Decide(*r, o, now)
+	d.Err = failure.Timed(ctx, d.Err)
+	return d
+}
+
+// Conclude returns the error of a call whose last attempt has failed with err.
+func (r *Record) Conclude(err error) error { return r.Apply(context.Background(), Final(err)).Err }
+
+// PauseEnd returns when the backoff of a decision to wait ends. It includes jitter.
+func (r *Record) PauseEnd(d Decision) time.Time {
+	b := r.policy.Backoff
+	end := time.Now().Add(b.Pause(0)/2 + b.Pause(d.Doublings))
+	if !d.Until.IsZero() && d.Until.Before(end) {
+		return d.Until
+	}
+	return end
+}
+
+// Sleep waits until the given time, the end of ctx, or the client's Close.
+func (r *Record) Sleep(ctx context.Context, until time.Time) {
+	t := time.NewTimer(time.Until(until))
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	case <-r.policy.Closed:
+	}
+}
