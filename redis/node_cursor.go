@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -174,7 +173,7 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	if l.conn = l.master.pool.conn.Load(); l.conn != nil {
 		host, _, _ = net.SplitHostPort(l.conn.Addr())
 	}
-	v := judge(errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))), host) // the reply to ASKING
+	v := judge(errorOf(frames), host)
 	if r := l.master.owner; r != nil && v.Then == fdengine.Reroute {
 		next, exists := r.target(v.Hint.Addr)
 		if !exists {

@@ -162,12 +162,10 @@ type createCmd struct {
 }
 
 // Verdict implements fdengine.Verdicter.
-func (c createCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
-	if all, err := remainingValues(resp.NewReader(frames)); err == nil && len(all) > 0 {
-		if e := errorOf(all[len(all)-1]); e != nil { // after the reply to ASKING
-			v = judge(e, "")
-			c.note(v, refusedBy("SET", e))
-		}
+func (c createCmd) Verdict(frame []byte, _ bool) (v fdengine.Verdict) {
+	if e := errorOf(frame); e != nil {
+		v = judge(e, "")
+		c.note(v, refusedBy("SET", e))
 	}
 	return v
 }
@@ -222,7 +220,6 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 		c.outcome = attempt{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
 		return v
 	}
-	all = all[len(all)-c.spec.Frames:] // without the reply to ASKING
 	var acks []byte
 	if c.confirms() {
 		acks = all[len(all)-1]

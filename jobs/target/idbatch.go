@@ -96,16 +96,11 @@ func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
 	return resp.AppendBulkString(dst, fmt.Sprint(wait.Milliseconds())), nil
 }
 
-// split returns the replies to EVAL and WAIT. After a redirect, that to ASKING may precede them.
+// split returns the replies to EVAL and WAIT. The latter is empty if no replica has to confirm.
 func (b *idBatch) split(frames []byte) (eval, wait []byte, err error) {
-	for r := resp.NewReader(frames); r.More() && err == nil; {
-		eval = wait
-		wait, err = r.Raw()
-	}
-	if b.replicas == 0 {
-		return wait, nil, err
-	}
-	return eval, wait, err
+	r := resp.NewReader(frames)
+	eval, err = r.Raw()
+	return eval, frames[len(eval):], err
 }
 
 // Verdict implements fdengine.Verdicter. It ignores WAIT, which can fail after the script has run.
