@@ -184,12 +184,7 @@ func (c *Client) Stream() *fdengine.Stream {
 
 // Ping sends a PING, in a cluster to any master.
 func (c *Client) Ping(ctx context.Context) error {
-	ping := func(ctx context.Context) error {
-		if err := c.accepting(); err != nil {
-			return err
-		}
-		return c.backend.primaryOf(nil).engine.Ping(ctx)
-	}
+	ping := func(ctx context.Context) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
 	if c.hooks != nil {
 		return c.hooks.newCall(Ping()).run(ctx, ping)
 	}

@@ -232,7 +232,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	r.leases.Close()
 	for busy := true; busy && ctx.Err() == nil; {
 		r.each(func(c *node) { _ = c.engine.Flush(ctx) })
-		busy = r.resending.Load() > 0
+		busy = false
 		r.each(func(c *node) {
 			if s := c.engine.Stats(); s.QueueCommands+s.InFlightCommands > 0 {
 				mu.Lock()
@@ -240,7 +240,6 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 				busy = true
 			}
 		})
-		busy = busy || r.resending.Load() > 0
 	}
 	r.each(func(c *node) {
 		c.leases.Close()

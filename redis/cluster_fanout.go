@@ -21,7 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
-	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/lease"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // ErrIncomplete means that a command for several slots or nodes of a cluster cannot be shown to have
@@ -37,27 +38,13 @@ const (
 
 // fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
 // it asks the nodes for their roles and slots before the command and again after it.
-func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) error {
+func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	cmd.forget()
 	if err := cmd.check(); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	l := limitsOf(cmd)
-	if l.Timeout > 0 {
-		if l.Timeout -= time.Since(clock.Began); l.Timeout <= 0 {
-			cmd.fail(failure.Expired())
-			return cmd.err
-		}
-	}
-	if clock.GaveUp && !cmd.fast {
-		cmd.fast, l.FailFast = true, true
-		defer func() { cmd.fast = false }()
-	}
-	ctx, stop := l.Apply(ctx)
+	ctx, stop := call.Bound(ctx)
 	defer stop()
-	if more := cmd.args.Extra; more != nil {
-		more.Waited = 0 // it is charged, and the copies for the nodes share more
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { // Close must cut the temporary connections too
@@ -67,36 +54,32 @@ func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) erro
 		case <-ctx.Done():
 		}
 	}()
-
-	var ran bool
-	var giveUp time.Time
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
-		frame, err := (&broadcast{router: r, cmd: cmd}).run(ctx)
+	// Giving up on a changing topology is no outage for the rest of a pipeline, so this is a copy. An
+	// attempt asks every node, so the backoff grows in full.
+	settling := *call
+	settling.MaxOutage, settling.Doublings = min(settleWait, call.MaxOutage), retry.FullBackoff
+	for {
+		frame, err := (&broadcast{router: r, cmd: cmd, call: &settling}).run(ctx)
 		if err == nil {
 			return cmd.DecodeReply(fdengine.Reply{Frame: frame, Sends: 1})
 		}
-		if giveUp.IsZero() {
-			giveUp = time.Now().Add(min(settleWait, r.options.outage()))
+		o := retry.NotRun(err, retry.None)
+		if fdengine.FateOf(err) == carry.MaybeExecuted {
+			o.Sent = carry.Whole
 		}
-		ran = ran || fdengine.FateOf(err) == carry.MaybeExecuted
-		repeatable := !ran || cmd.Class() == carry.Replay && cmd.budget >= 0
-		if errors.Is(err, errUnsettled) && repeatable && !cmd.fast && time.Until(giveUp) > pause {
+		if errors.Is(err, errUnsettled) && !call.FailsFast() {
+			o.Remedy = retry.Later
 			r.refresher.Refresh("")
-			select {
-			case <-time.After(pause):
-				continue
-			case <-ctx.Done():
-				err = failure.WithFate(ctx, carry.NotSent, fmt.Errorf("%w: %w", errUnsettled, ctx.Err()))
-			}
 		}
-		if ran {
-			err = failure.WithFate(ctx, carry.MaybeExecuted, err)
+		again, err := settling.Next(ctx, o)
+		if again {
+			continue
 		}
 		if e, ok := errors.AsType[*fdengine.CallError](err); ok && context.Cause(ctx) == fdengine.ErrClosed {
 			e.Class = fdengine.ErrClosed
 		}
-		cmd.fail(err)
-		return err
+		cmd.fail(call.Conclude(err))
+		return cmd.err
 	}
 }
 
@@ -104,6 +87,7 @@ func (r *router) fanOut(ctx context.Context, clock inorder.Clock, cmd *Cmd) erro
 type broadcast struct {
 	router  *router
 	cmd     *Cmd
+	call    *retry.Record // only read while the nodes are asked; its deadline is in the context
 	members []*member
 	seen    map[string]bool // node IDs
 }
@@ -136,6 +120,9 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 				return nil, failure.Interrupted(ctx, outage)
 			}
 		}
+	}
+	if b.call.FailsFast() {
+		ctx = lease.FailFast(ctx)
 	}
 	if err := r.awaitTopology(ctx); err != nil {
 		return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -182,7 +169,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 // copyOfCmd returns the command for one node.
 func (b *broadcast) copyOfCmd() *Cmd {
 	c := b.cmd
-	return &Cmd{args: c.args, entry: c.entry, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: c.fast}
+	return &Cmd{args: c.args, entry: c.entry, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: b.call.FailsFast()}
 }
 
 // concerns reports whether a node of some view has to be contacted.
@@ -197,7 +184,7 @@ func (b *broadcast) concerns(n fanout.Node) bool {
 // survey adds the nodes that the masters in the slot map know of, and checks that the members hold
 // all slots. An unreachable node that holds none stays a member, with its error.
 func (b *broadcast) survey(ctx context.Context, s *shards) error {
-	eachMember(b.members, func(m *member) { m.view, m.err = m.askView(ctx, b.cmd) })
+	eachMember(b.members, func(m *member) { m.view, m.err = m.askView(ctx, b) })
 	b.seen = map[string]bool{}
 	var known []*member
 	for _, m := range b.members {
@@ -244,7 +231,7 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 			all.Go(func() {
 				err := m.connect(ctx)
 				if err == nil {
-					m.view, err = m.askView(ctx, b.cmd)
+					m.view, err = m.askView(ctx, b)
 				}
 				if err == nil && m.view.Self.ID != n.ID {
 					err = errors.New("the address belongs to another node now")
@@ -261,7 +248,7 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 
 // verify checks that the survey still holds for m after all nodes ran the command.
 func (b *broadcast) verify(ctx context.Context, m *member) error {
-	now, err := m.askView(ctx, b.cmd)
+	now, err := m.askView(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -365,11 +352,11 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
 }
 
-// askView asks the node for its view on behalf of cmd. CLUSTER SLOTS can replace CLUSTER NODES only
+// askView asks the node for its view on behalf of b. CLUSTER SLOTS can replace CLUSTER NODES only
 // for finding masters: it omits new and failed replicas.
-func (m *member) askView(ctx context.Context, cmd *Cmd) (v fanout.View, err error) {
+func (m *member) askView(ctx context.Context, b *broadcast) (v fanout.View, err error) {
 	query := Build("CLUSTER").Arg("NODES")
-	query.fast = cmd.fast
+	query.fast = b.call.FailsFast()
 	if err = m.do(ctx, query); err == nil {
 		text, _ := query.Text() // ParseView rejects an empty text
 		if v, err = fanout.ParseView(text); err == nil {
@@ -378,10 +365,10 @@ func (m *member) askView(ctx context.Context, cmd *Cmd) (v fanout.View, err erro
 	} else if fdengine.FateOf(err) != carry.Answered {
 		return v, err
 	}
-	if cmd.entry.Scope == command.AllNodes {
+	if b.cmd.entry.Scope == command.AllNodes {
 		return v, fmt.Errorf("redis: a command for all nodes needs CLUSTER NODES to find them: %w", err)
 	}
-	query.Reset("CLUSTER").Arg("SLOTS").fast = cmd.fast
+	query.Reset("CLUSTER").Arg("SLOTS").fast = b.call.FailsFast()
 	if err := m.do(ctx, query); err != nil {
 		return v, err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // on calls f with the node that serves cmd. It tries again if that shard left the cluster before it
@@ -26,13 +26,16 @@ func (r *router) on(cmd fdengine.Command, f func(c *node) error) error {
 		if err != nil {
 			return err
 		}
-		err = f(c)
-		gone := err != nil && errors.Is(err, fdengine.ErrClosed) && fdengine.FateOf(err) == fdengine.NotSent &&
-			!r.closing.Load() && !slices.Contains(r.shards.Load().nodes, c)
-		if !gone {
+		if err = f(c); err == nil || !r.left(c.engine, err) {
 			return err
 		}
 	}
+}
+
+// left reports whether a command failed unsent because the shard with the engine e has left the cluster.
+func (r *router) left(e *fdengine.Engine, err error) bool {
+	return errors.Is(err, fdengine.ErrClosed) && fdengine.FateOf(err) == fdengine.NotSent && !r.closing.Load() &&
+		!slices.ContainsFunc(r.primaries(), func(n *node) bool { return n.engine == e })
 }
 
 var (
@@ -58,15 +61,20 @@ func (r *router) nodeIn(s *shards, cmd fdengine.Command) (*node, error) {
 	if err := r.check(cmd, false); err != nil {
 		return nil, err
 	}
+	return r.home(s, cmd), nil
+}
+
+// home is nodeIn for a command that has passed its checks.
+func (r *router) home(s *shards, cmd fdengine.Command) *node {
 	if k, ok := cmd.(keyed); ok {
 		if key, ok := k.Key(); ok {
-			return s.at(key), nil
+			return s.at(key)
 		}
 	}
 	if c, ok := cmd.(*Cmd); ok && !c.entry.Known && c.args.Count() > 1 {
-		return s.at(c.args.At(1)), nil // a module may keep an index or cursor of that name on one node
+		return s.at(c.args.At(1)) // a module may keep an index or cursor of that name on one node
 	}
-	return r.any(), nil
+	return r.any()
 }
 
 // check returns why a single master cannot serve cmd, or nil. See checkScope for pinned.
@@ -223,9 +231,10 @@ func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
 
 // route sends cmd to the nodes that it concerns.
 func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
+	call := r.begin(cmd)
 	if c, ok := cmd.(*Cmd); ok {
 		if c.described().Scope >= command.AllShards {
-			return r.fanOut(ctx, r.beginCall(), c)
+			return r.fanOut(ctx, &call, c)
 		}
 		replicas := r.options.ReplicaReads && r.forReplicas(ctx, c)
 		if replicas && r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
@@ -236,10 +245,10 @@ func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
 		switch {
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
-			r.splitPipeline(ctx, r.beginCall(), []*Cmd{c}, errs, replicas)
+			r.splitPipeline(ctx, &call, []*Cmd{c}, errs, replicas)
 			return errs[0]
 		case replicas:
-			return r.on(c, func(master *node) error { return master.replicas.read(ctx, c) })
+			return r.on(c, func(master *node) error { return master.replicas.read(ctx, &call, c) })
 		}
 	}
 	sent, _ := wrapForCluster(cmd, nil)
@@ -250,10 +259,6 @@ func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
 	}
 	send := func(master *node) error { return master.engine.Do(ctx, sent) }
 	err := r.on(cmd, send)
-	if m, ok := sent.(*wrappedScript); ok && m.needsUnwrapping(err) {
-		bare, master := r.unwrap(m)
-		return master.engine.Do(ctx, bare)
-	}
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx) == nil {
 		return r.on(cmd, send) // the cluster may turn out to have a single shard
 	}
@@ -262,7 +267,7 @@ func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
 
 // doBatch is Client.DoBatch in a cluster. A command for all shards runs after the commands before
 // it have finished, and before the later ones start.
-func (r *router) doBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
+func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
@@ -279,24 +284,24 @@ func (r *router) doBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, 
 	from, replicas := 0, r.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
 		if cmd.described().Scope >= command.AllShards {
-			r.splitPipeline(ctx, clock, cmds[from:i], errs[from:i], replicas)
-			for _, err := range errs[from:i] {
-				clock.Note(err, replyOf(err))
-			}
-			errs[i], from = r.fanOut(ctx, clock, cmd), i+1
-			clock.Note(errs[i], replyOf(errs[i]))
+			r.splitPipeline(ctx, call, cmds[from:i], errs[from:i], replicas)
+			one := call.For(cmd.Spec())
+			errs[i], from = r.fanOut(ctx, &one, cmd), i+1
+			call.GaveUp = one.GaveUp
 		}
 	}
-	r.splitPipeline(ctx, clock, cmds[from:], errs[from:], replicas)
+	r.splitPipeline(ctx, call, cmds[from:], errs[from:], replicas)
 	return fdengine.BatchError(errs[:len(cmds)]...)
 }
 
 // pipeline sends each master, or else its replicas, its commands in order, and waits for all.
-func (r *router) pipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, replicas bool) {
+func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	type part struct {
 		cmds    []*Cmd
 		indexes []int // in errs
+		call    retry.Record
 	}
+	call.Start()
 	parts := map[*node]*part{}
 	shards := r.shards.Load() // one map for all, so that the commands on a key stay in one part
 	for i, cmd := range cmds {
@@ -306,7 +311,7 @@ func (r *router) pipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd,
 		}
 		p := parts[master]
 		if p == nil {
-			p = new(part)
+			p = &part{call: *call}
 			parts[master] = p
 		}
 		p.cmds, p.indexes = append(p.cmds, cmd), append(p.indexes, i)
@@ -316,9 +321,9 @@ func (r *router) pipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd,
 		all.Go(func() {
 			outcomes := make([]error, len(p.cmds))
 			if replicas {
-				master.replicas.readBatch(ctx, clock, p.cmds, outcomes)
+				master.replicas.readBatch(ctx, &p.call, p.cmds, outcomes)
 			} else {
-				_ = master.sendBatch(ctx, clock, p.cmds, outcomes)
+				_ = master.sendBatch(ctx, &p.call, r, p.cmds, nil, outcomes)
 			}
 			for i, err := range outcomes {
 				errs[p.indexes[i]] = err
@@ -326,4 +331,7 @@ func (r *router) pipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd,
 		})
 	}
 	all.Wait()
+	for _, p := range parts {
+		call.GaveUp = call.GaveUp || p.call.GaveUp
+	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // splitCmd is a typed MGET, DEL, UNLINK or EXISTS whose keys are in several slots.
@@ -77,23 +77,26 @@ type divisiblePart struct{ *Cmd }
 
 // Verdict implements fdengine.Verdicter.
 func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
-	e := errorOf(bytes.TrimPrefix(frames, []byte("+OK\r\n"))) // the reply to ASKING
+	e := errorOf(frames)
 	if e != nil && e.Code == "TRYAGAIN" {
 		return fdengine.Verdict{}
 	}
 	return judge(e, "")
 }
 
-// mustDivide reports whether cmd is a divisiblePart that has taken TRYAGAIN as its reply.
-func mustDivide(cmd *Cmd, err error) bool { return cmd.part && codeOf(err) == "TRYAGAIN" }
-
 // divideRefused replaces each part that got TRYAGAIN with one for each key, and adds those to b.
-func (s *splitCmd) divideRefused(b *splitBatch) {
+func (s *splitCmd) divideRefused(ctx context.Context, b *splitBatch) {
 	for _, p := range s.parts {
-		if !mustDivide(&p.cmd, p.err) {
+		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
 			continue
 		}
-		s.maybe = s.maybe || fdengine.FateOf(p.err) == fdengine.MaybeExecuted
+		part := b.call.For(p.cmd.Spec())
+		part.Maybe = fdengine.FateOf(p.err) == fdengine.MaybeExecuted
+		if again, err := part.Next(ctx, retry.NotRun(p.err, retry.Again)); !again {
+			p.err = err
+			continue
+		}
+		s.maybe = s.maybe || part.Maybe
 		for _, at := range p.positions {
 			one := s.newPart()
 			one.add(s.keys[at], at)
@@ -177,12 +180,12 @@ func (s *splitCmd) merge() ([]byte, error) {
 }
 
 // splitPipeline is pipeline for commands of which some may have to be split by slot.
-func (r *router) splitPipeline(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, replicas bool) {
+func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	if !slices.ContainsFunc(cmds, (*Cmd).needsSplit) {
-		r.pipeline(ctx, clock, cmds, errs, replicas)
+		r.pipeline(ctx, call, cmds, errs, replicas)
 		return
 	}
-	b := splitBatch{router: r, clock: clock, replicas: replicas, divisible: map[uint16]bool{}}
+	b := splitBatch{router: r, call: *call, replicas: replicas, divisible: map[uint16]bool{}}
 	for i, cmd := range cmds {
 		if b.conflicts(cmd) {
 			b.flush(ctx)
@@ -200,12 +203,13 @@ func (r *router) splitPipeline(ctx context.Context, clock inorder.Clock, cmds []
 		}
 	}
 	b.flush(ctx)
+	call.GaveUp = b.call.GaveUp
 }
 
 // splitBatch collects whole commands and the parts of split ones that can be sent together.
 type splitBatch struct {
 	router    *router
-	clock     inorder.Clock
+	call      retry.Record
 	replicas  bool // may serve it
 	cmds      []*Cmd
 	errs      []*error // where the outcome of each of cmds goes
@@ -233,7 +237,7 @@ func (b *splitBatch) conflicts(cmd *Cmd) bool {
 func (b *splitBatch) flush(ctx context.Context) {
 	b.send(ctx)
 	for _, s := range b.splits {
-		s.divideRefused(b)
+		s.divideRefused(ctx, b)
 	}
 	b.send(ctx)
 	for i, s := range b.splits {
@@ -245,11 +249,9 @@ func (b *splitBatch) flush(ctx context.Context) {
 
 func (b *splitBatch) send(ctx context.Context) {
 	errs := make([]error, len(b.cmds))
-	b.router.pipeline(ctx, b.clock, b.cmds, errs, b.replicas)
+	b.router.pipeline(ctx, &b.call, b.cmds, errs, b.replicas)
 	for i, err := range errs {
-		if *b.errs[i] = err; !mustDivide(b.cmds[i], err) {
-			b.clock.Note(err, replyOf(err))
-		}
+		*b.errs[i] = err
 	}
 	b.cmds, b.errs = b.cmds[:0], b.errs[:0]
 }

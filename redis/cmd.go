@@ -306,6 +306,19 @@ func loosestLimits(cmds []*Cmd) (all limit.Call) {
 	return all
 }
 
+// loosestSpec returns the limits of a step that all of cmds wait for: none of theirs is looser.
+func loosestSpec(cmds []*Cmd) fdengine.Spec {
+	s, unlimited := fdengine.Spec{FailFast: len(cmds) > 0}, false
+	for _, cmd := range cmds {
+		unlimited = unlimited || cmd.timeout <= 0
+		s.Timeout, s.FailFast = max(s.Timeout, cmd.timeout), s.FailFast && cmd.fast
+	}
+	if unlimited {
+		s.Timeout = 0
+	}
+	return s
+}
+
 // timeLeft makes the timeout of a command span several steps, without the timer of a context.
 type timeLeft struct {
 	cmd     *Cmd

@@ -153,6 +153,13 @@ func (e *TxError) Unwrap() error { return e.Err }
 // Fate is Answered.
 func (e *TxError) Fate() carry.Fate { return carry.Answered }
 
+// abortedByOOM reports whether err is that of a Tx that a full server discarded, and that never ran.
+// Redis up to 7.0 does that even if the commands would free memory.
+func abortedByOOM(err error) bool {
+	t, ok := errors.AsType[*TxError](err)
+	return ok && t.Aborted && codeOf(t.Err) == "OOM" && fdengine.FateOf(err) == carry.Answered
+}
+
 // Name is MULTI.
 func (t *Tx) Name() string { return "MULTI" }
 
@@ -177,7 +184,7 @@ type txReply struct {
 	ran   bool // MULTI was refused, and a later command ran by itself
 }
 
-// split takes apart the last frames of a record: a redirect may have put frames before them.
+// split takes apart the last frames of a reply. A command that embeds the Tx may put others before them.
 func (t *Tx) split(frames []byte) (x txReply, err error) {
 	all, err := remainingValues(resp.NewReader(frames))
 	if err != nil {

@@ -185,7 +185,7 @@ func (f *firstCommand) run(ctx context.Context, conn *Conn) (err error) {
 		}
 	}()
 	err = conn.do(ctx, cmd)
-	if m, ok := cmd.(*wrappedScript); ok && m.needsUnwrapping(err) {
+	if m, ok := cmd.(*wrappedScript); ok && m.full && fdengine.FateOf(err) == carry.Answered {
 		return conn.do(ctx, m.Cmd)
 	}
 	return err

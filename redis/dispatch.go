@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -18,6 +20,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/limit"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // A call passes three layers. Client runs the interceptors. This file chooses between a node and the
@@ -43,7 +46,7 @@ type core struct {
 	cursors   cursorLog
 	fires     fireState
 	producers *producerSet
-	resending atomic.Int64 // pipelines that hold refused commands, for drain
+	policy    retry.Policy
 	done      chan struct{}
 }
 
@@ -69,7 +72,7 @@ func (c *core) init(o Options, b backend) {
 	c.backend, c.options, c.dial, c.handle = b, o.sealed(), o.dialConfig(), c.view(nil)
 	c.dial.Handshake.Peer = dial.NewPeer(o.Credentials != nil, o.Engine.Logger)
 	c.catalog, c.producers, c.done = new(command.Catalog), new(producerSet), make(chan struct{})
-	c.host = pubsub.Host{Dial: &c.dial, Pushed: c.pushed, PingEvery: cmp.Or(o.Engine.PingEvery, 30*time.Second), MaxOutage: o.Engine.MaxOutage}
+	c.host = pubsub.Host{Dial: &c.dial, Pushed: c.pushed, PingEvery: cmp.Or(o.Engine.PingEvery, defaults.PingEvery), MaxOutage: o.Engine.MaxOutage}
 }
 
 // initLeases completes o and makes the pool of dedicated connections.
@@ -77,23 +80,29 @@ func (c *core) initLeases(o lease.Options) {
 	o.Blocking, o.Lent = cmp.Or(c.options.Blocking, 1000), cmp.Or(c.options.Lent, 16)
 	o.MaxOutage, o.Backoff, o.Refresh = c.dial.MaxOutage, c.dial.Backoff, c.backend.refresh
 	c.leases = lease.New(o)
-	c.host.Leases = c.leases
+	c.host.Leases, c.policy = c.leases, retry.NewPolicy(c.options.Engine)
+	c.policy.Closed = c.leases.Alive.Done()
 }
 
-// accepting returns the error of a call that begins while a node drains its pipelines. At other times
-// the engine or the router refuses it.
-func (c *core) accepting() error {
-	if c.router == nil && c.node.draining.Load() {
-		return failure.NotSent(fdengine.ErrClosed, nil)
+// begin returns the record of a call that sends cmd. It knows the limits of this package's commands
+// only. Those of other types apply to each send.
+func (c *core) begin(cmd fdengine.Command) retry.Record {
+	var s fdengine.Spec
+	switch v := cmd.(type) {
+	case *Cmd:
+		if v != nil {
+			s = v.Spec()
+		}
+	case *Tx:
+		s = v.Spec()
+	case RefusedWhole:
+		s = v.Spec()
 	}
-	return nil
+	return c.policy.Begin(s)
 }
 
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
-	if err := c.accepting(); err != nil {
-		return err
-	}
 	if err := c.resolve(ctx, cmd, true); err != nil {
 		return err
 	}
@@ -110,32 +119,34 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 		return c.node.rescue(ctx, v)
 	}
 	if c.options.ReplicaReads {
-		return c.node.doRead(ctx, cmd)
+		call := c.begin(cmd)
+		return c.node.doRead(ctx, &call, cmd)
 	}
 	return c.node.engine.Do(ctx, cmd)
 }
 
 // dispatchBatch sends a pipeline and waits for its replies.
 func (c *core) dispatchBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	clock := c.beginCall()
+	if errs != nil && len(errs) != len(cmds) && (c.router == nil || len(errs) < len(cmds)) {
+		return failure.NotSent(nil, fmt.Errorf("redis: DoBatch got %d commands and %d errs", len(cmds), len(errs)))
+	}
+	call := c.policy.Begin(fdengine.Spec{})
+	call.Start()
 	if err := c.resolveBatch(ctx, cmds, errs); err != nil {
 		return err
 	}
 	if c.router != nil {
-		return c.router.doBatch(ctx, clock, cmds, errs)
+		return c.router.doBatch(ctx, &call, cmds, errs)
 	}
 	if c.options.ReplicaReads {
-		return c.node.doReads(ctx, clock, cmds, errs)
+		return c.node.doReads(ctx, &call, cmds, errs)
 	}
-	return c.node.sendAll(ctx, clock, cmds, errs, nil)
+	return c.node.sendBatch(ctx, &call, nil, cmds, nil, errs)
 }
 
 // resolveBatch is resolve for DoBatch. It fills errs if it fails.
 func (c *core) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	err := c.accepting()
-	if err == nil {
-		err = c.resolveAll(ctx, cmds, true)
-	}
+	err := c.resolveAll(ctx, cmds, true)
 	if err == nil || c.router != nil { // other shards may be available
 		return nil
 	}
@@ -151,11 +162,8 @@ func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fd
 		return err
 	}
 	if c.router != nil {
-		sent, told := c.router.wrapAsync(ctx, cmd, done)
+		sent, told := wrapForCluster(cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.Submit(ctx, sent, told) })
-	}
-	if err := c.accepting(); err != nil {
-		return err
 	}
 	return c.node.engine.Submit(ctx, cmd, done)
 }
@@ -164,11 +172,8 @@ func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fd
 func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
 	_ = c.resolve(context.Background(), cmd, false) // cannot fail without waiting
 	if c.router != nil {
-		sent, told := c.router.wrapAsync(context.Background(), cmd, done)
+		sent, told := wrapForCluster(cmd, done)
 		return c.router.on(cmd, func(master *node) error { return master.engine.TrySubmit(sent, told) })
-	}
-	if err := c.accepting(); err != nil {
-		return err
 	}
 	return c.node.engine.TrySubmit(cmd, done)
 }
@@ -180,7 +185,7 @@ func (c *core) dispatchCached(ctx context.Context, cmd fdengine.Command, ttl tim
 	if ok && c.router == nil && n.cache.Current() && read.answerFrom(n.cache) { // only cacheable reads are there
 		return nil
 	}
-	if !ok || c.options.CacheBytes == 0 || !read.cacheable() || c.accepting() != nil {
+	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
 		return c.dispatch(c.onPrimary(ctx), cmd)
 	}
 	if c.router != nil {

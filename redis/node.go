@@ -27,10 +27,6 @@ type node struct {
 	roles    *roleChecker
 	finder   discover.Finder        // nil for a shard, and for a single Addr
 	primary  atomic.Pointer[string] // the address discovered last
-
-	// Outside a cluster, for drain.
-	pipelines atomic.Int64 // that are running
-	draining  atomic.Bool  // the node refuses new calls, although its engine still accepts them
 }
 
 // nodeSetup is how the node of a shard or replica differs from one that New makes.
@@ -129,29 +125,15 @@ func (n *node) primaryOf([]byte) *node              { return n }
 func (n *node) awaitTopology(context.Context) error { return nil }
 func (n *node) refresh()                            { n.roles.trigger(nil) }
 
-func (n *node) stream() *fdengine.Stream {
-	return fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
-		return n.streamEngine(ctx, cmd, nil)
-	})
-}
+func (n *node) stream() *fdengine.Stream { return n.engine.Stream() }
 
 func (n *node) streamEngine(context.Context, fdengine.Command, *atomic.Int32) (*fdengine.Engine, error) {
-	return n.engine, n.accepting()
+	return n.engine, nil
 }
 
-// drain keeps the engine open while a pipeline may have to resend refused commands.
 func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 	n.leases.Close()
-	if n.pipelines.Load() == 0 {
-		return n.engine.Shutdown(ctx)
-	}
-	before := n.engine.Stats()
-	n.draining.Store(true)
-	for busy := true; busy; {
-		busy = n.engine.Flush(ctx) == nil && n.resending.Load() > 0 && dial.Sleep(ctx, time.Millisecond)
-	}
-	_, err := n.engine.Shutdown(ctx)
-	return n.reportSince(before), err
+	return n.engine.Shutdown(ctx)
 }
 
 func (n *node) abort() error { return n.engine.Close() }

@@ -4,12 +4,11 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // ErrOvertaken fails a command of a pipeline that could no longer take effect in order. The server
@@ -62,40 +61,23 @@ func OverwritesRead(requests []byte) bool {
 	return false
 }
 
-// beginCall starts the clock of a call that sends its commands in several steps.
-func (c *core) beginCall() inorder.Clock {
-	return inorder.Clock{Began: time.Now(), MaxOutage: c.options.outage()}
-}
-
-// sendBatch runs cmds on the shared connection to one primary, wrapped as a cluster needs them.
-func (n *node) sendBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
-	return n.sendAll(ctx, clock, cmds, errs, n.owner)
-}
-
-// sendAll is sendBatch. r is the router that selected n, or nil.
-func (n *node) sendAll(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error, r *router) error {
-	if n.owner == nil && len(cmds) > 1 {
-		n.pipelines.Add(1)
-		defer n.pipelines.Add(-1)
-	}
+// sendBatch runs cmds on the shared connection of n. r is the router that selected n, or nil. records
+// is as for inorder.Batch.
+func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmds []*Cmd, records []retry.Record, errs []error) error {
 	b := nodeBatches.Get().(*nodeBatch)
 	b.node, b.routed, b.cmds = n, r, cmds
-	o := &n.options.Engine
-	b.run.Reset(b, inorder.Options{Clock: clock, Engine: n.engine, Rerouter: o.Rerouter, Budget: o.Budget, Sharded: n.owner != nil})
+	b.Source, b.Engine, b.Sharded, b.Records = b, n.engine, n.owner != nil, records
 	for _, cmd := range cmds {
 		var one fdengine.Command = cmd
-		if cmd != nil {
-			cmd.look() // a reader may describe it
-		}
 		if r != nil {
 			one, _ = wrapForCluster(cmd, nil)
 		}
-		b.run.Add(one)
+		b.Add(one)
 	}
 	for _, i := range exposedReads(cmds) {
-		b.run.NoReplay(i)
+		b.NoReplay(i)
 	}
-	err := b.run.Do(ctx, errs)
+	err := b.Do(ctx, call, errs)
 	if b.node, b.routed, b.cmds = nil, nil, nil; len(cmds) <= maxPooledBatch {
 		nodeBatches.Put(b)
 	}
@@ -104,7 +86,7 @@ func (n *node) sendAll(ctx context.Context, clock inorder.Clock, cmds []*Cmd, er
 
 // nodeBatch is the part of a pipeline that goes to one primary. It implements inorder.Source.
 type nodeBatch struct {
-	run    inorder.Batch
+	inorder.Batch
 	node   *node
 	routed *router // nil unless it selected the node
 	cmds   []*Cmd
@@ -114,44 +96,25 @@ var nodeBatches = sync.Pool{New: func() any { return new(nodeBatch) }}
 
 func (b *nodeBatch) Describe(i int) (*command.Entry, *command.Args) {
 	if cmd := b.cmds[i]; cmd != nil {
-		return cmd.entry, &cmd.args
+		return cmd.described(), &cmd.args
 	}
 	return nil, nil
 }
 
-func (b *nodeBatch) Home(i int) (*fdengine.Engine, string) {
-	n := b.node
-	if key, ok := b.cmds[i].Key(); ok && b.routed != nil {
-		n = b.routed.at(key)
+func (b *nodeBatch) Home(i int) *fdengine.Engine {
+	if b.routed == nil {
+		return b.Engine
 	}
-	return n.engine, n.serverOf(nil)
+	return b.routed.home(b.routed.shards.Load(), b.cmds[i]).engine
 }
 
-func (b *nodeBatch) Judge(frame []byte) fdengine.Verdict {
-	return (&protocol{follows: b.node.options.Engine.Rerouter == nil}).Verdict(frame, false)
+func (b *nodeBatch) Left(e *fdengine.Engine, err error) bool {
+	return b.routed != nil && b.routed.left(e, err)
+}
+
+func (*nodeBatch) Refused(err error) bool {
+	e, _ := err.(*ServerError)
+	return judge(e, "").Ran == fdengine.RanNo
 }
 
 func (b *nodeBatch) Fail(i int, err error) { b.cmds[i].fail(err) }
-
-func (b *nodeBatch) Bare(w inorder.Wrapper) (fdengine.Command, *fdengine.Engine) {
-	bare, master := b.routed.unwrap(w.(*wrappedScript))
-	bare.deadline = time.Time{} // the batch keeps the time
-	return bare, master.engine
-}
-
-func (b *nodeBatch) Resending(delta int64) {
-	if r := b.node.owner; r != nil {
-		r.resending.Add(delta)
-	} else {
-		b.node.resending.Add(delta)
-	}
-}
-
-func (*nodeBatch) ErrorOf(e *failure.Reply) error   { return (*ServerError)(e) }
-func (*nodeBatch) ReplyOf(err error) *failure.Reply { return replyOf(err) }
-
-// replyOf returns the error reply that err is, or nil. It does not unwrap err.
-func replyOf(err error) *failure.Reply {
-	e, _ := err.(*ServerError)
-	return (*failure.Reply)(e)
-}

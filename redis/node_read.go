@@ -9,12 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/hedge"
-	"github.com/fdengine/fullduplex/redis/internal/inorder"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 type primaryKey struct{}
@@ -42,37 +41,36 @@ func (c *core) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
 }
 
 // doRead is Do with Options.ReplicaReads, outside a cluster.
-func (n *node) doRead(ctx context.Context, cmd fdengine.Command) error {
+func (n *node) doRead(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if read, ok := cmd.(*Cmd); ok && n.forReplicas(ctx, read) {
-		return n.replicas.read(ctx, read)
+		return n.replicas.read(ctx, call, read)
 	}
-	return n.engine.Do(ctx, cmd)
+	return call.Do(ctx, n.engine, cmd)
 }
 
 // doReads is DoBatch with Options.ReplicaReads, outside a cluster.
-func (n *node) doReads(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) error {
+func (n *node) doReads(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
+	if !n.forReplicas(ctx, cmds...) {
+		return n.sendBatch(ctx, call, n.owner, cmds, nil, errs)
+	}
 	if errs == nil {
 		errs = make([]error, len(cmds))
 	}
-	if len(errs) == len(cmds) && n.forReplicas(ctx, cmds...) {
-		n.replicas.readBatch(ctx, clock, cmds, errs)
-		return fdengine.BatchError(errs...)
-	}
-	return n.sendBatch(ctx, clock, cmds, errs)
+	n.replicas.readBatch(ctx, call, cmds, errs)
+	return fdengine.BatchError(errs...)
 }
 
 // read tries cmd on a replica, and then if necessary on the primary.
-func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
-	clock := inorder.Clock{MaxOutage: s.primary.options.outage()}
+func (s *replicaSet) read(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	if cmd.timeout > 0 { // nothing else needs the time
-		clock.Began = time.Now()
+		call.Start()
 	}
-	waited := s.awaitServer(ctx, &clock, cmd)
+	s.awaitServer(ctx, call, cmd)
 	r := s.acquire(1)
-	if r == nil && !waited {
-		return s.primary.engine.Do(ctx, cmd)
+	if r == nil {
+		return call.Do(ctx, s.primary.engine, cmd)
 	}
-	c := newReplicaCall(ctx, s, r, clock)
+	c := newReplicaCall(ctx, call, s, r)
 	c.cmds = append(c.cmds, cmd)
 	err := c.run()[0]
 	c.release()
@@ -84,17 +82,19 @@ func (s *replicaSet) read(ctx context.Context, cmd *Cmd) error {
 const replicaChunk = 4096
 
 // readBatch is read for a batch.
-func (s *replicaSet) readBatch(ctx context.Context, clock inorder.Clock, cmds []*Cmd, errs []error) {
-	s.awaitServer(ctx, &clock, cmds...)
+func (s *replicaSet) readBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) {
+	s.awaitServer(ctx, call, cmds...)
 	for len(cmds) > 0 {
 		n := min(len(cmds), replicaChunk)
-		c := newReplicaCall(ctx, s, s.acquire(n), clock)
-		c.cmds = append(c.cmds, cmds[:n]...)
-		for i, err := range c.run() {
-			errs[i] = err
-			clock.Note(err, replyOf(err))
+		if r := s.acquire(n); r == nil {
+			_ = s.primary.sendBatch(ctx, call, s.primary.owner, cmds[:n], nil, errs[:n])
+		} else {
+			c := newReplicaCall(ctx, call, s, r)
+			c.cmds = append(c.cmds, cmds[:n]...)
+			copy(errs, c.run())
+			call.GaveUp = c.call.GaveUp
+			c.release()
 		}
-		c.release()
 		cmds, errs = cmds[n:], errs[n:]
 	}
 }
@@ -103,14 +103,16 @@ func (s *replicaSet) readBatch(ctx context.Context, clock inorder.Clock, cmds []
 // the primary as well, and the first answer counts.
 type replicaCall struct {
 	hedge.Call
-	ctx     context.Context
-	clock   inorder.Clock
-	set     *replicaSet
-	replica *replica // nil if none is usable
-	cmds    []*Cmd
-	reads   []replicaRead      // of cmds
-	sent    []fdengine.Command // point to reads
-	errs    []error
+	ctx        context.Context
+	call       retry.Record
+	set        *replicaSet
+	replica    *replica
+	cmds       []*Cmd
+	reads      []replicaRead      // of cmds
+	sent       []fdengine.Command // point to reads
+	errs       []error
+	records    []retry.Record // of the reads that fall back, by index
+	submission retry.Context
 
 	sentAt    time.Time
 	answered  atomic.Int32       // how many reads the replica has replied to
@@ -120,6 +122,7 @@ type replicaCall struct {
 	// What the primary is sent. The second attempt owns these until it is done.
 	copies   []*Cmd // of the last cmds; askPrimary reuses the memory
 	outcomes []error
+	history  []retry.Record // of copies, for askPrimary
 }
 
 var replicaCalls = sync.Pool{New: func() any {
@@ -128,9 +131,9 @@ var replicaCalls = sync.Pool{New: func() any {
 	return c
 }}
 
-func newReplicaCall(ctx context.Context, s *replicaSet, r *replica, clock inorder.Clock) *replicaCall {
+func newReplicaCall(ctx context.Context, call *retry.Record, s *replicaSet, r *replica) *replicaCall {
 	c := replicaCalls.Get().(*replicaCall)
-	c.ctx, c.set, c.replica, c.clock = ctx, s, r, clock
+	c.ctx, c.set, c.replica, c.call = ctx, s, r, *call
 	return c
 }
 
@@ -142,7 +145,7 @@ func (c *replicaCall) release() {
 	clear(c.outcomes)
 	*c = replicaCall{
 		Call: hedge.Call{Start: c.Start}, cmds: c.cmds[:0], reads: c.reads[:0], sent: c.sent[:0], errs: c.errs[:0],
-		copies: c.copies[:0], outcomes: c.outcomes[:0],
+		copies: c.copies[:0], outcomes: c.outcomes[:0], records: c.records[:0], history: c.history[:0],
 	}
 	replicaCalls.Put(c)
 }
@@ -151,10 +154,6 @@ func (c *replicaCall) release() {
 func (c *replicaCall) run() []error {
 	s := c.set
 	c.errs = slices.Grow(c.errs, len(c.cmds))[:len(c.cmds)]
-	if c.replica == nil {
-		_ = s.primary.sendBatch(c.ctx, c.clock, c.cmds, c.errs)
-		return c.errs
-	}
 	c.askReplica()
 	var room [8]int
 	again := room[:0]
@@ -164,16 +163,16 @@ func (c *replicaCall) run() []error {
 			s.reads.Add(1)
 			continue
 		}
-		if refused := replyOf(err); refused != nil && refused.Code != "TRYAGAIN" && judge((*ServerError)(refused), "").Then == fdengine.RetryHere {
+		if refused, ok := err.(*ServerError); ok && refused.Code != "TRYAGAIN" && judge(refused, "").Then == fdengine.RetryHere {
 			c.replica.usable.Store(false)
 		}
 		switch copied := i - len(c.cmds) + len(c.copies); {
 		case copied >= 0:
 			c.adopt(i, c.copies[copied], c.outcomes[copied])
-		case err != Nil && (c.ctx.Err() != nil || errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, fdengine.ErrTooLarge)):
-			continue
-		default:
+		case c.fallsBack(i):
 			again = append(again, i)
+		default:
+			continue
 		}
 		s.fallbacks.Add(1)
 	}
@@ -181,17 +180,46 @@ func (c *replicaCall) run() []error {
 		again = c.confirmBriefly(again)
 	}
 	if len(again) > 0 {
-		for j, err := range c.askPrimary(c.ctx, c.clock, again) {
-			c.errs[again[j]] = afterFallback(c.ctx, c.errs[again[j]], err)
+		for j, err := range c.askPrimary(c.ctx, &c.call, again) {
+			c.errs[again[j]] = err
 		}
 	}
 	return c.errs
 }
 
+// fallsBack reports whether read i, which the replica has not served, goes to the primary. Otherwise
+// it sets the read's outcome.
+func (c *replicaCall) fallsBack(i int) bool {
+	o := retry.NotRun(c.errs[i], retry.Again)
+	switch err := o.Err; {
+	case err == Nil:
+		o.Discarded = true
+	case isReply(err):
+	case c.ctx.Err() != nil, errors.Is(err, fdengine.ErrTimeout), errors.Is(err, fdengine.ErrTooLarge):
+		return false
+	case fdengine.FateOf(err) == fdengine.MaybeExecuted:
+		o.Sent = carry.Whole
+	}
+	c.records = slices.Grow(c.records, len(c.cmds)-len(c.records))[:len(c.cmds)]
+	r := &c.records[i]
+	*r = c.call.For(c.cmds[i].Spec())
+	r.Budget = max(r.Budget, 1) // the primary is asked even if the read has no retries
+	again, err := r.Next(c.ctx, o)
+	if !again {
+		c.errs[i] = err
+	}
+	return again
+}
+
+func isReply(err error) bool {
+	_, ok := err.(*ServerError)
+	return ok
+}
+
 // isFinal reports whether the primary would have nothing to add to a replica's reply.
 func isFinal(err error) bool {
-	refused := replyOf(err)
-	return err == nil || refused != nil && refused.Code == "WRONGTYPE"
+	refused, ok := err.(*ServerError)
+	return err == nil || ok && refused.Code == "WRONGTYPE"
 }
 
 // askReplica fills errs, and also copies and outcomes if the replica was slow.
@@ -207,6 +235,8 @@ func (c *replicaCall) askReplica() {
 		ctx, c.interrupt = context.WithCancel(ctx)
 		defer c.interrupt()
 	}
+	c.submission.Context, c.submission.Began = ctx, c.call.Began
+	ctx, c.call.Gated = &c.submission, true
 	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.share(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)
@@ -224,7 +254,7 @@ func (c *replicaCall) share(now time.Time) time.Duration {
 	share := replicaTimeout
 	for _, cmd := range c.cmds {
 		if cmd.timeout > 0 {
-			share = min(share, (cmd.timeout-now.Sub(c.clock.Began))/2)
+			share = min(share, (cmd.timeout-now.Sub(c.call.Began))/2)
 		}
 	}
 	if deadline, ok := c.ctx.Deadline(); ok {
@@ -252,7 +282,8 @@ func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
 	finished := make(chan struct{})
 	go func() {
 		defer close(finished)
-		_ = c.set.primary.sendBatch(ctx, c.clock, c.copies, c.outcomes)
+		primary := c.set.primary
+		_ = primary.sendBatch(ctx, &c.call, primary.owner, c.copies, nil, c.outcomes)
 	}()
 	select {
 	case <-a.Returned:
@@ -288,18 +319,21 @@ func (c *replicaCall) adopt(i int, copied *Cmd, err error) {
 	} else {
 		cmd.forget()
 	}
-	c.errs[i] = afterFallback(c.ctx, c.errs[i], err)
+	r := c.call.For(fdengine.Spec{})
+	r.Discarded = c.errs[i] == Nil || fdengine.FateOf(c.errs[i]) == fdengine.MaybeExecuted
+	c.errs[i] = r.Conclude(err)
 }
 
 // askPrimary sends the reads at the given indexes to the primary, and returns their outcomes.
-func (c *replicaCall) askPrimary(ctx context.Context, clock inorder.Clock, indexes []int) []error {
-	c.copies = c.copies[:0]
+func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexes []int) []error {
+	c.copies, c.history = c.copies[:0], c.history[:0]
 	for _, i := range indexes {
 		c.cmds[i].forget()
-		c.copies = append(c.copies, c.cmds[i])
+		c.copies, c.history = append(c.copies, c.cmds[i]), append(c.history, c.records[i])
 	}
 	c.outcomes = slices.Grow(c.outcomes[:0], len(indexes))[:len(indexes)]
-	_ = c.set.primary.sendBatch(ctx, clock, c.copies, c.outcomes)
+	primary := c.set.primary
+	_ = primary.sendBatch(ctx, call, primary.owner, c.copies, c.history, c.outcomes)
 	return c.outcomes
 }
 
@@ -308,14 +342,14 @@ func (c *replicaCall) askPrimary(ctx context.Context, clock inorder.Clock, index
 func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
 	defer cancel()
-	clock := c.clock
-	clock.GaveUp = true
+	brief := c.call
+	brief.GaveUp = true
 	trusted := sync.OnceValue(func() bool {
 		ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
 		defer cancel()
 		return c.set.noSlotIsImported(ctx)
 	})
-	for j, err := range c.askPrimary(ctx, clock, indexes) {
+	for j, err := range c.askPrimary(ctx, &brief, indexes) {
 		switch i := indexes[j]; {
 		case isFinal(err):
 			c.errs[i] = err
@@ -328,14 +362,6 @@ func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	return rest
 }
 
-// afterFallback returns the primary's error, but not as NotSent if the replica may have run the read.
-func afterFallback(ctx context.Context, replica, primary error) error {
-	if fdengine.FateOf(primary) == fdengine.NotSent && (replica == Nil || fdengine.FateOf(replica) == fdengine.MaybeExecuted) {
-		return failure.WithFate(ctx, fdengine.MaybeExecuted, primary)
-	}
-	return primary
-}
-
 // replicaRead is a single attempt: it waits for no reconnect and takes any refusal as its reply.
 type replicaRead struct {
 	*Cmd
@@ -345,7 +371,7 @@ type replicaRead struct {
 
 // Spec implements fdengine.Speccer.
 func (r *replicaRead) Spec() fdengine.Spec {
-	return fdengine.Spec{Timeout: limit.Remaining(r.timeout, r.of.sentAt.Sub(r.of.clock.Began)), FailFast: true}
+	return fdengine.Spec{Timeout: r.timeout, FailFast: true}
 }
 
 // Verdict implements fdengine.Verdicter.

@@ -19,10 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/hedge"
-	"github.com/fdengine/fullduplex/redis/internal/inorder"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 const (
@@ -100,39 +98,37 @@ func newReplicaSet(primary *node) *replicaSet {
 const minReplicaPoll, maxReplicaPoll = 5 * time.Millisecond, 250 * time.Millisecond
 
 // awaitServer waits until the primary is connected or a replica is usable, within the limits of cmds.
-// With Options.ReplicaMaxStale either may come first, so the reads must not queue for the primary. It
-// reports whether it had to wait.
-func (s *replicaSet) awaitServer(ctx context.Context, clock *inorder.Clock, cmds ...*Cmd) bool {
+// With Options.ReplicaMaxStale either may come first, so the reads must not queue for the primary.
+func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds ...*Cmd) {
 	found := func() bool {
 		return s.primary.pool.conn.Load() != nil || slices.ContainsFunc(*s.members.Load(), (*replica).serves)
 	}
-	if s.maxStale == 0 || clock.GaveUp || found() {
-		return false
+	if s.maxStale == 0 || call.GaveUp || found() {
+		return
 	}
 	select {
 	case s.wanted <- struct{}{}:
 	default:
 	}
-	l := loosestLimits(cmds)
-	ctx, cancel := failure.Within(ctx, limit.Remaining(l.Timeout, time.Since(clock.Began)))
+	wait := call.For(loosestSpec(cmds))
+	ctx, cancel := wait.Bound(ctx)
 	defer cancel()
-	if l.FailFast { // the first check is its one attempt
+	if wait.FailFast { // the first check is its one attempt
 		select {
 		case <-s.checked:
 		case <-s.primary.engine.Ready():
 		case <-s.primary.leases.Open.Done():
 		case <-ctx.Done():
 		}
-		return true
+		return
 	}
 	for pause := minReplicaPoll; !found(); pause = min(2*pause, maxReplicaPoll) {
 		err := s.primary.engine.Do(ctx, Ping().WithTimeout(pause))
 		if e, _ := errors.AsType[*fdengine.CallError](err); e == nil || e.Class != fdengine.ErrTimeout {
-			clock.GaveUp = e != nil && e.Class == fdengine.ErrUnavailable
-			break
+			call.GaveUp = e != nil && e.Class == fdengine.ErrUnavailable
+			return
 		}
 	}
-	return true
 }
 
 // acquire picks a random usable replica for n reads, or returns nil. Shutdown waits until

@@ -14,10 +14,12 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Options configure a [Client]. Exactly one of Addr and Addrs is required; other zero fields take
@@ -212,12 +214,7 @@ func (o Options) maxAge() time.Duration {
 	return o.MaxAge
 }
 
-func (o Options) outage() time.Duration {
-	if o.Engine.MaxOutage < 0 {
-		return math.MaxInt64
-	}
-	return cmp.Or(o.Engine.MaxOutage, 30*time.Second)
-}
+func (o Options) outage() time.Duration { return retry.NewPolicy(o.Engine).MaxOutage }
 
 // seeds returns Addrs with the default port filled in.
 func (o *Options) seeds() []string {
@@ -225,8 +222,12 @@ func (o *Options) seeds() []string {
 	return addrs
 }
 
-func (o Options) readTimeout() time.Duration  { return cmp.Or(o.Engine.ReadTimeout, 5*time.Second) }
-func (o Options) writeTimeout() time.Duration { return cmp.Or(o.Engine.WriteTimeout, 5*time.Second) }
+func (o Options) readTimeout() time.Duration {
+	return cmp.Or(o.Engine.ReadTimeout, defaults.ReadTimeout)
+}
+func (o Options) writeTimeout() time.Duration {
+	return cmp.Or(o.Engine.WriteTimeout, defaults.WriteTimeout)
+}
 
 // limits let through replies longer than the usual. A lower MaxReply fails one command only.
 func (o Options) limits() resp.Limits {

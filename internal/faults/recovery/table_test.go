@@ -23,8 +23,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // disagree lists the paths that do not follow the manual yet.
 var disagree = []string{
-	"Submit of a script", "Fire of a script", "pipelined idempotent script", "idempotent RunScript", "typed call with an older form",
-	"Blocking", "DoAndWait", "DoAndWait of a script", "cached read", "replica read", "fan-out read", "vconn blocking",
+	"idempotent RunScript", "typed call with an older form",
+	"Blocking", "DoAndWait", "DoAndWait of a script", "cached read", "vconn blocking",
 }
 
 func TestRecoveryTable(t *testing.T) {

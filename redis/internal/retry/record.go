@@ -22,6 +22,12 @@ import (
 // Forever is the MaxOutage of a call that waits without limit.
 const Forever time.Duration = math.MaxInt64
 
+// FullBackoff is the Doublings of a call whose backoff may grow to its maximum.
+const FullBackoff = math.MaxInt
+
+// Context passes the state of a call to an engine. [Record.Do] allocates one when it needs one.
+type Context = attempt.Context
+
 // Policy is the limits that all calls of a client share. It is immutable.
 type Policy struct {
 	Budget    int

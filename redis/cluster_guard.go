@@ -1,0 +1,101 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+// Valkey 9.1 runs MSETEX on any node without checking the slots of its keys, so a misrouted write
+// is acknowledged and lost. An EXISTS of the same keys, the guard, draws the MOVED, ASK or CROSSSLOT
+// that the server omits.
+
+// slotGuard returns the guard for a Cmd or Tx, or nil if it needs none.
+func slotGuard(cmd fdengine.Command) (guard *Cmd) {
+	var cmds []*Cmd
+	switch v := cmd.(type) {
+	case *Cmd:
+		cmds = []*Cmd{v}
+	case *Tx:
+		cmds = v.cmds
+	}
+	for _, c := range cmds {
+		if !c.described().Unchecked {
+			continue
+		}
+		for key := range c.Keys() {
+			if guard == nil {
+				guard = Build("EXISTS")
+			}
+			guard.ArgBytes(key)
+		}
+	}
+	return guard
+}
+
+// guardedCmd runs a Cmd or Tx in one transaction with its guard, which comes last.
+type guardedCmd struct {
+	Tx
+	inner fdengine.Command
+	spec  fdengine.Spec
+	done  fdengine.Completion // of inner
+}
+
+func newGuardedCmd(cmd fdengine.Command, guard *Cmd, done fdengine.Completion) *guardedCmd {
+	g := &guardedCmd{inner: cmd, done: done}
+	switch v := cmd.(type) {
+	case *Cmd:
+		g.cmds, g.spec = []*Cmd{v, guard}, v.Spec()
+	case *Tx:
+		g.cmds, g.spec = append(slices.Clip(v.cmds), guard), v.Spec()
+	}
+	g.spec.Frames, g.spec.Atomic, g.spec.Opaque = len(g.cmds)+2, true, false
+	return g
+}
+
+// Spec implements fdengine.Speccer.
+func (g *guardedCmd) Spec() fdengine.Spec { return g.spec }
+
+// Complete implements fdengine.Completion.
+func (g *guardedCmd) Complete(_ fdengine.Command, err error) { g.done.Complete(g.inner, err) }
+
+// DecodeReply implements fdengine.Command. The caller sees no trace of the guard.
+func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
+	err := g.Tx.DecodeReply(r)
+	if e, ok := errors.AsType[*TxError](err); ok {
+		if c, alone := g.inner.(*Cmd); alone {
+			c.fail(e.Err)
+			return e.Err
+		}
+		if e.Index == len(g.cmds)-1 {
+			e.Index = slices.IndexFunc(g.cmds, func(c *Cmd) bool { return c.entry.Unchecked })
+		}
+	}
+	return err
+}
+
+// checkPinned checks a command that goes to master as it is, in a Stream or on a dedicated
+// connection. Its guard has to be sent ahead of it. A nil router accepts everything.
+func (r *router) checkPinned(ctx context.Context, master *node, cmd fdengine.Command) error {
+	if r == nil {
+		return nil
+	}
+	if err := r.check(cmd, true); err != nil {
+		return err
+	}
+	guard := slotGuard(cmd)
+	if guard == nil {
+		return nil
+	}
+	s := master.engine.Stream() // which follows no redirect
+	defer s.Close()
+	if err := s.Do(ctx, guard); err != nil {
+		r.Learn(err)
+		return failure.WithFate(ctx, carry.NotSent, err)
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package inorder
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
+)
+
+type returned = attempt.Returned[*fdengine.Engine]
+
+// member is a command of a part that is being recovered.
+type member struct {
+	index  int
+	record retry.Record
+	engine *fdengine.Engine // of its last send
+	err    error            // of its last send, or its outcome
+
+	pending  bool             // it has no outcome yet
+	decision retry.Decision   // why it is pending
+	to       *fdengine.Engine // the target of record.Prefix and of a redirect; nil: its home
+	refused  bool             // its last send was refused
+	lost     bool             // its last send had no reply, and may have run
+}
+
+// recovery is one part of a Batch from its first failure on. It proceeds in rounds: it resends what
+// may go now, and waits for all outcomes.
+type recovery struct {
+	*Batch
+	ctx     context.Context
+	call    *retry.Record
+	members []member
+	due     time.Time // when the backoff that the waiting members share ends; zero if none waits
+}
+
+// recover turns errs, the results of the part that starts at index from, into final outcomes.
+func (b *Batch) recover(ctx context.Context, call *retry.Record, from int, errs []error) {
+	if release := b.submission.Release; release != nil {
+		defer release()
+	}
+	r := recovery{Batch: b, ctx: ctx, call: call, members: make([]member, len(errs))}
+	sent := make([]*member, len(errs))
+	for i, err := range errs {
+		r.members[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
+		sent[i] = &r.members[i]
+	}
+	for len(sent) > 0 {
+		for _, m := range sent {
+			r.decide(m, r.outcomeOf(m))
+		}
+		r.review()
+		if sent = r.plan(); len(sent) == 0 && !r.due.IsZero() {
+			call.Sleep(ctx, r.due)
+			r.due = time.Now() // a cancel or Close ends the pause, and then fails the resend
+			sent = r.plan()
+		}
+		r.send(sent)
+	}
+	for i := range errs {
+		errs[i] = r.members[i].err
+	}
+}
+
+func (r *recovery) recordOf(i int) retry.Record {
+	if r.Records != nil {
+		return r.Records[i]
+	}
+	var spec fdengine.Spec
+	if e, _ := r.Source.Describe(i); e != nil {
+		spec = r.cmds[i].(fdengine.Speccer).Spec()
+	}
+	record := r.call.For(spec)
+	record.NoReplay = len(r.noReplay) > 0 && r.noReplay[i]
+	return record
+}
+
+// outcomeOf describes the last send of m, and takes over what the engine knows of it.
+func (r *recovery) outcomeOf(m *member) retry.Outcome {
+	ret, ok := m.err.(*returned)
+	m.refused, m.lost, m.record.Gated = ok && ret.Refused, ok && !ret.Refused && ret.Sent == carry.Whole, true
+	if !ok {
+		if m.err != nil && r.Source.Left(m.engine, m.err) {
+			m.to, m.record.Prefix = nil, attempt.Prefix{}
+			return retry.NotRun(m.err, retry.Again)
+		}
+		return retry.Final(m.err)
+	}
+	m.err, m.record.History, m.record.Held = ret.Err, ret.History, ret.Held
+	o := retry.Outcome{Err: ret.Err, Remedy: retry.Again, Sent: ret.Sent}
+	if ret.Refused {
+		if o.Remedy, m.to = retry.Later, ret.To; ret.To != nil {
+			o.Remedy, o.Prefix = retry.Elsewhere, ret.Prefix
+		}
+	}
+	return o
+}
+
+// decide makes m pending, or gives it its outcome. One outage bounds the whole call.
+func (r *recovery) decide(m *member, o retry.Outcome) {
+	m.record.GaveUp = r.call.GaveUp
+	m.decision = m.record.Apply(r.ctx, o)
+	r.call.GaveUp = m.record.GaveUp
+	if m.pending = m.decision.Action.Again(); !m.pending {
+		r.finish(m, m.decision.Err)
+	} else if end := m.decision.Until; m.decision.Action == retry.Wait {
+		if r.due.IsZero() {
+			r.due = m.record.PauseEnd(m.decision)
+		} else if !end.IsZero() && end.Before(r.due) {
+			r.due = end
+		}
+	}
+}
+
+func (r *recovery) finish(m *member, err error) {
+	m.pending, m.err = false, err
+	if m.record.Held != nil {
+		m.record.Held.Settle(err)
+	}
+	// It may still have the reply to an earlier send.
+	if (m.record.Sends > 0 || m.record.Discarded) && fdengine.FateOf(err) != fdengine.Answered {
+		r.Source.Fail(m.index, err)
+	}
+}
+
+// send resends members, each on its engine, and waits for their results.
+func (r *recovery) send(members []*member) {
+	byEngine := map[*fdengine.Engine][]*member{}
+	for _, m := range members {
+		byEngine[m.engine] = append(byEngine[m.engine], m)
+	}
+	var all sync.WaitGroup
+	for engine, members := range byEngine {
+		p := &attempt.Pipeline{Context: r.ctx, Resend: true}
+		var cmds []fdengine.Command
+		for _, m := range members {
+			m.record.GaveUp = r.call.GaveUp
+			cmds, p.Each = append(cmds, r.cmds[m.index]), append(p.Each, m.record.Submission())
+		}
+		all.Go(func() {
+			errs := make([]error, len(cmds))
+			_ = engine.DoBatch(p, cmds, errs)
+			for i, m := range members {
+				m.err = errs[i]
+			}
+		})
+	}
+	all.Wait()
+}
