@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Client is a client of one server, of the primary among several, or of a cluster (see
@@ -129,7 +130,9 @@ func (c *core) view(h *hooks) *Client {
 // whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatch(ctx, cmd) })
+		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
+			return c.dispatchCall(ctx, call, cmd)
+		})
 	}
 	return c.dispatch(ctx, cmd)
 }
@@ -139,11 +142,12 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 // Submit blocks until ctx is done. A deadline of ctx also applies to the queued command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.hooks != nil {
-		return c.hooks.newCall(cmd).submit(ctx, done, func(ctx context.Context, done fdengine.Completion) error {
-			return c.dispatchSubmit(ctx, cmd, done)
+		return c.hooks.newCall(cmd).submit(ctx, done, func(ctx context.Context, call *retry.Record, done fdengine.Completion) error {
+			return c.dispatchSubmit(ctx, call, cmd, done)
 		})
 	}
-	return c.dispatchSubmit(ctx, cmd, done)
+	call := c.begin(cmd)
+	return c.dispatchSubmit(ctx, &call, cmd, done)
 }
 
 // TrySubmit is like [Client.Submit], but returns [fdengine.ErrQueueFull] instead of blocking.
@@ -167,9 +171,12 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	if c.hooks != nil {
-		return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, errs, func(ctx context.Context) error { return c.dispatchBatch(ctx, cmds, errs) })
+		return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, errs, func(ctx context.Context, call *retry.Record) error {
+			return c.dispatchBatch(ctx, call, cmds, errs)
+		})
 	}
-	return c.dispatchBatch(ctx, cmds, errs)
+	call := c.begin(nil)
+	return c.dispatchBatch(ctx, &call, cmds, errs)
 }
 
 // Stream returns an ordered sequence of commands that stops sending after one that may not have
@@ -184,11 +191,11 @@ func (c *Client) Stream() *fdengine.Stream {
 
 // Ping sends a PING, in a cluster to any master.
 func (c *Client) Ping(ctx context.Context) error {
-	ping := func(ctx context.Context) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
+	ping := func(ctx context.Context, _ *retry.Record) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
 	if c.hooks != nil {
 		return c.hooks.newCall(Ping()).run(ctx, ping)
 	}
-	return ping(ctx)
+	return ping(ctx, nil)
 }
 
 // Ready is closed once there has been a usable connection. The client dials only when it has work,
@@ -303,9 +310,15 @@ type cached struct {
 func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
 	c := d.client
 	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error { return c.dispatchCached(ctx, cmd, d.ttl) })
+		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
+			return c.dispatchCached(ctx, call, cmd, d.ttl)
+		})
 	}
-	return c.dispatchCached(ctx, cmd, d.ttl)
+	if c.cacheHit(cmd) {
+		return nil
+	}
+	call := c.begin(cmd)
+	return c.dispatchCached(ctx, &call, cmd, d.ttl)
 }
 
 // Resolve updates a request that the built-in table lacks with the server's description of it. It
@@ -315,8 +328,8 @@ func (c *Client) Resolve(ctx context.Context, r *Request) error {
 	if r.entry == nil || r.entry.Known {
 		return nil
 	}
-	cmd := Cmd{args: r.args}
-	err := c.resolveCmd(ctx, &cmd, true)
+	cmd, call := Cmd{args: r.args}, c.begin(nil)
+	err := c.resolveCmd(ctx, &call, &cmd, true)
 	r.setEntry(cmd.entry)
 	return err
 }

@@ -124,10 +124,10 @@ func (c *Client) fire(f *firedCmd, cmd *Cmd) error {
 		return failure.NotSent(nil, errNoName)
 	}
 	f.load(cmd)
-	if err := f.cmd.check(); err != nil {
-		return failure.NotSent(nil, err)
-	}
 	submit := func(done fdengine.Completion) error {
+		if err := f.cmd.check(); err != nil {
+			return failure.NotSent(nil, err)
+		}
 		f.limitWait(c.likelyNode(&f.cmd))
 		return c.dispatchTrySubmit(&f.cmd, done)
 	}

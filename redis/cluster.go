@@ -300,5 +300,6 @@ func (r *router) HostOf(channel []byte) *pubsub.Host { return &r.primaryOf(chann
 // Reload implements pubsub.Cluster.
 func (r *router) Reload(ctx context.Context) error {
 	_, _ = r.refresher.Wait(ctx) // an older slot map will do
-	return r.awaitTopology(ctx)
+	call := r.begin(nil)
+	return r.awaitTopology(ctx, &call)
 }

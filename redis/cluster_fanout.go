@@ -21,7 +21,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
-	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
@@ -57,7 +56,7 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 	// Giving up on a changing topology is no outage for the rest of a pipeline, so this is a copy. An
 	// attempt asks every node, so the backoff grows in full.
 	settling := *call
-	settling.MaxOutage, settling.Doublings = min(settleWait, call.MaxOutage), retry.FullBackoff
+	settling.Class, settling.MaxOutage, settling.Doublings = cmd.Class(), min(settleWait, call.MaxOutage), retry.FullBackoff
 	for {
 		frame, err := (&broadcast{router: r, cmd: cmd, call: &settling}).run(ctx)
 		if err == nil {
@@ -121,11 +120,8 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 			}
 		}
 	}
-	if b.call.FailsFast() {
-		ctx = lease.FailFast(ctx)
-	}
-	if err := r.awaitTopology(ctx); err != nil {
-		return nil, failure.WithFate(ctx, carry.NotSent, err)
+	if err := r.awaitTopology(ctx, b.call); err != nil {
+		return nil, err
 	}
 	s := r.shards.Load()
 	for i, shard := range s.Shards() {
@@ -334,7 +330,8 @@ func (m *member) connect(ctx context.Context) error {
 
 func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	if m.shared != nil && cmd.described().Rescue != command.NoRescue {
-		return m.shared.rescue(ctx, cmd)
+		call := m.shared.begin(cmd)
+		return m.shared.rescue(ctx, &call, cmd)
 	}
 	if m.shared != nil {
 		return m.shared.engine.Do(ctx, cmd)

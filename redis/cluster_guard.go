@@ -8,6 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Valkey 9.1 runs MSETEX on any node without checking the slots of its keys, so a misrouted write
@@ -80,7 +81,7 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 
 // checkPinned checks a command that goes to master as it is, in a Stream or on a dedicated
 // connection. Its guard has to be sent ahead of it. A nil router accepts everything.
-func (r *router) checkPinned(ctx context.Context, master *node, cmd fdengine.Command) error {
+func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *node, cmd fdengine.Command) error {
 	if r == nil {
 		return nil
 	}
@@ -91,6 +92,9 @@ func (r *router) checkPinned(ctx context.Context, master *node, cmd fdengine.Com
 	if guard == nil {
 		return nil
 	}
+	ctx, cancel := call.Bound(ctx)
+	defer cancel()
+	guard.fast = call.FailsFast()
 	s := master.engine.Stream() // which follows no redirect
 	defer s.Close()
 	if err := s.Do(ctx, guard); err != nil {

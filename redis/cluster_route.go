@@ -7,26 +7,27 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // on calls f with the node that serves cmd. It tries again if that shard left the cluster before it
 // accepted the command.
-func (r *router) on(cmd fdengine.Command, f func(c *node) error) error {
+func (r *router) on(ctx context.Context, call *retry.Record, cmd fdengine.Command, f func(c *node) error) error {
 	for {
 		c, err := r.nodeFor(cmd)
 		if err != nil {
-			return err
+			return call.Conclude(err)
 		}
 		if err = f(c); err == nil || !r.left(c.engine, err) {
+			return err
+		}
+		if again, err := call.Next(ctx, retry.NotRun(err, retry.Again)); !again {
 			return err
 		}
 	}
@@ -138,13 +139,11 @@ func (t *Tx) oneSlot() bool {
 var errStreamSlots = errors.New("redis: the keys of one Stream are in different slots of the cluster; give them the same {hash tag}")
 
 // awaitTopology waits for the first slot map, for commands that cannot follow a redirect.
-func (r *router) awaitTopology(ctx context.Context) error {
+func (r *router) awaitTopology(ctx context.Context, call *retry.Record) error {
 	if r.hasTopology() {
 		return nil
 	}
-	ping := Ping()
-	ping.fast = lease.FailsFast(ctx)
-	if err := r.any().engine.Do(ctx, ping); err != nil && !r.hasTopology() { // an ACL may deny PING
+	if err := call.Ask(ctx, r.any().engine, Ping()); err != nil && !r.hasTopology() { // an ACL may deny PING
 		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil
@@ -183,21 +182,12 @@ func (r *router) stream() *fdengine.Stream {
 }
 
 // streamEngine keeps all commands of a Stream in one slot. slot holds its number plus one, or 0.
-func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (_ *fdengine.Engine, err error) {
-	if !r.hasTopology() || slotGuard(cmd) != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = limitsOf(cmd).Apply(ctx)
-		defer cancel()
-		defer func(began time.Time) {
-			if err == nil {
-				chargeWait(cmd, time.Since(began))
-			}
-		}(time.Now())
-	}
-	if err := r.awaitTopology(ctx); err != nil {
+func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error) {
+	call := r.begin(cmd)
+	if err := r.awaitTopology(ctx, &call); err != nil {
 		return nil, err
 	}
-	if err := r.any().resolve(ctx, cmd, true); err != nil {
+	if err := r.resolve(ctx, &call, cmd, true); err != nil {
 		return nil, err
 	}
 	c, err := r.nodeFor(cmd)
@@ -213,54 +203,43 @@ func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *a
 			}
 		}
 	}
-	if err := r.checkPinned(ctx, c, cmd); err != nil {
+	if err := r.checkPinned(ctx, &call, c, cmd); err != nil {
 		return nil, err
 	}
 	return c.engine, nil
 }
 
-// do is Client.Do in a cluster.
-func (r *router) do(ctx context.Context, cmd fdengine.Command) error {
-	if r.hasTopology() {
-		return r.route(ctx, cmd)
-	}
-	ctx, cancel := limitsOf(cmd).Apply(ctx) // route may wait for the slot map
-	defer cancel()
-	return failure.Timed(ctx, r.route(ctx, cmd))
-}
-
-// route sends cmd to the nodes that it concerns.
-func (r *router) route(ctx context.Context, cmd fdengine.Command) error {
-	call := r.begin(cmd)
+// do sends cmd to the nodes that it concerns.
+func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
 		if c.described().Scope >= command.AllShards {
-			return r.fanOut(ctx, &call, c)
+			return r.fanOut(ctx, call, c)
 		}
 		replicas := r.options.ReplicaReads && r.forReplicas(ctx, c)
 		if replicas && r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
-			if err := r.awaitTopology(ctx); err != nil {
+			if err := r.awaitTopology(ctx, call); err != nil {
 				return err
 			}
 		}
 		switch {
 		case c.split && c.needsSplit():
 			errs := make([]error, 1)
-			r.splitPipeline(ctx, &call, []*Cmd{c}, errs, replicas)
+			r.splitPipeline(ctx, call, []*Cmd{c}, errs, replicas)
 			return errs[0]
 		case replicas:
-			return r.on(c, func(master *node) error { return master.replicas.read(ctx, &call, c) })
+			return r.on(ctx, call, c, func(master *node) error { return master.replicas.read(ctx, call, c) })
 		}
 	}
 	sent, _ := wrapForCluster(cmd, nil)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
-		if err := r.awaitTopology(ctx); errors.Is(err, fdengine.ErrUnavailable) {
-			return failure.WithFate(ctx, carry.NotSent, err)
+		if err := r.awaitTopology(ctx, call); errors.Is(err, fdengine.ErrUnavailable) {
+			return err
 		}
 	}
-	send := func(master *node) error { return master.engine.Do(ctx, sent) }
-	err := r.on(cmd, send)
-	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx) == nil {
-		return r.on(cmd, send) // the cluster may turn out to have a single shard
+	send := func(master *node) error { return call.Do(ctx, master.engine, sent) }
+	err := r.on(ctx, call, cmd, send)
+	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx, call) == nil {
+		return r.on(ctx, call, cmd, send) // the cluster may turn out to have a single shard
 	}
 	return err
 }
@@ -272,13 +251,9 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 		errs = make([]error, len(cmds))
 	}
 	if !r.hasTopology() {
-		limited, cancel := loosestLimits(cmds).Apply(ctx)
-		defer cancel()
-		if err := r.awaitTopology(limited); err != nil {
-			for i := range errs {
-				errs[i] = err
-			}
-			return err
+		wait := call.For(loosestSpec(cmds))
+		if err := r.awaitTopology(ctx, &wait); err != nil {
+			return failAll(errs, err)
 		}
 	}
 	from, replicas := 0, r.forReplicas(ctx, cmds...)

@@ -18,6 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // A cluster's SCAN cursor is a uint64 that any client of the cluster can continue. From the high
@@ -33,7 +34,7 @@ const (
 var errNoCursor = errors.New("redis: no cursor of this cluster has that value; restart the SCAN from 0")
 
 // scan sends a SCAN to one master after another.
-func (r *router) scan(ctx context.Context, c *Cmd) error {
+func (r *router) scan(ctx context.Context, call *retry.Record, c *Cmd) error {
 	if r.closing.Load() {
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
@@ -44,9 +45,9 @@ func (r *router) scan(ctx context.Context, c *Cmd) error {
 	if err != nil {
 		return failure.NotSent(nil, fmt.Errorf("%w: %.30q", errNoCursor, c.args.At(1)))
 	}
-	ctx, cancel := limitsOf(c).Apply(ctx)
+	ctx, cancel := call.Bound(ctx)
 	defer cancel()
-	cursor, keys, err := r.scanPage(ctx, c, cursor)
+	cursor, keys, err := r.scanPage(ctx, call, c, cursor)
 	if errors.Is(err, fdengine.ErrClosed) && !r.closing.Load() {
 		err = scanInterrupted("a master left the cluster")
 	}
@@ -59,11 +60,11 @@ func (r *router) scan(ctx context.Context, c *Cmd) error {
 }
 
 // scanPage returns the next cursor and the encoded keys of the page at cursor.
-func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint64, keys []byte, err error) {
+func (r *router) scanPage(ctx context.Context, call *retry.Record, c *Cmd, cursor uint64) (next uint64, keys []byte, err error) {
 	if cursor == 0 {
-		cursor, err = r.scanCheck(ctx, c.fast)
+		cursor, err = r.scanCheck(ctx, call)
 	} else {
-		err = r.awaitTopology(ctx)
+		err = r.awaitTopology(ctx, call)
 	}
 	if err != nil {
 		return 0, nil, err
@@ -76,7 +77,7 @@ func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint
 	n := uint64(len(masters))
 	i := position % n
 	one := Build("SCAN").ArgUint(position / n)
-	one.fast = c.fast
+	one.inheritSettings(c)
 	for j := 2; j < c.args.Count(); j++ {
 		one.ArgBytes(c.args.At(j))
 	}
@@ -102,7 +103,7 @@ func (r *router) scanPage(ctx context.Context, c *Cmd, cursor uint64) (next uint
 	case i+1 < n:
 		return (i+1)<<checkBits | check, keys, nil
 	}
-	now, err := r.scanCheck(ctx, c.fast)
+	now, err := r.scanCheck(ctx, call)
 	if err == nil && now != check {
 		err = scanInterrupted("a master restarted or failed over, or slots moved")
 	}
@@ -125,10 +126,11 @@ func (s *shards) scanOrder() (masters []*node, layout uint64) {
 
 // scanCheck asks every master for its state and returns the check bits of a cursor. If they are the
 // same before and after a scan, and no migration is open at either time, no key has changed servers.
-func (r *router) scanCheck(ctx context.Context, fast bool) (uint64, error) {
-	if err := r.awaitTopology(ctx); err != nil {
+func (r *router) scanCheck(ctx context.Context, call *retry.Record) (uint64, error) {
+	if err := r.awaitTopology(ctx, call); err != nil {
 		return 0, err
 	}
+	fast := call.FailsFast()
 	for refreshes := 0; ; refreshes++ {
 		s := r.shards.Load()
 		masters, layout := s.scanOrder()
@@ -170,7 +172,8 @@ func (n *node) masterState(ctx context.Context, s *shards, fast bool) (state mas
 	query := func(subcommand string) (*Cmd, error) {
 		cmd := Build("CLUSTER").Arg(subcommand).AllowReplay()
 		cmd.fast = fast
-		state.identity, err = n.doIdentified(ctx, cmd, func() bool { return true })
+		call := n.begin(cmd)
+		state.identity, err = n.doIdentified(ctx, &call, cmd, func() bool { return true })
 		return cmd, err
 	}
 	cmd, err := query("NODES")

@@ -184,8 +184,16 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 			cmd = v.Cmd
 		case divisiblePart:
 			cmd = v.Cmd
-		case failingFast:
+		case *wrappedScript:
 			cmd = v.Cmd
+		case *unknownCmd:
+			cmd = v.Cmd
+		case *trackedRead:
+			cmd = v.Cmd
+		case *locatedCmd:
+			cmd = v.Cmd
+		case *guardedCmd:
+			cmd = v.inner
 		}
 		return gate(ctx, cmd)
 	}

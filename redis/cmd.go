@@ -15,7 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/cache"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 // Cmd is one command and the place for its reply. Build it, give it to a Client, Stream or Tx, and
@@ -256,54 +255,22 @@ func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
 	// A script, or a module, may return LOADING or BUSY itself after it wrote.
 	opaque := c.entry.Script || !c.entry.Known
-	timeout := c.timeout
-	if more := c.args.Extra; more != nil {
-		timeout = limit.Remaining(timeout, more.Waited)
-	}
-	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: timeout, Opaque: opaque, FailFast: c.fast}
+	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: opaque, FailFast: c.fast}
 }
 
-// limitsOf returns the limits of a command of this package. Those of other types apply only in the
-// engine.
-func limitsOf(cmd fdengine.Command) limit.Call {
+// limitsOf returns the limits of a command of this package, and the zero Spec for any other.
+func limitsOf(cmd fdengine.Command) fdengine.Spec {
 	switch v := cmd.(type) {
 	case *Cmd:
 		if v != nil {
-			return limit.Call{Timeout: max(v.Spec().Timeout, 0), FailFast: v.fast}
+			return fdengine.Spec{Class: v.Class(), Budget: int(v.budget), Timeout: v.timeout, FailFast: v.fast}
 		}
-	case *Tx:
-		return limit.Call{Timeout: max(v.timeout, 0), FailFast: v.fast}
+	case *Tx: // only the engine replays a transaction, so its class does not matter
+		return fdengine.Spec{Budget: v.budget, Timeout: v.timeout, FailFast: v.fast}
 	case RefusedWhole:
 		return limitsOf(v.Cmd)
 	}
-	return limit.Call{}
-}
-
-// chargeWait counts d against the timeout of the next send of cmd.
-func chargeWait(cmd fdengine.Command, d time.Duration) {
-	if limitsOf(cmd).Timeout == 0 {
-		return
-	}
-	switch v := cmd.(type) {
-	case *Cmd:
-		v.args.EnsureExtra().Waited = d
-	case *Tx:
-		v.waited = d
-	case RefusedWhole:
-		chargeWait(v.Cmd, d)
-	}
-}
-
-// loosestLimits returns limits that none of cmds exceeds.
-func loosestLimits(cmds []*Cmd) (all limit.Call) {
-	for i, cmd := range cmds {
-		if i == 0 {
-			all = limitsOf(cmd)
-		} else {
-			all = all.Widen(limitsOf(cmd))
-		}
-	}
-	return all
+	return fdengine.Spec{}
 }
 
 // loosestSpec returns the limits of a step that all of cmds wait for: none of theirs is looser.
@@ -319,40 +286,10 @@ func loosestSpec(cmds []*Cmd) fdengine.Spec {
 	return s
 }
 
-// timeLeft makes the timeout of a command span several steps, without the timer of a context.
-type timeLeft struct {
-	cmd     *Cmd
-	timeout time.Duration
-	began   time.Time
-}
-
-func startTimeout(cmd *Cmd) timeLeft {
-	if cmd.timeout <= 0 {
-		return timeLeft{}
-	}
-	return timeLeft{cmd, cmd.timeout, time.Now()}
-}
-
-// update shortens the command's timeout to what remains, until restore is called.
-func (t timeLeft) update() {
-	if t.cmd != nil {
-		t.cmd.timeout = limit.Remaining(t.timeout, time.Since(t.began))
-	}
-}
-
-func (t timeLeft) restore() {
-	if t.cmd != nil {
-		t.cmd.timeout = t.timeout
-	}
-}
-
 // AppendRequest implements fdengine.Command. A command that must not share the connection gives a
 // *NotSharedError. The reply of an earlier use is forgotten.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	c.forget()
-	if more := c.args.Extra; more != nil && more.Waited != 0 {
-		more.Waited = 0 // Spec has charged it
-	}
 	if err := c.check(); err != nil {
 		return dst, err
 	}

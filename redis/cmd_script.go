@@ -3,10 +3,12 @@ package redis
 import (
 	"crypto/sha1"
 	"encoding/hex"
+	"errors"
 	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
 )
 
 // Script is the source of a Lua script and its digest. It never changes; any goroutine may use it.
@@ -79,6 +81,23 @@ func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
 func (e *ServerError) unknownScript() bool {
 	word, _, _ := strings.Cut(e.Message, " ")
 	return e.Code == "NOSCRIPT" || e.Code == "ERR" && word == "NOSCRIPT"
+}
+
+// needsSource reports whether an EVALSHA that failed with err did not run, and an EVAL may. known is
+// the SCRIPT EXISTS that went with it in a transaction, if there was one.
+func needsSource(err error, known *Cmd) bool {
+	e, ok := errors.AsType[*ServerError](err)
+	if !ok {
+		return false
+	}
+	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted { // the ACL or a full server may still allow a bare EVAL
+		return fdengine.FateOf(err) != carry.MaybeExecuted && (e.Code == "NOPERM" || e.Code == "OOM" || e.unknownScript() || e.unknownCommand())
+	}
+	if !e.unknownScript() {
+		return false
+	}
+	exists, _ := SliceOf(known, (*resp.Reader).Bool)
+	return len(exists) != 1 || !exists[0] // otherwise the script itself replied NOSCRIPT
 }
 
 // vouched wraps cmd in RefusedWhole if s has that mark.

@@ -12,7 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 // Tx runs commands between MULTI and EXEC, with no command of another caller in between. Either all
@@ -30,7 +29,6 @@ type Tx struct {
 	fast    bool
 	budget  int
 	timeout time.Duration
-	waited  time.Duration // before it is sent; it counts against the timeout
 
 	encoded  int  // the length of the last request
 	extended bool // a command that embeds the Tx has added to that request
@@ -96,14 +94,11 @@ func (t *Tx) Spec() fdengine.Spec {
 	if !t.vouched || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
 		class = carry.NoRetry
 	}
-	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: limit.Remaining(t.timeout, t.waited), Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
+	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
 }
 
 // AppendRequest implements fdengine.Command. It refuses commands that must not share, too.
 func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
-	if t.waited != 0 {
-		t.waited = 0 // Spec has charged it
-	}
 	if len(t.cmds) == 0 || len(t.cmds) > maxTx {
 		return dst, fmt.Errorf("redis: a transaction of %d commands, it must have 1 to %d", len(t.cmds), maxTx)
 	}

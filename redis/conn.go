@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 var (
@@ -50,9 +51,9 @@ type Conn struct {
 	wrote   bool  // its holder has sent a write, which WAIT can confirm
 	closed  bool
 
-	asking    bool  // the next command follows an ASK redirect
-	retryable bool  // the last reply proves that the command did not run and can be retried
-	importing *node // the target if the last reply was ASK
+	asking  bool             // the next command follows an ASK redirect
+	refusal fdengine.Verdict // on the last reply if it proves that the command can be retried; else zero
+	target  *node            // of that refusal, if it is a redirect to a known node
 }
 
 // Do sends cmd and waits for its reply, as Client.Do and, for one that blocks, as Client.Blocking.
@@ -61,33 +62,48 @@ type Conn struct {
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks != nil {
-		return c.hooks.newCall(cmd).on(c).run(ctx, func(ctx context.Context) error { return c.do(ctx, cmd) })
+		return c.hooks.newCall(cmd).on(c).run(ctx, func(ctx context.Context, call *retry.Record) error {
+			return c.do(ctx, call, cmd)
+		})
 	}
-	return c.do(ctx, cmd)
+	call := c.client().begin(cmd)
+	return c.do(ctx, &call, cmd)
 }
 
 // lent reports whether c holds a loan.
 func (c *Conn) lent() bool { return c.loan.Conn != nil }
 
-func (c *Conn) do(ctx context.Context, cmd fdengine.Command) error {
-	l := limitsOf(cmd)
-	l.FailFast = l.FailFast && c.unbound != nil // otherwise it has its connection
-	ctx, cancel := l.Apply(ctx)
+// client returns the client that lends the connection.
+func (c *Conn) client() *core {
+	if c.unbound != nil {
+		return &c.unbound.core
+	}
+	return &c.node.core
+}
+
+// do is Do below the interceptors.
+func (c *Conn) do(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
+	ctx, cancel := call.Bound(ctx)
 	defer cancel()
-	return failure.Timed(ctx, c.send(ctx, cmd))
+	if tx, ok := cmd.(*Tx); ok {
+		if err := c.client().adapt(ctx, call, tx.cmds, c.unbound == nil); err != nil {
+			return err
+		}
+	}
+	return sendOrOlder(ctx, call, cmd, func() error { return failure.Timed(ctx, c.send(ctx, call, cmd)) })
 }
 
 // send takes a connection if c has none yet, and runs cmd on it.
-func (c *Conn) send(ctx context.Context, cmd fdengine.Command) error {
+func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c.unbound != nil && !c.closed {
-		if err := c.bind(ctx, cmd); err != nil {
+		if err := c.bind(ctx, call, cmd); err != nil {
 			return err
 		}
 	}
 	if c.over {
 		return failure.NotSent(nil, errTxDone)
 	}
-	if err := c.admit(ctx, cmd); err != nil {
+	if err := c.admit(ctx, call, cmd); err != nil {
 		return err
 	}
 	switch v := cmd.(type) {
@@ -136,14 +152,14 @@ func (c *Conn) completed(cmd *Cmd, err error) error {
 }
 
 // admit looks up unknown commands, and refuses those that this master alone cannot serve correctly.
-func (c *Conn) admit(ctx context.Context, cmd fdengine.Command) error {
+func (c *Conn) admit(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c.closed || !c.lent() || c.stale() {
 		return nil
 	}
-	if err := c.node.resolve(ctx, cmd, true); err != nil {
+	if err := c.node.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	err := c.lender.checkPinned(ctx, c.node, cmd)
+	err := c.lender.checkPinned(ctx, call, c.node, cmd)
 	if c.watches && c.node.refusedAsFormerPrimary(err) {
 		return fmt.Errorf("%w: %w", ErrTxAborted, err)
 	}
@@ -151,16 +167,16 @@ func (c *Conn) admit(ctx context.Context, cmd fdengine.Command) error {
 }
 
 // bind borrows the connection from the master that serves cmd.
-func (c *Conn) bind(ctx context.Context, cmd fdengine.Command) error {
-	since := time.Now()
-	if err := c.unbound.awaitTopology(ctx); err != nil {
+func (c *Conn) bind(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
+	call.Since = time.Now()
+	if err := c.unbound.awaitTopology(ctx, call); err != nil {
 		return err
 	}
-	if err := c.unbound.any().resolve(ctx, cmd, true); err != nil {
+	if err := c.unbound.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	return c.unbound.on(cmd, func(master *node) error {
-		lent, err := master.take(ctx, lease.Lent, &since)
+	return c.unbound.on(ctx, call, cmd, func(master *node) error {
+		lent, err := master.take(ctx, call, lease.Lent)
 		if err == nil {
 			lent.hooks, lent.single, lent.lender = c.hooks, c.single, c.unbound
 			*c = *lent
@@ -233,8 +249,8 @@ func (c *Client) Lend(ctx context.Context) (*Conn, error) {
 }
 
 // take borrows a connection to n; see lease.Pool.Take.
-func (n *node) take(ctx context.Context, kind lease.Kind, since *time.Time) (*Conn, error) {
-	loan, err := n.leases.Take(ctx, kind, since)
+func (n *node) take(ctx context.Context, call *retry.Record, kind lease.Kind) (*Conn, error) {
+	loan, err := n.leases.Take(ctx, call, kind)
 	if err != nil {
 		return nil, err
 	}
@@ -254,10 +270,11 @@ func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
 	if master.owner == nil {
 		return nil
 	}
-	if err := c.resolve(ctx, tx, true); err != nil {
+	call := c.begin(tx)
+	if err := c.resolve(ctx, &call, tx, true); err != nil {
 		return err
 	}
-	return master.owner.checkPinned(ctx, master, tx)
+	return master.owner.checkPinned(ctx, &call, master, tx)
 }
 
 // Watch lets the server watch keys on a connection that it borrows as Lend does, and runs fn, which
@@ -272,7 +289,7 @@ func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...str
 		return c.watch(ctx, fn, keys)
 	}
 	cmd := putAll(Build("WATCH"), keys)
-	return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) error {
+	return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, _ *retry.Record) error {
 		var rewritten []string
 		for key := range cmd.Keys() {
 			rewritten = append(rewritten, string(key))
@@ -292,7 +309,8 @@ func (c *core) watch(ctx context.Context, fn func(tx *Conn) error, keys []string
 	defer tx.Close() // also when fn panics
 	tx.single = true
 	err = fn(tx)
-	if tx.over = false; tx.watches && tx.do(ctx, Build("UNWATCH")) == nil {
+	call := c.begin(nil)
+	if tx.over = false; tx.watches && tx.do(ctx, &call, Build("UNWATCH")) == nil {
 		tx.watches = false
 	}
 	return err
@@ -303,9 +321,10 @@ func (c *core) watching(ctx context.Context, keys []string) (*Conn, error) {
 	if len(keys) == 0 {
 		return c.lend(ctx)
 	}
-	first := firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true, since: time.Now()}
-	if err := c.backend.awaitTopology(ctx); err != nil {
+	call := c.begin(nil)
+	call.Since = time.Now()
+	if err := c.backend.awaitTopology(ctx, &call); err != nil {
 		return nil, err
 	}
-	return c.follow(ctx, first)
+	return c.follow(ctx, &call, firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true})
 }

@@ -19,7 +19,7 @@ import (
 // run sends cmd and decodes its reply. The server may delay that by hold, or without limit if hold
 // is negative.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
-	if c.closed {
+	if c.refusal = (fdengine.Verdict{}); c.closed {
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	l := c.node.leases
@@ -38,7 +38,8 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, err)
 	}
 	spec, req := raw.Settings, raw.Encoded
-	ctx, cancel := failure.Within(ctx, spec.Timeout)
+	own := c.node.policy.Begin(spec) // the record of the call lacks the timeout of a custom command
+	ctx, cancel := own.Bound(ctx)
 	defer cancel()
 	if ctx.Err() != nil {
 		return failure.Canceled(ctx, carry.NotSent)
@@ -208,80 +209,15 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 		if v.Conn != fdengine.Keep {
 			c.node.backend.refresh() // also resolves a script's ambiguous refusal
 		}
-		c.importing = c.node.redirected(v)
+		c.target = c.node.redirected(v)
 		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})
-		c.retryable = refusedUnrun(cmd, v) && c.node.refusedAsFormerPrimary(err)
+		if refusedUnrun(cmd, v) && c.node.refusedAsFormerPrimary(err) {
+			c.refusal = v
+		}
 		return err
 	})
 	if fdengine.FateOf(err) != carry.Answered {
 		return &fdengine.CallError{Fate: carry.Answered, Sends: 1, Cause: err}
 	}
-	return err
-}
-
-// doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
-// blocks, changes the connection's state or selects its shard runs alone.
-func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	if c.hooks != nil {
-		return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, errs, func(ctx context.Context) error { return c.sendBatch(ctx, cmds, errs) })
-	}
-	return c.sendBatch(ctx, cmds, errs)
-}
-
-func (c *Conn) sendBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	for from := 0; from < len(cmds); {
-		to := from
-		for to < len(cmds) && c.batchable(ctx, cmds[to]) {
-			to++
-		}
-		if to > from+1 {
-			c.runBatch(ctx, cmds[from:to], errs[from:to])
-		} else {
-			errs[from], to = c.do(ctx, cmds[from]), from+1
-		}
-		from = to
-	}
-	return fdengine.BatchError(errs...)
-}
-
-func (c *Conn) batchable(ctx context.Context, cmd *Cmd) bool {
-	return c.unbound == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, cmd) == nil
-}
-
-func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
-	b := &connBatch{cmds: cmds}
-	err := c.run(ctx, b, 0)
-	for i, cmd := range cmds {
-		if errs[i] = err; err == nil {
-			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i], 0))
-		}
-	}
-}
-
-// connBatch is several commands with the same timeout as one request on a Conn.
-type connBatch struct {
-	cmds    []*Cmd
-	replies [][]byte
-}
-
-// Spec implements fdengine.Speccer.
-func (b *connBatch) Spec() fdengine.Spec {
-	return fdengine.Spec{Frames: len(b.cmds), Timeout: b.cmds[0].timeout}
-}
-
-// AppendRequest implements fdengine.Command.
-func (b *connBatch) AppendRequest(dst []byte) ([]byte, error) {
-	for _, cmd := range b.cmds {
-		dst = cmd.appendTo(dst)
-	}
-	return dst, nil
-}
-
-// Verdict implements fdengine.Verdicter. Each reply is judged when its command decodes it.
-func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
-
-// DecodeReply implements fdengine.Command.
-func (b *connBatch) DecodeReply(r fdengine.Reply) (err error) {
-	b.replies, err = remainingValues(resp.NewReader(r.Frame))
 	return err
 }

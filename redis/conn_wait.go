@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 var (
@@ -66,13 +67,13 @@ func checkWrite(cmd fdengine.Command) error {
 }
 
 // wait sends WAIT or WAITAOF, and returns an error unless the reply satisfies o.
-func (o WaitOptions) wait(ctx context.Context, conn *Conn) (acks Acks, err error) {
+func (o WaitOptions) wait(ctx context.Context, call *retry.Record, conn *Conn) (acks Acks, err error) {
 	var millis int64 // 0 means no limit
 	if o.Timeout >= 0 {
 		millis = max(cmp.Or(o.Timeout, 5*time.Second).Milliseconds(), 1)
 	}
 	cmd := o.command(millis)
-	if err := conn.do(ctx, cmd); err != nil {
+	if err := conn.do(ctx, call, cmd); err != nil {
 		return acks, err
 	}
 	if acks, err = As(cmd, readAcks); err != nil {
@@ -164,33 +165,32 @@ func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 // waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
 func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
 	if c.hooks == nil {
-		return c.doAndWait(ctx, cmd, o)
+		call := c.begin(cmd)
+		return c.doAndWait(ctx, &call, cmd, o)
 	}
-	err = c.hooks.newCall(cmd).run(ctx, func(ctx context.Context) (err error) {
-		acks, err = c.doAndWait(ctx, cmd, o)
+	err = c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) (err error) {
+		acks, err = c.doAndWait(ctx, call, cmd, o)
 		return err
 	})
 	return acks, err
 }
 
-func (c *core) doAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
+func (c *core) doAndWait(ctx context.Context, call *retry.Record, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
 	if err := o.Validate(); err != nil {
 		return acks, failure.NotSent(nil, err)
 	}
-	if err := c.resolve(ctx, cmd, true); err != nil {
+	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return acks, err
 	}
 	if err := checkWrite(cmd); err != nil {
 		return acks, failure.NotSent(nil, err)
 	}
-	ctx, cancel := limitsOf(cmd).Apply(ctx)
-	defer cancel()
-	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
+	conn, err := c.follow(ctx, call, firstCommand{cmd: cmd})
 	if err != nil {
-		return acks, failure.Timed(ctx, err)
+		return acks, err
 	}
 	defer conn.Close()
-	if acks, err = o.wait(ctx, conn); err == nil {
+	if acks, err = o.wait(ctx, call, conn); err == nil {
 		return acks, nil
 	}
 	if e, ok := errors.AsType[*fdengine.CallError](err); ok {

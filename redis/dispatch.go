@@ -13,19 +13,18 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/panics"
-	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// A call passes three layers. Client runs the interceptors. This file chooses between a node and the
-// router, and diverts the commands that need another connection. The node sends it. Code below Client
-// holds a *core or *node and never calls a method of Client, so interceptors run once.
+// A call passes three layers, and its retry.Record goes with it. Client runs the interceptors. This
+// file chooses between a node and the router, and diverts the commands that need another connection.
+// The node sends it. Code below Client holds a *core or *node and never calls a method of Client, so
+// interceptors run once.
 
 // core is the state that a node and a router have in common, shared by all views of a Client. Its
 // fields are set before first use.
@@ -56,7 +55,7 @@ type backend interface {
 	// primaryOf returns the owner of key, or for nil any primary that answers.
 	primaryOf(key []byte) *node
 	// awaitTopology waits until primaryOf is based on a slot map, if the backend needs one.
-	awaitTopology(ctx context.Context) error
+	awaitTopology(ctx context.Context, call *retry.Record) error
 	refresh()
 	stream() *fdengine.Stream
 	// streamEngine selects the engine for a command of a Stream. slot belongs to that Stream.
@@ -78,7 +77,7 @@ func (c *core) init(o Options, b backend) {
 // initLeases completes o and makes the pool of dedicated connections.
 func (c *core) initLeases(o lease.Options) {
 	o.Blocking, o.Lent = cmp.Or(c.options.Blocking, 1000), cmp.Or(c.options.Lent, 16)
-	o.MaxOutage, o.Backoff, o.Refresh = c.dial.MaxOutage, c.dial.Backoff, c.backend.refresh
+	o.Backoff, o.Refresh = c.dial.Backoff, c.backend.refresh
 	c.leases = lease.New(o)
 	c.host.Leases, c.policy = c.leases, retry.NewPolicy(c.options.Engine)
 	c.policy.Closed = c.leases.Alive.Done()
@@ -86,142 +85,149 @@ func (c *core) initLeases(o lease.Options) {
 
 // begin returns the record of a call that sends cmd. It knows the limits of this package's commands
 // only. Those of other types apply to each send.
-func (c *core) begin(cmd fdengine.Command) retry.Record {
-	var s fdengine.Spec
-	switch v := cmd.(type) {
-	case *Cmd:
-		if v != nil {
-			s = v.Spec()
-		}
-	case *Tx:
-		s = v.Spec()
-	case RefusedWhole:
-		s = v.Spec()
-	}
-	return c.policy.Begin(s)
-}
+func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(limitsOf(cmd)) }
 
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
-	if err := c.resolve(ctx, cmd, true); err != nil {
+	if v, _ := cmd.(*Cmd); v != nil && c.router == nil && !c.options.ReplicaReads && v.plain() {
+		return c.node.engine.Do(ctx, cmd)
+	}
+	call := c.begin(cmd)
+	return c.dispatchCall(ctx, &call, cmd)
+}
+
+// plain reports whether dispatchCall has nothing to look up, replace or divert for c.
+func (c *Cmd) plain() bool {
+	e := c.described()
+	return e.Known && !e.HasOlder && e.Conflict != command.Blocks && e.Rescue == command.NoRescue && cursorCommand(c) == nil
+}
+
+// dispatchCall is dispatch for a call that may take several steps.
+func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
+	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	if v, _ := cmd.(*Cmd); v != nil && v.entry.Conflict == command.Blocks && v.typed() { // also through a custom Doer
-		return c.dispatchBlocking(ctx, v)
+	if tx, ok := cmd.(*Tx); ok {
+		if err := c.adapt(ctx, call, tx.cmds, false); err != nil {
+			return err
+		}
 	}
-	if scan := cursorCommand(cmd); scan != nil {
-		return c.dispatchScan(ctx, scan)
+	return sendOrOlder(ctx, call, cmd, func() error { return c.divert(ctx, call, cmd) })
+}
+
+// divert selects the path of a command.
+func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
+	v, _ := cmd.(*Cmd)
+	switch {
+	case v != nil && v.entry.Conflict == command.Blocks && v.typed(): // also through a custom Doer
+		return c.dispatchBlocking(ctx, call, v)
+	case cursorCommand(cmd) != nil:
+		return c.dispatchScan(ctx, call, v)
+	case c.router != nil:
+		return c.router.do(ctx, call, cmd)
+	case v != nil && v.entry.Rescue != command.NoRescue:
+		return c.node.rescue(ctx, call, v)
+	case v != nil && c.forReplicas(ctx, v):
+		return c.node.replicas.read(ctx, call, v)
 	}
-	if c.router != nil {
-		return c.router.do(ctx, cmd)
-	}
-	if v, _ := cmd.(*Cmd); v != nil && v.entry.Rescue != command.NoRescue {
-		return c.node.rescue(ctx, v)
-	}
-	if c.options.ReplicaReads {
-		call := c.begin(cmd)
-		return c.node.doRead(ctx, &call, cmd)
-	}
-	return c.node.engine.Do(ctx, cmd)
+	return call.Do(ctx, c.node.engine, cmd)
 }
 
 // dispatchBatch sends a pipeline and waits for its replies.
-func (c *core) dispatchBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
 	if errs != nil && len(errs) != len(cmds) && (c.router == nil || len(errs) < len(cmds)) {
 		return failure.NotSent(nil, fmt.Errorf("redis: DoBatch got %d commands and %d errs", len(cmds), len(errs)))
 	}
-	call := c.policy.Begin(fdengine.Spec{})
 	call.Start()
-	if err := c.resolveBatch(ctx, cmds, errs); err != nil {
-		return err
+	err := c.resolveAll(ctx, call, cmds, true)
+	if err == nil || c.router != nil { // other shards may be available
+		err = c.adapt(ctx, call, cmds, false)
 	}
-	if c.router != nil {
-		return c.router.doBatch(ctx, &call, cmds, errs)
+	switch {
+	case err != nil:
+		return failAll(errs, err)
+	case c.router != nil:
+		return c.router.doBatch(ctx, call, cmds, errs)
+	case c.options.ReplicaReads:
+		return c.node.doReads(ctx, call, cmds, errs)
 	}
-	if c.options.ReplicaReads {
-		return c.node.doReads(ctx, &call, cmds, errs)
-	}
-	return c.node.sendBatch(ctx, &call, nil, cmds, nil, errs)
+	return c.node.sendBatch(ctx, call, nil, cmds, nil, errs)
 }
 
-// resolveBatch is resolve for DoBatch. It fills errs if it fails.
-func (c *core) resolveBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	err := c.resolveAll(ctx, cmds, true)
-	if err == nil || c.router != nil { // other shards may be available
-		return nil
-	}
-	for i := range min(len(errs), len(cmds)) {
+// failAll gives all commands of a pipeline the same error, and returns it.
+func failAll(errs []error, err error) error {
+	for i := range errs {
 		errs[i] = err
 	}
 	return err
 }
 
 // dispatchSubmit queues a command, and waits while the queue is full.
-func (c *core) dispatchSubmit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
-	if err := c.resolve(ctx, cmd, c.router != nil); err != nil { // only routing is worth a wait
+func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
+	if c.router == nil {
+		_ = c.resolve(ctx, call, cmd, false) // only routing is worth a wait
+		return call.Submit(ctx, c.node.engine, cmd, done)
+	}
+	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	if c.router != nil {
-		sent, told := wrapForCluster(cmd, done)
-		return c.router.on(cmd, func(master *node) error { return master.engine.Submit(ctx, sent, told) })
-	}
-	return c.node.engine.Submit(ctx, cmd, done)
+	sent, completion := wrapForCluster(cmd, done)
+	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, sent, completion) })
 }
 
 // dispatchTrySubmit queues a command without waiting.
 func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
-	_ = c.resolve(context.Background(), cmd, false) // cannot fail without waiting
-	if c.router != nil {
-		sent, told := wrapForCluster(cmd, done)
-		return c.router.on(cmd, func(master *node) error { return master.engine.TrySubmit(sent, told) })
+	ctx := context.Background()
+	_ = c.resolve(ctx, nil, cmd, false)
+	if c.router == nil {
+		return c.node.engine.TrySubmit(cmd, done)
 	}
-	return c.node.engine.TrySubmit(cmd, done)
+	call := c.begin(nil) // it never waits, so it needs no limits
+	sent, completion := wrapForCluster(cmd, done)
+	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(sent, completion) })
+}
+
+// cacheHit answers cmd from the cache of a single server, if that takes no wait.
+func (c *core) cacheHit(cmd fdengine.Command) bool {
+	read, ok := cmd.(*Cmd)
+	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache) // it has only cacheable reads
 }
 
 // dispatchCached answers a read from the cache of its node, and sends any other command as usual.
-func (c *core) dispatchCached(ctx context.Context, cmd fdengine.Command, ttl time.Duration) (err error) {
-	n := c.node
-	read, ok := cmd.(*Cmd)
-	if ok && c.router == nil && n.cache.Current() && read.answerFrom(n.cache) { // only cacheable reads are there
-		return nil
-	}
-	if !ok || c.options.CacheBytes == 0 || !read.cacheable() {
-		return c.dispatch(c.onPrimary(ctx), cmd)
-	}
-	if c.router != nil {
-		if n, err = c.router.nodeFor(cmd); err != nil {
+func (c *core) dispatchCached(ctx context.Context, call *retry.Record, cmd fdengine.Command, ttl time.Duration) error {
+	if read, ok := cmd.(*Cmd); ok && c.options.CacheBytes > 0 && read.cacheable() {
+		var o retry.Outcome
+		err := c.onNode(ctx, call, cmd, func(n *node) error {
+			o = n.readCached(ctx, call, read, ttl, c.router != nil)
+			return o.Err
+		})
+		if o.Remedy == retry.None {
+			return err
+		}
+		if again, err := call.Next(ctx, o); !again {
 			return err
 		}
 	}
-	left := startTimeout(read)
-	defer left.restore()
-	resend, err := n.readCached(ctx, read, ttl, c.router != nil, left)
-	if resend {
-		left.update()
-		return c.dispatch(c.onPrimary(ctx), cmd)
-	}
-	return err
+	return c.dispatchCall(c.onPrimary(ctx), call, cmd)
 }
 
 // dispatchBlocking sends one command on a dedicated connection.
-func (c *core) dispatchBlocking(ctx context.Context, cmd *Cmd) error {
-	if err := c.resolve(ctx, cmd, true); err != nil {
+func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cmd) error {
+	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
 	if err := cmd.checkOwn(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	ctx, cancel := limitsOf(cmd).Apply(ctx)
-	defer cancel()
-	conn, err := c.follow(ctx, firstCommand{cmd: cmd, since: time.Now()})
+	conn, err := c.follow(ctx, call, firstCommand{cmd: cmd})
 	if err == nil {
 		conn.Close()
 	}
-	return failure.Timed(ctx, err)
+	return err
 }
 
 // dispatchScan sends a command with a cursor.
-func (c *core) dispatchScan(ctx context.Context, cmd *Cmd) error {
+func (c *core) dispatchScan(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	at := 2 // the index of the cursor
 	if command.IsWord(cmd.args.At(0), "SCAN") {
 		at = 1
@@ -229,51 +235,42 @@ func (c *core) dispatchScan(ctx context.Context, cmd *Cmd) error {
 	malformed := cmd.check() != nil || cmd.args.Count() <= at
 	switch {
 	case c.router != nil && at == 1:
-		return c.router.scan(ctx, cmd)
+		return c.router.scan(ctx, call, cmd)
 	case c.router != nil && malformed:
-		return c.router.do(ctx, cmd)
+		return c.router.do(ctx, call, cmd)
 	case malformed:
-		return c.node.engine.Do(ctx, cmd)
+		return call.Do(ctx, c.node.engine, cmd)
 	}
-	return c.continueScan(ctx, cmd, at)
+	return c.continueScan(ctx, call, cmd, at)
 }
 
 // dispatchScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
-func (c *core) dispatchScript(ctx context.Context, s *Script, cmd *Cmd) error {
-	began := time.Now()
+func (c *core) dispatchScript(ctx context.Context, call *retry.Record, s *Script, cmd *Cmd) error {
 	if !c.dial.Handshake.Peer.Bare() {
 		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
 		var err error
 		if s.whole || cmd.class == carry.Replay {
-			err = c.dispatch(ctx, s.vouched(cmd))
-		} else if err = c.dispatch(ctx, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
+			err = c.dispatchCall(ctx, call, s.vouched(cmd))
+		} else if err = c.dispatchCall(ctx, call, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
 			err = cmd.err
 		}
-		var e *ServerError
-		var t *TxError
-		if !errors.As(err, &e) {
+		if !needsSource(err, known) {
 			return err
 		}
-		// The ACL or a full server may allow EVAL but refuse the transaction, which then did not run.
-		fate := fdengine.FateOf(err)
-		denied := errors.As(err, &t) && t.Aborted && fate != carry.MaybeExecuted && (e.Code == "NOPERM" || failure.HasPrefixFold(e.Message, "unknown command"))
-		if !denied && !abortedByOOM(err) && (!e.unknownScript() || fate != carry.Answered) {
+		if again, err := call.Next(ctx, retry.NotRun(err, retry.Replace)); !again {
+			cmd.fail(err)
 			return err
-		}
-		if exists, _ := SliceOf(known, (*resp.Reader).Bool); len(exists) == 1 && exists[0] {
-			return err // the script itself replied NOSCRIPT
 		}
 	}
 	cmd.forget()
 	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
-	cmd.timeout = limit.Remaining(cmd.timeout, time.Since(began))
-	return c.dispatch(ctx, s.vouched(cmd))
+	return c.dispatchCall(ctx, call, s.vouched(cmd))
 }
 
 // onNode calls f with the node that serves cmd; see router.on.
-func (c *core) onNode(cmd fdengine.Command, f func(*node) error) error {
+func (c *core) onNode(ctx context.Context, call *retry.Record, cmd fdengine.Command, f func(*node) error) error {
 	if c.router != nil {
-		return c.router.on(cmd, f)
+		return c.router.on(ctx, call, cmd, f)
 	}
 	return f(c.node)
 }
@@ -290,8 +287,8 @@ func (c *core) likelyNode(cmd *Cmd) *node {
 // lend borrows a connection. In a cluster that is put off until the first command selects a shard.
 func (c *core) lend(ctx context.Context) (*Conn, error) {
 	if c.router == nil {
-		since := time.Now()
-		return c.node.take(ctx, lease.Lent, &since)
+		call := c.begin(nil)
+		return c.node.take(ctx, &call, lease.Lent)
 	}
 	if c.leases.Open.Err() != nil {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)

@@ -51,6 +51,10 @@ func (e *ServerError) Error() string {
 // Fate is Answered.
 func (e *ServerError) Fate() carry.Fate { return carry.Answered }
 
+func (e *ServerError) unknownCommand() bool {
+	return failure.HasPrefixFold(e.Message, "unknown command")
+}
+
 // NotSharedError refuses a command that would block the connection, change its state or change how
 // many replies it gives. Nothing was queued. It matches ErrNotShared.
 type NotSharedError struct {

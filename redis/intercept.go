@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"reflect"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Interceptor observes, rewrites or refuses the calls of a client; see [Client.WithInterceptors]. A
@@ -55,14 +54,15 @@ type Call struct {
 	Start time.Time
 
 	hooks     *hooks
-	conn      *Conn  // set for a call on a dedicated connection
-	tx        *Tx    // set if the call is a transaction
-	size      int    // CallInfo.BatchSize
-	key       []byte // the first key after rewriting; nil if there is none
-	opaque    bool   // the command has a custom type
-	async     bool   // the caller may reuse its arguments before the call ends
-	noWait    bool   // the call must not block
-	keysFinal bool   // Key has been applied already
+	record    retry.Record // of the call below the interceptors
+	conn      *Conn        // set for a call on a dedicated connection
+	tx        *Tx          // set if the call is a transaction
+	size      int          // CallInfo.BatchSize
+	key       []byte       // the first key after rewriting; nil if there is none
+	opaque    bool         // the command has a custom type
+	async     bool         // the caller may reuse its arguments before the call ends
+	noWait    bool         // the call must not block
+	keysFinal bool         // Key has been applied already
 	entered   []layer
 }
 
@@ -168,10 +168,10 @@ func (t *Tx) members() []*Cmd  { return t.cmds }
 func (h *hooks) newCall(cmd fdengine.Command) *Call {
 	if tx, ok := cmd.(*Tx); ok {
 		call := h.newBatch("MULTI", tx.cmds)
-		call.tx = tx
+		call.tx, call.record = tx, h.core.begin(tx)
 		return call
 	}
-	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, opaque: true}
+	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, record: h.core.begin(cmd), opaque: true}
 	if m, ok := cmd.(interface{ members() []*Cmd }); ok {
 		call.Cmds, call.opaque = withoutNil(m.members()), false
 	}
@@ -183,7 +183,7 @@ func (h *hooks) newCall(cmd fdengine.Command) *Call {
 
 // newBatch describes a pipeline or transaction. kind is the start of its name.
 func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
-	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h}
+	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h, record: h.core.begin(nil)}
 	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
 	switch cmds = call.Cmds; len(cmds) {
 	case 0:
@@ -206,128 +206,4 @@ func withoutNil(cmds []*Cmd) []*Cmd {
 func (call *Call) on(conn *Conn) *Call {
 	call.conn = conn
 	return call
-}
-
-// stream returns a Stream whose commands pass through h. The hook of fdengine.Stream.Trace cannot
-// reject a command, so it leaves a refusal for the function that picks the engine, which runs next.
-func (h *hooks) stream() *fdengine.Stream {
-	var refused refusals
-	var slot atomic.Int32
-	s := h.core.backend.stream()
-	if h.untraced != nil {
-		s = fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
-			if err := refused.of(cmd); err != nil {
-				return nil, err
-			}
-			return h.core.backend.streamEngine(ctx, cmd, &slot)
-		})
-	}
-	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
-		call := h.newCall(cmd)
-		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
-		ctx, err := call.begin(ctx)
-		if err != nil {
-			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
-				err = e.Cause // the Stream adds the fate
-			}
-			return ctx, refused.add(cmd, err)
-		}
-		return ctx, call.end
-	})
-	return s
-}
-
-// refusals holds the errors of a Stream's refused calls until they end. Custom commands that are not
-// pointers can share an identity, so entries are counted: a concurrent call may then be refused along
-// with another, but a refused one is never sent.
-type refusals struct {
-	mu    sync.Mutex
-	byCmd map[any]refusal // by identityOf the command
-}
-
-type refusal struct {
-	err   error
-	calls int
-}
-
-// add records a refusal and returns the function that removes it.
-func (r *refusals) add(cmd fdengine.Command, err error) (end func(error)) {
-	id := identityOf(cmd)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.byCmd == nil {
-		r.byCmd = map[any]refusal{}
-	}
-	r.byCmd[id] = refusal{err, r.byCmd[id].calls + 1}
-	return func(error) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if left := r.byCmd[id]; left.calls > 1 {
-			r.byCmd[id] = refusal{left.err, left.calls - 1}
-		} else {
-			delete(r.byCmd, id)
-		}
-	}
-}
-
-// of returns the error that cmd was refused with, or nil.
-func (r *refusals) of(cmd fdengine.Command) error {
-	id := identityOf(cmd)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.byCmd[id].err
-}
-
-// identityOf returns a map key for a command.
-func identityOf(cmd fdengine.Command) any {
-	if v := reflect.ValueOf(cmd); v.IsValid() && !v.Comparable() {
-		return v.Type()
-	}
-	return cmd
-}
-
-// Tracer observes the calls of a client; see [Client.WithTracer]. Package contrib/otel implements it
-// for OpenTelemetry. It must be safe for concurrent use.
-type Tracer interface {
-	// StartCall runs on the caller's goroutine and returns the context for the call. The client
-	// calls end exactly once, before the call returns or its completion runs.
-	StartCall(ctx context.Context, call CallInfo) (_ context.Context, end func(CallResult))
-}
-
-// CallInfo describes a call without its arguments.
-type CallInfo struct {
-	Name      string // such as GET, WATCH, MULTI, or PIPELINE SET for a batch of SETs
-	BatchSize int    // commands in a batch or transaction of at least two; otherwise 0
-}
-
-// CallResult is the outcome of a traced call.
-type CallResult struct {
-	// Addr is the primary that owns the call's first key when the call ends, as far as the client
-	// knows. Before any primary was discovered it is the first configured address.
-	Addr string
-	Err  error  // its text may quote arguments, because error replies do
-	Code string // of an error reply: a standard code such as WRONGTYPE, or _OTHER; never user data
-}
-
-// WithTracer returns a view of c that reports each call to t: one per command, batch, transaction,
-// script, Watch or subscribe, including the commands of its Streams, lent connections and cache.
-// The view shares c's connections, so closing either closes both. Calls on c itself are unaffected.
-// t replaces any tracer of c; nil removes it. It runs outside all interceptors.
-func (c *Client) WithTracer(t Tracer) *Client {
-	return c.withHooks(t, c.hooks.interceptors())
-}
-
-type spanEndKey struct{}
-
-// tracing returns the interceptor that reports calls to t.
-func tracing(t Tracer) Interceptor {
-	return Interceptor{
-		Before: func(ctx context.Context, call *Call) (context.Context, error) {
-			ctx, end := t.StartCall(ctx, CallInfo{Name: call.Name, BatchSize: call.size})
-			return context.WithValue(ctx, spanEndKey{}, end), nil
-		},
-		After: func(ctx context.Context, call *Call, err error) {
-			ctx.Value(spanEndKey{}).(func(CallResult))(CallResult{Addr: call.Addr(), Err: err, Code: safeCode(err)})
-		},
-	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
@@ -23,38 +23,37 @@ type layer struct {
 }
 
 type savedCmd struct {
-	args    command.Args
-	entry   *command.Entry
-	timeout time.Duration
+	args  command.Args
+	entry *command.Entry
 }
 
 // run passes a synchronous call through the interceptors. send must not call methods of Client.
-func (call *Call) run(ctx context.Context, send func(context.Context) error) error {
+func (call *Call) run(ctx context.Context, send func(context.Context, *retry.Record) error) error {
 	ctx, err := call.begin(ctx)
 	if err != nil {
 		return err
 	}
 	err = errPanicked
 	defer func() { call.end(err) }()
-	err = send(ctx)
+	err = send(ctx, &call.record)
 	return err
 }
 
 // runBatch is run for a pipeline. If the call is refused, it fills errs with that error.
-func (call *Call) runBatch(ctx context.Context, errs []error, send func(context.Context) error) error {
+func (call *Call) runBatch(ctx context.Context, errs []error, send func(context.Context, *retry.Record) error) error {
 	sent := false
-	err := call.run(ctx, func(ctx context.Context) error {
+	err := call.run(ctx, func(ctx context.Context, r *retry.Record) error {
 		sent = true
-		return send(ctx)
+		return send(ctx, r)
 	})
-	for i := 0; !sent && i < len(errs); i++ {
-		errs[i] = err
+	if !sent {
+		return failAll(errs, err)
 	}
 	return err
 }
 
 // submit is run for an asynchronous call, which ends just before done runs.
-func (call *Call) submit(ctx context.Context, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
+func (call *Call) submit(ctx context.Context, done fdengine.Completion, send func(context.Context, *retry.Record, fdengine.Completion) error) error {
 	call.async = true
 	ctx, err := call.begin(ctx)
 	if err != nil {
@@ -69,14 +68,16 @@ func (call *Call) submit(ctx context.Context, done fdengine.Completion, send fun
 			call.end(err)
 		}
 	}()
-	err = send(ctx, done)
+	err = send(ctx, &call.record, done)
 	return err
 }
 
 // trySubmit is submit for a call that has no context and must not block.
 func (call *Call) trySubmit(done fdengine.Completion, send func(fdengine.Completion) error) error {
 	call.noWait = true
-	return call.submit(context.Background(), done, func(_ context.Context, done fdengine.Completion) error { return send(done) })
+	return call.submit(context.Background(), done, func(_ context.Context, _ *retry.Record, done fdengine.Completion) error {
+		return send(done)
+	})
 }
 
 type interceptedCompletion struct {
@@ -105,11 +106,10 @@ func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
 	}
 	chain := call.hooks.chain
 	firstOfUser := len(chain) - len(call.hooks.interceptors())
+	var unresolved error // it fails the call, but only after each interceptor has seen it
 	for i, in := range chain {
 		if i == firstOfUser { // inside the tracer's span
-			if err := call.prepare(ctx); err != nil {
-				return ctx, err
-			}
+			unresolved = call.prepare(ctx)
 		}
 		if in.Before != nil {
 			next, err := in.Before(ctx, call)
@@ -121,84 +121,55 @@ func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
 			}
 		}
 		call.entered = append(call.entered, layer{ctx: ctx, after: in.After})
-		if in.Key != nil && !call.keysFinal {
+		if in.Key != nil && !call.keysFinal && unresolved == nil {
 			if err := call.rewrite(func(key string) string { return in.Key(ctx, key) }); err != nil {
 				return ctx, failure.NotSent(nil, err)
 			}
 		}
 	}
-	return ctx, nil
+	return ctx, unresolved
 }
 
 // prepare makes the commands safe for the user's interceptors to read, and locates their keys.
 func (call *Call) prepare(ctx context.Context) error {
-	if err := call.resolve(ctx); err != nil {
-		return err
-	}
+	err := call.resolve(ctx)
 	for _, cmd := range call.Cmds {
 		if cmd.typed() {
 			cmd.call.direct = keepFrame // After may read the reply
 		}
 	}
-	if !slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {
-		return nil
-	}
-	var waited time.Duration // for lookups, which count against the timeouts
-	for i, was := range call.save() {
-		if call.async {
+	if call.async && slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {
+		for i, was := range call.save() {
 			call.Cmds[i].args = was.args.Detached()
 		}
-		if was.args.Extra != nil {
-			waited += was.args.Extra.Waited
-		}
 	}
-	if waited > 0 {
-		call.shortenTimeouts(waited)
-	}
-	return nil
+	return err
 }
 
 // resolve looks up the unknown commands. Without a Key function it waits only where the call would
 // wait without interceptors. With one it has to wait, but not beyond any timeout of the call.
 func (call *Call) resolve(ctx context.Context) error {
-	var shortest time.Duration
-	if call.tx != nil {
-		shortest = max(call.tx.timeout, 0)
-	}
-	c, wait := call.hooks.core, !call.noWait
-	if !slices.ContainsFunc(call.hooks.chain, func(in Interceptor) bool { return in.Key != nil }) {
-		if wait = wait && !call.async && shortest == 0; len(call.Cmds) > 1 {
-			return c.resolveAll(ctx, call.Cmds, wait)
-		}
-	}
-	if !slices.ContainsFunc(call.Cmds, func(cmd *Cmd) bool { return !cmd.described().Known }) {
+	if !slices.ContainsFunc(call.Cmds, unknown) {
 		return nil
+	}
+	c, wait, shortest := call.hooks.core, !call.noWait, call.record.Timeout
+	if !slices.ContainsFunc(call.hooks.chain, func(in Interceptor) bool { return in.Key != nil }) {
+		if wait = wait && !call.async; len(call.Cmds) > 1 || call.tx != nil {
+			return c.resolveAll(ctx, &call.record, call.Cmds, wait)
+		}
 	}
 	for _, cmd := range call.Cmds {
 		if call.tx == nil && cmd.timeout > 0 && (shortest == 0 || cmd.timeout < shortest) {
 			shortest = cmd.timeout
 		}
 	}
-	ctx, cancel := failure.Within(ctx, shortest)
-	defer cancel()
 	for _, cmd := range call.Cmds {
-		if err := c.resolveCmd(ctx, cmd, wait); err != nil {
+		lookup := call.record.For(fdengine.Spec{Timeout: shortest, FailFast: cmd.fast || call.record.FailFast})
+		if err := c.resolveCmd(ctx, &lookup, cmd, wait); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// shortenTimeouts subtracts d from the timeouts of the call until it ends.
-func (call *Call) shortenTimeouts(d time.Duration) {
-	for i, was := range call.save() {
-		call.Cmds[i].timeout = limit.Remaining(was.timeout, d)
-	}
-	if tx := call.tx; tx != nil {
-		was := tx.timeout
-		tx.timeout = limit.Remaining(was, d)
-		call.entered = append(call.entered, layer{after: func(context.Context, *Call, error) { tx.timeout = was }})
-	}
 }
 
 // save adds a layer that restores the commands. Deriving changes from its result keeps them from
@@ -206,7 +177,7 @@ func (call *Call) shortenTimeouts(d time.Duration) {
 func (call *Call) save() []savedCmd {
 	saved := make([]savedCmd, len(call.Cmds))
 	for i, cmd := range call.Cmds {
-		saved[i] = savedCmd{cmd.args, cmd.described(), cmd.timeout}
+		saved[i] = savedCmd{cmd.args, cmd.described()}
 	}
 	call.entered = append(call.entered, layer{saved: saved})
 	return saved
@@ -239,7 +210,7 @@ func (call *Call) end(err error) {
 	defer call.end(err)
 	for i, was := range l.saved {
 		cmd := call.Cmds[i]
-		cmd.args, cmd.entry, cmd.looked, cmd.timeout = was.args, was.entry, true, was.timeout
+		cmd.args, cmd.entry, cmd.looked = was.args, was.entry, true
 	}
 	if l.after != nil {
 		l.after(l.ctx, call, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/cache"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // cacheable reports whether the reply stays the same until the key changes.
@@ -32,6 +33,7 @@ type trackedRead struct {
 	expiry  Cmd
 	tx      Tx
 	cluster bool
+	waited  bool // its last refusal was of a kind that the engine waits out
 	again   bool // it did not run: the key is served elsewhere, or the user may not do all of this
 }
 
@@ -56,7 +58,7 @@ func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)
-	if v.Then == fdengine.Reroute { // another connection would have to track it
+	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute { // another connection would have to track it
 		return fdengine.Verdict{}
 	}
 	return v
@@ -66,9 +68,11 @@ func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 	t.cache.MarkSynced(t.version.Opaque)
 	if err := t.tx.DecodeReply(r); err != nil {
-		var failed *TxError
-		t.again = !errors.As(err, &failed) || failed.Aborted
-		return t.err
+		failed, ok := errors.AsType[*TxError](err)
+		if t.again = !ok || failed.Aborted && !t.waited; ok && failed.Aborted {
+			t.fail(failed.Err)
+		}
+		return errorInside(r, t.err)
 	}
 	if ms, err := t.expiry.Int64(); err == nil && bytes.HasPrefix(r.Frame, []byte("+OK\r\n")) {
 		left := time.Duration(ms) * time.Millisecond
@@ -114,14 +118,12 @@ type CacheStats struct {
 
 // fromCache answers read from the cache, once the invalidations of the first count opaque writes have
 // arrived. It reports false for a miss.
-func (n *node) fromCache(ctx context.Context, read *Cmd, count uint64) (bool, error) {
+func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, count uint64) (bool, error) {
 	if !n.cache.Synced(count) {
 		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
-		ping := Ping()
-		ping.timeout, ping.fast = read.timeout, read.fast
-		if err := n.engine.Do(ctx, ping); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
+		if err := call.Ask(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
 			return false, err
 		}
 		n.cache.MarkSynced(count)
@@ -139,27 +141,29 @@ func (c *Cmd) answerFrom(store *cache.Cache) bool {
 }
 
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
-// router selected n. If resend is set, the read did not run and must be sent without the cache.
-func (n *node) readCached(ctx context.Context, read *Cmd, ttl time.Duration, routed bool, left timeLeft) (resend bool, err error) {
+// router selected n. If the outcome has a remedy, that is to send the read without the cache.
+func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, ttl time.Duration, routed bool) (o retry.Outcome) {
 	opaque := n.cache.Opaque()
-	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
-		return false, err
+	if hit, err := n.fromCache(ctx, call, read, opaque); hit || err != nil {
+		return retry.Final(err)
 	}
-	left.update()
 	if f, leader := n.cache.Join(&read.args, read.fast); leader {
-		defer func() { n.cache.Finish(f, err) }()
+		defer func() { n.cache.Finish(f, o.Err) }()
 	} else if !read.fast {
-		if err := f.Await(ctx, read.timeout); err != nil {
-			return false, err
+		ctx, cancel := call.Bound(ctx)
+		defer cancel()
+		if err := f.Await(ctx); err != nil {
+			return retry.Final(err)
 		}
-		left.update()
 	}
-	if hit, err := n.fromCache(ctx, read, opaque); hit || err != nil {
-		return false, err
+	if hit, err := n.fromCache(ctx, call, read, opaque); hit || err != nil {
+		return retry.Final(err)
 	}
-	left.update()
 	n.cache.Miss()
 	t := &trackedRead{Cmd: read, cache: n.cache, asked: time.Now(), ttl: ttl, cluster: routed}
-	err = n.engine.Do(ctx, t)
-	return t.again || routed && errors.Is(err, fdengine.ErrClosed), err // the shard may have left
+	err := call.Do(ctx, n.engine, t)
+	if t.again {
+		return retry.NotRun(err, retry.Again)
+	}
+	return retry.Final(err)
 }

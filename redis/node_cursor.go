@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // ErrScanInterrupted means that a SCAN, HSCAN, SSCAN or ZSCAN could miss elements because of a
@@ -49,7 +50,7 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 
 // continueScan sends a command whose cursor is at the given index. It fails if the page does not come
 // from the server process that issued the cursor.
-func (c *core) continueScan(ctx context.Context, cmd *Cmd, at int) error {
+func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, at int) error {
 	key, _ := cmd.Key()
 	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
 	issuer := c.cursors.issuer(cursor)
@@ -59,14 +60,14 @@ func (c *core) continueScan(ctx context.Context, cmd *Cmd, at int) error {
 	}
 	var server string
 	send := func(master *node) (err error) {
-		server, err = master.doIdentified(ctx, cmd, func() bool {
+		server, err = master.doIdentified(ctx, call, cmd, func() bool {
 			r := resp.NewReader(cmd.reply)
 			cursor.value, _ = readCursor(&r)
 			return issuer != "" || cursor.value != "0" // a scan of one page needs no check
 		})
 		return err
 	}
-	err := c.onNode(cmd, send)
+	err := c.onNode(ctx, call, cmd, send)
 	switch {
 	case err != nil:
 	case issuer != "" && issuer != server:
@@ -121,43 +122,50 @@ func (l *cursorLog) record(c issuedCursor, server string) {
 }
 
 // doIdentified sends the read-only cmd and, if needed returns true after the reply, identifies the
-// process that answered. That costs one INFO for each connection. Where INFO is denied the
-// connection stands for the process.
-func (n *node) doIdentified(ctx context.Context, cmd *Cmd, needed func() bool) (server string, err error) {
-	left := startTimeout(cmd)
-	defer left.restore()
-	for range 4 {
-		left.update()
+// process that answered. It repeats cmd if its connection is lost in between.
+func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, needed func() bool) (string, error) {
+	for {
 		sent := &locatedCmd{Cmd: cmd, master: n}
-		if err := n.engine.Do(ctx, sent); err != nil || !needed() {
+		if err := call.Do(ctx, n.engine, sent); err != nil || !needed() {
 			return "", err
 		}
-		last := &sent.master.cursors.server
-		if known := last.Load(); known != nil && known.conn == sent.conn {
-			return known.id, nil
-		}
-		if !n.dial.Handshake.Peer.Bare() {
-			left.update()
-			info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay().WithTimeout(cmd.timeout), master: sent.master}
-			info.fast = cmd.fast
-			if err := sent.master.engine.Do(ctx, info); err != nil && !errors.As(err, new(*ServerError)) {
-				cmd.fail(err)
-				return "", err
-			}
-			if info.conn != sent.conn {
-				continue
-			}
-			server = discover.InfoValue(info.reply, "run_id")
-		}
-		if sent.conn != nil {
-			server = cmp.Or(server, fmt.Sprint(sent.conn.Addr(), sent.conn.Created()))
-			last.Store(&serverIdentity{sent.conn, server})
+		server, err := sent.identify(ctx, call)
+		if server != "" {
 			return server, nil
 		}
+		o := retry.Final(err)
+		if call.Discarded = true; err == nil {
+			o = retry.Outcome{Err: scanInterrupted("the connection was lost before its server was identified"), Remedy: retry.Again}
+		}
+		if again, err := call.Next(ctx, o); !again {
+			cmd.fail(err)
+			return "", err
+		}
 	}
-	err = scanInterrupted("the connection was lost repeatedly")
-	cmd.fail(err)
-	return "", err
+}
+
+// identify names the process that answered l, or returns "" if that connection is gone. It costs one
+// INFO for each connection. Where INFO is denied, the connection stands for the process.
+func (l *locatedCmd) identify(ctx context.Context, call *retry.Record) (server string, err error) {
+	last := &l.master.cursors.server
+	if known := last.Load(); l.conn == nil {
+		return "", nil
+	} else if known != nil && known.conn == l.conn {
+		return known.id, nil
+	}
+	if !l.master.dial.Handshake.Peer.Bare() {
+		info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay(), master: l.master}
+		if err := call.Ask(ctx, l.master.engine, info); err != nil && !errors.As(err, new(*ServerError)) {
+			return "", err
+		}
+		if info.conn != l.conn {
+			return "", nil
+		}
+		server = discover.InfoValue(info.reply, "run_id")
+	}
+	server = cmp.Or(server, fmt.Sprint(l.conn.Addr(), l.conn.Created()))
+	last.Store(&serverIdentity{l.conn, server})
+	return server, nil
 }
 
 // locatedCmd records the master and the connection that answered a command.

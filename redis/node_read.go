@@ -40,14 +40,6 @@ func (c *core) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
 	})
 }
 
-// doRead is Do with Options.ReplicaReads, outside a cluster.
-func (n *node) doRead(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
-	if read, ok := cmd.(*Cmd); ok && n.forReplicas(ctx, read) {
-		return n.replicas.read(ctx, call, read)
-	}
-	return call.Do(ctx, n.engine, cmd)
-}
-
 // doReads is DoBatch with Options.ReplicaReads, outside a cluster.
 func (n *node) doReads(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
 	if !n.forReplicas(ctx, cmds...) {

@@ -11,14 +11,12 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // rescue sends a command with a command.Rescue. It uses the shared connection unless the server
 // refuses the handshake of that, or the command would queue behind the script that it concerns.
-func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
-	ctx, cancel := failure.Within(ctx, cmd.Spec().Timeout)
-	defer cancel()
-	defer func() { err = failure.Timed(ctx, err) }()
+func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	var addrs []string
 	var outage error
 	interrupts := cmd.entry.Rescue == command.Interrupts
@@ -30,21 +28,32 @@ func (n *node) rescue(ctx context.Context, cmd *Cmd) (err error) {
 		if err := n.options.gate(ctx, cmd); err != nil {
 			return err
 		}
-		addrs = []string{conn.Addr()}
+		addrs, call.Gated = []string{conn.Addr()}, true
 	case interrupts || mustDial && !n.discovers(): // otherwise the server may no longer be the primary
-		outage = n.engine.Do(ctx, failingFast{cmd})
-		if fdengine.FateOf(outage) != carry.NotSent || !errors.Is(outage, fdengine.ErrUnavailable) || ctx.Err() != nil {
+		fast := call.FailFast
+		call.Start()
+		call.FailFast = true
+		outage = call.Do(ctx, n.engine, cmd)
+		call.FailFast = fast
+		if fdengine.FateOf(outage) != carry.NotSent || !errors.Is(outage, fdengine.ErrUnavailable) {
+			return outage
+		}
+		if again, _ := call.Next(ctx, retry.NotRun(outage, retry.Again)); !again {
 			return outage
 		}
 		addrs = n.refusingAddrs(outage, interrupts)
 	}
-	if answered, err := n.sendDirect(ctx, addrs, cmd); answered {
-		return err
+	if len(addrs) > 0 {
+		ctx, cancel := call.Bound(ctx)
+		defer cancel()
+		if answered, err := n.sendDirect(ctx, addrs, cmd); answered {
+			return failure.Timed(ctx, err)
+		}
+		if outage != nil && ctx.Err() != nil {
+			return failure.Interrupted(ctx, outage)
+		}
 	}
-	if outage != nil && ctx.Err() != nil {
-		return failure.Interrupted(ctx, outage)
-	}
-	return n.engine.Do(ctx, cmd)
+	return call.Do(ctx, n.engine, cmd)
 }
 
 func (n *node) hasPending() bool {
@@ -60,16 +69,6 @@ func (o *Options) gate(ctx context.Context, cmd *Cmd) error {
 		}
 	}
 	return nil
-}
-
-// failingFast is a Cmd with FailFast that leaves the caller's Cmd unchanged.
-type failingFast struct{ *Cmd }
-
-// Spec implements fdengine.Speccer.
-func (f failingFast) Spec() fdengine.Spec {
-	s := f.Cmd.Spec()
-	s.FailFast = true
-	return s
 }
 
 // refusingAddrs returns the servers that may have caused the outage by refusing the handshake. With

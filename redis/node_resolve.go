@@ -10,36 +10,40 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // resolve gives the unknown commands in cmd the server's description. Without wait it uses only
-// cached ones, looks the others up in the background and never fails.
-func (c *core) resolve(ctx context.Context, cmd fdengine.Command, wait bool) error {
+// cached ones, looks the others up in the background and never fails; call may then be nil.
+func (c *core) resolve(ctx context.Context, call *retry.Record, cmd fdengine.Command, wait bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
-		return c.resolveCmd(ctx, v, wait)
+		return c.resolveCmd(ctx, call, v, wait)
 	case *Tx:
-		return c.resolveAll(ctx, v.cmds, wait && v.timeout <= 0 && !v.fast)
+		return c.resolveAll(ctx, call, v.cmds, wait)
 	}
 	return nil
 }
 
-func (c *core) resolveAll(ctx context.Context, cmds []*Cmd, wait bool) error {
-	if !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && !cmd.described().Known }) {
+func unknown(cmd *Cmd) bool { return cmd != nil && !cmd.described().Known }
+
+func (c *core) resolveAll(ctx context.Context, call *retry.Record, cmds []*Cmd, wait bool) error {
+	if !slices.ContainsFunc(cmds, unknown) {
 		return nil
 	}
 	// A lookup for one command must not make another miss its deadline.
-	wait = wait && !slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && (cmd.timeout > 0 || cmd.fast) })
+	wait = wait && call.Timeout == 0 && !call.FailFast &&
+		!slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && (cmd.timeout > 0 || cmd.fast) })
 	for _, cmd := range cmds {
-		if err := c.resolveCmd(ctx, cmd, wait); err != nil {
+		if err := c.resolveCmd(ctx, call, cmd, wait); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *core) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
-	if cmd == nil || cmd.described().Known || !cmd.args.Named {
+func (c *core) resolveCmd(ctx context.Context, call *retry.Record, cmd *Cmd, wait bool) error {
+	if !unknown(cmd) || !cmd.args.Named {
 		return nil
 	}
 	var room [command.MaxName]byte
@@ -47,19 +51,15 @@ func (c *core) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 	if len(name) == 0 {
 		return nil
 	}
-	if cmd.args.Extra != nil {
-		cmd.args.Extra.Waited = 0
-	}
 	d := c.catalog.Get(name)
-	if now := time.Now(); d == nil || now.After(d.Expires) {
+	if d == nil || time.Now().After(d.Expires) {
 		key, _ := cmd.Key()
 		q := &infoQuery{node: c.backend.primaryOf(key), name: string(name), old: d}
 		if wait && (d == nil || d.Entry == nil) {
 			var err error
-			if d, err = q.run(ctx, cmd.timeout, cmd.fast); err != nil {
+			if d, err = q.run(ctx, call); err != nil {
 				return err
 			}
-			cmd.args.EnsureExtra().Waited = time.Since(now)
 		} else {
 			q.start()
 		}
@@ -68,21 +68,6 @@ func (c *core) resolveCmd(ctx context.Context, cmd *Cmd, wait bool) error {
 		cmd.entry = d.EntryFor(&cmd.args)
 	}
 	return nil
-}
-
-// lacks reports whether the server is known not to have the named command. Only a server that lacks
-// a part of the handshake is asked, by sending the name alone, which cannot run.
-func (n *node) lacks(ctx context.Context, name string, timeout time.Duration) bool {
-	peer := n.dial.Handshake.Peer
-	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {
-		return false
-	}
-	probe := Build(name).WithTimeout(timeout).FailFast()
-	err := n.engine.Do(ctx, probe)
-	if probe.replied() && !lacksCommand(err) {
-		n.catalog.Put(name, nil, new(command.Description)) // built-in commands have no other
-	}
-	return lacksCommand(err)
 }
 
 // infoQuery is one COMMAND INFO on a shared connection.
@@ -94,11 +79,12 @@ type infoQuery struct {
 }
 
 // safe reports whether a handshake has shown that the peer tolerates COMMAND. Some proxies disconnect.
-func (q *infoQuery) safe() bool { return q.connected() && !q.node.dial.Handshake.Peer.Bare() }
+func (q *infoQuery) safe() bool { return q.node.hasConnected() && !q.node.dial.Handshake.Peer.Bare() }
 
-func (q *infoQuery) connected() bool {
+// hasConnected reports whether the shared connection has ever completed a handshake.
+func (n *node) hasConnected() bool {
 	select {
-	case <-q.node.engine.Ready():
+	case <-n.engine.Ready():
 		return true
 	default:
 		return false
@@ -110,19 +96,13 @@ func (q *infoQuery) request() *Cmd {
 }
 
 // run waits for the description, which is nil if the command should go ahead without one.
-func (q *infoQuery) run(ctx context.Context, timeout time.Duration, fast bool) (*command.Description, error) {
-	ctx, cancel := failure.Within(ctx, timeout)
-	defer cancel()
+func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Description, error) {
 	var err error
-	send := func(cmd *Cmd) {
-		cmd.fast = fast
-		err = q.node.engine.Do(ctx, cmd)
-	}
-	if !q.connected() {
-		send(Ping())
+	if !q.node.hasConnected() {
+		err = call.Ask(ctx, q.node.engine, Ping())
 	}
 	if fdengine.FateOf(err) == carry.Answered && q.safe() {
-		send(q.request())
+		err = call.Ask(ctx, q.node.engine, q.request())
 	}
 	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // perhaps only this shard is gone
 		return d, nil

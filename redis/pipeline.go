@@ -118,11 +118,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		sent = slices.DeleteFunc(slices.Clone(sent), func(cmd *Cmd) bool { return cmd.call.unsent() })
 	}
 	b.errs = slices.Grow(b.errs, len(sent))[:len(sent)]
-	switch first = p.target.adapt(ctx, sent); {
-	case first != nil:
-		for i := range b.errs {
-			b.errs[i] = first
-		}
+	switch {
 	case len(sent) == 0:
 	case p.atomic:
 		first = b.transact(ctx, &p.target, sent)
@@ -199,7 +195,8 @@ func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 
 // doEach runs the commands of a pipeline on a target other than a Client, and fills errs.
 func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
-	ctx, cancel := failure.Within(ctx, cmds[0].timeout) // all have that of the pipeline
+	call := doerPolicy.Begin(limitsOf(cmds[0])) // all have the timeout of the pipeline
+	ctx, cancel := call.Bound(ctx)
 	defer cancel()
 	if conn, ok := c.doer.(*Conn); ok {
 		_ = conn.doBatch(ctx, cmds, errs)
@@ -209,7 +206,7 @@ func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
 		ctx = WithPrimary(ctx)
 	}
 	for i, cmd := range cmds {
-		errs[i] = failure.Timed(ctx, c.routeOrFallBack(ctx, cmd.call))
+		errs[i] = failure.Timed(ctx, c.route(ctx, cmd.call))
 	}
 }
 

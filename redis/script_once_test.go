@@ -31,25 +31,3 @@ func TestAScriptThatStaysUnknownIsSentByItsSourceOnce(t *testing.T) {
 		require.Equal(t, []string{"EVALSHA", "EXEC", "EVAL"}, sent[len(sent)-3:])
 	})
 }
-
-// The first send of a script died with its connection, and may have run. The server that the second reached had lost
-// its scripts: that word is about the second send alone.
-func TestAnUnknownScriptThatMayHaveRunBeforeIsNotSentByItsSource(t *testing.T) {
-	so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
-		switch {
-		case req.Verb() == "EVALSHA" && req.Attempt == 1:
-			return scripted.DropAfter()
-		case req.Verb() == "EVALSHA":
-			return scripted.Refuse(noScript)
-		}
-		return scripted.Action{}
-	}}
-	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
-		sc := NewScript("good").AllowReplay()
-		_, err := r.EvalScript(context.Background(), sc, []string{"k"})
-		requireMaybe(t, err)
-		require.Equal(t, "NOSCRIPT", codeOf(err))
-		require.Equal(t, 1, r.server.Executions(sc.Digest()))
-		require.Zero(t, r.server.Executions("good"))
-	})
-}

@@ -5,14 +5,10 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/limit"
 )
 
 //go:generate go run ./internal/typedgen
@@ -113,7 +109,7 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
 	}
-	return c.routeOrFallBack(ctx, call)
+	return c.route(ctx, call)
 }
 
 func (c *commands) route(ctx context.Context, call *typedCall) error {
@@ -121,7 +117,7 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 	switch {
 	case c.shared == nil:
 		call.direct = keepFrame // a custom Doer may read the reply
-		return c.doer.Do(ctx, cmd)
+		return c.viaDoer(ctx, cmd)
 	case cmd.entry.Conflict == command.Blocks:
 		return c.shared.Blocking(ctx, cmd)
 	case c.cacheTTL > 0:
@@ -132,119 +128,6 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 		return err
 	}
 	return c.shared.Do(ctx, cmd)
-}
-
-// Test servers such as miniredis lack some commands and options that typed methods add on their own.
-
-// mayFallBack reports whether a typed method chose the command, and has an equivalent for it.
-func (c *typedCall) mayFallBack() bool {
-	_, raw := c.result.(*Result[Reply]) // from Pipeline.Do
-	return c.cmd.entry.HasOlder && !raw
-}
-
-// routeOrFallBack sends call, and then its equivalent if the server lacks the command or an option.
-// It returns the first error if the server lacks both commands.
-func (c *commands) routeOrFallBack(ctx context.Context, call *typedCall) error {
-	if !call.mayFallBack() {
-		return c.route(ctx, call)
-	}
-	left := startTimeout(&call.cmd)
-	err := c.route(ctx, call)
-	if lacksCommand(err) {
-		call.useOlder()
-		left.update()
-		if next := c.route(ctx, call); !lacksCommand(next) {
-			err = next
-		}
-	}
-	if e, ok := errors.AsType[*ServerError](err); ok && e.Message == "syntax error" && call.dropGeoHash() {
-		left.update()
-		return c.route(ctx, call)
-	}
-	return err
-}
-
-func lacksCommand(err error) bool {
-	e, ok := errors.AsType[*ServerError](err)
-	return ok && failure.HasPrefixFold(e.Message, "unknown command") && fdengine.FateOf(err) == carry.Answered
-}
-
-func (c *typedCall) useOlder() {
-	c.cmd.args, c.cmd.entry = c.cmd.entry.Older(&c.cmd.args)
-	c.decoder.inSeconds, c.decoded = true, true
-}
-
-// adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
-// afterwards would reorder the pipeline or split its transaction. It fails if a new client cannot
-// connect. The time that it takes is deducted from the timeouts of cmds.
-func (c *commands) adapt(ctx context.Context, cmds []*Cmd) error {
-	var asked *command.Entry
-	var lacks bool
-	var began time.Time
-	for _, cmd := range cmds {
-		if !cmd.entry.HasOlder || !strings.HasPrefix(cmd.entry.Word, "HP") || !cmd.call.mayFallBack() {
-			continue
-		}
-		if cmd.entry != asked {
-			if asked == nil {
-				began = time.Now()
-			}
-			n, err := c.connectedNode(ctx, cmd)
-			if n == nil {
-				return err
-			}
-			asked, lacks = cmd.entry, n.lacks(ctx, cmd.entry.Word, limit.Remaining(cmd.timeout, time.Since(began)))
-		}
-		if lacks {
-			cmd.call.useOlder()
-		}
-	}
-	if asked != nil {
-		spent := time.Since(began)
-		for _, cmd := range cmds {
-			cmd.timeout = limit.Remaining(cmd.timeout, spent)
-		}
-	}
-	return nil
-}
-
-// connectedNode returns the node for cmd once the client has completed a handshake, which shows what
-// the servers lack. It waits for that within the limits of cmd. It returns nil for a custom Doer.
-func (c *commands) connectedNode(ctx context.Context, cmd *Cmd) (*node, error) {
-	var target *core
-	switch conn, _ := c.doer.(*Conn); {
-	case c.shared != nil:
-		target = c.shared.core
-	case conn == nil:
-		return nil, nil
-	case conn.unbound == nil:
-		return conn.node, nil
-	default:
-		target = &conn.unbound.core
-	}
-	if r := target.router; r != nil {
-		if !r.hasTopology() {
-			ctx, cancel := limitsOf(cmd).Apply(ctx)
-			defer cancel()
-			if err := r.awaitTopology(ctx); err != nil {
-				return nil, err
-			}
-		}
-		return r.likelyNode(cmd), nil
-	}
-	n := target.node
-	select {
-	case <-n.engine.Ready():
-		return n, nil
-	default:
-	}
-	ping := Ping()
-	ping.timeout, ping.fast = cmd.timeout, cmd.fast
-	err := n.engine.Do(ctx, ping)
-	if errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout) || err != nil && ctx.Err() != nil {
-		return nil, failure.WithFate(ctx, carry.NotSent, err)
-	}
-	return n, nil
 }
 
 // invoke sends a call, decodes its reply on the caller's goroutine and recycles it. After a panic

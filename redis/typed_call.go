@@ -218,7 +218,7 @@ func (c *typedCall) release() {
 func (c *typedCall) reset() {
 	if c.cmd.args.Extra != nil {
 		clear(c.more.Payloads)
-		c.more.Payloads, c.more.Invalid, c.more.Waited = c.more.Payloads[:0], nil, 0
+		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
 		c.firstLarge[0] = command.Payload{} // large may have outgrown it
 	}
 	a, enc := &c.answer, c.cmd.args.Enc

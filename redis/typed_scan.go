@@ -156,13 +156,13 @@ func (d iterationDoer) Do(ctx context.Context, cmd fdengine.Command) (err error)
 	default:
 		return d.Doer.Do(ctx, cmd)
 	}
-	l := limitsOf(cmd)
-	ctx, cancel := failure.Within(ctx, l.Timeout)
+	call := doerPolicy.Begin(limitsOf(cmd))
+	ctx, cancel := call.Bound(ctx)
 	defer cancel()
 	defer func() { err = failure.Timed(ctx, err) }()
 	check := func(first bool) error {
 		info := Build("INFO").Arg("server")
-		info.fast = l.FailFast
+		info.fast = call.FailFast
 		if err := d.Doer.Do(ctx, info); fdengine.FateOf(err) != fdengine.Answered {
 			return err
 		}

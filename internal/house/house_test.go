@@ -55,8 +55,7 @@ var mayImport = map[string][]string{
 	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
 	"redis/internal/dial":        {"redis/internal/failure"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
-	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover"},
-	"redis/internal/limit":       {"redis/internal/failure", "redis/internal/lease"},
+	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry"},
 	"redis/internal/stream":      {"redis/internal/failure"},
 	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace"},
 }

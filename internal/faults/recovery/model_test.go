@@ -174,6 +174,7 @@ func (m *model) refused(f fault) bool {
 		m.lasts(maxOutage, prompt)
 		return m.fail(fdengine.Answered, nil, f.code)
 	case !f.forever:
+		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // CACHE.md: a redirected read is not cached
 		return true
 	}
 	if m.more = true; m.column.timeout || m.column.cancel {

@@ -22,10 +22,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // disagree lists the paths that do not follow the manual yet.
-var disagree = []string{
-	"idempotent RunScript", "typed call with an older form",
-	"Blocking", "DoAndWait", "DoAndWait of a script", "cached read", "vconn blocking",
-}
+var disagree = []string{"vconn blocking"}
 
 func TestRecoveryTable(t *testing.T) {
 	for _, p := range paths {

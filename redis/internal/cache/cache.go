@@ -240,9 +240,7 @@ const fetchWait = 5 * time.Second
 
 // Await waits for the fetch. Waiters share its failure in an outage, so that none waits for
 // MaxOutage twice.
-func (f *Fetch) Await(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := failure.Within(ctx, timeout)
-	defer cancel()
+func (f *Fetch) Await(ctx context.Context) error {
 	select {
 	case <-f.done:
 		if e, ok := errors.AsType[*fdengine.CallError](f.err); ok && !f.failFast && e.Class == fdengine.ErrUnavailable {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -23,9 +22,8 @@ type Args struct {
 
 // Extra holds the fields that few commands need, which keeps Args small.
 type Extra struct {
-	Payloads []Payload     // in order; Enc has only their headers
-	Invalid  error         // why the command cannot be sent
-	Waited   time.Duration // before the command is sent; it counts against the timeout
+	Payloads []Payload // in order; Enc has only their headers
+	Invalid  error     // why the command cannot be sent
 }
 
 // EnsureExtra returns a.Extra, allocating it if needed.

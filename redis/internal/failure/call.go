@@ -12,17 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Within limits ctx by the timeout of a command, if d is positive.
-func Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if d <= 0 {
-		return ctx, func() {}
-	}
-	if end, ok := ctx.Deadline(); ok && time.Until(end) < d {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, d, fdengine.ErrTimeout)
-}
-
 // Until limits ctx by the deadline of a call, unless that is zero.
 func Until(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); deadline.IsZero() || ok && end.Before(deadline) {
@@ -41,9 +30,6 @@ func Timed(ctx context.Context, err error) error {
 	timed.Class = fdengine.ErrTimeout
 	return &timed
 }
-
-// Expired returns the error of a command whose timeout passed before it could be sent.
-func Expired() error { return NotSent(fdengine.ErrTimeout, context.DeadlineExceeded) }
 
 // Canceled returns the error of a command whose ctx is done.
 func Canceled(ctx context.Context, fate carry.Fate) *fdengine.CallError {

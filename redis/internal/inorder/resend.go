@@ -32,7 +32,7 @@ type member struct {
 type recovery struct {
 	*Batch
 	ctx     context.Context
-	call    *retry.Record
+	call    retry.Record // a copy, so that the caller's can stay on its stack
 	members []member
 	due     time.Time // when the backoff that the waiting members share ends; zero if none waits
 }
@@ -42,7 +42,7 @@ func (b *Batch) recover(ctx context.Context, call *retry.Record, from int, errs 
 	if release := b.submission.Release; release != nil {
 		defer release()
 	}
-	r := recovery{Batch: b, ctx: ctx, call: call, members: make([]member, len(errs))}
+	r := recovery{Batch: b, ctx: ctx, call: *call, members: make([]member, len(errs))}
 	sent := make([]*member, len(errs))
 	for i, err := range errs {
 		r.members[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
@@ -54,12 +54,13 @@ func (b *Batch) recover(ctx context.Context, call *retry.Record, from int, errs 
 		}
 		r.review()
 		if sent = r.plan(); len(sent) == 0 && !r.due.IsZero() {
-			call.Sleep(ctx, r.due)
+			r.call.Sleep(ctx, r.due)
 			r.due = time.Now() // a cancel or Close ends the pause, and then fails the resend
 			sent = r.plan()
 		}
 		r.send(sent)
 	}
+	call.GaveUp = r.call.GaveUp
 	for i := range errs {
 		errs[i] = r.members[i].err
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Options describe the primary that a Pool lends connections to.
 type Options struct {
 	Conns          *pool.Pool // nil for the Pool of a whole cluster, which only tracks subscriptions
 	Blocking, Lent int        // how many loans of each Kind may be out
-	MaxOutage      time.Duration
 	Backoff        pool.Backoff
 
 	Dialed   func(error)            // gets the result of each attempt to take a connection
@@ -127,16 +127,6 @@ func (loan *Loan) Return(reusable bool, why error) {
 	<-loan.places
 }
 
-type failFastKey struct{}
-
-// FailFast returns a context with which Take dials only once.
-func FailFast(ctx context.Context) context.Context {
-	return context.WithValue(ctx, failFastKey{}, true)
-}
-
-// FailsFast reports whether ctx comes from FailFast.
-func FailsFast(ctx context.Context) bool { return ctx.Value(failFastKey{}) != nil }
-
 // dialOutage is a series of failed dials.
 type dialOutage struct {
 	since time.Time
@@ -164,8 +154,8 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 	return conn, err
 }
 
-// dial retries until end. The function that it returns stops monitoring the connection.
-func (l *Pool) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), error) {
+// dial retries until end, or with once not at all. The function that it returns stops monitoring the connection.
+func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	var last error
@@ -189,7 +179,7 @@ func (l *Pool) dial(ctx context.Context, end time.Time) (*pool.Conn, func(), err
 			began, last = o.since, cmp.Or(last, o.last)
 		}
 		l.outage.Store(&dialOutage{began, last})
-		if pool.IsPermanent(err) || FailsFast(ctx) || !time.Now().Before(end) {
+		if pool.IsPermanent(err) || once || !time.Now().Before(end) {
 			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, err))
 		}
 		l.Pause(limited, failures, moves)
@@ -260,9 +250,10 @@ func (l *Pool) Drain(ctx context.Context, r *fdengine.Report) (err error) {
 	return err
 }
 
-// Take waits its turn for a connection, and dials until MaxOutage after since. It advances since by
-// the time spent waiting while the server was reachable.
-func (l *Pool) Take(ctx context.Context, kind Kind, since *time.Time) (_ Loan, err error) {
+// Take waits for a free place of the given kind, and dials until the call's outage has lasted
+// MaxOutage. It starts that outage if there is none, and leaves out of it the time spent waiting while
+// the server was reachable. ctx must include the deadline of the call.
+func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan, err error) {
 	places := l.lent
 	if kind == Blocking {
 		places = l.blocking
@@ -295,8 +286,8 @@ func (l *Pool) Take(ctx context.Context, kind Kind, since *time.Time) (_ Loan, e
 	if o := l.outage.Load(); o != nil {
 		healthyUntil = o.since
 	}
-	*since = since.Add(max(healthyUntil.Sub(queued), 0))
-	conn, unmonitor, err := l.dial(ctx, since.Add(l.MaxOutage))
+	call.Since = cmp.Or(call.Since, queued).Add(max(healthyUntil.Sub(queued), 0))
+	conn, unmonitor, err := l.dial(ctx, call.Since.Add(call.MaxOutage), call.FailsFast())
 	if err != nil {
 		<-places
 		return Loan{}, err

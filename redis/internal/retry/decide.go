@@ -15,7 +15,8 @@ type Remedy uint8
 
 const (
 	None      Remedy = iota // nothing: the error is final
-	Again                   // another send at once, perhaps in another form or by another route
+	Again                   // another send at once, perhaps by another route
+	Replace                 // another command with the same effect, at once
 	Later                   // another send after a backoff, within MaxOutage
 	Elsewhere               // a send to the target of a redirect
 	waited                  // the backoff of the last decision has ended
@@ -116,7 +117,8 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 		return next, next.interrupt(o.Err, fdengine.ErrTimeout, context.DeadlineExceeded)
 	case o.Canceled != nil:
 		return next, next.interrupt(o.Err, nil, o.Canceled)
-	case o.Remedy == Again:
+	case o.Remedy == Again, o.Remedy == Replace:
+		next.Gated = r.Gated && o.Remedy == Again // a Gate may have other rules for the new command
 		return next, Decision{Action: Resend}
 	}
 	if o.Served {

@@ -27,7 +27,7 @@ var (
 
 	busy      = NotRun(errBusy, Later)
 	moved     = Redirected(errBusy, fdengine.Hint{Addr: "other:1"})
-	otherForm = NotRun(errBusy, Again)
+	otherForm = NotRun(errBusy, Replace)
 	lost      = Outcome{Err: errLost, Remedy: Again}
 	cutShort  = Outcome{Err: errUnsent, Remedy: Again, Sent: carry.Part}
 	discarded = Outcome{Err: errBusy, Remedy: Again, Sent: notRun, Discarded: true}

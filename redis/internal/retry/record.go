@@ -115,6 +115,12 @@ func (r *Record) Expired(now time.Time) bool {
 	return !end.IsZero() && !now.Before(end)
 }
 
+// Served reports whether a blocking command that was sent at the given time has been held for so long
+// that its server was working until now.
+func (r *Record) Served(sent time.Time) bool {
+	return time.Since(sent) > min(time.Second, r.MaxOutage/2)
+}
+
 // FailsFast reports whether the call must not wait for a connection.
 func (r *Record) FailsFast() bool { return r.FailFast || r.GaveUp }
 

@@ -1,0 +1,83 @@
+package redis
+
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
+)
+
+// doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
+// blocks, changes the connection's state or selects its shard runs alone.
+func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	if c.hooks != nil {
+		return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, errs, func(ctx context.Context, call *retry.Record) error {
+			return c.sendBatch(ctx, call, cmds, errs)
+		})
+	}
+	call := c.client().begin(nil)
+	return c.sendBatch(ctx, &call, cmds, errs)
+}
+
+func (c *Conn) sendBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
+	if err := c.client().adapt(ctx, call, cmds, c.unbound == nil); err != nil {
+		return failAll(errs, err)
+	}
+	for from := 0; from < len(cmds); {
+		to := from
+		for to < len(cmds) && c.batchable(ctx, call, cmds[to]) {
+			to++
+		}
+		if to > from+1 {
+			c.runBatch(ctx, cmds[from:to], errs[from:to])
+		} else {
+			one := call.For(cmds[from].Spec())
+			errs[from], to = c.do(ctx, &one, cmds[from]), from+1
+		}
+		from = to
+	}
+	return fdengine.BatchError(errs...)
+}
+
+func (c *Conn) batchable(ctx context.Context, call *retry.Record, cmd *Cmd) bool {
+	return c.unbound == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, call, cmd) == nil
+}
+
+func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
+	b := &connBatch{cmds: cmds}
+	err := c.run(ctx, b, 0)
+	for i, cmd := range cmds {
+		if errs[i] = err; err == nil {
+			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i], 0))
+		}
+	}
+}
+
+// connBatch is several commands as one request on a Conn. The context has their timeout.
+type connBatch struct {
+	cmds    []*Cmd
+	replies [][]byte
+}
+
+// Spec implements fdengine.Speccer.
+func (b *connBatch) Spec() fdengine.Spec {
+	return fdengine.Spec{Frames: len(b.cmds)}
+}
+
+// AppendRequest implements fdengine.Command.
+func (b *connBatch) AppendRequest(dst []byte) ([]byte, error) {
+	for _, cmd := range b.cmds {
+		dst = cmd.appendTo(dst)
+	}
+	return dst, nil
+}
+
+// Verdict implements fdengine.Verdicter. Each reply is judged when its command decodes it.
+func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
+
+// DecodeReply implements fdengine.Command.
+func (b *connBatch) DecodeReply(r fdengine.Reply) (err error) {
+	b.replies, err = remainingValues(resp.NewReader(r.Frame))
+	return err
+}

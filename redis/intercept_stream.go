@@ -1,0 +1,88 @@
+package redis
+
+import (
+	"context"
+	"reflect"
+	"sync"
+	"sync/atomic"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// stream returns a Stream whose commands pass through h. The hook of fdengine.Stream.Trace cannot
+// reject a command, so it leaves a refusal for the function that picks the engine, which runs next.
+func (h *hooks) stream() *fdengine.Stream {
+	var refused refusals
+	var slot atomic.Int32
+	s := h.core.backend.stream()
+	if h.untraced != nil {
+		s = fdengine.NewStream(func(ctx context.Context, cmd fdengine.Command) (*fdengine.Engine, error) {
+			if err := refused.of(cmd); err != nil {
+				return nil, err
+			}
+			return h.core.backend.streamEngine(ctx, cmd, &slot)
+		})
+	}
+	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
+		call := h.newCall(cmd)
+		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
+		ctx, err := call.begin(ctx)
+		if err != nil {
+			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
+				err = e.Cause // the Stream adds the fate
+			}
+			return ctx, refused.add(cmd, err)
+		}
+		return ctx, call.end
+	})
+	return s
+}
+
+// refusals holds the errors of a Stream's refused calls until they end. Custom commands that are not
+// pointers can share an identity, so entries are counted: a concurrent call may then be refused along
+// with another, but a refused one is never sent.
+type refusals struct {
+	mu    sync.Mutex
+	byCmd map[any]refusal // by identityOf the command
+}
+
+type refusal struct {
+	err   error
+	calls int
+}
+
+// add records a refusal and returns the function that removes it.
+func (r *refusals) add(cmd fdengine.Command, err error) (end func(error)) {
+	id := identityOf(cmd)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byCmd == nil {
+		r.byCmd = map[any]refusal{}
+	}
+	r.byCmd[id] = refusal{err, r.byCmd[id].calls + 1}
+	return func(error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if left := r.byCmd[id]; left.calls > 1 {
+			r.byCmd[id] = refusal{left.err, left.calls - 1}
+		} else {
+			delete(r.byCmd, id)
+		}
+	}
+}
+
+// of returns the error that cmd was refused with, or nil.
+func (r *refusals) of(cmd fdengine.Command) error {
+	id := identityOf(cmd)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byCmd[id].err
+}
+
+// identityOf returns a map key for a command.
+func identityOf(cmd fdengine.Command) any {
+	if v := reflect.ValueOf(cmd); v.IsValid() && !v.Comparable() {
+		return v.Type()
+	}
+	return cmd
+}

@@ -1,0 +1,137 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
+)
+
+// Test servers such as miniredis lack some commands and options that typed methods add on their own.
+
+// hasOlder reports whether a typed method chose the command, and has an equivalent for it.
+func (c *Cmd) hasOlder() bool {
+	if c == nil || !c.typed() || !c.entry.HasOlder {
+		return false
+	}
+	_, raw := c.call.result.(*Result[Reply]) // from Pipeline.Do
+	return !raw
+}
+
+func (c *typedCall) useOlder() {
+	c.cmd.args, c.cmd.entry = c.cmd.entry.Older(&c.cmd.args)
+	c.decoder.inSeconds, c.decoded = true, true
+}
+
+// sendOrOlder calls send, and calls it again with the equivalent of a typed command if the server lacks
+// the command or an option. It returns the first error if the server lacks both commands.
+func sendOrOlder(ctx context.Context, call *retry.Record, cmd fdengine.Command, send func() error) error {
+	c, _ := cmd.(*Cmd)
+	if !c.hasOlder() {
+		return send()
+	}
+	replace := func(refusal error) error {
+		if again, err := call.Next(ctx, retry.NotRun(refusal, retry.Replace)); !again {
+			return err
+		}
+		return send()
+	}
+	err := send()
+	if lacksCommand(err) && c.hasOlder() { // a Client behind a custom Doer has replaced it already
+		c.call.useOlder()
+		if next := replace(err); !lacksCommand(next) {
+			err = next
+		}
+	}
+	if e, ok := errors.AsType[*ServerError](err); ok && e.Message == "syntax error" && c.call.dropGeoHash() {
+		return replace(err)
+	}
+	return err
+}
+
+func lacksCommand(err error) bool {
+	e, ok := errors.AsType[*ServerError](err)
+	return ok && e.unknownCommand() && fdengine.FateOf(err) == fdengine.Answered
+}
+
+// doerPolicy is for calls through a Doer that is neither a Client nor a Conn. Only a context can
+// pass a deadline to it.
+var doerPolicy = retry.NewPolicy(fdengine.Options{})
+
+// viaDoer sends a typed command through a target other than a Client.
+func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
+	if _, ok := c.doer.(*Conn); ok || !cmd.hasOlder() {
+		return c.doer.Do(ctx, cmd)
+	}
+	call, first := doerPolicy.Begin(limitsOf(cmd)), true
+	call.Start()
+	return sendOrOlder(ctx, &call, cmd, func() error {
+		if first { // its own timeout is cheaper, and as long
+			first = false
+			return c.doer.Do(ctx, cmd)
+		}
+		ctx, cancel := call.Bound(ctx)
+		defer cancel()
+		return failure.Timed(ctx, c.doer.Do(ctx, cmd))
+	})
+}
+
+// adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
+// afterwards would reorder the pipeline or split its transaction. Only a handshake shows what the
+// servers lack, so adapt waits for the first one unless the caller is connected.
+func (c *core) adapt(ctx context.Context, call *retry.Record, cmds []*Cmd, connected bool) error {
+	var asked *command.Entry
+	var lacks bool
+	for _, cmd := range cmds {
+		if !cmd.hasOlder() || !strings.HasPrefix(cmd.entry.Word, "HP") {
+			continue
+		}
+		if cmd.entry != asked {
+			step := call.For(cmd.Spec())
+			if !connected {
+				if err := c.likelyNode(cmd).awaitHandshake(ctx, &step); err != nil {
+					return err
+				}
+			}
+			asked, lacks = cmd.entry, c.likelyNode(cmd).lacks(ctx, &step, cmd.entry.Word)
+		}
+		if lacks {
+			cmd.call.useOlder()
+		}
+	}
+	return nil
+}
+
+// awaitHandshake waits until the client has reached one of its servers.
+func (n *node) awaitHandshake(ctx context.Context, call *retry.Record) error {
+	if n.owner != nil {
+		return n.owner.awaitTopology(ctx, call)
+	}
+	if n.hasConnected() {
+		return nil
+	}
+	err := call.Ask(ctx, n.engine, Ping())
+	if errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout) || err != nil && ctx.Err() != nil {
+		return failure.WithFate(ctx, fdengine.NotSent, err)
+	}
+	return nil
+}
+
+// lacks reports whether the server is known not to have the named command. Only a server that lacks
+// a part of the handshake is asked, by sending the name alone, which cannot run.
+func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool {
+	peer := n.dial.Handshake.Peer
+	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {
+		return false
+	}
+	probe := Build(name).FailFast()
+	err := call.Ask(ctx, n.engine, probe)
+	if probe.replied() && !lacksCommand(err) {
+		n.catalog.Put(name, nil, new(command.Description)) // built-in commands have no other
+	}
+	return lacksCommand(err)
+}
