@@ -54,13 +54,21 @@ type MastersOptions struct {
 // wins. Ties go to the previously found primary, then to the one with the most replicas, then to
 // the first in the list. If no listed server is the primary, Masters uses an unlisted server that a
 // listed replica reports as its primary.
+//
+// A primary with a lower term than the last one found has usually been deposed, and is ignored. But
+// terms start over when the servers are set up afresh, so it is accepted once it has been the only
+// primary in the answers for 2 s.
 type Masters struct {
 	o      MastersOptions
 	poller poller[string]
 	known  atomic.Pointer[string] // address of the last primary found; "" before the first
 	// term is the election number (Role.Term) of the last primary found. A primary with a lower one
-	// is outdated and ignored. Only the poller's goroutine uses it.
+	// is ignored at first. Only the poller's goroutine uses it.
 	term uint64
+	// lowerTerm times how long lowerAddr has been the only primary, with a term below the last one.
+	// Only the poller's goroutine uses them.
+	lowerTerm debounce
+	lowerAddr string
 	// lineage holds the IDs of the last primary found among the configured addresses: for Redis,
 	// its run ID and two replication IDs. A server that shares one is in the same deployment. Only
 	// the poller's goroutine uses it.
@@ -119,7 +127,7 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	})
 	m.rejectForeign(all)
 	known := *m.known.Load()
-	addr, term := pickPrimary(m.o.Addrs, all, known, m.term)
+	addr, term := pickPrimary(m.o.Addrs, all, known, m.minTerm(all))
 	if addr != "" {
 		if known != "" && known != addr && m.o.Moved != nil {
 			// Clear the cache, so that a concurrent Find waits instead of using the old address.
@@ -140,6 +148,28 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 		return "", never, cause
 	}
 	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimaryError(m.o.Addrs, all))
+}
+
+// minTerm returns the lowest term that a primary may have, given the answers of one poll. That is
+// the term of the last primary, or 0 once the terms seem to have started over.
+func (m *Masters) minTerm(all []result[Role]) uint64 {
+	addr, term := pickPrimary(m.o.Addrs, all, "", 0)
+	lone := addr != "" && term < m.term
+	for i, s := range all {
+		named := s.answer.Master
+		if s.answer.Primary {
+			named = m.o.Addrs[i]
+		}
+		// A server may know the primary by another address, so only a different term makes a rival.
+		lone = lone && (s.err != nil || named == "" || named == addr || s.answer.Term == term)
+	}
+	if !lone || addr != m.lowerAddr {
+		m.lowerTerm, m.lowerAddr = debounce{}, addr
+	}
+	if lone && m.lowerTerm.accept(true, 2*time.Second) {
+		return 0
+	}
+	return m.term
 }
 
 // pickPrimary returns the address and election number (Role.Term) of the most recently elected

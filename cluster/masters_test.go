@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -152,5 +153,35 @@ func TestFindWithoutAddressesFails(t *testing.T) {
 	for _, find := range []func(context.Context, bool) (string, error){m.Find, s.Find} {
 		_, err := find(t.Context(), false)
 		require.True(t, pool.IsPermanent(err), "%v", err)
+	}
+}
+
+// A lower term is accepted once its leader has been the only one for 2 s. The steps of a script are
+// 1.2 s apart, and follow a primary with term 8.
+func TestMastersAcceptsLoneLowerTerm(t *testing.T) {
+	for name, script := range map[string][]string{
+		"a fresh server":         {"a=master:1 -> ", "a=master:1 -> ", "a=master:1 -> a", "a=master:1 -> a", "b=master:2 -> b"},
+		"a fresh cluster":        {"b=master:1 c=b:1 -> ", "b=master:1 c=b:1 -> ", "b=master:1 c=b:1 -> b"},
+		"an unlisted leader":     {"a=x:1 -> ", "a=x:1 -> ", "a=x:1 -> x"},
+		"another name for it":    {"a=master:1 b=x:1 -> ", "a=master:1 b=x:1 -> ", "a=master:1 b=x:1 -> a"},
+		"the leader changes":     {"a=master:1 -> ", "b=master:2 -> ", "b=master:2 -> ", "b=master:2 -> b"},
+		"the leader goes away":   {"a=master:1 -> ", "a=? -> ", "a=master:1 -> ", "a=master:1 -> "},
+		"two leaders":            {"a=master:1 b=master:2 -> ", "a=master:1 b=master:2 -> ", "a=master:1 b=master:2 -> "},
+		"a follower knows newer": {"a=master:7 c=b:8 -> ", "a=master:7 c=b:8 -> ", "a=master:7 c=b:8 -> "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := &fakeServers{}
+				m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1", "c:1"}, Ask: g.ask})
+				defer func() { m.Close(); <-m.Done() }()
+				for i, step := range append([]string{"a=master:8 -> a"}, script...) {
+					states, want, _ := strings.Cut(step, " -> ")
+					g.set(states)
+					addr, err := m.Find(t.Context(), true)
+					require.Equal(t, want, strings.TrimSuffix(addr, ":1"), "step %d: %v", i, err)
+					time.Sleep(1200 * time.Millisecond)
+				}
+			})
+		})
 	}
 }
