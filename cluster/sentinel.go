@@ -65,7 +65,7 @@ type SentinelOptions struct {
 // All methods are safe for concurrent use.
 type Sentinel struct {
 	o      SentinelOptions
-	poller poller[[]string]
+	poller poller[candidates]
 	// listen passes listenLoop the address of the next Sentinel whose failover events it should
 	// subscribe to. Its capacity is 1.
 	listen chan string
@@ -101,12 +101,23 @@ type Sentinel struct {
 	group []string
 }
 
+// candidates is the result of one poll of the Sentinels.
+type candidates struct {
+	masters []string // the most likely first
+	// known is the value of Sentinel.known after the poll. Find replaces only this value, so that a
+	// slow call cannot restore an address that a later poll has cleared.
+	known *string
+}
+
 // NewSentinel starts a Sentinel. It queries no server until the first call of Find or Refresh.
 func NewSentinel(o SentinelOptions) *Sentinel {
 	s := &Sentinel{o: o, listen: make(chan string, 1), done: make(chan struct{}), learned: map[string]bool{}}
 	s.o.Sentinels = slices.Clone(o.Sentinels)
 	s.known.Store(new(string))
-	s.poller.poll = s.poll
+	s.poller.poll = func(ctx context.Context) (candidates, time.Duration, error) {
+		masters, interval, err := s.poll(ctx)
+		return candidates{masters, s.known.Load()}, interval, err
+	}
 	s.poller.pace = func() (gap, jitter time.Duration) { return 20 * time.Millisecond, 0 }
 	s.poller.start()
 	go s.listenLoop()
@@ -132,8 +143,8 @@ func (s *Sentinel) Find(ctx context.Context, failed bool) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	next := found[(slices.Index(found, known)+1)%len(found)]
-	s.known.Store(&next)
+	next := found.masters[(slices.Index(found.masters, known)+1)%len(found.masters)]
+	s.known.CompareAndSwap(found.known, &next)
 	return next, nil
 }
 

@@ -224,3 +224,35 @@ func TestSentinelErrorIsPermanentIfUnanimous(t *testing.T) {
 		<-finder.Done()
 	}
 }
+
+// slowContext holds up the first caller of Deadline until resume is closed.
+type slowContext struct {
+	context.Context
+	resume chan struct{}
+}
+
+func (c slowContext) Deadline() (time.Time, bool) {
+	<-c.resume
+	return c.Context.Deadline()
+}
+
+// A Find that is slow to take the result of its poll must not cache it over that of a later poll.
+func TestSlowFindDoesNotCacheOldMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeSentinels{}
+		s.setReplies("a 5")
+		finder := cluster.NewSentinel(cluster.SentinelOptions{Sentinels: []string{"s1:1"}, Ask: s.Ask, Moved: func(string) {}})
+		defer func() { finder.Close(); <-finder.Done() }()
+		slow := slowContext{t.Context(), make(chan struct{})}
+		go func() { _, _ = finder.Find(slow, true) }()
+		time.Sleep(time.Second)
+		s.setReplies("b 6")
+		finder.Refresh()
+		time.Sleep(time.Second)
+		close(slow.resume)
+		synctest.Wait()
+		addr, err := finder.Find(t.Context(), false)
+		require.NoError(t, err)
+		require.Equal(t, "b:1", addr)
+	})
+}

@@ -19,12 +19,24 @@ var errMoved = errors.New("canceled by a failover to another server")
 // Dials to the old address are canceled, and idle connections to it are closed. The holders of
 // leased connections are asked to return them (see [Conn.MarkHandoff]). Set abort to close those
 // connections at once as well, if replies from the old server can no longer be trusted. Moved also
-// closes the channel returned by [Pool.Moves].
+// closes the channel returned by [Pool.Moves], and overrides a call of Find that is still running.
 //
 // Moved may be called from any goroutine and does not wait for the holders. It also applies to
 // leases that are still active after Close.
-func (p *Pool) Moved(addr string, abort bool) {
-	idle, leased := p.move(addr)
+func (p *Pool) Moved(addr string, abort bool) { p.apply(p.nextReport(), addr, abort) }
+
+// nextReport returns the number for a call of Moved or Options.Find that begins now.
+func (p *Pool) nextReport() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.reports++
+	return p.mu.reports
+}
+
+// apply makes addr the pool's address and retires the connections to any other, unless a later
+// report has been applied already.
+func (p *Pool) apply(report uint64, addr string, abort bool) {
+	idle, leased := p.move(report, addr)
 	for _, c := range idle {
 		p.discard(c, ReasonMoved)
 	}
@@ -64,9 +76,13 @@ func (p *Pool) Evict(t time.Time) {
 // move switches the pool to a new server address. It returns the idle and the leased connections
 // that still lead to an old address. The caller must close the idle ones, which are no longer in
 // the idle list.
-func (p *Pool) move(addr string) (idle, leased []*Conn) {
+func (p *Pool) move(report uint64, addr string) (idle, leased []*Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if report < p.mu.roleReport {
+		return nil, nil
+	}
+	p.mu.roleReport = report
 	if p.mu.roleAddr == addr {
 		return nil, nil
 	}
@@ -101,23 +117,24 @@ func (p *Pool) Moves() <-chan struct{} {
 	return p.mu.moveCtx.Done()
 }
 
-// find asks Options.Find which address to dial, and makes it the pool's current address. If a
-// failover changes that address during the dial, the dial is canceled. Call stop when the dial
-// ends, to stop watching for a failover.
+// find asks Options.Find for the pool's current address, and returns that or a newer one that was
+// reported meanwhile. If a failover changes the address during the dial, the dial is canceled. Call
+// stop when the dial ends, to stop watching for a failover.
 func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	a.progress.Store(&progress{"", PhaseFind})
 	p.mu.Lock()
 	failed := p.mu.failed
 	p.mu.Unlock()
+	report := p.nextReport()
 	a.run(PhaseFind, func() (err error) { addr, err = p.opts.Find(a.ctx, failed); return err })
 	if a.err != nil {
 		return "", func() bool { return true } // the failure is in a.err; nothing to undo
 	}
-	a.progress.Store(&progress{addr, PhaseConnect})
-	p.Moved(addr, false)
+	p.apply(report, addr, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return addr, context.AfterFunc(p.mu.moveCtx, func() { a.cancel(errMoved) })
+	a.progress.Store(&progress{p.mu.roleAddr, PhaseConnect})
+	return p.mu.roleAddr, context.AfterFunc(p.mu.moveCtx, func() { a.cancel(errMoved) })
 }
 
 // registerLease records the newly dialed connection c as leased. It returns errMoved instead if a

@@ -176,3 +176,39 @@ func TestEvictSparesNewerConnections(t *testing.T) {
 		require.Equal(t, 1, s.open())
 	})
 }
+
+// The result of Find must not replace an address that was reported after that Find began.
+func TestSlowFindYieldsToNewerAddress(t *testing.T) {
+	for name, report := range map[string]func(*testing.T, *pool.Pool){
+		"Moved":        func(_ *testing.T, p *pool.Pool) { p.Moved("new.test:1", true) },
+		"another Find": func(t *testing.T, p *pool.Pool) { p.Put(lease(t, p)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var calls atomic.Int32
+				resume := make(chan struct{})
+				p := newPool(t, pool.Options{DialFunc: new(peer).dial, Find: func(context.Context, bool) (string, error) {
+					if calls.Add(1) > 1 {
+						return "new.test:1", nil
+					}
+					<-resume
+					return "old.test:1", nil
+				}})
+				slow := leaseAsync(t.Context(), p)
+				synctest.Wait()
+				report(t, p)
+				moves := p.Moves()
+				close(resume)
+				got := <-slow
+				require.NoError(t, got.err)
+				defer p.Put(got.c)
+				require.Equal(t, "new.test:1", got.c.Addr())
+				select {
+				case <-moves:
+					t.Error("the pool changed its address again")
+				default:
+				}
+			})
+		})
+	}
+}

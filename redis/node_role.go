@@ -38,13 +38,14 @@ func (n *node) initDiscovery(setup nodeSetup) {
 		n.dial.Handshake.CheckMember = n.owner.checkMember
 	}
 	n.dial.Pool.Find = func(ctx context.Context, failed bool) (addr string, err error) {
+		before := n.primary.Load()
 		if n.finder != nil {
 			addr, err = n.finder.Find(ctx, failed)
 		} else {
 			addr, err = setup.find(ctx, n, failed)
 		}
 		if err == nil {
-			n.primary.Store(&addr)
+			n.primary.CompareAndSwap(before, &addr) // a failover that was reported meanwhile is newer
 		}
 		return addr, err
 	}
