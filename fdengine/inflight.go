@@ -13,7 +13,7 @@ func (s *session) nextBatch(done []*call) []*call {
 		clear(done)
 		e.mu.spare = append(e.mu.spare, done[:0])
 	}
-	s.reading = nil
+	s.reading, s.withdrawals = nil, nil
 	if n := len(s.inFlight); n > 1 || n == 1 && !s.copying {
 		s.reading = s.inFlight[0]
 		s.inFlight = slices.Delete(s.inFlight, 0, 1)
@@ -65,6 +65,7 @@ func (s *session) endDelivery(r *reader) {
 			}
 		}
 		e.mu.out.merge(&r.out)
+		s.finishWithdrawalsLocked(r.calls[r.next:])
 		r.answered, r.goodReplies = load{}, 0
 		e.acceptWaitingLocked()
 	})

@@ -33,6 +33,7 @@ type record struct {
 	settledAt    time.Duration
 	canceledAt   time.Duration // when the context was canceled or expired; 0 = never
 	decodedAt    time.Duration
+	withdrawnOn  int // number of connections dialed when Withdraw was called; 0 = never
 	decodes      int
 	sends        int
 	maybe        bool
@@ -153,6 +154,7 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 	if r.ctx.how == "in its decoder" && r.cancel != nil {
 		r.cancel()
 	}
+	w.withdraw()
 	switch r.plan.decode {
 	case "fails":
 		return errDecode

@@ -126,7 +126,7 @@ func (g *generator) caller() (steps []step) {
 			}
 		}
 		if s.op != "Do" && s.op != "DoBatch" && (s.ctx.how == "on arrival" || s.ctx.how == "in its decoder") {
-			s.ctx.how = "after"
+			s.ctx.how, s.withdraw = "after", true
 		}
 		steps = append(steps, s)
 	}

@@ -106,6 +106,16 @@ func (v *evidence) checkSettled(r *record) {
 	if r.rejected && (v.written[tok] > 0 || v.execs[tok] > 0 || fdengine.FateOf(r.err) != carry.NotSent) {
 		v.fail("P1: %s was rejected with %v and left a trace", tok, r.err)
 	}
+	if r.withdrawnOn > 0 && v.w.second == nil {
+		for _, c := range v.w.conns[r.withdrawnOn:] {
+			log, _, _ := c.log()
+			for _, s := range log {
+				if s.token == tok {
+					v.fail("P9: %s was sent on a connection dialed after Withdraw", tok)
+				}
+			}
+		}
+	}
 	if r.canceledAt > 0 && r.settledAt > max(r.canceledAt, r.submittedAt) {
 		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settledAt, r.canceledAt)
 	}
@@ -206,10 +216,11 @@ func (v *evidence) partial(r *record) int {
 	return v.truncated
 }
 
-// withdrawn reports whether r is a Do or DoBatch call that failed because its context was done.
+// withdrawn reports whether r is a Do or DoBatch call that failed because its context was done, or
+// a submitted command that Withdraw canceled.
 func withdrawn(r *record) bool {
 	var ce *fdengine.CallError
-	return (r.op == "Do" || r.op == "DoBatch") && errors.As(r.err, &ce) && ce.Class == nil &&
+	return (r.withdrawnOn > 0 || r.op == "Do" || r.op == "DoBatch") && errors.As(r.err, &ce) && ce.Class == nil &&
 		(errors.Is(ce, context.Canceled) || errors.Is(ce, context.DeadlineExceeded))
 }
 

@@ -92,7 +92,7 @@ func (v *evidence) waitExpired(r *record) bool {
 // mayBreak reports whether r may have broken its Stream.
 func (v *evidence) mayBreak(r *record) bool {
 	return v.requeued(r) || refusal(r) || r.err != nil && (!r.rejected || v.waitExpired(r)) && !errors.Is(r.err, fdengine.ErrStreamBroken) &&
-		fdengine.FateOf(r.err) != carry.Answered && !(withdrawn(r) && fdengine.FateOf(r.err) == carry.NotSent)
+		fdengine.FateOf(r.err) != carry.Answered && !(withdrawn(r) && r.withdrawnOn == 0 && fdengine.FateOf(r.err) == carry.NotSent)
 }
 
 // checkAfterGap checks that the later commands of a Stream were not sent after r broke it, up to

@@ -222,7 +222,12 @@ func (w *world) step(s step, l *sequence) {
 	case "Do":
 		w.do(w.prepare(s.cmds[0], s.op, s.ctx, l))
 	case "Submit", "TrySubmit":
-		w.submit(w.prepare(s.cmds[0], s.op, s.ctx, l))
+		r := w.prepare(s.cmds[0], s.op, s.ctx, l)
+		if cmd := w.submit(r); s.withdraw {
+			w.mu.Lock()
+			w.toWithdraw = append(w.toWithdraw, cmd)
+			w.mu.Unlock()
+		}
 	case "DoBatch":
 		w.batch(s, l)
 	case "Ping":
@@ -312,7 +317,7 @@ func (w *world) do(r *record) error {
 	return err
 }
 
-func (w *world) submit(r *record) {
+func (w *world) submit(r *record) fdengine.Command {
 	ctx, cancel := w.context(r.ctx)
 	defer cancel()
 	cmd := newCommand(r)
@@ -332,6 +337,21 @@ func (w *world) submit(r *record) {
 		w.mu.Unlock()
 		commandOf(cmd).release()
 		w.recordOutcome(r, err)
+	}
+	return cmd
+}
+
+// withdraw withdraws the commands that wait for it. It runs on the reader, during a delivery.
+func (w *world) withdraw() {
+	w.mu.Lock()
+	cmds := w.toWithdraw
+	w.toWithdraw = nil
+	for _, cmd := range cmds {
+		commandOf(cmd).r.withdrawnOn = len(w.conns)
+	}
+	w.mu.Unlock()
+	for _, cmd := range cmds {
+		w.Withdraw(cmd)
 	}
 }
 

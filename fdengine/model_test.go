@@ -147,6 +147,8 @@ type step struct {
 	wait   time.Duration // sleep before the call
 	ctx    ctxPlan
 	cmds   []*plan
+	// withdraw makes the next DecodeReply of any command withdraw the submitted one.
+	withdraw bool
 }
 
 // ctxPlan specifies how and when the context of a call is canceled. The zero value means never.

@@ -50,6 +50,8 @@ type world struct {
 	samples   int
 	rng       *rand.Rand
 	bad       []string // violations found during the run
+
+	toWithdraw []fdengine.Command // submitted commands for the next DecodeReply to withdraw
 }
 
 func newWorld(p *program) *world {

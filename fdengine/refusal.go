@@ -1,6 +1,7 @@
 package fdengine
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -122,8 +123,12 @@ func (r *reader) retry(c *call, v *Verdict) bool {
 		}
 		e.mu.count.Refusals++
 		e.mu.pending.add(c) // endDelivery subtracts every answered call, including c
+		withdrawn := r.s.withdrawnLocked(c)
 		c.state.Store(queued)
 		signal(c.ready) // a caller that is waiting to cancel c can do so now
+		if withdrawn {
+			e.withdrawUnsentLocked(c.cmd)
+		}
 	})
 	return true
 }
@@ -155,7 +160,12 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	from := r.s.e
 	// Let go of c first, so that it never belongs to both engines and Close on this one cannot find
 	// it. No lock is held during the handover.
-	from.change(func() { r.calls[r.next-1] = nil })
+	withdrawn := false
+	from.change(func() { r.calls[r.next-1], withdrawn = nil, r.s.withdrawnLocked(c) })
+	if withdrawn {
+		r.out.fail(c, settled, c.fate(), nil, context.Canceled)
+		return
+	}
 	// Follow the first redirect at once. Pause before later ones, because two servers may redirect
 	// to each other for a while.
 	if !c.moved {
@@ -177,10 +187,11 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 }
 
 // adopt takes over a call that another engine has redirected, and queues it after pause, even if
-// the queue is full. It returns false if e is closed.
+// the queue is full. It returns false if e is closed, or if its Shutdown has nothing left to wait
+// for: e can then no longer dial.
 func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 	e.change(func() {
-		if ok = !e.mu.closed; !ok {
+		if ok = !e.shouldExitLocked(); !ok {
 			return
 		}
 		c.engine = e

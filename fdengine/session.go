@@ -36,6 +36,9 @@ type session struct {
 	// unanswered is how many calls of the batch that the reader is working on still lack a reply.
 	// The reader updates it after each network read, so it is stale while replies are being delivered.
 	unanswered int
+	// withdrawals holds the commands passed to Engine.Withdraw while the reader was delivering
+	// replies to its current batch. Only the reader may look at that batch meanwhile.
+	withdrawals []Command
 	// deliveringSince is when the reader began to hand the replies of its latest Read to their
 	// callers, or 0 if it is not doing so. Callers tend to send their next command as soon as they
 	// get a reply, so during a delivery the writer holds back small batches.

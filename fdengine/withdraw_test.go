@@ -3,11 +3,14 @@ package fdengine_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
 func TestWithdrawFailsOneCommandWithItsFate(t *testing.T) {
@@ -28,4 +31,37 @@ func TestWithdrawFailsOneCommandWithItsFate(t *testing.T) {
 		ok(t, o, cmds[1])
 		require.Equal(t, tokens(cmds[1:]), r.server.Order())
 	})
+}
+
+// A command is not sent again after Withdraw, even if the reader was delivering its batch then.
+func TestWithdrawDuringDelivery(t *testing.T) {
+	for name, tc := range map[string]struct {
+		action scripted.Action
+		fate   carry.Fate
+	}{
+		"lost":       {scripted.DropAfter(), carry.MaybeExecuted},
+		"unanswered": {scripted.Stall(), carry.MaybeExecuted},
+		"refused":    {scripted.Refuse("TRYAGAIN"), carry.NotSent},
+		"retired":    {scripted.Refuse("READONLY"), carry.NotSent},
+		"redirected": {scripted.Refuse("MOVED 7 b:1"), carry.NotSent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := setup{Server: script{"b": first(1, tc.action)}.options(), NoStart: true}
+			if tc.fate == carry.NotSent { // the refusal arrives in the same read as the first reply
+				s.Server = script{"a": always(scripted.Action{NoReply: true}), "b": first(1, scripted.Reply("$1\r\na\r\n-"+tc.action.Refuse+"\r\n"))}.options()
+			}
+			twoEngines(t, s, setup{}, func(t *testing.T, p *pair) {
+				o, a, b := &outcomes{}, scripted.ReplayEcho("a"), scripted.ReplayEcho("b")
+				a.OnDecode = func(fdengine.Reply) { p.a.Withdraw(b) }
+				submitAll(t, p.a, o, a, b)
+				synctest.Wait() // the first dial fails, so both commands go in one batch
+				p.a.listen()
+				pass(2 * time.Second)
+				ok(t, o, a)
+				failed(t, o, b, tc.fate, context.Canceled)
+				require.Equal(t, []string{"a", "b"}, p.a.server.ConnTokens(0))
+				require.Equal(t, 1, p.a.server.Conns()+p.b.server.Conns())
+			})
+		})
+	}
 }
