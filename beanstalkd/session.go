@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
@@ -24,6 +25,9 @@ type session struct {
 	asked   atomic.Bool   // a request is out and has no reply yet
 	replies chan []byte   // has room for the one reply, so the reader never waits
 	begun   bool          // part of a reply was read; the reader's
+	due     atomic.Int64  // the read deadline, in nanoseconds after opened
+	opened  time.Time
+	askedAt time.Time // of the last request; it belongs to the caller of exchange
 
 	reservations
 	traffic chan struct{} // signals a write to keepAlive; nil without pings
@@ -32,7 +36,8 @@ type session struct {
 // open makes conn the session of c and starts its reader. The reader reads all the time, so that the
 // death of the connection is noticed while a job is worked on; see Job.Lost.
 func (c *Consumer) open(conn *pool.Conn) *session {
-	s := &session{conn: conn, silence: c.silence, replies: make(chan []byte, 1)}
+	s := &session{conn: conn, silence: c.silence, replies: make(chan []byte, 1), opened: time.Now()}
+	s.askedAt = s.opened
 	s.ctx, s.cut = context.WithCancelCause(c.ctx)
 	c.running.Add(1)
 	context.AfterFunc(s.ctx, func() {
@@ -98,15 +103,29 @@ func (s *session) read() error {
 // connection, without the goroutine that pool.Conn takes for it: all of it is within a border of panics.
 func (s *session) Read(b []byte) (int, error) {
 	if s.begun && s.silence > 0 {
-		_ = s.conn.Conn.SetReadDeadline(time.Now().Add(s.silence))
+		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.silence)))
 	}
 	n, err := s.conn.Read(b)
+	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) { // the process may have been paused
+		if grace := silence.Grace(s.conn, time.Since(s.opened)-time.Duration(s.due.Load())); grace > 0 {
+			_ = s.conn.Conn.SetReadDeadline(time.Now().Add(grace))
+			n, err = s.conn.Read(b)
+		}
+	}
 	if n > 0 && !s.asked.Load() {
 		return 0, errSurplus
 	}
 	s.begun = s.begun || n > 0
 	return n, err
 }
+
+// expect records a new read deadline and returns it.
+func (s *session) expect(deadline time.Time) time.Time {
+	s.due.Store(int64(deadline.Sub(s.opened)))
+	return deadline
+}
+
+var errIdleClosed = errors.New("beanstalkd: the server closed the idle connection or sent an unsolicited reply")
 
 // exchange writes one request and returns its reply, which must begin within silence of the time that
 // the server takes by itself. Without a reply it cuts the connection, since what the server may still
@@ -115,9 +134,16 @@ func (s *session) Read(b []byte) (int, error) {
 func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration) (
 	reply []byte, sent bool, why error,
 ) {
+	now := time.Now()
+	// After a pause of the process, the reader may not have seen a close yet.
+	if now.Sub(s.askedAt) >= silence.Spell && silence.Readable(s.conn) {
+		s.cut(errIdleClosed)
+		return nil, false, context.Cause(s.ctx)
+	}
+	s.askedAt = now
 	var deadline time.Time
 	if takes != forever && s.silence > 0 {
-		deadline = time.Now().Add(takes + s.silence)
+		deadline = s.expect(now.Add(takes + s.silence))
 	}
 	s.asked.Store(true)
 	select {

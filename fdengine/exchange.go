@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -27,8 +28,8 @@ type ExchangeOptions struct {
 
 	MaxFrame int // maximum size of one frame in bytes; default 512 MiB
 
-	// ReadTimeout limits the time to read each reply frame. If it is not positive, the connection's
-	// read deadline is left as it is.
+	// ReadTimeout limits the time to read each reply frame, or 16 KiB more of it. If it is not
+	// positive, the connection's read deadline is left as it is.
 	ReadTimeout time.Duration
 	// WriteTimeout limits the time to write each 256 KiB of the request. If it is not positive, the
 	// connection's write deadline is left as it is.
@@ -120,6 +121,11 @@ type exchange struct {
 	reply    []byte   // the reply frames received so far
 	skip     int      // how many leading bytes of reply to withhold from DecodeReply (Spec.Skip)
 	refusals [][]byte // the error messages among the frames received so far
+
+	// deadline is when ReadTimeout expires. It is zero without one, and during the extension that
+	// silence.Grace allows.
+	deadline time.Time
+	mark     int // how many bytes of the awaited frame had arrived when ReadTimeout last restarted
 
 	// fate is what Exchange would tell its caller if it stopped now: the command was not sent, may
 	// have run, or was answered.
@@ -249,11 +255,27 @@ func (x *exchange) armRead() error {
 	if x.ReadTimeout <= 0 {
 		return nil
 	}
-	return x.conn.SetReadDeadline(time.Now().Add(x.ReadTimeout))
+	x.deadline = time.Now().Add(x.ReadTimeout)
+	return x.conn.SetReadDeadline(x.deadline)
+}
+
+// extendRead reports whether a Read that failed with err should be repeated, because the process
+// may have been paused while the reply arrived. If so, it has set a new deadline.
+func (x *exchange) extendRead(err error) bool {
+	if x.deadline.IsZero() || !isTimeout(err) {
+		return false
+	}
+	late := time.Since(x.deadline)
+	if x.deadline = (time.Time{}); late < 0 { // the timeout is not ours
+		return false
+	}
+	grace := silence.Grace(x.conn, late)
+	return grace > 0 && x.conn.SetReadDeadline(time.Now().Add(grace)) == nil
 }
 
 // replyFrame returns the next frame of the reply, skipping out-of-band frames (pushes).
 func (x *exchange) replyFrame() ([]byte, error) {
+	x.mark = 0
 	if err := x.armRead(); err != nil {
 		return nil, err
 	}
@@ -295,12 +317,17 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 					x.OnPush(buf[:n:n])
 				}
 				return buf[:n:n], kind, nil
+			case kind != KindPush && len(buf)-x.mark >= silence.Progress:
+				x.mark = len(buf)
+				if err := x.armRead(); err != nil {
+					return nil, 0, err
+				}
 			}
 		}
 		buf = slices.Grow(buf, 4096)
 		n, err := x.conn.Read(buf[len(buf):cap(buf)])
 		x.conn.Unread = buf[:len(buf)+n]
-		if n == 0 && err != nil {
+		if n == 0 && err != nil && !x.extendRead(err) {
 			return nil, 0, err
 		}
 	}

@@ -1,6 +1,10 @@
 package fdengine
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/fdengine/fullduplex/internal/silence"
+)
 
 // nextBatch returns the oldest batch of calls in flight, for the reader to match with replies, or
 // nil if none is ready. The reader passes in the batch that it has just finished, if any, and must
@@ -51,7 +55,10 @@ func (s *session) endDelivery(r *reader) {
 		e.mu.count.Reads++
 		e.mu.count.Replies += uint64(r.answered.calls)
 		if r.answered.calls > 0 {
-			s.repliedAt, s.replyDueSince = now, 0
+			s.repliedAt = now
+		}
+		if arrived := r.replyLen + r.partial; r.answered.calls > 0 || arrived-s.replyMark >= silence.Progress {
+			s.replyDueSince, s.replyMark, s.overdue = 0, arrived, notOverdue
 			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
 				s.replyDueSince = now
 			}

@@ -34,8 +34,8 @@ type Options struct {
 	// most WindowBytes+QueueBytes in all, written or not. Default 64 MiB.
 	QueueBytes int
 
-	// ReadTimeout is how long the engine waits for the next complete reply, while one is expected,
-	// before it closes the connection. Default 5 s; negative means none.
+	// ReadTimeout is how long the engine waits for the next reply, or for 16 KiB more of it, before
+	// it closes the connection. Pushes do not count. Default 5 s; negative means none.
 	ReadTimeout time.Duration
 	// WriteTimeout is how long a write may make no progress before the engine closes the
 	// connection. Detection takes up to twice as long. Default 5 s; negative means none.

@@ -16,7 +16,7 @@ type Protocol interface {
 	// For an incomplete frame, also set need to the least length that it can have, which is more
 	// than len(buf). That lets the engine reject a frame over Options.MaxReply early. Set kind to
 	// KindPush if the frame is a push, a message that answers no command, so that no command is
-	// blamed for its size.
+	// blamed for its size and its bytes do not extend Options.ReadTimeout.
 	//
 	// Some servers send a push between the elements of an unfinished reply. Next may then rearrange
 	// buf so that the push comes first, and return the push. An error from Next closes the

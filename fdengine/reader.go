@@ -42,6 +42,8 @@ type reader struct {
 	// number and total size of the frames parsed so far. skip is how many bytes at the start of the
 	// reply are hidden from DecodeReply; see Spec.Skip.
 	frames, replyLen, skip int
+	// partial is how many bytes of an incomplete frame have arrived, if it is part of a reply.
+	partial int
 	// refusals locates the server's error replies to the current command, which decide whether it
 	// is retried. There may be several, because each request of a transaction gets its own reply.
 	refusals []refusedFrame
@@ -160,6 +162,7 @@ func (r *reader) answerAll() error {
 
 // answer parses and handles the frames in the buffer until it needs more bytes.
 func (r *reader) answer() error {
+	r.partial = 0
 	for r.r+r.replyLen < r.w {
 		r.progress.Add(1)
 		rest := r.buf[r.r+r.replyLen : r.w]
@@ -177,6 +180,8 @@ func (r *reader) answer() error {
 		case n == 0:
 			if r.replyLen == 0 && r.head() == nil {
 				r.unsolicited = r.w - r.r
+			} else if kind != KindPush && r.unsolicited == 0 {
+				r.partial = len(rest)
 			}
 			return nil
 		case kind == KindPush:

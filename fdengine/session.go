@@ -65,8 +65,14 @@ type session struct {
 	// replyDueSince is when the engine began to wait for the next reply, or 0 if it expects none.
 	// ReadTimeout counts from this time. The wait does not begin until the write has returned.
 	replyDueSince int64
-	began         int64 // when the session started
-	maxHold       int64 // how long after began the connection is renewed; 0 = never
+	// replyMark is how many bytes of that reply had arrived when it last made progress, which also
+	// restarts ReadTimeout.
+	replyMark int
+	overdue   overdue // how far the check of an expired ReadTimeout has got
+	// takenAt is when the writer last took a batch from the queue, or else when the session began.
+	takenAt int64
+	began   int64 // when the session started
+	maxHold int64 // how long after began the connection is renewed; 0 = never
 	// usedAt is when a command other than an idle ping was last written. Before the first one, it
 	// is the time at which the session began.
 	usedAt int64
@@ -193,7 +199,7 @@ func (s *session) renewingLocked() bool {
 // beginLocked makes s the engine's current session and schedules its idle checks.
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
-	s.repliedAt, s.usedAt = s.began, s.began
+	s.repliedAt, s.usedAt, s.takenAt = s.began, s.began, s.began
 	e.mu.sess = s
 	e.mu.count.Sessions++
 	if e.mu.needsSlowStart {

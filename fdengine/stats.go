@@ -26,7 +26,8 @@ type Stats struct {
 	// including canceled ones.
 	InFlightCommands, InFlightBytes int
 	// OldestAge is how long the engine has been waiting for the reply to the oldest command in
-	// flight. That wait begins once the command is written and the previous reply has arrived.
+	// flight. That wait begins once the command is written and the previous reply has arrived, and
+	// begins anew with every 16 KiB of a large reply.
 	OldestAge time.Duration
 	// InFlightNanos is the total time that commands have spent in flight. Divided by Replies, it
 	// gives the mean round-trip time.

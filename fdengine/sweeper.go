@@ -135,7 +135,7 @@ func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bo
 	}
 	if s.deliveringSince > 0 {
 		due(s.e.now() + int64(tick)) // the reader's batch cannot be checked now, so retry soon
-	} else if s.replyDueSince > 0 && limit > 0 && due(s.replyDueSince+limit) {
+	} else if s.replyDueSince > 0 && limit > 0 && due(s.replyDueSince+limit) && s.confirmOverdueLocked(s.replyDueSince+limit) {
 		return errReadTimeout, false
 	}
 	if s.writeBy > 0 && due(s.writeBy) {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/silence"
 )
 
 const (
@@ -57,18 +59,23 @@ func (s *session) next() []*call {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s.wroteLocked()
-	for {
+	for checked := false; ; {
 		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && e.mu.queue[n-1].done != (pingCompletion{}) {
 			s.retireIfDueLocked()
 		}
 		switch {
 		case !s.dueLocked():
 			e.park()
+			checked = false
 		case s.dead || s.ending != reasonNone || e.shouldExitLocked():
 			return nil
 		default:
-			if calls := s.takeLocked(); len(calls) > 0 {
-				s.inFlight, s.copying = append(s.inFlight, calls), true
+			now := e.now()
+			if !checked && now-s.takenAt >= int64(silence.Spell) {
+				s.checkSocketLocked()
+				checked = true
+			} else if calls := s.takeLocked(); len(calls) > 0 {
+				s.inFlight, s.copying, s.takenAt = append(s.inFlight, calls), true, now
 				return calls
 			}
 		}
@@ -290,7 +297,10 @@ func (w *writer) acceptedOf(c *call, n int) int {
 func (s *session) markInFlight(calls []*call, size int) {
 	e := s.e
 	e.change(func() {
-		s.writeBegan = e.now()
+		// Copying a small batch takes next to no time, so the clock need not be read again.
+		if s.writeBegan = max(s.takenAt, s.flightCountedAt); size > maxWrite {
+			s.writeBegan = e.now()
+		}
 		if calls[0].done != (pingCompletion{}) {
 			s.usedAt = s.writeBegan
 		}

@@ -156,6 +156,9 @@ func (w *Conn) Frame() ([]byte, resp.Kind, error) {
 	}
 }
 
+// Quiet is pool.Conn.Quiet.
+func (w *Conn) Quiet() bool { return w.lease.Quiet() }
+
 // Write sends b, each piece within timeout, or without a limit if that is negative.
 func (w *Conn) Write(b []byte, timeout time.Duration) (n int, err error) {
 	const piece = 256 << 10

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -31,6 +32,8 @@ type subscriber struct {
 	stream      *dial.Conn
 	heard       time.Time // the server, last
 	since       time.Time // when the server was heard or asked last
+	arrived     int       // bytes of the next frame at that time
+	extended    bool      // since was moved by silence.Grace
 	unconfirmed int       // subscriptions that the server has not confirmed again
 	early       []Message // received while unconfirmed is positive
 	resp3       bool      // the server has sent a push
@@ -134,7 +137,8 @@ func (s *subscriber) listen() (err error) {
 				err = s.write()
 			} else if err == nil {
 				s.heard, s.failures = time.Now(), 0
-				s.since, s.resp3 = s.heard, s.resp3 || kind == resp.Push
+				s.restartTimeout(s.heard)
+				s.resp3 = s.resp3 || kind == resp.Push
 				err = s.take(frame, kind)
 			}
 		}
@@ -221,15 +225,32 @@ func (s *subscriber) write() error {
 	}
 	if len(req) > 0 {
 		now = time.Now() // renewLogin may have taken long
-		s.since = now
+		s.restartTimeout(now)
 		if _, err := s.stream.Write(req, o.WriteTimeout); err != nil {
 			return err
 		}
 	}
-	if limit := o.ReadTimeout; limit > 0 && now.Sub(s.since) >= limit {
+	if limit := o.ReadTimeout; limit > 0 && now.Sub(s.since) >= limit && !s.extendTimeout(now, limit) {
 		return errors.New("redis: the server did not answer in time")
 	}
 	return s.stream.Net.SetReadDeadline(dial.Deadline(s.since, o.ReadTimeout))
+}
+
+// restartTimeout makes ReadTimeout count from now.
+func (s *subscriber) restartTimeout(now time.Time) {
+	s.since, s.arrived, s.extended = now, len(s.stream.Unread), false
+}
+
+// extendTimeout reports whether to keep waiting although ReadTimeout, which is limit, has expired.
+// The reply may be behind a large message, or may have arrived while the process was paused.
+func (s *subscriber) extendTimeout(now time.Time, limit time.Duration) bool {
+	switch {
+	case len(s.stream.Unread)-s.arrived >= silence.Progress:
+		s.restartTimeout(now)
+	case !s.extended:
+		s.since, s.extended = now.Add(silence.Grace(s.stream, now.Sub(s.since)-limit)-limit), true
+	}
+	return now.Sub(s.since) < limit
 }
 
 // take handles one frame. An error closes the connection.

@@ -1,0 +1,87 @@
+package fdengine
+
+import (
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/silence"
+)
+
+// The process may be paused, as a serverless function is between calls. When it resumes, its
+// goroutines run in any order, so the writer and the sweeper can be ahead of what the reader finds
+// in the socket. Both let the reader catch up before a step that cannot be undone: a write after a
+// quiet spell, and a read timeout.
+
+const (
+	maxCatchUp = time.Second // the longest wait for a reader that does not run
+	// maxBusyChecks ends the wait for a reader that runs, but cannot empty the socket because data
+	// keeps arriving.
+	maxBusyChecks = 8
+)
+
+// catchUp waits until the reader has taken all data from the socket, or has exited because the
+// server closed the connection. It returns at once if the socket cannot be inspected.
+func (s *session) catchUp() {
+	pause, waited, busy := 50*time.Microsecond, time.Duration(0), 0
+	for waited < maxCatchUp && busy < maxBusyChecks && silence.Readable(s.conn) {
+		before := s.reader.progress.Load()
+		if !s.sleep(pause) {
+			return
+		}
+		if s.reader.progress.Load() != before {
+			busy++
+		}
+		waited += pause
+		pause = min(2*pause, tick)
+	}
+}
+
+// sleep waits for d. It returns false early if the reader has exited or the engine has stopped.
+func (s *session) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-s.reader.done:
+	case <-s.e.stop.Done():
+	}
+	return false
+}
+
+// checkSocketLocked is catchUp for the writer. It releases the engine's lock meanwhile.
+func (s *session) checkSocketLocked() {
+	s.e.mu.Unlock()
+	defer s.e.mu.Lock()
+	s.catchUp()
+}
+
+// overdue is the state of the check that precedes a read timeout. Progress of the awaited reply
+// resets it.
+//
+//	notOverdue -> checkingOverdue -> confirmedOverdue
+type overdue uint8
+
+const (
+	notOverdue overdue = iota
+	checkingOverdue
+	confirmedOverdue
+)
+
+// confirmOverdueLocked reports whether the reader has caught up since ReadTimeout expired at
+// deadline, without finding the reply. The first call starts that check, which ends with a sweep.
+func (s *session) confirmOverdueLocked(deadline int64) bool {
+	if e := s.e; s.overdue == notOverdue {
+		s.overdue = checkingOverdue
+		late := time.Duration(e.now() - deadline)
+		e.start(func() {
+			defer e.change(func() { // also runs if the connection calls Goexit
+				if s.overdue == checkingOverdue {
+					s.overdue = confirmedOverdue
+				}
+				e.sweepByLocked(e.now())
+			})
+			s.catchUp()
+			// The reader may hold bytes that it has yet to parse. A late sweep means a pause.
+			s.sleep(min(late, silence.MaxGrace))
+		})
+	}
+	return s.overdue == confirmedOverdue
+}

@@ -1,0 +1,189 @@
+package fdengine_test
+
+import (
+	"net"
+	"os"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// watchedConn counts how often its socket is inspected.
+type watchedConn struct {
+	*memnet.Pausable
+	looks atomic.Int32
+}
+
+func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {
+	c.looks.Add(1)
+	return c.Pausable.SyscallConn()
+}
+
+// pausable runs f with a connected rig and its first connection.
+func pausable(t *testing.T, s script, f func(t *testing.T, r *rig, c *watchedConn)) {
+	if runtime.GOOS == "windows" {
+		t.Skip("sockets cannot be inspected")
+	}
+	var first atomic.Pointer[watchedConn]
+	wrap := func(nc net.Conn) net.Conn {
+		c := &watchedConn{Pausable: &memnet.Pausable{Conn: nc.(*memnet.Conn)}}
+		first.CompareAndSwap(nil, c)
+		return c
+	}
+	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: second}, Wrap: wrap}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		synctest.Wait()
+		f(t, r, first.Load())
+	})
+}
+
+// A command is not written to a connection whose close is waiting in the socket.
+func TestWriteAfterPauseAvoidsClosedConn(t *testing.T) {
+	for name, last := range map[string][]byte{"close": nil, "push": scripted.PushFrame("bye"), "error": []byte("-ERR idle\r\n")} {
+		for _, size := range []int{1, 1 << 20} {
+			t.Run(name+"/"+itoa(size), func(t *testing.T) {
+				pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+					c.Pause(2100 * time.Millisecond)
+					_, err := r.server.Conn(0).NetConn().Write(last)
+					require.NoError(t, err)
+					require.NoError(t, r.server.Conn(0).NetConn().(*memnet.Conn).CloseWrite()) // like a socket, it accepts a write
+					pass(2 * second)
+					writes, cmd := c.Out().Writes(), scripted.Echo("n")
+					cmd.Args = []string{strings.Repeat("x", size)}
+					require.NoError(t, r.Do(bg, cmd))
+					require.Equal(t, writes, c.Out().Writes())
+					require.Equal(t, []string{"n"}, r.server.ConnTokens(1))
+				})
+			})
+		}
+	}
+}
+
+func TestBusyConnIsNotInspected(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		for range 100 {
+			require.NoError(t, r.Ping(bg))
+			pass(5 * time.Millisecond)
+		}
+		require.Zero(t, c.looks.Load())
+		pass(second)
+		require.Zero(t, took(func() { require.NoError(t, r.Ping(bg)) }))
+		require.EqualValues(t, 1, c.looks.Load())
+	})
+}
+
+func TestReplyThatArrivedInPauseIsDelivered(t *testing.T) {
+	pausable(t, script{"n": always(scripted.Delay(second / 2))}, func(t *testing.T, r *rig, c *watchedConn) {
+		c.Pause(1300 * time.Millisecond)
+		require.NoError(t, r.Do(bg, scripted.Echo("n")))
+		require.Zero(t, r.Stats().Cuts)
+	})
+}
+
+// Data in the socket delays a timeout only for a while, even if it is never read.
+func TestCatchUpIsBounded(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		c.Pause(time.Minute)
+		submitAll(t, r, &outcomes{}, scripted.Echo("n"))
+		pass(2100 * time.Millisecond)
+		require.True(t, c.Closed())
+	})
+}
+
+// exchangeLine runs Exchange with a ReadTimeout of one second, while serve writes the reply.
+func exchangeLine(c *memnet.Pausable, server *memnet.Conn, serve func()) error {
+	done := make(chan struct{})
+	go func() { defer close(done); serve() }()
+	defer func() { _, _ = c.Close(), server.Close(); <-done }()
+	_, err := fdengine.Exchange(bg, pool.NewConn(c, c, time.Now()), &lineCmd{request: "get\n"}, fdengine.ExchangeOptions{Protocol: lineFrames{}, ReadTimeout: second})
+	return err
+}
+
+func TestExchangeReadsReplyThatArrivedInPause(t *testing.T) {
+	for reply, want := range map[string]error{"ok\n": nil, ">push\n": os.ErrDeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := memnet.Pipe(memnet.Options{})
+			c := &memnet.Pausable{Conn: client}
+			c.Pause(time.Minute)
+			require.ErrorIs(t, exchangeLine(c, server, func() { _, _ = server.Write([]byte(reply)) }), want)
+		})
+	}
+}
+
+// slowFrames are frames that arrive in ten pieces, 900 ms apart, with a ReadTimeout of one second.
+var slowFrames = map[string]struct {
+	piece    int
+	push     bool
+	progress bool
+}{
+	"steady reply": {16 << 10, false, true},
+	"trickle":      {15 << 10, false, false},
+	"steady push":  {64 << 10, true, false},
+}
+
+// writeSlowly writes head and the pieces of a slow frame, and then tail.
+func writeSlowly(c net.Conn, head string, piece int, tail string) {
+	_, err := c.Write([]byte(head))
+	for i := 0; i < 10 && err == nil; i++ {
+		time.Sleep(900 * time.Millisecond)
+		_, err = c.Write([]byte(strings.Repeat("x", piece)))
+	}
+	_, _ = c.Write([]byte(tail))
+}
+
+func TestProgressOfReplyExtendsReadTimeout(t *testing.T) {
+	for name, tc := range slowFrames {
+		t.Run(name, func(t *testing.T) {
+			s := script{"big": always(scripted.Action{NoReply: true})}
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: second}}, func(t *testing.T, r *rig) {
+				head := "$" + itoa(10*tc.piece) + "\r\n"
+				if tc.push {
+					head = ">1\r\n" + head
+				}
+				for range 2 { // the bytes of the first reply must not count against the second
+					o, big := &outcomes{}, scripted.Echo("big")
+					submitAll(t, r, o, big)
+					synctest.Wait()
+					d := took(func() { writeSlowly(r.server.Conn(r.server.Conns()-1).NetConn(), head, tc.piece, "\r\n") })
+					synctest.Wait()
+					if tc.progress {
+						require.NoError(t, settledOf(t, o, big))
+						require.Len(t, big.Reply, 10*tc.piece)
+					} else {
+						failed(t, o, big, carry.MaybeExecuted, os.ErrDeadlineExceeded)
+						require.Less(t, d, 2*second)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestProgressOfReplyExtendsExchange(t *testing.T) {
+	for name, tc := range slowFrames {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client, server := memnet.Pipe(memnet.Options{})
+				head := map[bool]string{true: ">", false: "+"}[tc.push]
+				err := exchangeLine(&memnet.Pausable{Conn: client}, server, func() { writeSlowly(server, head, tc.piece, "\nok\n") })
+				if tc.progress {
+					require.NoError(t, err)
+				} else {
+					require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+				}
+			})
+		})
+	}
+}
