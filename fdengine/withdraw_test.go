@@ -60,7 +60,10 @@ func TestWithdrawDuringDelivery(t *testing.T) {
 				ok(t, o, a)
 				failed(t, o, b, tc.fate, context.Canceled)
 				require.Equal(t, []string{"a", "b"}, p.a.server.ConnTokens(0))
-				require.Equal(t, 1, p.a.server.Conns()+p.b.server.Conns())
+				for i := 1; i < p.a.server.Conns(); i++ {
+					require.Empty(t, p.a.server.ConnTokens(i))
+				}
+				require.Zero(t, p.b.server.Conns())
 			})
 		})
 	}

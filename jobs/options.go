@@ -44,8 +44,8 @@ type Options struct {
 	// BackoffMin and BackoffMax bound the pause after a failed attempt, which doubles from one to the
 	// other and has full jitter; default 10 ms and 500 ms.
 	BackoffMin, BackoffMax time.Duration
-	// ReadTimeout is how long a reply may take before the connection counts as lost; default 3 s,
-	// negative = no limit. Raise it if the link cannot carry a page of 5 MiB in that time.
+	// ReadTimeout is how long a reply, or the next 16 KiB of it, may take before the connection
+	// counts as lost; default 3 s, negative = no limit.
 	ReadTimeout time.Duration
 
 	wait  time.Duration // for which the server may hold an answer back
