@@ -37,8 +37,8 @@ type Dial struct {
 // PeerClosed reports whether the peer closed or reset the failed connection d.Fence[i], one of
 // those that this handshake should tell the server to drop.
 //
-// If so, the server may have restarted and given that connection's ID to another client. Identify
-// the connection by more than its ID, such as its address too, or skip it.
+// Either way the server may have restarted and given that connection's ID to another client.
+// Identify the connection by more than its ID, such as its address too, or skip it.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.

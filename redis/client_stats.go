@@ -100,7 +100,8 @@ type Stats struct {
 }
 
 // HandshakeStats describes connections that lack RESP3, a name or fencing, because the server or a
-// proxy refuses HELLO or CLIENT. Options.Engine.Logger reports which commands are missing.
+// proxy refuses HELLO or CLIENT, or because a failed connection has no address of its own, as on a
+// Unix socket. Options.Engine.Logger reports which commands are missing.
 type HandshakeStats struct {
 	Downgraded int    // 1 if the last handshake was downgraded, else 0
 	Downgrades uint64 // downgraded handshakes

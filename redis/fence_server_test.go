@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/faults/proxy"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // A balancer can end the client's side of a connection and still deliver its requests.
@@ -57,4 +58,18 @@ func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	do(t, c, Get("k"))
 	require.NotContains(t, strings.ToLower(s.Text("INFO", "commandstats")), "client|kill")
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
+}
+
+// All clients of a Unix socket have one address, so a fence would hit whichever client has the old id.
+func TestNoFenceOnUnixSocket(t *testing.T) {
+	s := start(t, testserver.RedisOptions{Unix: true})
+	c := connect(t, Options{Network: "unix", Addr: s.UnixSocket()})
+	conn, err := c.Lend(bg)
+	require.NoError(t, err)
+	require.NoError(t, conn.Do(bg, Get("k")))
+	conn.lost = dial.ErrSurplus
+	conn.Close()
+	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01")))
+	require.NotContains(t, strings.ToLower(s.Text("INFO", "commandstats")), "client|kill")
+	require.Equal(t, HandshakeStats{Downgraded: 1, Downgrades: 1}, c.Stats().Handshake)
 }

@@ -119,7 +119,7 @@ func TestTheNextSessionKillsTheOneThatTimedOutBeforeAnythingIsReplayed(t *testin
 		require.NoError(t, r.Do(context.Background(), slow))
 		require.Equal(t, 2, r.server.Conns())
 		log := r.server.ConnLog(1)
-		require.Equal(t, []string{"CLIENT", "KILL", "ID", "1"}, log[3])
+		require.Equal(t, []string{"CLIENT", "KILL", "ID", "1", "ADDR", "client:1"}, log[3])
 		require.Equal(t, []string{"PING"}, log[6])
 		require.Equal(t, []string{"ECHO", "slow"}, log[7])
 	})

@@ -281,9 +281,11 @@ func (c *ServerConn) client(r Request) []byte {
 	switch sub := strings.ToUpper(r.Token()); {
 	case sub == "ID":
 		n = c.index + 1
-	case sub == "KILL" && len(r.Args) == 4 && strings.EqualFold(r.Args[2], "ID"):
+	case sub == "INFO":
+		return AppendBulk(nil, "addr="+c.addr())
+	case sub == "KILL" && (len(r.Args) == 4 || len(r.Args) == 6) && strings.EqualFold(r.Args[2], "ID"):
 		id, _ := strconv.Atoi(r.Args[3])
-		if victim := c.s.Conn(id - 1); victim != nil && victim != c && victim.kill() {
+		if victim := c.s.Conn(id - 1); victim != nil && victim != c && (len(r.Args) == 4 || r.Args[5] == victim.addr()) && victim.kill() {
 			n = 1
 		}
 	default:
@@ -291,6 +293,9 @@ func (c *ServerConn) client(r Request) []byte {
 	}
 	return []byte(":" + strconv.Itoa(n) + "\r\n")
 }
+
+// addr is the client's address that CLIENT INFO reports. It is made up, and differs for each connection.
+func (c *ServerConn) addr() string { return "client:" + strconv.Itoa(c.index%65535+1) }
 
 // kill is Close that says whether the connection was still open.
 func (c *ServerConn) kill() bool {

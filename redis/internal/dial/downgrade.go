@@ -13,8 +13,9 @@ import (
 )
 
 // A downgraded connection lacks part of the handshake: RESP3, its name or fencing. Either the
-// server refused those commands, or it seems to be a proxy that disconnects at them (traits.bare).
-// A bad network looks the same as such a proxy, so that guess is checked for as long as it is used.
+// server refused those commands, a fence could have hit another client (traits.unfenced), or the
+// server seems to be a proxy that disconnects at them (traits.bare). A bad network looks the same as
+// such a proxy, so that guess is checked for as long as it is used.
 
 const (
 	// A server that has answered CLIENT ID is taken for a proxy only after it has disconnected at
@@ -50,7 +51,7 @@ func (t *traits) missing() string {
 	names := slices.DeleteFunc([]string{"HELLO", "CLIENT SETNAME", "CLIENT ID", "CLIENT INFO"}, func(name string) bool {
 		return !slices.Contains(t.refused, name)
 	})
-	if t.killDenied {
+	if t.killDenied || t.unfenced {
 		names = append(names, "CLIENT KILL")
 	}
 	return strings.Join(names, ", ")
@@ -61,6 +62,9 @@ func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
 	if missing != "" {
 		p.downgrades.Add(1)
+	}
+	if known.unfenced && missing == "CLIENT KILL" {
+		reason = "a failed connection cannot be told from other clients, as on a Unix socket, so its commands may still run"
 	}
 	if known.bare {
 		reason = "the server disconnects during the handshake, as some proxies do"
@@ -126,7 +130,7 @@ func (c Config) AllowBare(addr func() string) {
 		full := c
 		full.Handshake.Peer = new(Peer)
 		_, err := Ask(ctx, full, addr(), func(*struct{}) []Step {
-			return []Step{fence(&Session{ID: math.MaxInt64}, new(traits))} // no client has this id
+			return []Step{fence(&Session{ID: math.MaxInt64, Addr: "127.0.0.1:1"}, new(traits))} // no client has this id
 		})
 		return err == nil
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -77,6 +78,7 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 		h.Peer.confirm(ctx, &known)
 	}
 	refused := known.refused
+	known.unfenced = false
 	w := NewConn(d.Conn, d.Password)
 	w.types = h.Types
 	served, err := h.shake(w, d, &known)
@@ -218,9 +220,14 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 		return nil
 	}})
 	for i, f := range d.Fence {
-		// The server may have restarted if it closed the connection, and then an id alone is unsafe.
-		if old := h.Types.SessionOf(f); old != nil && (old.Addr != "" || !d.PeerClosed(i)) {
+		switch old := h.Types.SessionOf(f); {
+		case old == nil:
+		case old.identifiable():
 			steps = append(steps, fence(old, known))
+		case d.PeerClosed(i) && old.Addr == fmt.Sprint(d.Conn.RemoteAddr())+":0":
+			// The server itself closed this Unix connection: there is no proxy in between.
+		default:
+			known.unfenced = true
 		}
 	}
 	return append(append(steps, h.multi(d), Step{Name: "EXEC", Optional: true, Denied: func(*failure.Reply) {}}, ping()), h.Steps...)
@@ -245,16 +252,20 @@ func ping() Step {
 	}}
 }
 
-// fence kills an earlier connection, so that the server runs none of its pending commands. The
-// address keeps a restarted server, which reuses ids, from killing another client. A refusal is
-// tolerated, although it leaves late execution possible.
+// identifiable reports whether s can be told from other clients. An id is not enough, because the
+// next dial may reach a restarted or different server, which has given that id to another client.
+// It takes an address with a port: all clients of a Unix socket have its path and port 0.
+func (s *Session) identifiable() bool {
+	i := strings.LastIndexByte(s.Addr, ':')
+	port, err := strconv.ParseUint(s.Addr[i+1:], 10, 16)
+	return i >= 0 && err == nil && port != 0
+}
+
+// fence kills an earlier connection, which must be identifiable, so that the server runs none of its
+// pending commands. A refusal is tolerated, although it leaves late execution possible.
 func fence(old *Session, known *traits) Step {
-	args := []any{"ID", old.ID}
-	if old.Addr != "" {
-		args = append(args, "ADDR", old.Addr)
-	}
 	return Step{
-		Name: "CLIENT KILL", Args: args, Optional: true,
+		Name: "CLIENT KILL", Args: []any{"ID", old.ID, "ADDR", old.Addr}, Optional: true,
 		Read:   func([]byte) error { known.killDenied = false; return nil },
 		Denied: func(e *failure.Reply) { known.killDenied = !failure.HasPrefixFold(e.Message, "No such client") },
 	}

@@ -35,6 +35,7 @@ type traits struct {
 
 	refusedAt   time.Time // when the first of refused was added
 	killDenied  bool      // the last CLIENT KILL was not permitted
+	unfenced    bool      // the last handshake skipped the fence of a session that may be alive
 	hangUps     int       // consecutive handshakes that broke off after the basic commands
 	firstHangUp time.Time // of those
 	confirmed   bool      // peer.confirm has checked bare

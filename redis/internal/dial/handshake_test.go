@@ -1,4 +1,4 @@
-package redis
+package dial
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -35,13 +34,13 @@ func normal(cmd string) string {
 }
 
 // shake runs a handshake against script and returns the dial, what the server was asked, and the error.
-func shake(t *testing.T, h dial.Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
+func shake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
 	d.Conn = pool.NewConn(client, client, time.Time{})
 	log := make(chan []string, 1)
-	go func() { log <- serve(t, server, script) }()
-	h.Types = exportedTypes{}
+	go func() { log <- serve(server, script) }()
+	h.Types = testTypes{}
 	err := h.Run(context.Background(), &d)
 	require.NoError(t, client.Close())
 	_ = server.Close()
@@ -50,26 +49,26 @@ func shake(t *testing.T, h dial.Handshake, d pool.Dial, script func(cmd string) 
 
 func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 	for name, tc := range map[string]struct {
-		h    dial.Handshake
+		h    Handshake
 		d    pool.Dial
 		want []string
 	}{
-		"plain": {dial.Handshake{}, pool.Dial{}, []string{"HELLO 3", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}},
+		"plain": {Handshake{}, pool.Dial{}, []string{"HELLO 3", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}},
 		"everything": {
-			dial.Handshake{Protocol: 3, DB: 5, Name: "me"},
-			pool.Dial{Username: "u", Password: "p", Fence: []any{&Session{ID: 4}, &Session{ID: 5, Addr: "h:1"}}},
+			Handshake{Protocol: 3, DB: 5, Name: "me"},
+			pool.Dial{Username: "u", Password: "p", Fence: []any{&Session{ID: 4, Addr: "h:2"}, &Session{ID: 5, Addr: "h:1"}}},
 			[]string{
-				"HELLO 3 AUTH u p SETNAME me", "SELECT 5", "CLIENT ID", "CLIENT INFO", "CLIENT KILL ID 4",
+				"HELLO 3 AUTH u p SETNAME me", "SELECT 5", "CLIENT ID", "CLIENT INFO", "CLIENT KILL ID 4 ADDR h:2",
 				"CLIENT KILL ID 5 ADDR h:1", "MULTI", "EXEC", "PING",
 			},
 		},
-		"password only": {dial.Handshake{}, pool.Dial{Password: "p"}, []string{"HELLO 3 AUTH default p", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}},
+		"password only": {Handshake{}, pool.Dial{Password: "p"}, []string{"HELLO 3 AUTH default p", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}},
 		"version 2": {
-			dial.Handshake{Protocol: 2, DB: 1, Name: "me"}, pool.Dial{Password: "p"},
+			Handshake{Protocol: 2, DB: 1, Name: "me"}, pool.Dial{Password: "p"},
 			[]string{"AUTH p", "CLIENT SETNAME me", "SELECT 1", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"},
 		},
 		"version 2 with a user": {
-			dial.Handshake{Protocol: 2}, pool.Dial{Username: "u", Password: "p"},
+			Handshake{Protocol: 2}, pool.Dial{Username: "u", Password: "p"},
 			[]string{"AUTH u p", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"},
 		},
 	} {
@@ -86,7 +85,7 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 	for _, refusal := range []string{"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n", "-NOPROTO unsupported protocol version\r\n"} {
 		authed := false
-		conn, log, err := shake(t, dial.Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		conn, log, err := shake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch {
 			case strings.HasPrefix(cmd, "HELLO"):
 				return refusal
@@ -136,8 +135,8 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 		{"CLIENT ID", "@what", false, 3},
 	} {
 		t.Run(tc.at+" "+tc.reply, func(t *testing.T) {
-			d := pool.Dial{Username: "", Password: "secret", Fence: []any{&Session{ID: 9}}}
-			conn, _, err := shake(t, dial.Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
+			d := pool.Dial{Username: "", Password: "secret", Fence: []any{&Session{ID: 9, Addr: "h:1"}}}
+			conn, _, err := shake(t, Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
 				if strings.HasPrefix(cmd, tc.at) {
 					return tc.reply + "\r\n"
 				}
@@ -146,7 +145,7 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 			require.Error(t, err)
 			require.Equal(t, tc.permanent, pool.IsPermanent(err), "%v", err)
 			if code, _, _ := strings.Cut(tc.reply, " "); code[0] == '-' {
-				var se *ServerError
+				var se *serverError
 				require.ErrorAs(t, err, &se)
 				require.Equal(t, code[1:], se.Code)
 			}
@@ -166,7 +165,7 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 		{"CLIENT KILL", "-NOPERM this user has no permissions to run the 'client|kill' command"},
 		{"PING", "-NOPERM this user has no permissions to run the 'ping' command"},
 	} {
-		conn, log, err := shake(t, dial.Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9}}}, func(cmd string) string {
+		conn, log, err := shake(t, Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9, Addr: "h:1"}}}, func(cmd string) string {
 			if strings.HasPrefix(cmd, tc.at) {
 				return tc.reply + "\r\n"
 			}
@@ -186,7 +185,7 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 	_, err := server.Write([]byte("-ERR max number of clients reached\r\n"))
 	require.NoError(t, err)
 	require.NoError(t, server.CloseWrite())
-	err = dial.Handshake{Types: exportedTypes{}}.Run(context.Background(), &pool.Dial{Conn: pool.NewConn(client, client, time.Time{})})
+	err = Handshake{Types: testTypes{}}.Run(context.Background(), &pool.Dial{Conn: pool.NewConn(client, client, time.Time{})})
 	require.ErrorContains(t, err, failure.MaxClients)
 	require.False(t, pool.IsPermanent(err))
 	require.NoError(t, errors.Join(client.Close(), server.Close()))
@@ -194,7 +193,7 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 
 func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 	push := ">2\r\n+a\r\n+b\r\n"
-	conn, _, err := shake(t, dial.Handshake{}, pool.Dial{}, func(cmd string) string {
+	conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 		switch {
 		case cmd == "PING":
 			return "+PONG\r\n" + push + ">1\r\n+cut"
@@ -211,7 +210,7 @@ func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 // engine did not pair the two, but could not know that the command had not run, and a NoRetry one failed for it.
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"+OK\r\n", "-ERR x\r\n", "+st", "$536870912\r\n", "\r\n", ">1\r\n+a\r\n:1\r\n", ">1\r\n+a\r\n:"} {
-		conn, _, err := shake(t, dial.Handshake{}, pool.Dial{}, func(cmd string) string {
+		conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if cmd == "PING" {
 				return "+PONG\r\n" + surplus
 			}
@@ -225,7 +224,7 @@ func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 
 func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
 	for _, at := range []string{"HELLO", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"} {
-		_, _, err := shake(t, dial.Handshake{}, pool.Dial{}, func(cmd string) string {
+		_, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if strings.HasPrefix(cmd, at) {
 				return ""
 			}
@@ -234,14 +233,14 @@ func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
 		require.Error(t, err, at)
 		require.False(t, pool.IsPermanent(err))
 	}
-	_, _, err := shake(t, dial.Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
+	_, _, err := shake(t, Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
 	require.ErrorContains(t, err, "limit")
 }
 
 func TestAPasswordThatTheServerQuotesIsNotInTheError(t *testing.T) {
 	const secret = "hunter2-very-secret"
 	for _, protocol := range []int{2, 3} {
-		_, _, err := shake(t, dial.Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
+		_, _, err := shake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
 			return "-ERR cannot do `" + cmd + "`\r\n"
 		})
 		require.ErrorContains(t, err, "***")
@@ -254,7 +253,7 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 	const noAuth = "-NOAUTH Authentication required.\r\n"
 	for _, afterAuth := range []string{hello3, "-ERR unknown command 'HELLO'\r\n", noAuth} {
 		authed := false
-		_, log, err := shake(t, dial.Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		_, log, err := shake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch authed = authed || cmd == "AUTH u p"; {
 			case !authed:
 				return noAuth
@@ -269,7 +268,7 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 }
 
 func TestAPasswordThatIsPartOfAnErrorCodeDoesNotHideTheCode(t *testing.T) {
-	_, _, err := shake(t, dial.Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
-	require.Equal(t, "WRONGPASS", codeOf(err))
+	_, _, err := shake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
+	require.Equal(t, "WRONGPASS", testTypes{}.ReplyOf(err).Code)
 	require.True(t, pool.IsPermanent(err))
 }

@@ -1,15 +1,18 @@
-package redis
+package dial
 
 import (
 	"bytes"
+	"io"
+	"os"
 	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // Each read copied all that had been received of the frame so far. A message of some megabytes that came while a
@@ -24,7 +27,7 @@ func TestALargeFrameInAHandshakeIsNotCopiedWithEachRead(t *testing.T) {
 		_ = server.Close()
 		done <- err
 	}()
-	w := dial.NewConn(client, "")
+	w := NewConn(client, "")
 	w.Limit = 8 << 20
 	first, _, err := w.Frame()
 	require.NoError(t, err)
@@ -37,4 +40,26 @@ func TestALargeFrameInAHandshakeIsNotCopiedWithEachRead(t *testing.T) {
 	require.Equal(t, resp.AppendBulk(nil, value), frame)
 	require.Equal(t, "+first\r\n", string(first), "what was handed out stays as it is")
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(200<<20), "bytes allocated for a frame of 4 MiB; copied with each read it would be gigabytes")
+}
+
+func TestWriteTimeoutAppliesToEachPiece(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := memnet.Pipe(memnet.Options{ToServer: 1 << 10})
+		go func() {
+			for range 3 {
+				time.Sleep(900 * time.Millisecond)
+				_, _ = io.CopyN(io.Discard, server, 256<<10)
+			}
+		}()
+		n, err := NewConn(client, "").Write(make([]byte, 1<<20), time.Second)
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		require.Equal(t, 769<<10, n)
+		require.Zero(t, Deadline(time.Now(), -1))
+	})
+}
+
+func TestElementsAreTheFirstFour(t *testing.T) {
+	require.Equal(t, [4][]byte{[]byte("a"), []byte("b")}, Elements([]byte(">2\r\n+a\r\n$1\r\nb\r\n")))
+	require.Equal(t, "d", string(Elements([]byte("*5\r\n+a\r\n+b\r\n+c\r\n+d\r\n+e\r\n"))[3]))
+	require.Zero(t, Elements([]byte("+OK\r\n")))
 }

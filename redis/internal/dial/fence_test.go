@@ -1,0 +1,61 @@
+package dial
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// Only a session with an address of its own is killed. Any other is reported if it may be alive.
+func TestFenceKillsOnlyIdentifiableSession(t *testing.T) {
+	timeout := errors.New("timeout")
+	for name, tc := range map[string]struct {
+		addr             string // in CLIENT INFO; the client dials "server"
+		end              error
+		killed, reported bool
+	}{
+		"TCP, timeout":               {"10.0.0.1:555", timeout, true, false},
+		"TCP, closed":                {"[::1]:555", io.EOF, true, false},
+		"Unix, timeout":              {"server:0", timeout, false, true},
+		"Unix, closed":               {"server:0", io.EOF, false, false},
+		"Unix behind a proxy":        {"/run/redis.sock:0", io.EOF, false, true},
+		"an address without a port":  {"555", timeout, false, true},
+		"no address, timeout":        {"", timeout, false, true},
+		"no address, closed by peer": {"", io.EOF, false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var killed atomic.Bool
+			withServer(t, func(cmd string) string {
+				if cmd == "CLIENT INFO" {
+					return string(resp.AppendBulk(nil, []byte("id=77 addr="+tc.addr)))
+				}
+				if strings.HasPrefix(cmd, "CLIENT KILL") {
+					killed.Store(true)
+				}
+				return normal(cmd)
+			}, func(t *testing.T, c Config) {
+				p, err := pool.New(c.PoolOptions())
+				require.NoError(t, err)
+				defer p.Close()
+				old, err := p.Lease(t.Context())
+				require.NoError(t, err)
+				old.MarkBroken()
+				p.Remove(old, tc.end)
+				next, err := p.Lease(t.Context())
+				require.NoError(t, err)
+				p.Put(next)
+				require.Equal(t, tc.killed, killed.Load())
+				require.Equal(t, tc.reported, c.Handshake.Peer.Stats() == Stats{Downgraded: 1, Downgrades: 1})
+				require.NoError(t, connect(t.Context(), c))
+				require.Zero(t, c.Handshake.Peer.Stats().Downgraded, "the next handshake has nothing to fence")
+			})
+		})
+	}
+}
