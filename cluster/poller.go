@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -29,6 +30,7 @@ type poller[T any] struct {
 	ctx    context.Context // canceled to stop the poller
 	cancel context.CancelFunc
 	done   chan struct{}
+	trace  *dialtrace.Trace // of the dials of all polls
 	// wake tells the poller's goroutine to poll. Its capacity is 1, so that requests coalesce.
 	wake chan struct{}
 
@@ -53,6 +55,7 @@ func newRound[T any]() *round[T] { return &round[T]{done: make(chan struct{})} }
 
 func (r *poller[T]) start() {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.ctx, r.trace = dialtrace.With(r.ctx)
 	r.done, r.wake = make(chan struct{}), make(chan struct{}, 1)
 	r.mu.next = newRound[T]()
 	go r.run()
@@ -78,6 +81,8 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	}
 	refused := r.mu.refused
 	r.mu.Unlock()
+	waiter := dialtrace.From(ctx)
+	waiter.Follow(r.trace)
 	// A silent server can make a poll outlast ctx, whose error would hide the refusal.
 	var expiring <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok && refused != nil {
@@ -87,6 +92,7 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	case <-expiring:
 		return answer, refused
 	case <-next.done:
+		waiter.Follow(nil)
 		return next.answer, next.err
 	case <-ctx.Done():
 		return answer, ctx.Err()
@@ -166,8 +172,18 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	}
 	outcomes := make(chan outcome, len(addrs))
 	all := make([]result[T], len(addrs))
+	traces := make([]*dialtrace.Trace, len(addrs))
+	defer func() {
+		for i, s := range all {
+			if errors.Is(s.err, errNoAnswer) || errors.Is(s.err, context.DeadlineExceeded) {
+				all[i].err = traces[i].Explain(s.err)
+			}
+		}
+	}()
 	for i, addr := range addrs {
 		all[i].err = fmt.Errorf("%s: %w", addr, errNoAnswer)
+		ctx, trace := dialtrace.With(ctx)
+		traces[i] = trace
 		// ask may be user code. If it ignores its context, this goroutine outlives askAll.
 		go func() {
 			o := outcome{i: i}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -35,6 +36,8 @@ type outage struct {
 	// outage without being queued, so otherwise they would never cause a reconnect.
 	probe    bool
 	loggedAt int64 // when the outage was last logged; 0 if never
+	// trace observes the connection attempt that is running, and is nil between attempts.
+	trace *dialtrace.Trace
 }
 
 // maxUntrustedOutage is how long commands wait for a server that has never been reached, unless the
@@ -61,10 +64,10 @@ func (o *outage) maxWait(maxOutage time.Duration) int64 {
 }
 
 // explain adds the error of the last connection attempt to cause, the reason why a call failed.
-// Outside an outage it returns cause unchanged.
+// Before the first failure it adds at most that the attempt is stuck in a TLS handshake.
 func (o *outage) explain(cause error) error {
 	if o.err == nil {
-		return cause
+		return o.trace.Explain(cause)
 	}
 	return &unavailableError{cause, o.err}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -118,10 +119,13 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 		ctx, cancel = context.WithTimeout(e.stop, limit)
 	}
 	defer cancel()
+	ctx, trace := dialtrace.With(ctx)
+	e.change(func() { e.mu.outage.trace = trace })
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if err != nil && ctx.Err() == context.DeadlineExceeded {
-		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), err)
+		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), trace.Explain(err))
 	}
+	e.change(func() { e.mu.outage.trace = nil })
 	if err == nil && conn == nil {
 		err = errNoConn
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -178,8 +179,12 @@ func (p *Pool) establish(a *attempt) {
 		addr, stop = p.find(a)
 		defer stop()
 	}
+	trace := dialtrace.From(a.ctx)
 	a.run(PhaseConnect, func() error { return p.connect(a, addr) })
 	if a.err != nil {
+		if a.ctx.Err() == nil {
+			trace.End(addr)
+		}
 		return
 	}
 	// Enforce the dial timeout by closing the connection, since not every one supports deadlines.
@@ -191,7 +196,11 @@ func (p *Pool) establish(a *attempt) {
 		}
 		t := tls.Client(a.conn.Conn, tlsFor(config, addr))
 		a.conn.Conn = t
+		trace.Begin(addr)
 		a.run(PhaseTLS, func() error { return t.HandshakeContext(a.ctx) })
+		if a.ctx.Err() == nil {
+			trace.End(addr)
+		}
 	}
 	d := &Dial{Conn: a.conn}
 	if p.opts.Credentials != nil {

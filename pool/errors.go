@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -65,7 +66,7 @@ func (e *DialError) Error() string {
 			why = strings.Replace(why, fmt.Sprint(op), fmt.Sprint(withoutAddr(op)), 1)
 		}
 		if e.suggestsTLSMismatch() {
-			why += " (possibly a TLS mismatch)"
+			why += dialtrace.Mismatch
 		}
 	}
 	return fmt.Sprintf("dial %s: %s: %s", e.Addr, e.Phase, why)

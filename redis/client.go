@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -96,10 +97,11 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	limited, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
+	limited, trace := dialtrace.With(limited)
 	answer := discover.Modes(limited, o.dialConfig(), addrs, min(2*time.Second, most/20))
 	switch {
 	case answer.Addr == "":
-		last := cmp.Or(answer.Err, fmt.Errorf("nothing was heard from the server for %v", most))
+		last := cmp.Or(answer.Err, trace.Explain(fmt.Errorf("nothing was heard from the server for %v", most)))
 		if ctx.Err() != nil {
 			return nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
 		}

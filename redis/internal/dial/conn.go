@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -27,6 +28,7 @@ type Conn struct {
 	Pushed  func([]byte) // gets the pushes between replies; may be nil
 	watcher Watcher
 	types   Types
+	refusal *failure.Reply // the last reply in Exchange, if it was an error; without secret
 }
 
 // NewConn returns a Conn for a handshake. Its errors never quote secret.
@@ -110,16 +112,24 @@ func (w *Conn) Exchange(steps []Step) error {
 	}
 	answered := 0
 	var fallback, failed error
-	_, err := w.RoundTrip(&r, fdengine.ExchangeOptions{OnFrame: func(frame []byte) error {
+	onFrame := func(frame []byte) error {
 		s := &steps[answered]
 		answered++
+		w.refusal = failure.ParseRedacted(frame, w.secret)
 		if fallback == nil {
-			if failed = s.check(w.types, frame, failure.ParseRedacted(frame, w.secret)); failed == ErrNoHello || failed == errAuthFirst {
+			if failed = s.check(w.types, frame, w.refusal); failed == ErrNoHello || failed == errAuthFirst {
 				fallback, failed = failed, nil
 			}
 		}
 		return failed
-	}})
+	}
+	_, err := w.RoundTrip(&r, fdengine.ExchangeOptions{OnFrame: onFrame})
+	if answered == 0 && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) {
+		// The server may have closed the connection before the write, and left its reason.
+		if frame, kind, _ := w.Frame(); kind == resp.Refusal && onFrame(frame) != nil {
+			return failed
+		}
+	}
 	switch {
 	case err == nil:
 		return fallback
@@ -127,6 +137,10 @@ func (w *Conn) Exchange(steps []Step) error {
 		return err
 	case answered == 0 && errors.As(err, new(*resp.ProtocolError)):
 		return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
+	case w.refusal != nil:
+		// Neither error is wrapped. A proxy may refuse one command and then disconnect, so the refusal
+		// need not be about this client, and a server that has replied has no TLS mismatch.
+		return fmt.Errorf("%s was not answered (%v) after the error reply: %v", steps[answered].Name, err, w.types.ServerError(w.refusal))
 	}
 	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)
 }

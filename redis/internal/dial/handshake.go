@@ -110,7 +110,8 @@ func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err
 				return false, err
 			}
 		}
-		served = true
+		// An unknown error code may come from a server that turns every connection away.
+		served = w.refusal == nil || failure.SafeCode(w.refusal.Code) == w.refusal.Code
 	}
 	var node string
 	if h.CheckMember != nil {
@@ -281,7 +282,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 		return nil
 	}
 	v, _ := failure.Judge(refused, "")
-	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS"
+	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS" || refused.Code == "DENIED"
 	switch {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst

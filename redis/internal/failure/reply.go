@@ -152,7 +152,7 @@ var Advice = map[string]string{
 // Permanent reports whether a new connection with the same settings would get the same refusal.
 func Permanent(e *Reply) bool {
 	switch e.Code {
-	case "WRONGPASS", "NOPERM", "NOAUTH":
+	case "WRONGPASS", "NOPERM", "NOAUTH", "DENIED": // DENIED: protected mode
 		return true
 	case "ERR":
 		for _, text := range []string{
