@@ -1,0 +1,82 @@
+package dial
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// A server that disconnects at HELLO gets the bare handshake, until the full one works again.
+func TestBareHandshakeIsUsedAndUndone(t *testing.T) {
+	var limited atomic.Bool
+	limited.Store(true)
+	withServer(t, func(cmd string) string {
+		if limited.Load() && strings.HasPrefix(cmd, "HELLO") {
+			return ""
+		}
+		return normal(cmd)
+	}, func(t *testing.T, c Config) {
+		peer := c.Handshake.Peer
+		c.AllowBare(func() string { return "server" })
+		p, err := pool.New(c.PoolOptions())
+		require.NoError(t, err)
+		defer p.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go c.RecheckBare(ctx, p, p)
+		for range 2 {
+			require.ErrorContains(t, connect(ctx, c), "HELLO was not answered")
+		}
+		bare, err := p.Lease(ctx)
+		require.NoError(t, err)
+		defer p.Put(bare)
+		require.Nil(t, bare.Session)
+		time.Sleep(time.Minute)
+		require.True(t, peer.Bare())
+		require.False(t, bare.ShouldHandoff())
+		require.Equal(t, Stats{Downgraded: 1, Downgrades: 1}, peer.Stats())
+
+		limited.Store(false)
+		time.Sleep(recheckMax)
+		synctest.Wait()
+		require.True(t, bare.ShouldHandoff())
+		require.NoError(t, connect(ctx, c))
+		require.Equal(t, Stats{Downgrades: 1}, peer.Stats())
+	})
+}
+
+func TestRefusedStepIsOmittedForAWhile(t *testing.T) {
+	var asked atomic.Int32
+	withServer(t, func(cmd string) string {
+		if cmd == "CLIENT INFO" {
+			asked.Add(1)
+			return "-NOPERM no\r\n"
+		}
+		return normal(cmd)
+	}, func(t *testing.T, c Config) {
+		for _, want := range []int32{1, 1, 2} {
+			require.NoError(t, connect(t.Context(), c))
+			require.Equal(t, want, asked.Load())
+			time.Sleep(RefusalsLast / 2)
+		}
+	})
+}
+
+func TestRefusalOfRotatingPasswordIsTemporaryAtFirst(t *testing.T) {
+	withServer(t, func(string) string { return "-WRONGPASS no\r\n" }, func(t *testing.T, c Config) {
+		c.Handshake.Peer = NewPeer(true, nil)
+		for _, permanent := range []bool{false, false, true} {
+			err := connect(t.Context(), c)
+			require.ErrorContains(t, err, "WRONGPASS")
+			require.Equal(t, permanent, pool.IsPermanent(err))
+			time.Sleep(rotation / 2)
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package discover
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+)
+
+var (
+	primaryRole = encode(list{"master", 0, list{}})
+	replicaRole = encode(list{"slave", "b", 1, "connected", 0})
+)
+
+func TestRoleReadsRoleAndLineage(t *testing.T) {
+	const denied = "-NOPERM no\r\n"
+	for name, tc := range map[string]struct {
+		server replies
+		want   cluster.Role
+		err    string
+	}{
+		"primary": {
+			replies{"ROLE": primaryRole, "INFO": encode("#\r\nrun_id:r\r\nmaster_replid:m\r\nmaster_replid2:000\r\nslave0:ip=c,state=wait_bgsave\r\n")},
+			cluster.Role{Primary: true, Lineage: [3]string{"r", "m"}, SyncPending: true}, "",
+		},
+		"replica":      {replies{"ROLE": replicaRole, "INFO": encode("#\r\nmaster_link_status:down\r\n")}, cluster.Role{Master: "b:1", LinkDown: true}, ""},
+		"Sentinel":     {replies{"ROLE": encode(list{"sentinel", list{}})}, cluster.Role{}, ""},
+		"ROLE denied":  {replies{"ROLE": denied, "HELLO": hello("role", "master")["HELLO"]}, cluster.Role{Primary: true}, ""},
+		"both denied":  {replies{"ROLE": denied, "HELLO": denied}, cluster.Role{}, "NOPERM"},
+		"other errors": {replies{"ROLE": "-LOADING wait\r\n"}, cluster.Role{}, "LOADING"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServers(t, map[string]replies{"a": tc.server}, func(t *testing.T, s *servers) {
+				role, err := Role(t.Context(), s.Config, "a")
+				require.Equal(t, tc.want, role)
+				if tc.err == "" {
+					require.NoError(t, err)
+				} else {
+					require.ErrorContains(t, err, tc.err)
+				}
+			})
+		})
+	}
+}
+
+func TestPrimaryOnlyRejectsReplica(t *testing.T) {
+	for reply, want := range map[string]error{primaryRole: nil, "-NOPERM no\r\n": nil, replicaRole: cluster.ErrClusterNotReady} {
+		withServers(t, map[string]replies{"a": {"ROLE": reply}}, func(t *testing.T, s *servers) {
+			_, err := dial.Ask(t.Context(), s.Config, "a", func(*int) []dial.Step { return []dial.Step{PrimaryOnly()} })
+			require.ErrorIs(t, err, want)
+		})
+	}
+}
+
+func TestPrimariesFindsPrimaryAtDefaultPort(t *testing.T) {
+	withServers(t, map[string]replies{"a:6379": {"ROLE": replicaRole}, "b:1": {"ROLE": primaryRole}}, func(t *testing.T, s *servers) {
+		f := NewPrimaries(s.Config, []string{"a"}, nil)
+		defer func() { f.Close(); <-f.Done() }()
+		addr, err := f.Find(t.Context(), false)
+		require.NoError(t, err)
+		require.Equal(t, "b:1", addr)
+	})
+}
+
+func TestOnlineReplicasSkipsOthers(t *testing.T) {
+	info := []byte("#\r\nslave0:ip=a,port=1,state=online\r\nslave1:ip=b,port=1,state=send_bulk\r\n" +
+		"slave2:ip=c,port=0,state=online\r\nslave3:ip=d,port=2,state=online\r\n")
+	require.Equal(t, []string{"a:1", "d:2"}, OnlineReplicas(info, 8))
+	require.Equal(t, []string{"a:1"}, OnlineReplicas(info, 3))
+}
