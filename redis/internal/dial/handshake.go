@@ -110,8 +110,12 @@ func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err
 				return false, err
 			}
 		}
-		// An unknown error code may come from a server that turns every connection away.
-		served = w.refusal == nil || failure.SafeCode(w.refusal.Code) == w.refusal.Code
+		if w.refusal != nil { // PING is denied, or the server is about to close the connection
+			if err := w.Exchange([]Step{ping()}); err != nil {
+				return false, err
+			}
+		}
+		served = true
 	}
 	var node string
 	if h.CheckMember != nil {
@@ -282,7 +286,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 		return nil
 	}
 	v, _ := failure.Judge(refused, "")
-	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS" || refused.Code == "DENIED"
+	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || refused.Code == "WRONGPASS" || failure.ProtectedMode(refused)
 	switch {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst

@@ -18,6 +18,7 @@ func TestRefusalBeforeHangUpIsQuoted(t *testing.T) {
 		"DENIED Redis is running in protected mode": true,
 		"ERR max number of clients reached":         false,
 		"ERR your address is not on the list":       false,
+		"DENIED by policy":                          false,
 		"BLOCKED by the firewall":                   false,
 	} {
 		for _, protocol := range []int{2, 3} {

@@ -149,11 +149,19 @@ var Advice = map[string]string{
 	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
 }
 
+// ProtectedMode reports whether e is how a server turns away a connection from another host. Proxies
+// use the same code to deny single commands.
+func ProtectedMode(e *Reply) bool {
+	return e.Code == "DENIED" && strings.Contains(e.Message, "protected mode")
+}
+
 // Permanent reports whether a new connection with the same settings would get the same refusal.
 func Permanent(e *Reply) bool {
 	switch e.Code {
-	case "WRONGPASS", "NOPERM", "NOAUTH", "DENIED": // DENIED: protected mode
+	case "WRONGPASS", "NOPERM", "NOAUTH":
 		return true
+	case "DENIED":
+		return ProtectedMode(e)
 	case "ERR":
 		for _, text := range []string{
 			"invalid password", "Client sent AUTH, but no password", "AUTH <password> called without any password",
