@@ -20,7 +20,7 @@ import (
 
 // dropsAtHello closes each connection at HELLO while n is positive, and counts n down.
 func dropsAtHello(n *atomic.Int64) scripted.Options {
-	return scripted.Options{OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+	return scripted.Options{ClientAddrs: true, OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Verb() == "HELLO" && n.Add(-1) >= 0 {
 			return scripted.DropBefore()
 		}
@@ -116,7 +116,7 @@ func TestRefusedStepsAreAskedAgain(t *testing.T) {
 		"after a failed handshake": {func(string) bool { return true }, 0},
 		"after a minute":           {func(verb string) bool { return verb == "HELLO" || verb == "CLIENT" }, 2 * time.Minute},
 	} {
-		so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
+		so := scripted.Options{ClientAddrs: true, OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 			if c.Index() == 0 && tc.refuses(req.Verb()) {
 				return scripted.Refuse("ERR upstream failure")
 			}
@@ -152,6 +152,7 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
 	var lost atomic.Bool
 	so := scripted.Options{
+		ClientAddrs: true,
 		OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 			return scripted.Action{DropBefore: req.Verb() == "CLIENT" && req.Token() == "KILL"}
 		},

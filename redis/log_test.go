@@ -30,7 +30,7 @@ func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 		return r.net.Dial(ctx, network, addr)
 	}}
 	o.Engine.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(&log, nil)))
-	bubble(t, scripted.Options{}, o, func(t *testing.T, made *rig) {
+	bubble(t, scripted.Options{ClientAddrs: true}, o, func(t *testing.T, made *rig) {
 		r = made
 		ctx := context.Background()
 		require.NoError(t, r.Ping(ctx))
@@ -84,7 +84,7 @@ func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 func TestAServerThatRefusesToServeIsTold(t *testing.T) {
 	var log lockedBuffer
 	var replica atomic.Bool
-	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+	so := scripted.Options{ClientAddrs: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if replica.Load() && req.Verb() == "INCR" {
 			return scripted.Refuse("READONLY You can't write against a read only replica.")
 		}

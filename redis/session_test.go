@@ -16,7 +16,7 @@ import (
 
 // The backlog once went out before AUTH and SELECT were done, to database 0 or unauthenticated.
 func TestNothingGoesOutBeforeTheSessionIsSetUpAgain(t *testing.T) {
-	const setUp = "HELLO SELECT CLIENT CLIENT CLIENT MULTI EXEC PING"
+	const setUp = "HELLO SELECT CLIENT CLIENT MULTI EXEC PING"
 	bubble(t, scripted.Options{}, Options{Password: "p", DB: 3}, func(t *testing.T, r *rig) {
 		var cmds []*Cmd
 		for i := range 50 {
@@ -113,7 +113,7 @@ func TestCommandsThatMustNotShareAreRefusedWhileOthersGoOn(t *testing.T) {
 }
 
 func TestTheNextSessionKillsTheOneThatTimedOutBeforeAnythingIsReplayed(t *testing.T) {
-	so := scripted.Options{Script: onceAt("slow", scripted.Stall())}
+	so := scripted.Options{Script: onceAt("slow", scripted.Stall()), ClientAddrs: true}
 	bubble(t, so, Options{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		slow := Echo("slow")
 		require.NoError(t, r.Do(context.Background(), slow))

@@ -29,6 +29,9 @@ type Options struct {
 	// DefaultHandshake. CLIENT ID and CLIENT KILL ID are served in any case: a connection's id is its index + 1.
 	Handshake map[string]string
 
+	// ClientAddrs makes CLIENT INFO report an address, without which the Redis client does not fence.
+	ClientAddrs bool
+
 	// OnHandshake is Script for handshake verbs.
 	OnHandshake func(c *ServerConn, req Request) Action
 

@@ -281,7 +281,7 @@ func (c *ServerConn) client(r Request) []byte {
 	switch sub := strings.ToUpper(r.Token()); {
 	case sub == "ID":
 		n = c.index + 1
-	case sub == "INFO":
+	case sub == "INFO" && c.s.o.ClientAddrs:
 		return AppendBulk(nil, "addr="+c.addr())
 	case sub == "KILL" && (len(r.Args) == 4 || len(r.Args) == 6) && strings.EqualFold(r.Args[2], "ID"):
 		id, _ := strconv.Atoi(r.Args[3])

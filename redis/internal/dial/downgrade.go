@@ -37,7 +37,7 @@ type Stats struct {
 // Stats returns a snapshot.
 func (p *Peer) Stats() Stats {
 	s := Stats{Downgrades: p.downgrades.Load()}
-	if missing := p.missing.Load(); missing != nil && *missing != "" {
+	if missing := p.missing.Load(); missing != nil && *missing != "" || p.unfenced.Load() {
 		s.Downgraded = 1
 	}
 	return s
@@ -51,7 +51,7 @@ func (t *traits) missing() string {
 	names := slices.DeleteFunc([]string{"HELLO", "CLIENT SETNAME", "CLIENT ID", "CLIENT INFO"}, func(name string) bool {
 		return !slices.Contains(t.refused, name)
 	})
-	if t.killDenied || t.unfenced {
+	if t.killDenied {
 		names = append(names, "CLIENT KILL")
 	}
 	return strings.Join(names, ", ")
@@ -60,11 +60,11 @@ func (t *traits) missing() string {
 // report counts a successful handshake with addr, and logs a change in what is missing.
 func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
-	if missing != "" {
+	if missing != "" || known.unfenced {
 		p.downgrades.Add(1)
 	}
-	if known.unfenced && missing == "CLIENT KILL" {
-		reason = "a failed connection cannot be told from other clients, as on a Unix socket, so its commands may still run"
+	if p.unfenced.Store(known.unfenced); known.unfenced && missing == "" {
+		p.logUnfenced(addr)
 	}
 	if known.bare {
 		reason = "the server disconnects during the handshake, as some proxies do"
@@ -78,6 +78,14 @@ func (p *Peer) report(addr string, known *traits) {
 		p.logger.Log(slog.LevelWarn, "connections are downgraded", "server", addr, "without", missing, "reason", reason)
 	case missing == "" && before != nil && *before != "":
 		p.logger.Log(slog.LevelInfo, "connections are no longer downgraded", "server", addr)
+	}
+}
+
+// logUnfenced logs a skipped fence, at most once a minute: an outage may cause one at every dial.
+func (p *Peer) logUnfenced(addr string) {
+	if last := p.unfencedLogged.Load(); (last == nil || time.Since(*last) >= time.Minute) && p.unfencedLogged.CompareAndSwap(last, new(time.Now())) {
+		p.logger.Log(slog.LevelWarn, "connections are downgraded", "server", addr, "without", "CLIENT KILL",
+			"reason", "a failed connection was not fenced, because it has no address of its own, as on a Unix socket")
 	}
 }
 

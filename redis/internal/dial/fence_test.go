@@ -3,9 +3,12 @@ package dial
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -58,4 +61,24 @@ func TestFenceKillsOnlyIdentifiableSession(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSkippedFenceIsLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log lineCounter
+		p := NewPeer(false, pool.NewLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		for i := range 90 {
+			p.report("server", &traits{unfenced: i%2 == 0})
+			time.Sleep(time.Second)
+		}
+		require.EqualValues(t, 2, log.Load())
+		require.EqualValues(t, 45, p.Stats().Downgrades)
+	})
+}
+
+type lineCounter struct{ atomic.Int32 }
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	c.Add(1)
+	return len(line), nil
 }

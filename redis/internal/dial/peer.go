@@ -21,6 +21,9 @@ type Peer struct {
 	missing    atomic.Pointer[string] // traits.missing of the last successful handshake
 	proven     atomic.Bool            // the server has answered CLIENT ID
 
+	unfenced       atomic.Bool // traits.unfenced of the last successful handshake
+	unfencedLogged atomic.Pointer[time.Time]
+
 	// Both are set before the first dial, or never: then the handshake is never bare.
 	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
 	bareInUse chan struct{}              // wakes RecheckBare
