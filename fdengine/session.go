@@ -124,6 +124,8 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if err != nil && ctx.Err() == context.DeadlineExceeded {
 		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), trace.Explain(err))
+	} else if err == context.DeadlineExceeded { // the pool may notice the deadline before ctx does
+		err = trace.Explain(err)
 	}
 	e.change(func() { e.mu.outage.trace = nil })
 	if err == nil && conn == nil {

@@ -50,7 +50,8 @@ func TestEveryClientNamesTheCauseOfAFailedDial(t *testing.T) {
 	}
 	limits := map[string]struct{ outage, call time.Duration }{
 		"defaults": {0, time.Minute}, "1s outage": {time.Second, time.Minute}, "3s outage": {3 * time.Second, time.Minute},
-		"1s deadline": {0, time.Second}, "3s deadline": {0, 3 * time.Second},
+		"outage as DialTimeout": {5 * time.Second, time.Minute},
+		"1s deadline":           {0, time.Second}, "3s deadline": {0, 3 * time.Second},
 	}
 	for name, client := range clients {
 		for cause, server := range servers {

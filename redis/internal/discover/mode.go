@@ -61,7 +61,8 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 		if err == nil {
 			return Mode{Addr: addr, Mode: mode}
 		}
-		if ctx.Err() == nil { // otherwise err only reports that time is up
+		// Ignore an error that only reports that time is up. The pool may notice that before ctx does.
+		if ctx.Err() == nil && err != context.DeadlineExceeded {
 			a.Err = err
 		}
 		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" { // the client may be for SCRIPT KILL
