@@ -1,6 +1,10 @@
 package fdengine
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/fdengine/fullduplex/internal/silence"
+)
 
 // nextBatch returns the oldest batch of calls in flight, for the reader to match with replies, or
 // nil if none is ready. The reader passes in the batch that it has just finished, if any, and must
@@ -13,7 +17,7 @@ func (s *session) nextBatch(done []*call) []*call {
 		clear(done)
 		e.mu.spare = append(e.mu.spare, done[:0])
 	}
-	s.reading = nil
+	s.reading, s.withdrawals = nil, nil
 	if n := len(s.inFlight); n > 1 || n == 1 && !s.copying {
 		s.reading = s.inFlight[0]
 		s.inFlight = slices.Delete(s.inFlight, 0, 1)
@@ -51,7 +55,10 @@ func (s *session) endDelivery(r *reader) {
 		e.mu.count.Reads++
 		e.mu.count.Replies += uint64(r.answered.calls)
 		if r.answered.calls > 0 {
-			s.repliedAt, s.replyDueSince = now, 0
+			s.repliedAt = now
+		}
+		if arrived := r.replyLen + r.partial; r.answered.calls > 0 || arrived-s.replyMark >= silence.Progress {
+			s.replyDueSince, s.replyMark, s.overdue = 0, arrived, notOverdue
 			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
 				s.replyDueSince = now
 			}
@@ -65,6 +72,7 @@ func (s *session) endDelivery(r *reader) {
 			}
 		}
 		e.mu.out.merge(&r.out)
+		s.finishWithdrawalsLocked(r.calls[r.next:])
 		r.answered, r.goodReplies = load{}, 0
 		e.acceptWaitingLocked()
 	})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -36,6 +37,9 @@ type session struct {
 	// unanswered is how many calls of the batch that the reader is working on still lack a reply.
 	// The reader updates it after each network read, so it is stale while replies are being delivered.
 	unanswered int
+	// withdrawals holds the commands passed to Engine.Withdraw while the reader was delivering
+	// replies to its current batch. Only the reader may look at that batch meanwhile.
+	withdrawals []Command
 	// deliveringSince is when the reader began to hand the replies of its latest Read to their
 	// callers, or 0 if it is not doing so. Callers tend to send their next command as soon as they
 	// get a reply, so during a delivery the writer holds back small batches.
@@ -62,8 +66,14 @@ type session struct {
 	// replyDueSince is when the engine began to wait for the next reply, or 0 if it expects none.
 	// ReadTimeout counts from this time. The wait does not begin until the write has returned.
 	replyDueSince int64
-	began         int64 // when the session started
-	maxHold       int64 // how long after began the connection is renewed; 0 = never
+	// replyMark is how many bytes of that reply had arrived when it last made progress, which also
+	// restarts ReadTimeout.
+	replyMark int
+	overdue   overdue // how far the check of an expired ReadTimeout has got
+	// takenAt is when the writer last took a batch from the queue, or else when the session began.
+	takenAt int64
+	began   int64 // when the session started
+	maxHold int64 // how long after began the connection is renewed; 0 = never
 	// usedAt is when a command other than an idle ping was last written. Before the first one, it
 	// is the time at which the session began.
 	usedAt int64
@@ -109,10 +119,15 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 		ctx, cancel = context.WithTimeout(e.stop, limit)
 	}
 	defer cancel()
+	ctx, trace := dialtrace.With(ctx)
+	e.change(func() { e.mu.outage.trace = trace })
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if err != nil && ctx.Err() == context.DeadlineExceeded {
-		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), err)
+		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), trace.Explain(err))
+	} else if err == context.DeadlineExceeded { // the pool may notice the deadline before ctx does
+		err = trace.Explain(err)
 	}
+	e.change(func() { e.mu.outage.trace = nil })
 	if err == nil && conn == nil {
 		err = errNoConn
 	}
@@ -190,7 +205,7 @@ func (s *session) renewingLocked() bool {
 // beginLocked makes s the engine's current session and schedules its idle checks.
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
-	s.repliedAt, s.usedAt = s.began, s.began
+	s.repliedAt, s.usedAt, s.takenAt = s.began, s.began, s.began
 	e.mu.sess = s
 	e.mu.count.Sessions++
 	if e.mu.needsSlowStart {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -37,8 +38,8 @@ type Dial struct {
 // PeerClosed reports whether the peer closed or reset the failed connection d.Fence[i], one of
 // those that this handshake should tell the server to drop.
 //
-// If so, the server may have restarted and given that connection's ID to another client. Identify
-// the connection by more than its ID, such as its address too, or skip it.
+// Either way the server may have restarted and given that connection's ID to another client.
+// Identify the connection by more than its ID, such as its address too, or skip it.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.
@@ -178,8 +179,12 @@ func (p *Pool) establish(a *attempt) {
 		addr, stop = p.find(a)
 		defer stop()
 	}
+	trace := dialtrace.From(a.ctx)
 	a.run(PhaseConnect, func() error { return p.connect(a, addr) })
 	if a.err != nil {
+		if a.ctx.Err() == nil {
+			trace.End(addr)
+		}
 		return
 	}
 	// Enforce the dial timeout by closing the connection, since not every one supports deadlines.
@@ -191,7 +196,11 @@ func (p *Pool) establish(a *attempt) {
 		}
 		t := tls.Client(a.conn.Conn, tlsFor(config, addr))
 		a.conn.Conn = t
+		trace.Begin(addr)
 		a.run(PhaseTLS, func() error { return t.HandshakeContext(a.ctx) })
+		if a.ctx.Err() == nil {
+			trace.End(addr)
+		}
 	}
 	d := &Dial{Conn: a.conn}
 	if p.opts.Credentials != nil {

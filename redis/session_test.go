@@ -113,13 +113,13 @@ func TestCommandsThatMustNotShareAreRefusedWhileOthersGoOn(t *testing.T) {
 }
 
 func TestTheNextSessionKillsTheOneThatTimedOutBeforeAnythingIsReplayed(t *testing.T) {
-	so := scripted.Options{Script: onceAt("slow", scripted.Stall())}
+	so := scripted.Options{Script: onceAt("slow", scripted.Stall()), ClientAddrs: true}
 	bubble(t, so, Options{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		slow := Echo("slow")
 		require.NoError(t, r.Do(context.Background(), slow))
 		require.Equal(t, 2, r.server.Conns())
 		log := r.server.ConnLog(1)
-		require.Equal(t, []string{"CLIENT", "KILL", "ID", "1"}, log[3])
+		require.Equal(t, []string{"CLIENT", "KILL", "ID", "1", "ADDR", "client:1"}, log[3])
 		require.Equal(t, []string{"PING"}, log[6])
 		require.Equal(t, []string{"ECHO", "slow"}, log[7])
 	})

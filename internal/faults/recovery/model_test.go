@@ -174,7 +174,7 @@ func (m *model) refused(f fault) bool {
 		m.lasts(maxOutage, prompt)
 		return m.fail(fdengine.Answered, nil, f.code)
 	case !f.forever:
-		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // CACHE.md: a redirected read is not cached
+		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // another connection would have to track it
 		return true
 	}
 	if m.more = true; m.column.timeout || m.column.cancel {
@@ -202,7 +202,7 @@ func (m *model) otherForm(code string) bool {
 	switch ownTx := digest && !m.is(idempotent); {
 	case code == "NOSCRIPT" && digest, (code == "OOM" || code == "ERR") && ownTx: // REDIS.md
 		m.request, m.wrapped = eval, m.cluster
-	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md, CACHE.md
+	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md
 		m.wrapped = false
 	case code == "ERR" && m.is(hasOlder): // REDIS.md
 		m.request = byKey("EXPIRE") + "|1"

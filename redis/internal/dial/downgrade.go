@@ -13,8 +13,9 @@ import (
 )
 
 // A downgraded connection lacks part of the handshake: RESP3, its name or fencing. Either the
-// server refused those commands, or it seems to be a proxy that disconnects at them (traits.bare).
-// A bad network looks the same as such a proxy, so that guess is checked for as long as it is used.
+// server refused those commands, a fence could have hit another client (traits.unfenced), or the
+// server seems to be a proxy that disconnects at them (traits.bare). A bad network looks the same as
+// such a proxy, so that guess is checked for as long as it is used.
 
 const (
 	// A server that has answered CLIENT ID is taken for a proxy only after it has disconnected at
@@ -36,7 +37,7 @@ type Stats struct {
 // Stats returns a snapshot.
 func (p *Peer) Stats() Stats {
 	s := Stats{Downgrades: p.downgrades.Load()}
-	if missing := p.missing.Load(); missing != nil && *missing != "" {
+	if missing := p.missing.Load(); missing != nil && *missing != "" || p.unfenced.Load() {
 		s.Downgraded = 1
 	}
 	return s
@@ -59,8 +60,11 @@ func (t *traits) missing() string {
 // report counts a successful handshake with addr, and logs a change in what is missing.
 func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
-	if missing != "" {
+	if missing != "" || known.unfenced {
 		p.downgrades.Add(1)
+	}
+	if p.unfenced.Store(known.unfenced); known.unfenced && missing == "" {
+		p.logUnfenced(addr)
 	}
 	if known.bare {
 		reason = "the server disconnects during the handshake, as some proxies do"
@@ -74,6 +78,14 @@ func (p *Peer) report(addr string, known *traits) {
 		p.logger.Log(slog.LevelWarn, "connections are downgraded", "server", addr, "without", missing, "reason", reason)
 	case missing == "" && before != nil && *before != "":
 		p.logger.Log(slog.LevelInfo, "connections are no longer downgraded", "server", addr)
+	}
+}
+
+// logUnfenced logs a skipped fence, at most once a minute: an outage may cause one at every dial.
+func (p *Peer) logUnfenced(addr string) {
+	if last := p.unfencedLogged.Load(); (last == nil || time.Since(*last) >= time.Minute) && p.unfencedLogged.CompareAndSwap(last, new(time.Now())) {
+		p.logger.Log(slog.LevelWarn, "connections are downgraded", "server", addr, "without", "CLIENT KILL",
+			"reason", "a failed connection was not fenced, because it has no address of its own, as on a Unix socket")
 	}
 }
 
@@ -126,7 +138,7 @@ func (c Config) AllowBare(addr func() string) {
 		full := c
 		full.Handshake.Peer = new(Peer)
 		_, err := Ask(ctx, full, addr(), func(*struct{}) []Step {
-			return []Step{fence(&Session{ID: math.MaxInt64}, new(traits))} // no client has this id
+			return []Step{fence(&Session{ID: math.MaxInt64, Addr: "127.0.0.1:1"}, new(traits))} // no client has this id
 		})
 		return err == nil
 	}

@@ -21,6 +21,9 @@ type Peer struct {
 	missing    atomic.Pointer[string] // traits.missing of the last successful handshake
 	proven     atomic.Bool            // the server has answered CLIENT ID
 
+	unfenced       atomic.Bool // traits.unfenced of the last successful handshake
+	unfencedLogged atomic.Pointer[time.Time]
+
 	// Both are set before the first dial, or never: then the handshake is never bare.
 	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
 	bareInUse chan struct{}              // wakes RecheckBare
@@ -35,6 +38,7 @@ type traits struct {
 
 	refusedAt   time.Time // when the first of refused was added
 	killDenied  bool      // the last CLIENT KILL was not permitted
+	unfenced    bool      // the last handshake skipped the fence of a session that may be alive
 	hangUps     int       // consecutive handshakes that broke off after the basic commands
 	firstHangUp time.Time // of those
 	confirmed   bool      // peer.confirm has checked bare
