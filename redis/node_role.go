@@ -25,7 +25,7 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	moved := func(addr string) { n.moved(addr, true) } // writes that the old primary still accepts would be lost
 	switch o := &n.options; {
 	case o.MasterName != "":
-		n.finder = discover.NewSentinels(n.dial, o.sentinels(), o.Addrs, moved)
+		n.finder = o.group.Join(n.dial, o.sentinels(), o.Addrs, moved)
 	case len(o.Addrs) > 0:
 		n.finder = discover.NewPrimaries(n.dial, o.Addrs, moved)
 	}

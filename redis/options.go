@@ -100,6 +100,8 @@ type Options struct {
 	Engine fdengine.Options
 
 	tlsName string // host of a URL with several servers; see dial.Config.TLSFor
+
+	group *discover.Group // the Sentinel discovery that is shared with other clients; nil: none
 }
 
 // Validate returns all faults at once, each with value and bound; never a password. Faults of

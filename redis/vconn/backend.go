@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
 )
 
@@ -64,6 +65,8 @@ type backend struct {
 	servers    serverLog   // of the shared connections
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
+
+	dialError atomic.Pointer[string] // why the last failed dial failed
 
 	checking chan struct{} // a lock for checked that can be abandoned
 	checked  time.Time     // start of the last successful check of the login
@@ -215,18 +218,38 @@ func (b *backend) options() redis.Options {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
+	discover.SetGroup(&o, &b.dialer.sentinels)
 	return o
 }
 
 func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dial := b.dialer.Options.DialFunc
+	b.dials.Add(1)
+	conn, err := b.dialer.dialReal(ctx, network, addr, !b.session.anonymous() && b.dialer.Options.TLS == nil)
+	if err != nil && ctx.Err() == nil {
+		b.dialError.Store(new(fmt.Sprintf("cannot reach %s: %v", addr, err)))
+	}
+	return conn, err
+}
+
+func (d *Dialer) dialSentinel(ctx context.Context, network, addr string) (net.Conn, error) {
+	o := &d.Options
+	return d.dialReal(ctx, network, addr, (o.SentinelUsername != "" || o.SentinelPassword != "") && o.SentinelTLS == nil)
+}
+
+// dialReal opens every real connection. loginInClear means that its handshake will send credentials
+// without adding TLS.
+func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClear bool) (conn net.Conn, err error) {
+	dial := d.Options.DialFunc
 	if dial == nil {
 		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
 	}
-	b.dials.Add(1)
-	conn, err := dial(ctx, network, addr)
+	if loginInClear {
+		conn, err = d.plaintext.dial(ctx, dial, network, addr)
+	} else {
+		conn, err = dial(ctx, network, addr)
+	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		b.dialer.counters.dialFailures.Add(1)
+		d.counters.dialFailures.Add(1)
 	}
 	return conn, err
 }

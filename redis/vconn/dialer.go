@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // Dialer makes virtual connections. Those with the same server, credentials, database and protocol
@@ -61,6 +62,9 @@ type Dialer struct {
 	// setting of a server: Read returns io.EOF. It spares one that is subscribed, monitoring or
 	// waiting for a reply. 0: no limit.
 	IdleTimeout time.Duration
+
+	plaintext plaintextAddrs
+	sentinels discover.Group
 
 	counters counters
 	heard    recentAnswers
@@ -139,7 +143,7 @@ func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 	}
 	if d.mu.conns == nil {
 		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
-		d.mu.running = map[*backend]struct{}{}
+		d.mu.running, d.sentinels.DialFunc = map[*backend]struct{}{}, d.dialSentinel
 		// Far from the ids of the server and of other proxies, and exact as a float64.
 		d.mu.lastID = (1<<10 + rand.Int64N(1<<20)) << 32
 	}
@@ -219,10 +223,14 @@ func (d *Dialer) Close() error {
 	for _, c := range conns {
 		<-c.done
 	}
-	for _, b := range d.backends() {
+	d.mu.Lock()
+	backends := slices.Collect(maps.Keys(d.mu.running))
+	d.mu.Unlock()
+	for _, b := range backends {
 		b.close()
 		<-b.done
 	}
+	d.sentinels.Close()
 	return nil
 }
 

@@ -26,8 +26,12 @@ func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) Finder
 
 // NewSentinels is like NewPrimaries for the Sentinels at addrs. c is for the servers that they name.
 func NewSentinels(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
+	return s.finder(addrs, roleAsker(c), moved)
+}
+
+func (o Sentinels) finder(addrs []string, role func(context.Context, string) (cluster.Role, error), moved func(addr string)) Finder {
 	addrs, _ = cluster.ParseAddrs(addrs, 26379)
-	return cluster.NewSentinel(cluster.SentinelOptions{Sentinels: addrs, Map: c.Map, Ask: s.ask, Listen: s.listen, Role: roleAsker(c), Moved: moved})
+	return cluster.NewSentinel(cluster.SentinelOptions{Sentinels: addrs, Map: o.Dial.Map, Ask: o.ask, Listen: o.listen, Role: role, Moved: moved})
 }
 
 func roleAsker(c dial.Config) func(context.Context, string) (cluster.Role, error) {

@@ -1,0 +1,112 @@
+package discover
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+)
+
+// SetGroup makes the clients of a *redis.Options members of g. Package redis provides it, since the
+// option is not exported.
+var SetGroup func(options any, g *Group)
+
+// Group is the Sentinel discovery that the clients of one master share. It keeps the Sentinels, the
+// master and the epoch that it has learned while clients come and go. The members' settings for the
+// Sentinels must be equal; their logins at the master may differ.
+type Group struct {
+	// DialFunc connects to the Sentinels, in place of any one member's.
+	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	mu struct {
+		sync.Mutex
+		finder  Finder    // nil before the first Join
+		members []*member // those that have called Find, oldest first
+	}
+}
+
+// Join is NewSentinels for a member of g. A nil Group gives the client a discovery of its own.
+func (g *Group) Join(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
+	if g == nil {
+		return NewSentinels(c, s, addrs, moved)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.finder == nil {
+		s.Dial.Pool.DialFunc = g.DialFunc
+		g.mu.finder = s.finder(addrs, g.role, g.moved)
+	}
+	return &member{Finder: g.mu.finder, group: g, dial: c, moved: moved, done: make(chan struct{})}
+}
+
+// Close ends the discovery and waits for its goroutines. No client may join afterwards.
+func (g *Group) Close() {
+	g.mu.Lock()
+	finder := g.mu.finder
+	g.mu.Unlock()
+	if finder != nil {
+		finder.Close()
+		<-finder.Done()
+	}
+}
+
+func (g *Group) members() []*member {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Clone(g.mu.members)
+}
+
+func (g *Group) moved(addr string) {
+	for _, m := range g.members() {
+		m.moved(addr)
+	}
+}
+
+var errNoMember = errors.New("redis: no client has a login with which to ask for the role")
+
+// role asks a server with the login of each member in turn, until one is not refused.
+func (g *Group) role(ctx context.Context, addr string) (role cluster.Role, err error) {
+	err = errNoMember
+	for _, m := range g.members() {
+		if role, err = Role(ctx, m.dial, addr); m.dial.Handshake.Types.ReplyOf(err) == nil {
+			break
+		}
+	}
+	return role, err
+}
+
+// member is one client's handle on the Finder of its group.
+type member struct {
+	Finder
+	group *Group
+	dial  dial.Config
+	moved func(addr string)
+
+	enlist sync.Once
+	done   chan struct{}
+}
+
+// Find also subscribes the member to failovers. At Join its client is not ready for them yet.
+func (m *member) Find(ctx context.Context, failed bool) (string, error) {
+	m.enlist.Do(func() {
+		m.group.mu.Lock()
+		defer m.group.mu.Unlock()
+		m.group.mu.members = append(m.group.mu.members, m)
+	})
+	return m.Finder.Find(ctx, failed)
+}
+
+// Close leaves the group, and must be called once. A call of moved may still be running.
+func (m *member) Close() {
+	m.enlist.Do(func() {})
+	m.group.mu.Lock()
+	defer m.group.mu.Unlock()
+	m.group.mu.members = slices.DeleteFunc(m.group.mu.members, func(other *member) bool { return other == m })
+	close(m.done)
+}
+
+func (m *member) Done() <-chan struct{} { return m.done }
