@@ -61,8 +61,8 @@ type backend struct {
 	accepted   atomic.Bool // and the server has not refused the login since
 	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
 	dials      atomic.Int64
-	dialed     sync.Map    // the dialed address of each master, by the remote address
-	servers    serverLog   // of the shared connections
+	dialed     sync.Map // the dialed address of each master, by the remote address
+	servers    serverLog
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
@@ -267,7 +267,8 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 			return err
 		}
 	}
-	if ctx.Value(forLink{}) != nil {
+	shared := ctx.Value(forLink{}) == nil
+	if b.servers.note(ctx, c, shared); !shared {
 		return nil // the shared connection to this server has done the rest
 	}
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
@@ -276,7 +277,6 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)
 	server := serverSession(conn)
-	b.servers.note(fmt.Sprint(conn.RemoteAddr()), server)
 	if server.ID != 0 {
 		b.upstream.restoreScripts(ctx, c)
 	}

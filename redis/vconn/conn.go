@@ -28,6 +28,7 @@ type Conn struct {
 	dialer  *Dialer
 	addr    addr
 	peer    Peer
+	proxied bool // its client is behind a socket, and never sees the error of Read
 	id      int64
 	created time.Time
 

@@ -119,13 +119,13 @@ func (d *Dialer) DialContext(ctx context.Context, network, addr string) (net.Con
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return d.dial(network, addr, Peer{Trusted: true}), nil
+	return d.dial(network, addr, Peer{Trusted: true}, false), nil
 }
 
 // DialFor makes a virtual connection to the server of Options for the client of a proxy.
-func (d *Dialer) DialFor(peer Peer) *Conn { return d.dial("", "", peer) }
+func (d *Dialer) DialFor(peer Peer) *Conn { return d.dial("", "", peer, true) }
 
-func (d *Dialer) dial(network, address string, peer Peer) *Conn {
+func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 	o := &d.Options
 	s := session{
 		addr:     addr{cmp.Or(o.Network, network), cmp.Or(o.Addr, o.MasterName, strings.Join(o.Addrs, " "), address)},
@@ -135,6 +135,7 @@ func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 		s.username = o.Username
 	}
 	c := newConn(d, s, peer)
+	c.proxied = proxied
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {

@@ -58,7 +58,7 @@ func errorReply(text string) string { return "-" + oneLine.Replace(text) + "\r\n
 // error that ends the connection.
 func (w *worker) fail(err error, n int) error {
 	refusal, refused := errors.AsType[*redis.ServerError](err)
-	fate, text := fdengine.FateOf(err), ""
+	fate := fdengine.FateOf(err)
 	switch {
 	case errors.Is(err, errReconnect):
 		return err
@@ -66,29 +66,34 @@ func (w *worker) fail(err error, n int) error {
 		w.backend.accepted.Store(false)
 		return err // the password has changed: the client must log in again
 	case refused && fate != fdengine.MaybeExecuted:
-		text = refusalText(refusal)
+		w.answer(strings.Repeat(errorReply(refusalText(refusal)), n))
 	case fate == fdengine.Answered:
-		text = "ERR " + err.Error()
+		w.answer(strings.Repeat(errorReply("ERR "+err.Error()), n))
 	case w.ctx.Err() != nil:
 		return connectionError(err)
 	case !w.dialer.ErrorReplies || w.muted: // a suppressed error would hide the loss
 		w.counters.countFailed(fate, n)
 		return connectionError(err)
-	case fate == fdengine.NotSent:
-		w.counters.countFailed(fate, n)
-		notify(w.peer.OnErrorReply)
-		why := strings.Replace(err.Error(), " (not sent)", "", 1) // state the fate once
-		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
 	default:
-		w.counters.countFailed(fate, n)
-		notify(w.peer.OnErrorReply)
-		text = "UNCERTAIN the server may have run this: " + err.Error()
+		w.answerFailure(err, n)
 	}
-	w.answer(strings.Repeat(errorReply(text), n))
 	if _, leftAt, _ := w.departure(); !refused && !leftAt.IsZero() {
 		return connectionError(err)
 	}
 	return nil
+}
+
+// answerFailure gives error replies to n commands that an outage has failed.
+func (w *worker) answerFailure(err error, n int) {
+	fate, text := fdengine.FateOf(err), "UNCERTAIN the server may have run this: "+err.Error()
+	if fate == fdengine.NotSent {
+		why := strings.Replace(err.Error(), " (not sent)", "", 1) // state the fate once
+		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
+	}
+	if w.counters.countFailed(fate, n); w.dialer.ErrorReplies {
+		notify(w.peer.OnErrorReply)
+	}
+	w.answer(strings.Repeat(errorReply(text), n))
 }
 
 // failAndClose reports a failed command on which the next ones depend, such as SELECT.

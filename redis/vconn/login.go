@@ -95,6 +95,7 @@ func (w *worker) checkAnonymous(b *backend) error {
 	}
 	return w.check(b, maxAge, func(ctx context.Context, master *redis.Client) error {
 		o := b.options()
+		o.OnConnect = b.dialer.Options.OnConnect // it must not pass for the shared connection
 		if master != b.client {
 			if err := awaitServer(ctx, master); err != nil {
 				return err

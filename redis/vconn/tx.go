@@ -287,7 +287,7 @@ func (w *worker) observeResults(tx *transaction, acknowledgements, results []byt
 			continue
 		}
 		result := w.observe(&r, nextReply(&results), l)
-		w.reply = append(w.reply, w.unconfirmed(&r, result)...)
+		w.reply = append(w.reply, unconfirmed(&r, result)...)
 	}
 }
 

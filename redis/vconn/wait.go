@@ -1,12 +1,12 @@
 package vconn
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -16,61 +16,33 @@ import (
 
 // WAIT covers the writes of its own connection, and cannot block the shared one. So it runs on a
 // link, after a marker that is replicated later than the client's writes. That holds only if they
-// went to the same server process.
+// went to the same server process. A client without writes gets the marker too, since its library
+// may have made them on another connection.
 
 // maxWriteTargets bounds a writeLog. Each change of session adds to it.
 const maxWriteTargets = 1024
 
-// writeLog lists the servers to which a client has written.
+// writeLog lists the servers to which a client has written since a WAIT last confirmed its writes.
 type writeLog []writeTarget
 
 type writeTarget struct {
 	backend    *backend // of the session
 	master     *redis.Client
-	connection uint64 // fdengine.Stats.Sessions at the first write
-	moved      uint64 // fdengine.Stats.Moved, likewise
-	renewals   uint64 // fdengine.Stats.Renewals, likewise
-	failures   uint64 // fdengine.Stats.LeaseErrors, likewise
-	switches   uint64 // serverLog.switches, likewise
-	addr       string // empty if there was no connection
-	server     string // behind addr; set by waitTargets
+	connection uint64   // fdengine.Stats.Sessions at the first write
+	moved      uint64   // fdengine.Stats.Moved, likewise
+	renewals   uint64   // fdengine.Stats.Renewals, likewise
+	failures   uint64   // fdengine.Stats.LeaseErrors, likewise
+	switches   uint64   // serverLog.switches, likewise
+	server     serverID // of the shared connection; zero if there was none, until waitTargets sets it
 }
 
-// serverLog tells apart the servers behind one address, as with a balancer, by the address that each
-// reports for itself. It knows nothing of a server that denies CLIENT INFO.
-type serverLog struct {
-	latest   sync.Map      // redis.Session.Server by the remote address
-	switches atomic.Uint64 // how often one of those has changed
-}
-
-func (l *serverLog) note(addr string, s redis.Session) {
-	if s.Addr == "" {
-		return
-	}
-	if old, known := l.latest.Swap(addr, s.Server); known && old != s.Server {
-		l.switches.Add(1)
-	}
-}
-
-// behind returns the server that addr led to last, or "".
-func (l *serverLog) behind(addr string) string {
-	v, _ := l.latest.Load(addr)
-	server, _ := v.(string)
-	return server
-}
-
-// reaches reports whether an engine with these statistics is connected to the server that got the
-// writes: by the same connection, or by renewals of it that each succeeded at once.
-func (t *writeTarget) reaches(s fdengine.Stats) bool {
+// unbroken reports whether an engine with these statistics still has the connection of the writes,
+// or renewals of it that each reached the same server at once.
+func (t *writeTarget) unbroken(s fdengine.Stats) bool {
+	servers := &t.backend.servers
 	return s.Sessions == t.connection ||
-		s.Sessions-t.connection == s.Renewals-t.renewals && s.LeaseErrors == t.failures && s.Addr == t.addr &&
-			t.backend.servers.switches.Load() == t.switches
-}
-
-// isServedBy reports whether l leads to the server of t, as far as that is known.
-func (t *writeTarget) isServedBy(l *link) bool {
-	return (t.addr == "" || t.addr == l.conn.RemoteAddr().String()) &&
-		(t.server == "" || l.server.Addr == "" || t.server == l.server.Server)
+		s.Sessions-t.connection == s.Renewals-t.renewals && s.LeaseErrors == t.failures &&
+			servers.switches() == t.switches && (s.Addr == "" || sameServer(t.server, servers.ofShared(s.Addr)))
 }
 
 func (log writeLog) has(master *redis.Client) bool {
@@ -81,20 +53,29 @@ func (log *writeLog) note(b *backend, master *redis.Client) {
 	if len(*log) == maxWriteTargets || log.has(master) {
 		return
 	}
-	switches, s := b.servers.switches.Load(), master.Engine().Stats()
+	switches, s := b.servers.switches(), master.Engine().Stats()
 	if s.State != running {
 		s.Sessions++
 	}
 	*log = append(*log, writeTarget{
-		backend: b, master: master, addr: s.Addr, switches: switches,
+		backend: b, master: master, server: b.servers.ofShared(s.Addr), switches: switches,
 		connection: s.Sessions, moved: s.Moved, renewals: s.Renewals, failures: s.LeaseErrors,
 	})
 }
 
-// noteServer is called for a link that may carry writes.
+// forgetWrites empties the writeLog, and lets the backends of earlier sessions expire.
+func (w *worker) forgetWrites() {
+	for _, b := range w.written {
+		b.addWriters(-1)
+	}
+	w.writes, w.written, w.strayed = nil, nil, false
+}
+
+// noteServer is called for a link that may carry writes or a WAIT.
 func (w *worker) noteServer(l *link) {
-	shared := l.backend.servers.behind(fmt.Sprint(l.conn.RemoteAddr()))
-	w.strayed = w.strayed || shared != "" && l.server.Addr != "" && l.server.Server != shared
+	servers := &l.backend.servers
+	shared := servers.ofShared(l.master.Engine().Stats().Addr)
+	w.strayed = w.strayed || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
 // noteWrite is called before a write is sent. One without a key may reach any master.
@@ -117,25 +98,27 @@ var errUnconfirmable = &fdengine.CallError{
 	Cause: errors.New("WAIT cannot confirm writes from before a reconnect or failover"),
 }
 
-// waitTargets returns the masters that may have the client's writes.
-func (w *worker) waitTargets() (targets writeLog, err error) {
-	everywhere := false
-	for _, t := range w.writes {
+// waitTargets checks that the client's writes can be confirmed, and returns the masters to ask. On a
+// cluster, everywhere asks also those that are not in the writeLog.
+func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
+	for i := range w.writes {
+		t := &w.writes[i]
 		// The PING proves that the connection is still alive.
 		if err := w.share(t.master, single("PING")); err != nil || w.strayed || len(w.writes) == maxWriteTargets {
 			return nil, errUnconfirmable
 		}
 		s := t.master.Engine().Stats()
-		if !t.reaches(s) {
+		if !t.unbroken(s) {
 			return nil, errUnconfirmable
 		}
 		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected
-		if t.addr, t.server = s.Addr, t.backend.servers.behind(s.Addr); !w.cluster {
-			t.backend, t.master = w.backend, w.backend.client
+		t.server = cmp.Or(t.server, t.backend.servers.ofShared(s.Addr))
+		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return sameServer(other.server, t.server) }) {
+			targets = append(targets, *t)
 		}
-		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return other.addr == t.addr && other.server == t.server }) {
-			targets = append(targets, t)
-		}
+	}
+	if !w.cluster {
+		return writeLog{{backend: w.backend, master: w.backend.client}}, nil
 	}
 	if everywhere {
 		for _, master := range w.backend.client.Masters() {
@@ -149,12 +132,18 @@ func (w *worker) waitTargets() (targets writeLog, err error) {
 func (w *worker) waitForReplicas(r *redis.Request) error {
 	args := words(r)
 	timeout, err := strconv.ParseInt(args[len(args)-1], 10, 64)
-	if len(w.writes) == 0 || err != nil || timeout < 0 {
-		return w.onLink(r) // nothing to cover, or the server refuses it
+	if err != nil || timeout < 0 {
+		return w.onLink(r) // the server refuses it
 	}
-	targets, err := w.waitTargets()
+	if len(w.writes) == 0 {
+		w.strayed = false
+	}
+	// Writes that were forgotten may be on any master, and have met only the earlier demand.
+	wanted := args[1 : len(args)-1]
+	demand := strings.Join(wanted, " ")
+	targets, err := w.waitTargets(len(w.writes) == 0 || w.confirmed != "" && w.confirmed != demand)
 	if err != nil {
-		return w.failAndClose(err) // a second WAIT must not confirm them either
+		return w.failWait(err)
 	}
 	var least []int64
 	began := time.Now()
@@ -163,9 +152,12 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 			args[len(args)-1] = strconv.FormatInt(max(timeout-time.Since(began).Milliseconds(), minWaitMillis), 10)
 		}
 		reply, err := w.waitOn(t, r.Name, single(args...))
-		if err != nil || isError(reply) {
-			w.reply = append(w.reply, reply...)
-			return err
+		if err != nil {
+			return w.failWait(err)
+		}
+		if isError(reply) {
+			w.pass(reply)
+			return nil
 		}
 		reader := resp.NewReader(reply)
 		if reader.Type() == resp.TypeArray {
@@ -182,8 +174,8 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 			least[i] = min(least[i], n)
 		}
 	}
-	if _, err := w.waitTargets(); err != nil {
-		return w.failAndClose(err)
+	if _, err := w.waitTargets(false); err != nil {
+		return w.failWait(err)
 	}
 	if r.Name == "WAITAOF" {
 		w.reply = resp.AppendArrayHeader(w.reply, len(least))
@@ -191,7 +183,42 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	for _, n := range least {
 		w.reply = fmt.Appendf(w.reply, ":%d\r\n", n)
 	}
+	if confirms(least, wanted) {
+		w.confirmed = demand
+		w.forgetWrites()
+	}
 	return nil
+}
+
+// confirms reports whether there are acknowledgements, and as many of each kind as were wanted.
+func confirms(got []int64, wanted []string) bool {
+	enough := func(got int64, wanted string) bool {
+		n, err := strconv.ParseInt(wanted, 10, 64)
+		return err == nil && got >= n
+	}
+	return slices.EqualFunc(got, wanted, enough) && slices.ContainsFunc(got, func(n int64) bool { return n > 0 })
+}
+
+// failWait ends the connection after a WAIT that failed, so that a second one cannot confirm the same
+// writes. A library resends a command that gets only a disconnect, and a new connection would not
+// know that the writes may be lost. So the client of a proxy gets an error reply in either mode.
+func (w *worker) failWait(err error) error {
+	select {
+	case <-w.inputEnd:
+		if err != errUnconfirmable {
+			return err // a blocking command ends with the input
+		}
+	default:
+	}
+	if w.ctx.Err() != nil || len(w.writes) == 0 && err != errUnconfirmable {
+		return err
+	}
+	if !w.proxied && !w.dialer.ErrorReplies {
+		w.counters.countFailed(fdengine.MaybeExecuted, 1)
+	} else {
+		w.answerFailure(errUnconfirmable, 1)
+	}
+	return connectionError(errUnconfirmable)
 }
 
 // minWaitMillis lets the replicas of further masters acknowledge after the timeout is used up.
@@ -206,16 +233,23 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 		}
 		defer w.release(l)
 	}
-	if !t.isServedBy(l) {
-		return nil, w.failAndClose(errUnconfirmable)
+	server := t.backend.servers.ofLink(l.conn)
+	elsewhere := func(written writeTarget) bool {
+		return (!w.cluster || written.master == t.master) && !sameServer(written.server, server)
+	}
+	if w.noteServer(l); w.strayed || slices.ContainsFunc(w.writes, elsewhere) {
+		return nil, errUnconfirmable
 	}
 	for _, marker := range w.markers(t, command) {
 		if w.roundTrip(l, marker) != nil {
 			return nil, errReconnect
 		}
-		if reply = nextReply(&marker.reply); isError(reply) {
-			continue
+		if reply = nextReply(&marker.reply); !isError(reply) {
+			break
 		}
+	}
+	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // it has nothing to cover
+	if reply != nil && !isError(reply) || readOnly {
 		if x.blocks = true; w.roundTrip(l, x) != nil {
 			return nil, errReconnect
 		}
@@ -244,9 +278,9 @@ func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 }
 
 // unconfirmed replaces the result of a WAIT inside a transaction, which has no marker.
-func (w *worker) unconfirmed(r *redis.Request, result []byte) []byte {
+func unconfirmed(r *redis.Request, result []byte) []byte {
 	switch {
-	case len(w.writes) == 0 || isError(result):
+	case isError(result):
 	case r.Name == "WAIT":
 		return []byte(":0\r\n")
 	case r.Name == "WAITAOF":

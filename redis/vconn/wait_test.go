@@ -1,15 +1,24 @@
 package vconn
 
 import (
+	"context"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/faults/proxy"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 // WAIT ran on a connection that had not made the writes, and confirmed them for a halted replica.
@@ -98,4 +107,148 @@ func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // it keeps that connection
 	balancer.SetBackend(usual.Addr())
 	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
+}
+
+// proxied returns a client as a proxy makes it.
+func proxied(t *testing.T, d *Dialer) *client {
+	conn := d.DialFor(Peer{})
+	t.Cleanup(func() { _ = conn.Close() })
+	return &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
+}
+
+func TestAReconnectAffectsOnlyUnconfirmedWrites(t *testing.T) {
+	t.Parallel()
+	s, replica := testserver.StartReplicated(t)
+	d := new(Dialer)
+	d.Options.Addr = s.Addr()
+	defer d.Close()
+	reconnect := func() {
+		s.Text("CLIENT", "KILL", "TYPE", "normal")
+		awaitDisconnected(t, d)
+	}
+	c := proxied(t, d)
+	c.do([]string{"SET k 1", "WAIT 1 0"}, "+OK", ":1")
+	reconnect()
+	c.do([]string{"SET k 2", "WAIT 1 0"}, "+OK", ":1")
+	replica.Stop()
+	for _, wait := range []string{"WAIT 1 20", "WAIT 0 0"} {
+		c = proxied(t, d)
+		c.do([]string{"SET k 3", wait}, "+OK", ":0")
+		reconnect()
+		require.Contains(t, c.ask("WAIT 1 20"), "-UNCERTAIN", "a bare disconnect would make a library resend it")
+		c.requireClosed()
+	}
+}
+
+func TestWaitOnANewConnectionCoversEarlierWrites(t *testing.T) {
+	t.Parallel()
+	s, replica := testserver.StartReplicated(t)
+	s.Text("ACL", "SETUSER", "reader", "on", ">pw", "+@all", "-@write", "~*", "resetchannels")
+	d := new(Dialer)
+	defer d.Close()
+	dial(t, d, s.Addr()).do([]string{"SET k 1", "WAIT 1 0"}, "+OK", ":1")
+	dial(t, d, s.Addr()).do([]string{"AUTH reader pw", "WAIT 1 0"}, "+OK", ":1")
+	replica.Stop()
+	dial(t, d, s.Addr()).do([]string{"SET k 2"}, "+OK")
+	dial(t, d, s.Addr()).do([]string{"MULTI", "WAIT 1 20", "EXEC"}, "+OK", "+QUEUED", "*1 :0")
+	dial(t, d, s.Addr()).do([]string{"WAIT 1 20"}, ":0")
+	replica.Cont()
+	dial(t, d, s.Addr()).do([]string{"WAIT 1 0"}, ":1")
+}
+
+// The write may be lost with the server, and another one would confirm the resent WAIT.
+func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.Options.Addr = s.Addr()
+	inProcess, remote := dial(t, d, ""), proxied(t, d)
+	for _, c := range []*client{inProcess, remote} {
+		c.do([]string{"SET k 1", "WAIT 1 0"}, "+OK")
+	}
+	awaitBlocked(t, s, 2)
+	s.Kill9()
+	_, err := inProcess.read()
+	require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
+	require.False(t, resent(err), err)
+	require.Contains(t, remote.reply(), "-UNCERTAIN")
+	remote.requireClosed()
+}
+
+func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	d := &Dialer{FindCluster: true}
+	defer d.Close()
+	first, second := nodes.Master(int(cluster.Slot([]byte("a")))), nodes.Master(int(cluster.Slot([]byte("b"))))
+	require.NotSame(t, first, second)
+	c := dial(t, d, first.Addr())
+	c.do([]string{"SET a 1", "WAIT 1 0"}, "+OK", ":1")
+	c.do([]string{"SET a 2", "HELLO 3"}, "+OK")
+	c.reply()
+	c.do([]string{"WAIT 1 0"}, ":1") // for the write of an earlier session
+	nodes.Replica(first).Stop()
+	c.do([]string{"SET b 1", "WAIT 1 0"}, "+OK", ":1")
+	c.do([]string{"SET b 2", "WAIT 2 100"}, "+OK", ":0")
+	dial(t, d, first.Addr()).do([]string{"WAIT 1 20"}, ":0")
+}
+
+// inTurn makes a dialer's connections go to each address in turn, as a name with several does.
+func inTurn(d *Dialer, dial dialFunc, addrs ...string) {
+	var dials atomic.Int64
+	d.Options.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return dial(ctx, network, addrs[int(dials.Add(1))%len(addrs)])
+	}
+}
+
+func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
+	t.Parallel()
+	s, _ := testserver.StartReplicated(t)
+	s.Text("ACL", "SETUSER", "noinfo", "on", ">pw", "+@all", "-info", "~*", "allchannels")
+	var fronts []string
+	for range 2 {
+		front, err := proxy.New(s.Addr())
+		require.NoError(t, err)
+		defer front.Close()
+		fronts = append(fronts, front.Addr())
+	}
+	for _, login := range [][2]string{{}, {"noinfo", "pw"}} {
+		d := new(Dialer)
+		d.Options.Username, d.Options.Password = login[0], login[1]
+		defer d.Close()
+		inTurn(d, new(net.Dialer).DialContext, fronts...)
+		c := dial(t, d, "balancer:6379")
+		c.do([]string{"GET none", "SET k 1", "WAIT 1 0"}, "$-1", "+OK", ":1")
+		c.do([]string{"WATCH k", "MULTI", "SET k 2", "EXEC", "WAIT 1 0"}, "+OK", "+OK", "+QUEUED", "*1 +OK", ":1")
+	}
+}
+
+// Servers in containers, or behind local tunnels, often report the same address for themselves.
+func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
+	for _, renew := range []bool{false, true} {
+		for runID, want := range map[string]string{"first": ":1", "second": "-UNCERTAIN"} {
+			synctest.Test(t, func(t *testing.T) {
+				var network memnet.Network
+				for addr, runID := range map[string]string{"a": "first", "b": runID} {
+					handshake := scripted.DefaultHandshake()
+					handshake["CLIENT"] = string(scripted.AppendBulk(nil, "addr=10.0.0.1:1 laddr=172.17.0.2:6379"))
+					handshake["INFO"] = string(scripted.AppendBulk(nil, "# Server\r\nrun_id:"+runID+"\r\n"))
+					handshake["WAIT"] = ":1\r\n"
+					s := scripted.New(scripted.Options{Handshake: handshake})
+					defer s.Close()
+					l, err := network.Listen(addr)
+					require.NoError(t, err)
+					s.Serve(l)
+				}
+				d := &Dialer{ErrorReplies: true, Options: redis.Options{MaxAge: time.Minute}}
+				defer d.Close()
+				inTurn(d, network.Dial, "a", "b")
+				c := dial(t, d, "balancer:6379")
+				if c.do([]string{"SET k 1"}, "$1 k"); renew { // the WAIT then reaches the server of the write again
+					time.Sleep(90 * time.Second)
+					c.do([]string{"SET k 2"}, "$1 k")
+				}
+				require.Contains(t, c.ask("WAIT 1 0"), want, "renew: %v", renew)
+			})
+		}
+	}
 }

@@ -34,9 +34,11 @@ type worker struct {
 	held     *link  // carries state that the server keeps for this client
 	watch    *watch // on a cluster, where WATCH has a link of its own
 	scripts  usedScripts
-	writes   writeLog
-	strayed  bool       // a link has led to another server than the shared connection
-	written  []*backend // of earlier sessions in writes
+
+	writes    writeLog
+	strayed   bool       // a link has led to another server than the shared connection
+	written   []*backend // of earlier sessions in writes
+	confirmed string     // the counts that were asked of the last WAIT that emptied writes
 
 	reply     []byte   // of the current step
 	pushes    []byte   // arrived between the replies of the current step, and follow them
@@ -51,11 +53,8 @@ func (w *worker) run() {
 	err := panics.ErrGoexit
 	defer func() {
 		w.dropLinks()
-		w.writes = nil
+		w.forgetWrites()
 		w.disconnect()
-		for _, b := range w.written {
-			b.addWriters(-1)
-		}
 		w.dialer.forget(w.Conn)
 		if context.Cause(w.ctx) == ErrUnread {
 			w.counters.unread.Add(1)
