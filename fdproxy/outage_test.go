@@ -80,3 +80,21 @@ func TestTheHealthCheckFollowsTheServer(t *testing.T) {
 	s.Restart()
 	require.Eventually(t, healthy, time.Minute, 10*time.Millisecond)
 }
+
+func TestReadinessFollowsTheConnectionsThatServeClients(t *testing.T) {
+	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), socketPath(t)
+	socket, _ := start(t, s.Addr(), "--status", page)
+	ready := func() int {
+		response, _ := get(t, page, "/readyz")
+		return response.StatusCode
+	}
+	conn, r := connect(t, socket)
+	say(t, conn, r, "SELECT 1", "+OK")
+	say(t, conn, r, "CONFIG SET maxclients 1", "+OK")
+	require.Equal(t, http.StatusOK, ready())
+	say(t, conn, r, "SET k v", "+OK")
+	s.Stop()
+	require.Equal(t, http.StatusServiceUnavailable, ready())
+	s.Restart()
+	require.Eventually(t, func() bool { return ready() == http.StatusOK }, time.Minute, 10*time.Millisecond)
+}

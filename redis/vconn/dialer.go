@@ -103,7 +103,8 @@ type Peer struct {
 	// OnErrorReply is called before the client gets UNAVAILABLE or UNCERTAIN. It must not block.
 	// Optional.
 	OnErrorReply func()
-	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out.
+	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out. If it begins
+	// with PING, that takes a shared connection that serves clients, whatever its session.
 	Probe bool
 }
 

@@ -63,6 +63,11 @@ func (w *worker) step(data []byte) (n int, err error) {
 	case is(&r, "RESET"):
 		return n, w.reset()
 	case w.state() == loggedOut:
+		if w.peer.Probe && is(&r, "PING") {
+			if done, err := w.pingForProbe(); done {
+				return n, err
+			}
+		}
 		if done, err := w.logIn(&r); done {
 			return n, err
 		}

@@ -110,8 +110,8 @@ func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 }
 
 // proxied returns a client as a proxy makes it.
-func proxied(t *testing.T, d *Dialer) *client {
-	conn := d.DialFor(Peer{})
+func proxied(t *testing.T, d *Dialer, peer Peer) *client {
+	conn := d.DialFor(peer)
 	t.Cleanup(func() { _ = conn.Close() })
 	return &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
 }
@@ -126,13 +126,13 @@ func TestAReconnectAffectsOnlyUnconfirmedWrites(t *testing.T) {
 		s.Text("CLIENT", "KILL", "TYPE", "normal")
 		awaitDisconnected(t, d)
 	}
-	c := proxied(t, d)
+	c := proxied(t, d, Peer{})
 	c.do([]string{"SET k 1", "WAIT 1 0"}, "+OK", ":1")
 	reconnect()
 	c.do([]string{"SET k 2", "WAIT 1 0"}, "+OK", ":1")
 	replica.Stop()
 	for _, wait := range []string{"WAIT 1 20", "WAIT 0 0"} {
-		c = proxied(t, d)
+		c = proxied(t, d, Peer{})
 		c.do([]string{"SET k 3", wait}, "+OK", ":0")
 		reconnect()
 		require.Contains(t, c.ask("WAIT 1 20"), "-UNCERTAIN", "a bare disconnect would make a library resend it")
@@ -161,7 +161,7 @@ func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.Options.Addr = s.Addr()
-	inProcess, remote := dial(t, d, ""), proxied(t, d)
+	inProcess, remote := dial(t, d, ""), proxied(t, d, Peer{})
 	for _, c := range []*client{inProcess, remote} {
 		c.do([]string{"SET k 1", "WAIT 1 0"}, "+OK")
 	}
