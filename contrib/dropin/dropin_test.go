@@ -149,3 +149,32 @@ func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
 	})
 	t.Logf("%d pushed, %d in doubt", len(there), doubts)
 }
+
+func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true, Password: "secret"})
+	ping := func(d *vconn.Dialer) error {
+		rdb := goredis.NewClient(&goredis.Options{
+			Addr: s.TLSAddr(), Password: "secret", TLSConfig: s.TLSConfig(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute,
+		})
+		defer rdb.Close()
+		return rdb.Ping(t.Context()).Err()
+	}
+	require.ErrorContains(t, ping(dialer(t)), "the password was not sent; if the server needs TLS")
+	d := dialer(t)
+	d.Options.TLS = s.TLSConfig()
+	require.NoError(t, ping(d))
+}
+
+func TestAPushToADeadServerIsReportedAsNotSent(t *testing.T) {
+	s, d := testserver.StartRedis(t, testserver.RedisOptions{}), dialer(t)
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute})
+	defer rdb.Close()
+	require.NoError(t, rdb.RPush(t.Context(), "q", "a").Err())
+	s.Kill9()
+	require.Eventually(t, func() bool { return d.Usage().Shared == 0 }, time.Minute, time.Millisecond)
+	for range 2 { // on the old connection, and then on a new one
+		require.ErrorIs(t, rdb.WithTimeout(time.Second).RPush(t.Context(), "q", "b").Err(), fdengine.ErrNotSent)
+	}
+	s.Restart()
+	require.EqualValues(t, 1, rdb.RPush(t.Context(), "q", "c").Val())
+}

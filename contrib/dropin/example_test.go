@@ -3,16 +3,35 @@ package dropin_test
 import (
 	"context"
 	"fmt"
+	"log"
+	"os"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// A program on go-redis changes its dialer, and nothing else.
+// A program on go-redis changes its dialer, and gives that its TLS settings.
 func Example() {
+	opts, err := redis.ParseURL(os.Getenv("REDIS_URL"))
+	if err != nil {
+		log.Fatal(err)
+	}
+
 	var shared vconn.Dialer
-	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: shared.DialContext})
+	shared.Options.TLS = opts.TLSConfig // go-redis ignores it once it has a Dialer
+	opts.Dialer = shared.DialContext
+	rdb := redis.NewClient(opts)
+
+	fmt.Println(rdb.Incr(context.Background(), "visits").Result())
+}
+
+// Commands wait only briefly for a server that is down.
+func Example_failFast() {
+	var shared vconn.Dialer
+	shared.Options.Engine.MaxOutage = 200 * time.Millisecond
+	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: shared.DialContext, MaxRetries: -1})
 
 	fmt.Println(rdb.Incr(context.Background(), "visits").Result())
 }

@@ -66,7 +66,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 	i := 0
 	for r := range requests(data[:n]) {
 		if err := w.gather(&r, cmds[i], errs[i]); err != nil {
-			if unsafeToRetry(data[:n]) && len(cmds) > 1 {
+			if len(cmds) > 1 && fdengine.FateOf(fdengine.BatchError(errs...)) != fdengine.NotSent && unsafeToRetry(data[:n]) {
 				err = &uncertainError{err.Error()}
 			}
 			return n, fdengine.BatchError(append([]error{err}, errs...)...)
@@ -96,6 +96,8 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	failure, _ := errors.AsType[*fdengine.CallError](err)
 	switch fate := fdengine.FateOf(err); {
 	case unanswered == nil:
+	case w.withdrawn(err):
+		return w.fail(err, 1)
 	case refused && fate != fdengine.MaybeExecuted && !loginRefused(err):
 		reply = []byte(errorReply(refusalText(refusal)))
 	case fate == fdengine.NotSent && w.ctx.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && (failure == nil || failure.Class == nil):

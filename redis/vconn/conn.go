@@ -43,6 +43,10 @@ type Conn struct {
 	readable, writable, work chan struct{} // wake Read, Write and the worker
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
+	// partlyRan is set when a step has ended since the client last had all its replies. The unanswered
+	// requests are then part of a pipeline that must not be retried as a whole.
+	partlyRan atomic.Bool
+
 	express express
 
 	mu struct {
@@ -125,6 +129,9 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 		return false, err
 	}
 	c.touchLocked()
+	if c.mu.batch == nil && c.mu.in.Len()+c.unreadLocked()+len(c.mu.framer.Pending()) == 0 {
+		c.partlyRan.Store(false)
+	}
 	before := c.mu.framer.Requests
 	err = c.mu.framer.Feed(b, &c.mu.in)
 	if c.counters.commands.Add(c.mu.framer.Requests - before); err != nil {
@@ -191,7 +198,8 @@ func (c *Conn) endInputLocked(err error) {
 
 // Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
 // passes while a command that is not idempotent is unanswered, the error is no timeout but matches
-// fdengine.ErrMaybeExecuted.
+// fdengine.ErrMaybeExecuted. If that command is still waiting for the server to return, it is
+// withdrawn and the connection ends, with a timeout that matches fdengine.ErrNotSent.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()

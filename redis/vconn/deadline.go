@@ -43,9 +43,15 @@ func moment(nanos int64) (t time.Time) {
 	return t
 }
 
-// lateLocked is the error of a deadline that has passed.
+// lateLocked is the error of a deadline that has passed. It may release the lock meanwhile.
 func (c *Conn) lateLocked() error {
-	if unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry) {
+	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
+	if unsafe || setsUpSession(c.mu.batch) { // the command that needed the new connection gets this error
+		if err := c.withdrawLocked(); err != nil {
+			return err
+		}
+	}
+	if unsafe {
 		return &uncertainError{"the connection's deadline has passed"}
 	}
 	return os.ErrDeadlineExceeded

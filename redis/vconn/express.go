@@ -102,6 +102,7 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.touchLocked()
+	c.partlyRan.Store(true)
 	c.deliverLocked(replies)
 	c.mu.in.Recycle(c.mu.batch)
 	c.mu.batch, e.running, e.request = nil, false, nil

@@ -62,6 +62,9 @@ func (w *worker) fail(err error, n int) error {
 	switch {
 	case errors.Is(err, errReconnect):
 		return err
+	case w.withdrawn(err):
+		w.counters.countFailed(fate, n)
+		return err
 	case loginRefused(err) && fate == fdengine.NotSent && w.loggedIn:
 		w.backend.accepted.Store(false)
 		return err // the password has changed: the client must log in again

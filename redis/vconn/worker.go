@@ -86,7 +86,9 @@ func (w *worker) serve() error {
 			if at > 0 && errors.Is(err, fdengine.ErrNotSent) {
 				err = afterEarlierPart(err, batch[:at])
 			}
-			at += n
+			if at += n; err == nil && w.tx == nil {
+				w.partlyRan.Store(true)
+			}
 			if behind := w.commit(err == nil && at == len(batch)); err == nil && behind {
 				w.pace()
 			}
