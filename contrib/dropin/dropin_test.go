@@ -166,15 +166,25 @@ func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
 }
 
 func TestAPushToADeadServerIsReportedAsNotSent(t *testing.T) {
+	t.Run("at the read timeout", func(t *testing.T) { pushToDeadServer(t, 0) })
+	t.Run("at MaxOutage", func(t *testing.T) { pushToDeadServer(t, 200*time.Millisecond) })
+}
+
+func pushToDeadServer(t *testing.T, maxOutage time.Duration) {
 	s, d := testserver.StartRedis(t, testserver.RedisOptions{}), dialer(t)
+	d.Options.Engine.MaxOutage = maxOutage
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute})
 	defer rdb.Close()
-	require.NoError(t, rdb.RPush(t.Context(), "q", "a").Err())
+	await := func() { require.Eventually(t, func() bool { return rdb.Ping(t.Context()).Err() == nil }, time.Minute, time.Millisecond) }
+	await()
 	s.Kill9()
 	require.Eventually(t, func() bool { return d.Usage().Shared == 0 }, time.Minute, time.Millisecond)
 	for range 2 { // on the old connection, and then on a new one
-		require.ErrorIs(t, rdb.WithTimeout(time.Second).RPush(t.Context(), "q", "b").Err(), fdengine.ErrNotSent)
+		err := rdb.WithTimeout(time.Second).RPush(t.Context(), "q", "a").Err()
+		require.ErrorIs(t, err, fdengine.ErrNotSent)
+		require.Equal(t, fdengine.NotSent, fdengine.FateOf(err))
 	}
 	s.Restart()
-	require.EqualValues(t, 1, rdb.RPush(t.Context(), "q", "c").Val())
+	await()
+	require.Zero(t, s.Int("LLEN", "q"))
 }

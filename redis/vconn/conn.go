@@ -199,7 +199,7 @@ func (c *Conn) endInputLocked(err error) {
 // Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
 // passes while a command that is not idempotent is unanswered, the error is no timeout but matches
 // fdengine.ErrMaybeExecuted. If that command is still waiting for the server to return, it is
-// withdrawn and the connection ends, with a timeout that matches fdengine.ErrNotSent.
+// withdrawn and the connection ends, with an error that matches fdengine.ErrNotSent.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
@@ -280,10 +280,14 @@ func (c *Conn) consumeLocked(n int) {
 
 // nothingToReadLocked returns the error of a Read that finds no reply, or nil if it should wait.
 func (c *Conn) nothingToReadLocked() error {
-	switch by := c.readBy.Load(); {
+	by := c.readBy.Load()
+	late := by != 0 && time.Now().UnixNano() >= by
+	switch unsent, withdrawn := c.mu.outErr.(unsentTimeout); {
+	case withdrawn && !late: // a client that polls must see that the connection has ended
+		return unsent.unsentError
 	case c.mu.outErr != nil:
 		return c.mu.outErr
-	case by != 0 && time.Now().UnixNano() >= by:
+	case late:
 		return c.lateLocked()
 	}
 	c.armLocked()

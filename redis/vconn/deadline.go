@@ -47,7 +47,7 @@ func moment(nanos int64) (t time.Time) {
 func (c *Conn) lateLocked() error {
 	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
 	if unsafe || setsUpSession(c.mu.batch) { // the command that needed the new connection gets this error
-		if err := c.withdrawLocked(); err != nil {
+		if err := c.withdrawLocked(!unsafe); err != nil {
 			return err
 		}
 	}

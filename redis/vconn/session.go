@@ -161,7 +161,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	case refused && (pool.IsPermanent(err) || loginRefused(err)):
 		w.answer(errorReply(refusalText(refusal)))
 	default:
-		return w.failAndClose(notSent(err))
+		// go-redis removes the outer layer of an error from a new connection, which must not be the fate.
+		return fmt.Errorf("%w", w.failAndClose(notSent(err)))
 	}
 	return nil
 }

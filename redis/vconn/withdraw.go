@@ -19,23 +19,34 @@ var errWithdrawn = &fdengine.CallError{
 	Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: errors.New("withdrawn at the connection's deadline"),
 }
 
-// unsentError is the timeout of commands that were withdrawn before they left. A client library may
-// retry them.
+// unsentError ends a connection whose commands a deadline has withdrawn before they left. It wraps
+// nothing, because go-redis removes the outer layer of an error from a new connection.
 type unsentError struct{ why string }
 
-func (e *unsentError) Error() string {
+func (e unsentError) Error() string {
 	return "vconn: not sent before the connection's deadline: " + e.why
 }
-func (*unsentError) Timeout() bool   { return true }
-func (*unsentError) Temporary() bool { return true }
 
-func (*unsentError) Unwrap() error {
-	return &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: os.ErrDeadlineExceeded}
+func (unsentError) Is(target error) bool {
+	return target == fdengine.ErrNotSent || target == fdengine.ErrUnavailable
+}
+
+// Fate is NotSent.
+func (unsentError) Fate() fdengine.Fate { return fdengine.NotSent }
+
+// unsentTimeout is the unsentError of idempotent commands, whose deadline is always a timeout.
+type unsentTimeout struct{ unsentError }
+
+func (unsentTimeout) Timeout() bool   { return true }
+func (unsentTimeout) Temporary() bool { return true }
+
+func (e unsentTimeout) Is(target error) bool {
+	return target == os.ErrDeadlineExceeded || e.unsentError.Is(target)
 }
 
 // withdrawLocked ends the connection if its unanswered commands seem not to have left. It returns an
 // unsentError if that proves true, and otherwise nil. It releases the lock meanwhile.
-func (c *Conn) withdrawLocked() error {
+func (c *Conn) withdrawLocked(idempotent bool) error {
 	if c.mu.identity.blocked || c.partlyRan.Load() {
 		return nil
 	}
@@ -51,8 +62,11 @@ func (c *Conn) withdrawLocked() error {
 	if why == "" || c.partlyRan.Load() || !errors.Is(c.mu.outErr, fdengine.ErrNotSent) {
 		return nil
 	}
-	c.mu.inErr, c.mu.outErr = errWithdrawn, errWithdrawn // without the cancellation, which is not the client's
-	return &unsentError{why}
+	c.mu.inErr, c.mu.outErr = unsentError{why}, unsentError{why}
+	if idempotent {
+		c.mu.outErr = unsentTimeout{unsentError{why}}
+	}
+	return c.mu.outErr
 }
 
 // obstacle describes what keeps the step from being sent; "" if nothing seems to.
