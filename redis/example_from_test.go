@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -61,6 +62,17 @@ func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	require.NoError(t, sub.Close())
 	_, err = c.RunScript(ctx, atomically, []string{"n"}, 2)
 	require.NoError(t, err)
+	args := []any{2}
+	_, err = c.RunScript(ctx, atomically, []string{"n"}, args...)
+	require.NoError(t, err)
+	_, err = c.RunScript(ctx, atomically, []string{"n"}, args)
+	require.ErrorIs(t, err, fdengine.ErrNotSent)
+	missing := redis.NewCmd("GET", "nothing")
+	require.NoError(t, c.Do(ctx, missing))
+	_, err = missing.Text()
+	require.True(t, err == redis.Nil)
+	_, err = c.Incr(ctx, "h")
+	require.ErrorContains(t, err, "redis: WRONGTYPE ")
 	fn := func(tx *redis.Conn) error { return tx.Do(ctx, redis.NewTx(redis.Incr("n"))) }
 	require.NoError(t, c.Watch(ctx, fn, "n"))
 	_, err = redis.Ask(ctx, c, redis.Get("nothing"), (*redis.Cmd).Text)

@@ -1,9 +1,13 @@
 // Package vconn lets an application's existing Redis library share one connection. A [Dialer] makes
 // virtual connections: net.Conns that speak RESP and send their commands over the shared connection
-// of a [redis.Client]. A go-redis program needs one line:
+// of a [redis.Client]. A go-redis program changes its options:
 //
 //	var shared vconn.Dialer
-//	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: shared.DialContext})
+//	shared.Options.TLS = opts.TLSConfig // go-redis ignores it once it has a Dialer
+//	opts.Dialer = shared.DialContext
+//	rdb := redis.NewClient(opts)
+//
+// Over TCP without TLS, credentials go only to an address that has answered in RESP before.
 //
 // A virtual connection behaves like a connection to the server, or it closes. It keeps its client's
 // login, database, name and transaction, and borrows a dedicated connection for subscriptions,
