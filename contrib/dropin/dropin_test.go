@@ -175,7 +175,9 @@ func pushToDeadServer(t *testing.T, maxOutage time.Duration) {
 	d.Options.Engine.MaxOutage = maxOutage
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute})
 	defer rdb.Close()
-	await := func() { require.Eventually(t, func() bool { return rdb.Ping(t.Context()).Err() == nil }, time.Minute, time.Millisecond) }
+	await := func() {
+		require.Eventually(t, func() bool { return rdb.Ping(t.Context()).Err() == nil }, time.Minute, time.Millisecond)
+	}
 	await()
 	s.Kill9()
 	require.Eventually(t, func() bool { return d.Usage().Shared == 0 }, time.Minute, time.Millisecond)

@@ -2,8 +2,10 @@ package vconn
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -145,8 +147,13 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	if err != nil {
 		return w.failWait(err)
 	}
-	var least []int64
 	began := time.Now()
+	endless := timeout == 0 && strings.Trim(demand, "0 ") != ""
+	if w.cluster && !endless && !w.othersAnswer(targets, timeout) {
+		w.pass(unconfirmed(r, nil))
+		return nil
+	}
+	var least []int64
 	for _, t := range targets {
 		if timeout > 0 && least != nil {
 			args[len(args)-1] = strconv.FormatInt(max(timeout-time.Since(began).Milliseconds(), minWaitMillis), 10)
@@ -188,6 +195,21 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 		w.forgetWrites()
 	}
 	return nil
+}
+
+// othersAnswer reports whether the targets that are not in the writeLog answer within the timeout of a
+// WAIT. One that has stopped must not hold up a client that may never have used it.
+func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
+	limit := time.Duration(min(millis, math.MaxInt32)) * time.Millisecond
+	ctx, cancel := context.WithTimeout(w.ctx, max(limit, patience))
+	defer cancel()
+	return !slices.ContainsFunc(targets, func(t writeTarget) bool {
+		if w.writes.has(t.master) {
+			return false
+		}
+		w.waitFor(false, t.master)
+		return t.master.Do(ctx, single("PING")) != nil
+	})
 }
 
 // confirms reports whether there are acknowledgements, and as many of each kind as were wanted.
@@ -277,7 +299,7 @@ func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	return markers
 }
 
-// unconfirmed replaces the result of a WAIT inside a transaction, which has no marker.
+// unconfirmed replaces the result of a WAIT that had no marker, as inside a transaction.
 func unconfirmed(r *redis.Request, result []byte) []byte {
 	switch {
 	case isError(result):

@@ -190,6 +190,8 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	c.do([]string{"SET b 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET b 2", "WAIT 2 100"}, "+OK", ":0")
 	dial(t, d, first.Addr()).do([]string{"WAIT 1 20"}, ":0")
+	first.Stop()
+	dial(t, d, second.Addr()).do([]string{"WAIT 1 20"}, ":0")
 }
 
 // inTurn makes a dialer's connections go to each address in turn, as a name with several does.
