@@ -149,3 +149,44 @@ func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
 	})
 	t.Logf("%d pushed, %d in doubt", len(there), doubts)
 }
+
+func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true, Password: "secret"})
+	ping := func(d *vconn.Dialer) error {
+		rdb := goredis.NewClient(&goredis.Options{
+			Addr: s.TLSAddr(), Password: "secret", TLSConfig: s.TLSConfig(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute,
+		})
+		defer rdb.Close()
+		return rdb.Ping(t.Context()).Err()
+	}
+	require.ErrorContains(t, ping(dialer(t)), "the password was not sent; if the server needs TLS")
+	d := dialer(t)
+	d.Options.TLS = s.TLSConfig()
+	require.NoError(t, ping(d))
+}
+
+func TestAPushToADeadServerIsReportedAsNotSent(t *testing.T) {
+	t.Run("at the read timeout", func(t *testing.T) { pushToDeadServer(t, 0) })
+	t.Run("at MaxOutage", func(t *testing.T) { pushToDeadServer(t, 200*time.Millisecond) })
+}
+
+func pushToDeadServer(t *testing.T, maxOutage time.Duration) {
+	s, d := testserver.StartRedis(t, testserver.RedisOptions{}), dialer(t)
+	d.Options.Engine.MaxOutage = maxOutage
+	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: d.DialContext, MaxRetries: -1, ReadTimeout: time.Minute})
+	defer rdb.Close()
+	await := func() {
+		require.Eventually(t, func() bool { return rdb.Ping(t.Context()).Err() == nil }, time.Minute, time.Millisecond)
+	}
+	await()
+	s.Kill9()
+	require.Eventually(t, func() bool { return d.Usage().Shared == 0 }, time.Minute, time.Millisecond)
+	for range 2 { // on the old connection, and then on a new one
+		err := rdb.WithTimeout(time.Second).RPush(t.Context(), "q", "a").Err()
+		require.ErrorIs(t, err, fdengine.ErrNotSent)
+		require.Equal(t, fdengine.NotSent, fdengine.FateOf(err))
+	}
+	s.Restart()
+	await()
+	require.Zero(t, s.Int("LLEN", "q"))
+}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
 )
 
@@ -60,10 +61,12 @@ type backend struct {
 	accepted   atomic.Bool // and the server has not refused the login since
 	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
 	dials      atomic.Int64
-	dialed     sync.Map    // the dialed address of each master, by the remote address
-	servers    serverLog   // of the shared connections
+	dialed     sync.Map // the dialed address of each master, by the remote address
+	servers    serverLog
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
+
+	dialError atomic.Pointer[string] // why the last failed dial failed
 
 	checking chan struct{} // a lock for checked that can be abandoned
 	checked  time.Time     // start of the last successful check of the login
@@ -215,18 +218,38 @@ func (b *backend) options() redis.Options {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
+	discover.SetGroup(&o, &b.dialer.sentinels)
 	return o
 }
 
 func (b *backend) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dial := b.dialer.Options.DialFunc
+	b.dials.Add(1)
+	conn, err := b.dialer.dialReal(ctx, network, addr, !b.session.anonymous() && b.dialer.Options.TLS == nil)
+	if err != nil && ctx.Err() == nil {
+		b.dialError.Store(new(fmt.Sprintf("cannot reach %s: %v", addr, err)))
+	}
+	return conn, err
+}
+
+func (d *Dialer) dialSentinel(ctx context.Context, network, addr string) (net.Conn, error) {
+	o := &d.Options
+	return d.dialReal(ctx, network, addr, (o.SentinelUsername != "" || o.SentinelPassword != "") && o.SentinelTLS == nil)
+}
+
+// dialReal opens every real connection. loginInClear means that its handshake will send credentials
+// without adding TLS.
+func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClear bool) (conn net.Conn, err error) {
+	dial := d.Options.DialFunc
 	if dial == nil {
 		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
 	}
-	b.dials.Add(1)
-	conn, err := dial(ctx, network, addr)
+	if loginInClear {
+		conn, err = d.plaintext.dial(ctx, dial, network, addr)
+	} else {
+		conn, err = dial(ctx, network, addr)
+	}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		b.dialer.counters.dialFailures.Add(1)
+		d.counters.dialFailures.Add(1)
 	}
 	return conn, err
 }
@@ -244,7 +267,8 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 			return err
 		}
 	}
-	if ctx.Value(forLink{}) != nil {
+	shared := ctx.Value(forLink{}) == nil
+	if b.servers.note(ctx, c, shared); !shared {
 		return nil // the shared connection to this server has done the rest
 	}
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
@@ -253,7 +277,6 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)
 	server := serverSession(conn)
-	b.servers.note(fmt.Sprint(conn.RemoteAddr()), server)
 	if server.ID != 0 {
 		b.upstream.restoreScripts(ctx, c)
 	}

@@ -28,6 +28,7 @@ type Conn struct {
 	dialer  *Dialer
 	addr    addr
 	peer    Peer
+	proxied bool // its client is behind a socket, and never sees the error of Read
 	id      int64
 	created time.Time
 
@@ -41,6 +42,10 @@ type Conn struct {
 	reading, writing         sync.Mutex    // one Read and one Write at a time
 	readable, writable, work chan struct{} // wake Read, Write and the worker
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
+
+	// partlyRan is set when a step has ended since the client last had all its replies. The unanswered
+	// requests are then part of a pipeline that must not be retried as a whole.
+	partlyRan atomic.Bool
 
 	express express
 
@@ -124,6 +129,9 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 		return false, err
 	}
 	c.touchLocked()
+	if c.mu.batch == nil && c.mu.in.Len()+c.unreadLocked()+len(c.mu.framer.Pending()) == 0 {
+		c.partlyRan.Store(false)
+	}
 	before := c.mu.framer.Requests
 	err = c.mu.framer.Feed(b, &c.mu.in)
 	if c.counters.commands.Add(c.mu.framer.Requests - before); err != nil {
@@ -190,7 +198,8 @@ func (c *Conn) endInputLocked(err error) {
 
 // Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
 // passes while a command that is not idempotent is unanswered, the error is no timeout but matches
-// fdengine.ErrMaybeExecuted.
+// fdengine.ErrMaybeExecuted. If that command is still waiting for the server to return, it is
+// withdrawn and the connection ends, with an error that matches fdengine.ErrNotSent.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
@@ -271,10 +280,14 @@ func (c *Conn) consumeLocked(n int) {
 
 // nothingToReadLocked returns the error of a Read that finds no reply, or nil if it should wait.
 func (c *Conn) nothingToReadLocked() error {
-	switch by := c.readBy.Load(); {
+	by := c.readBy.Load()
+	late := by != 0 && time.Now().UnixNano() >= by
+	switch unsent, withdrawn := c.mu.outErr.(unsentTimeout); {
+	case withdrawn && !late: // a client that polls must see that the connection has ended
+		return unsent.unsentError
 	case c.mu.outErr != nil:
 		return c.mu.outErr
-	case by != 0 && time.Now().UnixNano() >= by:
+	case late:
 		return c.lateLocked()
 	}
 	c.armLocked()

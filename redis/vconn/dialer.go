@@ -1,9 +1,13 @@
 // Package vconn lets an application's existing Redis library share one connection. A [Dialer] makes
 // virtual connections: net.Conns that speak RESP and send their commands over the shared connection
-// of a [redis.Client]. A go-redis program needs one line:
+// of a [redis.Client]. A go-redis program changes its options:
 //
 //	var shared vconn.Dialer
-//	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:6379", Dialer: shared.DialContext})
+//	shared.Options.TLS = opts.TLSConfig // go-redis ignores it once it has a Dialer
+//	opts.Dialer = shared.DialContext
+//	rdb := redis.NewClient(opts)
+//
+// Over TCP without TLS, credentials go only to an address that has answered in RESP before.
 //
 // A virtual connection behaves like a connection to the server, or it closes. It keeps its client's
 // login, database, name and transaction, and borrows a dedicated connection for subscriptions,
@@ -29,6 +33,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
 // Dialer makes virtual connections. Those with the same server, credentials, database and protocol
@@ -61,6 +66,9 @@ type Dialer struct {
 	// setting of a server: Read returns io.EOF. It spares one that is subscribed, monitoring or
 	// waiting for a reply. 0: no limit.
 	IdleTimeout time.Duration
+
+	plaintext plaintextAddrs
+	sentinels discover.Group
 
 	counters counters
 	heard    recentAnswers
@@ -99,7 +107,8 @@ type Peer struct {
 	// OnErrorReply is called before the client gets UNAVAILABLE or UNCERTAIN. It must not block.
 	// Optional.
 	OnErrorReply func()
-	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out.
+	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out. If it begins
+	// with PING, that takes a shared connection that serves clients, whatever its session.
 	Probe bool
 }
 
@@ -115,13 +124,13 @@ func (d *Dialer) DialContext(ctx context.Context, network, addr string) (net.Con
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return d.dial(network, addr, Peer{Trusted: true}), nil
+	return d.dial(network, addr, Peer{Trusted: true}, false), nil
 }
 
 // DialFor makes a virtual connection to the server of Options for the client of a proxy.
-func (d *Dialer) DialFor(peer Peer) *Conn { return d.dial("", "", peer) }
+func (d *Dialer) DialFor(peer Peer) *Conn { return d.dial("", "", peer, true) }
 
-func (d *Dialer) dial(network, address string, peer Peer) *Conn {
+func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 	o := &d.Options
 	s := session{
 		addr:     addr{cmp.Or(o.Network, network), cmp.Or(o.Addr, o.MasterName, strings.Join(o.Addrs, " "), address)},
@@ -131,6 +140,7 @@ func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 		s.username = o.Username
 	}
 	c := newConn(d, s, peer)
+	c.proxied = proxied
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {
@@ -139,7 +149,7 @@ func (d *Dialer) dial(network, address string, peer Peer) *Conn {
 	}
 	if d.mu.conns == nil {
 		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
-		d.mu.running = map[*backend]struct{}{}
+		d.mu.running, d.sentinels.DialFunc = map[*backend]struct{}{}, d.dialSentinel
 		// Far from the ids of the server and of other proxies, and exact as a float64.
 		d.mu.lastID = (1<<10 + rand.Int64N(1<<20)) << 32
 	}
@@ -219,10 +229,14 @@ func (d *Dialer) Close() error {
 	for _, c := range conns {
 		<-c.done
 	}
-	for _, b := range d.backends() {
+	d.mu.Lock()
+	backends := slices.Collect(maps.Keys(d.mu.running))
+	d.mu.Unlock()
+	for _, b := range backends {
 		b.close()
 		<-b.done
 	}
+	d.sentinels.Close()
 	return nil
 }
 
