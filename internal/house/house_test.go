@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
 	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/dialtrace", "internal/defaults"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
-	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "fdengine", "cluster", "proto/"},
+	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
 	"internal/":            {""},                  // mostly test support, which may import everything

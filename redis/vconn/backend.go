@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
@@ -29,8 +30,6 @@ const (
 	// spareTime is how long an unused link or backend is kept. They count toward the server's
 	// maxclients, which other sessions and programs need.
 	spareTime = 5 * time.Second
-
-	defaultOutage = 30 * time.Second // of the engine
 
 	defaultReadTimeout = 30 * time.Second
 )
@@ -215,7 +214,7 @@ func (b *backend) options() redis.Options {
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, defaultReadTimeout)
 	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the replies to a pipeline count as one
 	if b.upstream.connects.Load() > 0 {
-		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaultOutage) // the address is known to be right
+		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage) // the address is known to be right
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
 	discover.SetGroup(&o, &b.dialer.sentinels)

@@ -1,7 +1,6 @@
 package vconn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -9,9 +8,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 var (
@@ -81,16 +82,16 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 // onBorrowed runs x on a new link, and follows redirects and failovers that refuse it unexecuted.
 // The caller must settle the link.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
-	o := &w.dialer.Options.Engine
-	var master *redis.Client // nil: that of the key
-	lost := false
+	policy := retry.NewPolicy(w.dialer.Options.Engine)
+	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1}) // its size may be what closes the link
+	call.NoReplay = x.blocks
 	defer func() {
-		if lost && failure != nil {
-			failure = errLinkLost // the first attempt may have run
+		if failure != nil && call.Maybe {
+			failure = errLinkLost
 		}
 	}()
-	var refusedAt time.Time
-	for attempt := 0; ; attempt++ {
+	var master *redis.Client // nil: that of the key
+	for {
 		x.reply, x.got = x.reply[:0], 0
 		if master == nil {
 			if master, failure = w.masterFor(x.key); failure != nil {
@@ -102,54 +103,67 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 			return nil, err
 		}
 		sent := time.Now()
-		if err = w.roundTrip(l, x); err != nil {
-			w.release(l)
-			if lost || x.blocks || x.spec.Class != fdengine.Replay || !errors.Is(err, errLinkLost) {
-				return nil, err
+		o, target := w.attempt(l, x)
+		o.Served = x.blocks && call.Served(sent)
+		d := call.Apply(context.Background(), o) // the next borrow reports a client that has left
+		if !d.Action.Again() && (o.Err == nil || o.Err == errRefused) {
+			return l, nil
+		}
+		if w.release(l); !d.Action.Again() {
+			if o.Err == errRedirected || o.Err == errScriptRedirected {
+				x.reply, x.got = x.reply[:0], 0
 			}
-			lost = true
+			return nil, o.Err
+		}
+		if o.Remedy == retry.Again {
 			continue
 		}
-		v := x.verdict()
-		if v.Conn != fdengine.Keep {
-			l.dirty.Store(true)
+		if w.waitFor(true, master); d.Action == retry.Wait {
+			call.Sleep(w.ctx, call.PauseEnd(d))
 		}
-		redirected := v.Then == fdengine.Reroute && w.cluster
-		if redirected && w.scriptMayHaveRun(l, x) {
-			w.release(l)
-			x.reply, x.got = x.reply[:0], 0
-			return nil, errScriptRedirected
-		}
-		if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
-			w.backend.client.RefreshTopology()
-		}
-		deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream; on a cluster it may have migrated
-		if deleted || v.Ran != fdengine.RanNo || !redirected && (v.Then != fdengine.RetryHere || x.spec.Opaque) {
-			return l, nil
-		}
-		if attempt == 0 || x.blocks && time.Since(sent) > time.Second {
-			attempt, refusedAt = 0, time.Now()
-		}
-		expired := o.MaxOutage >= 0 && time.Since(refusedAt) >= cmp.Or(o.MaxOutage, defaultOutage)
-		if expired && !redirected {
-			return l, nil
-		}
-		if w.release(l); expired {
-			x.reply, x.got = x.reply[:0], 0
-			return nil, errRedirected
-		}
-		if w.waitFor(true, master); !redirected || attempt > 1 {
-			select {
-			case <-time.After(pool.Backoff{Min: o.BackoffMin, Max: o.BackoffMax}.Pause(min(attempt, 4))):
-			case <-w.ctx.Done():
-			}
-		}
-		master, x.asking = nil, false
-		if target := w.redirectTarget(l, v); redirected && target != nil {
-			master, x.asking = target, len(v.Hint.Prefix) > 0
-			w.writes.note(w.backend, master)
+		if master, x.asking = target, call.Prefix.Frames > 0; target != nil {
+			w.writes.note(w.backend, target)
 		}
 	}
+}
+
+// errRefused stands for a refusal that the client gets as its reply unless the request is retried.
+var errRefused = errors.New("the server refused the request")
+
+// attempt sends x on a borrowed link. target is the master that a redirect names, or nil.
+func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.Client) {
+	switch err := w.roundTrip(l, x); {
+	case err == nil:
+	case !errors.Is(err, errLinkLost):
+		return retry.Final(err), nil
+	case x.unwritten != nil:
+		return retry.Outcome{Err: notSent(x.unwritten), Remedy: retry.Again, Sent: carry.Part}, nil
+	default:
+		return retry.Outcome{Err: err, Remedy: retry.Again}, nil
+	}
+	v := x.verdict()
+	if v.Conn != fdengine.Keep {
+		l.dirty.Store(true)
+	}
+	redirected := v.Then == fdengine.Reroute && w.cluster
+	if redirected && w.scriptMayHaveRun(l, x) {
+		return retry.Final(errScriptRedirected), nil
+	}
+	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
+		w.backend.client.RefreshTopology()
+	}
+	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream; on a cluster it may have migrated
+	switch {
+	case deleted || v.Ran != fdengine.RanNo:
+	case redirected:
+		if target = w.redirectTarget(l, v); target == nil {
+			return retry.NotRun(errRedirected, retry.Later), nil
+		}
+		return retry.Redirected(errRedirected, v.Hint), target
+	case v.Then == fdengine.RetryHere && !x.spec.Opaque:
+		return retry.NotRun(errRefused, retry.Later), nil
+	}
+	return retry.Outcome{}, nil
 }
 
 // scriptMayHaveRun reports whether the redirect that answered x may be the return value of a NoRetry
@@ -199,7 +213,11 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	if x.asking {
 		l.prepend("ASKING")
 	}
-	if _, err := l.conn.Write(x.request); err != nil {
+	x.unwritten = nil
+	if n, err := l.conn.Write(x.request); err != nil {
+		if pooled, ok := l.conn.(*pool.Conn); ok && n == 0 && pooled.ExactWrite() {
+			x.unwritten = err
+		}
 		l.dirty.Store(true)
 		_ = l.conn.SetReadDeadline(time.Now().Add(time.Second)) // the server may have given a reason
 	}

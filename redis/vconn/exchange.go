@@ -32,8 +32,9 @@ type exchange struct {
 	pubsub    bool // the replies are subscription confirmations, or one error
 	asking    bool // it follows an ASK redirect on a link
 
-	reply []byte
-	got   int // frames in reply
+	reply     []byte
+	got       int   // frames in reply
+	unwritten error // of the last write to a link, if that sent nothing
 }
 
 // single makes the exchange of one idempotent command.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -159,7 +160,7 @@ func (c *Conn) inOutage() bool {
 		failed := s.LastError != "" && s.LastErrorAge <= waited
 		recovered := s.State == running && s.SessionAge > left // while the client was still there
 		refused := s.QueueCommands > 0 && s.InFlightCommands == 0
-		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaultOutage
+		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaults.MaxOutage
 	})
 }
 

@@ -21,14 +21,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// disagree lists the paths that do not follow the manual yet.
-var disagree = []string{"vconn blocking"}
-
 func TestRecoveryTable(t *testing.T) {
 	for _, p := range paths {
-		if slices.Contains(disagree, p.name) {
-			continue
-		}
 		for _, topology := range []string{"one server", "cluster"} {
 			t.Run(p.name+"/"+topology, func(t *testing.T) {
 				t.Parallel()
