@@ -34,7 +34,7 @@ const (
 
 // attempt sends d once more. earlier is the number of attempts before.
 func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) attempt {
-	left, size := d.deadline.Sub(now), len(d.content.Body)
+	left, size := d.call.Deadline().Sub(now), len(d.content.Body)
 	if left <= 0 {
 		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // sender sends the batches of one producer. The engine retries each attempt across connections and
@@ -57,7 +58,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
 		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
 	case !l.Usable(now) || !l.Probed:
-		if err := s.open(ctx, l, now.Add(s.options.Timeout)); err != nil {
+		if err := s.open(ctx, s.begin(), l); err != nil {
 			return batcher.Result{Err: err}
 		}
 	}
@@ -69,13 +70,13 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
 	defer func() { end(cmp.Or(r.Unconfirmed, r.Err)) }()
-	for deadline, moves := time.Now().Add(s.options.Timeout), 0; ; moves++ {
-		d := delivery{lane: l, number: l.Next(), batch: b, content: content, deadline: deadline}
+	for call, moves := s.begin(), 0; ; moves++ {
+		d := delivery{lane: l, number: l.Next(), batch: b, content: content, call: call}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			return s.result(next, &d)
 		}
-		s.pause(ctx, moves, deadline)
-		if err := s.open(ctx, l, deadline); err != nil {
+		call.Backoff(ctx, moves)
+		if err := s.open(ctx, call, l); err != nil {
 			return batcher.Result{Err: err}
 		}
 	}
@@ -98,27 +99,26 @@ func (s *sender) closed(ctx context.Context) bool {
 	return ctx.Err() != nil || s.client.leases.Open.Err() != nil
 }
 
-// pause waits before another attempt, except after the first failure.
-func (s *sender) pause(ctx context.Context, failures int, deadline time.Time) {
-	if failures > 0 {
-		ctx, cancel := context.WithDeadline(ctx, deadline)
-		defer cancel()
-		s.client.leases.Pause(ctx, failures-1, nil)
-	}
+// begin returns the record of a batch, or of opening a lane. It holds only the deadline and the
+// backoff, because lane.Decide knows when a batch may be sent again.
+func (s *sender) begin() retry.Record {
+	call := s.client.policy.Begin(fdengine.Spec{Timeout: s.options.Timeout})
+	call.Start()
+	return call
 }
 
 // open makes l ready to carry jobs: it creates the lane, unless an earlier call did, and probes it.
 // Its error has the fate NotSent.
-func (s *sender) open(ctx context.Context, l *lane.Lane, deadline time.Time) (err error) {
+func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane) (err error) {
 	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
 	defer func() { end(err) }()
 	for vanished := 0; ; vanished++ {
 		if !l.Usable(time.Now()) {
-			if a := s.create(ctx, l, deadline); a.Outcome != lane.Applied {
+			if a := s.create(ctx, call, l); a.Outcome != lane.Applied {
 				return openError(a.class, a.cause)
 			}
 		}
-		d := delivery{lane: l, number: lane.Probe, deadline: deadline}
+		d := delivery{lane: l, number: lane.Probe, call: call}
 		switch next := s.deliver(ctx, &d); {
 		case next == lane.Settle:
 			l.Probed = true
@@ -128,7 +128,7 @@ func (s *sender) open(ctx context.Context, l *lane.Lane, deadline time.Time) (er
 		case vanished == maxVanished:
 			return openError(nil, errors.New("new lanes vanish at once: the server evicts them, or a proxy keeps them apart from the key"))
 		}
-		s.pause(ctx, vanished, deadline)
+		call.Backoff(ctx, vanished)
 	}
 }
 
@@ -138,13 +138,13 @@ func openError(class, cause error) error {
 
 // create sets l to a new lane. If a reply is lost it abandons that name, because a late copy of the SET
 // could bring the lane back after its eviction, and with it the batches that it had already counted.
-func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (a attempt) {
+func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a attempt) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
-		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry).WithTimeout(max(time.Until(deadline), 1))
+		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
-		err := s.client.dispatch(ctx, cmd)
+		err := call.Ask(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
 		if err == nil {
 			*l = fresh
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
@@ -156,21 +156,21 @@ func (s *sender) create(ctx context.Context, l *lane.Lane, deadline time.Time) (
 		} else {
 			a = cmd.failed(err)
 		}
-		s.conclude(ctx, &a, deadline, before)
+		s.conclude(ctx, &call, &a, before)
 		if next, _ := lane.Decide(lane.State{}, a.Attempt); next != lane.Resend {
 			return a
 		}
-		s.pause(ctx, failures, deadline)
+		call.Backoff(ctx, failures)
 	}
 }
 
 // delivery is one numbered batch on one lane. A probe has no batch.
 type delivery struct {
-	lane     *lane.Lane
-	number   uint64
-	batch    *batcher.Batch
-	content  batcher.Content
-	deadline time.Time
+	lane    *lane.Lane
+	number  uint64
+	batch   *batcher.Batch
+	content batcher.Content
+	call    retry.Record
 
 	state  lane.State
 	sends  int
@@ -184,7 +184,7 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	for attempts := 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
-		s.conclude(ctx, &a, d.deadline, d.last.cause)
+		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
 		if d.batch == nil { // no job depends on what became of a probe
 			d.state, a.Maybe = lane.State{}, false
@@ -194,13 +194,13 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 			d.lane.InDoubt = next != lane.Settle && d.state.Maybe && d.batch != nil
 			return next
 		}
-		s.pause(ctx, attempts, d.deadline)
+		d.call.Backoff(ctx, attempts)
 	}
 }
 
 // conclude notes why a failed, and marks it as the last attempt if time is up or the producer is closed.
 // before is the cause of the previous attempt, which tells more than a bare timeout.
-func (s *sender) conclude(ctx context.Context, a *attempt, deadline time.Time, before error) {
+func (s *sender) conclude(ctx context.Context, call *retry.Record, a *attempt, before error) {
 	if a.Outcome == lane.Applied {
 		if s.obstacle.Load() != nil {
 			s.obstacle.Store(nil)
@@ -213,7 +213,7 @@ func (s *sender) conclude(ctx context.Context, a *attempt, deadline time.Time, b
 		a.Last, a.class, a.cause = true, fdengine.ErrClosed, before
 	case closed:
 		a.Last = true
-	case !time.Now().Before(deadline):
+	case call.Expired(time.Now()):
 		if a.Last = true; waiting {
 			a.class = fdengine.ErrTimeout
 		}
@@ -329,7 +329,7 @@ func (s *sender) check(ctx context.Context) error {
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	var l lane.Lane
-	err := s.open(ctx, &l, time.Now().Add(s.options.Timeout))
+	err := s.open(ctx, s.begin(), &l)
 	if err != nil && ctx.Err() != nil {
 		return s.explain(fdengine.NotSent, nil, ctx.Err())
 	}

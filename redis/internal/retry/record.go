@@ -220,6 +220,14 @@ func (r *Record) PauseEnd(d Decision) time.Time {
 	return end
 }
 
+// Backoff waits after a failure that follows earlier ones, but not beyond the deadline. It is for a
+// path whose own protocol decides on resends.
+func (r *Record) Backoff(ctx context.Context, earlier int) {
+	if earlier > 0 {
+		r.Sleep(ctx, r.PauseEnd(Decision{Doublings: earlier - 1, Until: r.Deadline()}))
+	}
+}
+
 // Sleep waits until the given time, the end of ctx, or the client's Close.
 func (r *Record) Sleep(ctx context.Context, until time.Time) {
 	t := time.NewTimer(time.Until(until))
