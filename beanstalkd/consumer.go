@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
@@ -70,8 +71,8 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 	}
 	c := &Consumer{
 		tubes:   o.tubes(),
-		silence: max(cmp.Or(o.Engine.ReadTimeout, 5*time.Second), 0),
-		outage:  max(cmp.Or(o.Engine.MaxOutage, 30*time.Second), 0),
+		silence: max(cmp.Or(o.Engine.ReadTimeout, defaults.ReadTimeout), 0),
+		outage:  max(cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage), 0),
 		ping:    max(o.Engine.PingEvery, 0),
 		backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 		turn:    make(chan struct{}, 1), done: make(chan struct{}),

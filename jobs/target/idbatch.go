@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -89,7 +90,7 @@ func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
 	if err != nil || b.replicas == 0 {
 		return dst, err
 	}
-	readTimeout := cmp.Or(max(b.t.options.Engine.ReadTimeout, 0), 5*time.Second)
+	readTimeout := cmp.Or(max(b.t.options.Engine.ReadTimeout, 0), defaults.ReadTimeout)
 	wait := max(min(readTimeout, time.Until(b.deadline))/2, time.Millisecond)
 	dst = resp.AppendBulkString(append(dst, "*3\r\n"...), "WAIT")
 	dst = resp.AppendBulkString(dst, fmt.Sprint(b.replicas))

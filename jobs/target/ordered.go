@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -49,7 +50,7 @@ type producer interface {
 // doubt. Confirming the lane also confirms the jobs that earlier runs left unconfirmed.
 func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
 	// A little longer than the engine waits, so that its error, which has the cause, comes first.
-	timeout := min(cmp.Or(o.MaxOutage, 30*time.Second)+time.Second, redis.MaxProducerTimeout)
+	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage)+time.Second, redis.MaxProducerTimeout)
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
 	q = &ordered{t: t}
 	if t.list {
