@@ -13,7 +13,6 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Client is a client of one server, of the primary among several, or of a cluster (see
@@ -131,25 +130,24 @@ func (c *core) view(h *hooks) *Client {
 // [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
 // whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
-			return c.dispatchCall(ctx, call, cmd)
-		})
+	if c.hooks == nil {
+		return c.dispatch(ctx, cmd)
 	}
-	return c.dispatch(ctx, cmd)
+	call := c.begin(cmd)
+	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchCall(ctx, &call, cmd) })
 }
 
 // Submit queues cmd and returns without waiting for the reply. If and only if it returns nil, done
 // is called exactly once with the result; do not use cmd until then. While the queue is full,
 // Submit blocks until ctx is done. A deadline of ctx also applies to the queued command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).submit(ctx, done, func(ctx context.Context, call *retry.Record, done fdengine.Completion) error {
-			return c.dispatchSubmit(ctx, call, cmd, done)
-		})
-	}
 	call := c.begin(cmd)
-	return c.dispatchSubmit(ctx, &call, cmd, done)
+	if c.hooks == nil {
+		return c.dispatchSubmit(ctx, &call, cmd, done)
+	}
+	return c.hooks.newCall(cmd).submit(ctx, &call, done, func(ctx context.Context, done fdengine.Completion) error {
+		return c.dispatchSubmit(ctx, &call, cmd, done)
+	})
 }
 
 // TrySubmit is like [Client.Submit], but returns [fdengine.ErrQueueFull] instead of blocking.
@@ -172,13 +170,10 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
 // several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	if c.hooks != nil {
-		return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, errs, func(ctx context.Context, call *retry.Record) error {
-			return c.dispatchBatch(ctx, call, cmds, errs)
-		})
-	}
 	call := c.begin(nil)
-	return c.dispatchBatch(ctx, &call, cmds, errs)
+	return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, &call, errs, func(ctx context.Context) error {
+		return c.dispatchBatch(ctx, &call, cmds, errs)
+	})
 }
 
 // Stream returns an ordered sequence of commands that stops sending after one that may not have
@@ -193,11 +188,11 @@ func (c *Client) Stream() *fdengine.Stream {
 
 // Ping sends a PING, in a cluster to any master.
 func (c *Client) Ping(ctx context.Context) error {
-	ping := func(ctx context.Context, _ *retry.Record) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
+	ping := func(ctx context.Context) error { return c.backend.primaryOf(nil).engine.Ping(ctx) }
 	if c.hooks != nil {
-		return c.hooks.newCall(Ping()).run(ctx, ping)
+		return c.hooks.newCall(Ping()).run(ctx, nil, ping)
 	}
-	return ping(ctx, nil)
+	return ping(ctx)
 }
 
 // Ready is closed once there has been a usable connection. The client dials only when it has work,
@@ -311,16 +306,11 @@ type cached struct {
 // Do implements Doer.
 func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
 	c := d.client
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
-			return c.dispatchCached(ctx, call, cmd, d.ttl)
-		})
-	}
-	if c.cacheHit(cmd) {
+	if c.hooks == nil && c.cacheHit(cmd) {
 		return nil
 	}
 	call := c.begin(cmd)
-	return c.dispatchCached(ctx, &call, cmd, d.ttl)
+	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchCached(ctx, &call, cmd, d.ttl) })
 }
 
 // Resolve updates a request that the built-in table lacks with the server's description of it. It

@@ -41,13 +41,12 @@ func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 // guardedCmd runs a Cmd or Tx in one transaction with its guard, which comes last.
 type guardedCmd struct {
 	Tx
-	inner fdengine.Command
-	spec  fdengine.Spec
-	done  fdengine.Completion // of inner
+	wrapper
+	spec fdengine.Spec
 }
 
-func newGuardedCmd(cmd fdengine.Command, guard *Cmd, done fdengine.Completion) *guardedCmd {
-	g := &guardedCmd{inner: cmd, done: done}
+func newGuardedCmd(cmd fdengine.Command, guard *Cmd) *guardedCmd {
+	g := &guardedCmd{wrapper: wrapper{inner: cmd}}
 	switch v := cmd.(type) {
 	case *Cmd:
 		g.cmds, g.spec = []*Cmd{v, guard}, v.Spec()
@@ -60,9 +59,6 @@ func newGuardedCmd(cmd fdengine.Command, guard *Cmd, done fdengine.Completion) *
 
 // Spec implements fdengine.Speccer.
 func (g *guardedCmd) Spec() fdengine.Spec { return g.spec }
-
-// Complete implements fdengine.Completion.
-func (g *guardedCmd) Complete(_ fdengine.Command, err error) { g.done.Complete(g.inner, err) }
 
 // DecodeReply implements fdengine.Command. The caller sees no trace of the guard.
 func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {

@@ -230,7 +230,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			return r.on(ctx, call, c, func(master *node) error { return master.replicas.read(ctx, call, c) })
 		}
 	}
-	sent, _ := wrapForCluster(cmd, nil)
+	sent := wrapForCluster(cmd)
 	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
 		if err := r.awaitTopology(ctx, call); errors.Is(err, fdengine.ErrUnavailable) {
 			return err

@@ -7,6 +7,66 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
+// wrapForCluster returns the command that the router submits in place of cmd.
+func wrapForCluster(cmd fdengine.Command) fdengine.Command {
+	if guard := slotGuard(cmd); guard != nil {
+		return newGuardedCmd(cmd, guard)
+	}
+	switch c, ok := cmd.(*Cmd); {
+	case !ok:
+	case c.part:
+		return divisiblePart{c}
+	case c.entry.Script:
+		if _, keyed := c.Key(); keyed {
+			m := &wrappedScript{Cmd: c, wrapper: wrapper{inner: c}, one: [1]*Cmd{c}}
+			m.tx.cmds = m.one[:]
+			return m
+		}
+	case !c.entry.Known: // a module may have to ask other masters, which it cannot between MULTI and EXEC
+		return &unknownCmd{c, wrapper{inner: c}}
+	}
+	return cmd
+}
+
+// wrapper is embedded in the types that stand in for a caller's command, so that the Gate and the
+// completion get that command.
+type wrapper struct {
+	inner fdengine.Command
+	done  fdengine.Completion // of inner
+}
+
+type wrapped interface{ unwrap() *wrapper }
+
+func (w *wrapper) unwrap() *wrapper { return w }
+
+// Complete implements fdengine.Completion.
+func (w *wrapper) Complete(_ fdengine.Command, err error) { w.done.Complete(w.inner, err) }
+
+// wrapAsync is wrapForCluster for Submit. It also returns the completion to submit.
+func wrapAsync(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
+	sent := wrapForCluster(cmd)
+	if w, ok := sent.(wrapped); ok && done != nil {
+		w.unwrap().done, done = done, w.unwrap()
+	}
+	return sent, done
+}
+
+// unwrapping shows a Gate the caller's command inside the client's own wrappers.
+func unwrapping(gate func(context.Context, fdengine.Command) error) func(context.Context, fdengine.Command) error {
+	if gate == nil {
+		return nil
+	}
+	return func(ctx context.Context, cmd fdengine.Command) error {
+		switch v := cmd.(type) {
+		case wrapped:
+			cmd = v.unwrap().inner
+		case *replicaRead, divisiblePart, *trackedRead, *locatedCmd:
+			cmd = v.(interface{ members() []*Cmd }).members()[0]
+		}
+		return gate(ctx, cmd)
+	}
+}
+
 // wrappedScript is a script that a cluster gets between MULTI and EXEC. A redirect then arrives
 // before the script runs, so it cannot be confused with an error that the script returns, after
 // which it must not run again.
@@ -16,51 +76,13 @@ import (
 // command after MULTI, including those that free memory, so the script is resent without it.
 type wrappedScript struct {
 	*Cmd
-	tx   Tx
-	one  [1]*Cmd             // of tx
-	done fdengine.Completion // of the Cmd
+	wrapper
+	tx  Tx
+	one [1]*Cmd // of tx
 
 	full bool // OOM aborted the transaction
 	bare bool // the script is sent without it
 }
-
-// wrapForCluster returns the command and completion that the router submits in place of cmd and
-// done.
-func wrapForCluster(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
-	if guard := slotGuard(cmd); guard != nil {
-		g := newGuardedCmd(cmd, guard, done)
-		if done == nil {
-			return g, nil
-		}
-		return g, g
-	}
-	c, ok := cmd.(*Cmd)
-	if ok && c.part { // never submitted, so done is nil
-		return divisiblePart{c}, nil
-	}
-	if !ok || !c.Spec().Opaque {
-		return cmd, done
-	}
-	if _, keyed := c.Key(); !keyed && c.entry.Script {
-		return cmd, done
-	}
-	if !c.entry.Script { // a module may have to ask other masters, which it cannot between MULTI and EXEC
-		f := &unknownCmd{c, done}
-		if done == nil {
-			return f, nil
-		}
-		return f, f
-	}
-	m := &wrappedScript{Cmd: c, one: [1]*Cmd{c}, done: done}
-	m.tx.cmds = m.one[:]
-	if done == nil {
-		return m, nil
-	}
-	return m, m
-}
-
-// Complete implements fdengine.Completion.
-func (m *wrappedScript) Complete(_ fdengine.Command, err error) { m.done.Complete(m.Cmd, err) }
 
 // Spec implements fdengine.Speccer.
 func (m *wrappedScript) Spec() fdengine.Spec {
@@ -151,11 +173,8 @@ func errorInside(r fdengine.Reply, err error) error {
 // server; any other refusal may come from the module after it wrote.
 type unknownCmd struct {
 	*Cmd
-	done fdengine.Completion // of the Cmd
+	wrapper
 }
-
-// Complete implements fdengine.Completion.
-func (f *unknownCmd) Complete(_ fdengine.Command, err error) { f.done.Complete(f.Cmd, err) }
 
 // Spec implements fdengine.Speccer.
 func (f *unknownCmd) Spec() fdengine.Spec {
@@ -171,30 +190,4 @@ func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 		v.Ran, v.Conn = fdengine.RanMaybe, fdengine.Keep
 	}
 	return v
-}
-
-// unwrapping shows a Gate the *Cmd inside the client's own wrappers.
-func unwrapping(gate func(context.Context, fdengine.Command) error) func(context.Context, fdengine.Command) error {
-	if gate == nil {
-		return nil
-	}
-	return func(ctx context.Context, cmd fdengine.Command) error {
-		switch v := cmd.(type) {
-		case *replicaRead:
-			cmd = v.Cmd
-		case divisiblePart:
-			cmd = v.Cmd
-		case *wrappedScript:
-			cmd = v.Cmd
-		case *unknownCmd:
-			cmd = v.Cmd
-		case *trackedRead:
-			cmd = v.Cmd
-		case *locatedCmd:
-			cmd = v.Cmd
-		case *guardedCmd:
-			cmd = v.inner
-		}
-		return gate(ctx, cmd)
-	}
 }

@@ -61,13 +61,8 @@ type Conn struct {
 // connection is cut. On a lost one errors match ErrSessionLost, and for a Tx ErrTxAborted too.
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).on(c).run(ctx, func(ctx context.Context, call *retry.Record) error {
-			return c.do(ctx, call, cmd)
-		})
-	}
 	call := c.client().begin(cmd)
-	return c.do(ctx, &call, cmd)
+	return c.hooks.newCall(cmd).on(c).run(ctx, &call, func(ctx context.Context) error { return c.do(ctx, &call, cmd) })
 }
 
 // lent reports whether c holds a loan.
@@ -289,7 +284,7 @@ func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...str
 		return c.watch(ctx, fn, keys)
 	}
 	cmd := putAll(Build("WATCH"), keys)
-	return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, _ *retry.Record) error {
+	return c.hooks.newCall(cmd).run(ctx, nil, func(ctx context.Context) error {
 		var rewritten []string
 		for key := range cmd.Keys() {
 			rewritten = append(rewritten, string(key))

@@ -11,13 +11,10 @@ import (
 // doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
 // blocks, changes the connection's state or selects its shard runs alone.
 func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	if c.hooks != nil {
-		return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, errs, func(ctx context.Context, call *retry.Record) error {
-			return c.sendBatch(ctx, call, cmds, errs)
-		})
-	}
 	call := c.client().begin(nil)
-	return c.sendBatch(ctx, &call, cmds, errs)
+	return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, &call, errs, func(ctx context.Context) error {
+		return c.sendBatch(ctx, &call, cmds, errs)
+	})
 }
 
 func (c *Conn) sendBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {

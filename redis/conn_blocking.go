@@ -8,7 +8,6 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // unblock makes the server answer the command that blocks conn, and reports whether it did; if not,
@@ -55,11 +54,6 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 // denied or unanswered, or the server has changed, the connection is cut and the fate is
 // MaybeExecuted.
 func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
-	if c.hooks != nil {
-		return c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
-			return c.dispatchBlocking(ctx, call, cmd)
-		})
-	}
 	call := c.begin(cmd)
-	return c.dispatchBlocking(ctx, &call, cmd)
+	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchBlocking(ctx, &call, cmd) })
 }

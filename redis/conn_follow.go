@@ -94,10 +94,8 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 // run is attempt without the classification of its error.
 func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) (err error) {
 	cmd := f.cmd
-	if script, ok := cmd.(*Cmd); ok && !f.watch && script.entry.Script && conn.node.owner != nil {
-		cmd, _ = wrapForCluster(script, nil) // distinguishes a redirect from the script's own error
-	} else if conn.lender != nil && slotGuard(cmd) != nil {
-		cmd, _ = wrapForCluster(cmd, nil)
+	if c, ok := cmd.(*Cmd); ok && c.described().Script && conn.node.owner != nil || conn.lender != nil && slotGuard(cmd) != nil {
+		cmd = wrapForCluster(cmd)
 	}
 	err = errNoReturn // a callback may end the goroutine
 	defer func() {

@@ -164,12 +164,9 @@ func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 // the wait timed out or failed. Any other error is that of the write, as from Do, and nothing was
 // waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
 func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
-	if c.hooks == nil {
-		call := c.begin(cmd)
-		return c.doAndWait(ctx, &call, cmd, o)
-	}
-	err = c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) (err error) {
-		acks, err = c.doAndWait(ctx, call, cmd, o)
+	call := c.begin(cmd)
+	err = c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) (err error) {
+		acks, err = c.doAndWait(ctx, &call, cmd, o)
 		return err
 	})
 	return acks, err

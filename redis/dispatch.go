@@ -171,7 +171,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	sent, completion := wrapForCluster(cmd, done)
+	sent, completion := wrapAsync(cmd, done)
 	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, sent, completion) })
 }
 
@@ -183,7 +183,7 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 		return c.node.engine.TrySubmit(cmd, done)
 	}
 	call := c.begin(nil) // it never waits, so it needs no limits
-	sent, completion := wrapForCluster(cmd, done)
+	sent, completion := wrapAsync(cmd, done)
 	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(sent, completion) })
 }
 

@@ -45,7 +45,7 @@ func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T)
 // RediSearch and RedisTimeSeries ask the other masters meanwhile, and refuse that inside MULTI: "Cannot perform
 // `FT.SEARCH`: Cannot block".
 func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
-	sent, _ := wrapForCluster(NewCmd("FT.SEARCH", "index", "*"), nil)
+	sent := wrapForCluster(NewCmd("FT.SEARCH", "index", "*"))
 	request, err := sent.AppendRequest(nil)
 	require.NoError(t, err)
 	require.NotContains(t, string(request), "MULTI")

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // Interceptor observes, rewrites or refuses the calls of a client; see [Client.WithInterceptors]. A
@@ -54,15 +53,14 @@ type Call struct {
 	Start time.Time
 
 	hooks     *hooks
-	record    retry.Record // of the call below the interceptors
-	conn      *Conn        // set for a call on a dedicated connection
-	tx        *Tx          // set if the call is a transaction
-	size      int          // CallInfo.BatchSize
-	key       []byte       // the first key after rewriting; nil if there is none
-	opaque    bool         // the command has a custom type
-	async     bool         // the caller may reuse its arguments before the call ends
-	noWait    bool         // the call must not block
-	keysFinal bool         // Key has been applied already
+	conn      *Conn  // set for a call on a dedicated connection
+	tx        *Tx    // set if the call is a transaction
+	size      int    // CallInfo.BatchSize
+	key       []byte // the first key after rewriting; nil if there is none
+	opaque    bool   // the command has a custom type
+	async     bool   // the caller may reuse its arguments before the call ends
+	noWait    bool   // the call must not block
+	keysFinal bool   // Key has been applied already
 	entered   []layer
 }
 
@@ -164,14 +162,17 @@ func (h *hooks) rewriteKey(key string) string {
 func (c *Cmd) members() []*Cmd { return []*Cmd{c} }
 func (t *Tx) members() []*Cmd  { return t.cmds }
 
-// newCall describes one command or transaction.
+// newCall describes one command or transaction. It returns nil if h is nil.
 func (h *hooks) newCall(cmd fdengine.Command) *Call {
+	if h == nil {
+		return nil
+	}
 	if tx, ok := cmd.(*Tx); ok {
 		call := h.newBatch("MULTI", tx.cmds)
-		call.tx, call.record = tx, h.core.begin(tx)
+		call.tx = tx
 		return call
 	}
-	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, record: h.core.begin(cmd), opaque: true}
+	call := &Call{Name: fdengine.NameOf(cmd), hooks: h, opaque: true}
 	if m, ok := cmd.(interface{ members() []*Cmd }); ok {
 		call.Cmds, call.opaque = withoutNil(m.members()), false
 	}
@@ -181,9 +182,12 @@ func (h *hooks) newCall(cmd fdengine.Command) *Call {
 	return call
 }
 
-// newBatch describes a pipeline or transaction. kind is the start of its name.
+// newBatch is newCall for a pipeline or transaction. kind is the start of its name.
 func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
-	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h, record: h.core.begin(nil)}
+	if h == nil {
+		return nil
+	}
+	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h}
 	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
 	switch cmds = call.Cmds; len(cmds) {
 	case 0:
@@ -204,6 +208,8 @@ func withoutNil(cmds []*Cmd) []*Cmd {
 
 // on records that the call runs on conn.
 func (call *Call) on(conn *Conn) *Call {
-	call.conn = conn
+	if call != nil {
+		call.conn = conn
+	}
 	return call
 }

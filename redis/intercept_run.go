@@ -27,24 +27,28 @@ type savedCmd struct {
 	entry *command.Entry
 }
 
-// run passes a synchronous call through the interceptors. send must not call methods of Client.
-func (call *Call) run(ctx context.Context, send func(context.Context, *retry.Record) error) error {
-	ctx, err := call.begin(ctx)
+// run passes a synchronous call through the interceptors, unless call is nil. send must not call
+// methods of Client. r is as for begin.
+func (call *Call) run(ctx context.Context, r *retry.Record, send func(context.Context) error) error {
+	if call == nil {
+		return send(ctx)
+	}
+	ctx, err := call.begin(ctx, r)
 	if err != nil {
 		return err
 	}
 	err = errPanicked
 	defer func() { call.end(err) }()
-	err = send(ctx, &call.record)
+	err = send(ctx)
 	return err
 }
 
 // runBatch is run for a pipeline. If the call is refused, it fills errs with that error.
-func (call *Call) runBatch(ctx context.Context, errs []error, send func(context.Context, *retry.Record) error) error {
+func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, send func(context.Context) error) error {
 	sent := false
-	err := call.run(ctx, func(ctx context.Context, r *retry.Record) error {
+	err := call.run(ctx, r, func(ctx context.Context) error {
 		sent = true
-		return send(ctx, r)
+		return send(ctx)
 	})
 	if !sent {
 		return failAll(errs, err)
@@ -53,9 +57,9 @@ func (call *Call) runBatch(ctx context.Context, errs []error, send func(context.
 }
 
 // submit is run for an asynchronous call, which ends just before done runs.
-func (call *Call) submit(ctx context.Context, done fdengine.Completion, send func(context.Context, *retry.Record, fdengine.Completion) error) error {
+func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
 	call.async = true
-	ctx, err := call.begin(ctx)
+	ctx, err := call.begin(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -68,16 +72,14 @@ func (call *Call) submit(ctx context.Context, done fdengine.Completion, send fun
 			call.end(err)
 		}
 	}()
-	err = send(ctx, &call.record, done)
+	err = send(ctx, done)
 	return err
 }
 
 // trySubmit is submit for a call that has no context and must not block.
 func (call *Call) trySubmit(done fdengine.Completion, send func(fdengine.Completion) error) error {
 	call.noWait = true
-	return call.submit(context.Background(), done, func(_ context.Context, _ *retry.Record, done fdengine.Completion) error {
-		return send(done)
-	})
+	return call.submit(context.Background(), nil, done, func(_ context.Context, done fdengine.Completion) error { return send(done) })
 }
 
 type interceptedCompletion struct {
@@ -92,8 +94,9 @@ func (c interceptedCompletion) Complete(cmd fdengine.Command, err error) {
 }
 
 // begin runs Before and Key of each interceptor. If it succeeds, the caller must call end once.
-// Otherwise, also after a panic, the call has ended.
-func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
+// Otherwise, also after a panic, the call has ended. r is the record of the call, which may be nil if
+// it never waits for the description of a command.
+func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context, err error) {
 	err = errPanicked
 	defer func() {
 		if err != nil {
@@ -109,7 +112,7 @@ func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
 	var unresolved error // it fails the call, but only after each interceptor has seen it
 	for i, in := range chain {
 		if i == firstOfUser { // inside the tracer's span
-			unresolved = call.prepare(ctx)
+			unresolved = call.prepare(ctx, r)
 		}
 		if in.Before != nil {
 			next, err := in.Before(ctx, call)
@@ -131,8 +134,8 @@ func (call *Call) begin(ctx context.Context) (_ context.Context, err error) {
 }
 
 // prepare makes the commands safe for the user's interceptors to read, and locates their keys.
-func (call *Call) prepare(ctx context.Context) error {
-	err := call.resolve(ctx)
+func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
+	err := call.resolve(ctx, r)
 	for _, cmd := range call.Cmds {
 		if cmd.typed() {
 			cmd.call.direct = keepFrame // After may read the reply
@@ -148,24 +151,27 @@ func (call *Call) prepare(ctx context.Context) error {
 
 // resolve looks up the unknown commands. Without a Key function it waits only where the call would
 // wait without interceptors. With one it has to wait, but not beyond any timeout of the call.
-func (call *Call) resolve(ctx context.Context) error {
+func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	if !slices.ContainsFunc(call.Cmds, unknown) {
 		return nil
 	}
-	c, wait, shortest := call.hooks.core, !call.noWait, call.record.Timeout
-	if !slices.ContainsFunc(call.hooks.chain, func(in Interceptor) bool { return in.Key != nil }) {
-		if wait = wait && !call.async; len(call.Cmds) > 1 || call.tx != nil {
-			return c.resolveAll(ctx, &call.record, call.Cmds, wait)
-		}
+	c := call.hooks.core
+	if call.noWait || r == nil {
+		return c.resolveAll(ctx, nil, call.Cmds, false)
 	}
+	rewrites := slices.ContainsFunc(call.hooks.chain, func(in Interceptor) bool { return in.Key != nil })
+	if !rewrites && (call.async || len(call.Cmds) > 1 || call.tx != nil) {
+		return c.resolveAll(ctx, r, call.Cmds, !call.async)
+	}
+	shortest := r.Timeout
 	for _, cmd := range call.Cmds {
 		if call.tx == nil && cmd.timeout > 0 && (shortest == 0 || cmd.timeout < shortest) {
 			shortest = cmd.timeout
 		}
 	}
 	for _, cmd := range call.Cmds {
-		lookup := call.record.For(fdengine.Spec{Timeout: shortest, FailFast: cmd.fast || call.record.FailFast})
-		if err := c.resolveCmd(ctx, &lookup, cmd, wait); err != nil {
+		lookup := r.For(fdengine.Spec{Timeout: shortest, FailFast: cmd.fast || r.FailFast})
+		if err := c.resolveCmd(ctx, &lookup, cmd, true); err != nil {
 			return err
 		}
 	}

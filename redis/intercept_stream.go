@@ -26,7 +26,8 @@ func (h *hooks) stream() *fdengine.Stream {
 	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
 		call := h.newCall(cmd)
 		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
-		ctx, err := call.begin(ctx)
+		record := h.core.begin(cmd)
+		ctx, err := call.begin(ctx, &record)
 		if err != nil {
 			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
 				err = e.Cause // the Stream adds the fate

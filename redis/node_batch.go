@@ -68,11 +68,11 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 	b.node, b.routed, b.cmds = n, r, cmds
 	b.Source, b.Engine, b.Sharded, b.Records = b, n.engine, n.owner != nil, records
 	for _, cmd := range cmds {
-		var one fdengine.Command = cmd
 		if r != nil {
-			one, _ = wrapForCluster(cmd, nil)
+			b.Add(wrapForCluster(cmd))
+		} else {
+			b.Add(cmd)
 		}
-		b.Add(one)
 	}
 	for _, i := range exposedReads(cmds) {
 		b.NoReplay(i)

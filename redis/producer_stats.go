@@ -165,7 +165,7 @@ func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Con
 		}
 	}
 	call := &Call{Name: name, hooks: s.hooks.traced, size: jobs, key: s.key}
-	catch(func() { ctx, _ = call.begin(ctx) }) // a tracer refuses nothing
+	catch(func() { ctx, _ = call.begin(ctx, nil) }) // a tracer refuses nothing
 	return ctx, func(err error) { catch(func() { call.end(err) }) }
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // SubscribeOptions select the initial topics of a Subscription, and its policy for a slow receiver.
@@ -78,7 +77,7 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscr
 	}
 	call := c.hooks.newBatch("", o.cmds())
 	call.Name, call.size = o.command(), 0
-	err = call.run(ctx, func(ctx context.Context, _ *retry.Record) (err error) {
+	err = call.run(ctx, nil, func(ctx context.Context) (err error) {
 		if s, err = c.subscribe(ctx, o); err == nil {
 			s.hooks = c.hooks.untraced
 		}
@@ -147,9 +146,7 @@ func (s *Subscription) ask(ctx context.Context, verb, form string, names []strin
 	if verb != "ping" {
 		putAll(cmd, names)
 	}
-	return s.hooks.newCall(cmd).run(ctx, func(ctx context.Context, _ *retry.Record) error {
-		return s.topics.Ask(ctx, verb, form, names)
-	})
+	return s.hooks.newCall(cmd).run(ctx, nil, func(ctx context.Context) error { return s.topics.Ask(ctx, verb, form, names) })
 }
 
 // Subscribe adds channels and returns when they are confirmed. After an error it has added none.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // opScriptArgs starts a call without a name, which only encodes arguments.
@@ -106,13 +105,9 @@ func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args 
 // evalScript runs s as one call, and returns the command with its reply.
 func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, keys []string, addArgs func(*Cmd) *Cmd) (*Cmd, error) {
 	cmd := addArgs(s.EvalSha(keys))
-	if o.apply(cmd); c.hooks != nil {
-		return cmd, c.hooks.newCall(cmd).run(ctx, func(ctx context.Context, call *retry.Record) error {
-			return c.dispatchScript(ctx, call, s, cmd)
-		})
-	}
+	o.apply(cmd)
 	call := c.begin(cmd)
-	return cmd, c.dispatchScript(ctx, &call, s, cmd)
+	return cmd, c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchScript(ctx, &call, s, cmd) })
 }
 
 // FunctionListQuery holds the options of FunctionList.
