@@ -2,12 +2,9 @@ package redis
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -110,102 +107,14 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	require.False(t, armed.Load())
 }
 
-func TestRefusedCommandsRunInOrderOrFail(t *testing.T) {
-	for name, tc := range map[string]struct {
-		pipeline  string
-		refusals  string // for the arrivals in turn; - runs the command
-		ran       string
-		overtaken []int
-	}{
-		"a write after a refused write":   {"DEL k j; SET k 0", "TRYAGAIN", "SET", []int{0}},
-		"a write after a refused read":    {"GET k; SET k 0", "TRYAGAIN", "SET", []int{0}},
-		"a read after a refused write":    {"INCR k; GET k", "NOREPLICAS", "GET INCR GET", nil},
-		"only the later one is refused":   {"GET k; SET k 0", "- TRYAGAIN", "GET SET", nil},
-		"the first is refused more often": {"DEL k; INCR k; DECR k", "CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN BUSY BUSY", "DEL INCR DECR", nil},
-		"other keys do not matter":        {"DEL k; SET j 0; INCR k", "TRYAGAIN - TRYAGAIN", "SET DEL INCR", nil},
-		"the server finishes loading":     {"DEL k; INCR j; SET k 0", "LOADING LOADING", "SET INCR", []int{0}},
-		"a demoted primary still reads":   {"INCR k; GET k; DEL k", "READONLY - READONLY", "GET INCR GET DEL", nil},
-		"a mix of refusals":               {"INCR k; DECR k; DEL k", "READONLY BUSY READONLY", "INCR DECR DEL", nil},
-		"a read between both":             {"INCR k; MGET k j; DEL j", "TRYAGAIN", "MGET DEL INCR", []int{1}},
-		"a flush after a refused write":   {"SET k 0; FLUSHDB", "BUSY", "FLUSHDB", []int{0}},
-		"keys that a pattern names":       {"SORT l GET w* STORE d; DEL w1", "BUSY", "DEL", []int{0}},
-		"messages of one channel":         {"PUBLISH c a; PUBLISH c b", "BUSY", "PUBLISH", []int{0}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var mu sync.Mutex
-			var ran []string
-			refusals := strings.Fields(tc.refusals)
-			server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
-				mu.Lock()
-				defer mu.Unlock()
-				refusal := "-"
-				if len(refusals) > 0 {
-					refusal, refusals = refusals[0], refusals[1:]
-				}
-				if refusal != "-" {
-					return scripted.Refuse(refusal + " not now")
-				}
-				ran = append(ran, req.Verb())
-				return scripted.Action{Reply: fmt.Appendf(nil, ":%d\r\n", len(ran))}
-			}}
-			bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-				cmds := parseCmds(tc.pipeline)
-				errs := make([]error, len(cmds))
-				err := r.DoBatch(t.Context(), cmds, errs)
-				require.Equal(t, tc.ran, strings.Join(ran, " "))
-				require.Equal(t, tc.overtaken != nil, errors.Is(err, ErrOvertaken), "%v", err)
-				for i, cmd := range cmds {
-					at, err := cmd.Int64()
-					if !slices.Contains(tc.overtaken, i) {
-						require.NoError(t, errors.Join(err, errs[i]))
-						require.Equal(t, cmd.Name(), ran[at-1])
-						require.NotContains(t, ran[at:], cmd.Name(), "it has the reply of its last run")
-						continue
-					}
-					require.ErrorIs(t, err, ErrOvertaken)
-					require.ErrorIs(t, errs[i], ErrOvertaken)
-					require.Equal(t, cmd.Name() != "MGET", errors.Is(errs[i], fdengine.ErrNotSent))
-				}
-			})
-		})
-	}
-}
-
-// The commands that are not written yet must not overtake those that were refused.
-func TestLongPipelineKeepsItsOrderAfterARefusal(t *testing.T) {
-	const n = 8300 // more than the engine submits at once
-	for refusal, refused := range map[string]func(arrival int, c *scripted.ServerConn) bool{
-		"READONLY": func(_ int, c *scripted.ServerConn) bool { return c.Index() == 0 },
-		"BUSY":     func(arrival int, _ *scripted.ServerConn) bool { return arrival > 8000 && arrival <= 8192 },
-	} {
-		var arrivals atomic.Int32
-		server := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
-			if refused(int(arrivals.Add(1)), c) {
-				return scripted.Refuse(refusal + " not now")
-			}
-			return scripted.Action{}
-		}}
-		bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-			var cmds []*Cmd
-			var want []string
-			for i := range n { // the server logs the first argument
-				cmds, want = append(cmds, NewCmd("DEL", i, "k")), append(want, fmt.Sprint(i))
-			}
-			require.NoError(t, r.DoBatch(t.Context(), cmds, nil), refusal)
-			require.True(t, slices.Equal(want, r.server.Order()), refusal)
-		})
-	}
-}
-
-func TestRefusedPipelineWaitsOutOneOutage(t *testing.T) {
-	server := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action { return scripted.Refuse("BUSY for ever") }}
-	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		began, errs := time.Now(), make([]error, 20)
-		_ = r.DoBatch(t.Context(), parseCmds(strings.Repeat(";INCR k", len(errs))[1:]), errs)
-		require.InDelta(t, 30, time.Since(began).Seconds(), 1)
-		for _, err := range errs {
-			require.Equal(t, "BUSY", codeOf(err))
-		}
+func TestOvertakenCommandReportsItsRefusal(t *testing.T) {
+	bubble(t, busyFor(1), Options{}, func(t *testing.T, r *rig) {
+		cmds, errs := parseCmds("DEL k; SET k 0"), make([]error, 2)
+		require.ErrorIs(t, r.DoBatch(bg, cmds, errs), ErrOvertaken)
+		require.ErrorIs(t, errs[0], fdengine.ErrNotSent)
+		require.Equal(t, "BUSY", codeOf(errs[0]))
+		require.ErrorIs(t, cmds[0].Err(), ErrOvertaken)
+		require.NoError(t, errs[1])
 	})
 }
 

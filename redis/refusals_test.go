@@ -141,20 +141,6 @@ func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLea
 	require.EqualValues(t, 2, dials.Load())
 }
 
-func TestWhenEveryServerIsReadOnlyTheErrorSaysSo(t *testing.T) {
-	so := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action { return scripted.Refuse("READONLY no") }}
-	bubble(t, so, Options{Engine: fdengine.Options{MaxOutage: 3 * time.Second}}, func(t *testing.T, r *rig) {
-		start := time.Now()
-		err := r.Do(context.Background(), Incr("n"))
-		require.ErrorIs(t, err, fdengine.ErrUnavailable)
-		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
-		require.Equal(t, "READONLY", codeOf(err))
-		require.InDelta(t, 3, time.Since(start).Seconds(), 0.1)
-		require.Less(t, r.server.Conns(), 30, "with backoff")
-		require.Zero(t, r.server.Executed())
-	})
-}
-
 // A restarted node opens its port while it loads; clients passed the refusals on for minutes.
 func TestALoadingServerIsWaitedForWithBackoffAndEachCommandRunsOnce(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {

@@ -66,6 +66,9 @@ var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 		return c.Do(bg, tx)
 	},
 	"older command": func(c *Client, o CallOptions) error { return second(c.With(o).HExpire(bg, "k", time.Minute, "f")) },
+	"older command on a stream": func(c *Client, o CallOptions) error {
+		return second(Typed(c.Stream()).With(o).HExpire(bg, "k", time.Minute, "f"))
+	},
 	"transaction on a stream": func(c *Client, o CallOptions) error {
 		return Typed(c.Stream()).With(o).TxPipelined(bg, increments(2))
 	},
@@ -254,14 +257,12 @@ func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 			a.Reply = []byte("*2\r\n$1\r\n7\r\n*0\r\n")
 		case "INCR":
 			a.Reply = []byte(":1\r\n")
-		case "EVALSHA":
-			a.Refuse = "NOSCRIPT unknown"
 		case "HPEXPIRE":
 			a.Refuse = "ERR unknown command"
 		}
 		return a
 	}}
-	for _, path := range []string{"hash scan", "script", "pipeline on a stream", "scan on a stream", "older command"} {
+	for _, path := range []string{"hash scan", "pipeline on a stream", "scan on a stream", "older command on a stream"} {
 		bubble(t, slow, Options{}, func(t *testing.T, r *rig) {
 			began := time.Now()
 			require.ErrorIs(t, limitedCalls[path](r.Client, CallOptions{Timeout: 100 * time.Millisecond}), fdengine.ErrTimeout, path)

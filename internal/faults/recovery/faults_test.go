@@ -95,6 +95,8 @@ var columns = []column{
 	{name: "cuts after replies for ever", faults: []fault{always(fault{kind: cutAfterReply})}},
 	{name: "resharding for ever", faults: []fault{always(fault{kind: reshard})}},
 
+	{name: "NOSCRIPT for ever", faults: []fault{always(refuse("NOSCRIPT"))}},
+	{name: "OOM for ever", faults: []fault{always(refuse("OOM"))}},
 	{name: "TRYAGAIN for ever", faults: []fault{always(refuse("TRYAGAIN"))}},
 	{name: "READONLY for ever", faults: []fault{always(refuse("READONLY"))}},
 	{name: "cut, TRYAGAIN for ever", faults: []fault{cut, always(refuse("TRYAGAIN"))}},
@@ -109,7 +111,12 @@ var columns = []column{
 	{name: "slow OOM, timeout", faults: []fault{slowly("OOM"), mute}, timeout: true},
 	{name: "slow NOSCRIPT, timeout", faults: []fault{slowly("NOSCRIPT"), mute}, timeout: true},
 	{name: "slow unknown command, timeout", faults: []fault{slowly("ERR"), mute}, timeout: true},
+	{name: "NOSCRIPT at the deadline", faults: []fault{{code: "NOSCRIPT", delay: limit}}, timeout: true},
+	{name: "unknown command at the deadline", faults: []fault{{code: "ERR", delay: limit}}, timeout: true},
 }
+
+// endsAtDeadline reports whether the first reply arrives just as the timeout passes.
+func (c *column) endsAtDeadline() bool { return len(c.faults) > 0 && c.faults[0].delay == limit }
 
 func (c *column) redirects() bool {
 	return slices.ContainsFunc(c.faults, func(f fault) bool { return f.code == "MOVED" || f.code == "ASK" })

@@ -157,8 +157,10 @@ func (m *model) refused(f fault) bool {
 		return m.fail(fdengine.Answered, nil, f.code)
 	case f.code == "NOSCRIPT" && m.is(deduplicated): // exception: only known errors prove that a batch had no effect
 		return m.fail(fdengine.MaybeExecuted, nil, f.code)
+	case !transient && !m.otherForm(f.code):
+		return m.fail(fdengine.Answered, nil, f.code)
 	case !transient:
-		return m.otherForm(f.code) || m.fail(fdengine.Answered, nil, f.code)
+		return f.delay < limit || m.interrupted(fdengine.NotSent)
 	case m.is(ordered | lent):
 		return m.fail(fdengine.Answered, nil, f.code)
 	case m.is(dedicated) && !m.is(virtual) && !m.cluster:

@@ -52,6 +52,7 @@ func applies(p *path, c *column, cluster bool) bool {
 	case !cluster && p.is(clusterOnly), c.redirects() && (!cluster || p.is(keyless)):
 	case (c.timeout || c.failFast) && p.is(noCallOptions), c.cancel && p.is(async|virtual):
 	case c.outage && p.is(lent) && !cluster && (c.timeout || c.failFast): // Lend dials, and has no options
+	case c.endsAtDeadline() && !p.is(byDigest|hasOlder|cached): // only these have a second form to withhold
 	default:
 		return true
 	}
@@ -138,6 +139,8 @@ func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error 
 		check(matches(pattern, d.sends[i]), "send %d is %.80q, want %.80q", i, strings.Join(d.sends[i], "|"), pattern)
 	}
 	check(d.detours <= len(c.faults) || p.is(watch), "%d sends went to a node that had redirected the command", d.detours)
+	rejected := x.client.Stats().Engine.Rejected
+	check(rejected == 0 || !c.endsAtDeadline(), "%d commands were submitted after the deadline", rejected)
 	check(want.atLeast <= took && took <= want.atMost, "it took %v, want %v to %v", took, want.atLeast, want.atMost)
 	if intercepted && !p.is(virtual) && !(p.is(lent) && c.outage && !cluster) { // Lend is not a call
 		check(before.Load() == 1 && after.Load() == 1, "Before ran %d times and After %d", before.Load(), after.Load())
