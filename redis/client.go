@@ -195,8 +195,8 @@ func (c *Client) Ping(ctx context.Context) error {
 	return ping(ctx)
 }
 
-// Ready is closed once there has been a usable connection. The client dials only when it has work,
-// such as a Ping.
+// Ready returns a channel that is closed once the client has had a usable connection. The client dials
+// only when it has a command to send, such as a Ping.
 func (c *Client) Ready() <-chan struct{} { return c.backend.primaryOf(nil).engine.Ready() }
 
 // Engine returns the underlying engine; closing it closes the client. It is nil for a cluster,
@@ -220,8 +220,8 @@ func (c *Client) Masters() []*Client {
 	return masters
 }
 
-// MasterOf returns the one of Masters that owns key in the current slot map, or for a nil key any
-// that answers. Interceptors rewrite key first, with a background context.
+// MasterOf returns the element of Masters that owns key in the current slot map, or for a nil key any
+// responsive one. Interceptors rewrite key first, with a background context.
 func (c *Client) MasterOf(key []byte) *Client {
 	if key != nil && c.hooks != nil {
 		key = []byte(c.hooks.rewriteKey(string(key)))
@@ -260,16 +260,16 @@ func (c *Client) RefreshTopology() {
 	c.backend.refresh()
 }
 
-// Stats returns a snapshot; its parts are taken one after the other. That of a cluster is the sum over
-// its masters.
+// Stats returns a snapshot, whose parts are not taken atomically. In a cluster it is the sum over all
+// masters.
 func (c *Client) Stats() Stats {
 	return c.backend.stats()
 }
 
-// Shutdown ends the subscriptions, takes no more commands, waits until those accepted have settled,
-// or ctx ends and the rest is failed, and reports how they ended. A command that blocks on the
-// server is waited for like any other. Producers with unfinished jobs are shut down first. It may be
-// called again and by several goroutines.
+// Shutdown closes the subscriptions, rejects new commands and waits for the accepted ones, including
+// those that block on the server. If ctx is done first, it fails the rest. The report counts their
+// fates. Producers with unfinished jobs are shut down first. Shutdown may be called repeatedly and
+// concurrently.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	return c.shutdown(ctx)
 }
@@ -280,7 +280,8 @@ func (c *Client) Close() error {
 	return c.close()
 }
 
-// Done is closed when the client has ended and its goroutines and connections are gone.
+// Done returns a channel that is closed when the client is closed and its goroutines and connections
+// are gone.
 func (c *Client) Done() <-chan struct{} { return c.done }
 
 // Cached returns a Doer that answers reads of one key, such as GET or HGETALL, from the memory of

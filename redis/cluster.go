@@ -22,8 +22,8 @@ type router struct {
 	refresher *cluster.Refresher
 	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last answer of each seed; the keys are fixed
 	shards    atomic.Pointer[shards]                       // written by the refresher's goroutine alone
-	closing   atomic.Bool                                  // nothing new is taken
-	stopped   chan struct{}                                // closed when all clients have ended
+	closing   atomic.Bool                                  // new calls are rejected
+	stopped   chan struct{}                                // closed when all nodes are done
 
 	targets struct { // locked before mu, and while shards is replaced
 		sync.Mutex
@@ -31,11 +31,11 @@ type router struct {
 	}
 	mu struct {
 		sync.Mutex
-		open    map[*node]struct{} // also those of shards that are gone, until they have ended
-		retired Stats              // the counters of clients that have ended
-		closed  bool               // no more are made
+		open    map[*node]struct{} // includes those of shards that have left, until they are done
+		retired Stats              // the counters of the nodes that are done
+		closed  bool               // no further node is started
 	}
-	ended sync.WaitGroup // clients
+	ended sync.WaitGroup // waits for the nodes
 }
 
 // hookOf marks the ctx of each Options.OnConnect in a cluster.
@@ -48,9 +48,9 @@ func (r *router) dialing(ctx context.Context) bool { return r != nil && ctx.Valu
 // shards is a slot map with the node of each shard. It is immutable.
 type shards struct {
 	cluster.Topology
-	nodes    []*node // of each shard, in the order of the Topology; before there is one, one client for all
+	nodes    []*node // by shard of the Topology; a single node until there is a slot map
 	byAddr   map[string]*node
-	fallback int // the shard for commands that have none yet; its master redirects them
+	fallback int // the shard for commands without a known owner; its master redirects them
 }
 
 func newRouter(o Options) *router {
@@ -187,7 +187,7 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 		case before >= 0:
 			c = was.nodes[before]
 		case i == s.fallback && len(old.Shards()) == 0:
-			c = was.nodes[0] // the one for all, before there were shards
+			c = was.nodes[0] // the single node from before the first slot map
 		case c != nil:
 			delete(r.targets.byAddr, s.master(i))
 		default:
@@ -205,7 +205,7 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 	return s, maps.Clone(r.targets.byAddr)
 }
 
-// each calls f concurrently for all nodes that have not ended, and waits for the calls.
+// each calls f concurrently for all nodes that are not done, and waits for the calls.
 func (r *router) each(f func(c *node)) {
 	r.mu.Lock()
 	open := slices.Collect(maps.Keys(r.mu.open))
@@ -243,7 +243,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	}
 	r.each(func(c *node) {
 		c.leases.Close()
-		_, cut := c.engine.Shutdown(ctx) // which reports what has ended since now only
+		_, cut := c.engine.Shutdown(ctx) // its own report misses the commands drained above
 		one := c.reportSince(before[c])
 		cut = errors.Join(cut, c.leases.Drain(ctx, &one))
 		mu.Lock()

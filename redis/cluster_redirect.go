@@ -36,7 +36,7 @@ func (r *router) nodeAt(announced string) *node {
 	return c
 }
 
-// target is masterAt, and also reports whether the node is in the slot map or has answered. Queued
+// target is nodeAt, and also reports whether the node is in the slot map or has answered. Queued
 // commands are not handed to any other: a script can make up a redirect.
 func (r *router) target(announced string) (_ *node, exists bool) {
 	addr := cluster.Announced(announced, "", r.options.Map)

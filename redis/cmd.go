@@ -17,28 +17,27 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// Cmd is one command and the place for its reply. Build it, give it to a Client, Stream or Tx, and
-// read the reply when the call has returned or the completion runs. Afterwards Reset makes it fit
-// for another command with its memory. From submit to completion it belongs to the engine; it must
-// not be copied.
+// Cmd holds one command and its reply. Build it, pass it to a Client, Stream or Tx, and read the reply
+// when the call has returned or the completion runs. Reset then reuses its memory for another command.
+// The engine owns it from submission to completion. It must not be copied.
 //
-// Arguments are encoded as they are added; bytes of 16 KiB and more are kept instead and must not
-// change until the call that submits the command returns. Afterwards they are not read any more.
+// Arguments are encoded as they are added. A []byte of 16 KiB or more is kept by reference instead, and
+// must not change until the call that submits the command returns. It is not read after that.
 type Cmd struct {
-	// These are two cache lines of 64 bytes, and no more, since programs make a Cmd for each command. The
-	// answer, which goes back and forth between the submitter's CPU and the reader's, is a third one.
+	// Programs make a Cmd for each command, so it is limited to two cache lines of 64 bytes. The answer
+	// moves between the CPUs of the submitter and the reader, and has a cache line of its own.
 	args   command.Args
 	class  carry.Class
 	chosen bool // class was set by WithClass
 	looked bool // entry is valid
 	fast   bool // FailFast was called
 	split  bool // a cluster may split it by slot
-	part   bool // it is several keys of a split command
+	part   bool // it is a part of a split command, and has several keys
 	budget int16
 
 	// The reader needs only these and args.Extra, so they share the first cache line.
-	*answer              // nil: there was none yet
-	cached  *cache.Reply // what Client.Cached has given in place of an answer; else nil
+	*answer              // nil until the first submission
+	cached  *cache.Reply // the reply from the client-side cache, which replaces the answer; else nil
 
 	entry   *command.Entry // valid after look
 	timeout time.Duration
@@ -48,8 +47,8 @@ type Cmd struct {
 // answer is the reply of a command.
 type answer struct {
 	reply    []byte     // the whole frame
-	err      error      // what stands in the way of reading the reply: a *ServerError, or a Tx's failure
-	call     *typedCall // that owns the command; nil: the user does
+	err      error      // returned instead of the reply: a *ServerError, or the failure of a Tx
+	call     *typedCall // the typed call that owns the command; nil if the user does
 	answered bool
 	copied   bool // the reply of a typed call is in its decoder instead
 	small    [14]byte
@@ -58,13 +57,13 @@ type answer struct {
 // maxKept is the largest reply buffer that Reset keeps, in bytes.
 const maxKept = 64 << 10
 
-// NewCmd makes any command: its name and arguments, of the types that Args takes.
+// NewCmd makes a command from its name and arguments, of the types that Args accepts.
 func NewCmd(args ...any) *Cmd { return new(Cmd).Args(args...) }
 
 // Build starts a command by its name; the Arg methods add to it without boxing their values.
 func Build(name string) *Cmd { return new(Cmd).Arg(name) }
 
-// Reset forgets command, settings and reply, and starts a command by its name, as Build does.
+// Reset clears the arguments, settings and reply, and starts a new command as Build does.
 func (c *Cmd) Reset(name string) *Cmd {
 	enc := c.args.Enc[:0]
 	if cap(enc) > maxKept {
@@ -109,7 +108,7 @@ func (c *Cmd) ArgBytes(b []byte) *Cmd {
 	return c
 }
 
-// encoded takes over the arguments with one more at their end.
+// encoded stores the encoded arguments after one was appended.
 func (c *Cmd) encoded(enc []byte) *Cmd {
 	c.args.Enc = enc
 	return c
@@ -161,14 +160,15 @@ func (c *Cmd) WithClass(class carry.Class) *Cmd {
 	return c
 }
 
-// WithBudget sets how many re-sends may have executed; 0 = the engine's default, negative = none.
+// WithBudget limits the retries after attempts that may have run. Zero means the engine's default, and a
+// negative value means none.
 func (c *Cmd) WithBudget(n int) *Cmd {
 	c.budget = int16(min(max(n, -1), math.MaxInt16))
 	return c
 }
 
-// WithTimeout makes the command settle within d of its submit, or up to 5 ms later; cheaper than a
-// ctx with deadline.
+// WithTimeout limits the whole call to d, and may fire up to 5 ms late. It is cheaper than a context
+// with a deadline.
 func (c *Cmd) WithTimeout(d time.Duration) *Cmd {
 	c.timeout = d
 	return c
@@ -180,8 +180,8 @@ func (c *Cmd) FailFast() *Cmd {
 	return c
 }
 
-// Name is the command's name as given; empty when there is none. One of the table, in capitals,
-// costs no allocation.
+// Name returns the command's name as it was given, or "" if it has none. It does not allocate for a
+// built-in command in capitals.
 func (c *Cmd) Name() string {
 	if !c.args.Named {
 		return ""
@@ -365,13 +365,13 @@ func (c *Cmd) unwritten() bool {
 	return false
 }
 
-// fail settles a command of a Tx that got no reply of its own.
+// fail stores err in place of a reply.
 func (c *Cmd) fail(err error) {
 	c.forget()
 	c.answered, c.err = true, err
 }
 
-// String is the command's name and how many arguments follow: they may be secret.
+// String returns the command's name and the number of its arguments, which may be secret.
 func (c *Cmd) String() string {
 	if c.args.N == 0 {
 		return "redis command without a name"

@@ -62,8 +62,8 @@ func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	return v
 }
 
-// ParseRequest looks for one request at the start of buf, of which the result is a part. need is its length;
-// where that is more than buf has, the request is not whole, and need the least that it can be. It does not
+// ParseRequest parses the request at the start of buf; the result refers to buf. need is its length. If
+// the request is incomplete, need exceeds len(buf) and is the least length that it can have. It does not
 // allocate.
 func ParseRequest(buf []byte) (r Request, need int, err error) {
 	a, need, err := command.Split(buf)

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Script is the source of a Lua script and its digest. It never changes; any goroutine may use it.
+// Script holds the source of a Lua script and its digest. It is immutable and safe for concurrent use.
 type Script struct {
 	source string
 	digest string
@@ -20,20 +20,21 @@ type Script struct {
 	whole  bool
 }
 
-// NewScript makes a Script that is NoRetry: it may run once.
+// NewScript makes a Script of the class NoRetry, so that a call runs it at most once.
 func NewScript(source string) *Script {
 	sum := sha1.Sum([]byte(source))
 	return &Script{source: source, digest: hex.EncodeToString(sum[:])}
 }
 
-// AllowReplay returns a Script that may run twice without harm.
+// AllowReplay returns a copy of s that is marked as safe to run twice.
 func (s *Script) AllowReplay() *Script {
 	c := *s
 	c.class = carry.Replay
 	return &c
 }
 
-// ReadOnly returns a Script that writes nothing: it runs by EVALSHA_RO and EVAL_RO of redis 7.0.
+// ReadOnly returns a copy of s that is marked as writing nothing. It is sent with EVALSHA_RO and
+// EVAL_RO, which need Redis 7.0.
 func (s *Script) ReadOnly() *Script {
 	c := *s.AllowReplay()
 	c.read = true
@@ -52,8 +53,8 @@ func (s *Script) RefusedWhole() *Script {
 // Digest is the SHA-1 of the source, in hexadecimal.
 func (s *Script) Digest() string { return s.digest }
 
-// EvalSha makes the command that runs the script where the server knows it, and is answered
-// NOSCRIPT where it does not. For Submit, a Stream or a Tx, after a Load.
+// EvalSha makes the command that runs the script by its digest. A server that lacks the script replies
+// NOSCRIPT, so send Load first when you use it with Submit, a Stream or a Tx.
 func (s *Script) EvalSha(keys []string, args ...any) *Cmd {
 	return s.call("EVALSHA", s.digest, keys, args)
 }

@@ -57,13 +57,13 @@ func (t *Tx) AllowReplay() *Tx {
 	return t
 }
 
-// WithBudget sets how many re-sends may have executed; 0 = the engine's default, negative = none.
+// WithBudget is like [Cmd.WithBudget]. The budgets of the transaction's commands are ignored.
 func (t *Tx) WithBudget(n int) *Tx {
 	t.budget = n
 	return t
 }
 
-// WithTimeout makes the transaction settle within d of its submit, ignoring its commands' timeouts.
+// WithTimeout is like [Cmd.WithTimeout]. The timeouts of the transaction's commands are ignored.
 func (t *Tx) WithTimeout(d time.Duration) *Tx {
 	t.timeout = d
 	return t
@@ -97,7 +97,8 @@ func (t *Tx) Spec() fdengine.Spec {
 	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
 }
 
-// AppendRequest implements fdengine.Command. It refuses commands that must not share, too.
+// AppendRequest implements fdengine.Command. It also rejects commands that must not share a
+// connection.
 func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
 	if len(t.cmds) == 0 || len(t.cmds) > maxTx {
 		return dst, fmt.Errorf("redis: a transaction of %d commands, it must have 1 to %d", len(t.cmds), maxTx)
@@ -169,9 +170,9 @@ func (t *Tx) LogValue() slog.Value { return slog.StringValue(t.String()) }
 
 // txReply is the frames of a transaction, taken apart.
 type txReply struct {
-	queued [][]byte // what the commands were answered before EXEC
+	queued [][]byte // the replies to the commands before EXEC
 	exec   []byte
-	// Why nothing ran: MULTI, else a command, else EXEC was refused. nil: it ran.
+	// cause is the refusal of MULTI, or else of a command, or else of EXEC. It is nil if EXEC ran.
 	cause *ServerError
 	index int  // of the first command that was not queued; -1: none, or others ran
 	apart bool // MULTI was denied, so the server handled each command by itself

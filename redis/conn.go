@@ -44,9 +44,9 @@ type Conn struct {
 
 	lost    error // if set, why the connection is unusable
 	refused error // the refusal that retired the connection, such as READONLY
-	dirty   bool  // it has a state that the next holder must not find
-	watches bool  // the server may watch keys for it
-	single  bool  // it is for one transaction: that of a Watch
+	dirty   bool  // its state has changed, so it must not be reused
+	watches bool  // a WATCH may be in effect
+	single  bool  // it belongs to a Watch, and so to one transaction
 	over    bool  // that transaction has been sent
 	wrote   bool  // its holder has sent a write, which WAIT can confirm
 	closed  bool
@@ -56,9 +56,9 @@ type Conn struct {
 	target  *node            // of that refusal, if it is a redirect to a known node
 }
 
-// Do sends cmd and waits for its reply, as Client.Do and, for one that blocks, as Client.Blocking.
-// WATCH, SELECT and the like are allowed. When ctx ends before the reply to another one, the
-// connection is cut. On a lost one errors match ErrSessionLost, and for a Tx ErrTxAborted too.
+// Do sends cmd and waits for its reply, like Client.Do, or for a blocking command like Client.Blocking.
+// WATCH, SELECT and the like are allowed. If ctx is done before the reply to a non-blocking command, the
+// connection is cut. Once it is lost, errors match ErrSessionLost, and for a Tx also ErrTxAborted.
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	call := c.client().begin(cmd)
@@ -221,7 +221,7 @@ func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 func (c *Conn) Reuse() { c.dirty = false }
 
 // onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
-// ends where the server starts quoting; errors.As still finds the whole reply.
+// is cut off where the server starts to quote arguments; errors.As still finds the whole reply.
 func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
 	err := n.connected(ctx, conn)
 	if e, ok := errors.AsType[*ServerError](err); ok {
@@ -272,13 +272,13 @@ func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
 	return master.owner.checkPinned(ctx, &call, master, tx)
 }
 
-// Watch lets the server watch keys on a connection that it borrows as Lend does, and runs fn, which
-// reads what it needs with tx.Do and then writes with tx.Do of one Tx, the last command: it runs if
-// no watched key has changed, else ErrTxAborted. Watch returns what fn returned, and tries once.
+// Watch borrows a connection as Lend does, sends WATCH for keys and returns the result of fn. fn reads
+// with tx.Do, and then writes with one Tx as its last command. That Tx fails with ErrTxAborted if a
+// watched key has changed. Watch does not call fn again.
 //
-// When the connection is lost, nothing is sent on another one: tx.Do then fails with
-// ErrSessionLost, and that of the Tx with an error that matches ErrTxAborted as well, unless EXEC
-// was already on its way (MaybeExecuted). tx must not be used after fn returned.
+// If the connection is lost, nothing is sent on another one. tx.Do then fails with ErrSessionLost. For
+// the Tx the error also matches ErrTxAborted, unless EXEC was already written (MaybeExecuted). tx must
+// not be used after fn has returned.
 func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
 	if c.hooks == nil {
 		return c.watch(ctx, fn, keys)

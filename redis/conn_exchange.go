@@ -103,7 +103,7 @@ func (c *Conn) settle() error {
 	return nil
 }
 
-// replyTimeout is ReadTimeout more than hold; negative: none.
+// replyTimeout returns ReadTimeout plus hold, or a negative value for no limit.
 func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	timeout := c.node.options.readTimeout()
 	if timeout += hold; hold < 0 || timeout < hold {
@@ -204,7 +204,7 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 		s, ok := cmd.(fdengine.Speccer)
 		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // a script may have produced it
 		if v.Conn != fdengine.Keep && !own {
-			c.dirty, c.refused = true, v.Err // such as by a server that is no primary any more
+			c.dirty, c.refused = true, v.Err // as when the server is no longer the primary
 		}
 		if v.Conn != fdengine.Keep {
 			c.node.backend.refresh() // also resolves a script's ambiguous refusal

@@ -16,8 +16,8 @@ var (
 	// Nil is the error for a null reply: the key, field or member does not exist. Do also returns
 	// it, unwrapped, when a conditional write such as SET with NX wrote nothing.
 	Nil error = null{}
-	// ErrNoReply is what the reply methods of a Cmd return when it was not sent, has not completed,
-	// or failed without an answer; the error of Do or of the completion says why.
+	// ErrNoReply is returned by the reply methods of a Cmd that was not sent, has not completed, or
+	// failed without a reply. The error of Do or of the completion has the reason.
 	ErrNoReply = errors.New("redis: command has no reply")
 	// ErrNotShared is the class of every *NotSharedError.
 	ErrNotShared = errors.New("redis: command must not share a connection")
@@ -34,13 +34,13 @@ func (null) Fate() carry.Fate { return carry.Answered }
 // ServerError is an error reply from the server, such as WRONGTYPE.
 type ServerError struct {
 	Code    string // first word in capitals (ERR, WRONGTYPE, READONLY); empty when the server gave none
-	Message string // what follows it
+	Message string // the rest of the reply
 }
 
 // newServerError splits the text of an error reply.
 func newServerError(e resp.Error) *ServerError { return (*ServerError)(failure.Split(e)) }
 
-// Error gives code and message as the server sent them.
+// Error returns the code and message as the server sent them, after the prefix "redis: ".
 func (e *ServerError) Error() string {
 	if e.Code == "" || e.Message == "" {
 		return "redis: " + e.Code + e.Message
@@ -59,8 +59,8 @@ func (e *ServerError) unknownCommand() bool {
 // many replies it gives. Nothing was queued. It matches ErrNotShared.
 type NotSharedError struct {
 	Command string // in capitals, with its subcommand or option where that decides
-	Why     string // what it would do to the other callers
-	Instead string // what to use
+	Why     string // how it would affect other callers
+	Instead string // the method to use
 }
 
 func (e *NotSharedError) Error() string {
@@ -102,7 +102,7 @@ func Recognise(err error) policy.Reason {
 	return policy.Unclassified
 }
 
-// refusing are the codes of a server that takes no work, or no writes, now. Never written.
+// refusing lists the codes of a server that currently accepts no commands, or no writes. It is constant.
 var refusing = []string{"OOM", "MISCONF", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY", "CLUSTERDOWN"}
 
 // safeCode returns the code of the error reply in err for telemetry, or "" if there is none.
@@ -121,5 +121,5 @@ func codeOf(err error) string {
 }
 
 // ErrMasterChanged is the cause when a dedicated connection is closed because its server is no longer
-// the master. The fate of the error says whether the command may have run there.
+// the master. The fate of the error shows whether the command may have run there.
 var ErrMasterChanged = lease.ErrMasterChanged

@@ -98,11 +98,11 @@ func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
 	return p
 }
 
-// reap closes the rest of the node once its engine has ended, and then closes done.
+// reap closes the rest of the node once its engine has exited, and then closes done.
 func (n *node) reap() {
 	<-n.engine.Done()
 	if n.leases.Close() {
-		n.leases.Kill() // no Shutdown waits for what runs there
+		n.leases.Kill() // no Shutdown is waiting for the dedicated connections
 	}
 	n.leases.Wait()
 	_ = n.pool.Close()
@@ -139,7 +139,7 @@ func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 
 func (n *node) abort() error { return n.engine.Close() }
 
-// reportSince counts the commands that have ended since the engine's statistics were was.
+// reportSince counts the commands that have finished since the snapshot was.
 func (n *node) reportSince(was fdengine.Stats) fdengine.Report {
 	now := n.engine.Stats()
 	return fdengine.Report{
@@ -159,12 +159,12 @@ type sharedPool struct {
 	*pool.Pool
 	owner   *router // of a cluster; else nil
 	session atomic.Pointer[Session]
-	conn    atomic.Pointer[pool.Conn] // on lease; nil: none
-	addr    string                    // of the connection; owned by the engine's goroutine
+	conn    atomic.Pointer[pool.Conn] // the connection in use, or nil
+	addr    string                    // the address of that connection; owned by the engine's goroutine
 	cache   *cache.Cache              // nil: there is none
 
 	renewing  atomic.Bool               // conn has expired, and the dial of the next one has not ended
-	unreached atomic.Bool               // the last dial of the client has failed, for this pool or the other one
+	unreached atomic.Bool               // the last dial has failed, for a shared or a dedicated connection
 	stalled   atomic.Bool               // the server has stopped answering; set by watchSilence
 	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
 }

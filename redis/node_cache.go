@@ -110,7 +110,7 @@ func (n *node) invalidated(frame []byte) {
 	}
 }
 
-// CacheStats is a snapshot of what Cached has.
+// CacheStats is a snapshot of the client-side cache.
 type CacheStats struct {
 	Keys, Bytes  int
 	Hits, Misses uint64 // reads answered from memory, and by the server

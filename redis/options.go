@@ -26,66 +26,66 @@ import (
 // the stated default. Formatting or logging Options hides the passwords, unless the Options are in
 // an unexported field, whose methods package fmt cannot call.
 type Options struct {
-	Network string // "tcp" (default), "unix"; with a DialFunc anything it understands
+	Network string // "tcp" (default) or "unix"; with a DialFunc, any network that it accepts
 	Addr    string // host:port, or the path of a socket
 	// Addrs replaces Addr with several host:port addresses: Sentinels if MasterName is set, seed
 	// nodes for NewCluster, and otherwise servers among which each dial finds the primary.
 	Addrs      []string
 	MasterName string
-	// Map translates addresses that servers and Sentinels name into those that reach them from here,
-	// behind NAT or into containers.
+	// Map translates the addresses that servers and Sentinels announce into ones that this process can
+	// dial, as behind NAT or outside a container.
 	Map func(addr string) string `json:"-"`
 
 	Username string // empty: the default user
 	Password string `json:"-"` // empty, with an empty Username: no authentication
-	// Credentials is asked at each dial, in place of Username and Password, within DialTimeout. What it
-	// gives may lag two seconds behind the server: so long a refusal is an outage like any other.
+	// Credentials replaces Username and Password. It is called for each dial, within DialTimeout. Its
+	// result may lag behind the server by two seconds: for that long, a refused login counts as an outage.
 	Credentials func(ctx context.Context) (username, password string, err error) `json:"-"`
 
-	SentinelUsername string      // of the Sentinels, which have users and passwords of their own
+	SentinelUsername string      // Sentinels have their own users and passwords
 	SentinelPassword string      `json:"-"`
-	SentinelTLS      *tls.Config // nil: Sentinels are reached without, whatever TLS says
+	SentinelTLS      *tls.Config // nil: connections to Sentinels use no TLS, even if TLS is set
 
 	DB         int    // selected in each session; in a cluster it needs Valkey 9 with cluster-databases
 	ClientName string // shown by CLIENT LIST; without spaces
 	Protocol   int    // 3 (default; falls back when the server has no HELLO) or 2
 
-	TLS         *tls.Config // spoken when set; it is cloned, and an empty ServerName is taken from Addr
+	TLS         *tls.Config // enables TLS; it is cloned, and an empty ServerName is taken from Addr
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
 	MaxAge      time.Duration // renews connections this old, without failing a command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	// OnConnect runs behind the set-up of each new connection, before anything else is sent on it, after
-	// a failover too: for what must be there, on the server (FUNCTION LOAD) or the connection (CLIENT
-	// NO-EVICT). c is that connection, to be used until OnConnect returns. An error closes it and is that
-	// of the dial: the next one tries again, and what waits goes on waiting. It has what is left of
-	// DialTimeout. With its ctx, a call of the client, which would wait for this connection, fails with
-	// fdengine.ErrReentrant; in a cluster one that would wait for the connection of any master, though the
-	// next attempt may find that there.
+	// OnConnect runs on each new connection, also after a failover, between the handshake and the first
+	// command. Use it to set up the server (FUNCTION LOAD) or the connection (CLIENT NO-EVICT). c is valid
+	// until OnConnect returns, and ctx expires with DialTimeout. An error closes the connection and fails
+	// the dial; pending commands wait for the next one.
+	//
+	// A call of the client with ctx would wait for this connection, so it fails with fdengine.ErrReentrant.
+	// In a cluster that applies to every master that is not connected yet, and may succeed in the next dial.
 	OnConnect func(ctx context.Context, c *Conn) error `json:"-"`
 
-	// OnPush gets the frames that answer no command (RESP3 pushes; not the messages of a
-	// Subscription), on the reader of their connection: it must not block, the frame is valid
-	// during the call only, and calls of lent connections may overlap those of the shared one.
+	// OnPush receives RESP3 push frames, except the messages of a Subscription. It runs on the reader of
+	// their connection and must not block. frame is valid only during the call. Calls for different
+	// connections may be concurrent.
 	OnPush func(frame []byte)
 
-	// Blocking is how many commands of Client.Blocking may wait at a time, each on a connection of
-	// its own; default 1,000. Lent is how many connections Lend and Watch may have out; default 16.
-	// At either limit a caller waits for another one, first come first served.
+	// Blocking limits the concurrent calls of Client.Blocking, each of which has its own connection;
+	// default 1,000. Lent limits the connections of Lend and Watch; default 16. At either limit,
+	// callers wait in FIFO order.
 	Blocking, Lent int
 	// IdleTimeout is how long a dedicated connection is kept for reuse; default 5 min, negative =
 	// no limit. MaxIdle is how many are kept that long, per master; default no limit. Further ones
 	// are closed after half a second.
 	IdleTimeout time.Duration
 	MaxIdle     int
-	// CancelWait is how much longer than its ctx a blocking command may take, to learn whether it
-	// has taken something: default 500 ms, negative = none: a cancelled pop may lose its element.
+	// CancelWait is how long a canceled blocking command may take to learn whether it has popped an
+	// element. Default 500 ms. Negative means no wait, so that the element may be lost.
 	CancelWait time.Duration
 
-	// CacheBytes is how much memory Client.Cached may use, of each master in a cluster; default 0:
-	// nothing is cached. It needs a server that knows HELLO 3 and CLIENT TRACKING, as Redis does since 6.0.
+	// CacheBytes limits the memory of Client.Cached, in a cluster for each master. The default, 0, disables
+	// the cache. It needs HELLO 3 and CLIENT TRACKING, which Redis has since 6.0.
 	CacheBytes int
 
 	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a read
@@ -97,8 +97,8 @@ type Options struct {
 	ReplicaMaxStale time.Duration
 
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
-	// must be left empty. Of the rest, timeouts, MaxReply, MaxOutage, backoff and Logger hold for
-	// all other connections as well, and PingEvery for subscriptions.
+	// must be left empty. Its timeouts, MaxReply, MaxOutage, backoff and Logger also apply to all
+	// other connections, and PingEvery to subscriptions.
 	Engine fdengine.Options
 
 	tlsName string // host of a URL with several servers; see dial.Config.TLSFor
@@ -106,8 +106,8 @@ type Options struct {
 	group *discover.Group // the Sentinel discovery that is shared with other clients; nil: none
 }
 
-// Validate returns all faults at once, each with value and bound; never a password. Faults of
-// Engine are among them.
+// Validate returns an error that lists every invalid option, including those of Engine, with its value
+// and the allowed bound. It never contains a password.
 func (o Options) Validate() error {
 	var faults []error
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("redis: "+format, args...)) }
@@ -183,7 +183,8 @@ func (o Options) sentinels() discover.Sentinels {
 	return discover.Sentinels{Dial: o.dialConfig(), MasterName: o.MasterName}
 }
 
-// sealed moves the password to where no formatting of what holds the Options finds it.
+// sealed moves the password into a Credentials function, so that printing a struct that holds the
+// Options cannot reveal it.
 func (o Options) sealed() Options {
 	if username, password := o.Username, o.Password; o.Credentials == nil && (username != "" || password != "") {
 		o.Credentials = func(context.Context) (string, string, error) { return username, password, nil }
@@ -231,7 +232,8 @@ func (o Options) writeTimeout() time.Duration {
 	return cmp.Or(o.Engine.WriteTimeout, defaults.WriteTimeout)
 }
 
-// limits let through replies longer than the usual. A lower MaxReply fails one command only.
+// limits returns the parser's limits, which a MaxReply above the default raises. A lower MaxReply is left
+// to the engine, which fails only the command with that reply.
 func (o Options) limits() resp.Limits {
 	if most := o.Engine.MaxReply; most > resp.DefaultBulk { // the caller accepts whatever a server can send
 		return resp.Limits{Bulk: most, Line: most, Depth: 1 << 16, Elements: -1}
@@ -239,7 +241,7 @@ func (o Options) limits() resp.Limits {
 	return resp.Limits{Bulk: resp.DefaultBulk}
 }
 
-// String names server, or servers and master, user and database.
+// String returns the addresses, master name, database and user, without the password.
 func (o Options) String() string {
 	s := fmt.Sprintf("redis{%s %s", cmp.Or(o.Network, "tcp"), cmp.Or(o.Addr, strings.Join(o.Addrs, " ")))
 	if o.MasterName != "" {
