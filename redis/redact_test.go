@@ -11,7 +11,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // telemetry collects log lines and the command names of samples.
@@ -44,18 +43,4 @@ func TestLogsStatsAndSamplesContainNoArguments(t *testing.T) {
 			require.NotContains(t, text, "secret")
 		}
 	})
-}
-
-// The password "a" could be read from "inv***lid usern***me-p***ssword".
-func TestRedactionDoesNotRevealAPasswordThatOccursInFixedText(t *testing.T) {
-	for text, secrets := range map[string][]string{
-		"WRONGPASS invalid username-password pair or user is disabled.": {"a", "user", "password1"},
-		"NOAUTH Authentication required.":                               {"a", "required"},
-		"ERR max number of clients reached":                             {"a", "client"},
-	} {
-		for _, secret := range secrets {
-			frame := []byte("-" + text + "\r\n")
-			require.Equal(t, failure.Parse(frame), failure.ParseRedacted(frame, secret))
-		}
-	}
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/scripted"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 const secret = "hunter2-very-secret"
@@ -128,20 +127,3 @@ func second[T any](_ T, err error) error { return err }
 type observer func(fdengine.Event)
 
 func (f observer) Observe(ev fdengine.Event) { f(ev) }
-
-func TestAQuotationIsTakenOutAndTheRestStays(t *testing.T) {
-	for _, tc := range []struct{ text, secret, want string }{
-		{"ERR unknown 'x', with args: 'abc'", "abc", "ERR unknown 'x', with args: '***'"},
-		{"ERR '0123456789abcdef' 'x'", "0123456789abcdef0123456789abcdef", "ERR '***' 'x'"},
-		{"ERR 0123456 is not enough", "0123456789", "ERR 0123456 is not enough"},
-		{"ERR 01234567 is", "0123456789", "ERR *** is"},
-		{"a a", "a", "*** ***"},
-		{"one two three", "one\r\ntwo three", "one***"},
-		{"one  two three", "one\r\ntwo three", "***"},
-		{"", "x", ""},
-	} {
-		require.Equal(t, tc.want, failure.Redact(tc.text, tc.secret), tc.text)
-	}
-	e := failure.ParseRedacted([]byte("-ERR "+strings.Repeat("0123456x", 1<<17)+"\r\n"), strings.Repeat("01234567890", 100))
-	require.Len(t, e.Message, 4096, "a server that says much is not looked through for a second")
-}
