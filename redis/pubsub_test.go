@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/memnet"
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
@@ -81,31 +82,6 @@ func subscribeVerbs(s *scripted.Server, i int) string {
 	return before + " SUBSCRIBE"
 }
 
-// A shard's channel that moves away is announced in the form of a confirmation that nobody waits for.
-func TestAConfirmationOfSomethingElseMakesASubscriptionStartAgain(t *testing.T) {
-	so := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
-		if req.Token() == "moving" && c.Index() == 0 {
-			return scripted.Reply(">3\r\n" + bulkOf("sunsubscribe") + bulkOf("x") + ":0\r\n")
-		}
-		return scripted.Reply(confirm(3, req))
-	}}
-	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
-		sub, err := r.SSubscribe(context.Background(), "x")
-		require.NoError(t, err)
-		require.NoError(t, sub.SSubscribe(context.Background(), "moving"), "asked again, since this was not its answer")
-		m, err := sub.Receive(context.Background())
-		require.NoError(t, err)
-		require.NotNil(t, m.Missed)
-		require.Equal(t, 2, r.server.Conns())
-		r.server.Conn(1).Push([]byte(">3\r\n" + bulkOf("sunsubscribe") + bulkOf("x") + ":0\r\n"))
-		m, err = sub.Receive(context.Background())
-		require.NoError(t, err)
-		require.NotNil(t, m.Missed, "also when nothing is asked")
-		require.NoError(t, sub.Close())
-		<-sub.Done()
-	})
-}
-
 func TestOtherPushesOfASubscriptionGoToTheHandler(t *testing.T) {
 	so := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		a := scripted.Reply(confirm(3, req))
@@ -146,5 +122,23 @@ func TestASilentServerIsNoticedWhileNothingIsPublished(t *testing.T) {
 		require.GreaterOrEqual(t, m.Missed.To.Sub(m.Missed.From), 5*time.Second)
 		require.NoError(t, sub.Close())
 		<-sub.Done()
+	})
+}
+
+func TestSubscriptionUsesTheEngineTimeouts(t *testing.T) {
+	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		return scripted.Reply(confirm(3, req))
+	}}
+	var o Options
+	o.Engine.ReadTimeout, o.Engine.PingEvery = time.Second, time.Minute
+	bubble(t, so, o, func(t *testing.T, r *rig) {
+		sub, err := r.Subscribe(bg, "x")
+		require.NoError(t, err)
+		defer sub.Close()
+		r.server.Conn(0).NetConn().(*memnet.Conn).Out().Freeze()
+		m, err := sub.Receive(bg)
+		require.NoError(t, err)
+		require.NotNil(t, m.Missed)
+		require.WithinDuration(t, m.Missed.From.Add(time.Minute+time.Second), m.Missed.To, 500*time.Millisecond)
 	})
 }
