@@ -13,7 +13,7 @@ import (
 
 // unblock makes the server answer the command that blocks conn, and reports whether it did; if not,
 // conn must be cut. Closing it without asking could lose an element that the server pops meanwhile.
-// answered is closed when the reply has arrived.
+// answered is closed when the reply has arrived or conn has failed.
 func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	wait := cmp.Or(n.options.CancelWait, 500*time.Millisecond)
 	session, _ := conn.Session.(*Session)
@@ -31,7 +31,13 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	}
 	// CLIENT UNBLOCK may arrive before the command, so it is repeated.
 	for pause := time.Millisecond; ; pause *= 2 {
-		if n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
+		select {
+		case <-answered:
+			return true
+		default:
+		}
+		// What waits in the socket may be a close, and a restarted server reuses the id.
+		if conn.Quiet() && n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
 			return false
 		}
 		select {
