@@ -60,9 +60,9 @@ func (t *Trace) End(addr string) {
 }
 
 // Follow makes t report the handshakes of other as well, while its dial waits for a lookup that
-// runs with another context. Follow(nil) ends that.
+// runs with another context. Follow(nil) ends that. A Trace never follows itself.
 func (t *Trace) Follow(other *Trace) {
-	if t != nil {
+	if t != nil && t != other {
 		t.follows.Store(other)
 	}
 }

@@ -1,0 +1,26 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The context of Listen is that of the polls. A Find with it must not make the trace of the polls
+// follow itself, or explaining an error would never end.
+func TestWaitWithThePollersOwnContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p poller[string]
+		p.poll = func(ctx context.Context) (string, time.Duration, error) { <-ctx.Done(); return "", 0, ctx.Err() }
+		p.pace = func() (gap, jitter time.Duration) { return 0, 0 }
+		p.start()
+		defer func() { p.cancel(); <-p.done }()
+		ctx, cancel := context.WithTimeout(p.ctx, time.Second)
+		defer cancel()
+		_, err := p.wait(ctx, false)
+		require.Equal(t, context.DeadlineExceeded, p.trace.Explain(err))
+	})
+}
