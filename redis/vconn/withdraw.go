@@ -59,7 +59,7 @@ func (c *Conn) withdrawLocked(idempotent bool) error {
 		<-c.done
 	}
 	c.mu.Lock()
-	if why == "" || c.partlyRan.Load() || !errors.Is(c.mu.outErr, fdengine.ErrNotSent) {
+	if why == "" || !errors.Is(c.mu.outErr, fdengine.ErrNotSent) {
 		return nil
 	}
 	c.mu.inErr, c.mu.outErr = unsentError{why}, unsentError{why}

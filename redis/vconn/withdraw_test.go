@@ -149,3 +149,34 @@ func TestTheTimeoutOfALoginNamesItsCause(t *testing.T) {
 		})
 	}
 }
+
+func TestMaxOutageDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
+	for _, before := range []string{"GET x", "INCR x"} {
+		for _, rest := range []string{"INCR b", "GET b", "BLPOP b 0"} {
+			for _, read := range []bool{false, true} {
+				d := new(Dialer)
+				d.Options.Engine.MaxOutage = time.Second
+				bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
+					c.ask(before)
+					synctest.Wait()
+					if c.send("INCR a"); read { // the rest is then a pipeline of its own
+						c.reply()
+					}
+					synctest.Wait()
+					s.RefuseConns(true)
+					s.CloseConns()
+					synctest.Wait()
+					c.send(rest)
+					err := c.readWithin(time.Minute)
+					if read {
+						requireUnsent(t, err)
+						return
+					}
+					require.NotErrorIs(t, err, fdengine.ErrNotSent)
+					require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
+					require.False(t, resent(err), err)
+				})
+			}
+		}
+	}
+}

@@ -98,6 +98,8 @@ func (w *worker) serve() error {
 		}
 		switch {
 		case err == nil:
+		case errors.Is(err, fdengine.ErrNotSent) && w.partlyRan.Load(): // the pipeline began in an earlier batch
+			return &uncertainError{err.Error()}
 		case !errors.Is(err, errReconnect):
 			return err
 		case unsafeToRetry(batch[:at]): // after io.EOF a client library resends its whole pipeline
