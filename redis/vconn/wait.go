@@ -115,14 +115,13 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 		}
 		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected
 		t.server = cmp.Or(t.server, t.backend.servers.ofShared(s.Addr))
-		if !slices.ContainsFunc(targets, func(other writeTarget) bool { return sameServer(other.server, t.server) }) {
-			targets = append(targets, *t)
-		}
 	}
 	if !w.cluster {
 		return writeLog{{backend: w.backend, master: w.backend.client}}, nil
 	}
-	if everywhere {
+	// Targets with equal servers are not merged: masters behind one gateway look alike until waitOn
+	// has a link to each.
+	if targets = slices.Clone(w.writes); everywhere {
 		for _, master := range w.backend.client.Masters() {
 			targets.note(w.backend, master)
 		}

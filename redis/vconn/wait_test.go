@@ -254,3 +254,31 @@ func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
 		}
 	}
 }
+
+// tunneledConn has the remote address of a gateway, whichever server it reaches.
+type tunneledConn struct{ net.Conn }
+
+func (tunneledConn) RemoteAddr() net.Addr { return addr{"tcp", "gateway:1"} }
+
+func TestClusterWaitSkipsNoMasterBehindAGateway(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	d := &Dialer{FindCluster: true, ErrorReplies: true}
+	defer d.Close()
+	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return tunneledConn{conn}, nil
+	}
+	behind, healthy := nodes.Master(int(cluster.Slot([]byte("a")))), nodes.Master(int(cluster.Slot([]byte("b"))))
+	require.NotSame(t, behind, healthy)
+	c := dial(t, d, behind.Addr())
+	c.do([]string{"DBSIZE"}, ":0")
+	healthy.Text("CLIENT", "KILL", "TYPE", "normal") // it becomes the last to be reached through the gateway
+	c.do([]string{"GET b"}, "$-1")
+	nodes.Replica(behind).Stop()
+	c.do([]string{"SET b 1", "SET a 1"}, "+OK", "+OK")
+	require.Regexp(t, "^(:0|-UNCERTAIN)", c.ask("WAIT 1 1000"))
+}
