@@ -99,9 +99,12 @@ func (d *deployment) dial(ctx context.Context, network, addr string) (net.Conn, 
 	return clientConn{conn.(*memnet.Conn), d, addr}, nil
 }
 
+// maxSends ends the faults, so that a call that never gives up fails its cell instead of hanging.
+const maxSends = 2000
+
 // nextFaultLocked takes the fault for a send of the subject.
 func (d *deployment) nextFaultLocked() (f fault) {
-	if len(d.faults) > 0 {
+	if len(d.faults) > 0 && len(d.sends) < maxSends {
 		if f = d.faults[0]; !f.forever {
 			d.faults = d.faults[1:]
 		}
