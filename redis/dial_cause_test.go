@@ -18,24 +18,29 @@ import (
 // Every kind of client reports why it cannot connect, whichever timeout ends the wait.
 func TestEveryClientNamesTheCauseOfAFailedDial(t *testing.T) {
 	const addr = "127.0.0.1:7000" // never dialed: there is a DialFunc
-	ping := func(build func(Options) (*Client, error)) func(context.Context, Options) error {
+	with := func(build func(Options) (*Client, error), call func(*Client, context.Context) error) func(context.Context, Options) error {
 		return func(ctx context.Context, o Options) error {
 			c, err := build(o)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = c.Close(); <-c.Done() }()
-			return c.Ping(ctx)
+			return call(c, ctx)
 		}
 	}
+	ping := (*Client).Ping
+	pop := func(c *Client, ctx context.Context) error { return second(c.BLPop(ctx, Forever, "k")) }
+	subscribe := func(c *Client, ctx context.Context) error { return second(c.Subscribe(ctx, "news")) }
 	clients := map[string]struct {
 		options Options
 		try     func(context.Context, Options) error
 	}{
-		"New":        {Options{Addr: addr}, ping(New)},
-		"Addrs":      {Options{Addrs: []string{addr}}, ping(New)},
-		"Sentinel":   {Options{Addrs: []string{addr}, MasterName: "m"}, ping(New)},
-		"NewCluster": {Options{Addr: addr}, ping(NewCluster)},
+		"New":        {Options{Addr: addr}, with(New, ping)},
+		"Addrs":      {Options{Addrs: []string{addr}}, with(New, ping)},
+		"Sentinel":   {Options{Addrs: []string{addr}, MasterName: "m"}, with(New, ping)},
+		"NewCluster": {Options{Addr: addr}, with(NewCluster, ping)},
+		"Blocking":   {Options{Addr: addr}, with(New, pop)},
+		"Subscribe":  {Options{Addr: addr}, with(New, subscribe)},
 		"Open":       {Options{Addr: addr}, func(ctx context.Context, o Options) error { _, err := Open(ctx, o); return err }},
 	}
 	servers := map[string]struct {

@@ -55,9 +55,9 @@ var mayImport = map[string][]string{
 	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
 	"redis/internal/dial":        {"redis/internal/failure"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
-	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry"},
+	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace"},
 	"redis/internal/stream":      {"redis/internal/failure"},
-	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace"},
+	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace"},
 }
 
 // thirdParty is what the code of the root module may import beside the standard library; tests may also use

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -158,7 +159,13 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
+	limited, trace := dialtrace.With(limited)
 	var last error
+	interrupted := func() error {
+		e := failure.Canceled(ctx, carry.NotSent)
+		e.Cause = trace.Explain(e.Cause)
+		return failure.Unavailable(e, last)
+	}
 	for failures := 0; ; failures++ {
 		moves, began := l.Conns.Moves(), time.Now()
 		conn, unmonitor, err := l.monitor.lease(limited)
@@ -168,19 +175,19 @@ func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, 
 		case l.Open.Err() != nil:
 			return nil, nil, failure.NotSent(fdengine.ErrClosed, err)
 		case ctx.Err() != nil:
-			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
+			return nil, nil, interrupted()
 		case !errors.Is(err, context.DeadlineExceeded):
 			last = err
 		case expired(ctx): // a dial may notice that before ctx does; it is no outage
 			<-ctx.Done()
-			return nil, nil, failure.Unavailable(failure.Canceled(ctx, carry.NotSent), last)
+			return nil, nil, interrupted()
 		}
 		if o := l.outage.Load(); o != nil {
 			began, last = o.since, cmp.Or(last, o.last)
 		}
 		l.outage.Store(&dialOutage{began, last})
 		if pool.IsPermanent(err) || once || !time.Now().Before(end) {
-			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, err))
+			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, trace.Explain(err)))
 		}
 		l.Pause(limited, failures, moves)
 	}

@@ -146,6 +146,7 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	case ended == nil:
 		return refused
 	case s.mu.conn == nil, ended == errMaxOutage:
+		e.Cause = s.dialing.Load().Explain(e.Cause)
 		return failure.Unavailable(e, s.mu.fault)
 	}
 	return e

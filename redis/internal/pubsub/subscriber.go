@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -104,7 +105,9 @@ func (s *subscriber) listen() (err error) {
 		return fdengine.ErrClosed
 	}
 	defer master.Leases.Release()
-	conn, unmonitor, err := master.Leases.Monitored(s.ctx)
+	ctx, trace := dialtrace.With(s.ctx)
+	s.dialing.Store(trace)
+	conn, unmonitor, err := master.Leases.Monitored(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,9 +6,11 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
@@ -58,6 +60,8 @@ type Sink interface {
 
 // Subscription keeps a set of topics subscribed. It is safe for concurrent use.
 type Subscription struct {
+	dialing atomic.Pointer[dialtrace.Trace] // of the latest dial
+
 	host   *Host
 	sink   Sink
 	feeds  *keyspaceFeeds // nil outside a cluster
