@@ -5,6 +5,7 @@ import (
 	"net"
 	"runtime"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/fdengine/fullduplex/panics"
@@ -55,8 +56,9 @@ type Conn struct {
 	// run the requests one by one. Transactions then fail with this error, without being sent.
 	NotAtomic error
 
-	raw     net.Conn // the transport connection, below any TLS layer
-	addr    string   // the address that was dialed
+	raw     net.Conn        // the transport connection, below any TLS layer
+	socket  syscall.RawConn // of raw, if that is a socket of package net; it saves an allocation per peek
+	addr    string          // the address that was dialed
 	created time.Time
 	expires time.Time // see Expires; zero means never
 	// handoff is set by MarkHandoff, when the pool wants the connection back, as after a failover.
@@ -79,7 +81,12 @@ type Conn struct {
 // connection below TLS, or stream itself if there is no TLS. NewConn is for tests and for
 // implementations of [Leaser] other than [Pool].
 func NewConn(stream, raw net.Conn, created time.Time) *Conn {
-	return &Conn{Conn: stream, raw: raw, created: created, handoff: new(atomic.Bool)}
+	c := &Conn{Conn: stream, raw: raw, created: created, handoff: new(atomic.Bool)}
+	switch raw.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		c.socket, _ = raw.(syscall.Conn).SyscallConn()
+	}
+	return c
 }
 
 // newLease returns a new Conn for the same connection. Because each lease has a distinct Conn, the
@@ -88,7 +95,7 @@ func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 func (c *Conn) newLease() *Conn {
 	return &Conn{
 		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic,
-		raw: c.raw, addr: c.addr, created: c.created, expires: c.expires, handoff: c.handoff, owner: c.owner,
+		raw: c.raw, socket: c.socket, addr: c.addr, created: c.created, expires: c.expires, handoff: c.handoff, owner: c.owner,
 	}
 }
 

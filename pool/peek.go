@@ -2,7 +2,6 @@ package pool
 
 import (
 	"errors"
-	"net"
 	"syscall"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 // the next command.
 func checkIdle(c *Conn) Reason {
 	var n int
-	err := panics.Catch("conn.Read", func() (err error) { n, err = peek(c.raw); return err })
+	err := panics.Catch("conn.Read", func() (err error) { n, err = peek(c); return err })
 	switch {
 	case n > 0:
 		return ReasonStray
@@ -30,13 +29,13 @@ func checkIdle(c *Conn) Reason {
 // neither sent data nor closed the connection. It does not block, consume data or consider
 // [Conn.Unread]. It returns true if c cannot be inspected, for example because it is not a socket.
 func (c *Conn) Quiet() bool {
-	_, ok, err := peekSocket(c.raw)
+	_, ok, err := c.peekSocket()
 	return !ok || err != nil && wouldBlock(err)
 }
 
 // wouldBlock reports whether a read error only means that no data has arrived yet.
 func wouldBlock(err error) bool {
-	return safeCheck(func() bool {
+	return err == syscall.EAGAIN || safeCheck(func() bool {
 		var e interface{ Timeout() bool }
 		// Accept any timeout, since not every connection returns os.ErrDeadlineExceeded. The
 		// exception is ETIMEDOUT, which means that the connection is dead.
@@ -46,8 +45,9 @@ func wouldBlock(err error) bool {
 
 // peek checks a connection for pending data, and returns what a non-blocking one-byte Read would.
 // It may consume that byte, so the caller must close a connection that has data.
-func peek(raw net.Conn) (n int, err error) {
-	if n, ok, err := peekSocket(raw); ok {
+func peek(c *Conn) (n int, err error) {
+	raw := c.raw
+	if n, ok, err := c.peekSocket(); ok {
 		return n, err
 	}
 	// This connection cannot be peeked, so do a real Read with a very short deadline.

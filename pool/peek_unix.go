@@ -4,28 +4,29 @@ package pool
 
 import (
 	"io"
-	"net"
+	"sync"
 	"syscall"
 )
 
 // peekSocket checks whether a socket has a byte to read, without consuming it or blocking. It
 // returns io.EOF if the peer closed the connection. ok is false if the connection is not a socket.
-func peekSocket(raw net.Conn) (n int, ok bool, err error) {
-	s, ok := raw.(syscall.Conn)
-	if !ok {
-		return 0, false, nil
-	}
-	rc, err := s.SyscallConn()
-	if err != nil {
-		return 0, false, nil
-	}
-	var peeked error
-	// Use Control, because rc.Read is subject to the read deadline and waits for other readers.
-	err = rc.Control(func(fd uintptr) {
-		for peeked = syscall.EINTR; peeked == syscall.EINTR; {
-			n, _, peeked = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+func (c *Conn) peekSocket() (n int, ok bool, err error) {
+	rc := c.socket
+	if rc == nil {
+		s, ok := c.raw.(syscall.Conn)
+		if !ok {
+			return 0, false, nil
 		}
-	})
+		if rc, err = s.SyscallConn(); err != nil {
+			return 0, false, nil
+		}
+	}
+	p := peekers.Get().(*peeker)
+	// Use Control, because rc.Read is subject to the read deadline and waits for other readers.
+	err = rc.Control(p.control)
+	n, peeked := p.n, p.err
+	p.n, p.err = 0, nil
+	peekers.Put(p)
 	switch {
 	case err != nil:
 		return 0, true, err
@@ -36,3 +37,21 @@ func peekSocket(raw net.Conn) (n int, ok bool, err error) {
 	}
 	return n, true, nil
 }
+
+// peeker holds the callback and the result of a peek, so that a peek does not allocate.
+type peeker struct {
+	control func(fd uintptr)
+	buf     [1]byte
+	n       int
+	err     error
+}
+
+var peekers = sync.Pool{New: func() any {
+	p := new(peeker)
+	p.control = func(fd uintptr) {
+		for p.err = syscall.EINTR; p.err == syscall.EINTR; {
+			p.n, _, p.err = syscall.Recvfrom(int(fd), p.buf[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+		}
+	}
+	return p
+}}
