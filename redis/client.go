@@ -141,10 +141,10 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 // is called exactly once with the result; do not use cmd until then. While the queue is full,
 // Submit blocks until ctx is done. A deadline of ctx also applies to the queued command.
 func (c *Client) Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error {
-	call := c.begin(cmd)
 	if c.hooks == nil {
-		return c.dispatchSubmit(ctx, &call, cmd, done)
+		return c.dispatchSubmit(ctx, nil, cmd, done)
 	}
+	call := c.begin(cmd)
 	return c.hooks.newCall(cmd).submit(ctx, &call, done, func(ctx context.Context, done fdengine.Completion) error {
 		return c.dispatchSubmit(ctx, &call, cmd, done)
 	})

@@ -318,7 +318,7 @@ func (c *core) watching(ctx context.Context, keys []string) (*Conn, error) {
 	}
 	call := c.begin(nil)
 	call.Since = time.Now()
-	if err := c.backend.awaitTopology(ctx, &call); err != nil {
+	if err := c.awaitSlotMap(ctx, &call); err != nil {
 		return nil, err
 	}
 	return c.follow(ctx, &call, firstCommand{cmd: putAll(Build("WATCH"), keys), watch: true})

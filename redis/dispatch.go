@@ -54,8 +54,6 @@ type backend interface {
 	primaries() []*node
 	// primaryOf returns the owner of key, or for nil any primary that answers.
 	primaryOf(key []byte) *node
-	// awaitTopology waits until primaryOf is based on a slot map, if the backend needs one.
-	awaitTopology(ctx context.Context, call *retry.Record) error
 	refresh()
 	stream() *fdengine.Stream
 	// streamEngine selects the engine for a command of a Stream. slot belongs to that Stream.
@@ -162,11 +160,18 @@ func failAll(errs []error, err error) error {
 	return err
 }
 
-// dispatchSubmit queues a command, and waits while the queue is full.
+// dispatchSubmit queues a command, and waits while the queue is full. call is nil unless interceptors
+// have begun the call.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.router == nil {
-		_ = c.resolve(ctx, call, cmd, false) // only routing is worth a wait
+		_ = c.resolve(ctx, nil, cmd, false) // only routing is worth a wait
+		if call == nil {
+			return c.node.engine.Submit(ctx, cmd, done)
+		}
 		return call.Submit(ctx, c.node.engine, cmd, done)
+	}
+	if call == nil {
+		call = new(c.begin(cmd))
 	}
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
@@ -273,6 +278,14 @@ func (c *core) onNode(ctx context.Context, call *retry.Record, cmd fdengine.Comm
 		return c.router.on(ctx, call, cmd, f)
 	}
 	return f(c.node)
+}
+
+// awaitSlotMap waits until a cluster client knows which node owns a key.
+func (c *core) awaitSlotMap(ctx context.Context, call *retry.Record) error {
+	if c.router == nil {
+		return nil
+	}
+	return c.router.awaitTopology(ctx, call)
 }
 
 // likelyNode returns the node that owns the key of cmd, without checking that it can serve cmd.

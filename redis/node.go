@@ -13,7 +13,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // node is the client of one primary: its shared connection, dedicated connections, cache and
@@ -121,10 +120,9 @@ func (n *node) moved(addr string, abort bool) {
 
 // The methods from here to abort implement backend.
 
-func (n *node) primaries() []*node                                 { return []*node{n} }
-func (n *node) primaryOf([]byte) *node                             { return n }
-func (n *node) awaitTopology(context.Context, *retry.Record) error { return nil }
-func (n *node) refresh()                                           { n.roles.trigger(nil) }
+func (n *node) primaries() []*node     { return []*node{n} }
+func (n *node) primaryOf([]byte) *node { return n }
+func (n *node) refresh()               { n.roles.trigger(nil) }
 
 func (n *node) stream() *fdengine.Stream { return n.engine.Stream() }
 

@@ -14,7 +14,7 @@ import (
 
 // Until limits ctx by the deadline of a call, unless that is zero.
 func Until(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
-	if end, ok := ctx.Deadline(); deadline.IsZero() || ok && end.Before(deadline) {
+	if end, ok := ctx.Deadline(); deadline.IsZero() || ok && !end.After(deadline) {
 		return ctx, func() {}
 	}
 	return context.WithDeadlineCause(ctx, deadline, fdengine.ErrTimeout)

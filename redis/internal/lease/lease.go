@@ -57,6 +57,7 @@ type Pool struct {
 	monitor        leaseMonitor
 	blocking, lent chan struct{}              // hold one value for each loan
 	outage         atomic.Pointer[dialOutage] // nil: the last dial succeeded
+	reached        atomic.Bool                // some dial has succeeded
 
 	shut  context.CancelFunc // ends Open; called under mu
 	users sync.WaitGroup     // loans and goroutines; raised under mu while Open is live
@@ -151,6 +152,7 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 	l.Dialed(err)
 	if err == nil {
 		l.outage.Store(nil)
+		l.reached.Store(true)
 	}
 	return conn, err
 }
@@ -159,7 +161,10 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
-	limited, trace := dialtrace.With(limited)
+	var trace *dialtrace.Trace
+	if !l.reached.Load() { // a TLS mismatch shows from the start
+		limited, trace = dialtrace.With(limited)
+	}
 	var last error
 	interrupted := func() error {
 		e := failure.Canceled(ctx, carry.NotSent)
