@@ -228,7 +228,7 @@ func (c *replicaCall) askReplica() {
 		defer c.interrupt()
 	}
 	c.submission.Context, c.submission.Began = ctx, c.call.Began
-	ctx, c.call.Gated = &c.submission, true
+	ctx = &c.submission // the call does not count as gated, so that a veto holds for the primary too
 	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.share(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)

@@ -2,8 +2,10 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +66,42 @@ func TestCallsThatCannotConnectPassInterceptorsOnce(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// A command that the Gate vetoes must not reach a server by another route, such as the primary.
+func TestVetoedCommandIsNeverSent(t *testing.T) {
+	veto := errors.New("vetoed")
+	for _, p := range paths {
+		if p.is(virtual | dedicated | deduplicated | keyless) {
+			continue
+		}
+		synctest.Test(t, func(t *testing.T) {
+			d := deploy(true)
+			defer d.close()
+			var armed atomic.Bool
+			o := redis.Options{Addr: first, DialFunc: d.dial, CacheBytes: 1 << 20, ReplicaReads: p.is(fromReplica)}
+			o.Engine.Gate = func(context.Context, fdengine.Command) error {
+				if armed.Load() {
+					return veto
+				}
+				return nil
+			}
+			client, err := redis.NewCluster(o)
+			require.NoError(t, err)
+			defer func() { _ = client.Close(); <-client.Done() }()
+			require.NoError(t, errOf(client.Exists(t.Context(), key, otherKey)))
+			time.Sleep(prompt + limit) // for the first check of the replicas
+			armed.Store(true)
+			d.mu.Lock()
+			d.isSubject = p.isSubject
+			d.mu.Unlock()
+			require.ErrorIs(t, p.call(&caller{ctx: t.Context(), client: client}), fdengine.ErrNotSent, p.name)
+			synctest.Wait()
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			require.Empty(t, d.sends, p.name)
+		})
 	}
 }
 
