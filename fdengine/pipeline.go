@@ -111,8 +111,8 @@ func (e *Engine) readmitLocked(c *call) error {
 	return nil
 }
 
-// returnRefused halts the pipeline of a call that would otherwise be retried, and returns the call
-// to it. to is the target of a redirect, or nil.
+// returnRefused returns a call that would otherwise be retried to its pipeline, and halts that unless
+// it is a resend. to is the target of a redirect, or nil.
 func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent, to *Engine) {
 	e := r.s.e
 	ret := &returned{Sent: sent, Refused: true}
@@ -130,9 +130,23 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 	r.current = nil
 	c.sends.Add(1)
 	e.change(func() {
-		e.haltLocked(c.section)
+		if c.section.refused = true; !c.section.resent {
+			e.haltLocked(c.section)
+		}
 		e.returnLocked(c, settled, ret)
 	})
+}
+
+// haltResendsLocked halts the resends that had a refusal on the connection that is ending. tail is its
+// unanswered calls. A resend is not halted earlier, because a pipeline that is refused throughout would
+// then be returned and encoded again once for each window.
+func (e *Engine) haltResendsLocked(tail []*call) {
+	for _, c := range slices.Concat(tail, e.mu.queue) {
+		// The section of a finished call may belong to another pipeline by now.
+		if state := c.state.Load(); (state == queued || state == sent) && c.inPipeline() && c.section.refused {
+			e.haltLocked(c.section)
+		}
+	}
 }
 
 // haltLocked returns the unsent calls of a pipeline. From now on, carryLocked returns those that

@@ -30,6 +30,7 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 		}
 		repeated := 0
 		tail := slices.Concat(append([][]*call{r.calls[r.next:]}, s.inFlight...)...)
+		e.haltResendsLocked(tail)
 		now, finished := e.now(), load{}
 		for i, c := range tail {
 			part := c.sentAfter(w.acceptedOf(c, len(tail)-i))

@@ -52,8 +52,9 @@ type section struct {
 	// guards it.
 	broken bool
 
-	calls  []*call // of a pipeline
-	resent bool    // that pipeline is a resend, so an earlier halt already counts in Engine.mu.halted
+	calls   []*call // of a pipeline
+	resent  bool    // that pipeline is a resend, so an earlier halt already counts in Engine.mu.halted
+	refused bool    // one of its calls was returned after a refusal
 }
 
 // Stream returns a new [Stream] on e. An unused Stream costs nothing and need not be closed.

@@ -54,7 +54,8 @@ type Pipeline struct {
 	Each     []State // by command
 	NoReplay []bool  // by command; may be nil
 	// Resend marks commands that were returned. The engine takes them all, even if its queue is full
-	// or it is shutting down.
+	// or it is shutting down. It returns those that are refused again, but halts the others only when
+	// that connection ends.
 	Resend bool
 
 	// The engine sets the rest.

@@ -32,6 +32,8 @@ type shards struct {
 	engines [2]*fdengine.Engine
 	cmds    []*scripted.Cmd
 	args    []command.Args
+	policy  retry.Policy
+	routed  int // calls of Home
 
 	mu  sync.Mutex
 	ran []int // the commands that were executed, in order
@@ -40,7 +42,7 @@ type shards struct {
 // withShards runs f in a bubble. fault gives the action for each arrival of a command.
 func withShards(t *testing.T, o fdengine.Options, fault func(*scripted.ServerConn) scripted.Action, f func(t *testing.T, s *shards)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := new(shards)
+		s := &shards{policy: retry.NewPolicy(o)}
 		script := func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -102,8 +104,7 @@ func (s *shards) do(t *testing.T, pipeline string) []error {
 			b.NoReplay(i)
 		}
 	}
-	policy := retry.NewPolicy(fdengine.Options{})
-	call, errs := policy.Begin(fdengine.Spec{}), make([]error, len(s.cmds))
+	call, errs := s.policy.Begin(fdengine.Spec{}), make([]error, len(s.cmds))
 	require.Equal(t, b.Do(t.Context(), &call, errs) != nil, errors.Join(errs...) != nil)
 	return errs
 }
@@ -114,7 +115,7 @@ func (s *shards) Describe(i int) (*command.Entry, *command.Args) {
 }
 
 func (s *shards) Home(int) *fdengine.Engine {
-	if s.engines[0].Stats().State == "closed" {
+	if s.routed++; s.engines[0].Stats().State == "closed" {
 		return s.engines[1]
 	}
 	return s.engines[0]
@@ -229,6 +230,34 @@ func TestLongPipelineKeepsItsOrder(t *testing.T) {
 			require.True(t, len(s.ran) == n && slices.IsSorted(s.ran), refusal)
 		})
 	}
+}
+
+// Each round of resends visits all commands, so their number must not grow with the pipeline.
+func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
+	for _, refusal := range []string{"MOVED 1 other:1", "BUSY"} {
+		for _, format := range []string{";INCR k%.0s", ";INCR k%s"} {
+			const n = 400
+			arrivals := 0
+			fault := func(*scripted.ServerConn) scripted.Action { arrivals++; return scripted.Refuse(refusal) }
+			withShards(t, fdengine.Options{Window: 1, MaxOutage: time.Millisecond}, fault, func(t *testing.T, s *shards) {
+				var pipeline string
+				for i := range n {
+					pipeline += fmt.Sprintf(format, fmt.Sprint(i))
+				}
+				s.do(t, pipeline[1:])
+				require.Less(t, s.routed, 10*n, "%s%s", refusal, format)
+				require.Less(t, arrivals, 10*n, "%s%s", refusal, format)
+			})
+		}
+	}
+}
+
+// A resend that is longer than the window must not continue on the next connection after a refusal.
+func TestRefusedResendStopsWithItsConnection(t *testing.T) {
+	withShards(t, fdengine.Options{Window: 1}, inTurn("BUSY - READONLY"), func(t *testing.T, s *shards) {
+		require.NoError(t, errors.Join(s.do(t, "INCR k; INCR k; INCR k; INCR k")...))
+		require.Equal(t, []int{0, 1, 2, 3}, s.ran)
+	})
 }
 
 func TestPipelineWaitsOutOneOutage(t *testing.T) {
