@@ -34,7 +34,7 @@ func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 		call.Start()
 		call.FailFast = true
 		outage = call.Do(ctx, n.engine, cmd)
-		call.FailFast = fast
+		call.FailFast, call.Gated = fast, false // the outage may be the veto of a circuit breaker
 		if fdengine.FateOf(outage) != carry.NotSent || !errors.Is(outage, fdengine.ErrUnavailable) {
 			return outage
 		}

@@ -224,6 +224,21 @@ func TestGateAppliesToAKillOnATemporaryConnection(t *testing.T) {
 	require.ErrorContains(t, ended(), "killed")
 }
 
+// The veto of a circuit breaker looks like an outage, after which a kill is sent a second time.
+func TestOpenBreakerStopsAKill(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	gate := func(_ context.Context, cmd fdengine.Command) error {
+		if c, ok := cmd.(*Cmd); ok && strings.HasPrefix(c.Name(), "SCRIPT") {
+			return fdengine.ErrUnavailable
+		}
+		return nil
+	}
+	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Gate: gate}})
+	require.ErrorIs(t, c.ScriptKill(bg), fdengine.ErrUnavailable)
+	require.NotContains(t, s.Text("INFO", "commandstats"), "script")
+}
+
 func TestAReplicaThatRefusesReadsCanBeInspectedAndPromoted(t *testing.T) {
 	t.Parallel()
 	if onCluster() {
