@@ -289,6 +289,16 @@ func TestPipelineWaitsOutOneOutage(t *testing.T) {
 	}
 }
 
+func TestRejectedResendReportsEarlierSends(t *testing.T) {
+	withShards(t, fdengine.Options{}, inTurn("BUSY"), func(t *testing.T, s *shards) {
+		time.AfterFunc(time.Nanosecond, func() { _, _ = s.engines[0].Close(), s.engines[1].Close() }) // during the backoff
+		e, ok := errors.AsType[*fdengine.CallError](s.do(t, "INCR k")[0])
+		require.True(t, ok)
+		require.ErrorIs(t, e, fdengine.ErrClosed)
+		require.Equal(t, 1, e.Sends)
+	})
+}
+
 func TestPipelineFollowsAShardThatLeft(t *testing.T) {
 	withShards(t, fdengine.Options{}, inTurn(""), func(t *testing.T, s *shards) {
 		require.NoError(t, s.engines[0].Close())

@@ -88,6 +88,9 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 			m.to, m.record.Prefix = nil, attempt.Prefix{}
 			return retry.NotRun(m.err, retry.Again)
 		}
+		if e, ok := m.err.(*fdengine.CallError); ok && e.Sends < m.record.Sends { // the engine rejected the resend
+			m.err = &fdengine.CallError{Fate: e.Fate, Sends: m.record.Sends, Class: e.Class, Cause: e.Cause}
+		}
 		return retry.Final(m.err)
 	}
 	m.err, m.record.History, m.record.Held = ret.Err, ret.History, ret.Held
