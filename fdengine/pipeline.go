@@ -116,8 +116,8 @@ func (e *Engine) readmitLocked(c *call) error {
 func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent, to *Engine) {
 	e := r.s.e
 	ret := &returned{Sent: sent, Refused: true}
-	if v.Conn == Retire && v.Err != nil { // like a command that waits in vain for the next connection
-		ret.Err = &CallError{Fate: c.fate(), Sends: reply.Sends, Class: ErrUnavailable, Cause: v.Err}
+	if v.Conn == Retire { // like a command that waits in vain for the next connection
+		ret.Err = &CallError{Fate: c.fate(), Sends: reply.Sends, Class: ErrUnavailable, Cause: v.cause(reply.Frame)}
 	} else if _, ret.Err = r.decode(c, reply, true); ret.Err == nil { // only its prefix was refused
 		r.settle(c, carry.Answered, nil)
 		return

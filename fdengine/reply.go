@@ -104,16 +104,21 @@ func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
 	}
-	cause := v.Err
-	if cause == nil {
-		cause = fmt.Errorf("%.100q", frames)
-	}
+	cause := v.cause(frames)
 	if v.Conn == Cut {
 		return fmt.Errorf("%w: %w", errFatalReply, cause)
 	}
 	r.refusedHere = r.refusedHere || v.Then != Deliver
 	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", errRefused, cause)) })
 	return nil
+}
+
+// cause returns the error reply that v was given for, which is in frames.
+func (v *Verdict) cause(frames []byte) error {
+	if v.Err != nil {
+		return v.Err
+	}
+	return fmt.Errorf("%.100q", frames)
 }
 
 // tooLarge handles a frame that exceeds Options.MaxReply, and returns the error with which to close

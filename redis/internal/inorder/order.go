@@ -46,22 +46,31 @@ func (r *recovery) mayHaveRun(m *member) bool {
 	return fdengine.FateOf(m.err) != fdengine.NotSent && !r.Source.Refused(m.err)
 }
 
+// survivesReplay reports whether the refused m may be resent ahead of the replay of a later write. That
+// is so in a failover, if m is an idempotent write: its reply does not depend on that write, and the
+// replay restores the order.
+func (r *recovery) survivesReplay(m *member) bool {
+	return errors.Is(m.err, fdengine.ErrUnavailable) && m.record.Class == fdengine.Replay && !r.repeatable(m)
+}
+
 var errMissedWrite = errors.New("redis: the read ran ahead of an earlier write of its pipeline")
 
 // review fails the refused members that a later one has overtaken, and makes the reads pending that
 // ran ahead of a pending write.
 func (r *recovery) review() {
-	ran := r.footprints()
-	tooLate := map[*member]bool{} // the reads that can no longer be repeated
+	ran, finished := r.footprints(), r.footprints() // the latter without those that will be replayed
+	tooLate := map[*member]bool{}                   // the reads that can no longer be repeated
 	for i := len(r.members) - 1; i >= 0; i-- {
 		switch m := &r.members[i]; {
 		case m.pending && m.refused:
-			if ran.conflicts(m) {
+			if finished.conflicts(m) || !r.survivesReplay(m) && ran.conflicts(m) {
 				r.overtaken(m, fmt.Errorf("the refused command was not resent: %w", refusalIn(m.err)))
 			}
 		case !r.mayHaveRun(m):
 		case !r.repeatable(m):
-			ran.add(m)
+			if ran.add(m); !m.pending {
+				finished.add(m)
+			}
 		case ran.conflicts(m):
 			tooLate[m] = true
 		}
