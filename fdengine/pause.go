@@ -46,6 +46,14 @@ func (s *session) sleep(d time.Duration) bool {
 	return false
 }
 
+// wasQuietLocked reports whether the last write is so long ago that the process may have been paused.
+func (s *session) wasQuietLocked(now int64) bool {
+	if s.inFlightLoad.calls > 0 {
+		return now-s.takenAt >= int64(silence.BusySpell)
+	}
+	return now-s.takenAt >= int64(silence.Spell)
+}
+
 // checkSocketLocked is catchUp for the writer. It releases the engine's lock meanwhile.
 func (s *session) checkSocketLocked() {
 	s.e.mu.Unlock()

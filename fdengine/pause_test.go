@@ -84,6 +84,19 @@ func TestBusyConnIsNotInspected(t *testing.T) {
 	})
 }
 
+// On a slow link replies wait in the socket all the time, and the writer must not wait for the reader.
+func TestConnWithCommandsInFlightIsInspectedAfterALongerSpell(t *testing.T) {
+	pausable(t, script{"slow": always(scripted.Delay(second * 9 / 10))}, func(t *testing.T, r *rig, c *watchedConn) {
+		submitAll(t, r, &outcomes{}, scripted.Echo("slow"))
+		pass(40 * time.Millisecond)
+		submitAll(t, r, &outcomes{}, scripted.Echo("soon"))
+		pass(second / 2)
+		require.Zero(t, c.looks.Load())
+		require.NoError(t, r.Ping(bg))
+		require.EqualValues(t, 1, c.looks.Load())
+	})
+}
+
 func TestReplyThatArrivedInPauseIsDelivered(t *testing.T) {
 	pausable(t, script{"n": always(scripted.Delay(second / 2))}, func(t *testing.T, r *rig, c *watchedConn) {
 		c.Pause(1300 * time.Millisecond)

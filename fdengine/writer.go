@@ -8,8 +8,6 @@ import (
 	"os"
 	"slices"
 	"time"
-
-	"github.com/fdengine/fullduplex/internal/silence"
 )
 
 const (
@@ -71,7 +69,7 @@ func (s *session) next() []*call {
 			return nil
 		default:
 			now := e.now()
-			if !checked && now-s.takenAt >= int64(silence.Spell) {
+			if !checked && s.wasQuietLocked(now) {
 				s.checkSocketLocked()
 				checked = true
 			} else if calls := s.takeLocked(); len(calls) > 0 {

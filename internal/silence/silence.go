@@ -17,6 +17,9 @@ const (
 	// process may have been paused meanwhile, so that its reader has not yet seen a close.
 	Spell = 10 * time.Millisecond
 
+	// BusySpell replaces Spell while replies are outstanding. Data in the socket is normal then, and
+	// waiting for the reader would cost throughput on a slow link.
+	BusySpell = 250 * time.Millisecond
 	// MaxGrace limits the extension of an expired read timeout.
 	MaxGrace = 250 * time.Millisecond
 )
