@@ -86,7 +86,7 @@ func (b *Batch) Do(ctx context.Context, call *retry.Record, errs []error) (err e
 		}
 		failed = true
 		if part := errs[from:][:p.Submitted]; p.Release != nil || slices.ContainsFunc(part, hasNoReply) {
-			b.recover(ctx, call, from, part)
+			b.settle(ctx, call, from, part)
 		}
 	}
 	if failed {

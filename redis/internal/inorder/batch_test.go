@@ -302,6 +302,14 @@ func TestRejectedResendReportsEarlierSends(t *testing.T) {
 	})
 }
 
+func TestOvertakenCommandWaitsForNoBackoff(t *testing.T) {
+	withShards(t, fdengine.Options{}, inTurn("BUSY"), func(t *testing.T, s *shards) {
+		began := time.Now()
+		require.ErrorIs(t, s.do(t, "DEL k; INCR k")[0], ErrOvertaken)
+		require.Zero(t, time.Since(began))
+	})
+}
+
 func TestPipelineFollowsAShardThatLeft(t *testing.T) {
 	withShards(t, fdengine.Options{}, inTurn(""), func(t *testing.T, s *shards) {
 		require.NoError(t, s.engines[0].Close())

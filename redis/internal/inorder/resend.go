@@ -2,6 +2,7 @@ package inorder
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,11 +35,11 @@ type recovery struct {
 	ctx     context.Context
 	call    retry.Record // a copy, so that the caller's can stay on its stack
 	members []member
-	due     time.Time // when the backoff that the waiting members share ends; zero if none waits
+	due     time.Time // when the backoff that the waiting members share ends; may be zero
 }
 
-// recover turns errs, the results of the part that starts at index from, into final outcomes.
-func (b *Batch) recover(ctx context.Context, call *retry.Record, from int, errs []error) {
+// settle turns errs, the results of the part that starts at index from, into final outcomes.
+func (b *Batch) settle(ctx context.Context, call *retry.Record, from int, errs []error) {
 	if release := b.submission.Release; release != nil {
 		defer release()
 	}
@@ -53,7 +54,7 @@ func (b *Batch) recover(ctx context.Context, call *retry.Record, from int, errs 
 			r.decide(m, r.outcomeOf(m))
 		}
 		r.review()
-		if sent = r.plan(); len(sent) == 0 && !r.due.IsZero() {
+		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
 			r.call.Sleep(ctx, r.due)
 			r.due = time.Now() // a cancel or Close ends the pause, and then fails the resend
 			sent = r.plan()

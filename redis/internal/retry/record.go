@@ -141,11 +141,10 @@ func (r *Record) Submission() attempt.State {
 // attach returns the context for the next send. The first step of a call needs none of the record,
 // because the engine reads the same limits from the command.
 func (r *Record) attach(ctx context.Context) context.Context {
-	if r.continued {
-		r.step()
+	first := !r.continued
+	if r.step(); !first {
 		ctx = &attempt.Context{Context: ctx, State: r.Submission()}
 	}
-	r.step()
 	r.Gated = true
 	return ctx
 }
