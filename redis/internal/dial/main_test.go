@@ -73,6 +73,7 @@ func withServer(t *testing.T, script func(cmd string) string, f func(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		var served sync.WaitGroup
 		defer served.Wait()
+		defer synctest.Wait() // a dial that was abandoned may still be starting its server
 		connect := func(_ context.Context, _, addr string) (net.Conn, error) {
 			client, server := memnet.Pipe(memnet.Options{ServerAddr: addr})
 			served.Go(func() { serve(server, script) })

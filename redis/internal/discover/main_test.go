@@ -59,6 +59,7 @@ func withServers(t *testing.T, all map[string]replies, f func(t *testing.T, s *s
 		s.mu.replies = all
 		s.Config = dial.Config{Pool: pool.Options{DialFunc: s.dial}, Handshake: dial.Handshake{Types: testTypes{}}, MaxReply: 1 << 20}
 		defer s.served.Wait()
+		defer synctest.Wait() // a dial that was abandoned may still be starting its server
 		f(t, s)
 	})
 }
