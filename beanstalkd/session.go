@@ -136,7 +136,7 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 ) {
 	now := time.Now()
 	// After a pause of the process, the reader may not have seen a close yet.
-	if now.Sub(s.askedAt) >= silence.Spell && silence.Readable(s.conn) {
+	if now.Sub(s.askedAt) >= silence.IdleGap && silence.Readable(s.conn) {
 		s.cut(errIdleClosed)
 		return nil, false, context.Cause(s.ctx)
 	}

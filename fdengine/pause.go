@@ -8,8 +8,8 @@ import (
 
 // The process may be paused, as a serverless function is between calls. When it resumes, its
 // goroutines run in any order, so the writer and the sweeper can be ahead of what the reader finds
-// in the socket. Both let the reader catch up before a step that cannot be undone: a write after a
-// quiet spell, and a read timeout.
+// in the socket. Both let the reader catch up before a step that cannot be undone: a write after an
+// idle period, and a read timeout.
 
 const (
 	maxCatchUp = time.Second // the longest wait for a reader that does not run
@@ -49,9 +49,9 @@ func (s *session) sleep(d time.Duration) bool {
 // wasQuietLocked reports whether the last write is so long ago that the process may have been paused.
 func (s *session) wasQuietLocked(now int64) bool {
 	if s.inFlightLoad.calls > 0 {
-		return now-s.takenAt >= int64(silence.BusySpell)
+		return now-s.takenAt >= int64(silence.BusyGap)
 	}
-	return now-s.takenAt >= int64(silence.Spell)
+	return now-s.takenAt >= int64(silence.IdleGap)
 }
 
 // checkSocketLocked is catchUp for the writer. It releases the engine's lock meanwhile.

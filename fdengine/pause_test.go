@@ -85,7 +85,7 @@ func TestBusyConnIsNotInspected(t *testing.T) {
 }
 
 // On a slow link replies wait in the socket all the time, and the writer must not wait for the reader.
-func TestConnWithCommandsInFlightIsInspectedAfterALongerSpell(t *testing.T) {
+func TestConnWithCommandsInFlightIsInspectedAfterALongerGap(t *testing.T) {
 	pausable(t, script{"slow": always(scripted.Delay(second * 9 / 10))}, func(t *testing.T, r *rig, c *watchedConn) {
 		submitAll(t, r, &outcomes{}, scripted.Echo("slow"))
 		pass(40 * time.Millisecond)

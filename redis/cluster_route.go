@@ -143,7 +143,7 @@ func (r *router) awaitTopology(ctx context.Context, call *retry.Record) error {
 	if r.hasTopology() {
 		return nil
 	}
-	if err := call.Ask(ctx, r.any().engine, Ping()); err != nil && !r.hasTopology() { // an ACL may deny PING
+	if err := call.DoAuxiliary(ctx, r.any().engine, Ping()); err != nil && !r.hasTopology() { // an ACL may deny PING
 		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil

@@ -123,7 +123,7 @@ func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, cou
 		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
-		if err := call.Ask(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
+		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
 			return false, err
 		}
 		n.cache.MarkSynced(count)

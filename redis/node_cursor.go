@@ -155,7 +155,7 @@ func (l *locatedCmd) identify(ctx context.Context, call *retry.Record) (server s
 	}
 	if !l.master.dial.Handshake.Peer.Bare() {
 		info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay(), master: l.master}
-		if err := call.Ask(ctx, l.master.engine, info); err != nil && !errors.As(err, new(*ServerError)) {
+		if err := call.DoAuxiliary(ctx, l.master.engine, info); err != nil && !errors.As(err, new(*ServerError)) {
 			return "", err
 		}
 		if info.conn != l.conn {

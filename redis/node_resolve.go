@@ -99,10 +99,10 @@ func (q *infoQuery) request() *Cmd {
 func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Description, error) {
 	var err error
 	if !q.node.hasConnected() {
-		err = call.Ask(ctx, q.node.engine, Ping())
+		err = call.DoAuxiliary(ctx, q.node.engine, Ping())
 	}
 	if fdengine.FateOf(err) == carry.Answered && q.safe() {
-		err = call.Ask(ctx, q.node.engine, q.request())
+		err = call.DoAuxiliary(ctx, q.node.engine, q.request())
 	}
 	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // perhaps only this shard is gone
 		return d, nil

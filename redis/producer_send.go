@@ -144,7 +144,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
-		err := call.Ask(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
+		err := call.DoAuxiliary(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
 		if err == nil {
 			*l = fresh
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })

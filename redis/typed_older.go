@@ -114,7 +114,7 @@ func (n *node) awaitHandshake(ctx context.Context, call *retry.Record) error {
 	if n.hasConnected() {
 		return nil
 	}
-	err := call.Ask(ctx, n.engine, Ping())
+	err := call.DoAuxiliary(ctx, n.engine, Ping())
 	if errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrTimeout) || err != nil && ctx.Err() != nil {
 		return failure.WithFate(ctx, fdengine.NotSent, err)
 	}
@@ -129,7 +129,7 @@ func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool 
 		return false
 	}
 	probe := Build(name).FailFast()
-	err := call.Ask(ctx, n.engine, probe)
+	err := call.DoAuxiliary(ctx, n.engine, probe)
 	if probe.replied() && !lacksCommand(err) {
 		n.catalog.Put(name, nil, new(command.Description)) // built-in commands have no other
 	}

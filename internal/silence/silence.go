@@ -13,13 +13,14 @@ const (
 	// sends fewer within one timeout counts as silent.
 	Progress = 16 << 10
 
-	// Spell is the gap between two writes after which the socket is checked before the second. The
+	// IdleGap is the gap between two writes after which the socket is checked before the second. The
 	// process may have been paused meanwhile, so that its reader has not yet seen a close.
-	Spell = 10 * time.Millisecond
+	IdleGap = 10 * time.Millisecond
 
-	// BusySpell replaces Spell while replies are outstanding. Data in the socket is normal then, and
+	// BusyGap replaces IdleGap while replies are outstanding. Data in the socket is normal then, and
 	// waiting for the reader would cost throughput on a slow link.
-	BusySpell = 250 * time.Millisecond
+	BusyGap = 250 * time.Millisecond
+
 	// MaxGrace limits the extension of an expired read timeout.
 	MaxGrace = 250 * time.Millisecond
 )

@@ -162,7 +162,7 @@ func TestSendsShareTheLimitsOfTheCall(t *testing.T) {
 		require.Len(t, server.Order(), 1+policy.Budget)
 
 		r = policy.Begin(fdengine.Spec{Timeout: 100 * time.Millisecond})
-		require.NoError(t, r.Ask(ctx, e, scripted.Echo("slow")))
+		require.NoError(t, r.DoAuxiliary(ctx, e, scripted.Echo("slow")))
 		require.ErrorIs(t, r.Do(ctx, e, scripted.Echo("slow")), fdengine.ErrTimeout)
 		bound, cancel := r.Bound(ctx)
 		defer cancel()

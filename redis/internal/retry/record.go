@@ -171,8 +171,8 @@ func (r *Record) Submit(ctx context.Context, e *fdengine.Engine, cmd fdengine.Co
 	return e.Submit(r.attach(ctx), cmd, done)
 }
 
-// Ask sends an auxiliary command, such as PING, within the limits of the call.
-func (r *Record) Ask(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
+// DoAuxiliary sends an auxiliary command, such as PING, within the limits of the call.
+func (r *Record) DoAuxiliary(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
 	if r.step(); r.Timeout > 0 || r.FailsFast() {
 		ctx = &attempt.Context{Context: ctx, State: attempt.State{Began: r.Began, Timeout: r.Timeout, FailFast: r.FailsFast()}}
 	}
