@@ -71,9 +71,12 @@ type call struct {
 	done   Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
 	// ready wakes the caller that waits for the outcome. It has capacity 1. A signal may be left
 	// over from an earlier use, so check state after receiving one.
-	ready   chan struct{}
-	spec    compactSpec
-	request []byte // the encoded request; its memory belongs to a pool if borrowed is set
+	ready chan struct{}
+	spec  compactSpec
+	// commands is the length of the run that this call stands for, or 0 for an ordinary call. A run
+	// keeps its commands and requests in details.run.
+	commands int32
+	request  []byte // the encoded request; its memory belongs to a pool if borrowed is set
 	// payload is a large value, such as that of a SET, that is kept outside c.request to save a
 	// copy (see Splitter). The writer splices it in before the last c.tail bytes of c.request.
 	payload string
@@ -91,6 +94,8 @@ type call struct {
 // details holds the fields of a call that are rarely needed. They are allocated on demand, to keep
 // the call struct small.
 type details struct {
+	run *run
+
 	start int64  // submission time, for the Observer
 	name  string // command name, for the Observer
 
@@ -128,8 +133,16 @@ type compactSpec struct {
 	Preamble int32
 }
 
-// size returns the length of the request on the wire, in bytes.
-func (c *call) size() int { return len(c.request) + len(c.payload) }
+// size returns the length of the request on the wire, in bytes. For a run it covers all requests.
+func (c *call) size() int {
+	if c.isRun() {
+		return c.run.wire
+	}
+	return len(c.request) + len(c.payload)
+}
+
+// load returns what c counts for in the engine's limits and statistics.
+func (c *call) load() load { return load{max(int(c.commands), 1), c.size()} }
 
 // redirectPrefix measures the extra requests that are sent ahead of a command when it is redirected
 // to another server, such as ASKING in Redis Cluster. It holds their length in bytes and the number
@@ -168,13 +181,10 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	if cmd == nil {
 		return notSent(nil, errNoCommand)
 	}
-	if ctx.Done() != nil && ctx.Err() != nil {
-		return notSent(nil, ctx.Err())
+	if err := e.checkCaller(ctx, c); err != nil {
+		return err
 	}
-	if c.done == nil && e.blocksReader() || e.dispatcher.inSubmitAll.Load() && currentDispatcher() == e.dispatcher {
-		return notSent(ErrReentrant, nil)
-	}
-	if e.opt.Gate != nil && c.done != (pingCompletion{}) && (a == nil || !a.Gated) {
+	if e.opt.Gate != nil && !c.isPing() && (a == nil || !a.Gated) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)
 		}
@@ -188,8 +198,28 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	case c.size() == 0:
 		return notSent(nil, errEmpty)
 	case c.size() > e.opt.MaxRequest:
-		return notSent(ErrTooLarge, fmt.Errorf("request of %d bytes, limit %d", c.size(), e.opt.MaxRequest))
+		return e.requestTooLarge(c.size())
 	}
+	return e.configure(c, spec, a)
+}
+
+// checkCaller returns an error if ctx is done, or if waiting for c would deadlock.
+func (e *Engine) checkCaller(ctx context.Context, c *call) error {
+	if ctx.Done() != nil && ctx.Err() != nil {
+		return notSent(nil, ctx.Err())
+	}
+	if c.done == nil && e.blocksReader() || e.dispatcher.inSubmitAll.Load() && currentDispatcher() == e.dispatcher {
+		return notSent(ErrReentrant, nil)
+	}
+	return nil
+}
+
+func (e *Engine) requestTooLarge(size int) error {
+	return notSent(ErrTooLarge, fmt.Errorf("request of %d bytes, limit %d", size, e.opt.MaxRequest))
+}
+
+// configure gives the encoded call c its settings and starts its timeout. a is as for prepare.
+func (e *Engine) configure(c *call, spec Spec, a *attempt.State) error {
 	if err := spec.complete(&e.opt); err != nil {
 		return notSent(nil, err)
 	}
@@ -197,6 +227,7 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	t.Class, t.Opaque, t.Atomic, t.FailFast = spec.Class, spec.Opaque, spec.Atomic, spec.FailFast
 	t.Budget, t.Frames, t.Skip = int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)
 	if e.opt.Observer != nil {
+		c.needDetails()
 		c.start = e.now()
 	}
 	if a != nil {

@@ -150,7 +150,7 @@ func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
 			case c.counted: // NotSent, unless an earlier send may have run
 				e.mu.out.fail(c, withdrawn, c.fate(), class, cause)
 			case c.done == nil:
-				e.rejected.Add(1)
+				e.countRejected(c)
 				e.mu.out.fail(c, withdrawn, carry.NotSent, class, cause)
 			default:
 				c.state.Store(withdrawn)

@@ -68,6 +68,10 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 	if !c.counted {
 		return
 	}
+	if c.isRun() { // the outcome is that of the commands that the reader has not claimed
+		o.countRun(c.run, c.run.stop(), int(c.commands), fate, err, int(c.sends.Load()))
+		return
+	}
 	o.fates[fate]++
 	if o.e.opt.Observer != nil && len(o.samples) < maxObserverBacklog {
 		o.samples = append(o.samples, o.e.sample(c, fate, err))

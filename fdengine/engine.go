@@ -28,7 +28,7 @@ type Engine struct {
 	// Detecting that is costly, so callers check for it only while this flag is set.
 	checkReentry atomic.Bool
 
-	// These pools save allocations. They recycle the state of a command (*call), of a chunk of a
+	// These pools save allocations. They recycle the state of a command (*call), of a part of a
 	// DoBatch (*part), and of a Submit that is blocked on a full queue (*waiter).
 	calls, parts, waiters sync.Pool
 	rejected, panicked    atomic.Uint64 // counters reported as Stats.Rejected and Stats.Panics
@@ -140,7 +140,7 @@ func New(o Options) (*Engine, error) {
 	e.timer.Stop()
 	e.backoff = pool.Backoff{Min: e.opt.BackoffMin, Max: e.opt.BackoffMax}
 	e.calls.New = func() any { return new(call) }
-	e.parts.New = func() any { return new(part) }
+	e.parts.New = func() any { return newPart() }
 	e.waiters.New = func() any { return &waiter{result: make(chan error, 1), alert: make(chan struct{}, 1)} }
 	e.mu.outage.trusted = trusted
 	e.mu.out.e, e.mu.noticeReady = e, sync.NewCond(&e.mu)

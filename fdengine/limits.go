@@ -6,9 +6,9 @@ import "context"
 // requests. The engine checks it against limits such as Options.Window and Options.WindowBytes.
 type load struct{ calls, bytes int }
 
-func (l *load) add(c *call) {
-	l.calls++
-	l.bytes += c.size()
+func (l *load) add(other load) {
+	l.calls += other.calls
+	l.bytes += other.bytes
 }
 
 func (l *load) sub(other load) {
@@ -19,9 +19,9 @@ func (l *load) sub(other load) {
 // fitsLocked reports whether the limits on pending commands and bytes leave room for c. A request
 // that exceeds the byte limit by itself fits only when no other call is pending.
 func (e *Engine) fitsLocked(c *call) bool {
-	pending := &e.mu.pending
-	return pending.calls < e.opt.Window+e.opt.Queue &&
-		(pending.calls == 0 || pending.bytes+c.size() <= e.opt.WindowBytes+e.opt.QueueBytes)
+	pending, more := &e.mu.pending, c.load()
+	return pending.calls+more.calls <= e.opt.Window+e.opt.Queue &&
+		(pending.calls == 0 || pending.bytes+more.bytes <= e.opt.WindowBytes+e.opt.QueueBytes)
 }
 
 // backlogAllowsLocked reports whether the backlog of completion callbacks is short enough to accept
@@ -66,10 +66,11 @@ func (e *Engine) acceptWaitingLocked() {
 // acceptLocked appends c to the queue and counts it as pending. If a goroutine is blocked in
 // Submit, waiting for room for c, it is woken.
 func (e *Engine) acceptLocked(c *call) {
-	if c.counted = c.done != (pingCompletion{}); c.counted {
-		e.mu.count.Accepted++
+	more := c.load()
+	if c.counted = !c.isPing(); c.counted {
+		e.mu.count.Accepted += uint64(more.calls)
 	}
-	e.mu.pending.add(c)
+	e.mu.pending.add(more)
 	e.mu.queue = append(e.mu.queue, c)
 	c.notifyWaiterLocked(nil)
 }

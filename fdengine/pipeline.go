@@ -18,63 +18,36 @@ var errHalted = errors.New("fdengine: an earlier command of the pipeline was ref
 
 func (c *call) inPipeline() bool { return c.section != nil && c.stream == nil }
 
-// doPipeline is DoBatch for a pipeline.
-func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) (failed error) {
+// doPipeline is DoBatch for one part of a pipeline.
+func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 	p := e.parts.Get().(*part)
-	calls := e.beginPipeline(a, p, cmds)
-	// A halt visits all calls, so none is recycled until each has its outcome.
-	for i := len(calls) - 1; i >= 0; i-- {
-		if _, errs[i] = e.await(a.Context, calls[i]); errs[i] != nil {
-			failed = errs[i]
-		}
+	if a.Encoded != nil {
+		p.adopt(e, a, errs)
+	} else {
+		p.encode(a.Context, e, cmds, errs, &a.State, a)
 	}
-	for i, c := range calls {
-		if c.state.Load() == settled {
-			c.reset()
-		} else {
-			calls[i] = e.newAwaitedCall()
-		}
-	}
-	if a.Submitted, a.Release = len(calls), nil; p.section.broken && !a.Resend {
+	a.Submitted, a.Release = len(p.errs), nil
+	e.admitPipeline(a, p)
+	if a.Retained = !p.await(a.Context, e); p.section.broken && !a.Resend {
 		a.Release = e.releaseHalted
 	}
-	p.trim(e, len(calls))
 	e.parts.Put(p)
-	return failed
 }
 
-// beginPipeline is beginPart for a pipeline.
-func (e *Engine) beginPipeline(a *attempt.Pipeline, p *part, cmds []Command) []*call {
-	stateAt := func(i int) *attempt.State {
-		if a.Each != nil {
-			return &a.Each[i]
-		}
-		return &a.State
-	}
-	n := 0
-	for size := 0; n < len(cmds) && (a.Resend || n < partCommands && size < partBytes); n++ {
-		c := p.callAt(e, n)
-		if err := e.prepare(a.Context, c, cmds[n], stateAt(n)); err != nil {
-			c.rejected(err)
-		}
-		if c.section = &p.section; a.NoReplay != nil && a.NoReplay[n] {
-			c.spec.Class = carry.NoRetry
-		}
-		size += c.size()
-	}
-	calls := p.calls[:n]
+// admitPipeline offers the entries of p to the engine.
+func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 	var moved []*heldCall
 	e.change(func() {
-		p.section = section{calls: calls, resent: a.Resend}
-		for i, c := range calls {
-			held, _ := stateAt(i).Held.(*heldCall)
+		p.section = section{calls: p.entries, resent: a.Resend}
+		for i, c := range p.entries {
+			if c.section = &p.section; !a.Resend {
+				e.admitEntryLocked(c)
+				continue
+			}
+			held, _ := a.Each[i].Held.(*heldCall) // a resend has no runs
 			err := c.err
-			switch {
-			case err != nil:
-			case a.Resend:
+			if err == nil {
 				err = e.readmitLocked(c)
-			default:
-				err = e.admitLocked(c, true)
 			}
 			switch {
 			case err != nil:
@@ -92,7 +65,6 @@ func (e *Engine) beginPipeline(a *attempt.Pipeline, p *part, cmds []Command) []*
 	for _, held := range moved {
 		held.moved()
 	}
-	return calls
 }
 
 // readmitLocked queues a command that was returned to its pipeline, whether or not the queue has
@@ -158,12 +130,21 @@ func (e *Engine) haltLocked(s *section) {
 	if s.broken = true; !s.resent {
 		e.mu.halted++
 	}
-	for _, c := range s.calls {
-		if c.state.CompareAndSwap(queued, deciding) {
+	e.returnUnsentLocked(s.calls)
+	e.acceptWaitingLocked()
+}
+
+func (e *Engine) returnUnsentLocked(calls []*call) {
+	for _, c := range calls {
+		if c.isRun() {
+			if c.state.Load() == queued {
+				e.splitLocked(c.run, withdrawn) // the run keeps their room in the queue until it is pruned
+			}
+			e.returnUnsentLocked(c.run.rest)
+		} else if c.state.CompareAndSwap(queued, deciding) {
 			e.returnLocked(c, withdrawn, &returned{Sent: carry.None, Err: &CallError{Fate: c.fate(), Cause: errHalted}})
 		}
 	}
-	e.acceptWaitingLocked()
 }
 
 func (e *Engine) releaseHalted() {

@@ -49,8 +49,10 @@ type reader struct {
 	// is retried. There may be several, because each request of a transaction gets its own reply.
 	refusals []refusedFrame
 
+	request []byte // reused by requestOf
+
 	// current is the call whose outcome the reader is deciding, or nil. The reader owns it, so no
-	// other goroutine can cancel or fail it.
+	// other goroutine can cancel or fail it. Of a run it owns only the claimed command.
 	current *call
 	// boundary names the user callback that the reader is running, such as "DecodeReply", for panic
 	// reports. It is "" while the reader runs the engine's own code.
@@ -198,6 +200,12 @@ func (r *reader) answer() error {
 		}
 		r.frames++
 		r.replyLen += n
+		if c.isRun() {
+			if err := r.replyInRun(c.run, rest[:n]); err != nil {
+				return err
+			}
+			continue
+		}
 		if r.frames <= int(c.spec.Skip) {
 			if r.skip = r.replyLen; r.frames == c.prefixFrames() {
 				r.prefixLen = r.replyLen

@@ -130,7 +130,7 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 			e.delayLocked(c, pause)
 		}
 		e.mu.count.Refusals++
-		e.mu.pending.add(c) // endDelivery subtracts every answered call, including c
+		e.mu.pending.add(c.load()) // endDelivery subtracts every answered call, including c
 		withdrawn := r.s.withdrawnLocked(c)
 		c.state.Store(queued)
 		signal(c.ready) // a caller that is waiting to cancel c can do so now
@@ -204,7 +204,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		}
 		c.engine = e
 		e.mu.count.Accepted++
-		e.mu.pending.add(c)
+		e.mu.pending.add(c.load())
 		if pause > 0 {
 			e.delayLocked(c, pause)
 		} else {

@@ -29,20 +29,25 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 			e.mu.lastFailure = connFailure{s.cause, e.now()}
 		}
 		repeated := 0
-		tail := slices.Concat(append([][]*call{r.calls[r.next:]}, s.inFlight...)...)
+		tail := e.splitAllLocked(slices.Concat(append([][]*call{r.calls[r.next:]}, s.inFlight...)...))
 		e.haltResendsLocked(tail)
 		now, finished := e.now(), load{}
+		// The tail ends with the writer's last batch, and only that batch can be incomplete.
+		written := w.accepted - w.size
+		for _, c := range tail {
+			written += c.size()
+		}
 		for i, c := range tail {
-			part := c.sentAfter(w.acceptedOf(c, len(tail)-i))
+			size := c.size() // read now: once c is settled, its caller may reuse it
+			part := c.sentAfter(min(max(written, 0), size))
+			written -= size
 			if i == 0 && r.refusedPreamble(c) {
 				part = carry.Whole
 			}
 			// Work is undone if a call was at least partly sent and got no reply.
 			lost = lost || part != carry.None
-			size := c.size() // read now: once c is settled, its caller may reuse it
 			if !e.carryLocked(c, part, now) {
-				finished.calls++
-				finished.bytes += size
+				finished.add(load{1, size})
 				continue
 			}
 			// Retry in the original order, behind refused calls that await a new connection.

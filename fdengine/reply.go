@@ -16,13 +16,18 @@ func (r *reader) reply(c *call) error {
 		f(c.request)
 		r.boundary = ""
 	}
-	frames := r.buf[r.r : r.r+r.replyLen]
-	refused := len(r.refusals) > 0
 	var v Verdict
 	partly := false
-	if refused {
-		v, partly = r.judgeRefusals(c, frames)
+	if len(r.refusals) > 0 {
+		v, partly = r.judgeRefusals(c, r.buf[r.r:r.r+r.replyLen])
 	}
+	return r.applyVerdict(c, v, partly)
+}
+
+// applyVerdict is the rest of reply, given the results of judgeRefusals.
+func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
+	frames := r.buf[r.r : r.r+r.replyLen]
+	refused := len(r.refusals) > 0
 	owned := c.state.CompareAndSwap(sent, deciding)
 	if owned {
 		r.current = c
@@ -83,14 +88,22 @@ func (r *reader) breakStream(c *call) {
 	}
 }
 
-// advance moves the reader's positions past c in the batch and past its reply in the buffer. The
-// reply's bytes stay valid for DecodeReply. Call advance first, so that a panic in DecodeReply
-// cannot cause the reply to be handled twice.
+// advance moves the reader's positions past c, or one command of a run, in the batch and past its
+// reply in the buffer. The reply's bytes stay valid for DecodeReply. Call advance first, so that a
+// panic in DecodeReply cannot cause the reply to be handled twice.
 func (r *reader) advance(c *call) {
-	r.next++
 	r.r += r.replyLen
 	r.frames, r.replyLen, r.skip, r.prefixLen, r.refusals = 0, 0, 0, 0, r.refusals[:0]
-	r.answered.add(c)
+	if !c.isRun() {
+		r.answered.add(c.load())
+		r.next++
+		return
+	}
+	u := c.run
+	r.answered.add(load{1, u.sizeOf(u.read)})
+	if u.read++; u.read == int(u.commands) {
+		r.next++
+	}
 }
 
 func (r *reader) settle(c *call, fate carry.Fate, err error) {
@@ -127,6 +140,10 @@ func (v *Verdict) cause(frames []byte) error {
 func (r *reader) tooLarge(kind Kind, size int) error {
 	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
 	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
+		if c.isRun() {
+			r.splitBatch()
+			c = r.head()
+		}
 		owned := c.state.CompareAndSwap(sent, deciding)
 		r.advance(c)
 		if owned {
@@ -164,6 +181,11 @@ func (r *reader) recoverFrom(err error) bool {
 // settlePanicked fails c after user code panicked while handling its reply. If c belongs to a
 // Stream, the Stream stops too, because it is unknown whether c succeeded.
 func (r *reader) settlePanicked(c *call, p *panics.Error) {
+	if c.isRun() {
+		r.current = nil
+		r.settleInRun(c.run, carry.Answered, &CallError{Fate: carry.Answered, Sends: 1, Cause: p})
+		return
+	}
 	if r.replyLen > 0 {
 		r.advance(c)
 	}

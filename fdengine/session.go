@@ -274,7 +274,9 @@ func (s *session) mayWriteLocked() bool {
 	case s.slowStart > 0, e.mu.queue[0].onLastSend():
 		return s.inFlightLoad.calls == 0
 	}
-	return s.inFlightLoad.calls == 0 || s.inFlightLoad.calls < e.opt.Window && s.inFlightLoad.bytes+e.mu.queue[0].size() <= e.opt.WindowBytes
+	next := e.mu.queue[0].load()
+	next.add(s.inFlightLoad)
+	return s.inFlightLoad.calls == 0 || next.calls <= e.opt.Window && next.bytes <= e.opt.WindowBytes
 }
 
 // retireLocked stops further writes on the connection. Outstanding replies are still read.

@@ -104,7 +104,7 @@ func (e *Engine) abandon(c *call, err *CallError) {
 			}
 		}
 		if !c.counted { // canceled before it was accepted
-			e.rejected.Add(1)
+			e.countRejected(c)
 		}
 		e.mu.out.count(c, err.Fate, err)
 		e.acceptWaitingLocked()
@@ -231,6 +231,9 @@ func (e *Engine) reject(err error) error {
 	e.rejected.Add(1)
 	return err
 }
+
+// countRejected counts the commands of a call or run that was never accepted.
+func (e *Engine) countRejected(c *call) { e.rejected.Add(uint64(max(c.commands, 1))) }
 
 // closedClassLocked returns the sentinel error for calls that fail because the engine is stopping:
 // ErrBroken after an internal fault, and otherwise ErrClosed.

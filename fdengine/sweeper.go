@@ -203,6 +203,11 @@ type pingCompletion struct{}
 
 func (pingCompletion) Complete(Command, error) {}
 
+func (c *call) isPing() bool {
+	_, ok := c.done.(pingCompletion)
+	return ok
+}
+
 func (e *Engine) newPing() (ping Command, err error) {
 	if e.opt.Ping == nil {
 		return nil, errNoPing

@@ -71,9 +71,18 @@ func (o *outcomes) wake(c *call, ready chan struct{}) {
 	}
 }
 
+// queuedLocked returns how many commands wait for the writer. A run counts as its commands.
+func (e *Engine) queuedLocked() int {
+	n := e.mu.pending.calls - len(e.mu.delayed)
+	if s := e.mu.sess; s != nil {
+		n -= s.inFlightLoad.calls
+	}
+	return n
+}
+
 // batchFullLocked reports whether the queue holds enough calls for an efficient write.
 func (e *Engine) batchFullLocked() bool {
-	n := len(e.mu.queue)
+	n := e.queuedLocked()
 	// A caller that just got its reply counts as a call in progress: it is likely to submit again.
 	return n >= minBatch && n*batchShares >= e.mu.pending.calls+int(e.woken.Load())
 }
@@ -128,7 +137,7 @@ func (s *session) expectsCallsLocked() bool {
 // saving writes.
 func (e *Engine) allowanceLocked() int64 {
 	// Each call earns roughly the time that a separate write costs the client and the server.
-	return int64(gatherTime) + int64(len(e.mu.queue))*int64(gatherPerCall)
+	return int64(gatherTime) + int64(e.queuedLocked())*int64(gatherPerCall)
 }
 
 // beginDeliveryLocked notes the time at which the reader starts to hand replies to their callers.

@@ -23,7 +23,7 @@ const (
 type writer struct {
 	s    *session
 	buf  []byte // the part of the current batch that is copied but not yet written
-	ends []int  // end offset of each call in the current batch, in bytes
+	size int    // of the current batch, in bytes
 	// accepted is how many bytes of the current batch may have reached the server. If a Write fails
 	// and the connection cannot tell how much it sent, all bytes of that Write count.
 	accepted int
@@ -58,7 +58,7 @@ func (s *session) next() []*call {
 	defer e.mu.Unlock()
 	s.wroteLocked()
 	for checked := false; ; {
-		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && e.mu.queue[n-1].done != (pingCompletion{}) {
+		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && !e.mu.queue[n-1].isPing() {
 			s.retireIfDueLocked()
 		}
 		switch {
@@ -95,17 +95,22 @@ func (s *session) retireIfDueLocked() {
 // Canceled calls are dropped, so the result may be empty.
 func (s *session) takeLocked() []*call {
 	e := s.e
-	n, size, limit := 0, 0, e.opt.Window-s.inFlightLoad.calls
+	limit := load{e.opt.Window - s.inFlightLoad.calls, min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes)}
 	if s.slowStart > 0 {
-		limit = min(limit, s.slowStart)
+		limit.calls = min(limit.calls, s.slowStart)
 	}
 	// Take what fits in one write and within the in-flight limits. The first call may be any size.
-	for n < len(e.mu.queue) && n < limit {
+	n, taken := 0, load{}
+	for n < len(e.mu.queue) && taken.calls < limit.calls {
 		c := e.mu.queue[n]
-		if n > 0 && (size+c.size() > min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes) || c.onLastSend()) {
+		if s.slowStart > 0 && taken.calls+int(c.commands) > limit.calls {
+			e.mu.queue = slices.Replace(e.mu.queue, n, n+1, e.splitLocked(c.run, settled)...)
+			continue
+		}
+		taken.add(c.load())
+		if n > 0 && (taken.calls > limit.calls || taken.bytes > limit.bytes || c.onLastSend()) {
 			break
 		}
-		size += c.size()
 		if n++; c.onLastSend() {
 			s.slowStart = 1 // a call on its last attempt is sent alone
 			break
@@ -113,8 +118,17 @@ func (s *session) takeLocked() []*call {
 	}
 	live := e.filterLiveLocked(e.dequeueLocked(n), sent)
 	e.acceptWaitingLocked()
-	s.growSlowStartLocked(len(live))
+	if s.slowStart > 0 || e.mu.safeBatchCalls > 0 {
+		s.growSlowStartLocked(loadOf(live).calls)
+	}
 	return live
+}
+
+func loadOf(calls []*call) (all load) {
+	for _, c := range calls {
+		all.add(c.load())
+	}
+	return all
 }
 
 // dequeueLocked removes and returns the first n calls of the queue. It reuses slices, so that
@@ -164,7 +178,7 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 		if c.state.CompareAndSwap(queued, to) {
 			live = append(live, c)
 		} else {
-			e.mu.pending.sub(load{1, c.size()})
+			e.mu.pending.sub(c.load())
 		}
 	}
 	clear(calls[len(live):])
@@ -173,14 +187,10 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 
 // write copies the requests of one batch into the write buffer and sends them.
 func (w *writer) write(calls []*call) {
-	w.buf, w.ends, w.accepted = w.buf[:0], w.ends[:0], 0
-	size := 0
-	for _, c := range calls {
-		size += c.size()
-		w.ends = append(w.ends, size)
-	}
-	if size > maxWrite && calls[0].spec.Frames > 1 { // buffered in full; see add
-		own, large := w.buf, borrow(size)
+	batch := loadOf(calls)
+	w.buf, w.size, w.accepted = w.buf[:0], batch.bytes, 0
+	if w.size > maxWrite && calls[0].spec.Frames > 1 { // buffered in full; see add
+		own, large := w.buf, borrow(w.size)
 		w.buf = large.B
 		defer func() {
 			w.buf = own
@@ -192,7 +202,7 @@ func (w *writer) write(calls []*call) {
 	}
 	// Hand the batch to the reader after copying, because an answered call may be reused at once.
 	// Do so before the final write, so that the reader finds the call for every reply.
-	w.s.markInFlight(calls, size)
+	w.s.markInFlight(calls, batch)
 	w.send(w.buf)
 }
 
@@ -200,6 +210,11 @@ func (w *writer) write(calls []*call) {
 // right away. It leaves the last piece for writer.write to send, because the reader must be told
 // about c before its reply can arrive.
 func (w *writer) add(c *call) {
+	if c.isRun() {
+		u := c.run
+		w.buf = u.requests.Append(w.buf, u.first, u.first+int(u.commands))
+		return
+	}
 	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
 	// reply frames is buffered in full, because its first reply may arrive long before the last
 	// piece is written.
@@ -277,39 +292,26 @@ func isTimeout(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// acceptedOf returns how many bytes of c's request may have reached the server. After a connection
-// failure, that decides whether c may have run. A call does not know its place on the wire, so n
-// gives it: 1 for the newest call in flight, 2 for the one before, and so on.
-func (w *writer) acceptedOf(c *call, n int) int {
-	i := len(w.ends) - n
-	if i < 0 { // c is in an earlier batch, which was written in full
-		return c.size()
-	}
-	start := w.ends[i] - c.size()
-	return min(max(w.accepted-start, 0), c.size())
-}
-
-// markInFlight hands a batch of calls to the reader and counts them as in flight. size is their
-// total length in bytes. Call it after copying the requests, because an answered call may be reused
+// markInFlight hands a batch of calls to the reader and counts them as in flight. batch is their
+// total load. Call it after copying the requests, because an answered call may be reused
 // at once, but before sending the last bytes, so that every reply finds its call.
-func (s *session) markInFlight(calls []*call, size int) {
+func (s *session) markInFlight(calls []*call, batch load) {
 	e := s.e
 	e.change(func() {
 		// Copying a small batch takes next to no time, so the clock need not be read again.
-		if s.writeBegan = max(s.takenAt, s.flightCountedAt); size > maxWrite {
+		if s.writeBegan = max(s.takenAt, s.flightCountedAt); batch.bytes > maxWrite {
 			s.writeBegan = e.now()
 		}
-		if calls[0].done != (pingCompletion{}) {
+		if !calls[0].isPing() {
 			s.usedAt = s.writeBegan
 		}
 		s.copying = false
-		s.chargeGatherLocked(s.writeBegan, len(calls))
+		s.chargeGatherLocked(s.writeBegan, batch.calls)
 		s.countFlightLocked(s.writeBegan)
-		s.inFlightLoad.calls += len(calls)
-		s.inFlightLoad.bytes += size
+		s.inFlightLoad.add(batch)
 		e.mu.count.Writes++
-		e.mu.count.Sent += uint64(len(calls))
-		s.observeLocked(Event{Kind: EventWrote, Commands: len(calls), Bytes: size})
+		e.mu.count.Sent += uint64(batch.calls)
+		s.observeLocked(Event{Kind: EventWrote, Commands: batch.calls, Bytes: batch.bytes})
 	})
 }
 

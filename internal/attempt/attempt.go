@@ -1,5 +1,5 @@
-// Package attempt is the engine's internal interface for calls that take several submissions. It
-// has only types. A client passes a [Context] or a [Pipeline] as the context of a submission, which
+// Package attempt is the engine's internal interface for calls that take several submissions, and for
+// commands that a client has encoded itself. A client passes a [Context] or a [Pipeline] as the context of a submission, which
 // keeps these entry points out of the exported API. The engine recognizes them by their type, so
 // they must be the outermost context; user code sees only the context inside.
 package attempt
@@ -53,16 +53,22 @@ type Pipeline struct {
 	State            // of each command, unless Each is set
 	Each     []State // by command
 	NoReplay []bool  // by command; may be nil
-	// Resend marks commands that were returned. The engine takes them all, even if its queue is full
-	// or it is shutting down. It returns those that are refused again, but halts the others only when
+	// Resend marks commands that were returned, and requires Each. The engine takes them all, even if
+	// its queue is full or it is shutting down. It returns those that are refused again, but halts the others only when
 	// that connection ends.
 	Resend bool
+	// Encoded, if set, is submitted in place of commands. DoBatch takes all of it, and its errs must
+	// all be nil.
+	Encoded *Encoded
 
 	// The engine sets the rest.
 	Submitted int // how many leading commands DoBatch has taken
 	// Release is set if the pipeline was halted, unless Resend is set. Flush and Shutdown wait until it
 	// is called.
 	Release func()
+	// Retained is set if the engine may still read the requests of Encoded, as after a cancel. They must
+	// then never be modified.
+	Retained bool
 }
 
 // Returned is the error of a command in a halted [Pipeline]. Engine is *fdengine.Engine.

@@ -1,0 +1,214 @@
+package fdengine
+
+import (
+	"context"
+	"slices"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
+)
+
+// maxCopied is the largest request that is copied into a run, in bytes and without its payload. For a
+// larger one the copy would cost more than a call of its own.
+const maxCopied = 2 << 10
+
+// part is the commands of a batch that are submitted at once; see attempt.PartCommands. It belongs to
+// the batch's caller, and is reused together with its calls and runs.
+type part struct {
+	entries []*call // the calls and runs, in order
+	errs    []error // the outcome of each command
+	section section // of the entries, if they are a pipeline
+
+	calls               []*call
+	runs                []*run
+	callsUsed, runsUsed int
+	requests            *attempt.Requests // of the runs, unless the client has encoded them
+	ownErrs             []error           // for a caller that passes no errs
+}
+
+func newPart() *part { return &part{requests: new(attempt.Requests)} }
+
+// nextCall returns the first unused call.
+func (p *part) nextCall(e *Engine) *call {
+	if p.callsUsed == len(p.calls) {
+		p.calls = append(p.calls, e.newAwaitedCall())
+	}
+	return p.calls[p.callsUsed]
+}
+
+// startRun appends an empty run with the settings of c, which begins at index first of requests.
+func (p *part) startRun(c *call, requests *attempt.Requests, first int) *run {
+	if p.runsUsed == len(p.runs) {
+		u := new(run)
+		u.ready, u.details = make(chan struct{}, 1), &u.ownDetails
+		p.runs = append(p.runs, u)
+	}
+	u := p.runs[p.runsUsed]
+	u.run, u.engine, u.spec, u.deadline = u, c.engine, c.spec, c.deadline
+	u.requests, u.first, u.wire = requests, first, 0
+	if c.engine.opt.Observer != nil {
+		u.start = c.start
+	}
+	p.runsUsed++
+	p.entries = append(p.entries, &u.call)
+	return u
+}
+
+// hasRoom reports whether u, which may be nil, can take another request of the given size.
+func (u *run) hasRoom(size int, most load) bool {
+	return u != nil && int(u.commands) < most.calls && u.wire+size <= most.bytes
+}
+
+// extend adds a request of the given size to u. errs ends with the outcome of that command.
+func (u *run) extend(size int, errs []error) {
+	u.commands++
+	u.wire += size
+	u.errs = errs[len(errs)-int(u.commands):]
+}
+
+// fitsRun reports whether the prepared call c needs nothing that a run lacks. A timeout that counts
+// from the command's own submission would differ from that of its neighbors.
+func (c *call) fitsRun(a *attempt.State) bool {
+	if a != nil && (a.History != attempt.History{} || a.Held != nil) || c.deadline != 0 && (a == nil || a.Began.IsZero()) {
+		return false
+	}
+	_, hasFallback := c.cmd.(attempt.Fallback)
+	return c.spec.Frames == 1 && int(c.spec.Preamble) == c.size()-1 && !c.spec.Atomic && !c.hasVerdicter && !hasFallback &&
+		len(c.request) <= maxCopied
+}
+
+// encode prepares the leading commands of cmds until the part is full. A command that is rejected
+// gets a call that is already finished. errs is as long as cmds, or nil. a is nil, or applies to all
+// commands unless pipeline has a state for each.
+func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []error, a *attempt.State, pipeline *attempt.Pipeline) {
+	limit := load{min(len(cmds), attempt.PartCommands), attempt.PartBytes}
+	resend := pipeline != nil && pipeline.Resend
+	if resend {
+		limit = load{len(cmds), maxBytes}
+	}
+	if errs == nil {
+		p.ownErrs = slices.Grow(p.ownErrs[:0], limit.calls)[:limit.calls]
+		errs = p.ownErrs
+	}
+	var u *run // takes the next command, if that fits
+	most, n := e.opt.maxRun(), 0
+	for size := 0; n < limit.calls && size < limit.bytes; n++ {
+		c := p.nextCall(e)
+		if pipeline != nil && pipeline.Each != nil {
+			a = &pipeline.Each[n]
+		}
+		err := e.prepare(ctx, c, cmds[n], a)
+		if errs[n] = nil; pipeline != nil && pipeline.NoReplay != nil && pipeline.NoReplay[n] {
+			c.spec.Class = carry.NoRetry
+		}
+		size += c.size()
+		if err != nil || resend || len(cmds) == 1 || c.size() > most.bytes || !c.fitsRun(a) {
+			if err != nil {
+				c.rejected(err)
+			}
+			u, p.entries = nil, append(p.entries, c)
+			p.callsUsed++
+			continue
+		}
+		if !u.hasRoom(c.size(), most) || u.deadline != c.deadline || u.spec.Budget != c.spec.Budget || u.spec.FailFast != c.spec.FailFast {
+			u = p.startRun(c, p.requests, len(p.requests.List))
+		}
+		p.copyRequest(c)
+		u.extend(c.size(), errs[:n+1])
+		if u.cmds = cmds[n+1-int(u.commands) : n+1]; e.opt.Observer != nil {
+			u.names = append(u.names, c.name)
+		}
+		c.reset()
+	}
+	p.errs = errs[:n]
+}
+
+func (p *part) copyRequest(c *call) {
+	all := p.requests
+	if all.Bytes = append(all.Bytes, c.request...); c.payload != "" {
+		all.Payloads = append(all.Payloads, attempt.Payload{At: len(all.Bytes) - int(c.tail), Value: c.payload})
+	}
+	all.End(c.size(), c.spec.Class, c.spec.Opaque)
+}
+
+// adopt is encode for commands that the client has encoded. It divides all of them into runs.
+func (p *part) adopt(e *Engine, a *attempt.Pipeline, errs []error) {
+	from, settings := a.Encoded, p.nextCall(e)
+	rejection := e.checkCaller(a.Context, settings)
+	if settings.engine = e; rejection == nil {
+		rejection = e.configure(settings, Spec{Budget: from.Budget}, &a.State)
+	}
+	var u *run
+	most, start := e.opt.maxRun(), 0
+	for i := range from.List {
+		end := from.Start(i + 1).Wire
+		size := end - start
+		if start = end; size > e.opt.MaxRequest || !u.hasRoom(size, most) {
+			if u = p.startRun(settings, &from.Requests, i); rejection != nil {
+				u.rejected(rejection)
+			}
+			u.receiver = from.Receiver
+		}
+		if u.extend(size, errs[:i+1]); e.opt.Observer != nil {
+			u.names = append(u.names, from.Receiver.Name(i))
+		}
+		if size > e.opt.MaxRequest {
+			u.rejected(e.requestTooLarge(size))
+			u = nil
+		}
+	}
+	settings.reset()
+	p.errs = errs
+}
+
+// await waits until each command has its outcome in p.errs, and then empties p. It reports whether
+// the engine has let go of the requests of all runs.
+func (p *part) await(ctx context.Context, e *Engine) (released bool) {
+	released = true
+	// Wait for the last entry first, so that one wakeup usually covers the whole part.
+	end := len(p.errs)
+	for _, c := range slices.Backward(p.entries) {
+		if end -= max(int(c.commands), 1); c.isRun() {
+			released = e.awaitRun(ctx, c.run) && released
+		} else {
+			_, p.errs[end] = e.await(ctx, c)
+		}
+	}
+	// A halt visits all entries, so none is recycled until each has its outcome.
+	for i, c := range p.calls[:p.callsUsed] {
+		if c.state.Load() == settled && !c.hasMoved() {
+			c.reset()
+		} else {
+			p.calls[i] = e.newAwaitedCall()
+		}
+	}
+	if released {
+		for _, u := range p.runs[:p.runsUsed] {
+			u.reset()
+		}
+		p.requests.Reset()
+	} else {
+		p.runs, p.requests = nil, new(attempt.Requests)
+	}
+	p.trim(e)
+	clear(p.entries)
+	p.entries, p.errs, p.callsUsed, p.runsUsed = p.entries[:0], nil, 0, 0
+	return released
+}
+
+// trim recycles the calls that the part did not need, so that small batches do not pin the memory of
+// an earlier, large one.
+func (p *part) trim(e *Engine) {
+	if keep := p.callsUsed + 1; keep < len(p.calls) {
+		for _, c := range p.calls[keep:] {
+			e.calls.Put(c)
+		}
+		p.calls = slices.Delete(p.calls, keep, len(p.calls))
+	}
+}
+
+// rejected marks c as finished with the error err. c must never have been queued.
+func (c *call) rejected(err error) {
+	c.err = err
+	c.state.Store(settled)
+}

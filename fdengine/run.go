@@ -1,0 +1,257 @@
+package fdengine
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
+)
+
+// A run is consecutive commands of one batch that travel as a single call. Each is one request on its
+// first send, and all have the same deadline, budget and FailFast. The commands that have no reply
+// yet therefore have the same history, and a run needs no state per command:
+//
+//   - A cancel, a timeout, an outage or Close fails the run like any call, and its unanswered
+//     commands share that error.
+//   - Where their fates may differ, the run is split: its unanswered commands become ordinary calls.
+//     That happens on a lost connection, a retryable refusal, a halt and a slow start. No rule for
+//     retries knows of runs.
+type run struct {
+	call
+	ownDetails details
+
+	// The submitter sets these fields. The slices have an element for each command.
+	requests *attempt.Requests
+	first    int              // index of the first command in requests
+	wire     int              // bytes of all requests
+	cmds     []Command        // nil if receiver is set
+	receiver attempt.Receiver // takes the indexes of requests
+	names    []string         // empty without an Observer
+	errs     []error          // the reader stores the errors of answered commands here
+
+	// read is how many replies the reader has consumed, including discarded ones. The reader owns it
+	// while the run is in flight.
+	read int
+	// cursor counts the commands that the reader has claimed for delivery, in units of oneClaim, and
+	// holds the flags below. It lets another goroutine fail the rest without waiting for the reader.
+	cursor atomic.Uint32
+	// rest replaces the unanswered commands after a split. It is set under the engine's lock, before
+	// the run is finished.
+	rest []*call
+}
+
+const (
+	decoding uint32 = 1 << iota // the last claimed command has no outcome yet
+	stopped                     // no further command can be claimed
+	oneClaim
+)
+
+// A run is accepted and written whole. It is kept to one write, so that other callers get between
+// runs, and to a small share of the window, so that little room goes unused while it waits.
+const runsPerWindow = 64
+
+func (o *Options) maxRun() load {
+	return load{max(o.Window/runsPerWindow, 1), min(o.WindowBytes/runsPerWindow, maxWrite)}
+}
+
+func (c *call) isRun() bool { return c.commands > 0 }
+
+// sizeOf returns the length of the request of command i on the wire.
+func (u *run) sizeOf(i int) int {
+	return u.requests.Start(u.first+i+1).Wire - u.requests.Start(u.first+i).Wire
+}
+
+// claim gives the reader the next command, unless the run has failed.
+func (u *run) claim() bool {
+	now := uint32(u.read) * oneClaim
+	return u.cursor.CompareAndSwap(now, now+oneClaim+decoding)
+}
+
+// stop ends the delivery of replies, and returns how many commands have been claimed.
+func (u *run) stop() int { return int(u.cursor.Or(stopped) / oneClaim) }
+
+// requestOf returns the request of command i in one piece, for Options.OnReply.
+func (r *reader) requestOf(u *run, i int) []byte {
+	r.request = u.requests.Append(r.request[:0], u.first+i, u.first+i+1)
+	return r.request
+}
+
+// replyInRun is reader.reply for the next command of a run. frame is its reply.
+func (r *reader) replyInRun(u *run, frame []byte) error {
+	i := u.read
+	if f := r.s.e.opt.OnReply; f != nil {
+		request := r.requestOf(u, i)
+		r.boundary = "OnReply"
+		f(request)
+		r.boundary = ""
+	}
+	refused := len(r.refusals) > 0
+	if refused {
+		if v, _ := r.judgeRefusals(&u.call, frame); v.Then != Deliver || v.Conn != Keep {
+			r.splitBatch()
+			return r.applyVerdict(r.head(), v, false)
+		}
+	}
+	owned := u.claim()
+	r.advance(&u.call)
+	if !r.refusedHere {
+		r.goodReplies++
+	}
+	if !owned {
+		return nil
+	}
+	r.current, r.boundary = &u.call, "DecodeReply"
+	fate, err := carry.Answered, error(nil)
+	if u.receiver != nil {
+		err = u.receiver.Receive(u.first+i, frame)
+	} else {
+		err = u.cmds[i].DecodeReply(Reply{Frame: frame, Sends: 1})
+	}
+	if err != nil {
+		err = answerError(err, refused, false, 1)
+		fate = FateOf(err)
+	}
+	r.current, r.boundary = nil, ""
+	r.settleInRun(u, fate, err)
+	return nil
+}
+
+// settleInRun gives the claimed command its outcome, and finishes the run after its last one.
+func (r *reader) settleInRun(u *run, fate carry.Fate, err error) {
+	i := u.read - 1
+	if err != nil {
+		u.errs[i] = err
+	}
+	r.out.countRun(u, i, i+1, fate, err, 0)
+	if u.cursor.Add(^(decoding-1))&stopped != 0 {
+		signal(u.ready) // the run has failed meanwhile, and its caller waits only for this command
+	} else if u.read == int(u.commands) && u.state.CompareAndSwap(sent, deciding) {
+		r.out.settle(&u.call, settled, carry.Answered, nil)
+	}
+}
+
+// countRun is outcomes.count for the commands of a run from index from up to index to.
+func (o *outcomes) countRun(u *run, from, to int, fate carry.Fate, err error, sends int) {
+	o.fates[fate] += uint64(to - from)
+	for i := from; i < to && len(u.names) > 0 && len(o.samples) < maxObserverBacklog; i++ {
+		sample := o.e.sample(&u.call, fate, err)
+		sample.Command, sample.Sends = u.names[i], sends
+		o.samples = append(o.samples, sample)
+	}
+}
+
+// splitBatch splits the runs that remain in the reader's batch. A refusal seldom comes alone, and
+// one pass keeps the work linear.
+func (r *reader) splitBatch() {
+	r.s.e.change(func() {
+		r.calls, r.next = r.s.e.splitAllLocked(r.calls[r.next:]), 0
+		r.s.reading = r.calls
+	})
+}
+
+// splitAllLocked returns a copy of calls in which the runs are split.
+func (e *Engine) splitAllLocked(calls []*call) []*call {
+	all := make([]*call, 0, len(calls))
+	for _, c := range calls {
+		if c.isRun() {
+			all = append(all, e.splitLocked(c.run, settled)...)
+		} else {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// splitLocked returns an ordinary call for each command of u whose reply has not been read, in the
+// state that u had. It finishes u, whose caller then waits for those calls. final is as for
+// outcomes.settle. If u is in flight, the reader must be the caller or have exited.
+func (e *Engine) splitLocked(u *run, final uint32) []*call {
+	state := u.state.Load()
+	live := state <= sent && u.state.CompareAndSwap(state, deciding)
+	if !live { // it has failed, or its caller has just canceled it
+		state = u.state.Load()
+	}
+	block := make([]call, int(u.commands)-u.read)
+	rest := make([]*call, len(block))
+	for j := range block {
+		rest[j] = &block[j]
+		u.initCall(rest[j], u.read+j, live)
+		rest[j].state.Store(state)
+	}
+	if live {
+		u.rest, u.counted = rest, false
+		e.mu.out.settle(&u.call, final, carry.NotSent, nil)
+	}
+	return rest
+}
+
+// initCall makes c the ordinary call for command i. Unless the run is live, c only holds its place.
+func (u *run) initCall(c *call, i int, live bool) {
+	all, at := u.requests, u.first+i
+	start, end := all.Start(at), all.Start(at+1)
+	c.request = slices.Clip(all.Bytes[start.Bytes:end.Bytes])
+	switch payloads := all.Payloads[start.Payloads:end.Payloads]; {
+	case len(payloads) == 0:
+	case len(payloads) == 1 && u.engine.opt.OnReply == nil:
+		c.payload, c.tail = payloads[0].Value, end.Bytes-int32(payloads[0].At)
+	default:
+		c.request = all.Append(make([]byte, 0, end.Wire-start.Wire), at, at+1)
+	}
+	c.engine, c.spec = u.engine, u.spec
+	c.spec.Class, c.spec.Opaque, c.spec.Preamble = all.List[at].Class, all.List[at].Opaque, int32(c.size()-1)
+	if !live {
+		return
+	}
+	// The caller waits for one call at a time, so they can share a channel.
+	c.ready, c.section, c.deadline, c.counted = u.ready, u.section, u.deadline, u.counted
+	if u.receiver != nil {
+		c.cmd = &encodedCommand{u.receiver, at}
+	} else {
+		c.cmd = u.cmds[i]
+	}
+	if len(u.names) > 0 {
+		c.details = &details{start: u.start, name: u.names[i]}
+	}
+}
+
+// encodedCommand is the Command of a call that was split off a run of attempt.Encoded.
+type encodedCommand struct {
+	receiver attempt.Receiver
+	index    int
+}
+
+func (*encodedCommand) AppendRequest(dst []byte) ([]byte, error) { return dst, errors.ErrUnsupported }
+func (c *encodedCommand) DecodeReply(r Reply) error              { return c.receiver.Receive(c.index, r.Frame) }
+
+// awaitRun waits until each command of u has its outcome in u.errs. reusable is true if no engine
+// refers to u or to its requests any more.
+func (e *Engine) awaitRun(ctx context.Context, u *run) (reusable bool) {
+	reusable, err := e.await(ctx, &u.call)
+	cursor := u.cursor.Load()
+	for ; cursor&decoding != 0; cursor = u.cursor.Load() {
+		<-u.ready
+	}
+	unanswered := u.errs[cursor/oneClaim:]
+	if failed, ok := err.(*CallError); ok {
+		own := slices.Repeat([]CallError{*failed}, len(unanswered))
+		for i := range own {
+			unanswered[i] = &own[i]
+		}
+	}
+	for i, c := range slices.Backward(u.rest) {
+		free, err := e.await(ctx, c)
+		reusable, unanswered[i] = reusable && free, err
+	}
+	return reusable
+}
+
+// reset clears u for another batch. The engine must hold no reference to it any more.
+func (u *run) reset() {
+	u.call.reset()
+	u.commands, u.read = 0, 0
+	u.requests, u.cmds, u.receiver, u.errs, u.rest, u.names = nil, nil, nil, nil, nil, u.names[:0]
+	u.cursor.Store(0)
+}
