@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
-// attempt is the outcome of one command that a producer gave to the engine.
-type attempt struct {
+// laneOutcome is the outcome of one command that a producer gave to the engine.
+type laneOutcome struct {
 	lane.Attempt
 	result       lane.Result // if the outcome has one
 	sends        int
@@ -33,7 +33,7 @@ const (
 )
 
 // attempt sends d once more. earlier is the number of attempts before.
-func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) attempt {
+func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) laneOutcome {
 	left, size := d.call.Deadline().Sub(now), len(d.content.Body)
 	if left <= 0 {
 		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
@@ -84,12 +84,12 @@ func (s *sender) useFast(size int, now time.Time) bool {
 }
 
 // failedAttempt classifies the error of a command that got no reply.
-func failedAttempt(err error) attempt {
+func failedAttempt(err error) laneOutcome {
 	e, ok := errors.AsType[*fdengine.CallError](err)
 	if !ok {
 		e = &fdengine.CallError{Cause: err}
 	}
-	a := attempt{sends: e.Sends, class: e.Class, cause: e.Cause}
+	a := laneOutcome{sends: e.Sends, class: e.Class, cause: e.Cause}
 	if errors.Is(a.cause, fdengine.ErrNotSent) || errors.Is(a.cause, fdengine.ErrMaybeExecuted) {
 		a.cause = errors.New(a.cause.Error()) // from a Gate or OnConnect; the jobs may get another fate
 	}
@@ -107,8 +107,8 @@ func failedAttempt(err error) attempt {
 
 // refusedAttempt classifies an error reply to a whole command. Only known errors prove that it had no
 // effect: a proxy reports a lost connection with an error reply too.
-func refusedAttempt(command string, e *ServerError) attempt {
-	a := attempt{cause: refusedBy(command, e)}
+func refusedAttempt(command string, e *ServerError) laneOutcome {
+	a := laneOutcome{cause: refusedBy(command, e)}
 	switch v := judge(e, ""); {
 	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // the latter from fdproxy
 		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
@@ -147,7 +147,7 @@ func (l *refusalLog) note(v fdengine.Verdict, cause error) {
 }
 
 // failed is failedAttempt for the command whose refusals were noted.
-func (l *refusalLog) failed(err error) attempt {
+func (l *refusalLog) failed(err error) laneOutcome {
 	a := failedAttempt(err)
 	if l.last != nil && a.cause == context.DeadlineExceeded {
 		a.cause = l.last
@@ -178,7 +178,7 @@ type batchCmd struct {
 	confirm WaitOptions
 	wait    *Cmd // nil unless it confirms
 	spec    fdengine.Spec
-	outcome attempt // of the last reply
+	outcome laneOutcome // of the last reply
 
 	refusals refusalLog
 }
@@ -217,7 +217,7 @@ func (c *batchCmd) appendEnd(dst []byte) []byte {
 func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	all, err := remainingValues(resp.NewReader(frames))
 	if err != nil || len(all) < c.spec.Frames {
-		c.outcome = attempt{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
+		c.outcome = laneOutcome{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
 		return v
 	}
 	var acks []byte
@@ -257,7 +257,7 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 		}
 		return judge(e, "")
 	}
-	c.outcome = attempt{}
+	c.outcome = laneOutcome{}
 	switch c.outcome.Outcome, c.outcome.result = c.Parse(text); c.outcome.Outcome {
 	case lane.Applied:
 	case lane.Gone:
@@ -281,7 +281,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	}
 	switch {
 	case err != nil:
-		c.outcome = attempt{cause: err}
+		c.outcome = laneOutcome{cause: err}
 	case x.cause != nil && !x.ran:
 		c.outcome = refusedAttempt("the transaction", x.cause)
 		switch discarded := errorOf(x.exec).Code == "EXECABORT"; {
@@ -293,9 +293,9 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 		}
 	case errorOf(results[lane.FastPush]) != nil:
 		e := errorOf(results[lane.FastPush])
-		c.outcome = attempt{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
+		c.outcome = laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
 	case errorOf(results[lane.FastCheck]) != nil: // the jobs may be in the list without a record: never resend them
-		c.outcome = attempt{cause: refusedBy("EVAL", errorOf(results[lane.FastCheck]))}
+		c.outcome = laneOutcome{cause: refusedBy("EVAL", errorOf(results[lane.FastCheck]))}
 	default:
 		c.readScript(results[lane.FastCheck])
 	}

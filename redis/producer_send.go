@@ -138,7 +138,7 @@ func openError(class, cause error) error {
 
 // create sets l to a new lane. If a reply is lost it abandons that name, because a late copy of the SET
 // could bring the lane back after its eviction, and with it the batches that it had already counted.
-func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a attempt) {
+func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a laneOutcome) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
 		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry)
@@ -148,7 +148,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 		if err == nil {
 			*l = fresh
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
-			return attempt{Attempt: lane.Attempt{Outcome: lane.Applied}}
+			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
 		}
 		before := a.cause
 		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
@@ -174,7 +174,7 @@ type delivery struct {
 
 	state  lane.State
 	sends  int
-	last   attempt
+	last   laneOutcome
 	result lane.Result // of the last attempt that had one
 }
 
@@ -200,7 +200,7 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 
 // conclude notes why a failed, and marks it as the last attempt if time is up or the producer is closed.
 // before is the cause of the previous attempt, which tells more than a bare timeout.
-func (s *sender) conclude(ctx context.Context, call *retry.Record, a *attempt, before error) {
+func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcome, before error) {
 	if a.Outcome == lane.Applied {
 		if s.obstacle.Load() != nil {
 			s.obstacle.Store(nil)
