@@ -1,6 +1,7 @@
 package fdengine
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -15,6 +16,33 @@ func stateOf(ctx context.Context) (context.Context, *attempt.State) {
 		return a.Context, &a.State
 	}
 	return ctx, nil
+}
+
+// encodeOwn encodes a small request of the module's own clients into c, and reports whether it did.
+func (e *Engine) encodeOwn(c *call, own attempt.Encoder[Command]) bool {
+	request, tail, payload := own.Encode(c.request[:0], smallRequest, e.opt.OnReply == nil)
+	if request == nil {
+		return false
+	}
+	if c.request = request; payload != "" {
+		c.payload, c.tail = payload, int32(tail)
+	}
+	return true
+}
+
+// configureOwn is the rest of prepare after encodeOwn.
+func (e *Engine) configureOwn(c *call, t attempt.Traits, a *attempt.State) error {
+	size := len(c.request) + len(c.payload)
+	if size > e.opt.MaxRequest {
+		return e.requestTooLarge(size)
+	}
+	s := &c.spec
+	s.Class, s.Opaque, s.Atomic, s.FailFast, c.hasVerdicter = t.Class, t.Opaque, false, t.FailFast, false
+	s.Budget, s.Frames, s.Skip, s.Preamble = max(cmp.Or(t.Budget, int32(e.opt.Budget)), 0), 1, 0, int32(size-1)
+	if t.Class > carry.Replay {
+		return e.configure(c, Spec{Class: t.Class}, a) // reports it
+	}
+	return e.startTimeout(c, t.Timeout, a)
 }
 
 // resume applies the state of a continued call to c, which is encoded. timeout is the command's own.

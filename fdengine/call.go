@@ -184,6 +184,13 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	if err := e.checkCaller(ctx, c); err != nil {
 		return err
 	}
+	if own, ok := cmd.(attempt.Encoder[Command]); ok {
+		var traits attempt.Traits
+		if cmd, traits = own.Describe(); e.opt.Gate == nil && e.opt.Observer == nil && e.encodeOwn(c, own) {
+			c.engine, c.cmd = e, cmd
+			return e.configureOwn(c, traits, a)
+		}
+	}
 	if e.opt.Gate != nil && !c.isPing() && (a == nil || !a.Gated) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)
@@ -230,11 +237,16 @@ func (e *Engine) configure(c *call, spec Spec, a *attempt.State) error {
 		c.needDetails()
 		c.start = e.now()
 	}
+	return e.startTimeout(c, spec.Timeout, a)
+}
+
+// startTimeout starts the timeout of c, or continues the call that a describes.
+func (e *Engine) startTimeout(c *call, timeout time.Duration, a *attempt.State) error {
 	if a != nil {
-		return e.resume(c, spec.Timeout, a)
+		return e.resume(c, timeout, a)
 	}
-	if spec.Timeout > 0 {
-		c.tightenDeadline(time.Duration(e.now()) + min(spec.Timeout, maxDuration))
+	if timeout > 0 {
+		c.tightenDeadline(time.Duration(e.now()) + min(timeout, maxDuration))
 	}
 	return nil
 }

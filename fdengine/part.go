@@ -115,7 +115,7 @@ func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []err
 		}
 		p.copyRequest(c)
 		u.extend(c.size(), errs[:n+1])
-		if u.cmds = cmds[n+1-int(u.commands) : n+1]; e.opt.Observer != nil {
+		if u.cmds = append(u.cmds, c.cmd); e.opt.Observer != nil {
 			u.names = append(u.names, c.name)
 		}
 		c.reset()

@@ -27,7 +27,7 @@ type run struct {
 	requests *attempt.Requests
 	first    int              // index of the first command in requests
 	wire     int              // bytes of all requests
-	cmds     []Command        // nil if receiver is set
+	cmds     []Command        // empty if receiver is set
 	receiver attempt.Receiver // takes the indexes of requests
 	names    []string         // empty without an Observer
 	errs     []error          // the reader stores the errors of answered commands here
@@ -252,6 +252,7 @@ func (e *Engine) awaitRun(ctx context.Context, u *run) (reusable bool) {
 func (u *run) reset() {
 	u.call.reset()
 	u.commands, u.read = 0, 0
-	u.requests, u.cmds, u.receiver, u.errs, u.rest, u.names = nil, nil, nil, nil, nil, u.names[:0]
+	clear(u.cmds)
+	u.requests, u.receiver, u.errs, u.rest, u.cmds, u.names = nil, nil, nil, nil, u.cmds[:0], u.names[:0]
 	u.cursor.Store(0)
 }

@@ -253,10 +253,12 @@ func (c *Cmd) Keys() iter.Seq[[]byte] {
 // Spec implements fdengine.Speccer.
 func (c *Cmd) Spec() fdengine.Spec {
 	c.look()
-	// A script, or a module, may return LOADING or BUSY itself after it wrote.
-	opaque := c.entry.Script || !c.entry.Known
-	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: opaque, FailFast: c.fast}
+	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: c.opaque(), FailFast: c.fast}
 }
+
+// opaque reports whether the command, which has been looked up, is a script or belongs to a module. Those
+// may return LOADING or BUSY themselves after they wrote.
+func (c *Cmd) opaque() bool { return c.entry.Script || !c.entry.Known }
 
 // limitsOf returns the limits of a command of this package, and the zero Spec for any other.
 func limitsOf(cmd fdengine.Command) fdengine.Spec {

@@ -87,17 +87,18 @@ func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(
 
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
-	if v, _ := cmd.(*Cmd); v != nil && c.router == nil && !c.options.ReplicaReads && v.plain() {
-		return c.node.engine.Do(ctx, cmd)
+	if v, _ := cmd.(*Cmd); v != nil {
+		if e := c.directEngine(v); e != nil {
+			return c.sendDirect(ctx, e, v)
+		}
 	}
-	call := c.begin(cmd)
-	return c.dispatchCall(ctx, &call, cmd)
+	return c.dispatchRecorded(ctx, cmd)
 }
 
-// plain reports whether dispatchCall has nothing to look up, replace or divert for c.
-func (c *Cmd) plain() bool {
-	e := c.described()
-	return e.Known && !e.HasOlder && e.Conflict != command.Blocks && e.Rescue == command.NoRescue && cursorCommand(c) == nil
+// dispatchRecorded keeps the record, which is large, off the stack of a direct send.
+func (c *core) dispatchRecorded(ctx context.Context, cmd fdengine.Command) error {
+	call := c.begin(cmd)
+	return c.dispatchCall(ctx, &call, cmd)
 }
 
 // dispatchCall is dispatch for a call that may take several steps.
@@ -128,7 +129,7 @@ func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Comm
 	case v != nil && c.forReplicas(ctx, v):
 		return c.node.replicas.read(ctx, call, v)
 	}
-	return call.Do(ctx, c.node.engine, cmd)
+	return call.Do(ctx, c.node.engine, asDirect(cmd))
 }
 
 // dispatchBatch sends a pipeline and waits for its replies.
@@ -166,9 +167,9 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // only routing is worth a wait
 		if call == nil {
-			return c.node.engine.Submit(ctx, cmd, done)
+			return c.node.engine.Submit(ctx, asDirect(cmd), done)
 		}
-		return call.Submit(ctx, c.node.engine, cmd, done)
+		return call.Submit(ctx, c.node.engine, asDirect(cmd), done)
 	}
 	if call == nil {
 		call = new(c.begin(cmd))
@@ -177,7 +178,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 		return err
 	}
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, sent, completion) })
+	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, asDirect(sent), completion) })
 }
 
 // dispatchTrySubmit queues a command without waiting.
@@ -185,11 +186,11 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	ctx := context.Background()
 	_ = c.resolve(ctx, nil, cmd, false)
 	if c.router == nil {
-		return c.node.engine.TrySubmit(cmd, done)
+		return c.node.engine.TrySubmit(asDirect(cmd), done)
 	}
 	call := c.begin(nil) // it never waits, so it needs no limits
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(sent, completion) })
+	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(asDirect(sent), completion) })
 }
 
 // cacheHit answers cmd from the cache of a single server, if that takes no wait.

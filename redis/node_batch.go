@@ -23,13 +23,9 @@ func exposedReads(cmds []*Cmd) (exposed []int) {
 	if first < 0 || !slices.ContainsFunc(cmds[first:], func(c *Cmd) bool { return c != nil && !c.described().IsRead() }) {
 		return nil
 	}
-	writes := command.NewFootprints(false)
+	later := command.NewFootprints(false)
 	for i := len(cmds) - 1; i >= first; i-- {
-		switch c := cmds[i]; {
-		case c == nil:
-		case !c.described().IsRead():
-			writes.Add(c.entry, &c.args)
-		case writes.Conflicts(c.entry, &c.args):
+		if c := cmds[i]; c != nil && later.Exposes(c.described(), &c.args) {
 			exposed = append(exposed, i)
 		}
 	}
@@ -50,11 +46,9 @@ func OverwritesRead(requests []byte) bool {
 			all = append(all, r)
 		}
 	}
-	writes := command.NewFootprints(false)
+	later := command.NewFootprints(false)
 	for i := len(all) - 1; i >= 0; i-- {
-		if r := &all[i]; !r.entry.IsRead() {
-			writes.Add(r.entry, &r.args)
-		} else if writes.Conflicts(r.entry, &r.args) {
+		if r := &all[i]; later.Exposes(r.entry, &r.args) {
 			return true
 		}
 	}
@@ -64,24 +58,47 @@ func OverwritesRead(requests []byte) bool {
 // sendBatch runs cmds on the shared connection of n. r is the router that selected n, or nil. records
 // is as for inorder.Batch.
 func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmds []*Cmd, records []retry.Record, errs []error) error {
-	b := nodeBatches.Get().(*nodeBatch)
-	b.node, b.routed, b.cmds = n, r, cmds
-	b.Source, b.Engine, b.Sharded, b.Records = b, n.engine, n.owner != nil, records
-	for _, cmd := range cmds {
-		if r != nil {
-			b.Add(wrapForCluster(cmd))
-		} else {
-			b.Add(cmd)
-		}
-	}
+	b := n.newBatch(r, cmds)
+	b.Records = records
 	for _, i := range exposedReads(cmds) {
 		b.NoReplay(i)
 	}
 	err := b.Do(ctx, call, errs)
-	if b.node, b.routed, b.cmds = nil, nil, nil; len(cmds) <= maxPooledBatch {
+	b.release()
+	return err
+}
+
+// recoverPart gives final outcomes to the commands of p, which n has been sent. cmds are their calls.
+func (n *node) recoverPart(ctx context.Context, call *retry.Record, p *encodedPart, cmds []*Cmd) {
+	b := n.newBatch(nil, cmds)
+	for i := range p.cmds {
+		if p.cmds[i].exposed {
+			b.NoReplay(i)
+		}
+	}
+	b.Recover(ctx, call, &p.submission, p.errs)
+	b.release()
+}
+
+func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
+	b := nodeBatches.Get().(*nodeBatch)
+	b.node, b.routed, b.cmds = n, r, cmds
+	b.Source, b.Engine, b.Sharded = b, n.engine, n.owner != nil
+	for _, cmd := range cmds {
+		if r != nil {
+			b.Add(asDirect(wrapForCluster(cmd)))
+		} else {
+			b.Add(asDirect(cmd))
+		}
+	}
+	return b
+}
+
+func (b *nodeBatch) release() {
+	large := len(b.cmds) > maxPooledBatch
+	if b.node, b.routed, b.cmds = nil, nil, nil; !large {
 		nodeBatches.Put(b)
 	}
-	return err
 }
 
 // nodeBatch is the part of a pipeline that goes to one primary. It implements inorder.Source.

@@ -109,6 +109,11 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
 	}
+	if s := c.shared; s != nil && s.hooks == nil && c.cacheTTL <= 0 {
+		if e := s.directEngine(&call.cmd); e != nil {
+			return s.sendDirect(ctx, e, &call.cmd)
+		}
+	}
 	return c.route(ctx, call)
 }
 

@@ -132,9 +132,9 @@ func (op *opcode) start(c *typedCall, direct directForm, deferred bool) *typedCa
 //go:noinline
 func (op *opcode) beginIn(p *Pipeline, direct directForm) *typedCall {
 	if p.batch == nil {
-		p.batch = pipelineBatches.Get().(*pipelineBatch)
+		p.begin()
 	}
-	return op.start(p.batch.calls.next(), direct, true)
+	return op.start(p.batch.nextCall(), direct, true)
 }
 
 // callBlocks holds the calls of a pipeline side by side, so that each pass over them reads memory in
@@ -182,8 +182,7 @@ func (c *typedCall) keep(frame []byte) error {
 	a, d := &c.answer, &c.decoder
 	a.answered = true
 	// A fan-out, which has no key, needs the frame.
-	if len(frame) > 1 && frame[0] == '$' && frame[1] != '-' && c.direct != keepFrame && c.cmd.entry.Key != command.NoKey {
-		payload := frame[bytes.IndexByte(frame, '\n')+1 : len(frame)-2]
+	if payload, bulk := bulkValue(frame); bulk && c.direct != keepFrame && c.cmd.entry.Key != command.NoKey {
 		if c.direct == directText {
 			d.readyText = string(payload)
 		} else {
@@ -198,6 +197,14 @@ func (c *typedCall) keep(frame []byte) error {
 		a.err = e
 	}
 	return a.err
+}
+
+// bulkValue returns the value of a frame that is a bulk string.
+func bulkValue(frame []byte) (value []byte, ok bool) {
+	if len(frame) < 2 || frame[0] != '$' || frame[1] == '-' {
+		return nil, false
+	}
+	return frame[bytes.IndexByte(frame, '\n')+1 : len(frame)-2], true
 }
 
 // replySize approximates the memory of the decoded reply.
@@ -216,24 +223,36 @@ func (c *typedCall) release() {
 
 // reset drops every reference to the caller's data or a large buffer.
 func (c *typedCall) reset() {
-	if c.cmd.args.Extra != nil {
-		clear(c.more.Payloads)
-		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
-		c.firstLarge[0] = command.Payload{} // large may have outgrown it
-	}
-	a, enc := &c.answer, c.cmd.args.Enc
-	if c.spilled {
-		enc, a.reply = c.request.restore(&requestBuffers, enc), c.reply.restore(&replyBuffers, a.reply)
-	}
+	c.resetRequest()
+	a := &c.answer
 	if c.decoded {
 		c.decoder = decoder{}
 	}
-	c.cmd = Cmd{}
-	c.cmd.args.Enc, c.cmd.answer = enc[:0], a
 	a.reply = a.reply[:0]
 	a.answered, a.copied, a.err = false, false, nil
 	c.decoder.ready, c.decoder.readyText = false, ""
-	c.spilled, c.decoded, c.invalid, c.result = false, false, nil, nil
+	c.decoded, c.invalid, c.result = false, nil, nil
+}
+
+// resetRequest is enough to reset a valid call that has not been sent.
+func (c *typedCall) resetRequest() {
+	cmd := &c.cmd
+	if cmd.args.Extra != nil {
+		clear(c.more.Payloads)
+		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
+		c.firstLarge[0] = command.Payload{} // large may have outgrown it
+		cmd.args.Extra = nil
+	}
+	if c.spilled {
+		cmd.args.Enc, c.answer.reply = c.request.restore(&requestBuffers, cmd.args.Enc), c.reply.restore(&replyBuffers, c.answer.reply)
+		c.spilled = false
+	}
+	if cmd.cached != nil {
+		cmd.cached = nil
+	}
+	// start sets the other fields.
+	cmd.args.Enc, cmd.answer = cmd.args.Enc[:0], &c.answer
+	cmd.class, cmd.chosen, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
 }
 
 // typed reports whether a typed method or pipeline made the command.

@@ -114,8 +114,8 @@ func (c *commands) HGetAllStruct(ctx context.Context, key string, dest any) erro
 // HGetAllStruct queues [Client.HGetAllStruct]. Exec writes to dest.
 func (p *Pipeline) HGetAllStruct(key string, dest any) *Status {
 	call := opHGETALL.beginIn(p, keepFrame).str(key).structTarget(dest)
-	r := enqueue(p, call, structDecoder(dest))
-	call.result = decodedStatus{r}
+	r := newResult(&p.batch.results, structDecoder(dest))
+	p.add(call, decodedStatus{r})
 	return r
 }
 

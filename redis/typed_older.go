@@ -80,6 +80,9 @@ func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
 	})
 }
 
+// expiresFields reports whether adapt may replace the command.
+func expiresFields(e *command.Entry) bool { return e.HasOlder && strings.HasPrefix(e.Word, "HP") }
+
 // adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
 // afterwards would reorder the pipeline or split its transaction. Only a handshake shows what the
 // servers lack, so adapt waits for the first one unless the caller is connected.
@@ -87,7 +90,7 @@ func (c *core) adapt(ctx context.Context, call *retry.Record, cmds []*Cmd, conne
 	var asked *command.Entry
 	var lacks bool
 	for _, cmd := range cmds {
-		if !cmd.hasOlder() || !strings.HasPrefix(cmd.entry.Word, "HP") {
+		if !cmd.hasOlder() || !expiresFields(cmd.entry) {
 			continue
 		}
 		if cmd.entry != asked {

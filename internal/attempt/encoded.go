@@ -14,7 +14,20 @@ const (
 	PartBytes    = 8 << 20
 )
 
-// Traits is the part of a command's Spec that can vary among single requests.
+// Encoder is a command of the module's own clients that the engine can submit without probing it for
+// optional interfaces, and without a panic boundary. It is one request with one reply frame, and has
+// no Verdict method. Command is fdengine.Command.
+type Encoder[Command any] interface {
+	// Describe returns the command that the Encoder stands for. User code sees only that one, and it
+	// receives the reply.
+	Describe() (Command, Traits)
+	// Encode appends the request to dst, which is empty. With split it may leave out a payload, which
+	// belongs before the last tail bytes. It returns nil if it would copy much more than limit bytes, or
+	// if the command is invalid; the engine then submits the command as it would any other.
+	Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string)
+}
+
+// Traits is the Spec of an [Encoder].
 type Traits struct {
 	Class    carry.Class
 	Opaque   bool
@@ -93,7 +106,7 @@ func (r *Requests) Reset() {
 }
 
 // Encoded is one part of a [Pipeline] that the client has encoded itself. The engine has no Command
-// to show to a Gate, so it must not have one.
+// to show to a Gate, so it must not have one. The writer copies a request whole, so each should be small.
 type Encoded struct {
 	Requests
 	Budget   int // as in Spec, for each command

@@ -48,6 +48,15 @@ func (a *Args) Payloads() []Payload {
 // Count returns the number of arguments, including the name.
 func (a *Args) Count() int { return int(a.N) }
 
+// Size returns the length of the encoded arguments with their payloads, in bytes.
+func (a *Args) Size() int {
+	size := len(a.Enc)
+	for i, large := 0, a.Payloads(); i < len(large); i++ {
+		size += len(large[i].String) + len(large[i].Bytes)
+	}
+	return size
+}
+
 // Payload is an argument that is kept by reference, in String or Bytes. It belongs at Enc[At:].
 type Payload struct {
 	At     int

@@ -20,6 +20,7 @@ type Entry struct {
 	Replica   bool     // see replicaServes
 	Rescue    Rescue
 	HasOlder  bool // see Older
+	Plain     bool // it is built in and shares a connection, and has no older form, rescue or cursor
 	Key       KeyRule
 	specs     []KeySpec
 
@@ -123,6 +124,11 @@ func buildTable() map[string]*Entry {
 	vary("XREAD").Conflict = Shares
 	vary("XREADGROUP").Conflict = Shares
 	vary("CLUSTER|SLOT-STATS").Scope = EachMaster
+	for _, e := range t {
+		for ; e != nil; e = e.variant {
+			e.Plain = e.Conflict == Shares && !e.HasOlder && e.Rescue == NoRescue && !strings.HasSuffix(e.Word, "SCAN")
+		}
+	}
 	return t
 }
 

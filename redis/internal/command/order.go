@@ -110,6 +110,22 @@ func (s *Footprints) Add(e *Entry, a *Args) {
 	eachName(e, a, f, func(name uint64) { s.byName[name] = max(s.byName[name], u) })
 }
 
+// Exposes takes the commands of a pipeline from the last to the first. It reports whether a command is
+// a read that a later one may affect.
+func (s *Footprints) Exposes(e *Entry, a *Args) bool {
+	if e.IsRead() {
+		return s.Conflicts(e, a)
+	}
+	s.Add(e, a)
+	return false
+}
+
+// Reset empties the collection and keeps its memory.
+func (s *Footprints) Reset() {
+	clear(s.byName)
+	s.data, s.unknown = unused, unused
+}
+
 // Conflicts reports whether the order of a command and a recorded one matters: they touch the same
 // state, and one of them changes it.
 func (s *Footprints) Conflicts(e *Entry, a *Args) (found bool) {

@@ -85,18 +85,34 @@ func (b *Batch) Do(ctx context.Context, call *retry.Record, errs []error) (err e
 			continue
 		}
 		failed = true
-		if part := errs[from:][:p.Submitted]; p.Release != nil || slices.ContainsFunc(part, hasNoReply) {
-			b.settle(ctx, call, from, part)
+		if part := errs[from:][:p.Submitted]; !Final(p, part) {
+			b.settle(ctx, call, p, from, part)
 		}
 	}
 	if failed {
 		err = fdengine.BatchError(errs...)
 	}
+	b.reset()
+	return err
+}
+
+// Final reports whether errs, the results of the submission p, are the outcomes of its commands.
+func Final(p *attempt.Pipeline, errs []error) bool {
+	return p.Release == nil && !slices.ContainsFunc(errs, hasNoReply)
+}
+
+// Recover is Do for commands that have been submitted as p, with results in errs that are not final.
+func (b *Batch) Recover(ctx context.Context, call *retry.Record, p *attempt.Pipeline, errs []error) {
+	call.Start()
+	b.settle(ctx, call, p, 0, errs)
+	b.reset()
+}
+
+func (b *Batch) reset() {
 	clear(b.cmds)
 	clear(b.states)
 	clear(b.errs)
 	*b = Batch{cmds: b.cmds[:0], noReplay: b.noReplay[:0], states: b.states[:0], errs: b.errs[:0]}
-	return err
 }
 
 func hasNoReply(err error) bool {

@@ -38,10 +38,10 @@ type recovery struct {
 	due     time.Time // when the backoff that the waiting members share ends; may be zero
 }
 
-// settle turns errs, the results of the part that starts at index from, into final outcomes.
-func (b *Batch) settle(ctx context.Context, call *retry.Record, from int, errs []error) {
-	if release := b.submission.Release; release != nil {
-		defer release()
+// settle turns errs, the results of the part p that starts at index from, into final outcomes.
+func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipeline, from int, errs []error) {
+	if p.Release != nil {
+		defer p.Release()
 	}
 	r := recovery{Batch: b, ctx: ctx, call: *call, members: make([]member, len(errs))}
 	sent := make([]*member, len(errs))

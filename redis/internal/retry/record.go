@@ -151,7 +151,18 @@ func (r *Record) attach(ctx context.Context) context.Context {
 
 // Do sends the call's command through e.
 func (r *Record) Do(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
-	err := e.Do(r.attach(ctx), cmd)
+	return r.count(e.Do(r.attach(ctx), cmd))
+}
+
+// Adopt makes r the record of a call whose first send had none, and ended with err. began is when that
+// send began, if the call has a timeout. It returns what [Record.Do] would have.
+func (r *Record) Adopt(began time.Time, err error) error {
+	r.Began, r.Gated, r.continued = began, true, true
+	return r.count(err)
+}
+
+// count adds the sends of a submission that ended with err, and returns the error of the call.
+func (r *Record) count(err error) error {
 	failed, ok := err.(*fdengine.CallError)
 	if !ok {
 		r.Sends++

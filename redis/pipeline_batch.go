@@ -1,0 +1,262 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
+
+// pipelineBatch is the pooled state of a pipeline between its first command and Exec. It keeps the
+// commands in parts, encoded for the engine, for as long as only the engine has to see them. Otherwise
+// each has a call.
+type pipelineBatch struct {
+	count   int
+	results resultSlabs
+	first   error // the first failure among the settled results
+	anySent bool  // one of their commands may have been sent
+
+	encodes  bool // the commands are in parts
+	parts    []*encodedPart
+	hasRead  bool // parts has a read
+	exposes  bool // and a write after it
+	building bool // scratch is in use; still set at the next command if an encoder panicked
+	scratch  typedCall
+	later    command.Footprints // see encodedPart.markExposed
+	extra    command.Extra      // likewise
+
+	calls   callBlocks
+	cmds    []*Cmd // of calls
+	errs    []error
+	invalid error // of the first command with a rejected argument
+	unsent  int   // commands that are invalid or no-ops
+	tx      Tx
+}
+
+// maxPooledBatch is the largest batch whose slices are recycled, in commands.
+const maxPooledBatch = 1 << 16
+
+var pipelineBatches = sync.Pool{New: func() any {
+	b := &pipelineBatch{later: command.NewFootprints(false)}
+	b.scratch.init()
+	return b
+}}
+
+// begin gives an empty pipeline its batch.
+func (p *Pipeline) begin() {
+	p.batch = pipelineBatches.Get().(*pipelineBatch)
+	c := p.target.shared
+	p.batch.encodes = !p.atomic && c != nil && c.hooks == nil && c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
+}
+
+// nextCall returns an unused call, in which the next command is built.
+func (b *pipelineBatch) nextCall() *typedCall {
+	if !b.encodes || b.building {
+		return b.calls.next()
+	}
+	b.building = true
+	return &b.scratch
+}
+
+// add queues a call from nextCall.
+func (p *Pipeline) add(call *typedCall, result pendingResult) {
+	b, o := p.batch, &p.target.settings
+	b.count++
+	err := call.seal(o)
+	if b.encodes && call == &b.scratch && call.encodable() {
+		b.encode(call, result)
+		return
+	}
+	if b.encodes {
+		b.expandParts(o)
+	}
+	if err != nil || call.noop {
+		if b.unsent++; b.invalid == nil {
+			b.invalid = err
+		}
+	}
+	call.result, b.cmds = result, append(b.cmds, &call.cmd)
+}
+
+func (c *typedCall) unsent() bool { return c.noop || c.invalid != nil }
+
+// encode moves the command in scratch to the last part.
+func (b *pipelineBatch) encode(call *typedCall, result pendingResult) {
+	var last *encodedPart
+	if n := len(b.parts); n > 0 {
+		last = b.parts[n-1]
+	}
+	if last == nil || last.full() {
+		last = last.nextPart()
+		b.parts = append(b.parts, last)
+	}
+	last.add(call, result)
+	if call.cmd.entry.IsRead() {
+		b.hasRead = true
+	} else {
+		b.exposes = b.hasRead
+	}
+	call.resetRequest()
+	b.building = false
+}
+
+// expandParts gives each command in parts a call.
+func (b *pipelineBatch) expandParts(o *CallOptions) {
+	for i, part := range b.parts {
+		part.expand(b, o)
+		part.release()
+		b.parts[i] = nil
+	}
+	b.encodes, b.parts = false, b.parts[:0]
+}
+
+// sendParts runs the encoded commands, a part at a time, and settles their results.
+func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
+	n, o := target.shared.node, &target.settings
+	call := n.begin(nil)
+	if o.Timeout > 0 {
+		call.Start()
+	}
+	if b.exposes {
+		for _, part := range slices.Backward(b.parts) {
+			part.markExposed(&b.later, &b.extra)
+		}
+		clear(b.extra.Payloads[:cap(b.extra.Payloads)])
+		b.later.Reset()
+	}
+	for i, part := range b.parts {
+		if part.send(ctx, n, &call, o) {
+			b.settlePart(part)
+		} else {
+			part.expand(b, o)
+			n.recoverPart(ctx, &call, part, b.cmds)
+			b.settleCalls(part.errs)
+			b.releaseCalls()
+		}
+		part.release()
+		b.parts[i] = nil
+	}
+}
+
+// settlePart settles the results of a part whose outcomes are final.
+func (b *pipelineBatch) settlePart(part *encodedPart) {
+	var call *typedCall // decodes the replies in turn
+	for i, err := range part.errs {
+		cmd := &part.cmds[i]
+		b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
+		if cmd.status {
+			err = cmd.result.settle(nil, err)
+		} else {
+			if call == nil {
+				call = replyCalls.Get().(*typedCall)
+			}
+			cmd.lendReply(call)
+			err = cmd.result.settle(call, err)
+			b.results.bytes += call.replySize()
+			call.answer.reply, call.decoder = nil, decoder{}
+		}
+		if err != nil {
+			b.note(err)
+		}
+	}
+	if call != nil {
+		replyCalls.Put(call)
+	}
+}
+
+// replyCalls holds calls that only decode, and own no buffers.
+var replyCalls = sync.Pool{New: func() any { return new(typedCall) }}
+
+// note records the error of a result.
+func (b *pipelineBatch) note(err error) {
+	if b.first == nil && err != Nil {
+		b.first = err
+	}
+}
+
+// sendCalls runs the commands that have calls, and settles their results.
+func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool) {
+	sent := b.cmds
+	if b.unsent > 0 {
+		sent = slices.DeleteFunc(slices.Clone(sent), func(cmd *Cmd) bool { return cmd.call.unsent() })
+	}
+	b.errs = slices.Grow(b.errs, len(sent))[:len(sent)]
+	switch {
+	case len(sent) == 0:
+	case atomic:
+		b.first = b.transact(ctx, target, sent)
+	case target.shared != nil:
+		_ = target.shared.DoBatch(ctx, sent, b.errs)
+	default:
+		target.doEach(ctx, sent, b.errs)
+	}
+	b.settleCalls(b.errs)
+}
+
+// settleCalls settles the results of b.cmds and resets their calls. errs has the outcomes of those that
+// were sent.
+func (b *pipelineBatch) settleCalls(errs []error) {
+	for _, cmd := range b.cmds {
+		call, err := cmd.call, cmd.call.invalid
+		if !call.unsent() {
+			err, errs = errs[0], errs[1:]
+			b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
+		}
+		b.note(call.result.settle(call, err))
+		b.results.bytes += call.replySize()
+		call.reset()
+	}
+}
+
+// transact runs cmds as one transaction and fills b.errs.
+func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd) error {
+	o := &target.settings
+	b.tx = Tx{cmds: cmds, vouched: o.Retry == RetryAlways, budget: o.Budget, timeout: cmds[0].timeout, fast: o.FailFast}
+	err := b.invalid
+	if err == nil && target.shared != nil {
+		err = target.shared.Do(ctx, &b.tx)
+	} else if err == nil {
+		err = target.doer.Do(ctx, &b.tx)
+	}
+	failed, _ := errors.AsType[*TxError](err)
+	for i, cmd := range cmds {
+		if b.errs[i] = err; failed != nil && !failed.Aborted && cmd.replied() {
+			b.errs[i] = cmd.err
+		}
+	}
+	if failed != nil && failed.Index >= 0 && b.unsent > 0 {
+		failed.Index = slices.Index(b.cmds, cmds[failed.Index]) // count the no-ops too
+	}
+	return err
+}
+
+// releaseCalls makes the calls, which must have been reset, available again.
+func (b *pipelineBatch) releaseCalls() {
+	if len(b.cmds) < b.calls.used { // an encoder panicked and left its call behind
+		b.calls = callBlocks{}
+	}
+	clear(b.cmds)
+	clear(b.errs)
+	b.calls.rewind()
+	b.cmds, b.errs, b.invalid, b.unsent, b.tx = b.cmds[:0], b.errs[:0], nil, 0, Tx{}
+}
+
+// release recycles b, whose parts have been released and whose calls have been reset.
+func (b *pipelineBatch) release() {
+	if b.count > maxPooledBatch {
+		return
+	}
+	if b.building { // scratch has served as one of cmds, or an encoder panicked
+		b.scratch.reset()
+		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
+	}
+	b.releaseCalls()
+	b.results.trim()
+	clear(b.parts)
+	b.count, b.first, b.anySent = 0, nil, false
+	b.parts, b.hasRead, b.exposes, b.building = b.parts[:0], false, false, false
+	pipelineBatches.Put(b)
+}

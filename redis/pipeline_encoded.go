@@ -1,0 +1,213 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/valyala/bytebufferpool"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/inorder"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
+)
+
+// encodedPart is consecutive commands of a typed pipeline in the form that the engine sends: one buffer,
+// and a few words for each command. A Cmd is made from the bytes only when something has to look at it.
+// It implements attempt.Receiver.
+type encodedPart struct {
+	attempt.Encoded
+	cmds       []encodedCmd
+	errs       []error
+	submission attempt.Pipeline
+	// replies back the frames in cmds. The engine's reader owns both during the submission.
+	replies []*bytebufferpool.ByteBuffer
+}
+
+// encodedCmd is what a typedCall knows beyond its request.
+type encodedCmd struct {
+	result  pendingResult
+	entry   *command.Entry
+	words   int32
+	direct  directForm
+	status  bool // its result needs no reply
+	exposed bool // see exposedReads; its class is otherwise Replay
+	copied  bool // the reply is a bulk string, and text or reply holds its value
+	reply   []byte
+	text    string
+}
+
+const (
+	maxEncoded  = 64 << 10 // bytes of the largest command in an encodedPart
+	replyBuffer = 16 << 10 // least capacity of encodedPart.replies
+)
+
+var (
+	encodedParts = sync.Pool{New: func() any {
+		p := new(encodedPart)
+		p.Receiver = p
+		return p
+	}}
+	partReplyBuffers bytebufferpool.Pool
+)
+
+// nextPart returns an empty part with as much capacity as p has used. p may be nil.
+func (p *encodedPart) nextPart() *encodedPart {
+	next := encodedParts.Get().(*encodedPart)
+	if p != nil {
+		next.Bytes, next.Payloads = slices.Grow(next.Bytes, len(p.Bytes)), slices.Grow(next.Payloads, len(p.Payloads))
+		next.List, next.cmds = slices.Grow(next.List, len(p.List)), slices.Grow(next.cmds, len(p.cmds))
+	}
+	return next
+}
+
+func (p *encodedPart) full() bool {
+	return len(p.cmds) == attempt.PartCommands || p.Size() >= attempt.PartBytes
+}
+
+// encodable reports whether the sealed call can be sent as it is, and is small enough to be copied.
+func (c *typedCall) encodable() bool {
+	e := c.cmd.entry
+	return !c.unsent() && e.Known && e.Conflict == command.Shares && !expiresFields(e) && c.cmd.args.Size() <= maxEncoded
+}
+
+// add appends an encodable call. Its payloads are strings, because it is deferred.
+func (p *encodedPart) add(call *typedCall, result pendingResult) {
+	cmd, from := &call.cmd, len(p.Bytes)
+	p.Bytes = cmd.args.AppendWith(p.Bytes, nil)
+	size, enc := len(p.Bytes)-from, len(p.Bytes)-len(cmd.args.Enc)
+	for _, large := range cmd.args.Payloads() {
+		p.Payloads = append(p.Payloads, attempt.Payload{At: enc + large.At, Value: large.String})
+		size += len(large.String)
+	}
+	p.End(size, cmd.Class(), cmd.entry.Script)
+	p.cmds = slices.Grow(p.cmds, 1)[:len(p.cmds)+1] // release has cleared it
+	last := &p.cmds[len(p.cmds)-1]
+	last.result, last.entry, last.words, last.direct = result, cmd.entry, cmd.args.N, call.direct
+	_, last.status = result.(*Status)
+}
+
+// argsOf returns the arguments of command i. They refer to p and to extra.
+func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
+	start, end := p.Start(i), p.Start(i+1)
+	from := int(start.Bytes) + bytes.IndexByte(p.Bytes[start.Bytes:], '\n') + 1
+	a := command.Args{Enc: p.Bytes[from:end.Bytes], N: p.cmds[i].words, Named: true}
+	extra.Payloads = extra.Payloads[:0]
+	for _, large := range p.Payloads[start.Payloads:end.Payloads] {
+		a.Extra, extra.Payloads = extra, append(extra.Payloads, command.Payload{At: large.At - from, String: large.Value})
+	}
+	return a
+}
+
+// markExposed is exposedReads for p. later holds the writes that follow p, and gains those of p.
+func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extra) {
+	for i := len(p.cmds) - 1; i >= 0; i-- {
+		cmd, args := &p.cmds[i], p.argsOf(i, extra)
+		if later.Exposes(cmd.entry, &args) && p.List[i].Class == carry.Replay {
+			cmd.exposed, p.List[i].Class = true, carry.NoRetry
+		}
+	}
+}
+
+// Name implements attempt.Receiver.
+func (p *encodedPart) Name(i int) string {
+	cmd := Cmd{args: p.argsOf(i, new(command.Extra))}
+	return cmd.SafeName()
+}
+
+// Receive implements attempt.Receiver. It is typedCall.keep for command i.
+func (p *encodedPart) Receive(i int, frame []byte) error {
+	if e := errorOf(frame); e != nil {
+		return e
+	}
+	cmd := &p.cmds[i]
+	switch value, bulk := bulkValue(frame); {
+	case cmd.status:
+	case bulk && cmd.direct == directText:
+		cmd.text, cmd.copied = string(value), true
+	case bulk && cmd.direct == directBytes:
+		cmd.reply, cmd.copied = bytes.Clone(value), true
+	default:
+		cmd.reply = p.keep(frame)
+	}
+	return nil
+}
+
+// keep returns a copy of frame that is valid until release. It never moves earlier frames, which would
+// hold up the reader.
+func (p *encodedPart) keep(frame []byte) []byte {
+	var b *bytebufferpool.ByteBuffer
+	if n := len(p.replies); n > 0 {
+		b = p.replies[n-1]
+	}
+	if b == nil || cap(b.B)-len(b.B) < len(frame) {
+		b = partReplyBuffers.Get()
+		b.B, p.replies = slices.Grow(b.B, max(len(frame), replyBuffer)), append(p.replies, b)
+	}
+	b.B = append(b.B, frame...)
+	return b.B[len(b.B)-len(frame):]
+}
+
+// lendReply makes c the answered call for cmd. c then refers to the memory of the part.
+func (cmd *encodedCmd) lendReply(c *typedCall) {
+	c.direct, c.answer.answered, c.answer.copied = cmd.direct, true, cmd.copied
+	if cmd.copied {
+		c.decoder.readyText, c.decoder.readyBytes, c.decoded = cmd.text, cmd.reply, true
+	} else {
+		c.answer.reply = cmd.reply
+	}
+}
+
+// expand appends the commands of p to b.cmds as calls of their own, with the replies that they have.
+func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
+	for i := range p.cmds {
+		cmd, call := &p.cmds[i], b.calls.next()
+		args := p.argsOf(i, &call.more)
+		args.Enc = append(call.reserve(&call.request, &requestBuffers, call.cmd.args.Enc, len(args.Enc)), args.Enc...)
+		call.cmd.args, call.cmd.entry, call.cmd.looked = args, cmd.entry, true
+		call.direct, call.noop, call.deferred, call.result = cmd.direct, false, true, cmd.result
+		o.apply(&call.cmd)
+		if class := p.List[i].Class; cmd.exposed {
+			call.cmd.WithClass(carry.Replay)
+		} else if class != call.cmd.Class() {
+			call.cmd.WithClass(class)
+		}
+		switch {
+		case len(p.errs) == 0 || p.errs[i] != nil:
+		case cmd.copied:
+			cmd.lendReply(call)
+		default:
+			_ = call.keep(cmd.reply)
+		}
+		b.cmds = append(b.cmds, &call.cmd)
+	}
+}
+
+// send submits p to n and fills p.errs. It returns false if some outcomes are not final yet.
+func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *CallOptions) (final bool) {
+	p.errs, p.Budget = slices.Grow(p.errs, len(p.cmds))[:len(p.cmds)], min(o.Budget, math.MaxInt16)
+	s := &p.submission
+	s.Context, s.Encoded, s.State = ctx, &p.Encoded, call.Submission()
+	s.Timeout, s.FailFast = max(o.Timeout, 0), s.FailFast || o.FailFast
+	return n.engine.DoBatch(s, nil, p.errs) == nil || inorder.Final(s, p.errs)
+}
+
+// release recycles p, unless the engine still refers to it.
+func (p *encodedPart) release() {
+	for _, b := range p.replies {
+		partReplyBuffers.Put(b)
+	}
+	clear(p.replies)
+	clear(p.cmds)
+	clear(p.errs)
+	retained := p.submission.Retained
+	p.cmds, p.errs, p.replies, p.submission = p.cmds[:0], p.errs[:0], p.replies[:0], attempt.Pipeline{}
+	if !retained {
+		p.Reset()
+		encodedParts.Put(p)
+	}
+}

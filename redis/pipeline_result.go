@@ -1,0 +1,109 @@
+package redis
+
+// Result is the outcome of one command of a [Pipeline]. It reports ErrNoReply until Exec returns,
+// and never changes afterwards. Results are allocated in blocks, so store the value rather than
+// the Result if you keep it for long.
+type Result[T any] struct {
+	value  T
+	err    error
+	decode func(*decoder) T // nil once it is settled
+}
+
+// Status is the Result of a command that returns no value.
+type Status = Result[struct{}]
+
+// Result returns what the Client method of the same command would.
+func (r *Result[T]) Result() (T, error) { return r.value, r.Err() }
+
+// Val returns the value, which is zero after an error.
+func (r *Result[T]) Val() T { return r.value }
+
+// Err returns the command's own error.
+func (r *Result[T]) Err() error {
+	if r.decode != nil {
+		return ErrNoReply
+	}
+	return r.err
+}
+
+// NewResult returns a settled Result, for test doubles. If err is not nil, the value is zero.
+func NewResult[T any](value T, err error) *Result[T] {
+	if err != nil {
+		return &Result[T]{err: err}
+	}
+	return &Result[T]{value: value}
+}
+
+// decodedStatus is a Status whose decoder must run, because it stores the reply elsewhere.
+type decodedStatus struct{ *Status }
+
+func (s decodedStatus) settle(call *typedCall, err error) error {
+	if err == nil {
+		_, err = decodeCall(call, s.decode)
+	}
+	s.err, s.decode = err, nil
+	return err
+}
+
+// pendingResult is a Result of any type.
+type pendingResult interface {
+	// settle decodes the call's reply unless sending it failed, and returns the Result's error. call
+	// may be nil for a Status.
+	settle(call *typedCall, sendErr error) error
+}
+
+func (r *Result[T]) settle(call *typedCall, err error) error {
+	_, status := pendingResult(r).(*Status)
+	if err == nil && call != nil && !call.noop && !(status && call.answer.answered) {
+		r.value, err = decodeCall(call, r.decode)
+	}
+	r.err, r.decode = err, nil
+	return err
+}
+
+// resultSlabs allocates Results in blocks. A Result is never reused, so a caller may keep it.
+type resultSlabs struct {
+	byType []interface{ drop() }
+	bytes  int // of the replies decoded since the blocks were last dropped
+}
+
+const (
+	minSlab, maxSlab = 8, 512    // Results in a block
+	maxSlabBytes     = 256 << 10 // of earlier replies that partly used blocks may keep alive
+)
+
+type resultSlab[T any] struct {
+	block []Result[T]
+	used  int
+}
+
+func (s *resultSlab[T]) drop() { s.block = nil }
+
+// newResult returns a Result that decode will fill.
+func newResult[T any](all *resultSlabs, decode func(*decoder) T) *Result[T] {
+	var s *resultSlab[T]
+	for i := 0; i < len(all.byType) && s == nil; i++ {
+		s, _ = all.byType[i].(*resultSlab[T])
+	}
+	if s == nil {
+		s = new(resultSlab[T])
+		all.byType = append(all.byType, s)
+	}
+	if s.used >= len(s.block) {
+		s.block, s.used = make([]Result[T], min(max(2*s.used, minSlab), maxSlab)), 0
+	}
+	r := &s.block[s.used]
+	s.used++
+	r.decode = decode
+	return r
+}
+
+// trim drops the blocks if their settled Results hold much memory.
+func (all *resultSlabs) trim() {
+	if all.bytes > maxSlabBytes {
+		for _, s := range all.byType {
+			s.drop()
+		}
+		all.bytes = 0
+	}
+}
