@@ -71,7 +71,7 @@ func pick[T any](g *generator, of ...T) T { return of[g.IntN(len(of))] }
 
 func (g *generator) options() {
 	o := &g.p.opt
-	o.Window = pick(g, 0, 0, 1, 2, 1+g.IntN(8), 64)
+	o.Window = pick(g, 0, 0, 1, 2, 1+g.IntN(8), 64, 128, 200)
 	o.Queue = pick(g, 0, 0, 1, 1+g.IntN(8), 32)
 	o.WindowBytes = pick(g, 0, 0, 0, 60, 500, 4096, 64<<10)
 	o.QueueBytes = pick(g, 0, 0, 0, 200, 4096, 64<<10)
@@ -91,7 +91,7 @@ func (g *generator) caller() (steps []step) {
 	streams, streamChance := g.IntN(3), g.Float64()
 	eager := streams > 0 && g.IntN(3) == 0 // pipeline many commands on one stream
 	for range 1 + g.IntN(16) {
-		s := step{stream: -1, op: pick(g, "Do", "Do", "Do", "Do", "Submit", "Submit", "Submit", "Submit", "TrySubmit", "DoBatch", "Ping", "pause", "Flush", "Reset")}
+		s := step{stream: -1, op: pick(g, "Do", "Do", "Do", "Do", "Submit", "Submit", "Submit", "Submit", "TrySubmit", "DoBatch", "DoBatch", "Ping", "pause", "Flush", "Reset")}
 		switch {
 		case eager && g.IntN(4) > 0:
 			s.op, s.stream = pick(g, "Submit", "Submit", "TrySubmit", "Do"), 0
@@ -113,9 +113,7 @@ func (g *generator) caller() (steps []step) {
 				s.cmds[0].acts = []act{g.refusal()}
 			}
 		case "DoBatch":
-			for range 1 + g.IntN(12) {
-				s.cmds = append(s.cmds, g.plan(false))
-			}
+			s.cmds, s.uniform = g.batch()
 		case "pause":
 			s.wait = g.span(10*ms, 200*ms)
 			if g.p.opt.IdleRelease > 0 && g.IntN(4) == 0 {
@@ -131,6 +129,29 @@ func (g *generator) caller() (steps []step) {
 		steps = append(steps, s)
 	}
 	return steps
+}
+
+// batch returns the commands of a DoBatch. If they are uniform, most of them share the settings that
+// let the engine send them as runs.
+func (g *generator) batch() (cmds []*plan, uniform bool) {
+	uniform = g.IntN(3) > 0
+	n := 1 + g.IntN(12)
+	if uniform && g.IntN(40) == 0 {
+		n = 100 + g.IntN(150) // fills a Window that allows short runs
+	}
+	for i := range n {
+		pl := g.plan(false)
+		if cmds = append(cmds, pl); uniform {
+			pl.budget, pl.failFast, pl.timeout = cmds[0].budget, cmds[0].failFast, cmds[0].timeout
+		}
+		if uniform && g.IntN(8) > 0 {
+			pl.leading, pl.declares, pl.judge, pl.size = "", false, "", pl.size%2000
+		}
+		if i >= 12 && g.IntN(30) > 0 { // so that a long batch ends in time
+			pl.acts, pl.decode, pl.judge, pl.size = nil, "", "", pl.size%20
+		}
+	}
+	return cmds, uniform
 }
 
 func (g *generator) plan(parent bool) *plan {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 )
 
 const (
@@ -363,7 +364,14 @@ func (w *world) batch(s step, l *sequence) {
 	}
 	ctx, cancel := w.context(s.ctx, rs...)
 	defer cancel()
+	if s.uniform {
+		ctx = &attempt.Context{Context: ctx, State: attempt.State{Began: time.Now()}}
+	}
+	began := w.now()
 	first := w.DoBatch(ctx, cmds, errs)
+	if s.uniform && len(rs) > 0 && rs[0].plan.timeout > 0 && w.now()-began > rs[0].plan.timeout+15*ms {
+		w.violation("P9: the batch of %s was to settle within %v, took %v", rs[0].plan.token, rs[0].plan.timeout, w.now()-began)
+	}
 	var want error
 	anySent := false
 	for i, r := range rs {

@@ -72,6 +72,25 @@ func TestModelCutsAtEveryByte(t *testing.T) {
 	}
 }
 
+// TestModelCutsARunAtEveryByte does the same for a run, in both directions. The last command kills each
+// connection that it reaches, and so spends its budget.
+func TestModelCutsARunAtEveryByte(t *testing.T) {
+	for _, lane := range []func(*memnet.Conn) *memnet.Lane{(*memnet.Conn).Out, (*memnet.Conn).In} {
+		for at := int64(14); at <= 200; at++ {
+			var cmds []*plan
+			for i := range 6 {
+				cmds = append(cmds, &plan{token: fmt.Sprint("c", i), class: carry.Class((i + int(at)) % 2), budget: 1})
+			}
+			cmds[5].acts = []act{{Action: scripted.DropAfter()}, {Action: scripted.DropAfter()}, {Action: scripted.DropAfter()}}
+			p := &program{heal: true, fenced: true, observed: true, callers: [][]step{{{op: "DoBatch", stream: -1, cmds: cmds}}}}
+			p.dials = []dialFault{{name: fmt.Sprint("cut at ", at), arm: func(c, _ *memnet.Conn) { lane(c).CutAt(at, memnet.Cut{}) }}}
+			if bad, details := execute(t, p); len(bad) > 0 {
+				t.Fatalf("cut at %d:\n%s\n%s", at, strings.Join(bad, "\n"), details)
+			}
+		}
+	}
+}
+
 // execute runs p in a synctest bubble. It returns the violated guarantees and details for
 // debugging.
 func execute(t *testing.T, p *program) (bad []string, details string) {
@@ -149,6 +168,8 @@ type step struct {
 	cmds   []*plan
 	// withdraw makes the next DecodeReply of any command withdraw the submitted one.
 	withdraw bool
+	// uniform gives the commands of a DoBatch one start time, as a client's pipeline does.
+	uniform bool
 }
 
 // ctxPlan specifies how and when the context of a call is canceled. The zero value means never.

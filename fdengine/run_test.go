@@ -1,0 +1,229 @@
+package fdengine_test
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/scripted"
+)
+
+var runSeeds = flag.Uint64("run.seeds", 300, "how many scenarios compare a run with single calls")
+
+// runScenario is some commands and a fault that does not depend on goroutine scheduling.
+type runScenario struct {
+	setup
+	cmds   []scripted.Cmd
+	cancel time.Duration // when the callers cancel; 0 = never
+	close  time.Duration // when the engine is closed; 0 = never
+}
+
+func newRunScenario(seed uint64) runScenario {
+	random := rand.New(rand.NewPCG(seed, 1))
+	s := runScenario{cmds: make([]scripted.Cmd, 2+random.IntN(30))}
+	budget := random.IntN(4) - 1
+	for i := range s.cmds {
+		s.cmds[i] = scripted.Cmd{
+			Token: fmt.Sprint("c", i), Args: []string{strings.Repeat("x", random.IntN(20))},
+			Traits: fdengine.Spec{Class: carry.Class(random.IntN(2)), Opaque: random.IntN(8) == 0, Budget: budget},
+		}
+	}
+	victim, times := &s.cmds[random.IntN(len(s.cmds))], 1+random.IntN(5)
+	act := func(a scripted.Action) {
+		s.Server.Script = func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+			if req.Token() == victim.Token && req.Attempt <= times {
+				return a
+			}
+			return scripted.Action{}
+		}
+	}
+	switch seed % 10 {
+	case 0, 1:
+		at := int64(14 + random.IntN(30*len(s.cmds)))
+		s.Server.Script = func(*scripted.ServerConn, scripted.Request) scripted.Action { return scripted.Delay(ms) }
+		s.OnDial = func(n int, c, _ *memnet.Conn) error {
+			if n == 1 {
+				c.Out().CutAt(at, memnet.Cut{})
+			}
+			return nil
+		}
+	case 2:
+		act(scripted.Action{Delay: ms, DropAfter: true})
+	case 3:
+		act(scripted.Action{Delay: ms, DropBefore: true})
+	case 4:
+		act(scripted.Refuse([]string{"BUSY", "READONLY no", "ERR no", "LOADING soon"}[random.IntN(4)]))
+	case 5:
+		act(scripted.Stall())
+		s.cancel = 50 * ms
+	case 6:
+		act(scripted.Stall())
+		s.close = 50 * ms
+	case 7:
+		act(scripted.Stall())
+		for i := range s.cmds {
+			s.cmds[i].Traits.Timeout = 50 * ms
+		}
+	case 8:
+		act(scripted.Action{Delay: ms, Reply: scripted.AppendBulk(nil, strings.Repeat("x", 2000))})
+		s.Engine.MaxReply = 1000
+	case 9:
+		victim.DecodeErr, s.cmds[0].DecodePanic = errDecode, "decoder"
+	}
+	return s
+}
+
+// sampleLog is an Observer that keeps the samples.
+type sampleLog struct{ samples []string }
+
+func (l *sampleLog) Observe(ev fdengine.Event) {
+	for _, s := range ev.Samples {
+		l.samples = append(l.samples, fmt.Sprint(s.Command, s.Fate, s.Sends, s.Err != nil))
+	}
+}
+
+// play sends the commands as one batch or as single calls, and describes all that can be observed.
+func (s runScenario) play(t *testing.T, batch bool) (seen []string) {
+	var observer sampleLog
+	replies := 0
+	s.Engine.Observer, s.Engine.OnReply = &observer, func(request []byte) { replies += len(request) }
+	bubble(t, s.setup, func(t *testing.T, r *rig) {
+		r.leaser.OnLease = func(int) error { time.Sleep(ms); return nil } // so that one write takes all
+		parent, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		ctx := &attempt.Context{Context: parent, State: attempt.State{Began: time.Now()}}
+		if s.cancel > 0 {
+			time.AfterFunc(s.cancel, cancel)
+		}
+		if s.close > 0 {
+			time.AfterFunc(s.close, func() { _ = r.Close() })
+		}
+		cmds, errs := make([]fdengine.Command, len(s.cmds)), make([]error, len(s.cmds))
+		var callers sync.WaitGroup
+		for i, cmd := range s.cmds {
+			if cmds[i] = &cmd; !batch {
+				callers.Go(func() { errs[i] = r.Do(ctx, cmds[i]) })
+				synctest.Wait()
+			}
+		}
+		if callers.Wait(); batch {
+			_ = r.DoBatch(ctx, cmds, errs)
+		}
+		time.Sleep(time.Second)
+		for i, err := range errs {
+			cmd, failed := cmds[i].(*scripted.Cmd), new(fdengine.CallError)
+			errors.As(err, &failed)
+			seen = append(seen, fmt.Sprintf("%s: %v, class %v, sends %d; reply %q, sends %d, maybe %v; ran %d", cmd.Token, fdengine.FateOf(err),
+				failed.Class, failed.Sends, cmd.Raw, cmd.Sends, cmd.Maybe, r.server.AllExecutions()[cmd.Token]))
+		}
+		st := r.Stats()
+		seen = append(seen, fmt.Sprint(st.Accepted, st.Answered, st.NotSent, st.Maybe, st.Sent, st.Replies, st.Replays, st.Refusals, st.InFlightCommands, st.InFlightBytes))
+	})
+	return append(append(seen, observer.samples...), fmt.Sprint("request bytes in OnReply: ", replies))
+}
+
+func TestRunHasTheOutcomesOfSingleCalls(t *testing.T) {
+	for seed := range *runSeeds {
+		require.ElementsMatch(t, newRunScenario(seed).play(t, false), newRunScenario(seed).play(t, true), "seed %d", seed)
+	}
+}
+
+func replayBatch(n int) []fdengine.Command {
+	cmds := make([]fdengine.Command, n)
+	for i := range cmds {
+		cmds[i] = scripted.ReplayEcho(fmt.Sprint("c", i))
+	}
+	return cmds
+}
+
+func TestRunCountsAsItsCommandsInTheLimits(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{Window: 256, Queue: 128}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(context.Background()))
+		r.server.FreezeReplies(true)
+		done := make(chan error)
+		go func() { done <- r.DoBatch(context.Background(), replayBatch(1000), nil) }()
+		s := r.Stats()
+		require.Equal(t, []int{256, 128}, []int{s.InFlightCommands, s.QueueCommands})
+		r.server.FreezeReplies(false)
+		require.NoError(t, <-done)
+		require.EqualValues(t, 1001, r.Stats().Answered)
+	})
+}
+
+// A cancel fails the rest of a run at once, but the caller must not get its commands back while one of
+// them is being decoded.
+func TestCanceledRunWaitsOnlyForTheCommandBeingDecoded(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		ctx, cancel := context.WithCancel(context.Background())
+		cmds, errs, resume, done := replayBatch(4), make([]error, 4), make(chan struct{}), make(chan error, 1)
+		cmds[1].(*scripted.Cmd).OnDecode = func(fdengine.Reply) { <-resume }
+		go func() { done <- r.DoBatch(ctx, cmds, errs) }()
+		synctest.Wait()
+		cancel()
+		require.EqualValues(t, 2, r.Stats().Maybe)
+		require.Empty(t, done)
+		close(resume)
+		require.ErrorIs(t, <-done, context.Canceled)
+		require.NoError(t, errors.Join(errs[:2]...))
+		require.ErrorIs(t, errs[3], fdengine.ErrMaybeExecuted)
+		require.NotSame(t, errs[2], errs[3])
+		require.NoError(t, r.Ping(context.Background()))
+		require.Zero(t, cmds[2].(*scripted.Cmd).Decodes)
+	})
+}
+
+// The requests of a canceled run are still written or shown to OnReply, so later batches must not reuse
+// their memory.
+func TestCanceledRunKeepsItsRequests(t *testing.T) {
+	var requests []string
+	o := fdengine.Options{OnReply: func(request []byte) { requests = append(requests, string(request)) }}
+	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(context.Background()))
+		r.server.FreezeReplies(true)
+		var want []string
+		for round := range 3 {
+			cmds := []fdengine.Command{scripted.Echo(fmt.Sprint("a", round)), scripted.Echo(fmt.Sprint("b", round))}
+			for _, cmd := range cmds {
+				request, _ := cmd.AppendRequest(nil)
+				want = append(want, string(request))
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), ms)
+			require.ErrorIs(t, r.DoBatch(ctx, cmds, nil), fdengine.ErrMaybeExecuted)
+			cancel()
+		}
+		r.server.FreezeReplies(false)
+		synctest.Wait()
+		require.Equal(t, want, requests[1:])
+	})
+}
+
+func TestHaltReturnsTheUnsentRunsOfAPipeline(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"b": {Delay: ms, Refuse: "BUSY"}})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{Window: 256, Queue: 8}}, func(t *testing.T, r *rig) {
+		p := new(attempt.Pipeline)
+		errs := r.pipeline(p, "a b "+strings.Repeat("c ", 398))
+		require.NoError(t, errs[0])
+		require.True(t, errs[1].(*returned).Refused)
+		require.NoError(t, errors.Join(errs[2:256]...), "they were in flight")
+		for _, err := range errs[256:] {
+			require.Equal(t, carry.None, err.(*returned).Sent)
+		}
+		require.Len(t, r.server.Order(), 255)
+		require.NoError(t, errors.Join(r.pipeline(resend(append(errs[1:2], errs[256:]...)...), "b "+strings.Repeat("c ", 144))...))
+		p.Release()
+		require.EqualValues(t, 400, r.Stats().Accepted)
+	})
+}
