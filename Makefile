@@ -97,15 +97,18 @@ fuzz: ## Run each fuzz target (FUZZTIME=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Compares this library with other clients in about eighteen minutes, and updates docs/PERFORMANCE.md and its chart.
-# QUICK=1 runs short rounds and BARS=W,C selects targets; both only print, except that BARS=P updates the producer's tables.
-peers: servers ## Benchmark against other clients (QUICK=1, BARS=, ROUNDS=)
-	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -write ../.. $(if $(QUICK),-quick) $(if $(BARS),-bars $(BARS)) $(if $(ROUNDS),-rounds $(ROUNDS))
+# Compares this library with other clients in about twelve minutes, and updates docs/PERFORMANCE.md and its chart.
+# QUICK=1 runs three rounds, BARS=W,C selects targets, and LOADS= and PEERS= select by regular expression. These only print,
+# except that BARS=P updates the producer's tables. BASELINE=commit also prints the ratios to the library at that commit.
+PEERS_FLAGS = -write $(if $(QUICK),-quick) $(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(BASELINE),-baseline '$(BASELINE)') \
+  $(if $(value LOADS),-loads '$(value LOADS)') $(if $(value PEERS),-peers '$(value PEERS)')
+peers: servers ## Benchmark against other clients (QUICK=1, BARS=, LOADS=, PEERS=, ROUNDS=, BASELINE=commit)
+	cd bench/peers && $(GO) build -o bin/peers . && bin/peers $(strip $(PEERS_FLAGS) $(if $(BARS),-bars $(BARS)))
 
-# Clients of a Redis Cluster side by side, at work and while a master is killed, in about ten minutes, into their place in
-# docs/PERFORMANCE.md. QUICK=1 for short rounds, which only print.
-peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1, ROUNDS=)
-	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster -write ../.. $(if $(QUICK),-quick) $(if $(ROUNDS),-rounds $(ROUNDS))
+# Compares Redis Cluster clients in steady state and while a primary is killed, in about eight minutes, and updates
+# docs/PERFORMANCE.md. The variables are those of peers; LOADS= and PEERS= skip the kill.
+peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1, LOADS=, PEERS=, ROUNDS=, BASELINE=commit)
+	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster $(strip $(PEERS_FLAGS))
 
 # 100,000 random programs on the engine, held against its promises. FIRST=n for other ones.
 .PHONY: model

@@ -12,13 +12,13 @@ import (
 
 var errNoID = errors.New("wrong reply: a put without an id")
 
-func openPut(addr string, c cell) (client, error) {
+func openPut(addr string, l load) (client, error) {
 	b, err := beanstalkd.New(beanstalkd.Options{Addr: addr})
 	if err != nil {
 		return client{}, err
 	}
 	caller := func(int) func() error {
-		put := &beanstalkd.Put{Body: []byte(c.value()), TTR: time.Minute}
+		put := &beanstalkd.Put{Body: []byte(l.value()), TTR: time.Minute}
 		return func() error {
 			put.ID = 0
 			if err := b.Do(context.Background(), put); err != nil {
@@ -30,20 +30,20 @@ func openPut(addr string, c cell) (client, error) {
 			return nil
 		}
 	}
-	return client{caller, func() error {
+	return client{caller: caller, close: func() error {
 		err := b.Close()
 		<-b.Done()
 		return err
 	}}, nil
 }
 
-func openGoBeanstalk(addr string, c cell) (client, error) {
+func openGoBeanstalk(addr string, l load) (client, error) {
 	b, err := beanstalk.Dial("tcp", addr)
 	if err != nil {
 		return client{}, err
 	}
 	caller := func(int) func() error {
-		tube, body := beanstalk.NewTube(b, "default"), []byte(c.value())
+		tube, body := beanstalk.NewTube(b, "default"), []byte(l.value())
 		return func() error {
 			id, err := tube.Put(body, 0, 0, time.Minute)
 			if err == nil && id == 0 {
@@ -52,5 +52,5 @@ func openGoBeanstalk(addr string, c cell) (client, error) {
 			return err
 		}
 	}
-	return client{caller, b.Close}, nil
+	return client{caller: caller, close: b.Close}, nil
 }

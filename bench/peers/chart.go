@@ -16,36 +16,46 @@ const (
 	longest    = 190
 )
 
-// chart is an SVG of the ratio to the best peer in each cell, on a logarithmic scale.
-func (r *run) chart() string {
+// chart is an SVG of the ratio to the best peer in each load, with its interval, on a logarithmic scale.
+func (rs results) chart() string {
 	var b strings.Builder
 	y := 0
 	text := func(x float64, attributes, s string) {
 		fmt.Fprintf(&b, `<text x="%.0f" y="%d" %s>%s</text>`+"\n", x, y, attributes, s)
 	}
-	for _, t := range tables {
+	for _, t := range clientTables {
 		y += rowHeight * 3 / 2
 		text(12, `font-weight="bold"`, t.title+": Fullduplex / best peer")
 		text(parity-8, `text-anchor="end"`, "← worse")
 		text(parity+8, "", "better →")
-		fmt.Fprintf(&b, `<path d="M%d %dv%d" stroke="#555"/>`+"\n", parity, y+6, rowHeight*len(t.cells))
-		for _, c := range t.cells {
+		fmt.Fprintf(&b, `<path d="M%d %dv%d" stroke="#555"/>`+"\n", parity, y+6, rowHeight*len(t.loads))
+		for _, l := range t.loads {
 			y += rowHeight
-			text(labelEnd, `text-anchor="end"`, c)
-			ratio, best := r.results.judge(bar{by: t.by, who: ours, others: peers}, c)
-			if ratio == 0 {
+			text(labelEnd, `text-anchor="end"`, l.name)
+			ratio := rs.compare(l, peers, t.by)
+			if ratio.value == 0 {
 				continue
 			}
-			length := min(math.Abs(math.Log2(ratio))*doubling, longest)
-			from, label, colour := float64(parity), parity+length+6, "#2b7bba"
-			if !t.by.meets(ratio, 1) {
-				from, label, colour = parity-length, parity-length-32, "#d9631e"
+			end, low, high := position(ratio.value, t.by), position(ratio.low, t.by), position(ratio.high, t.by)
+			label, colour := max(low, high)+6, "#2b7bba"
+			if end < parity {
+				label, colour = min(low, high)-32, "#d9631e"
 			}
-			fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="15" fill="%s"/>`+"\n", from, y-12, length, colour)
-			text(label, "", number3(ratio))
-			text(chartWidth-12, `text-anchor="end" fill="#555"`, best)
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="15" fill="%s"/>`+"\n", min(end, parity), y-12, math.Abs(end-parity), colour)
+			fmt.Fprintf(&b, `<path d="M%.1f %dv7m0 -3.5H%.1fm0 -3.5v7" stroke="#222" fill="none"/>`+"\n", low, y-8, high)
+			text(label, "", number3(ratio.value))
+			text(chartWidth-12, `text-anchor="end" fill="#555"`, rs.best(l, peers, t.by))
 		}
 	}
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n"+
 		`<rect width="100%%" height="100%%" fill="white"/>`+"\n%s</svg>\n", chartWidth, y+rowHeight, &b)
+}
+
+// position is the x coordinate of a ratio. Better ratios are to the right.
+func position(ratio float64, by metric) float64 {
+	offset := math.Log2(ratio) * doubling
+	if by != rate {
+		offset = -offset
+	}
+	return parity + max(-longest, min(offset, longest))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
@@ -46,28 +45,22 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 	goRedisWait:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
 }
 
-// enqueuing returns the contender of an enqueuer. Its close compares the number of jobs on the server
-// with the successful calls, and deletes the jobs.
-func enqueuing(name string) contender {
-	return contender{name: name, open: func(addr string, c cell) (client, error) {
-		e, err := enqueuers[name](destination{addr: addr, stream: c.stream})
-		job, added := c.value(), make([]struct {
-			atomic.Int64
-			_ [56]byte // one cache line for each caller
-		}, c.callers)
-		return client{func(i int) func() error {
-			return func() error {
-				added[i].Add(1)
-				return e.add(context.Background(), job)
-			}
-		}, func() error {
-			var want int64
-			for i := range added {
-				want += added[i].Load()
-			}
-			return errors.Join(e.close(), countAndDelete(addr, c.stream, want))
-		}}, err
-	}}
+// enqueuing returns the contenders of some enqueuers. After each slice they compare the number of
+// jobs on the server with their calls, and delete the jobs.
+func enqueuing(names ...string) (contenders []contender) {
+	for _, name := range names {
+		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {
+			e, err := enqueuers[name](destination{addr: addr, stream: l.stream})
+			job := l.value()
+			add := func() error { return e.add(context.Background(), job) }
+			return client{
+				caller: func(int) func() error { return add },
+				verify: func(calls int64) error { return countAndDelete(addr, l.stream, calls) },
+				close:  e.close,
+			}, err
+		}})
+	}
+	return contenders
 }
 
 func countAndDelete(addr string, stream bool, want int64) error {
@@ -79,8 +72,8 @@ func countAndDelete(addr string, stream bool, want int64) error {
 	if err == nil && n != want {
 		err = fmt.Errorf("the server has %v of %d jobs", n, want)
 	}
-	_, _, flushed := askNodes([]string{addr}, "FLUSHALL")
-	return errors.Join(err, flushed)
+	_, _, deleteErr := askNodes([]string{addr}, "DEL", jobsKey)
+	return errors.Join(err, deleteErr)
 }
 
 func (d destination) client() (*redis.Client, func() error, error) {
@@ -140,7 +133,7 @@ func openGoRedisPush(d destination, wait bool) enqueuer {
 	if d.master != "" {
 		r = goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: d.master, SentinelAddrs: []string{d.addr}})
 	} else {
-		r = newGoRedis(d.addr, cell{})
+		r = newGoRedis(d.addr, load{})
 	}
 	return enqueuer{func(ctx context.Context, job string) error {
 		if !wait {

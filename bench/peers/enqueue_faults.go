@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"sync"
@@ -118,19 +117,17 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 }
 
 // harmTable runs each scenario once for each enqueuer.
-func (r *run) harmTable(length time.Duration) string {
-	var b strings.Builder
-	b.WriteString("| jobs | cuts: acknowledged | errors | duplicated | lost | failover: acknowledged | errors | duplicated | lost |\n" +
-		"|---" + strings.Repeat("|---:", 8) + "|\n")
-	defer func(length time.Duration) { r.length = length }(r.length)
-	r.length = length
+func (r *run) harmTable() string {
+	var rows [][]string
 	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisWait} {
-		b.WriteString("| " + who)
+		row := []string{who}
 		for _, scenario := range []string{"cuts", "failover"} {
-			h := one[harm](r, "", "none", scenario, who)
-			fmt.Fprintf(&b, " | %d | %d | %d | %d", h.Acked, h.Errors, h.Duplicated, h.Lost)
+			h := runScenario[harm](r, scenario, who, "", 3*time.Second)
+			row = append(row, strconv.Itoa(h.Acked), strconv.Itoa(h.Errors), strconv.Itoa(h.Duplicated), strconv.Itoa(h.Lost))
 		}
-		b.WriteString(" |\n")
+		rows = append(rows, row)
 	}
-	return b.String()
+	return markdown([]string{
+		"jobs", "cuts: acknowledged", "errors", "duplicated", "lost", "failover: acknowledged", "errors", "duplicated", "lost",
+	}, rows)
 }

@@ -10,15 +10,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
-func TestEveryEnqueuerRunsThroughACell(t *testing.T) {
+func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	addr := serve(t, "replicated")
-	for _, c := range slices.Concat(pushing[:1], pushing[3:], confirmed) {
-		c.callers = 2
-		eachContender(t, c, func(t *testing.T, who contender) {
-			r, err := measure(who, c, addr, 1000, 10*time.Millisecond)
-			require.NoError(t, err)
-			require.Positive(t, r[rate])
-		})
+	for _, l := range slices.Concat(pushing[:1], pushing[3:], confirmed) {
+		eachContender(t, l, addr, succeeds)
 	}
 }
 

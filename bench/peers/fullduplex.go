@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
-	"runtime"
 	"sync/atomic"
-	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
@@ -16,9 +13,9 @@ type counter struct{ events atomic.Int64 }
 
 func (c *counter) Observe(fdengine.Event) { c.events.Add(1) }
 
-func openFullduplex(o fdengine.Observer) func(string, cell) (store, error) {
-	return func(addr string, c cell) (store, error) {
-		r, err := redis.New(redis.Options{Addr: addr, TLS: c.tls(), Engine: fdengine.Options{Observer: o}})
+func openFullduplex(o fdengine.Observer) func(string, load) (store, error) {
+	return func(addr string, l load) (store, error) {
+		r, err := redis.New(redis.Options{Addr: addr, TLS: l.tls(), Engine: fdengine.Options{Observer: o}})
 		return fullduplexStore(r), err
 	}
 }
@@ -31,14 +28,32 @@ func fullduplexStore(c *redis.Client) store {
 			_, err := c.Incr(ctx, key)
 			return err
 		},
-		pipeline: func(n int) setter {
+		pipeline: func(ctx context.Context, key, value string, n int) error {
 			p := c.Pipeline()
-			return func(ctx context.Context, key, value string) error {
-				for range n {
-					p.Set(key, value)
-				}
-				return p.Exec(ctx)
+			for range n {
+				p.Set(key, value)
 			}
+			return p.Exec(ctx)
+		},
+		mixed: func(ctx context.Context, key, value, counter string, n int) error {
+			p, gets, counts := c.Pipeline(), make([]*redis.Result[string], n), make([]*redis.Result[int64], n)
+			for i := range n {
+				p.Set(key, value)
+				gets[i], counts[i] = p.Get(key), p.Incr(counter)
+			}
+			if err := p.Exec(ctx); err != nil {
+				return err
+			}
+			return checkMixed(value, n, func(i int) (string, int64, error) { return gets[i].Val(), counts[i].Val(), nil })
+		},
+		submit: func(ctx context.Context, key, value string, n int) error {
+			all := newCountdown(n)
+			for range n {
+				if err := c.Submit(ctx, redis.Set(key, value), all); err != nil {
+					return err
+				}
+			}
+			return all.wait()
 		},
 		close: func() error {
 			err := c.Close()
@@ -48,98 +63,35 @@ func fullduplexStore(c *redis.Client) store {
 	}
 }
 
-// group waits for a number of submitted commands.
-type group struct {
+// countdown waits for a number of submitted commands.
+type countdown struct {
 	left atomic.Int32
 	err  atomic.Pointer[error]
-	free chan *group
+	done chan struct{}
+}
+
+func newCountdown(n int) *countdown {
+	c := &countdown{done: make(chan struct{})}
+	c.left.Store(int32(n))
+	return c
 }
 
 // Complete implements fdengine.Completion.
-func (g *group) Complete(_ fdengine.Command, err error) {
+func (c *countdown) Complete(_ fdengine.Command, err error) {
 	if err != nil {
-		first := err // so that only a failure puts it on the heap
-		g.err.Store(&first)
+		failure := err // so that only a failure allocates
+		c.err.Store(&failure)
 	}
-	if g.left.Add(-1) == 0 {
-		g.free <- g
+	if c.left.Add(-1) == 0 {
+		close(c.done)
 	}
 }
 
-// million is how many commands a silent server leaves unanswered before it resets the connection.
-const million = 1_000_000
-
-// stateless is a command that may be under way many times at once, since it only compares its reply.
-type stateless struct{ *redis.Cmd }
-
-func (stateless) DecodeReply(r fdengine.Reply) error {
-	if string(r.Frame) != "+OK\r\n" {
-		return wrongReply(string(r.Frame))
+// wait returns the error of any command that failed.
+func (c *countdown) wait() error {
+	<-c.done
+	if err := c.err.Load(); err != nil {
+		return *err
 	}
 	return nil
-}
-
-// measureReplay has a million commands unanswered when the connection dies, and then sends a million more.
-func measureReplay(addr string) (r result, err error) {
-	c, err := redis.New(redis.Options{Addr: addr, Engine: fdengine.Options{
-		Window: million, WindowBytes: million << 8, Queue: million, QueueBytes: million << 8, ReadTimeout: time.Minute,
-	}})
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, fullduplexStore(c).close()) }()
-	if err := c.Ping(context.Background()); err != nil {
-		return r, err
-	}
-	cmd := stateless{redis.Set("user:session:001", cell{size: 64}.value())}
-	encoded, err := cmd.AppendRequest(nil)
-	if err != nil {
-		return r, err
-	}
-	g := &group{free: make(chan *group, 1)}
-	submit := func(n int) error {
-		for range n {
-			if err := c.Submit(context.Background(), cmd, g); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	// finish submits the last n of a million and returns how long it took until all were answered.
-	finish := func(n int) (time.Duration, error) {
-		begun := time.Now()
-		if err := submit(n); err != nil {
-			return 0, err
-		}
-		<-g.free
-		if err := g.err.Load(); err != nil {
-			return 0, *err
-		}
-		return time.Since(begun), nil
-	}
-
-	before := heap()
-	g.left.Store(million)
-	if err := submit(million - 1); err != nil {
-		return r, err
-	}
-	r[memory] = (heap()-before)/million - float64(len(encoded))
-	again, err := finish(1) // at which the server resets the connection
-	if err != nil {
-		return r, err
-	}
-	g.left.Store(million)
-	steady, err := finish(million)
-	if err != nil {
-		return r, err
-	}
-	r[replay] = float64(again) / float64(steady)
-	return r, nil
-}
-
-func heap() float64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return float64(m.HeapAlloc)
 }

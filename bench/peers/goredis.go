@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -8,31 +9,46 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// newGoRedis makes a client with its defaults. Notifications of maintenance are off, which is what they end up being
-// with a server that does not know them.
-func newGoRedis(addr string, c cell) *redis.Client {
+// newGoRedis makes a client with its defaults. Maintenance notifications are off, as they would be
+// after the handshake with a server that lacks them.
+func newGoRedis(addr string, l load) *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: addr, TLSConfig: c.tls(),
+		Addr: addr, TLSConfig: l.tls(),
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 }
 
-func openGoRedis(addr string, c cell) (store, error) {
-	r := newGoRedis(addr, c)
+func openGoRedis(addr string, l load) (store, error) {
+	r := newGoRedis(addr, l)
 	return goRedisStore(r, r.Close), nil
 }
 
-// openAutoPipeline has the callers share connections, in full duplex or by turns.
-func openAutoPipeline(duplex bool) func(string, cell) (store, error) {
-	return func(addr string, c cell) (store, error) {
-		r := newGoRedis(addr, c)
-		o := redis.DefaultBlockingAutoPipelineOptions()
+// openAutoPipeline has the callers share connections, in full or half duplex. The load that submits
+// without waiting gets the asynchronous autopipeliner.
+func openAutoPipeline(duplex bool) func(string, load) (store, error) {
+	return func(addr string, l load) (store, error) {
+		r := newGoRedis(addr, l)
+		o, open := redis.DefaultBlockingAutoPipelineOptions(), r.AutoPipelineWithOptions
+		if l.call == asyncSets {
+			o, open = redis.DefaultAutoPipelineOptions(), r.AsyncAutoPipelineWithOptions
+		}
 		o.FullDuplex = duplex
-		p, err := r.AutoPipelineWithOptions(o)
+		p, err := open(o)
 		if err != nil {
 			return store{}, errors.Join(err, r.Close())
 		}
-		return goRedisStore(p, func() error { return errors.Join(p.Close(), r.Close()) }), nil
+		s := goRedisStore(p, func() error { return errors.Join(p.Close(), r.Close()) })
+		s.submit = func(ctx context.Context, key, value string, n int) (err error) {
+			pending := make([]*redis.StatusCmd, n)
+			for i := range pending {
+				pending[i] = p.Set(ctx, key, value, 0)
+			}
+			for _, cmd := range pending {
+				err = cmp.Or(err, cmd.Err())
+			}
+			return err
+		}
+		return s, nil
 	}
 }
 
@@ -41,15 +57,24 @@ func goRedisStore(r redis.Cmdable, stop func() error) store {
 		set:  func(ctx context.Context, key, value string) error { return r.Set(ctx, key, value, 0).Err() },
 		get:  func(ctx context.Context, key string) (string, error) { return r.Get(ctx, key).Result() },
 		incr: func(ctx context.Context, key string) error { return r.Incr(ctx, key).Err() },
-		pipeline: func(n int) setter {
+		pipeline: func(ctx context.Context, key, value string, n int) error {
 			p := r.Pipeline()
-			return func(ctx context.Context, key, value string) error {
-				for range n {
-					p.Set(ctx, key, value, 0)
-				}
-				_, err := p.Exec(ctx)
+			for range n {
+				p.Set(ctx, key, value, 0)
+			}
+			_, err := p.Exec(ctx)
+			return err
+		},
+		mixed: func(ctx context.Context, key, value, counter string, n int) error {
+			p, gets, counts := r.Pipeline(), make([]*redis.StringCmd, n), make([]*redis.IntCmd, n)
+			for i := range n {
+				p.Set(ctx, key, value, 0)
+				gets[i], counts[i] = p.Get(ctx, key), p.Incr(ctx, counter)
+			}
+			if _, err := p.Exec(ctx); err != nil {
 				return err
 			}
+			return checkMixed(value, n, func(i int) (string, int64, error) { return gets[i].Val(), counts[i].Val(), nil })
 		},
 		close: stop,
 	}

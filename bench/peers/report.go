@@ -1,187 +1,186 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
+	"time"
 )
 
-// The files that a full run updates.
+// The commands that measure each section of the manual. They also name its markers.
 const (
-	manual    = "docs/PERFORMANCE.md"
-	chartFile = "docs/images/peers.svg"
+	clientCommand   = "make peers"
+	producerCommand = "make peers BARS=" + producerTargets
+	clusterCommand  = "make peers-cluster"
 )
 
-// table shows one metric, with a row per cell and a column per contender.
+// section is a generated part of the manual.
+type section struct{ command, text string }
+
+// table shows one metric, with a row per load and a column per contender.
 type table struct {
 	title string
-	cells []string
+	loads []load
 	by    metric
 }
 
-var units = [metrics]string{"thousand commands/s", "ns of CPU", "p99, us", "allocations", "replay / steady time", "bytes"}
+var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 
-// tables are shown in the manual and in the chart.
-var tables = []table{
-	{"Client CPU per command", names(calling, pipelined, large), cpu},
-	{"Throughput", names(computing, sweep, alone, calling[1:3], pipelined), rate},
+// clientTables are shown in the manual and in the chart.
+var clientTables = []table{
+	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, large), cpu},
+	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting), rate},
 }
 
-// markdown is the tables of the measured cells.
-func (r *run) markdown() string {
-	var b strings.Builder
-	columns := append([]string{ours}, peers...)
-	for _, t := range tables {
-		fmt.Fprintf(&b, "### %s\n\n| %s | %s | ratio to best peer |\n|---%s|\n",
-			t.title, units[t.by], strings.Join(columns, " | "), strings.Repeat("|---:", len(columns)+1))
-		for _, c := range t.cells {
-			if ratio, _ := r.results.judge(bar{by: t.by, who: ours, others: peers}, c); ratio > 0 {
-				b.WriteString("| " + c)
-				for _, who := range columns {
-					b.WriteString(" | " + number3(r.results.median(c, who, t.by)))
-				}
-				fmt.Fprintf(&b, " | %.2f |\n", ratio)
+// sections formats the results of the selected loads, and runs the fault scenarios that belong to them.
+func (r *run) sections() (all []section) {
+	add := func(command string, loads []load, tables func() string, faults func() string) {
+		if !slices.ContainsFunc(r.loads, func(l load) bool { return slices.Contains(loadNames(loads), l.name) }) {
+			return
+		}
+		text := r.heading(command) + tables()
+		if faults != nil && !r.options.filtered() {
+			text += faults()
+		}
+		all = append(all, section{command, text})
+	}
+	add(clientCommand, clientLoads, r.results.clientReport, nil)
+	add(producerCommand, producerLoads, r.results.producerReport, r.harmTable)
+	add(clusterCommand, clusterLoads, r.results.clusterReport, r.failoverTable)
+	return all
+}
+
+func (r *run) heading(command string) string {
+	return fmt.Sprintf("%s; %s; `%s`, %d rounds.\n%s.\nEach ratio is followed by its 95%% confidence interval.\n\n",
+		machine(), r.begun.Format(time.DateOnly), command, r.options.roundCount(), versions())
+}
+
+func (rs results) clientReport() string {
+	text := "![Ratio to the best peer in each load](images/peers.svg)\n\n" +
+		titled("Summary", rs.summary(func(t target) bool { return t.id != producerTargets }))
+	for _, t := range clientTables {
+		text += titled(t.title, rs.byLoad(t.loads, t.by))
+	}
+	return text
+}
+
+func (rs results) clusterReport() string {
+	return rs.byLoad(clusterLoads, rate) + rs.byLoad(clusterLoads, cpu)
+}
+
+// byLoad has a column for each contender of the first load.
+func (rs results) byLoad(loads []load, by metric) string {
+	names := contenderNames(loads[0].contenders)
+	var rows [][]string
+	for _, l := range loads {
+		if rs.mean(l, l.subject(), by) > 0 {
+			rows = append(rows, append(rs.row(l, names, by), rs.compare(l, names[1:], by).String()))
+		}
+	}
+	return markdown(slices.Concat([]string{units[by]}, names, []string{"ratio to best peer"}), rows)
+}
+
+func (rs results) producerReport() string {
+	others := []string{plainPush, rueidisPush, goRedisWait}
+	var rows [][]string
+	for _, l := range producerLoads {
+		if rs[l.name] != nil {
+			rows = append(rows, append(rs.row(l, append([]string{l.subject()}, others...), rate), rs.compare(l, others[1:], rate).String()))
+		}
+	}
+	return markdown(slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"}), rows)
+}
+
+// row is a load's name and the mean of each contender.
+func (rs results) row(l load, names []string, by metric) []string {
+	row := []string{l.name}
+	for _, who := range names {
+		row = append(row, number3(rs.mean(l, who, by)))
+	}
+	return row
+}
+
+// summary has the results of some targets, without their limits.
+func (rs results) summary(include func(target) bool) string {
+	var rows [][]string
+	for _, t := range targets {
+		if e := t.evaluate(rs); include(t) && e.value > 0 {
+			rows = append(rows, []string{t.title, e.String()})
+		}
+	}
+	return markdown([]string{"ratio to the best peer, unless stated", "result (95% interval)"}, rows)
+}
+
+// diagnostics is the part of the report that is only printed.
+func (r *run) diagnostics() string {
+	text := titled("Ratio to the baseline, "+r.options.baseline, r.results.baselineTable(r.loads))
+	if r.options.peers == "" { // the limits refer to the best of all peers
+		text += titled("Targets", r.results.verdicts())
+	}
+	return text + fmt.Sprintf("A fixed computation on all CPUs before each round took %.2f times its best single-CPU time (median; worst %.2f).\n",
+		median(r.disturbances), slices.Max(r.disturbances))
+}
+
+// verdicts compares each target whose loads were measured with its limits.
+func (rs results) verdicts() string {
+	var rows [][]string
+	for _, t := range targets {
+		if e := t.evaluate(rs); e.value > 0 {
+			rows = append(rows, []string{t.id + ": " + t.title, e.String(), t.verdict(e, t.must), t.verdict(e, t.goal)})
+		}
+	}
+	return markdown([]string{"ratio to the best peer, unless stated", "result", "required", "goal"}, rows)
+}
+
+// baselineTable compares the subject of each load with the baseline. It marks the ratios whose
+// intervals exclude 1.
+func (rs results) baselineTable(loads []load) string {
+	var rows [][]string
+	against := []string{baseline}
+	add := func(name string, loads []load, by ...metric) {
+		row := []string{name}
+		for _, m := range by {
+			e := target{loads: loads, by: m, against: against, mean: true}.evaluate(rs)
+			switch {
+			case e.value == 0:
+				return
+			case e.covers(1):
+				row = append(row, e.String())
+			case m.meets(e.value, 1):
+				row = append(row, e.String()+" better")
+			default:
+				row = append(row, e.String()+" **worse**")
 			}
 		}
-		b.WriteString("\n")
+		rows = append(rows, row)
 	}
-	return b.String()
+	for _, l := range loads {
+		add(l.name, []load{l}, cpu, rate)
+	}
+	add("geometric mean of the ten loads", tenLoads, cpu, rate)
+	text := markdown([]string{"load", "CPU per command", "throughput"}, rows)
+	rows = nil
+	add(unanswered[0].name, unanswered, replay, memory)
+	return text + markdown([]string{"load", "replay time over send time", "memory per command"}, rows)
 }
 
-// producerCommand measures only the producer.
-const producerCommand = "make peers BARS=" + producerBars
-
-// enqueueTable has the rates of the enqueuers.
-func (r *run) enqueueTable() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "| thousand jobs/s | %s | %s | %s | %s | ratio to the peer |\n|---%s|\n",
-		producer, plainPush, rueidisPush, goRedisWait, strings.Repeat("|---:", 5))
-	for _, c := range names(pushing, confirmed) {
-		who := producer
-		if c == confirmed[0].name {
-			who = producerWait
-		}
-		b.WriteString("| " + c)
-		for _, column := range []string{who, plainPush, rueidisPush, goRedisWait} {
-			b.WriteString(" | " + number3(r.results.median(c, column, rate)))
-		}
-		ratio, _ := r.results.judge(bar{by: rate, who: who, others: []string{rueidisPush, goRedisWait}}, c)
-		fmt.Fprintf(&b, " | %s |\n", number3(ratio))
+// markdown formats a table and the blank line after it. A table without rows is omitted.
+func markdown(header []string, rows [][]string) string {
+	if len(rows) == 0 {
+		return ""
 	}
-	return b.String()
+	line := func(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+	text := line(header) + "|---" + strings.Repeat("|---:", len(header)-1) + "|\n"
+	for _, row := range rows {
+		text += line(row)
+	}
+	return text + "\n"
 }
 
-// others is a table of the results that the tables by load do not show.
-func (r *run) others() string {
-	var b strings.Builder
-	b.WriteString("### Other measurements\n\n| ratio to the best peer, unless stated | result |\n|---|---:|\n")
-	for _, bar := range r.bars {
-		if bar.mean || strings.Contains("ATXKM", bar.id) {
-			fmt.Fprintf(&b, "| %s | %s |\n", bar.title, number3(r.results.overall(bar)))
-		}
+// titled puts a heading before text, unless that is empty.
+func titled(title, text string) string {
+	if text == "" {
+		return ""
 	}
-	return b.String()
-}
-
-// verdicts is a table of the targets. It is printed, and is no part of the manual.
-func (r *run) verdicts() string {
-	var b strings.Builder
-	b.WriteString("### Targets\n\n| id | ratio to the best peer, unless stated | result | required | goal |\n|---|---|---:|---|---|\n")
-	for _, bar := range r.bars {
-		v := r.results.overall(bar)
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", bar.id, bar.title, number3(v), bar.by.verdict(v, bar.must), bar.by.verdict(v, bar.goal))
-	}
-	return b.String()
-}
-
-func (m metric) verdict(value, limit float64) string {
-	switch {
-	case limit == 0:
-		return "-"
-	case value == 0:
-		return number3(limit) + ": not measured"
-	case m.meets(value, limit):
-		return number3(limit) + ": met"
-	}
-	return number3(limit) + ": **missed**"
-}
-
-// number3 shows three digits or all that are before the point.
-func number3(v float64) string {
-	switch {
-	case v == 0:
-		return "-"
-	case v < 10:
-		return fmt.Sprintf("%.2f", v)
-	case v < 100:
-		return fmt.Sprintf("%.1f", v)
-	}
-	return fmt.Sprintf("%.0f", v)
-}
-
-// quiet describes the machine's background load.
-func (r *run) quiet() string {
-	return fmt.Sprintf("A fixed computation on all CPUs before each round took %.2f times its best single-CPU time (median; worst %.2f).",
-		median(slices.Clone(r.disturbs)), slices.Max(r.disturbs))
-}
-
-// machine is the processor, as far as the system tells.
-func machine() string {
-	info, _ := os.ReadFile("/proc/cpuinfo")
-	name := "unknown processor"
-	if m := regexp.MustCompile(`model name\s*: (.*)`).FindSubmatch(info); m != nil {
-		name = string(m[1])
-	}
-	return fmt.Sprintf("%s, %d CPUs, %s/%s, %s", name, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
-}
-
-// versions are those of the server and the other clients.
-func versions() string {
-	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
-	banner, _ := exec.Command(binary, "--version").Output()
-	all := []string{filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))}
-	info, _ := debug.ReadBuildInfo()
-	for _, m := range info.Deps {
-		if name := regexp.MustCompile("rueidis|valkey-go|go-redis|go-beanstalk").FindString(m.Path); name != "" {
-			all = append(all, name+" "+m.Version)
-		}
-	}
-	return strings.Join(all, ", ")
-}
-
-// heading describes a run of command.
-func (r *run) heading(command string) string {
-	return fmt.Sprintf("%s; %s; `%s`, %d rounds of %v.\n%s.\n\n", machine(), r.begun.Format("2006-01-02"), command, r.rounds, r.length, versions())
-}
-
-// write updates the manual and the chart below root.
-func (r *run) write(root string) error {
-	text := r.heading("make peers") + "![Ratio to the best peer in each load](images/peers.svg)\n\n" + r.markdown() + r.others()
-	if err := fill(root, "make peers", text); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(root, chartFile), []byte(r.chart()), 0o644)
-}
-
-// fill replaces the text between the manual's two markers for a command.
-func fill(root, command, text string) error {
-	page := filepath.Join(root, manual)
-	document, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
-	begin, end := "<!-- "+command+": begin -->\n", "<!-- "+command+": end -->"
-	before, rest, found := strings.Cut(string(document), begin)
-	_, after, ends := strings.Cut(rest, end)
-	if !found || !ends {
-		return fmt.Errorf("%s has no markers for %s", manual, command)
-	}
-	return os.WriteFile(page, []byte(before+begin+"\n"+text+"\n"+end+after), 0o644)
+	return "### " + title + "\n\n" + text
 }

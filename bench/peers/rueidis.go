@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,9 +9,9 @@ import (
 )
 
 // openRueidis uses the default connections without a flush delay, and a single one with it.
-func openRueidis(delay time.Duration) func(string, cell) (store, error) {
-	return func(addr string, c cell) (store, error) {
-		o := rueidis.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: c.tls()}
+func openRueidis(delay time.Duration) func(string, load) (store, error) {
+	return func(addr string, l load) (store, error) {
+		o := rueidis.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: l.tls()}
 		if delay > 0 {
 			o.MaxFlushDelay, o.PipelineMultiplex = delay, -1
 		}
@@ -28,19 +29,29 @@ func rueidisStore(r rueidis.Client) store {
 			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
 		},
 		incr: func(ctx context.Context, key string) error { return r.Do(ctx, r.B().Incr().Key(key).Build()).Error() },
-		pipeline: func(n int) setter {
+		pipeline: func(ctx context.Context, key, value string, n int) error {
 			cmds := make([]rueidis.Completed, n)
-			return func(ctx context.Context, key, value string) error {
-				for i := range cmds {
-					cmds[i] = r.B().Set().Key(key).Value(value).Build()
-				}
-				for _, reply := range r.DoMulti(ctx, cmds...) {
-					if err := reply.Error(); err != nil {
-						return err
-					}
-				}
-				return nil
+			for i := range cmds {
+				cmds[i] = r.B().Set().Key(key).Value(value).Build()
 			}
+			for _, reply := range r.DoMulti(ctx, cmds...) {
+				if err := reply.Error(); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+		mixed: func(ctx context.Context, key, value, counter string, n int) error {
+			cmds := make([]rueidis.Completed, 0, 3*n)
+			for range n {
+				cmds = append(cmds, r.B().Set().Key(key).Value(value).Build(), r.B().Get().Key(key).Build(), r.B().Incr().Key(counter).Build())
+			}
+			replies := r.DoMulti(ctx, cmds...)
+			return checkMixed(value, n, func(i int) (string, int64, error) {
+				got, getErr := replies[3*i+1].ToString()
+				count, incrErr := replies[3*i+2].AsInt64()
+				return got, count, cmp.Or(replies[3*i].Error(), getErr, incrErr)
+			})
 		},
 		close: func() error { r.Close(); return nil },
 	}

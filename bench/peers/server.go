@@ -1,12 +1,11 @@
 package main
 
 import (
-	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"runtime"
 	"strings"
 	"testing"
@@ -17,14 +16,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testserver"
 )
 
-// runServer is the process of a server: it prints the address and exits when its standard input closes.
+// runServer is the process of a server: it prints the address in JSON and exits when its input closes.
 func runServer(kind string) error {
 	runtime.GOMAXPROCS(1) // the relay should take little CPU from the client
 	err := errors.New("the server did not start; is it installed?")
 	testing.Init()
 	testing.Benchmark(func(b *testing.B) { // for a testing.TB
-		fmt.Println(serve(b, kind))
-		_, err = io.Copy(io.Discard, os.Stdin)
+		if err = json.NewEncoder(os.Stdout).Encode(serve(b, kind)); err == nil {
+			_, err = io.Copy(io.Discard, os.Stdin)
+		}
 		b.SkipNow() // once is enough
 	})
 	return err
@@ -59,29 +59,13 @@ func serve(tb testing.TB, kind string) string {
 	return latency.Relay(tb, testserver.StartRedis(tb, testserver.RedisOptions{}).Addr(), roundTrips[kind])
 }
 
-// startServer starts a server in a process of its own. stop ends it.
-func startServer(kind string) (addr string, stop func(), err error) {
-	cmd := exec.Command(os.Args[0], "server", kind)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
+// startServer starts a server in a process of its own.
+func startServer(kind string) (p *process, addr string, err error) {
+	if p, err = startProcess(os.Args[0], "server", kind); err == nil {
+		addr, err = receive[string](p)
+	}
 	if err != nil {
-		return "", nil, err
+		return nil, "", fmt.Errorf("server %s: %w", kind, err)
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return "", nil, err
-	}
-	if err := cmd.Start(); err != nil {
-		return "", nil, err
-	}
-	stop = func() {
-		_ = in.Close()
-		_ = cmd.Wait()
-	}
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		stop()
-		return "", nil, fmt.Errorf("server %s did not start: %w", kind, err)
-	}
-	return line[:len(line)-1], stop, nil
+	return p, addr, nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,9 +9,9 @@ import (
 )
 
 // openValkey uses the default connections without a flush delay, and a single one with it.
-func openValkey(delay time.Duration) func(string, cell) (store, error) {
-	return func(addr string, c cell) (store, error) {
-		o := valkey.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: c.tls()}
+func openValkey(delay time.Duration) func(string, load) (store, error) {
+	return func(addr string, l load) (store, error) {
+		o := valkey.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: l.tls()}
 		if delay > 0 {
 			o.MaxFlushDelay, o.PipelineMultiplex = delay, -1
 		}
@@ -27,19 +28,29 @@ func valkeyStore(r valkey.Client) store {
 		get: func(ctx context.Context, key string) (string, error) {
 			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
 		},
-		pipeline: func(n int) setter {
+		pipeline: func(ctx context.Context, key, value string, n int) error {
 			cmds := make([]valkey.Completed, n)
-			return func(ctx context.Context, key, value string) error {
-				for i := range cmds {
-					cmds[i] = r.B().Set().Key(key).Value(value).Build()
-				}
-				for _, reply := range r.DoMulti(ctx, cmds...) {
-					if err := reply.Error(); err != nil {
-						return err
-					}
-				}
-				return nil
+			for i := range cmds {
+				cmds[i] = r.B().Set().Key(key).Value(value).Build()
 			}
+			for _, reply := range r.DoMulti(ctx, cmds...) {
+				if err := reply.Error(); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+		mixed: func(ctx context.Context, key, value, counter string, n int) error {
+			cmds := make([]valkey.Completed, 0, 3*n)
+			for range n {
+				cmds = append(cmds, r.B().Set().Key(key).Value(value).Build(), r.B().Get().Key(key).Build(), r.B().Incr().Key(counter).Build())
+			}
+			replies := r.DoMulti(ctx, cmds...)
+			return checkMixed(value, n, func(i int) (string, int64, error) {
+				got, getErr := replies[3*i+1].ToString()
+				count, incrErr := replies[3*i+2].AsInt64()
+				return got, count, cmp.Or(replies[3*i].Error(), getErr, incrErr)
+			})
 		},
 		close: func() error { r.Close(); return nil },
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// storeOf opens the client of a library with the options of a user who sets none, but for what its name says.
-type storeOf struct {
+// clusterClient is a Redis Cluster client with default options, apart from the one in its name.
+type clusterClient struct {
 	name string
 	open func(addrs []string) (store, error)
 }
 
-var stores = []storeOf{
-	{"fullduplex", openCluster},
+var clusterClients = []clusterClient{
+	{ours, openCluster},
 	{"rueidis", openRueidisCluster(0)},
 	{"rueidis 20us", openRueidisCluster(delay)},
 	{"go-redis pool", func(addrs []string) (store, error) {
@@ -53,13 +53,17 @@ func openAutoPipelineCluster(duplex bool) func([]string) (store, error) {
 	}
 }
 
-func (s storeOf) client(addr string, c cell) (client, error) {
-	return callers(func(string, cell) (store, error) { return s.open(strings.Split(addr, ",")) })(addr, c)
+func clusterContenders() (contenders []contender) {
+	for _, c := range clusterClients {
+		open := func(addr string, _ load) (store, error) { return c.open(strings.Split(addr, ",")) }
+		contenders = append(contenders, contender{name: c.name, open: storeClient(open)})
+	}
+	return contenders
 }
 
-// saysNotRun is whether a caller can tell from err that its command did not run: the servers refused it, or there was no
-// connection to send it on.
-func saysNotRun(err error) bool {
+// provesNotRun reports whether err proves that the command did not run: a server refused it, or
+// there was no connection to send it on.
+func provesNotRun(err error) bool {
 	var refusal goredis.Error
 	var dial *net.OpError
 	_, refused := rueidis.IsRedisErr(err)

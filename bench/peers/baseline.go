@@ -1,0 +1,39 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+const libraryModule = "github.com/fdengine/fullduplex"
+
+// buildBaseline compiles the benchmark in the checkout at root against the library at commit, and
+// returns the program's path in dir. The two builds then differ in nothing but the library.
+func buildBaseline(root, commit, dir string) (string, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return "", err
+	}
+	benchmark, library := filepath.Join(root, "bench", "peers"), filepath.Join(dir, "library")
+	archive, program := filepath.Join(dir, "library.tar"), filepath.Join(dir, "peers")
+	if err := os.Mkdir(library, 0o755); err != nil {
+		return "", err
+	}
+	for _, args := range [][]string{
+		{"git", "-C", root, "archive", "--output", archive, "--end-of-options", commit},
+		{"tar", "-xf", archive, "-C", library},
+		{"go", "work", "init", benchmark},
+		{"go", "work", "edit", "-replace", libraryModule + "=" + library},
+		{"go", "build", "-C", benchmark, "-o", program, "."},
+	} {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("baseline: %s: %w\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	return program, nil
+}

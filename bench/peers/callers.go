@@ -1,0 +1,118 @@
+package main
+
+import (
+	"cmp"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// client is a connected contender.
+type client struct {
+	// caller returns the call that the i-th goroutine repeats. It sends one or more commands, waits
+	// for the replies and checks them.
+	caller func(i int) func() error
+	// verify, if set, runs after each slice and is not timed. It gets the slice's number of calls.
+	verify func(calls int64) error
+	close  func() error
+}
+
+// sampleEvery is the number of calls for each whose latency is measured. Reading the clock twice
+// costs as much as a tenth of a call.
+const sampleEvery = 17
+
+// callerGroup runs a load's goroutines. They are parked between slices, because growing new stacks
+// would be a large part of a short slice.
+type callerGroup struct {
+	client   client
+	commands int // in a call
+	work     int // iterations of spin after a call
+
+	wake           []chan struct{}
+	active, alive  sync.WaitGroup
+	stop           atomic.Bool
+	calls, samples atomic.Int64
+	latencies      []time.Duration
+	errs           []error // by goroutine
+}
+
+// startCallers takes ownership of c. spins is the result of calibrate.
+func startCallers(c client, l load, spins float64) *callerGroup {
+	g := &callerGroup{
+		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins),
+		latencies: make([]time.Duration, 1<<13), errs: make([]error, l.callers),
+	}
+	for i := range l.callers {
+		call, wake := c.caller(i), make(chan struct{}, 1)
+		g.wake = append(g.wake, wake)
+		g.alive.Go(func() {
+			sequence := i // staggers the sampled calls
+			for range wake {
+				n, err := g.repeat(call, sequence)
+				sequence, g.errs[i] = sequence+n, err
+				g.calls.Add(int64(n))
+				g.active.Done()
+			}
+		})
+	}
+	return g
+}
+
+// repeat calls until the slice is over or a call fails, and at least once.
+func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error) {
+	for ; err == nil && (n == 0 || !g.stop.Load()); n++ {
+		if (sequence+n)%sampleEvery == 0 {
+			from := time.Now()
+			err = call()
+			if at := int(g.samples.Add(1)) - 1; at < len(g.latencies) {
+				g.latencies[at] = time.Since(from)
+			}
+		} else {
+			err = call()
+		}
+		spin(g.work)
+	}
+	return n, err
+}
+
+// measure runs one slice. Calls that are under way after length are completed and counted.
+func (g *callerGroup) measure(length time.Duration) (r result, err error) {
+	var before, after runtime.MemStats
+	g.stop.Store(false)
+	g.active.Add(len(g.wake))
+	runtime.ReadMemStats(&before)
+	begun, used := time.Now(), processCPU()
+	for _, wake := range g.wake {
+		wake <- struct{}{}
+	}
+	time.Sleep(length)
+	g.stop.Store(true)
+	g.active.Wait()
+	elapsed, spent := time.Since(begun), processCPU()-used
+	runtime.ReadMemStats(&after)
+
+	calls := g.calls.Swap(0)
+	commands := float64(calls) * float64(g.commands)
+	r[rate] = commands / elapsed.Seconds() / 1000
+	r[cpu] = float64(spent) / commands
+	r[allocs] = float64(after.Mallocs-before.Mallocs) / commands
+	if took := g.latencies[:min(len(g.latencies), int(g.samples.Swap(0)))]; len(took) > 0 {
+		slices.Sort(took)
+		r[p99] = float64(took[len(took)*99/100]) / 1000
+	}
+	if err = cmp.Or(g.errs...); err == nil && g.client.verify != nil {
+		err = g.client.verify(calls)
+	}
+	return r, err
+}
+
+// close stops the goroutines and closes the client.
+func (g *callerGroup) close() error {
+	for _, wake := range g.wake {
+		close(wake)
+	}
+	g.alive.Wait()
+	return g.client.close()
+}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"strings"
+)
+
+// machine describes the processor, the system and the Go version.
+func machine() string {
+	info, _ := os.ReadFile("/proc/cpuinfo")
+	name := "unknown processor"
+	if m := regexp.MustCompile(`model name\s*: (.*)`).FindSubmatch(info); m != nil {
+		name = string(m[1])
+	}
+	return fmt.Sprintf("%s, %d CPUs, %s/%s, %s", name, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
+}
+
+// versions are those of the server and the other clients.
+func versions() string {
+	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
+	banner, _ := exec.Command(binary, "--version").Output()
+	all := []string{filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))}
+	info, _ := debug.ReadBuildInfo()
+	for _, m := range info.Deps {
+		if name := regexp.MustCompile("rueidis|valkey-go|go-redis|go-beanstalk").FindString(m.Path); name != "" {
+			all = append(all, name+" "+m.Version)
+		}
+	}
+	return strings.Join(all, ", ")
+}

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"crypto/tls"
+	"slices"
+	"strings"
+	"time"
+)
+
+// load is a pattern of calls, with the contenders that run it.
+type load struct {
+	name       string
+	server     string      // see serve
+	contenders []contender // the first is the subject: ratios compare it with the others
+	schedule   schedule
+	callers    int
+	work       int  // microseconds that each caller computes between calls
+	size       int  // bytes of a value
+	call       call // the zero value is a single command
+	batch      int  // commands in a call that has several
+	deadline   bool // each call has a context with a timeout
+	stream     bool // jobs go to a stream instead of a list
+}
+
+// call is the shape of one call to a Redis client.
+type call int
+
+const (
+	setOrGet      call = iota // SET and GET alternately
+	setPipeline               // a pipeline of SETs
+	mixedPipeline             // a pipeline that repeats SET, GET and INCR
+	asyncSets                 // SETs that are submitted one by one and then awaited
+)
+
+// schedule is how long each contender runs in a round.
+type schedule struct {
+	warmUp time.Duration // 0: none
+	slices int
+	slice  time.Duration
+	halved bool // the load runs in half of the rounds, to save time
+}
+
+var (
+	standard = schedule{warmUp: 80 * time.Millisecond, slices: 4, slice: 50 * time.Millisecond}
+	halved   = schedule{warmUp: standard.warmUp, slices: standard.slices, slice: standard.slice, halved: true}
+	// A slice has to span many round trips, or its start and end would dominate.
+	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
+	oneShot  = schedule{slices: 1, halved: true}
+)
+
+// rounds is the load's share of a run's rounds.
+func (s schedule) rounds(total int) int {
+	if s.halved {
+		return max(total/2, min(total, 3))
+	}
+	return total
+}
+
+var (
+	calling = group(redisClients, standard,
+		load{name: "8 callers", callers: 8},
+		load{name: "64 callers", callers: 64},
+		load{name: "512 callers", callers: 512},
+		load{name: "64 callers, deadlines", callers: 64, deadline: true},
+		load{name: "64 callers, 4 KiB", callers: 64, size: 4 << 10},
+		load{name: "64 callers, TLS", server: "tls", callers: 64},
+		load{name: "64 callers, 0.5 ms", server: "0.5 ms", callers: 64},
+		load{name: "1024 callers, 0.5 ms", server: "0.5 ms", callers: 1024},
+	)
+	pipelined = group(pipelineClients, standard,
+		load{name: "16 pipelines of 100", callers: 16, call: setPipeline, batch: 100},
+		load{name: "16 pipelines of 100, 4 KiB", callers: 16, call: setPipeline, batch: 100, size: 4 << 10},
+		load{name: "1 pipeline of 100", callers: 1, call: setPipeline, batch: 100},
+		load{name: "64 pipelines of 3", callers: 64, call: setPipeline, batch: 3},
+		load{name: "16 mixed pipelines of 99", callers: 16, call: mixedPipeline, batch: 99},
+	)
+	submitting = group(redisClients, standard, load{name: "1 caller, Submit", callers: 1, call: asyncSets, batch: 1000})
+	computing  = group(redisClients, standard,
+		load{name: "64 computing callers", callers: 64, work: 20},
+		load{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, work: 20},
+		load{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, work: 20},
+	)
+	// In each of these, one call of every caller takes about as much CPU time as a round trip. That is
+	// where callers that move in lockstep lose most.
+	sweep = slices.Concat(group(redisClients, halved,
+		load{name: "40 callers, 100 us of work, 2 ms", server: "2 ms", callers: 40, work: 100},
+		load{name: "16 callers, 300 us of work, 2 ms", server: "2 ms", callers: 16, work: 300},
+	), group(redisClients, longLink,
+		load{name: "72 callers, 1 ms of work, 40 ms", server: "40 ms", callers: 72, work: 1000},
+		load{name: "24 callers, 3 ms of work, 40 ms", server: "40 ms", callers: 24, work: 3000},
+		load{name: "8 callers, 10 ms of work, 40 ms", server: "40 ms", callers: 8, work: 10000},
+	))
+	alone = slices.Concat(
+		group(redisClients, standard, load{name: "1 caller", callers: 1}),
+		group(redisClients, halved, load{name: "1 caller, 0.5 ms", server: "0.5 ms", callers: 1}),
+	)
+	large      = group(redisClients, halved, load{name: "16 callers, 1 MiB", callers: 16, size: 1 << 20})
+	observed   = group(observerClients, standard, load{name: "64 callers, Observer", callers: 64})
+	putting    = group(beanstalkClients, standard, load{name: "64 callers, beanstalkd", server: "beanstalkd", callers: 64, size: 200})
+	unanswered = group(replayClients, oneShot, load{name: "1,000,000 unanswered", server: "silent"})
+
+	pushing = group(enqueuing(producer, plainPush, rueidisPush), standard,
+		load{name: "list, 64 callers", callers: 64},
+		load{name: "list, 512 callers", callers: 512},
+		load{name: "list, 512 callers, 4 KiB", callers: 512, size: 4 << 10},
+		load{name: "stream, 512 callers", callers: 512, stream: true},
+	)
+	confirmed = group(enqueuing(producerWait, goRedisWait), standard,
+		load{name: "list, 512 callers, one replica", server: "replicated", callers: 512})
+
+	// tenLoads make up the geometric means.
+	tenLoads = slices.Concat(calling, pipelined[:2])
+
+	clientLoads   = slices.Concat(calling, pipelined, submitting, computing, sweep, alone, large, observed, putting, unanswered)
+	producerLoads = slices.Concat(pushing, confirmed)
+	clusterLoads  = group(clusterContenders(), standard,
+		load{name: "cluster, 64 computing callers", server: "cluster", callers: 64, work: 20, size: 64},
+		load{name: "cluster, 256 computing callers", server: "cluster", callers: 256, work: 20, size: 64},
+	)
+)
+
+// group completes loads that share their contenders and schedule. The defaults are a plain
+// redis-server and values of 256 bytes.
+func group(contenders []contender, s schedule, loads ...load) []load {
+	for i := range loads {
+		l := &loads[i]
+		l.contenders, l.schedule = contenders, s
+		if l.server == "" {
+			l.server = "redis"
+		}
+		if l.size == 0 {
+			l.size = 256
+		}
+	}
+	return loads
+}
+
+func loadNames(loads []load) (names []string) {
+	for _, l := range loads {
+		names = append(names, l.name)
+	}
+	return names
+}
+
+// subject is the name of the contender that the load is about.
+func (l load) subject() string { return l.contenders[0].name }
+
+// value is what a SET stores and a GET expects.
+func (l load) value() string { return strings.Repeat("v", l.size) }
+
+// tls trusts any certificate, because the server is the benchmark's own, on loopback.
+func (l load) tls() *tls.Config {
+	if l.server != "tls" {
+		return nil
+	}
+	return &tls.Config{InsecureSkipVerify: true}
+}

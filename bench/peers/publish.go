@@ -1,0 +1,57 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// The files that a complete run updates.
+const (
+	manual    = "docs/PERFORMANCE.md"
+	chartFile = "docs/images/peers.svg"
+	readme    = "README.md"
+)
+
+var errNoMarkers = errors.New("no markers")
+
+// publish writes the sections into the manual. With the clients' section it also writes the chart,
+// and the headline figures if the README has markers for them.
+func (r *run) publish(sections []section) error {
+	path := func(name string) string { return filepath.Join(r.options.root, name) }
+	for _, s := range sections {
+		if err := fill(path(manual), s); err != nil {
+			return err
+		}
+		if s.command != clientCommand {
+			continue
+		}
+		if err := os.WriteFile(path(chartFile), []byte(r.results.chart()), 0o644); err != nil {
+			return err
+		}
+		headlines := section{clientCommand, r.results.summary(func(t target) bool { return t.headline })}
+		if err := fill(path(readme), headlines); errors.Is(err, errNoMarkers) {
+			fmt.Printf("\n%v. Its headline figures are:\n\n%s", err, headlines.text)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fill replaces the text between the two markers of a section in a file.
+func fill(file string, s section) error {
+	document, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	begin, end := "<!-- "+s.command+": begin -->\n", "<!-- "+s.command+": end -->"
+	before, rest, begins := strings.Cut(string(document), begin)
+	_, after, ends := strings.Cut(rest, end)
+	if !begins || !ends {
+		return fmt.Errorf("%s has %w for %s", file, errNoMarkers, s.command)
+	}
+	return os.WriteFile(file, []byte(before+begin+"\n"+s.text+end+after), 0o644)
+}

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"encoding/xml"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// sampleRun has three rounds in which the subject has 0.9 of the best peer's CPU time and rate, and
+// the baseline has half of the subject's.
+func sampleRun() *run {
+	r := &run{options: options{rounds: 3, baseline: "v1"}, loads: clientLoads, disturbances: []float64{1}, results: results{}}
+	for _, l := range r.loads {
+		for _, v := range []float64{0.99, 1, 1 / 0.99} {
+			round := map[string]result{baseline: {rate: 45, cpu: 450}}
+			for _, c := range l.contenders {
+				round[c.name] = result{rate: 100, cpu: 1000}
+			}
+			round[l.subject()] = result{rate: 90 * v, cpu: 900 * v}
+			r.results.add(l, round)
+		}
+	}
+	return r
+}
+
+func TestDiagnosticsJudgeTargetsAndBaseline(t *testing.T) {
+	r := sampleRun()
+	text := r.diagnostics()
+	require.Contains(t, text, "| C: CPU, geometric mean of ten loads | 0.90 (0.88–0.92) | 0.85: **missed** | 0.70: **missed** |")
+	require.Contains(t, text, "| 1: throughput, one caller on loopback | 0.90 (0.88–0.92) | 0.69: met | 0.95: **missed** |")
+	require.Contains(t, text, "| 8 callers | 2.00 (1.95–2.05) **worse** | 2.00 (1.95–2.05) better |")
+	r.options.peers = "rueidis"
+	require.NotContains(t, r.diagnostics(), "missed")
+}
+
+func TestPublishReplacesMarkedText(t *testing.T) {
+	r := sampleRun()
+	r.options.root = t.TempDir()
+	path := func(name string) string { return filepath.Join(r.options.root, name) }
+	write := func(name, text string) { require.NoError(t, os.WriteFile(path(name), []byte(text), 0o644)) }
+	read := func(name string) string {
+		text, err := os.ReadFile(path(name))
+		require.NoError(t, err)
+		return string(text)
+	}
+	const page = "before\n<!-- make peers: begin -->\nstale\n<!-- make peers: end -->\nafter\n"
+	require.NoError(t, os.MkdirAll(filepath.Dir(path(chartFile)), 0o755))
+	write(manual, page)
+	write(readme, page)
+
+	require.NoError(t, r.publish(r.sections()))
+	require.Contains(t, read(manual), "| 8 callers | 900 | 1000 | 1000 | 1000 | 1000 | 1000 | 1000 | 0.90 (0.88–0.92) |\n")
+	for _, name := range []string{manual, readme} {
+		require.Regexp(t, `(?s)^before\n.*ten loads \| 0.90 \(0.88–0.92\) \|\n.*after\n$`, read(name))
+		require.NotRegexp(t, "stale|missed|baseline", read(name))
+	}
+	require.NoError(t, xml.Unmarshal([]byte(read(chartFile)), new(struct{})))
+
+	write(readme, "plain\n")
+	require.NoError(t, r.publish(r.sections()))
+	require.Equal(t, "plain\n", read(readme))
+	write(manual, "plain\n")
+	require.ErrorIs(t, r.publish(r.sections()), errNoMarkers)
+}

@@ -1,0 +1,89 @@
+package main
+
+// metric is one number of a result.
+type metric int
+
+const (
+	rate   metric = iota // thousand commands a second
+	cpu                  // of the client process, in ns per command
+	p99                  // of the latency of a call, in us
+	allocs               // per command
+	replay               // time to replay the commands of a dead connection, over that to send new ones
+	memory               // of an unanswered command beyond its encoding, in bytes
+	metrics
+)
+
+// meets reports whether value is at least as good as limit.
+func (m metric) meets(value, limit float64) bool {
+	if m == rate {
+		return value >= limit
+	}
+	return value <= limit
+}
+
+// result holds the measurements of one contender in a slice or a round; 0 means not measured.
+type result [metrics]float64
+
+// column returns one metric of each result.
+func column(all []result, by metric) []float64 {
+	values := make([]float64, len(all))
+	for i, r := range all {
+		values[i] = r[by]
+	}
+	return values
+}
+
+// meanResult returns the geometric mean of each metric.
+func meanResult(all []result) (mean result) {
+	for by := range metrics {
+		mean[by] = geometricMean(column(all, by))
+	}
+	return mean
+}
+
+// results has the rounds of each load and contender. A round counts for all contenders of a load or
+// for none, so equal indexes were measured together.
+type results map[string]map[string][]result
+
+func (rs results) add(l load, round map[string]result) {
+	if rs[l.name] == nil {
+		rs[l.name] = map[string][]result{}
+	}
+	for who, r := range round {
+		rs[l.name][who] = append(rs[l.name][who], r)
+	}
+}
+
+// values returns a contender's value in each round.
+func (rs results) values(l load, who string, by metric) []float64 {
+	return column(rs[l.name][who], by)
+}
+
+func (rs results) mean(l load, who string, by metric) float64 {
+	return geometricMean(rs.values(l, who, by))
+}
+
+// ratios returns the ratio of the subject to another contender in each round.
+func (rs results) ratios(l load, other string, by metric) []float64 {
+	own, ratios := rs.values(l, l.subject(), by), rs.values(l, other, by)
+	for round, theirs := range ratios {
+		ratios[round] = own[round] / theirs
+	}
+	return ratios
+}
+
+// best returns the contender with the best mean over all rounds, or "" if none was measured.
+// Choosing it anew in each round would select noise.
+func (rs results) best(l load, among []string, by metric) (best string) {
+	for _, who := range among {
+		if v := rs.mean(l, who, by); v > 0 && (best == "" || by.meets(v, rs.mean(l, best, by))) {
+			best = who
+		}
+	}
+	return best
+}
+
+// compare returns the ratio of the subject to the best of some contenders.
+func (rs results) compare(l load, among []string, by metric) estimate {
+	return estimateOf(rs.ratios(l, rs.best(l, among, by), by))
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"runtime"
+	"sync"
+	"time"
+)
+
+// spin computes for n iterations.
+func spin(n int) {
+	x := uint64(n)
+	for range n {
+		x = x*6364136223846793005 + 1442695040888963407
+	}
+	runtime.KeepAlive(x) // keeps the loop from being optimized away
+}
+
+// calibrate returns how many iterations of spin take a microsecond on an undisturbed CPU.
+func calibrate() float64 {
+	const iterations = 50_000
+	best := time.Hour
+	for range 200 {
+		from := time.Now()
+		spin(iterations)
+		best = min(best, time.Since(from))
+	}
+	return iterations / (float64(best) / 1000)
+}
+
+// disturbance is how much longer than on a quiet machine a computation on all CPUs takes now.
+func disturbance(spins float64) float64 {
+	const micros = 5000
+	var wg sync.WaitGroup
+	from := time.Now()
+	for range runtime.GOMAXPROCS(0) {
+		wg.Go(func() { spin(int(micros * spins)) })
+	}
+	wg.Wait()
+	return float64(time.Since(from)) / 1000 / micros
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// store is a Redis client as programs call it: each call builds its commands and its pipeline.
+type store struct {
+	set  func(ctx context.Context, key, value string) error
+	get  func(ctx context.Context, key string) (string, error)
+	incr func(ctx context.Context, key string) error
+	// pipeline sends n SETs together.
+	pipeline func(ctx context.Context, key, value string, n int) error
+	// mixed sends n times a SET and a GET of key and an INCR of counter, in one pipeline.
+	mixed func(ctx context.Context, key, value, counter string, n int) error
+	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
+	// API leaves it nil, and uses a pipeline.
+	submit func(ctx context.Context, key, value string, n int) error
+	close  func() error
+}
+
+// storeClient makes each caller repeat the load's call on its own key.
+func storeClient(open func(addr string, l load) (store, error)) func(string, load) (client, error) {
+	return func(addr string, l load) (client, error) {
+		s, err := open(addr, l)
+		value := l.value()
+		return client{close: s.close, caller: func(i int) func() error {
+			call := s.call(l, fmt.Sprint("user:session:", i), value)
+			if !l.deadline {
+				return func() error { return call(context.Background()) }
+			}
+			return func() error {
+				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+				defer cancel()
+				return call(ctx)
+			}
+		}}, err
+	}
+}
+
+// call returns the call of one goroutine.
+func (s store) call(l load, key, value string) func(context.Context) error {
+	switch n := l.batch; {
+	case l.call == asyncSets && s.submit != nil:
+		return func(ctx context.Context) error { return s.submit(ctx, key, value, n) }
+	case l.call == asyncSets || l.call == setPipeline:
+		return func(ctx context.Context) error { return s.pipeline(ctx, key, value, n) }
+	case l.call == mixedPipeline:
+		counter := key + ":visits"
+		return func(ctx context.Context) error { return s.mixed(ctx, key, value, counter, n/3) }
+	}
+	stored := false
+	return func(ctx context.Context) error {
+		if stored = !stored; stored {
+			return s.set(ctx, key, value)
+		}
+		got, err := s.get(ctx, key)
+		if err == nil && got != value {
+			return wrongReply(got)
+		}
+		return err
+	}
+}
+
+// checkMixed checks n pairs of replies of a mixed pipeline: each GET returned value, and each INCR
+// returned one more than the previous one. replies returns the i-th pair.
+func checkMixed(value string, n int, replies func(i int) (string, int64, error)) error {
+	var previous int64
+	for i := range n {
+		got, count, err := replies(i)
+		switch {
+		case err != nil:
+			return err
+		case got != value:
+			return wrongReply(got)
+		case i > 0 && count != previous+1:
+			return wrongReply(fmt.Sprint(count, " after ", previous))
+		}
+		previous = count
+	}
+	return nil
+}
+
+func wrongReply(got string) error { return fmt.Errorf("wrong reply: %.40q", got) }

@@ -1,0 +1,105 @@
+package main
+
+import "slices"
+
+// target is a limit on a result of the subject of some loads. It is a lower limit for throughput
+// and an upper limit otherwise.
+type target struct {
+	id, title  string
+	loads      []load
+	by         metric
+	against    []string // the result is a ratio to the best of these contenders; nil: the value itself
+	must, goal float64  // 0: none
+	mean       bool     // the result is the geometric mean over the loads, and not the worst of them
+	headline   bool     // shown in the README
+}
+
+// producerTargets is the id of the targets that have their own section in the manual.
+const producerTargets = "P"
+
+var targets = []target{
+	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true, headline: true},
+	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85, headline: true},
+	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80, headline: true},
+	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.10, goal: 1, headline: true},
+	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1.10, goal: 0.90},
+	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 0.85, goal: 0.65},
+	{id: "B", title: "CPU, pipelines of reads and writes", loads: pipelined[4:], by: cpu, against: peers},
+	{id: "B", title: "CPU, `Submit` from one goroutine", loads: submitting, by: cpu, against: peers},
+	{id: "L", title: "CPU, 1 MiB values", loads: large, by: cpu, against: peers, goal: 1},
+	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true, headline: true},
+	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50, headline: true},
+	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1},
+	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1, headline: true},
+	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.69, goal: 0.95, headline: true},
+	{id: "1", title: "throughput, one caller on a 0.5 ms link", loads: alone[1:], by: rate, against: peers, must: 0.56, goal: 0.95},
+	{id: "T", title: "p99 latency of 64 and 512 callers, against default settings", loads: calling[1:3], by: p99, against: defaults, goal: 0.7},
+	{id: "A", title: "allocations per command (count; the GET results are 0.5)", loads: calling[:3], by: allocs, must: 0.52},
+	{id: "X", title: "CPU with an Observer, against none", loads: observed, by: cpu, against: []string{ours}, must: 1.35, goal: 1.1},
+	{id: "K", title: "CPU of beanstalkd puts, against go-beanstalk", loads: putting, by: cpu, against: []string{goBeanstalk}, must: 0.75, goal: 0.5},
+	{id: "K", title: "throughput of those puts", loads: putting, by: rate, against: []string{goBeanstalk}, must: 1, goal: 1.3},
+	{id: "M", title: "time to replay a million commands, against sending them", loads: unanswered, by: replay, must: 2},
+	{id: "M", title: "memory per command in flight, beyond its encoding (bytes)", loads: unanswered, by: memory, must: 256},
+	{id: producerTargets, title: "producer's rate on a list, 64 callers", loads: pushing[:1], by: rate, against: []string{rueidisPush}, must: 0.8, goal: 1},
+	{id: producerTargets, title: "the same, 512 callers", loads: pushing[1:2], by: rate, against: []string{rueidisPush}, must: 1.3, goal: 2},
+	{id: producerTargets, title: "the same, 4 KiB", loads: pushing[2:3], by: rate, against: []string{rueidisPush}, must: 1.2, goal: 1.5},
+	{id: producerTargets, title: "producer's rate on a stream", loads: pushing[3:], by: rate, against: []string{rueidisPush}, must: 0.65, goal: 1},
+	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: pushing, by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed, by: rate, against: []string{goRedisWait}, must: 6, goal: 12},
+}
+
+// evaluate returns the target's result, which is zero unless all its loads were measured.
+func (t target) evaluate(rs results) estimate {
+	var (
+		series [][]float64 // by load and round
+		worst  estimate
+	)
+	for _, l := range t.loads {
+		samples := rs.values(l, l.subject(), t.by)
+		if t.against != nil {
+			samples = rs.ratios(l, rs.best(l, t.against, t.by), t.by)
+		}
+		e := estimateOf(samples)
+		if e.value == 0 {
+			return estimate{}
+		}
+		if worst.value == 0 || t.by.meets(worst.value, e.value) {
+			worst = e
+		}
+		series = append(series, samples)
+	}
+	if t.mean {
+		return estimateOf(meansByRound(series))
+	}
+	return worst
+}
+
+// meansByRound returns the geometric mean over the loads in each round. Taking these as the samples
+// keeps the interval valid when a disturbance affects several loads of a round.
+func meansByRound(series [][]float64) []float64 {
+	shortest := slices.MinFunc(series, func(a, b []float64) int { return len(a) - len(b) })
+	means := make([]float64, len(shortest))
+	for round := range means {
+		var values []float64
+		for _, samples := range series {
+			values = append(values, samples[round])
+		}
+		means[round] = geometricMean(values)
+	}
+	return means
+}
+
+// verdict compares a result with a limit, and points out when the interval does not settle it.
+func (t target) verdict(e estimate, limit float64) string {
+	if limit == 0 {
+		return "-"
+	}
+	text := number3(limit) + ": **missed**"
+	if t.by.meets(e.value, limit) {
+		text = number3(limit) + ": met"
+	}
+	if e.covers(limit) {
+		text += ", within noise"
+	}
+	return text
+}
