@@ -41,8 +41,8 @@ type schedule struct {
 }
 
 var (
-	standard = schedule{warmUp: 80 * time.Millisecond, slices: 4, slice: 50 * time.Millisecond}
-	halved   = schedule{warmUp: standard.warmUp, slices: standard.slices, slice: standard.slice, halved: true}
+	standard = schedule{warmUp: 80 * time.Millisecond, slices: 6, slice: 50 * time.Millisecond}
+	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
 	// A slice has to span many round trips, or its start and end would dominate.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
@@ -51,7 +51,7 @@ var (
 // rounds is the load's share of a run's rounds.
 func (s schedule) rounds(total int) int {
 	if s.halved {
-		return max(total/2, min(total, 3))
+		return max(total/2, min(total, minRounds))
 	}
 	return total
 }

@@ -22,7 +22,7 @@ func (o options) roundCount() int {
 	case o.rounds > 0:
 		return o.rounds
 	case o.quick:
-		return 3
+		return minRounds
 	}
 	return 10
 }

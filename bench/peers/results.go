@@ -41,8 +41,8 @@ func meanResult(all []result) (mean result) {
 	return mean
 }
 
-// results has the rounds of each load and contender. A round counts for all contenders of a load or
-// for none, so equal indexes were measured together.
+// results has the rounds of each load and contender. Equal indexes were measured together: a failed
+// round counts for no contender, and one that misses a round misses all later ones.
 type results map[string]map[string][]result
 
 func (rs results) add(l load, round map[string]result) {
@@ -59,8 +59,14 @@ func (rs results) values(l load, who string, by metric) []float64 {
 	return column(rs[l.name][who], by)
 }
 
+// mean returns a contender's geometric mean, or 0 if it was not measured. It is derived from the
+// ratio to the subject, so that it stays comparable if the contender ran in fewer rounds.
 func (rs results) mean(l load, who string, by metric) float64 {
-	return geometricMean(rs.values(l, who, by))
+	ratio := geometricMean(rs.ratios(l, who, by))
+	if ratio == 0 {
+		return 0
+	}
+	return geometricMean(rs.values(l, l.subject(), by)) / ratio
 }
 
 // ratios returns the ratio of the subject to another contender in each round.
@@ -86,4 +92,29 @@ func (rs results) best(l load, among []string, by metric) (best string) {
 // compare returns the ratio of the subject to the best of some contenders.
 func (rs results) compare(l load, among []string, by metric) estimate {
 	return estimateOf(rs.ratios(l, rs.best(l, among, by), by))
+}
+
+// After minRounds, a peer is eliminated from a load if it trails the best peer by a factor of more
+// than eliminationMargin in both CPU time and throughput. That leaves more time for the peers that
+// decide the ratios.
+const (
+	minRounds         = 3
+	eliminationMargin = 1.3
+)
+
+// remaining returns the contenders of a load's next round.
+func (rs results) remaining(l load) []string {
+	names, rounds := contenderNames(l.contenders), len(rs[l.name][l.subject()])
+	if rounds < minRounds {
+		return names
+	}
+	others, kept := names[1:], []string{l.subject()}
+	best := func(by metric) float64 { return rs.mean(l, rs.best(l, others, by), by) }
+	for _, who := range others {
+		competitive := rs.mean(l, who, cpu) <= best(cpu)*eliminationMargin || rs.mean(l, who, rate) >= best(rate)/eliminationMargin
+		if competitive && len(rs[l.name][who]) == rounds {
+			kept = append(kept, who)
+		}
+	}
+	return kept
 }

@@ -44,10 +44,10 @@ func (r *run) measureLoads() {
 	}
 }
 
-// measureRound starts a new server and a new worker for each contender, in random order, and lets
-// the workers alternate.
+// measureRound starts a new server and a new worker for each remaining contender, in random order,
+// and lets the workers alternate.
 func (r *run) measureRound(l load) (map[string]result, error) {
-	names := contenderNames(l.contenders)
+	names := r.results.remaining(l)
 	if r.baselineProgram != "" {
 		names = append(names, baseline)
 	}
