@@ -97,7 +97,7 @@ fuzz: ## Run each fuzz target (FUZZTIME=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Compares this library with other clients in about twelve minutes, and updates docs/PERFORMANCE.md and its chart.
+# Compares this library with other clients in about eleven minutes, and updates docs/PERFORMANCE.md and its chart.
 # QUICK=1 runs three rounds, BARS=W,C selects targets, and LOADS= and PEERS= select by regular expression. These only print,
 # except that BARS=P updates the producer's tables. BASELINE=commit also prints the ratios to the library at that commit.
 PEERS_FLAGS = -write $(if $(QUICK),-quick) $(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(BASELINE),-baseline '$(BASELINE)') \
@@ -105,7 +105,7 @@ PEERS_FLAGS = -write $(if $(QUICK),-quick) $(if $(ROUNDS),-rounds $(ROUNDS)) $(i
 peers: servers ## Benchmark against other clients (QUICK=1, BARS=, LOADS=, PEERS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers $(strip $(PEERS_FLAGS) $(if $(BARS),-bars $(BARS)))
 
-# Compares Redis Cluster clients in steady state and while a primary is killed, in about eight minutes, and updates
+# Compares Redis Cluster clients in steady state and while a primary is killed, in about seven minutes, and updates
 # docs/PERFORMANCE.md. The variables are those of peers; LOADS= and PEERS= skip the kill.
 peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1, LOADS=, PEERS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster $(strip $(PEERS_FLAGS))
