@@ -166,7 +166,9 @@ func (c *call) reset() {
 	if c.sends.Load() != 0 {
 		c.sends.Store(0)
 	}
-	c.state.Store(queued)
+	if c.state.Load() != queued {
+		c.state.Store(queued)
+	}
 }
 
 var (
@@ -191,6 +193,11 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 			return e.configureOwn(c, traits, a)
 		}
 	}
+	return e.prepareAny(ctx, c, cmd, a)
+}
+
+// prepareAny is the rest of prepare for a command that may be user code.
+func (e *Engine) prepareAny(ctx context.Context, c *call, cmd Command, a *attempt.State) error {
 	if e.opt.Gate != nil && !c.isPing() && (a == nil || !a.Gated) {
 		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)

@@ -16,6 +16,24 @@ func (r *reader) reply(c *call) error {
 		f(c.request)
 		r.boundary = ""
 	}
+	if len(r.refusals) > 0 || c.hasVerdicter {
+		return r.judge(c)
+	}
+	frame, owned := r.buf[r.r+r.skip:r.r+r.replyLen], c.state.CompareAndSwap(sent, deciding)
+	r.advance(c)
+	if !r.refusedHere {
+		r.goodReplies++
+	}
+	if owned {
+		r.current = c
+		fate, err := r.decode(c, Reply{Frame: frame, Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}, false)
+		r.settle(c, fate, err)
+	}
+	return nil
+}
+
+// judge is the rest of reply if the reply has an error, or c has a Verdict method.
+func (r *reader) judge(c *call) error {
 	var v Verdict
 	partly := false
 	if len(r.refusals) > 0 {
@@ -24,7 +42,7 @@ func (r *reader) reply(c *call) error {
 	return r.applyVerdict(c, v, partly)
 }
 
-// applyVerdict is the rest of reply, given the results of judgeRefusals.
+// applyVerdict handles the reply to c, given the results of judgeRefusals.
 func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 	frames := r.buf[r.r : r.r+r.replyLen]
 	refused := len(r.refusals) > 0

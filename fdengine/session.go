@@ -48,6 +48,7 @@ type session struct {
 	flightCountedAt int64 // when Stats.InFlightNanos was last updated
 
 	gatherFrom int64 // when the writer began to delay a batch so that more calls can join it
+	gathering  bool  // the last check has delayed the batch, and set a timer for the next check
 	// readerMark is a snapshot of reader.progress, or 0. The writer compares the two to tell
 	// whether the reader is still moving or is blocked in a callback.
 	readerMark uint64

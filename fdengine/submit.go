@@ -13,29 +13,62 @@ import (
 // ctx bounds the whole call. If it is canceled before the write, the command is never sent
 // ([NotSent]). After the write, Do returns at once with [MaybeExecuted] and the reply is discarded.
 // In both cases the error matches ctx.Err() under [errors.Is], and cmd can be reused.
-func (e *Engine) Do(ctx context.Context, cmd Command) error {
-	ctx, a := stateOf(ctx)
-	return e.do(ctx, cmd, nil, a)
-}
+func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, cmd, nil, nil) }
 
+// do is Do for a command of the stream s, with the state a. Both may be nil. It sleeps in its own
+// frame, because with many callers each frame that a woken one returns through is a cache miss.
 func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.State) error {
+	if s == nil {
+		ctx, a = stateOf(ctx)
+	}
 	c := e.newAwaitedCall()
 	if s != nil {
 		c.stream = s
 	}
 	err := e.prepare(ctx, c, cmd, a)
 	if err == nil {
-		_, err = e.submit(c, true)
+		c.parked.Store(true)
+		var wake bool
+		if wake, err = e.admit(c); wake {
+			signal(e.wake)
+		}
+		if err != nil {
+			e.resumed(c)
+		}
 	}
 	if err != nil {
 		e.release(c)
 		return e.reject(err)
 	}
-	reusable, err := e.await(ctx, c)
+	switch canceled := ctx.Done(); {
+	case c.noSession || e.checkReentry.Load(): // await checks for a deadlock first
+	case canceled == nil:
+		<-c.ready
+	default:
+		select {
+		case <-c.ready:
+		case <-canceled:
+		}
+	}
+	e.resumed(c)
+	reusable, err := c.state.Load() == settled && !c.hasMoved(), error(nil)
+	if reusable {
+		err = c.err
+	} else {
+		reusable, err = e.await(ctx, c)
+	}
 	if reusable {
 		e.release(c)
 	}
 	return err
+}
+
+// admit queues the call of Do, or puts it on the waiting list. It reports whether to wake the writer.
+func (e *Engine) admit(c *call) (wake bool, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	err = e.admitLocked(c, true)
+	return !e.keepsGatheringLocked() && e.unparkLocked(), err
 }
 
 // isDialContext reports whether ctx belongs to a dial or handshake that this engine's connection

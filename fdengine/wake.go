@@ -5,8 +5,8 @@ import "time"
 // Callers that were just woken are likely to submit again. The engine counts them, and the writer
 // delays a small batch until they have run: the counted goroutines are runnable, and each subtracts
 // itself before it returns to user code. Callers that compute for long would then move in lockstep
-// and leave the CPU idle during each round trip, so the delay has a time limit. Each submission
-// checks the limit, and the sweeper checks it if nothing is submitted.
+// and leave the CPU idle during each round trip, so the delay has a time limit. Submissions
+// check the limit, and the sweeper checks it if nothing is submitted.
 //
 // call.parked keeps the count balanced. The goroutine that clears the flag to wake a caller adds
 // one, and a caller that finds the flag cleared subtracts one. Additions reach Engine.woken once
@@ -30,7 +30,7 @@ const (
 
 // The writer may delay a batch so that more calls can join it. It aims to wait at most gatherTime
 // plus gatherPerCall for each queued call: 700 microseconds for 10 calls. The limit is checked on
-// each submission, so slow callers make it wait longer. It then skips later delays until it has
+// submission, so slow callers make it wait longer. It then skips later delays until it has
 // made up for that time, or for maxGatherExcess.
 const (
 	gatherTime      = 200 * time.Microsecond
@@ -54,10 +54,15 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 			signalled = false
 		}
 	}
-	if !c.parked.Swap(false) && e.woken.Add(-1) == 0 {
+	e.resumed(c)
+	return signalled
+}
+
+// resumed ends the sleep of c's caller.
+func (e *Engine) resumed(c *call) {
+	if (!c.parked.Load() || !c.parked.Swap(false)) && e.woken.Add(-1) == 0 {
 		e.change(func() {}) // the last woken caller has run, so the writer may proceed
 	}
-	return signalled
 }
 
 // wake wakes the goroutine that is waiting for c in Engine.sleep, if there is one. ready must be a
@@ -91,7 +96,7 @@ func (e *Engine) batchFullLocked() bool {
 // getting their replies, and are likely to submit again. If so, it sets a timer, so that the delay
 // ends even if no command is submitted.
 func (s *session) gatheringLocked() bool {
-	if !s.expectsCallsLocked() {
+	if s.gathering = false; !s.expectsCallsLocked() {
 		return false
 	}
 	now := s.e.now()
@@ -99,7 +104,17 @@ func (s *session) gatheringLocked() bool {
 		return false
 	}
 	s.e.sweepByLocked(now + int64(tick))
+	s.gathering = true
 	return true
+}
+
+// keepsGatheringLocked reports whether the submission that has just been queued may leave the writer
+// asleep without reading the clock. Beyond the first few calls of a batch, every checkEvery-th does.
+// Slow callers fill no batch that far in time, so each of them checks the limit.
+func (e *Engine) keepsGatheringLocked() bool {
+	const checkEvery = 8
+	n, s := len(e.mu.queue), e.mu.sess
+	return n > checkEvery && n%checkEvery != 0 && s != nil && s.gathering && s.expectsCallsLocked()
 }
 
 // readerStuckLocked reports whether the reader seems to be blocked in a user callback. The writer

@@ -236,7 +236,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			return err
 		}
 	}
-	send := func(master *node) error { return call.Do(ctx, master.engine, asDirect(sent)) }
+	send := func(master *node) error { return call.Do(ctx, master.engine, encoderOf(sent)) }
 	err := r.on(ctx, call, cmd, send)
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx, call) == nil {
 		return r.on(ctx, call, cmd, send) // the cluster may turn out to have a single shard

@@ -88,14 +88,14 @@ func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	if v, _ := cmd.(*Cmd); v != nil {
-		if e := c.directEngine(v); e != nil {
-			return c.sendDirect(ctx, e, v)
+		if e := c.plainEngine(v); e != nil {
+			return c.sendPlain(ctx, e, v)
 		}
 	}
 	return c.dispatchRecorded(ctx, cmd)
 }
 
-// dispatchRecorded keeps the record, which is large, off the stack of a direct send.
+// dispatchRecorded keeps the record, which is large, off the stack of a plain send.
 func (c *core) dispatchRecorded(ctx context.Context, cmd fdengine.Command) error {
 	call := c.begin(cmd)
 	return c.dispatchCall(ctx, &call, cmd)
@@ -129,7 +129,7 @@ func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Comm
 	case v != nil && c.forReplicas(ctx, v):
 		return c.node.replicas.read(ctx, call, v)
 	}
-	return call.Do(ctx, c.node.engine, asDirect(cmd))
+	return call.Do(ctx, c.node.engine, encoderOf(cmd))
 }
 
 // dispatchBatch sends a pipeline and waits for its replies.
@@ -167,9 +167,9 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // only routing is worth a wait
 		if call == nil {
-			return c.node.engine.Submit(ctx, asDirect(cmd), done)
+			return c.node.engine.Submit(ctx, encoderOf(cmd), done)
 		}
-		return call.Submit(ctx, c.node.engine, asDirect(cmd), done)
+		return call.Submit(ctx, c.node.engine, encoderOf(cmd), done)
 	}
 	if call == nil {
 		call = new(c.begin(cmd))
@@ -178,7 +178,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 		return err
 	}
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, asDirect(sent), completion) })
+	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, encoderOf(sent), completion) })
 }
 
 // dispatchTrySubmit queues a command without waiting.
@@ -186,11 +186,11 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	ctx := context.Background()
 	_ = c.resolve(ctx, nil, cmd, false)
 	if c.router == nil {
-		return c.node.engine.TrySubmit(asDirect(cmd), done)
+		return c.node.engine.TrySubmit(encoderOf(cmd), done)
 	}
 	call := c.begin(nil) // it never waits, so it needs no limits
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(asDirect(sent), completion) })
+	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(encoderOf(sent), completion) })
 }
 
 // cacheHit answers cmd from the cache of a single server, if that takes no wait.

@@ -86,9 +86,9 @@ func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 	b.Source, b.Engine, b.Sharded = b, n.engine, n.owner != nil
 	for _, cmd := range cmds {
 		if r != nil {
-			b.Add(asDirect(wrapForCluster(cmd)))
+			b.Add(encoderOf(wrapForCluster(cmd)))
 		} else {
-			b.Add(asDirect(cmd))
+			b.Add(encoderOf(cmd))
 		}
 	}
 	return b

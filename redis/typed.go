@@ -110,8 +110,8 @@ func (c *commands) send(ctx context.Context, call *typedCall) error {
 		return err
 	}
 	if s := c.shared; s != nil && s.hooks == nil && c.cacheTTL <= 0 {
-		if e := s.directEngine(&call.cmd); e != nil {
-			return s.sendDirect(ctx, e, &call.cmd)
+		if e := s.plainEngine(&call.cmd); e != nil {
+			return s.sendPlain(ctx, e, &call.cmd)
 		}
 	}
 	return c.route(ctx, call)

@@ -13,31 +13,31 @@ import (
 // The first send of most commands needs nothing but their engine. They skip the retry.Record and the
 // dispatcher, and encode themselves without the engine's probes for optional interfaces.
 
-// directCmd is a Cmd that implements attempt.Encoder. It is a type of its own, so that Cmd exports no
+// cmdEncoder is a Cmd that implements attempt.Encoder. It is a type of its own, so that Cmd exports no
 // further method, and a type that embeds a Cmd does not inherit the shortcut.
-type directCmd Cmd
+type cmdEncoder Cmd
 
-// asDirect returns what to submit for cmd. The engine treats both alike.
-func asDirect(cmd fdengine.Command) fdengine.Command {
+// encoderOf returns what to submit for cmd. The engine treats both alike.
+func encoderOf(cmd fdengine.Command) fdengine.Command {
 	if c, _ := cmd.(*Cmd); c != nil {
-		return (*directCmd)(c)
+		return (*cmdEncoder)(c)
 	}
 	return cmd
 }
 
-func (d *directCmd) AppendRequest(dst []byte) ([]byte, error) { return (*Cmd)(d).AppendRequest(dst) }
-func (d *directCmd) DecodeReply(r fdengine.Reply) error       { return (*Cmd)(d).DecodeReply(r) }
-func (d *directCmd) Spec() fdengine.Spec                      { return (*Cmd)(d).Spec() }
+func (d *cmdEncoder) AppendRequest(dst []byte) ([]byte, error) { return (*Cmd)(d).AppendRequest(dst) }
+func (d *cmdEncoder) DecodeReply(r fdengine.Reply) error       { return (*Cmd)(d).DecodeReply(r) }
+func (d *cmdEncoder) Spec() fdengine.Spec                      { return (*Cmd)(d).Spec() }
 
 // Describe implements attempt.Encoder.
-func (d *directCmd) Describe() (fdengine.Command, attempt.Traits) {
+func (d *cmdEncoder) Describe() (fdengine.Command, attempt.Traits) {
 	c := (*Cmd)(d)
 	c.look()
 	return c, attempt.Traits{Class: c.Class(), Opaque: c.opaque(), FailFast: c.fast, Budget: int32(c.budget), Timeout: c.timeout}
 }
 
 // Encode implements attempt.Encoder.
-func (d *directCmd) Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string) {
+func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string) {
 	c := (*Cmd)(d)
 	a := &c.args
 	size, large := len(a.Enc), a.Payloads()
@@ -54,9 +54,9 @@ func (d *directCmd) Encode(dst []byte, limit int, split bool) (request []byte, t
 	return a.AppendWith(dst, large), tail, payload
 }
 
-// directEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
+// plainEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
 // Otherwise it returns nil.
-func (c *core) directEngine(cmd *Cmd) *fdengine.Engine {
+func (c *core) plainEngine(cmd *Cmd) *fdengine.Engine {
 	e := cmd.described()
 	switch {
 	case !e.Plain || c.options.ReplicaReads && e.Replica:
@@ -72,20 +72,20 @@ func (c *core) directEngine(cmd *Cmd) *fdengine.Engine {
 	return c.router.any().engine
 }
 
-// sendDirect sends cmd to e, the result of directEngine, and waits for its reply.
-func (c *core) sendDirect(ctx context.Context, e *fdengine.Engine, cmd *Cmd) error {
+// sendPlain sends cmd to e, the result of plainEngine, and waits for its reply.
+func (c *core) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd) error {
 	var began time.Time
 	if c.router != nil && cmd.timeout > 0 {
 		began = time.Now()
 	}
-	err := e.Do(ctx, (*directCmd)(cmd))
+	err := e.Do(ctx, (*cmdEncoder)(cmd))
 	if err != nil && c.router != nil && c.router.left(e, err) {
 		return c.router.resend(ctx, began, cmd, err)
 	}
 	return err
 }
 
-// resend continues a direct send that failed with err because its shard has left the cluster.
+// resend continues a plain send that failed with err because its shard has left the cluster.
 func (r *router) resend(ctx context.Context, began time.Time, cmd *Cmd, err error) error {
 	call := r.begin(cmd)
 	if again, err := call.Next(ctx, retry.NotRun(call.Adopt(began, err), retry.Again)); !again {
