@@ -187,11 +187,14 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 		return err
 	}
 	if own, ok := cmd.(attempt.Encoder[Command]); ok {
-		var traits attempt.Traits
-		if cmd, traits = own.Describe(); e.opt.Gate == nil && e.opt.Observer == nil && e.encodeOwn(c, own) {
-			c.engine, c.cmd = e, cmd
+		described, traits := own.Describe()
+		if e.opt.Gate == nil && e.opt.Observer == nil && e.encodeOwn(c, own) {
+			if c.engine, c.cmd = e, described; traits.Receives {
+				c.cmd = cmd
+			}
 			return e.configureOwn(c, traits, a)
 		}
+		cmd = described
 	}
 	return e.prepareAny(ctx, c, cmd, a)
 }

@@ -54,6 +54,36 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	return a.AppendWith(dst, large), tail, payload
 }
 
+// valueCall and statusCall are the encoders of a typed call on its plain send. They take the reply
+// themselves, so that the reader touches as little of the call's memory as it can.
+type (
+	valueCall  typedCall
+	statusCall struct{ *valueCall } // its reply matters only if it is an error
+)
+
+func (v *valueCall) AppendRequest(dst []byte) ([]byte, error) { return v.cmd.AppendRequest(dst) }
+
+func (v *valueCall) Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string) {
+	return (*cmdEncoder)(&v.cmd).Encode(dst, limit, split)
+}
+
+func (v *valueCall) Describe() (fdengine.Command, attempt.Traits) {
+	cmd, traits := (*cmdEncoder)(&v.cmd).Describe()
+	traits.Receives = true
+	return cmd, traits
+}
+
+func (v *valueCall) DecodeReply(r fdengine.Reply) error {
+	return (*typedCall)(v).keepAs(v.direct, r.Frame)
+}
+
+func (statusCall) DecodeReply(r fdengine.Reply) error {
+	if e := errorOf(r.Frame); e != nil {
+		return e
+	}
+	return nil
+}
+
 // plainEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
 // Otherwise it returns nil.
 func (c *core) plainEngine(cmd *Cmd) *fdengine.Engine {
@@ -72,15 +102,15 @@ func (c *core) plainEngine(cmd *Cmd) *fdengine.Engine {
 	return c.router.any().engine
 }
 
-// sendPlain sends cmd to e, the result of plainEngine, and waits for its reply.
-func (c *core) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd) error {
+// sendPlain sends cmd to e, the result of plainEngine, and waits for its reply. encoder stands for cmd.
+func (r *router) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd, encoder fdengine.Command) error {
 	var began time.Time
-	if c.router != nil && cmd.timeout > 0 {
+	if cmd.timeout > 0 {
 		began = time.Now()
 	}
-	err := e.Do(ctx, (*cmdEncoder)(cmd))
-	if err != nil && c.router != nil && c.router.left(e, err) {
-		return c.router.resend(ctx, began, cmd, err)
+	err := e.Do(ctx, encoder)
+	if err != nil && r.left(e, err) {
+		return r.resend(ctx, began, cmd, err)
 	}
 	return err
 }

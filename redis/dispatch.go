@@ -88,8 +88,12 @@ func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	if v, _ := cmd.(*Cmd); v != nil {
-		if e := c.plainEngine(v); e != nil {
-			return c.sendPlain(ctx, e, v)
+		switch e := c.plainEngine(v); {
+		case e == nil:
+		case c.router == nil:
+			return e.Do(ctx, (*cmdEncoder)(v))
+		default:
+			return c.router.sendPlain(ctx, e, v, (*cmdEncoder)(v))
 		}
 	}
 	return c.dispatchRecorded(ctx, cmd)

@@ -64,7 +64,12 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 }
 
 // errorOf returns the error that a whole frame is, attributes aside; nil when it is no error.
-func errorOf(frame []byte) *ServerError { return (*ServerError)(failure.Parse(frame)) }
+func errorOf(frame []byte) *ServerError {
+	if len(frame) == 0 || frame[0] == '+' || frame[0] == '$' || frame[0] == ':' { // saves a call for most replies
+		return nil
+	}
+	return (*ServerError)(failure.Parse(frame))
+}
 
 // judge returns the verdict on an error reply, which may be nil. host completes a redirect that names
 // only a port.

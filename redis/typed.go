@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
@@ -104,14 +105,18 @@ func (c *commands) WithCache(ttl time.Duration) *Commands {
 	return view
 }
 
-// send routes a typed call like any other command.
-func (c *commands) send(ctx context.Context, call *typedCall) error {
+// send routes a typed call like any other command. encoder stands for the call if it is plain.
+func (c *commands) send(ctx context.Context, call *typedCall, encoder fdengine.Command) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
 	}
 	if s := c.shared; s != nil && s.hooks == nil && c.cacheTTL <= 0 {
-		if e := s.plainEngine(&call.cmd); e != nil {
-			return s.sendPlain(ctx, e, &call.cmd)
+		switch e := s.plainEngine(&call.cmd); {
+		case e == nil:
+		case s.router == nil:
+			return e.Do(ctx, encoder)
+		default:
+			return s.router.sendPlain(ctx, e, &call.cmd, encoder)
 		}
 	}
 	return c.route(ctx, call)
@@ -138,7 +143,7 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 // invoke sends a call, decodes its reply on the caller's goroutine and recycles it. After a panic
 // the call is left to the garbage collector.
 func invoke[T any](ctx context.Context, c *commands, call *typedCall, decode func(*decoder) T) (v T, err error) {
-	if err = c.send(ctx, call); err == nil && !call.noop {
+	if err = c.send(ctx, call, (*valueCall)(call)); err == nil && !call.noop {
 		v, err = decodeCall(call, decode)
 	}
 	call.release()
@@ -147,7 +152,7 @@ func invoke[T any](ctx context.Context, c *commands, call *typedCall, decode fun
 
 // invokeStatus is invoke for a command that only succeeds or fails.
 func invokeStatus(ctx context.Context, c *commands, call *typedCall) error {
-	err := c.send(ctx, call)
+	err := c.send(ctx, call, statusCall{(*valueCall)(call)})
 	call.release()
 	return err
 }

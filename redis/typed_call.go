@@ -179,11 +179,17 @@ func (c *typedCall) seal(o *CallOptions) error {
 
 // keep stores a reply. It runs on the reader's goroutine.
 func (c *typedCall) keep(frame []byte) error {
+	if c.cmd.entry.Key == command.NoKey { // a fan-out needs the frame
+		return c.keepAs(keepFrame, frame)
+	}
+	return c.keepAs(c.direct, frame)
+}
+
+func (c *typedCall) keepAs(form directForm, frame []byte) error {
 	a, d := &c.answer, &c.decoder
 	a.answered = true
-	// A fan-out, which has no key, needs the frame.
-	if payload, bulk := bulkValue(frame); bulk && c.direct != keepFrame && c.cmd.entry.Key != command.NoKey {
-		if c.direct == directText {
+	if payload, bulk := bulkValue(frame); bulk && form != keepFrame {
+		if form == directText {
 			d.readyText = string(payload)
 		} else {
 			d.readyBytes, c.decoded = bytes.Clone(payload), true

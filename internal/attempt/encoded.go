@@ -18,8 +18,7 @@ const (
 // optional interfaces, and without a panic boundary. It is one request with one reply frame, and has
 // no Verdict method. Command is fdengine.Command.
 type Encoder[Command any] interface {
-	// Describe returns the command that the Encoder stands for. User code sees only that one, and it
-	// receives the reply.
+	// Describe returns the command that the Encoder stands for. User code sees only that one.
 	Describe() (Command, Traits)
 	// Encode appends the request to dst, which is empty. With split it may leave out a payload, which
 	// belongs before the last tail bytes. It returns nil if it would copy much more than limit bytes, or
@@ -32,6 +31,7 @@ type Traits struct {
 	Class    carry.Class
 	Opaque   bool
 	FailFast bool
+	Receives bool // the Encoder may take the reply itself, because no caller will look for the command
 	Budget   int32
 	Timeout  time.Duration
 }

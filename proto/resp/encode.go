@@ -60,6 +60,8 @@ func appendHeader(dst []byte, t byte, n int) []byte {
 		return append(dst, t, '0'+byte(n), '\r', '\n')
 	case n < 100:
 		return append(dst, t, '0'+byte(n/10), '0'+byte(n%10), '\r', '\n')
+	case n < 1000:
+		return append(dst, t, '0'+byte(n/100), '0'+byte(n/10%10), '0'+byte(n%10), '\r', '\n')
 	}
 	dst = strconv.AppendInt(append(dst, t), int64(n), 10)
 	return append(dst, '\r', '\n')

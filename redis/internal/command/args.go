@@ -5,7 +5,6 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -69,9 +68,11 @@ const LargeFrom = 16 << 10
 
 // AddPayload appends an argument by reference. The caller increments N.
 func (a *Args) AddPayload(size int, l Payload) {
-	a.Enc = append(strconv.AppendInt(append(a.Enc, '$'), int64(size), 10), "\r\n\r\n"...)
+	at := len(a.Enc)
+	a.Enc = append(resp.AppendArrayHeader(a.Enc, size), '\r', '\n')
+	a.Enc[at] = '$' // the two headers differ only in their type
 	more := a.EnsureExtra()
-	more.Payloads = append(more.Payloads, Payload{})
+	more.Payloads = slices.Grow(more.Payloads, 1)[:len(more.Payloads)+1]
 	last := &more.Payloads[len(more.Payloads)-1] // copying l whole would stall on its recent stores
 	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
 }
