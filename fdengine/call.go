@@ -65,10 +65,9 @@ type call struct {
 	counted bool
 	// tail is used when a large value is kept in a separate string (c.payload) and spliced into
 	// c.request on the wire. It is how many bytes of c.request come after that value.
-	tail   int32
-	engine *Engine // the engine that is responsible for the call; a redirect changes it
-	cmd    Command
-	done   Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
+	tail int32
+	cmd  Command
+	done Completion // callback of Submit; nil for Do and DoBatch, which wait on ready
 	// ready wakes the caller that waits for the outcome. It has capacity 1. A signal may be left
 	// over from an earlier use, so check state after receiving one.
 	ready chan struct{}
@@ -81,6 +80,7 @@ type call struct {
 	// copy (see Splitter). The writer splices it in before the last c.tail bytes of c.request.
 	payload string
 
+	engine   *Engine // the engine that is responsible for the call; a redirect changes it
 	err      error
 	borrowed *bytebufferpool.ByteBuffer
 	stream   *Stream
@@ -186,10 +186,13 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	if err := e.checkCaller(ctx, c); err != nil {
 		return err
 	}
+	if c.engine != e { // a reused call keeps it, which leaves its cache line clean
+		c.engine = e
+	}
 	if own, ok := cmd.(attempt.Encoder[Command]); ok {
 		described, traits := own.Describe()
 		if e.opt.Gate == nil && e.opt.Observer == nil && e.encodeOwn(c, own) {
-			if c.engine, c.cmd = e, described; traits.Receives {
+			if c.cmd = described; traits.Receives {
 				c.cmd = cmd
 			}
 			return e.configureOwn(c, traits, a)
@@ -206,7 +209,7 @@ func (e *Engine) prepareAny(ctx context.Context, c *call, cmd Command, a *attemp
 			return notSent(nil, err)
 		}
 	}
-	c.engine, c.cmd = e, cmd
+	c.cmd = cmd
 	var spec Spec
 	err := panics.Catch("AppendRequest", func() error { return c.encode(&spec) })
 	switch {

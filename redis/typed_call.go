@@ -253,11 +253,11 @@ func (c *typedCall) resetRequest() {
 		cmd.args.Enc, c.answer.reply = c.request.restore(&requestBuffers, cmd.args.Enc), c.reply.restore(&replyBuffers, c.answer.reply)
 		c.spilled = false
 	}
-	if cmd.cached != nil {
-		cmd.cached = nil
+	if cmd.cached != nil || cmd.answer != &c.answer { // a custom Doer may have overwritten the command
+		cmd.cached, cmd.answer = nil, &c.answer
 	}
 	// start sets the other fields.
-	cmd.args.Enc, cmd.answer = cmd.args.Enc[:0], &c.answer
+	cmd.args.Enc = cmd.args.Enc[:0]
 	cmd.class, cmd.chosen, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
 }
 
