@@ -24,6 +24,7 @@ func (e *Engine) encodeOwn(c *call, own attempt.Encoder[Command]) bool {
 	if request == nil {
 		return false
 	}
+	e.hint.record(len(request))
 	if c.request = request; payload != "" {
 		c.payload, c.tail = payload, int32(tail)
 	}

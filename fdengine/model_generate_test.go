@@ -141,6 +141,9 @@ func (g *generator) batch() (cmds []*plan, uniform bool) {
 	}
 	for i := range n {
 		pl := g.plan(false)
+		if i == 0 && uniform && g.hit(g.server) { // so that runs are split before their deadline
+			pl.timeout = g.span(10*ms, 60*ms)
+		}
 		if cmds = append(cmds, pl); uniform {
 			pl.budget, pl.failFast, pl.timeout = cmds[0].budget, cmds[0].failFast, cmds[0].timeout
 		}

@@ -46,7 +46,7 @@ func (p *part) startRun(c *call, requests *attempt.Requests, first int) *run {
 	u := p.runs[p.runsUsed]
 	u.run, u.engine, u.spec, u.deadline = u, c.engine, c.spec, c.deadline
 	u.requests, u.first, u.wire = requests, first, 0
-	if c.engine.opt.Observer != nil {
+	if c.details != nil {
 		u.start = c.start
 	}
 	p.runsUsed++
@@ -98,7 +98,8 @@ func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []err
 			a = &pipeline.Each[n]
 		}
 		err := e.prepare(ctx, c, cmds[n], a)
-		if errs[n] = nil; pipeline != nil && pipeline.NoReplay != nil && pipeline.NoReplay[n] {
+		errs[n] = nil
+		if pipeline != nil && pipeline.NoReplay != nil && pipeline.NoReplay[n] {
 			c.spec.Class = carry.NoRetry
 		}
 		size += c.size()
@@ -115,7 +116,8 @@ func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []err
 		}
 		p.copyRequest(c)
 		u.extend(c.size(), errs[:n+1])
-		if u.cmds = append(u.cmds, c.cmd); e.opt.Observer != nil {
+		u.cmds = append(u.cmds, c.cmd)
+		if e.opt.Observer != nil {
 			u.names = append(u.names, c.name)
 		}
 		c.reset()
@@ -134,8 +136,9 @@ func (p *part) copyRequest(c *call) {
 // adopt is encode for commands that the client has encoded. It divides all of them into runs.
 func (p *part) adopt(e *Engine, a *attempt.Pipeline, errs []error) {
 	from, settings := a.Encoded, p.nextCall(e)
+	settings.engine = e
 	rejection := e.checkCaller(a.Context, settings)
-	if settings.engine = e; rejection == nil {
+	if rejection == nil {
 		rejection = e.configure(settings, Spec{Budget: from.Budget}, &a.State)
 	}
 	var u *run
@@ -143,16 +146,19 @@ func (p *part) adopt(e *Engine, a *attempt.Pipeline, errs []error) {
 	for i := range from.List {
 		end := from.Start(i + 1).Wire
 		size := end - start
-		if start = end; size > e.opt.MaxRequest || !u.hasRoom(size, most) {
-			if u = p.startRun(settings, &from.Requests, i); rejection != nil {
+		start = end
+		if size > e.opt.MaxRequest || !u.hasRoom(size, most) {
+			u = p.startRun(settings, &from.Requests, i)
+			u.receiver = from.Receiver
+			if rejection != nil {
 				u.rejected(rejection)
 			}
-			u.receiver = from.Receiver
 		}
-		if u.extend(size, errs[:i+1]); e.opt.Observer != nil {
+		u.extend(size, errs[:i+1])
+		if e.opt.Observer != nil {
 			u.names = append(u.names, from.Receiver.Name(i))
 		}
-		if size > e.opt.MaxRequest {
+		if size > e.opt.MaxRequest && rejection == nil {
 			u.rejected(e.requestTooLarge(size))
 			u = nil
 		}
@@ -168,7 +174,8 @@ func (p *part) await(ctx context.Context, e *Engine) (released bool) {
 	// Wait for the last entry first, so that one wakeup usually covers the whole part.
 	end := len(p.errs)
 	for _, c := range slices.Backward(p.entries) {
-		if end -= max(int(c.commands), 1); c.isRun() {
+		end -= max(int(c.commands), 1)
+		if c.isRun() {
 			released = e.awaitRun(ctx, c.run) && released
 		} else {
 			_, p.errs[end] = e.await(ctx, c)
@@ -196,9 +203,12 @@ func (p *part) await(ctx context.Context, e *Engine) (released bool) {
 	return released
 }
 
-// trim recycles the calls that the part did not need, so that small batches do not pin the memory of
-// an earlier, large one.
+// trim recycles the calls that the part did not need, and drops some of the unused runs, so that small
+// batches do not pin the memory of an earlier, large one.
 func (p *part) trim(e *Engine) {
+	if drop := (len(p.runs) - p.runsUsed) / 16; drop > 0 {
+		p.runs = slices.Delete(p.runs, len(p.runs)-drop, len(p.runs))
+	}
 	if keep := p.callsUsed + 1; keep < len(p.calls) {
 		for _, c := range p.calls[keep:] {
 			e.calls.Put(c)

@@ -109,8 +109,8 @@ func (s *session) gatheringLocked() bool {
 }
 
 // keepsGatheringLocked reports whether the submission that has just been queued may leave the writer
-// asleep without reading the clock. Beyond the first few calls of a batch, every checkEvery-th does.
-// Slow callers fill no batch that far in time, so each of them checks the limit.
+// asleep without reading the clock. The first checkEvery calls of a batch all check the time limit, so
+// that a few slow callers cannot exceed it. After those, only every checkEvery-th call does.
 func (e *Engine) keepsGatheringLocked() bool {
 	const checkEvery = 8
 	n, s := len(e.mu.queue), e.mu.sess

@@ -13,6 +13,9 @@ import (
 //
 // Withdraw takes time proportional to the number of pending commands.
 func (e *Engine) Withdraw(cmd Command) {
+	if cmd == nil { // it would match every run
+		return
+	}
 	e.change(func() {
 		e.withdrawUnsentLocked(cmd)
 		if s := e.mu.sess; s != nil {

@@ -24,9 +24,15 @@ type encodedPart struct {
 	cmds       []encodedCmd
 	errs       []error
 	submission attempt.Pipeline
-	// replies back the frames in cmds. The engine's reader owns both during the submission.
-	replies []*bytebufferpool.ByteBuffer
+	recovered  bool // its commands have calls, which hold their replies
+
+	// These back the frames in cmds. The engine's reader owns them and cmds during the submission.
+	blocks []*replyBlock
+	free   []byte                       // the unused end of the last block
+	large  []*bytebufferpool.ByteBuffer // one for each frame of spillFrom bytes or more
 }
+
+type replyBlock [4 * spillFrom]byte
 
 // encodedCmd is what a typedCall knows beyond its request.
 type encodedCmd struct {
@@ -35,16 +41,14 @@ type encodedCmd struct {
 	words   int32
 	direct  directForm
 	status  bool // its result needs no reply
-	exposed bool // see exposedReads; its class is otherwise Replay
+	exposed bool // it is a Replay read that is sent as NoRetry; see exposedReads
 	copied  bool // the reply is a bulk string, and text or reply holds its value
 	reply   []byte
 	text    string
 }
 
-const (
-	maxEncoded  = 64 << 10 // bytes of the largest command in an encodedPart
-	replyBuffer = 16 << 10 // least capacity of encodedPart.replies
-)
+// maxEncoded is the size of the largest command in an encodedPart, in bytes.
+const maxEncoded = 64 << 10
 
 var (
 	encodedParts = sync.Pool{New: func() any {
@@ -52,7 +56,7 @@ var (
 		p.Receiver = p
 		return p
 	}}
-	partReplyBuffers bytebufferpool.Pool
+	replyBlocks = sync.Pool{New: func() any { return new(replyBlock) }}
 )
 
 // nextPart returns an empty part with as much capacity as p has used. p may be nil.
@@ -91,11 +95,17 @@ func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	_, last.status = result.(*Status)
 }
 
+// encodedArgs returns the bytes of command i after its array header.
+func (p *encodedPart) encodedArgs(i int) []byte {
+	request := p.Bytes[p.Start(i).Bytes:p.Start(i+1).Bytes]
+	return request[bytes.IndexByte(request, '\n')+1:]
+}
+
 // argsOf returns the arguments of command i. They refer to p and to extra.
 func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
 	start, end := p.Start(i), p.Start(i+1)
-	from := int(start.Bytes) + bytes.IndexByte(p.Bytes[start.Bytes:], '\n') + 1
-	a := command.Args{Enc: p.Bytes[from:end.Bytes], N: p.cmds[i].words, Named: true}
+	a := command.Args{Enc: p.encodedArgs(i), N: p.cmds[i].words, Named: true}
+	from := int(end.Bytes) - len(a.Enc)
 	extra.Payloads = extra.Payloads[:0]
 	for _, large := range p.Payloads[start.Payloads:end.Payloads] {
 		a.Extra, extra.Payloads = extra, append(extra.Payloads, command.Payload{At: large.At - from, String: large.Value})
@@ -115,7 +125,7 @@ func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extr
 
 // Name implements attempt.Receiver.
 func (p *encodedPart) Name(i int) string {
-	cmd := Cmd{args: p.argsOf(i, new(command.Extra))}
+	cmd := Cmd{args: command.Args{Enc: p.encodedArgs(i), N: 1, Named: true}}
 	return cmd.SafeName()
 }
 
@@ -140,16 +150,18 @@ func (p *encodedPart) Receive(i int, frame []byte) error {
 // keep returns a copy of frame that is valid until release. It never moves earlier frames, which would
 // hold up the reader.
 func (p *encodedPart) keep(frame []byte) []byte {
-	var b *bytebufferpool.ByteBuffer
-	if n := len(p.replies); n > 0 {
-		b = p.replies[n-1]
+	if len(frame) >= spillFrom {
+		b := replyBuffers.Get()
+		b.B, p.large = append(b.B, frame...), append(p.large, b)
+		return b.B
 	}
-	if b == nil || cap(b.B)-len(b.B) < len(frame) {
-		b = partReplyBuffers.Get()
-		b.B, p.replies = slices.Grow(b.B, max(len(frame), replyBuffer)), append(p.replies, b)
+	if len(p.free) < len(frame) {
+		block := replyBlocks.Get().(*replyBlock)
+		p.free, p.blocks = block[:], append(p.blocks, block)
 	}
-	b.B = append(b.B, frame...)
-	return b.B[len(b.B)-len(frame):]
+	kept := p.free[:copy(p.free, frame)]
+	p.free = p.free[len(kept):]
+	return kept
 }
 
 // lendReply makes c the answered call for cmd. c then refers to the memory of the part.
@@ -198,14 +210,19 @@ func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *
 
 // release recycles p, unless the engine still refers to it.
 func (p *encodedPart) release() {
-	for _, b := range p.replies {
-		partReplyBuffers.Put(b)
+	for _, b := range p.blocks {
+		replyBlocks.Put(b)
 	}
-	clear(p.replies)
+	for _, b := range p.large {
+		replyBuffers.Put(b)
+	}
+	if len(p.blocks)+len(p.large) > 0 {
+		p.blocks, p.free, p.large = slices.Delete(p.blocks, 0, len(p.blocks)), nil, slices.Delete(p.large, 0, len(p.large))
+	}
 	clear(p.cmds)
 	clear(p.errs)
 	retained := p.submission.Retained
-	p.cmds, p.errs, p.replies, p.submission = p.cmds[:0], p.errs[:0], p.replies[:0], attempt.Pipeline{}
+	p.cmds, p.errs, p.recovered, p.submission = p.cmds[:0], p.errs[:0], false, attempt.Pipeline{}
 	if !retained {
 		p.Reset()
 		encodedParts.Put(p)
