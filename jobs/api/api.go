@@ -21,13 +21,19 @@ import (
 var description []byte
 
 // service has handlers as methods.
-type service struct{ *jobs.Client }
+type service struct {
+	*jobs.Client
+	memory  memory
+	uploads func() (*jobs.Client, error) // see uploadClient
+}
 
 // New returns the handler of all requests. With Options.FailFast, c lets it say at once that there is no primary.
-// Lease requests use further connections, which close when idle or after c has closed.
+// Lease requests and large submits use further connections, which close after c has closed at the latest.
+//
+// Request bodies and responses above 128 KiB wait for a share of fixed totals, which docs/JOBD-LIMITS.md lists.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
-	for pattern, h := range routes(c) {
+	for pattern, h := range routes(c, newMemory()) {
 		mux.Handle(pattern, h)
 	}
 	mux.Handle("GET /openapi.json", file("application/json", description))
@@ -39,8 +45,8 @@ func New(c *jobs.Client) http.Handler {
 }
 
 // routes returns the routes of openapi.json by their patterns.
-func routes(c *jobs.Client) map[string]route {
-	s, list := service{c}, strings.Fields
+func routes(c *jobs.Client, m memory) map[string]route {
+	s, list := service{c, m, uploadClient(c)}, strings.Fields
 	bulk := func(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) route {
 		return route{
 			handler: s.inBulk(change), params: list("queue state all request_id"), bulk: true,
@@ -54,7 +60,7 @@ func routes(c *jobs.Client) map[string]route {
 		},
 		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count limit"), lacks: list("id"), lenient: true},
 		"POST /jobs/batch": {handler: s.submitBatch, body: maxBatchBody},
-		"POST /leases":     {handler: newLeaser(c).serve, body: maxBody},
+		"POST /leases":     {handler: newLeaser(c, m.leases).serve, body: maxBody},
 
 		"POST /jobs/retry":  bulk((*jobs.Client).RetryAll),
 		"POST /jobs/cancel": bulk((*jobs.Client).CancelAll),
@@ -77,7 +83,7 @@ func routes(c *jobs.Client) map[string]route {
 	ofJob, ofQueue, once := twice("job", "id"), twice("queue", "queue"), list("request_id")
 
 	ofJob("GET", "", route{handler: s.get, lacks: list("wait_ms"), lenient: true})
-	ofJob("GET", "/wait", route{handler: (&waiter{Client: c}).serve, params: list("wait_ms")})
+	ofJob("GET", "/wait", route{handler: (&waiter{service: s}).serve, params: list("wait_ms")})
 	ofJob("DELETE", "", route{handler: s.onName("id", (*jobs.Client).Cancel), params: once, lacks: list("state"), lenient: true})
 	ofJob("POST", "/retry", route{
 		handler: s.onName("id", (*jobs.Client).Retry), params: once, lacks: list("due tries priority payload"), lenient: true,
@@ -97,6 +103,10 @@ func routes(c *jobs.Client) map[string]route {
 	ofQueue("POST", "/resume", route{handler: s.onName("queue", (*jobs.Client).Resume), params: once, lacks: list("all"), lenient: true})
 	ofQueue("GET", "/limits", route{handler: s.limits})
 	ofQueue("PUT", "/limits", route{handler: s.setLimits, params: once, body: maxBody})
+	for pattern, rt := range all {
+		rt.bodies = m.bodies
+		all[pattern] = rt
+	}
 	return all
 }
 
@@ -108,7 +118,7 @@ const readyTimeout = 2 * time.Second
 func ready(ctx context.Context, c *jobs.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	if _, err := c.Get(ctx, "readyz"); err != nil {
+	if _, err := c.BriefGet(ctx, "readyz"); err != nil {
 		return errors.New("no leader is reachable")
 	}
 	return nil

@@ -154,7 +154,7 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal(description, &doc))
 	served, described := []string{}, []string{}
-	for pattern, rt := range routes(nil) {
+	for pattern, rt := range routes(nil, memory{}) {
 		served = append(served, pattern)
 		o, params := describedRoute(t, pattern), []string{}
 		for _, p := range o.Parameters {

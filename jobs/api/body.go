@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -26,14 +25,9 @@ const (
 var errEncoded = errors.New("the body has a Content-Encoding: send it uncompressed")
 
 // decode reads the body, one JSON object, into a struct. A query parameter of the route supplies the
-// field of the same name. It consumes the whole body, because only then does net/http watch for the
-// client to disconnect.
+// field of the same name.
 func decode[T any](r *http.Request) (v T, err error) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return v, bad(err)
-	}
-	body = trimJSON(body)
+	body := trimJSON(bodyOf(r))
 	switch encoding := r.Header.Get("Content-Encoding"); {
 	case len(body) == 0:
 		return v, bad(errors.New("the body is empty: want a JSON object"))

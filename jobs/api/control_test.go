@@ -63,9 +63,7 @@ func TestMistakenRequestsChangeNothing(t *testing.T) {
 
 func TestARefusalAtALimitAsksTheClientToBackOff(t *testing.T) {
 	w := httptest.NewRecorder()
-	handler(func(*http.Request) (int, any, error) {
-		return 0, nil, wire.Refuse(wire.Full, "the limit of 5 jobs is reached")
-	}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "POST", "/jobs", nil))
+	respond(w, 0, nil, wire.Refuse(wire.Full, "the limit of 5 jobs is reached"))
 	require.Equal(t, http.StatusTooManyRequests, w.Code)
 	require.Equal(t, "5", w.Header().Get("Retry-After"))
 	require.Contains(t, w.Body.String(), "limit of 5 jobs")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -16,7 +17,10 @@ const (
 	idleTimeout = 30 * time.Second // of a connection between lease requests
 )
 
-var errSuperseded = errors.New("superseded by a request with the same id")
+var (
+	errSuperseded = errors.New("superseded by a request with the same id")
+	errOverdrawn  = errors.New("waiting leases have received more than there is memory for")
+)
 
 type drainKey struct{}
 
@@ -36,6 +40,7 @@ func draining(ctx context.Context) <-chan struct{} {
 // and only closing that withdraws it.
 type leaser struct {
 	shared *jobs.Client
+	memory *membudget.Pool
 	idle   chan *jobs.Client // unbuffered; see park
 	mu     struct {
 		sync.Mutex
@@ -43,8 +48,8 @@ type leaser struct {
 	}
 }
 
-func newLeaser(c *jobs.Client) *leaser {
-	l := &leaser{shared: c, idle: make(chan *jobs.Client)}
+func newLeaser(c *jobs.Client, memory *membudget.Pool) *leaser {
+	l := &leaser{shared: c, memory: memory, idle: make(chan *jobs.Client)}
 	l.mu.polls = map[string]*context.CancelCauseFunc{}
 	return l
 }
@@ -70,12 +75,31 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 	}, nil
 }
 
-func (l *leaser) lease(ctx context.Context, q jobs.Lease, o jobs.LeaseOptions) ([]jobs.Record, error) {
+// lease waits up to q.Wait for jobs. It first waits until share covers the largest possible reply,
+// so that no lease runs out while its jobs wait for memory.
+func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
+	o.Confirm = true
+	for deadline, size := time.Now().Add(q.Wait), largestLease(q.Count); ; {
+		if err = share.Grow(ctx, size, size); err == nil {
+			leased, err = l.attempt(ctx, share, q, o, deadline)
+		}
+		if !errors.Is(err, errOverdrawn) { // the request id recovers any jobs of the interrupted attempt
+			break
+		}
+	}
+	if err != nil && errors.Is(context.Cause(ctx), errSuperseded) {
+		return nil, nil
+	}
+	return leased, err
+}
+
+// attempt leases the jobs that are ready, or else gives up the share and waits for some.
+func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
 	var c *jobs.Client
 	select {
 	case c = <-l.idle:
@@ -84,16 +108,33 @@ func (l *leaser) lease(ctx context.Context, q jobs.Lease, o jobs.LeaseOptions) (
 			return nil, err
 		}
 	}
-	leased, err := poll(ctx, c, q, o)
-	if err == nil {
-		go l.park(c)
-		return leased, nil
+	q.Wait = 0
+	if leased, err = c.LeaseWith(ctx, q, o); err == nil && len(leased) == 0 && time.Now().Before(deadline) {
+		share.Release()
+		leased, err = l.await(ctx, c, q, o, deadline)
 	}
-	_ = c.Close()
-	if errors.Is(context.Cause(ctx), errSuperseded) {
-		return nil, nil
+	if share.Set(sizeOf(leased...)); err == nil {
+		leased, err = confirm(ctx, c, leased, q.For)
 	}
-	return nil, err
+	if err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	go l.park(c)
+	return leased, nil
+}
+
+// await is poll without a share. If many such requests get large jobs at once, as when a queue is
+// resumed, the remaining ones fail with errOverdrawn.
+func (l *leaser) await(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.memory.Overdrawn(), func() { cancel(errOverdrawn) })()
+	leased, err := poll(ctx, c, q, o, deadline)
+	if err != nil && errors.Is(context.Cause(ctx), errOverdrawn) {
+		return nil, errOverdrawn
+	}
+	return leased, err
 }
 
 // park offers c to the next request, and closes it if none comes.
@@ -107,18 +148,17 @@ func (l *leaser) park(c *jobs.Client) {
 	_ = c.Close()
 }
 
-// poll waits up to q.Wait for jobs.
-func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions) ([]jobs.Record, error) {
-	o.Confirm = true
-	for end := time.Now().Add(q.Wait); ; {
-		q.Wait = max(0, min(time.Until(end), pollStep))
+// poll waits for jobs until the deadline.
+func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
+	for {
+		q.Wait = max(0, min(time.Until(deadline), pollStep))
 		next := time.After(q.Wait) // paces two API servers whose requests supersede each other
 		leased, err := c.LeaseWith(ctx, q, o)
 		if err != nil {
 			return nil, err
 		}
 		if len(leased) > 0 || q.Wait < pollStep {
-			return confirm(ctx, c, leased, q.For)
+			return leased, nil
 		}
 		select {
 		case <-next:

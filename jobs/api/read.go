@@ -14,11 +14,26 @@ import (
 )
 
 func (s service) get(r *http.Request) (int, any, error) {
-	j, err := s.Get(r.Context(), jobID(r))
-	if j == nil {
-		return 0, nil, cmp.Or(err, error(wire.NoJob))
+	_, answer, err := s.jobAnswer(r.Context(), func() (*jobs.Record, error) { return s.Get(r.Context(), jobID(r)) })
+	return http.StatusOK, answer, err
+}
+
+// jobAnswer returns the state and the [detail] of the job that read returns. It may call read twice.
+func (s service) jobAnswer(ctx context.Context, read func() (*jobs.Record, error)) (jobs.State, any, error) {
+	j, share, err := fetch(ctx, s.memory.replies, func() (*jobs.Record, int, error) {
+		j, err := read()
+		if j == nil {
+			return nil, 0, cmp.Or(err, error(wire.NoJob))
+		}
+		return j, sizeOf(*j), nil
+	})
+	switch {
+	case err != nil:
+		return "", nil, err
+	case share.Held() > 0:
+		return j.State, streamed(share, func(w *jobWriter) { w.detail(j, "") }), nil
 	}
-	return http.StatusOK, fromDetail(j), nil
+	return j.State, fromDetail(j), nil
 }
 
 func (s service) list(r *http.Request) (int, any, error) {
@@ -30,12 +45,19 @@ func (s service) list(r *http.Request) (int, any, error) {
 	if err := errors.Join(badAfter, badLimit, badCount, badOrder, badFilter); err != nil {
 		return 0, nil, err
 	}
-	p, err := s.List(r.Context(), wire.List{
+	q := wire.List{
 		Queue: param(r, "queue"), State: wire.State(param(r, "state")), After: after, Count: int(count),
 		Newest: newest, Retrying: retrying,
+	}
+	p, share, err := fetch(r.Context(), s.memory.replies, func() (jobs.Page, int, error) {
+		p, err := s.List(r.Context(), q)
+		return p, sizeOf(p.Jobs...), err
 	})
 	if err != nil {
 		return 0, nil, err
+	}
+	if share.Held() > 0 {
+		return http.StatusOK, streamed(share, func(w *jobWriter) { w.page(p) }), nil
 	}
 	answer := jobPage{Next: p.Next, Jobs: make([]record, len(p.Jobs))}
 	for i := range p.Jobs {
@@ -45,8 +67,11 @@ func (s service) list(r *http.Request) (int, any, error) {
 }
 
 func (s service) stats(r *http.Request) (int, any, error) {
-	stats, err := s.Stats(r.Context())
-	return http.StatusOK, fromStats(&stats), err
+	answer, share, err := fetch(r.Context(), s.memory.replies, func() (stats, int, error) {
+		all, err := s.Stats(r.Context())
+		return fromStats(&all), 2 * itemSize * (len(all.Queues) + len(all.Members)), err // with their JSON
+	})
+	return http.StatusOK, encoded(share, answer), err
 }
 
 const (
@@ -57,7 +82,7 @@ const (
 
 // waiter serves the long polls for the end of a job. They share the client's connection.
 type waiter struct {
-	*jobs.Client
+	service
 	active atomic.Int64
 }
 
@@ -71,14 +96,12 @@ func (w *waiter) serve(r *http.Request) (int, any, error) {
 	if w.active.Add(1) > maxWaits {
 		return 0, nil, wire.Refuse(wire.Full, "this API server is at its limit of %d concurrent waits", maxWaits)
 	}
-	j, err := w.wait(r.Context(), jobID(r), millis(ms).duration())
-	switch {
-	case j == nil:
-		return 0, nil, cmp.Or(err, error(wire.NoJob))
-	case j.State.HasEnded():
-		return http.StatusOK, fromDetail(j), nil
+	end := time.Now().Add(millis(ms).duration())
+	state, answer, err := w.jobAnswer(r.Context(), func() (*jobs.Record, error) { return w.wait(r.Context(), jobID(r), time.Until(end)) })
+	if state.HasEnded() {
+		return http.StatusOK, answer, err
 	}
-	return http.StatusAccepted, fromDetail(j), nil
+	return http.StatusAccepted, answer, err
 }
 
 // wait returns the job when it ends, d has passed or the server drains. It outlasts outages,

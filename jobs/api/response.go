@@ -4,22 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// handler returns the status and the value to send as JSON; nil = no body.
+// handler returns the status and the value to send as JSON, or a [held] one; nil = no body.
 type handler func(r *http.Request) (status int, answer any, err error)
 
-// ServeHTTP implements http.Handler.
-func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	status, answer, err := h(r)
-	respond(w, status, answer, err)
-}
-
 func respond(w http.ResponseWriter, status int, answer any, err error) {
+	if large, ok := answer.(held); ok {
+		defer large.share.Release()
+	}
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		err = fmt.Errorf("%w: the limit is %d bytes", err, tooLarge.Limit)
 	}
@@ -42,13 +41,19 @@ func respond(w http.ResponseWriter, status int, answer any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_ = text.WriteJSON(w, answer)
+	if large, ok := answer.(held); ok {
+		_ = large.write(large.share.Writer(w, func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) }))
+	} else {
+		_ = text.WriteJSON(w, answer)
+	}
 }
 
 func statusOf(err error) int {
 	switch {
 	case errors.As(err, new(*http.MaxBytesError)), errors.Is(err, errBatchTooLong):
 		return http.StatusRequestEntityTooLarge
+	case errors.Is(err, membudget.ErrStalled):
+		return http.StatusRequestTimeout
 	case errors.Is(err, errEncoded):
 		return http.StatusUnsupportedMediaType
 	case errors.Is(err, wire.NoJob):

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 )
 
@@ -24,6 +25,8 @@ type route struct {
 	body    int64    // limit of the JSON body that the handler decodes; 0 = it takes none
 	lenient bool     // released servers ignored unknown input here, so such requests must still succeed
 	bulk    bool     // like lenient, but only for the fields of a body
+
+	bodies *membudget.Pool
 }
 
 const (
@@ -68,8 +71,24 @@ func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	checked, address := *r, *r.URL
 	address.RawQuery = in.values.Encode()
-	checked.URL, checked.Body = &address, http.MaxBytesReader(w, r.Body, rt.body)
-	rt.handler.ServeHTTP(w, &checked)
+	checked.URL = &address
+	status, answer, err := rt.call(w, &checked)
+	respond(w, status, answer, err)
+}
+
+// call holds the body's share while the handler runs, but not while the response is written.
+func (rt route) call(w http.ResponseWriter, r *http.Request) (status int, answer any, err error) {
+	if rt.body > 0 {
+		share, unread := rt.bodies.NewShare(), r.Body
+		defer share.Release()
+		body, err := readBody(w, r, rt.body, share)
+		if err != nil {
+			return 0, nil, bad(err)
+		}
+		r.Body = loadedBody{unread, body}
+		defer func() { r.Body = unread }()
+	}
+	return rt.handler(r)
 }
 
 // input collects the parameters of one request.

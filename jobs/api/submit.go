@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/internal/requestid"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -69,9 +70,13 @@ func (s service) submit(r *http.Request) (int, any, error) {
 	if err := cmp.Or(err, invalid); err != nil {
 		return 0, nil, err
 	}
-	send := s.Submit
+	c, err := s.submitter(r)
+	if err != nil {
+		return 0, nil, err
+	}
+	send := c.Submit
 	if q.Replace {
-		send = s.WithRequestID(q.RequestID).Replace
+		send = c.WithRequestID(q.RequestID).Replace
 	}
 	sent, err := send(r.Context(), j)
 	if err != nil {
@@ -105,25 +110,38 @@ func (b *batchResults) fail(i int, id string, err error) {
 	b.Failed++
 }
 
-func readBatch(r *http.Request) (objects [][]byte, _ error) {
+// submitter returns the client for the jobs of a request.
+func (s service) submitter(r *http.Request) (*jobs.Client, error) {
+	if len(bodyOf(r)) > membudget.Small {
+		return s.uploads()
+	}
+	return s.Client, nil
+}
+
+// readBatch returns the array of jobs and its length.
+func readBatch(r *http.Request) (array []byte, count int, _ error) {
 	q, err := decode[batch](r)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if len(q.Jobs) == 0 || q.Jobs[0] != '[' {
-		return nil, bad(errors.New("jobs: want an array of jobs"))
+		return nil, 0, bad(errors.New("jobs: want an array of jobs"))
 	}
-	for object := range elements(q.Jobs) {
-		if objects = append(objects, object); len(objects) > maxBatch {
-			return nil, errBatchTooLong
+	for range elements(q.Jobs) {
+		if count++; count > maxBatch {
+			return nil, 0, errBatchTooLong
 		}
 	}
-	return objects, nil
+	return q.Jobs, count, nil
 }
 
 // submitBatch pipelines the valid jobs, in order. An invalid or refused job does not affect the others.
 func (s service) submitBatch(r *http.Request) (int, any, error) {
-	objects, err := readBatch(r)
+	array, count, err := readBatch(r)
+	if err != nil {
+		return 0, nil, err
+	}
+	c, err := s.submitter(r)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -134,10 +152,16 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 			return 0, nil, err
 		}
 	}
-	answer := batchResults{Results: make([]batchResult, len(objects))}
+	share := s.memory.replies.NewShare() // a short body can have many results
+	if err := share.Grow(r.Context(), count*itemSize, count*itemSize); err != nil {
+		return 0, nil, err
+	}
+	answer := batchResults{Results: make([]batchResult, count)}
 	var positions []int // of the jobs in flight
 	valid := func(yield func(*jobs.Submission) bool) {
-		for i, object := range objects {
+		i := -1
+		for object := range elements(array) {
+			i++
 			q, err := decodeObject[submission](object, nil)
 			j, invalid := q.toJob()
 			if err := cmp.Or(err, invalid); err != nil {
@@ -156,7 +180,7 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 			}
 		}
 	}
-	for sent, err := range fdengine.SubmitAll(r.Context(), s.Engine(), valid) {
+	for sent, err := range fdengine.SubmitAll(r.Context(), c.Engine(), valid) {
 		i := positions[0]
 		positions = positions[1:]
 		switch {
@@ -170,5 +194,5 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 		}
 		answer.Results[i] = batchResult{Status: submitStatus(sent), ID: sent.ID, Index: sent.Index, State: sent.State}
 	}
-	return http.StatusOK, answer, r.Context().Err()
+	return http.StatusOK, encoded(share, answer), r.Context().Err()
 }

@@ -55,10 +55,14 @@ func (l *leaser) serve(r *http.Request) (int, any, error) {
 	}
 	// The cluster has one namespace of request ids. Scoping keeps apart workers that count from 1.
 	id := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", q.Worker, queues, cmp.Or(q.RequestID, rand.Text())))
-	leased, err := l.lease(r.Context(), jobs.Lease{
+	share := l.memory.NewShare()
+	leased, err := l.lease(r.Context(), share, jobs.Lease{
 		Queue: queues[0], Worker: cmp.Or(q.Worker, "http"), Count: cmp.Or(q.Count, 1),
 		For: cmp.Or(q.Lease, defaultLease).duration(), Wait: q.Wait.duration(),
 	}, jobs.LeaseOptions{Queues: queues[1:], Timeout: q.Timeout.duration(), RequestID: fmt.Sprintf("%x", id[:16])})
+	if share.Set(sizeOf(leased...)); share.Held() > 0 {
+		return http.StatusOK, streamed(share, func(w *jobWriter) { w.leases(leased) }), err
+	}
 	answer := leasedJobs{make([]leasedJob, len(leased))}
 	for i := range leased {
 		answer.Jobs[i] = fromLeased(&leased[i])

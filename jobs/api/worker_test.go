@@ -177,7 +177,7 @@ func TestDrainingEndsLongPolls(t *testing.T) {
 }
 
 func TestLeaseRequestsBeyondTheLimitAreRefused(t *testing.T) {
-	l := newLeaser(nil)
+	l := newLeaser(nil, nil)
 	var end func()
 	for i := range maxPolls {
 		var err error

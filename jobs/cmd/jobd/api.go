@@ -69,6 +69,7 @@ progress get 5 s to finish. Renewed certificate, key and CA files apply to new c
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		context.AfterFunc(ctx, stop) // a second signal ends the process at once
+		limitMemory()
 		f.hasToken = fs.Changed("token-file")
 		return serveAPI(ctx, o, &f, s)
 	}

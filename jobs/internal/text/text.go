@@ -62,19 +62,27 @@ func WriteJSON(w io.Writer, v any) error {
 	if err != nil {
 		return err
 	}
-	line := make([]byte, 0, len(encoded)+1)
-	for s := string(encoded); s != ""; {
-		char, safe := first(s)
-		s = s[len(char):]
-		if safe {
-			line = append(line, char...)
-		} else {
-			r, _ := utf8.DecodeRuneInString(char)
-			line = fmt.Appendf(line, `\u%04x`, r)
-		}
-	}
-	_, err = w.Write(append(line, '\n'))
+	_, err = w.Write(append(AppendSafeJSON(make([]byte, 0, len(encoded)+1), encoded), '\n'))
 	return err
+}
+
+// AppendSafeJSON appends compact JSON, or a piece of it, with the escapes of [WriteJSON].
+func AppendSafeJSON(dst, encoded []byte) []byte {
+	for len(encoded) > 0 {
+		n := 0
+		for n < len(encoded) && ' ' <= encoded[n] && encoded[n] <= '~' {
+			n++
+		}
+		if n == 0 {
+			var r rune
+			if r, n = utf8.DecodeRune(encoded); !isSafe(r, n) {
+				dst, encoded = fmt.Appendf(dst, `\u%04x`, r), encoded[n:]
+				continue
+			}
+		}
+		dst, encoded = append(dst, encoded[:n]...), encoded[n:]
+	}
+	return dst
 }
 
 // first returns the first character or invalid byte of s, and whether it can be printed as it is.
@@ -83,6 +91,11 @@ func first(s string) (char string, safe bool) {
 		return s[:1], true
 	}
 	r, n := utf8.DecodeRuneInString(s)
-	invalid := r == utf8.RuneError && n == 1
-	return s[:n], !invalid && !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
+	return s[:n], isSafe(r, n)
+}
+
+// isSafe takes the results of decoding one character.
+func isSafe(r rune, size int) bool {
+	invalid := r == utf8.RuneError && size == 1
+	return !invalid && !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 }

@@ -1,0 +1,216 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+const smallTotal = 2 << 20
+
+// newSmallFixture returns an API with small totals.
+func newSmallFixture(t *testing.T, patience time.Duration) (fixture, memory) {
+	f, mux := newFixture(t), http.NewServeMux()
+	m := memory{membudget.New(smallTotal, patience), membudget.New(smallTotal, patience), membudget.New(smallTotal, patience)}
+	for pattern, h := range routes(f.c, m) {
+		mux.Handle(pattern, h)
+	}
+	f.h = mux
+	t.Cleanup(func() {
+		for _, pool := range []*membudget.Pool{m.bodies, m.replies, m.leases} {
+			require.Eventually(t, func() bool { return hasRoom(pool, smallTotal) }, time.Minute, time.Millisecond, "a share has leaked")
+		}
+	})
+	return f, m
+}
+
+func hasRoom(pool *membudget.Pool, size int) bool {
+	share := pool.NewShare()
+	defer share.Release()
+	return share.TrySet(size)
+}
+
+// occupy leaves a pool room for a probe but not for a large request. awaitWaiter returns once one waits.
+func occupy(t *testing.T, pool *membudget.Pool) (awaitWaiter, release func()) {
+	const probe = membudget.Small + 1
+	share := pool.NewShare()
+	share.Set(smallTotal - probe)
+	return func() {
+		t.Helper()
+		require.Eventually(t, func() bool { return !hasRoom(pool, probe) }, time.Minute, time.Millisecond)
+	}, share.Release
+}
+
+// begin starts a request. Its length is unknown unless body is a strings.Reader.
+func (f fixture) begin(ctx context.Context, method, path string, body io.Reader) <-chan *httptest.ResponseRecorder {
+	done := make(chan *httptest.ResponseRecorder, 1)
+	go func() {
+		w := httptest.NewRecorder()
+		f.h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, path, body))
+		done <- w
+	}()
+	return done
+}
+
+func chunked(body string) io.Reader { return io.MultiReader(strings.NewReader(body)) }
+
+func largeJob(id string) string {
+	return fmt.Sprintf(`{"id":%q,"queue":"large","payload":"%s"}`, id, strings.Repeat("x", 600<<10))
+}
+
+func TestLargeBodiesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	f.submit(jobs.Job{ID: "running", Queue: "default"})
+	j := f.lease(`{"lease_ms":3600000}`)[0]
+	for id, q := range map[string]struct {
+		path string
+		body io.Reader
+	}{
+		"a": {"/jobs", strings.NewReader(largeJob("a"))},
+		"b": {"/jobs", chunked(largeJob("b"))},
+		"c": {"/jobs/batch", strings.NewReader(`{"jobs":[` + largeJob("c") + `]}`)},
+		"d": {"/jobs/batch", chunked(`{"jobs":[` + largeJob("d") + `]}`)},
+	} {
+		awaitWaiter, release := occupy(t, m.bodies)
+		done := f.begin(t.Context(), "POST", q.path, q.body)
+		awaitWaiter()
+		f.finish(204, j, "renew", `,"lease_ms":3600000`)
+		require.Equal(t, 200, (<-f.begin(t.Context(), "POST", "/jobs/batch", chunked(`{"jobs":[{"queue":"small"}]}`))).Code)
+		f.want(404, "GET", "/jobs/"+id, "")
+		release()
+		require.Less(t, (<-done).Code, 300)
+		require.Len(t, f.await(id, jobs.Waiting).Payload, 600<<10+2)
+	}
+	require.Equal(t, 413, (<-f.begin(t.Context(), "POST", "/jobs", chunked(strings.Repeat(" ", maxBody+1)))).Code)
+}
+
+func TestAStalledUploadYieldsOnlyWhatItHoldsAndOnlyToAWaiter(t *testing.T) {
+	f, m := newSmallFixture(t, 10*time.Millisecond)
+	s := httptest.NewServer(f.h)
+	defer s.Close()
+	body := fmt.Sprintf(`{"jobs":[{"id":"slow"}]}%s`, strings.Repeat(" ", smallTotal))[:smallTotal]
+	stall := func(sent int) net.Conn {
+		c, err := net.Dial("tcp", s.Listener.Addr().String())
+		require.NoError(t, err)
+		fmt.Fprintf(c, "POST /jobs/batch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", smallTotal, body[:sent])
+		require.Eventually(t, func() bool { return !hasRoom(m.bodies, smallTotal-sent) }, time.Minute, time.Millisecond)
+		return c
+	}
+	status := func(c net.Conn) int {
+		defer c.Close()
+		response, err := http.ReadResponse(bufio.NewReader(c), nil)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		return response.StatusCode
+	}
+
+	slow := stall(10)
+	f.want(201, "POST", "/jobs", largeJob("beside"))
+	fmt.Fprint(slow, body[10:])
+	require.Equal(t, 200, status(slow))
+	f.await("slow", jobs.Waiting)
+
+	stalled := stall(smallTotal * 3 / 4)
+	f.want(201, "POST", "/jobs", largeJob("instead"))
+	require.Equal(t, 408, status(stalled))
+
+	require.NoError(t, stall(smallTotal*3/4).Close()) // the cleanup checks that its share returns
+}
+
+func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	f.submit(jobs.Job{ID: "small", Queue: "default"})
+	f.want(201, "POST", "/jobs", largeJob("large"))
+	var many []string
+	for i := range 400 {
+		many = append(many, fmt.Sprintf(`{"queue":"q%d"}`, i))
+	}
+	for _, q := range [][4]string{
+		{"POST", "/jobs/batch", `{"jobs":[` + strings.Join(many, ",") + `]}`, `"created":400`},
+		{"GET", "/jobs/large", "", "xxx"}, {"GET", "/jobs/large/wait?wait_ms=0", "", "xxx"},
+		{"GET", "/jobs?count=1000", "", "q399"}, {"GET", "/stats", "", "q399"},
+	} {
+		awaitWaiter, release := occupy(t, m.replies)
+		done := f.begin(t.Context(), q[0], q[1], strings.NewReader(q[2]))
+		awaitWaiter()
+		f.want(200, "GET", "/jobs/small", "")
+		f.finish(204, f.lease(`{}`)[0], "release", "")
+		require.Empty(t, done)
+		release()
+		body := (<-done).Body.Bytes()
+		require.True(t, json.Valid(body) && bytes.Contains(body, []byte(q[3])), "%s: %.200s", q[1], body)
+	}
+}
+
+func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	f.want(201, "POST", "/jobs", largeJob("a"))
+	awaitWaiter, release := occupy(t, m.leases)
+	ctx, leave := context.WithCancel(t.Context())
+	done := f.begin(ctx, "POST", "/leases", strings.NewReader(`{"queue":"large"}`))
+	awaitWaiter()
+	leave()
+	<-done
+	require.Zero(t, f.await("a", jobs.Waiting).Runs)
+	release()
+	require.Equal(t, 1.0, f.lease(`{"queue":"large"}`)[0]["runs"])
+}
+
+func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	bodies := make(chan string, 1)
+	f.poll(t.Context(), bodies, `"queue":"q"`)
+	require.Empty(t, f.lease(`{"queue":"other","wait_ms":50}`))
+	a, b := m.leases.NewShare(), m.leases.NewShare()
+	a.Set(smallTotal)
+	b.Set(smallTotal)
+	f.submit(jobs.Job{ID: "a", Queue: "q"})
+	a.Release()
+	b.Release()
+	require.Contains(t, <-bodies, `"runs":1,`)
+}
+
+func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
+	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
+	long := strings.Repeat(awkward, 3*pieceSize/len(awkward))
+	var all []jobs.Record
+	for shift := range len(awkward) {
+		value := strings.Repeat("a", shift) + long
+		for _, payload := range []string{value + "\x00\"", "[ 1e400,\n\"" + value + "\" ]"} {
+			all = append(all, jobs.Record{Job: jobs.Job{ID: awkward, Payload: []byte(payload)}, Token: 1 << 63, Output: []byte(value)})
+		}
+	}
+	all = append(all, jobs.Record{Errors: []wire.RunError{{Output: []byte(awkward)}}})
+	fields := func(answer held) (parsed struct {
+		Next uint64
+		Jobs []map[string]json.RawMessage
+	}) {
+		var b bytes.Buffer
+		require.NoError(t, answer.write(&b))
+		require.Equal(t, b.Len()-1, bytes.IndexByte(b.Bytes(), '\n'))
+		require.NoError(t, json.Unmarshal(b.Bytes(), &parsed))
+		return parsed
+	}
+	var leases leasedJobs
+	for i := range all {
+		leases.Jobs = append(leases.Jobs, fromLeased(&all[i]))
+	}
+	require.Equal(t, fields(encoded(nil, leases)), fields(streamed(nil, func(w *jobWriter) { w.leases(all) })))
+	require.Equal(t, fields(encoded(nil, jobPage{7, []record{fromRecord(&all[0]), fromRecord(&all[1])}})),
+		fields(streamed(nil, func(w *jobWriter) { w.page(jobs.Page{Next: 7, Jobs: all[:2]}) })))
+}

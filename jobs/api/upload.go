@@ -1,0 +1,84 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+)
+
+// loadedBody replaces the body of a request once [readBody] has read it.
+type loadedBody struct {
+	io.ReadCloser
+	data []byte
+}
+
+func bodyOf(r *http.Request) []byte { return r.Body.(loadedBody).data }
+
+// readBody returns a body of up to limit bytes. Its buffer, and the share with it, grows with the
+// bytes received. It consumes the whole body, because only then does net/http watch for the client
+// to disconnect.
+func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membudget.Share) ([]byte, error) {
+	from, peak := http.MaxBytesReader(w, r.Body, limit), int(limit)+1 // the further byte finds the end
+	size := 4 << 10
+	if r.ContentLength > limit {
+		_, err := io.Copy(io.Discard, from) // a client that is still sending would miss the response
+		return nil, err
+	} else if r.ContentLength > 0 {
+		peak, size = int(r.ContentLength)+1, 2*membudget.Small
+	}
+	deadlines := newDeadlines(w, r)
+	var body []byte
+	for ; ; size *= 2 {
+		if size >= peak-1 {
+			size = peak
+		}
+		began := time.Now()
+		if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
+			return nil, err
+		}
+		if share.Held() > 0 {
+			deadlines.extend(time.Since(began))
+		}
+		if len(body) == size { // only a middleware that replaces the body can cause this
+			peak = int(limit) + 1
+			continue
+		}
+		for body = append(make([]byte, 0, size), body...); len(body) < size; {
+			n, err := share.Read(from, body[len(body):size], size-len(body), deadlines.interruptRead)
+			if body = body[:len(body)+n]; err == io.EOF {
+				return body, nil
+			} else if err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+// deadlines adjusts the time limits of a request's connection, where the ResponseWriter supports that.
+type deadlines struct {
+	control *http.ResponseController
+	server  *http.Server // may be nil
+	start   time.Time
+}
+
+func newDeadlines(w http.ResponseWriter, r *http.Request) *deadlines {
+	server, _ := r.Context().Value(http.ServerContextKey).(*http.Server)
+	return &deadlines{http.NewResponseController(w), server, time.Now()}
+}
+
+// extend keeps a wait for memory from counting against the server's timeouts.
+func (d *deadlines) extend(waited time.Duration) {
+	if d.start = d.start.Add(waited); d.server == nil {
+		return
+	}
+	if timeout := d.server.ReadTimeout; timeout > 0 {
+		_ = d.control.SetReadDeadline(d.start.Add(timeout))
+	}
+	if timeout := d.server.WriteTimeout; timeout > 0 {
+		_ = d.control.SetWriteDeadline(d.start.Add(timeout))
+	}
+}
+
+func (d *deadlines) interruptRead() { _ = d.control.SetReadDeadline(time.Now()) }

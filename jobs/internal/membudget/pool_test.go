@@ -1,0 +1,105 @@
+package membudget
+
+import (
+	"context"
+	"io"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+const mib = 1 << 20
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// grow starts a Grow and returns once it has succeeded or is blocked.
+func grow(ctx context.Context, s *Share, size int) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- s.Grow(ctx, size, size) }()
+	synctest.Wait()
+	return result
+}
+
+func TestGrowingSharesStayWithinTheTotalAndAllFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(10*mib, time.Second)
+		var used atomic.Int64
+		var wg sync.WaitGroup
+		for i := range 50 {
+			wg.Go(func() {
+				s, peak := p.NewShare(), 1+i%8
+				for size := 1; size <= peak; size++ {
+					assert.NoError(t, s.Grow(t.Context(), size*mib, peak*mib))
+					assert.LessOrEqual(t, used.Add(1), int64(10))
+					time.Sleep(time.Duration(1+i%3) * time.Millisecond)
+				}
+				used.Add(int64(-peak))
+				s.Release()
+			})
+		}
+		wg.Wait()
+		require.True(t, p.NewShare().TrySet(10*mib))
+	})
+}
+
+func TestEmptySharesWaitInOrderUnlessTheyAreSmall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(4*mib, time.Second)
+		p.NewShare().Set(2 * mib)
+		ctx, leave := context.WithCancel(t.Context())
+		first, second := grow(ctx, p.NewShare(), 3*mib), grow(t.Context(), p.NewShare(), mib)
+		require.Empty(t, second)
+		require.False(t, p.NewShare().TrySet(mib))
+		require.NoError(t, <-grow(t.Context(), p.NewShare(), Small))
+		leave()
+		require.ErrorIs(t, <-first, context.Canceled)
+		require.NoError(t, <-second)
+	})
+}
+
+func TestAnOverdraftIsSignaledUntilItIsRepaid(t *testing.T) {
+	p := New(4*mib, time.Second)
+	a, b, before := p.NewShare(), p.NewShare(), p.Overdrawn()
+	a.Set(4 * mib)
+	b.Set(2 * mib)
+	require.NoError(t, before.Err())
+	b.Set(3 * mib)
+	require.Error(t, before.Err())
+	a.Release()
+	require.NoError(t, p.Overdrawn().Err())
+}
+
+func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
+	for name, transfer := range map[string]func(*Share, *io.PipeReader, *io.PipeWriter) (int, error){
+		"read": func(s *Share, r *io.PipeReader, _ *io.PipeWriter) (int, error) {
+			return s.Read(r, make([]byte, mib), mib, func() { r.Close() })
+		},
+		"write": func(s *Share, r *io.PipeReader, w *io.PipeWriter) (int, error) {
+			return s.Writer(w, func() { r.Close() }).Write(make([]byte, mib))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, result := New(mib, time.Second), make(chan error, 1)
+				go func() {
+					s := p.NewShare()
+					defer s.Release()
+					s.Set(mib)
+					r, w := io.Pipe()
+					_, err := transfer(s, r, w)
+					result <- err
+				}()
+				time.Sleep(time.Minute)
+				require.Empty(t, result)
+				require.NoError(t, <-grow(t.Context(), p.NewShare(), mib))
+				require.ErrorIs(t, <-result, ErrStalled)
+			})
+		})
+	}
+}

@@ -1,0 +1,88 @@
+package membudget
+
+import (
+	"errors"
+	"io"
+	"sync"
+	"time"
+)
+
+// Block is the number of bytes that counts as progress of a transfer.
+const Block = 64 << 10
+
+// ErrStalled is the error of a transfer that was interrupted to free its share.
+var ErrStalled = errors.New("the transfer stalled while other requests waited for memory")
+
+// Read reads into buf until it has the smaller of want and [Block] bytes, or r fails. want must be
+// within 1 to len(buf). If the transfer stalls, another goroutine calls interrupt, which must make r return.
+func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int, err error) {
+	err = s.watch(interrupt, func() (err error) {
+		for n < min(want, Block) && err == nil {
+			var more int
+			more, err = r.Read(buf[n:])
+			n += more
+		}
+		return err
+	})
+	return n, err
+}
+
+// Writer returns a writer to w. If a transfer stalls, another goroutine calls interrupt, which must
+// make w return.
+func (s *Share) Writer(w io.Writer, interrupt func()) io.Writer { return writer{s, w, interrupt} }
+
+type writer struct {
+	share     *Share
+	to        io.Writer
+	interrupt func()
+}
+
+// Write implements io.Writer.
+func (w writer) Write(b []byte) (n int, err error) {
+	if w.share.held == 0 {
+		return w.to.Write(b)
+	}
+	for n < len(b) && err == nil {
+		err = w.share.watch(w.interrupt, func() error {
+			more, err := w.to.Write(b[n:min(n+Block, len(b))])
+			n += more
+			return err
+		})
+	}
+	return n, err
+}
+
+// watch runs one step of a transfer. It leaves a slow client alone unless another share is waiting,
+// and never calls interrupt after it has returned.
+func (s *Share) watch(interrupt func(), step func() error) error {
+	if s.held == 0 {
+		return step()
+	}
+	var mu struct {
+		sync.Mutex
+		timer         *time.Timer
+		done, stalled bool
+	}
+	mu.Lock()
+	mu.timer = time.AfterFunc(s.pool.patience, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if mu.done {
+			return
+		}
+		if mu.stalled = s.pool.hasWaiters(); mu.stalled {
+			interrupt()
+		} else {
+			mu.timer.Reset(s.pool.patience / 10)
+		}
+	})
+	mu.Unlock()
+	err := step()
+	mu.Lock()
+	defer mu.Unlock()
+	mu.timer.Stop()
+	if mu.done = true; mu.stalled {
+		return ErrStalled
+	}
+	return err
+}
