@@ -46,12 +46,6 @@ func (c *Client) Reschedule(ctx context.Context, id string, due time.Time) error
 	return c.ok(ctx, wire.Reschedule{ID: id, Due: due, RequestID: c.idFor("reschedule", id)})
 }
 
-// SetLimits sets both limits of a queue, which need not exist yet; the zero value removes them. Jobs
-// that are running continue. [Client.Stats] reports the current values.
-func (c *Client) SetLimits(ctx context.Context, queue string, l QueueLimits) error {
-	return c.ok(ctx, wire.Limit{Queue: queue, QueueLimits: l, RequestID: c.idFor("limit", queue)})
-}
-
 // Retry lets a failed job run again, with all its tries. Errors: [ErrNotFound], [ErrEnded]. Before
 // cluster version 3 the request is not idempotent, so a lost reply is an error too.
 func (c *Client) Retry(ctx context.Context, id string) error {

@@ -33,6 +33,8 @@ type (
 	QueueStats = wire.Queue
 	// QueueLimits restrict the leases from one queue. See [wire.QueueLimits] for its fields.
 	QueueLimits = wire.QueueLimits
+	// LimitsChange is the argument of [Client.ChangeLimits]. See [wire.LimitsChange] for its fields.
+	LimitsChange = wire.LimitsChange
 	// RunError is a failed run in a job's history. See [wire.RunError] for its fields.
 	RunError = wire.RunError
 	// Member is a client that is listed in [Stats]. See [wire.Member] for its fields.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
-	"github.com/fdengine/fullduplex/jobs/internal/queuelimits"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -105,7 +104,7 @@ type limits struct {
 func fromLimits(l jobs.QueueLimits) limits { return limits{&l.Running, &l.Rate} }
 
 func (s service) limits(r *http.Request) (int, any, error) {
-	l, err := queuelimits.Read(r.Context(), s.Client, param(r, "queue"))
+	l, err := s.Limits(r.Context(), param(r, "queue"))
 	return http.StatusOK, fromLimits(l), err
 }
 
@@ -117,6 +116,6 @@ func (s service) setLimits(r *http.Request) (int, any, error) {
 	if q.Running == nil && q.Rate == nil {
 		return 0, nil, bad(errors.New("want max_running or max_rate; 0 removes a limit"))
 	}
-	l, err := queuelimits.Update(r.Context(), s.idempotent(r), param(r, "queue"), q.Running, q.Rate)
+	l, err := s.idempotent(r).ChangeLimits(r.Context(), param(r, "queue"), jobs.LimitsChange(q))
 	return http.StatusOK, fromLimits(l), err
 }

@@ -46,15 +46,17 @@ type details struct {
 	timeout     uint32 // of a run, in milliseconds
 	unconfirmed bool   // its last try is counted in runs, but no worker has begun it
 	rescheduled bool   // an operator chose due, and the job has not been leased since
+	snoozed     bool   // it gets a new rank when it is next ready
 	retrying    bool   // it is in the sets of jobs that wait for a retry; derived
 }
 
-// extras are the fields that a stored job needs only if it fails or replaces another.
+// extras are the fields that a stored job needs only if it fails, snoozes or replaces another.
 type extras struct {
 	memory       [fixedValues][]byte // the values whose Segment is 0
 	errors       []runError          // oldest first
 	failingSince int64
 	request      uint64 // the key of the REPLACE that created the job
+	rank         uint64 // 0 until it wakes from a snooze; see job.rank
 }
 
 var noExtras extras
@@ -74,6 +76,10 @@ func (j *job) editExtras() *extras {
 	}
 	return d.extras
 }
+
+// rank orders the ready jobs of one priority. It is the job's index, or the number that the job drew
+// from the same sequence when it last woke from a snooze.
+func (j *job) rank() uint64 { return max(j.index, j.viewExtras().rank) }
 
 func (j *job) view() details {
 	if j.details == nil {

@@ -59,6 +59,24 @@ func (s *State) setLimits(q wire.Limit) error {
 	return nil
 }
 
+// Limits returns the limits of a queue, which need not exist.
+func (s *State) Limits(queue string) wire.QueueLimits {
+	if l := s.limits[queue]; l != nil {
+		return l.QueueLimits
+	}
+	return wire.QueueLimits{}
+}
+
+// changeLimits appends the limits in force afterward. A repeat changes nothing, so its reply may
+// differ from both the request and the first reply.
+func (s *State) changeLimits(dst []byte, q wire.SetLimits) []byte {
+	change := wire.Limit{Queue: q.Queue, QueueLimits: q.Over(s.Limits(q.Queue))}
+	if err := wire.ReadOK(s.onceOK(nil, q.RequestID, func() error { return s.setLimits(change) })); err != nil {
+		return wire.AppendError(dst, err)
+	}
+	return wire.AppendLimits(dst, s.Limits(q.Queue))
+}
+
 // hasSlot reports whether the queue may have another running job.
 func (s *State) hasSlot(q *queue) bool {
 	l := s.limits[q.Name]

@@ -20,7 +20,7 @@ func newLine(less func(a, b *job) bool) line { return line{heap: jobHeap{less: l
 
 // before is the order in which workers get jobs.
 func before(a, b *job) bool {
-	return a.priority > b.priority || a.priority == b.priority && a.index < b.index
+	return a.priority > b.priority || a.priority == b.priority && a.rank() < b.rank()
 }
 
 func earlier(a, b *job) bool {

@@ -43,4 +43,5 @@ func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
 func TestAJobStaysWithinItsSizeClass(t *testing.T) {
 	require.LessOrEqual(t, int(unsafe.Sizeof(job{})), 112)
 	require.LessOrEqual(t, int(unsafe.Sizeof(details{})), 80)
+	require.LessOrEqual(t, int(unsafe.Sizeof(extras{})), 96)
 }

@@ -32,6 +32,8 @@ type modelJob struct {
 	spoken  uint64
 	ready   time.Time // since when; zero unless a worker may have it
 	request string    // of its REPLACE
+	snoozed bool
+	turn    uint64 // among the ready jobs of its priority
 }
 
 func (m *model) find(id string) *modelJob {
@@ -56,6 +58,10 @@ func (m *model) end(j *modelJob, state wire.State) {
 func (m *model) wait(j *modelJob, until time.Time) {
 	if j.State, j.again, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{}); !until.After(m.now) {
 		j.ready = m.now
+	}
+	if j.snoozed && !j.ready.IsZero() {
+		m.last++
+		j.snoozed, j.turn = false, m.last
 	}
 }
 
@@ -142,7 +148,8 @@ func (m *model) requireSame(t *testing.T, s *State, at string) {
 
 func (m *model) tick(now time.Time) {
 	m.now = now
-	for _, j := range m.jobs {
+	byDue := func(a, b *modelJob) int { return a.again.Compare(b.again) }
+	for _, j := range slices.SortedStableFunc(slices.Values(m.jobs), byDue) {
 		if j.State == wire.Running && !j.Until.After(now) && m.fail(j, `the lease of worker "" ended`) ||
 			j.State == wire.Waiting && j.ready.IsZero() && !j.again.After(now) {
 			m.wait(j, now)
@@ -168,7 +175,7 @@ func (m *model) run(q wire.Request) string {
 			return string(wire.Conflict)
 		}
 		m.last++
-		j := &modelJob{Record: wire.Record{Job: q.Job, Index: m.last, Submitted: m.now}, text: string(q.Payload), request: q.Replace}
+		j := &modelJob{Record: wire.Record{Job: q.Job, Index: m.last, Submitted: m.now}, text: string(q.Payload), request: q.Replace, turn: m.last}
 		m.wait(j, q.Due)
 		m.jobs = append(m.jobs, j)
 		return "OK"
@@ -193,6 +200,7 @@ func (m *model) run(q wire.Request) string {
 		if j.spoken, j.Token, j.Runs = q.Token, 0, j.Runs-1; j.Runs == 0 {
 			j.FailingSince = time.Time{}
 		}
+		j.snoozed = q.Delay > 0
 		m.wait(j, m.now.Add(q.Delay))
 		return "OK"
 	case wire.FailAfter:
@@ -219,7 +227,8 @@ func (m *model) run(q wire.Request) string {
 		for range q.Count {
 			var best *modelJob
 			for _, j := range m.jobs {
-				if j.State == wire.Waiting && j.Queue == q.Queue && !j.again.After(m.now) && (best == nil || j.Priority > best.Priority) {
+				if j.State == wire.Waiting && j.Queue == q.Queue && !j.again.After(m.now) &&
+					(best == nil || j.Priority > best.Priority || j.Priority == best.Priority && j.turn < best.turn) {
 					best = j
 				}
 			}

@@ -118,7 +118,7 @@ func (s *State) snooze(q wire.Snooze) error {
 	}
 	j, err := s.leased(q.ID, q.Token)
 	if err == nil {
-		j.edit().spoken = q.Token
+		j.edit().spoken, j.edit().snoozed = q.Token, s.version >= 5 && q.Delay > 0
 		s.giveBack(j, s.now+q.Delay.Milliseconds())
 	}
 	return err

@@ -113,6 +113,14 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 			j.editExtras().request = request
 		}
 	}
+	if s.version >= 5 {
+		if r.int() == 1 {
+			j.edit().snoozed = true
+		}
+		if rank := uint64(r.int()); rank != 0 {
+			j.editExtras().rank = rank
+		}
+	}
 	s.restore(j, record.Queue, state(is), ready)
 	return r.err
 }

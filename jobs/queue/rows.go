@@ -39,6 +39,9 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 	if c.version >= 4 {
 		b = c.appendHistory(b, j)
 	}
+	if c.version >= 5 {
+		b = appendVarints(b, int64(j.viewExtras().rank)<<1|bit(d.snoozed))
+	}
 	for which := range j.values() {
 		ref := j.ref(which)
 		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
@@ -63,6 +66,12 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 	r.state, r.decoded.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
 	if c.version >= 4 {
 		c.readHistory(d, r)
+	}
+	if c.version >= 5 {
+		n := d.int()
+		if r.decoded.snoozed = n&1 != 0; n>>1 != 0 {
+			r.editExtras().rank = uint64(n >> 1)
+		}
 	}
 	for which := range r.values() {
 		size := uint32(d.int())

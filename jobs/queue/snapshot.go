@@ -19,7 +19,8 @@ import (
 //
 //	head     format now last queues jobs | version horizon rewound
 //	queue    name submitted done failures
-//	job      record hash spoken at ready | seen unconfirmed grant; since version 4 also rescheduled request
+//	job      record hash spoken at ready | seen unconfirmed grant; since version 4 also
+//	         rescheduled request; since version 5 also snoozed rank
 //	controls chunk more; since version 3, see appendControls
 //	trailer  XXH64 of all bytes before it; since version 3 padded to 20 digits
 const newestFormat = 2
@@ -172,10 +173,13 @@ func trailer(sum uint64, version int) []byte {
 
 func (c *Snapshot) appendJob(b []byte, j *row, r *wire.Record, format int) []byte {
 	fields := 8
-	if format < 2 {
+	switch {
+	case format < 2:
 		fields = 5
-	} else if c.version >= 4 {
+	case c.version == 4:
 		fields = 10
+	case c.version >= 5:
+		fields = 12
 	}
 	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), r)
 	b = appendInts(b, int64(j.hash), int64(j.view().spoken), j.at, bit(j.ready))
@@ -186,7 +190,11 @@ func (c *Snapshot) appendJob(b []byte, j *row, r *wire.Record, format int) []byt
 	if c.version < 4 {
 		return b
 	}
-	return appendInts(b, bit(j.view().rescheduled), int64(j.viewExtras().request))
+	b = appendInts(b, bit(j.view().rescheduled), int64(j.viewExtras().request))
+	if c.version < 5 {
+		return b
+	}
+	return appendInts(b, bit(j.view().snoozed), int64(j.viewExtras().rank))
 }
 
 func appendInts(b []byte, all ...int64) []byte {

@@ -44,7 +44,7 @@ type State struct {
 type counters struct {
 	version int
 	now     int64  // of the latest entry; it may go back
-	last    uint64 // index or token given; the next one is higher
+	last    uint64 // index, token or rank given; the next one is higher
 	horizon int64  // every forgotten job was first sent by this time
 	rewound int64  // the horizon may reach this time early, because the clock was set back
 }
@@ -132,6 +132,8 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 		return s.onceOK(dst, q.RequestID, func() error { return s.reschedule(q) }), nil
 	case wire.Limit:
 		return s.onceOK(dst, q.RequestID, func() error { return s.setLimits(q) }), nil
+	case wire.SetLimits:
+		return s.changeLimits(dst, q), nil
 	case wire.CancelOnce:
 		return s.onceOK(dst, q.RequestID, func() error { return s.cancel(q.ID) }), nil
 	case wire.Cancel:
@@ -182,6 +184,10 @@ func (s *State) pass() {
 
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
+	if j.view().snoozed { // with its old rank, polling jobs could take every start of the queue
+		s.last++
+		j.edit().snoozed, j.editExtras().rank = false, s.last
+	}
 	s.become(j, waiting)
 	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})

@@ -94,7 +94,7 @@ func writes(q wire.Request) (id string, ok bool) {
 		return q.ID, true
 	case wire.LeaseNext:
 		return "", q.Finish != nil
-	case wire.Pause, wire.Retain, wire.Bulk, wire.Limit:
+	case wire.Pause, wire.Retain, wire.Bulk, wire.Limit, wire.SetLimits:
 		return "", true
 	case wire.Retry:
 		return q.ID, true

@@ -160,6 +160,9 @@ func (r read) append(dst []byte) []byte {
 		case wire.GetBrief:
 			job := s.GetBrief(q.ID)
 			return func() { dst = wire.AppendJob(dst, job) }
+		case wire.GetLimits:
+			limits := s.Limits(q.Queue)
+			return func() { dst = wire.AppendLimits(dst, limits) }
 		case wire.ListNoOutput:
 			page := s.BeginListNoOutput(wire.List(q))
 			return func() { dst = wire.AppendPage(dst, page()) }

@@ -11,6 +11,8 @@ func MinVersion(q Request) int {
 		return 3
 	case Snooze, FailAfter, Reschedule, CancelOnce, Limit, Watch, Unwatch:
 		return 4
+	case SetLimits:
+		return 5
 	case ListNoOutput:
 		return MinVersion(List(q))
 	case List:
@@ -78,6 +80,10 @@ func check(q Request) error {
 		return checkRequestID(q.RequestID)
 	case Limit:
 		return q.check()
+	case GetLimits:
+		return checkQueue(q.Queue)
+	case SetLimits:
+		return Limit{q.Queue, q.Over(QueueLimits{}), q.RequestID}.check()
 	case Unwatch:
 		return within("the number of ids", int64(len(q.IDs)), 1, MaxCount)
 	case Join:

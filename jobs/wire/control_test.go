@@ -55,3 +55,24 @@ func TestVersion4RequestsRoundTrip(t *testing.T) {
 		require.Equal(t, 4, MinVersion(got))
 	}
 }
+
+func TestLimitRequestsRoundTrip(t *testing.T) {
+	for q, version := range map[Request]int{
+		GetLimits{"q"}:        1,
+		SetLimits{Queue: "q"}: 5,
+		SetLimits{"q", LimitsChange{Running: new(0)}, ""}:   5,
+		SetLimits{"q", LimitsChange{Rate: new(0.0)}, ""}:    5,
+		SetLimits{"q", LimitsChange{new(3), new(0.1)}, "x"}: 5,
+	} {
+		got, err := ReadRequest(q.Append(nil))
+		require.NoError(t, err)
+		require.Equal(t, q, got)
+		require.Equal(t, version, MinVersion(got))
+	}
+	for _, q := range []Request{
+		GetLimits{}, SetLimits{}, SetLimits{"q", LimitsChange{Running: new(-1)}, ""}, SetLimits{"q", LimitsChange{Rate: new(1e-9)}, ""},
+	} {
+		_, err := ReadRequest(q.Append(nil))
+		require.ErrorIs(t, err, Invalid)
+	}
+}

@@ -231,7 +231,7 @@ func invalidRequest(command string, err error) error {
 var least = map[string]int{
 	"HELLO": 1, "SUBMIT": 3, "GET": 1, "CANCEL": 1, "RETRY": 1, "LEASE": 5, "RENEW": 3, "DONE": 3, "FAIL": 3, "JOIN": 2,
 	"ABORT": 3, "PAUSE": 1, "RESUME": 1, "RETAIN": 2, "RETRYALL": 1, "CANCELALL": 1,
-	"SNOOZE": 3, "RESCHEDULE": 2, "LIMIT": 3, "WATCH": 1, "UNWATCH": 1,
+	"SNOOZE": 3, "RESCHEDULE": 2, "LIMIT": 3, "LIMITS": 1, "SETLIMITS": 1, "WATCH": 1, "UNWATCH": 1,
 }
 
 func read(word string, f *fields) (q Request, known bool) {
@@ -319,6 +319,10 @@ func read(word string, f *fields) (q Request, known bool) {
 		return Reschedule{f.text(), f.time(), f.requestID()}, true
 	case "LIMIT":
 		return Limit{f.text(), f.queueLimits(), f.requestID()}, true
+	case "LIMITS":
+		return GetLimits{f.text()}, true
+	case "SETLIMITS":
+		return readSetLimits(f), true
 	case "WATCH":
 		return Watch{f.text()}, true
 	case "UNWATCH":

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"cmp"
-	"strconv"
 	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -11,6 +10,7 @@ import (
 // These requests control when jobs run. They need cluster version 4.
 type (
 	// Snooze ends a run without spending a try. The job is ready again after Delay, so zero hands it back.
+	// From cluster version 5 on, after any other Delay it goes behind the ready jobs of its priority.
 	Snooze struct {
 		ID    string
 		Token uint64
@@ -70,17 +70,12 @@ func (q Limit) Append(dst []byte) []byte {
 }
 
 func (l QueueLimits) append(dst []byte) []byte {
-	return resp.AppendBulkString(appendInt(dst, int64(l.Running)), strconv.FormatFloat(l.Rate, 'g', -1, 64))
+	return resp.AppendBulkString(appendInt(dst, int64(l.Running)), formatRate(l.Rate))
 }
 
 func (f *fields) queueLimits() (l QueueLimits) {
-	if l.Running = int(f.int()); !f.more() {
-		return l
-	}
-	text := f.text()
-	rate, err := strconv.ParseFloat(text, 64)
-	if l.Rate = rate; err != nil && f.err == nil {
-		f.err = Refuse(Invalid, "rate is %.20q: want a number", text)
+	if l.Running = int(f.int()); f.more() {
+		l.Rate = f.rate()
 	}
 	return l
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs"
-	"github.com/fdengine/fullduplex/jobs/internal/queuelimits"
 )
 
 func queueLimitCommand(s std) *cobra.Command {
@@ -16,11 +15,14 @@ func queueLimitCommand(s std) *cobra.Command {
 		Use:   "limit QUEUE",
 		Short: "Show or set a queue's concurrency and rate limits",
 		Long: `Show or set the limits of a queue, which apply to all its workers together. An omitted flag keeps its limit,
-and 0 removes it. Limits survive restarts and failovers. The queue need not exist yet.`,
+and 0 removes it. Limits survive restarts and failovers. The queue need not exist yet.
+
+--max-running counts leases. Canceling a job ends its lease at once, but its worker notices only at the next
+renewal, so a canceled job can still run beside its successor.`,
 		Example: "  jobd queue limit mail --max-running 10 --max-rate 2.5\n  jobd queue limit mail --max-rate 0",
 		Args:    cobra.ExactArgs(1),
 	}
-	running := c.Flags().Int("max-running", 0, "run at most `N` jobs at once")
+	running := c.Flags().Int("max-running", 0, "lease at most `N` jobs at once")
 	rate := c.Flags().Float64("max-rate", 0, "start at most `N` jobs per second; may be a fraction")
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) (err error) {
 		if !c.Flags().Changed("max-running") {
@@ -31,9 +33,9 @@ and 0 removes it. Limits survive restarts and failovers. The queue need not exis
 		}
 		var l jobs.QueueLimits
 		if running == nil && rate == nil {
-			l, err = queuelimits.Read(ctx, client, args[0])
+			l, err = client.Limits(ctx, args[0])
 		} else {
-			l, err = queuelimits.Update(ctx, client, args[0], running, rate)
+			l, err = client.ChangeLimits(ctx, args[0], jobs.LimitsChange{Running: running, Rate: rate})
 		}
 		if err == nil {
 			_, err = fmt.Fprintf(s.out, "max running:  %s\nmax rate:     %s\n", formatLimit(float64(l.Running), ""), formatLimit(l.Rate, "/s"))

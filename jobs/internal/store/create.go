@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// Format is the newest directory format. Format 4 has the files of format 3, but its entries and
-// snapshot may be of cluster version 4.
-const Format = 4
+// Format is the newest directory format. Later formats have the files of format 3, but their entries
+// and snapshot may be of the cluster version with the same number.
+const Format = 5
 
 const firstPebbleFormat = 3
 

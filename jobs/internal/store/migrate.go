@@ -73,7 +73,7 @@ func (s *Store) copyLegacy(old *legacy) error {
 	return s.update(func(m *manifest, _ *bounds) { m.Identity, m.Values = old.manifest.Identity, old.manifest.Values })
 }
 
-// relabel migrates a directory of format 3, whose other files stay as they are.
+// relabel migrates a directory of format 3 or later, whose other files stay as they are.
 func (s *Store) relabel() error {
 	if err := s.remove(migratingFile); err != nil {
 		return err

@@ -101,18 +101,20 @@ func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 	}
 }
 
-func TestFormat3IsRelabeledUnlessItIsOnlyRead(t *testing.T) {
-	r := filled(t)
-	require.NoError(t, r.Close())
-	require.NoError(t, os.WriteFile(r.path(nodeFile), []byte(`{"format":3,"node":"n"}`), 0o600))
-	require.NoError(t, os.WriteFile(r.path(migratingFile), make([]byte, 100), 0o600)) // from an interrupted attempt
-	for i, want := range []int{3, Format, Format} {
-		s, err := Open(Options{Dir: r.o.Dir, ReadOnly: i == 0})
-		require.NoError(t, err)
-		replay(t, s).requireHistory(13)
-		l, err := s.readLabel()
-		require.NoError(t, err)
-		require.Equal(t, want, l.Format)
-		require.NoError(t, s.Close())
+func TestPebbleFormatsAreRelabeledUnlessOnlyRead(t *testing.T) {
+	for format := firstPebbleFormat; format < Format; format++ {
+		r := filled(t)
+		require.NoError(t, r.Close())
+		require.NoError(t, os.WriteFile(r.path(nodeFile), fmt.Appendf(nil, `{"format":%d,"node":"n"}`, format), 0o600))
+		require.NoError(t, os.WriteFile(r.path(migratingFile), make([]byte, 100), 0o600)) // from an interrupted attempt
+		for i, want := range []int{format, Format, Format} {
+			s, err := Open(Options{Dir: r.o.Dir, ReadOnly: i == 0})
+			require.NoError(t, err)
+			replay(t, s).requireHistory(13)
+			l, err := s.readLabel()
+			require.NoError(t, err)
+			require.Equal(t, want, l.Format)
+			require.NoError(t, s.Close())
+		}
 	}
 }

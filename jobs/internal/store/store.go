@@ -13,7 +13,7 @@
 // A snapshot that leaves the node is expanded with its payloads on the fly.
 //
 // Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them, and
-// relabels format 3.
+// relabels formats 3 and 4.
 package store
 
 import (
