@@ -79,7 +79,7 @@ func (n *Node) bootstrap() (why string, err error) {
 	case len(leaders) > 1:
 		return fmt.Sprintf("both %s and %s claim to lead", leaders[0].Leader, leaders[1].Leader), nil
 	case exists:
-		return noLeader + ". A node with an empty directory cannot vote", nil
+		return cannotVote, nil
 	case silent != nil:
 		return "a new cluster needs an answer from every peer: " + silent.Error(), nil
 	}

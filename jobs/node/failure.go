@@ -31,7 +31,8 @@ func (n *Node) fail(err error) {
 }
 
 const replaceAdvice = "Keep this directory. If the other nodes have a leader (jobd member list), start this node with the same " +
-	"--peers and an empty directory. Otherwise start the missing nodes, run jobd recover on an intact one, or --restore a backup"
+	"--peers and an empty directory. Otherwise start the missing nodes and wait for their election. Only if a majority of the " +
+	"directories is lost for good, run jobd recover on an intact one or --restore a backup; both can lose jobs"
 
 // advise adds the safe next step to an error about a directory.
 func advise(dir string, err error) error {

@@ -11,11 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
-	"github.com/fdengine/fullduplex/jobs/wire"
 )
-
-const noLeader = "the cluster has no leader: start the missing members with their directories, " +
-	"or see jobd recover -h if a majority is lost for good"
 
 var errRemoved = errors.New("this node was removed from its cluster, or replaced by one with another directory at its address. " +
 	"To add the machine again, start it with an empty directory")
@@ -68,7 +64,7 @@ func (n *Node) rejoin() (why string, err error) {
 	answers, silent := n.client().Survey(n.ctx, n.contacts(), surveyTimeout)
 	leaders := n.findLeaders(answers)
 	if len(leaders) == 0 {
-		return n.whyLeaderless(len(answers), silent), nil
+		return n.whyLeaderless(answers, silent), nil
 	}
 	leader := leaders[0].Leader
 	why = "waiting for the log from " + leader
@@ -107,22 +103,6 @@ func (n *Node) checkOutbound() (why string) {
 		n.dials.Store(true)
 	}
 	return ""
-}
-
-// whyLeaderless explains why a survey found no leader. silent has the errors of its requests.
-func (n *Node) whyLeaderless(answers int, silent error) string {
-	switch self, listed := n.server(n.id()); {
-	case errors.Is(silent, wire.Conflict):
-		return fmt.Sprintf("%v. If that cluster was recovered or restored from this one, this directory is obsolete: "+
-			"start the node with an empty one", silent)
-	case listed && string(self.Address) != n.o.Addr:
-		return fmt.Sprintf("this directory belongs to the member at %s, and changing its address needs a leader: "+
-			"check --id, --peers and the directory", self.Address)
-	case silent != nil && answers == 0:
-		return fmt.Sprintf("no other node answers (%v). If they are running, check the network, secret and TLS flags. "+
-			"Otherwise %s", silent, noLeader)
-	}
-	return errors.Join(errors.New(noLeader), silent).Error()
 }
 
 // form holds a new cluster back until all founding peers vote, or a majority has for a while. A

@@ -196,7 +196,9 @@ func (n *Node) start() error {
 	if voters := n.voters(); len(voters) == 1 && voters[0].ID == n.id() {
 		n.transport.Campaign() // nobody else can lead
 	}
-	for _, loop := range []func(){n.lead, n.form, n.watchLeader, n.watchProgress, n.promptReads, n.compact, n.watchDisk, n.comparePeers} {
+	for _, loop := range []func(){
+		n.lead, n.form, n.watchLeader, n.watchProgress, n.adaptTimeouts, n.promptReads, n.compact, n.watchDisk, n.comparePeers,
+	} {
 		n.wg.Go(loop)
 	}
 	return nil

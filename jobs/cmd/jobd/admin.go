@@ -84,7 +84,7 @@ func (a *admin) members(ctx context.Context) (view peer.View, err error) {
 		}
 	}
 	if err == nil && (leader == "" || view.Leader == "") {
-		err = fmt.Errorf("%s sees no reachable leader: start the missing members, or see jobd recover -h", view.From)
+		err = fmt.Errorf("%s sees no reachable leader. %s", view.From, view.Advice())
 	}
 	return view, err
 }

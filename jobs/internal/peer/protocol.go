@@ -146,6 +146,28 @@ type View struct {
 	Members []Member `json:"members"`
 }
 
+// MissingAdvice is for a cluster whose majority does not answer, which may well pass.
+const MissingAdvice = "Start the missing members with their directories. If they are running, check the network, " +
+	"and their secret and TLS flags. No job is lost while those directories exist; if they are gone, " +
+	"see the operations manual on a lost quorum"
+
+// Advice says what to do about a View without a leader.
+func (v View) Advice() string {
+	voters, up := 0, 0
+	for _, m := range v.Members {
+		if m.Role == NonVoter {
+			continue
+		}
+		if voters++; m.State != Unreachable {
+			up++
+		}
+	}
+	if up > voters/2 {
+		return "A majority is up and electing one: wait, and see the nodes' logs for slow disks or links"
+	}
+	return MissingAdvice
+}
+
 // Reply encodes the answer to MEMBERS.
 func (v View) Reply() ([]byte, error) {
 	b, err := json.Marshal(v)

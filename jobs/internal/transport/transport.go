@@ -5,6 +5,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -171,13 +172,19 @@ func skipDead(rpc func() error) (err error) {
 	return err
 }
 
-// RequestVote implements raft.Transport.
+// RequestVote implements raft.Transport. The voter's two syncs may outlast idleTimeout, so the
+// request is repeated for as long as its round lasts.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestVoteRequest,
 	a *raft.RequestVoteResponse) error {
 	if t.abstains() {
 		return errResigned
 	}
-	return skipDead(func() error { return t.NetworkTransport.RequestVote(id, target(id, addr), q, a) })
+	for {
+		err := skipDead(func() error { return t.NetworkTransport.RequestVote(id, target(id, addr), q, a) })
+		if r := t.o.Raft(); !errors.Is(err, os.ErrDeadlineExceeded) || r == nil || r.State() != raft.Candidate || r.CurrentTerm() != q.Term {
+			return err
+		}
+	}
 }
 
 // RequestPreVote implements raft.WithPreVote.

@@ -1,0 +1,91 @@
+package node
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+)
+
+// slowDisks returns a function that sets how long each sync takes on all nodes.
+func (c *cluster) slowDisks() (set func(time.Duration)) {
+	var delay atomic.Int64
+	for addr, disk := range c.disks {
+		c.disks[addr] = errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData {
+				time.Sleep(time.Duration(delay.Load()))
+			}
+			return nil
+		}))
+	}
+	c.t.Cleanup(func() { delay.Store(0) })
+	return func(d time.Duration) { delay.Store(int64(d)) }
+}
+
+// A vote takes three or four syncs, which here is more than the longest initial timeout. This runs
+// in real time, like TestAStalledDisk.
+func TestElectionSucceedsOnSlowDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for several elections")
+	}
+	const failover = 300 * time.Millisecond
+	for _, voters := range []int{2, 3} {
+		t.Run(fmt.Sprint(voters, " voters up"), func(t *testing.T) {
+			t.Parallel()
+			c := inMemory(t)
+			setSync := c.slowDisks()
+			for _, addr := range c.peers {
+				c.open(Options{Addr: addr, Peers: c.peers, Failover: failover})
+			}
+			c.ready(c.peers...)
+			c.submit("before")
+			old := c.leader()
+			setSync(failover)
+			if voters == 2 {
+				c.kill(old.o.Addr)
+			} else {
+				old.transport.Resign(old.Term(), 0)
+			}
+			c.until(func() bool {
+				n := c.leader()
+				_, err := n.Apply(n.Term(), submit).Wait()
+				return err == nil
+			})
+			require.NotContains(t, c.log(), "jobd recover")
+			for _, addr := range c.peers {
+				if n := c.node(addr); n != nil { // the next failover is as fast as the first
+					c.until(func() bool {
+						config := n.raft.Load().ReloadableConfig()
+						return config.HeartbeatTimeout == failover && config.ElectionTimeout == failover
+					})
+				}
+			}
+		})
+	}
+}
+
+// Without a quorum there are no rounds, so a long partition must not delay the election after it.
+func TestPartitionDoesNotSlowTheNextElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInMemory(t)
+		partition := func(cut bool) {
+			for _, from := range c.peers {
+				for _, to := range c.peers {
+					c.sever(from, to, cut)
+				}
+			}
+		}
+		partition(true)
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, c.node("b").Ready(), "this node reaches 1 of 3 voters")
+		require.NotContains(t, c.log(), "jobd recover")
+		partition(false)
+		began := time.Now()
+		c.leader()
+		require.Less(t, time.Since(began), 5*time.Second)
+	})
+}
