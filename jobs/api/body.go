@@ -8,12 +8,14 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
+	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -114,11 +116,24 @@ func (f field) fromJSON(into reflect.Value, value []byte) error {
 		into.SetBytes(value)
 	case t == reflect.TypeFor[string]() && value[0] == '"' && utf8.Valid(value):
 		into.SetString(unquote(value))
+	case (t == reflect.TypeFor[time.Time]() || t == reflect.TypeFor[*time.Time]()) && value[0] == '"':
+		parsed, err := timestamp.Parse(unquote(value))
+		if err != nil {
+			return fmt.Errorf("time %.40q: %w", unquote(value), err)
+		}
+		if t.Kind() == reflect.Pointer {
+			into.Set(reflect.ValueOf(&parsed))
+		} else {
+			into.Set(reflect.ValueOf(parsed))
+		}
 	default:
 		return f.explain(json.Unmarshal(value, into.Addr().Interface()))
 	}
 	return nil
 }
+
+// unescapedSign matches a time whose offset lost its + in a query.
+var unescapedSign = regexp.MustCompile(`(:[\d.,]+ ?) (\d\d(?::?\d\d)?)$`)
 
 func (f field) fromQuery(into reflect.Value, value string) error {
 	switch {
@@ -126,7 +141,7 @@ func (f field) fromQuery(into reflect.Value, value string) error {
 		into.SetString(value)
 		return nil
 	case into.Type() == reflect.TypeFor[time.Time]():
-		value = strconv.Quote(strings.ReplaceAll(value, " ", "+")) // the sign of an offset that was not escaped
+		value = strconv.Quote(unescapedSign.ReplaceAllString(value, "$1+$2"))
 	}
 	if value == "null" || !json.Valid([]byte(value)) {
 		return fmt.Errorf("%s is %.32q: want %s", f.name, value, jsonType(into.Type()))
@@ -160,13 +175,10 @@ func isUnicode(value []byte) bool {
 	return true
 }
 
-// explain restates a decoding error without Go's type names and time layouts.
+// explain restates a decoding error without Go's type names.
 func (f field) explain(err error) error {
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("%s: got %.40s, want %s", f.name, e.Value, jsonType(e.Type))
-	}
-	if e, ok := errors.AsType[*time.ParseError](err); ok {
-		return fmt.Errorf("time %.40q: want RFC 3339, such as 2030-01-31T08:00:00Z", e.Value)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %.200s", f.name, err)

@@ -2,8 +2,11 @@ package api
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
 )
 
 func TestBadRequestsAreExplainedInJSONTerms(t *testing.T) {
@@ -22,4 +25,16 @@ func TestBadRequestsAreExplainedInJSONTerms(t *testing.T) {
 	} {
 		require.Equal(t, c.want, f.want(400, c.method, c.path, c.body)["error"])
 	}
+}
+
+func TestADueTimeMayHaveASpaceForTheT(t *testing.T) {
+	f, want := newFixture(t), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
+	f.want(201, "POST", "/jobs", `{"id":"body","due":"2200-01-01 01:00:00+01:00"}`)
+	f.want(201, "POST", "/jobs?due=2200-01-01%2001:00:00+01:00", `{"id":"query"}`)
+	f.want(201, "POST", "/jobs", `{"id":"later","due":null}`)
+	f.want(204, "POST", "/jobs/later/reschedule", `{"due":"2200-01-01 00:00Z"}`)
+	for _, id := range []string{"body", "query", "later"} {
+		require.Equal(t, want, f.await(id, jobs.Waiting).Due.UTC(), id)
+	}
+	require.Contains(t, f.want(400, "POST", "/jobs?due=2200-01-01+01:00", `{}`)["error"], "the time zone is missing")
 }

@@ -1,12 +1,15 @@
 package submit
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -32,7 +35,7 @@ func (o *object) schedule() (_ *Schedule, err error) {
 		return nil, nil
 	}
 	number := func(name string, least, most int64) (n int64) {
-		if raw := *o.field(name); raw != nil && (json.Unmarshal(raw, &n) != nil || n < least || n > most) {
+		if raw := *o.field(name); raw != nil && (json.Unmarshal(plainInteger(raw), &n) != nil || n < least || n > most) {
 			err = cmp.Or(err, fmt.Errorf("%s %.40s: %w from %d to %d", name, raw, errNumber, least, most))
 		}
 		return n
@@ -43,8 +46,36 @@ func (o *object) schedule() (_ *Schedule, err error) {
 		Backoff:  time.Duration(number("backoff_ms", 0, wire.MaxBackoff.Milliseconds())) * time.Millisecond,
 		Timeout:  time.Duration(number("timeout_ms", 0, wire.MaxTimeout.Milliseconds())) * time.Millisecond,
 	}
-	if o.due != nil && (json.Unmarshal(o.due, &s.Due) != nil || wire.Millis(s.Due) < 0) {
-		return nil, fmt.Errorf("due %.40s: %w", o.due, errDue)
+	if o.due != nil {
+		var invalid error
+		if s.Due, invalid = parseDue(o.due); invalid != nil {
+			return nil, fmt.Errorf("due %.40s: %w", o.due, invalid)
+		}
 	}
 	return s, err
+}
+
+// exportedInteger matches 2.0 and "2", as data frames and converted tables write an integer.
+var exportedInteger = regexp.MustCompile(`^(?:(-?\d+)\.0+|"(-?\d+)(?:\.0+)?")$`) // never written
+
+func plainInteger(raw []byte) []byte {
+	if raw[0] != '"' && !bytes.Contains(raw, []byte(".")) {
+		return raw
+	}
+	return exportedInteger.ReplaceAll(raw, []byte("$1$2"))
+}
+
+// parseDue returns the zero time for null.
+func parseDue(raw json.RawMessage) (due time.Time, err error) {
+	var text *string
+	if json.Unmarshal(raw, &text) != nil {
+		return due, errDue
+	}
+	if text != nil {
+		due, err = timestamp.Parse(*text)
+	}
+	if wire.Millis(due) < 0 {
+		return due, errDue
+	}
+	return due, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 )
 
 func jobRunCommand(s std) *cobra.Command {
@@ -45,10 +46,8 @@ func dueFlags(c *cobra.Command) func() time.Time {
 	var delay time.Duration
 	c.Flags().Var((*durationValue)(&delay), "delay", "wait this long before the job runs")
 	c.Flags().Func("due", "earliest `TIME` to run, in RFC 3339", func(value string) (err error) {
-		if due, err = time.Parse(time.RFC3339, value); err != nil {
-			return errors.New("want RFC 3339, such as 2030-01-31T08:00:00Z")
-		}
-		return nil
+		due, err = timestamp.Parse(value)
+		return err
 	})
 	c.MarkFlagsMutuallyExclusive("due", "delay")
 	return func() time.Time {

@@ -32,14 +32,14 @@ func startJobdNode(t *testing.T, o server.Options) (url string, c *jobs.Client) 
 func TestJobdJobsCarryTheirSchedulingFields(t *testing.T) {
 	t.Parallel()
 	to, c := startJobdNode(t, server.Options{})
-	code, out, errs := jobsub(`{"id":"a","queue":"q","payload":1,"priority":-5,"due":"2200-01-01T01:00:00+01:00","tries":7,"backoff_ms":20,"timeout_ms":1500}
+	code, out, errs := jobsub(`{"id":"a","queue":"q","payload":1,"priority":-5,"due":"2200-01-01 01:00:00+01:00","tries":7.0,"backoff_ms":"20","timeout_ms":1500}
 {"id":"b","payload":1,"due":null}
 {"payload":1,"due":"2200-01-01 00:00"}
 {"payload":1,"priority":1001}
 {"payload":1,"timeout_ms":1.5}`, "submit", "--to", to)
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, out, "accepted=2 answered=2")
-	require.Regexp(t, `(?s)line 3: due.*line 4: priority.*line 5: timeout_ms`, errs)
+	require.Regexp(t, `(?s)line 3: due.*time zone is missing.*line 4: priority.*line 5: timeout_ms`, errs)
 	a, err := c.Get(t.Context(), "a")
 	require.NoError(t, err)
 	a.Due = a.Due.UTC()

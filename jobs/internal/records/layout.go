@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"regexp"
@@ -29,6 +30,17 @@ type sampleRow struct {
 	split    bool     // well-formed, with at least one delimiter
 	afterGap bool     // an empty row precedes it
 }
+
+func (r sampleRow) has(column string) bool {
+	return slices.ContainsFunc(r.values, func(v string) bool { return similarName(string(columnName([]byte(v))), column) })
+}
+
+func (r sampleRow) isComment() bool {
+	return len(r.values) > 0 && (strings.HasPrefix(r.values[0], "# ") || strings.HasPrefix(r.values[0], "```"))
+}
+
+// isGenerated recognizes the names of columns that have none in the header.
+func isGenerated(column string) bool { return strings.HasPrefix(column, "column_") }
 
 // detectLayout fills in Delimiter and HeaderLine, and returns a reader that starts over.
 func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
@@ -68,13 +80,23 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
 		return nil, fmt.Errorf("the delimiter may be %q or %q: choose one with --delimiter", o.Delimiter, rival)
 	}
 	if o.HeaderLine == 0 && len(best) > 0 {
-		header, sure := findHeader(best)
-		if !sure || top == 0 && anySplit {
-			return nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: a table needs a row of column names; give its line with --header-line",
-				header.line, strings.Join(header.values, string(o.Delimiter)))
+		column := cmp.Or(o.IDColumn, o.QueueColumn)
+		header, doubt := findHeader(best, column)
+		i := slices.IndexFunc(best, func(r sampleRow) bool { return r.has(column) })
+		if i >= 0 && doubt == "" && !header.has(column) && !isGenerated(column) {
+			doubt = fmt.Sprintf("line %d has no column %q, but line %d has", header.line, column, best[i].line)
+		}
+		if doubt == "" && top == 0 && anySplit {
+			doubt = "it has one field, and some rows have several"
+		}
+		if doubt != "" {
+			return nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; give the line of the column names with --header-line",
+				header.line, strings.Join(header.values, string(o.Delimiter)), doubt)
 		}
 		if first = header.line; first > best[0].line {
 			o.Notice(fmt.Sprintf("taking line %d as the header and skipping the lines above it; --header-line overrides this", first))
+		} else if top == 0 && header.isComment() {
+			o.Notice(fmt.Sprintf("taking line %d as the header, although it looks like a comment; --header-line overrides this", first))
 		}
 	}
 	o.HeaderLine = first
@@ -117,11 +139,11 @@ func score(sample []sampleRow) int {
 	return n
 }
 
-// findHeader skips title rows. sure is false if the result may be a title or data.
-func findHeader(sample []sampleRow) (header sampleRow, sure bool) {
-	if score(sample) == 0 { // one column: a title looks like any other row
-		gap := len(sample) > 1 && sample[1].afterGap || len(sample) > 2 && sample[2].afterGap
-		return sample[0], !gap && !slices.ContainsFunc(sample[0].values, isData)
+// findHeader skips title rows. If the result may be a title or data, doubt says why. column is a name
+// that the header must have, or empty.
+func findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
+	if score(sample) == 0 {
+		return findSingleHeader(sample, column)
 	}
 	for len(sample) > 1 && isTitle(sample[0], sample[1:]) {
 		sample = sample[1:]
@@ -132,16 +154,51 @@ func findHeader(sample []sampleRow) (header sampleRow, sure bool) {
 		// Rows such as "Exported:,today" are a title only if an empty row sets them off.
 		i := slices.IndexFunc(below, wider)
 		if !below[i].afterGap {
-			return header, false
+			return header, "most rows below it have more fields"
 		}
 		header, below = below[i], below[i+1:]
 	}
 	for i := range min(len(below), 3) {
 		if below[i].afterGap && namesData(below[i], below[i+1:]) && !slices.Equal(below[i].values, header.values) {
-			return header, false
+			return header, doubtOfGap(below[i])
 		}
 	}
-	return header, !slices.ContainsFunc(header.values, isData)
+	return header, doubtOfValues(header)
+}
+
+// findSingleHeader is findHeader for one column, where a title looks like any other row. An empty
+// row near the top may set off a title, unless the column's name or its values show otherwise.
+func findSingleHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
+	isNamed := func(r sampleRow) bool { return r.has(column) }
+	if i := slices.IndexFunc(sample, isNamed); i > 0 && count(sample[:i], sampleRow.isComment) == i {
+		return sample[i], ""
+	}
+	header, top := sample[0], sample[1:min(len(sample), 3)]
+	gap := slices.IndexFunc(top, func(r sampleRow) bool { return r.afterGap })
+	if gap < 0 {
+		return header, doubtOfValues(header)
+	}
+	hasData := func(r sampleRow) bool { return slices.ContainsFunc(r.values, isData) }
+	switch named := slices.IndexFunc(top, isNamed); {
+	case named < 0 && isNamed(header):
+		return header, ""
+	case named >= 0 && !isNamed(header):
+		return top[named], ""
+	case count(top, hasData) == len(top):
+		return header, doubtOfValues(header)
+	}
+	return header, doubtOfGap(top[gap])
+}
+
+func doubtOfGap(next sampleRow) string {
+	return fmt.Sprintf("line %d is blank, so the lines above that may be a title and line %d the header", next.line-1, next.line)
+}
+
+func doubtOfValues(header sampleRow) string {
+	if i := slices.IndexFunc(header.values, isData); i >= 0 {
+		return fmt.Sprintf("%.40q looks like data, and a table needs a row of column names", header.values[i])
+	}
+	return ""
 }
 
 // isTitle recognizes a comment, or a single value above a wider table.

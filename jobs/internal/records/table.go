@@ -2,11 +2,14 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
+	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -89,13 +92,39 @@ func (t *table) readHeader() error {
 		columns[string(name)] = i
 		t.keys = append(t.keys, append(appendString(nil, name), ':'))
 	}
-	for _, name := range []string{t.o.IDColumn, t.o.QueueColumn} {
-		if _, ok := columns[name]; !ok {
-			return fmt.Errorf("no column %q among %.200q", name, bytes.Join(t.header, []byte(", ")))
-		}
+	var noID, noQueue error
+	t.id, noID = t.findColumn(columns, t.o.IDColumn)
+	t.queue, noQueue = t.findColumn(columns, t.o.QueueColumn)
+	return cmp.Or(noID, noQueue)
+}
+
+// findColumn returns the column with exactly that name, or else the only one with a similar name.
+func (t *table) findColumn(columns map[string]int, name string) (int, error) {
+	if i, ok := columns[name]; ok {
+		return i, nil
 	}
-	t.id, t.queue = columns[t.o.IDColumn], columns[t.o.QueueColumn]
-	return nil
+	found := -1
+	for i, other := range t.header {
+		if !similarName(string(other), name) {
+			continue
+		}
+		if found >= 0 {
+			return 0, fmt.Errorf("the column %q may be %.40q or %.40q: give its exact name", name, t.header[found], other)
+		}
+		found = i
+	}
+	if found < 0 {
+		return 0, fmt.Errorf("no column %q among %.200q", name, bytes.Join(t.header, []byte(", ")))
+	}
+	return found, nil
+}
+
+// similarName compares without regard to letter case, spaces, hyphens and underscores.
+func similarName(a, b string) bool {
+	letters := func(s string) string {
+		return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' }), "")
+	}
+	return letters(a) != "" && strings.EqualFold(letters(a), letters(b))
 }
 
 // columnName also drops the BOM that concatenated files have before each header.
