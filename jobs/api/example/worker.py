@@ -7,6 +7,7 @@ On SIGINT or SIGTERM it exits after the current job. If that takes longer than J
 seconds (default 20), or after a second signal, it hands the job back without spending a try.
 """
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -19,6 +20,7 @@ import traceback
 import urllib.error
 import urllib.request
 import uuid
+from collections.abc import Iterator
 
 LEASE_MS = 30_000
 WAIT_MS = 2_000  # a stopping worker finishes this request, so that no job is leased to it unseen
@@ -43,6 +45,10 @@ class RetryAfter(Exception):
 
 class LeaseLost(Exception):
     """The job was canceled, timed out or went to another worker."""
+
+
+class Unsupported(Exception):
+    """The request needs every node to be upgraded."""
 
 
 def handle(payload: bytes, lost: threading.Event) -> bytes:
@@ -74,7 +80,9 @@ def post(url: str, body: dict) -> dict:
         except urllib.error.HTTPError as error:
             if error.code == 409:
                 raise LeaseLost from error
-            if error.code not in (429, 502, 503, 504):
+            if error.code == 501:
+                raise Unsupported(error.read().decode().strip()) from None
+            if error.code not in (408, 429, 502, 503, 504):
                 raise RuntimeError(f"{error}: {error.read().decode()}") from None
             print(f"retrying: {error}", file=sys.stderr)
         except (OSError, http.client.HTTPException) as error:
@@ -111,12 +119,21 @@ def run(api: str, job: dict) -> None:
         except LeaseLost:
             lost.set()
 
+    def report(verb: str, fields: dict) -> None:
+        try:
+            send(verb, fields)
+        except Unsupported as error:
+            print(f"reporting an ordinary failure instead: {error}", file=sys.stderr)
+            send("fail", {"output": fields.get("output", f"the cluster does not support {verb} yet")})
+
     def renew() -> None:
         while not lost.is_set() and not finished.wait(LEASE_MS / 3000):
             send("renew", {"lease_ms": LEASE_MS})
 
     if stopping():
-        return send("release", {})
+        with contextlib.suppress(Unsupported):  # the job has not run, so let its lease expire
+            send("release", {})
+        return
     threading.Thread(target=renew, daemon=True).start()
     handler = threading.Thread(target=lambda: outcome.extend(attempt(job, lost)), daemon=True)
     handler.start()
@@ -125,19 +142,32 @@ def run(api: str, job: dict) -> None:
     if handler.is_alive():
         lost.set()
         handler.join(1)  # time to clean up; its result may be partial
-        send("release", {})
+        report("release", {})
     else:
-        send(*(outcome or ("fail", {"output": "the handler exited without a result"})))
+        report(*(outcome or ("fail", {"output": "the handler exited without a result"})))
     finished.set()
 
 
-def work(api: str, queues: list[str]) -> None:
+def lease(api: str, queues: list[str], wait_ms: int) -> list[dict]:
     name = f"{socket.gethostname()}:{os.getpid()}"
-    lease = {"queues": queues, "worker": name, "lease_ms": LEASE_MS, "wait_ms": WAIT_MS}
+    body = {"queues": queues, "worker": name, "lease_ms": LEASE_MS, "wait_ms": wait_ms, "request_id": str(uuid.uuid4())}
+    return post(f"{api}/leases", body)["jobs"]
+
+
+def next_jobs(api: str, queues: list[str]) -> Iterator[dict]:
+    try:
+        yield from lease(api, queues, WAIT_MS)
+    except Unsupported:  # an old cluster serves one queue per request
+        for queue in queues:
+            if not stopping():
+                yield from lease(api, [queue], 100)
+
+
+def work(api: str, queues: list[str]) -> None:
     signal.signal(signal.SIGINT, stop)
     signal.signal(signal.SIGTERM, stop)
     while not stopping():
-        for job in post(f"{api}/leases", {**lease, "request_id": str(uuid.uuid4())})["jobs"]:
+        for job in next_jobs(api, queues):
             run(api, job)
 
 
