@@ -185,6 +185,22 @@ func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
 	require.Contains(t, <-bodies, `"runs":1,`)
 }
 
+func TestEveryLongPollOfAQueueGetsAJobOrEnds(t *testing.T) {
+	f := newFixture(t)
+	const polls = 3 * pollsAtLeader
+	bodies := make(chan string, polls)
+	for range polls {
+		f.poll(t.Context(), bodies, `"queue":"q"`)
+	}
+	require.Empty(t, f.lease(`{"queue":"q","wait_ms":100}`))
+	for range polls {
+		f.submit(jobs.Job{Queue: "q"})
+	}
+	for range polls {
+		require.Contains(t, <-bodies, `"runs":1,`)
+	}
+}
+
 func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
 	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
 	long := strings.Repeat(awkward, 3*pieceSize/len(awkward))

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -42,6 +43,7 @@ type leaser struct {
 	shared *jobs.Client
 	memory *membudget.Pool
 	idle   chan *jobs.Client // unbuffered; see park
+	gates  pollGates
 	mu     struct {
 		sync.Mutex
 		polls map[string]*context.CancelCauseFunc // by request id
@@ -51,6 +53,7 @@ type leaser struct {
 func newLeaser(c *jobs.Client, memory *membudget.Pool) *leaser {
 	l := &leaser{shared: c, memory: memory, idle: make(chan *jobs.Client)}
 	l.mu.polls = map[string]*context.CancelCauseFunc{}
+	l.gates.mu.byQueues = map[string]*pollGate{}
 	return l
 }
 
@@ -98,8 +101,28 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	return leased, err
 }
 
-// attempt leases the jobs that are ready, or else gives up the share and waits for some.
-func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
+// attempt leases the jobs that are ready, or else gives up the share and waits for some. If waiting
+// requests have received far more than there is memory for, the others fail with errOverdrawn.
+func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
+	leased, err := l.onConnection(ctx, ctx, share, q, o, time.Time{})
+	if err != nil || len(leased) > 0 || !time.Now().Before(deadline) {
+		return leased, err
+	}
+	share.Release()
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.memory.Overdrawn(), func() { cancel(errOverdrawn) })()
+	l.gates.pass(waiting, fmt.Sprintf("%q%q", q.Queue, o.Queues), deadline, func() {
+		leased, err = l.onConnection(ctx, waiting, share, q, o, deadline)
+	})
+	if len(leased) == 0 && waiting.Err() != nil {
+		return nil, context.Cause(waiting)
+	}
+	return leased, err
+}
+
+// onConnection polls until the deadline or the end of waiting, and confirms the jobs.
+func (l *leaser) onConnection(ctx, waiting context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
 	var c *jobs.Client
 	select {
 	case c = <-l.idle:
@@ -108,11 +131,7 @@ func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lea
 			return nil, err
 		}
 	}
-	q.Wait = 0
-	if leased, err = c.LeaseWith(ctx, q, o); err == nil && len(leased) == 0 && time.Now().Before(deadline) {
-		share.Release()
-		leased, err = l.await(ctx, c, q, o, deadline)
-	}
+	leased, err = poll(waiting, c, q, o, deadline)
 	if share.Set(sizeOf(leased...)); err == nil {
 		leased, err = confirm(ctx, c, leased, q.For)
 	}
@@ -122,19 +141,6 @@ func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lea
 	}
 	go l.park(c)
 	return leased, nil
-}
-
-// await is poll without a share. If many such requests get large jobs at once, as when a queue is
-// resumed, the remaining ones fail with errOverdrawn.
-func (l *leaser) await(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(l.memory.Overdrawn(), func() { cancel(errOverdrawn) })()
-	leased, err := poll(ctx, c, q, o, deadline)
-	if err != nil && errors.Is(context.Cause(ctx), errOverdrawn) {
-		return nil, errOverdrawn
-	}
-	return leased, err
 }
 
 // park offers c to the next request, and closes it if none comes.
