@@ -22,7 +22,7 @@ type Worker struct {
 	Options Options // Member, MaxOutage, FailFast and Budget are ignored
 	Queue   string
 	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
-	// job. Options.Logger gets the stack of a panic.
+	// job. An error beside an output is stored as the run's [wire.RunError.Reason]. Options.Logger gets the stack of a panic.
 	// After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
 	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost, the run times out or StopTimeout
 	// has passed; it has the values of Run's context. Return [Snooze] or [RetryAfter] to choose when the job runs again.
@@ -181,25 +181,34 @@ type runner struct {
 	overdue         <-chan struct{}           // closed when StopTimeout has passed; nil without one
 	reporting       context.Context           // ends when a stopping worker gives up on the cluster
 	refused         atomic.Pointer[time.Time] // when the cluster last refused a version 3 request
+	refusedReason   atomic.Pointer[time.Time] // when it last refused the reason of a failure
 	turn            int                       // the queue polled last; owned by Run
 }
 
 // leaseNext sends a version 3 LEASE, unless the cluster has recently refused one.
 func (r *runner) leaseNext(ctx context.Context, c *Client, count int, wait time.Duration, finish *wire.Finish) ([]Record, error) {
-	if at := r.refused.Load(); at != nil && time.Since(*at) < probeInterval {
+	return probe(&r.refused, func() ([]Record, error) { return do(ctx, c, r.nextRequest(count, wait, finish), wire.ReadJobs) })
+}
+
+// probe calls send, unless the cluster has recently refused that kind of request as unsupported.
+func probe(refused *atomic.Pointer[time.Time], send func() ([]Record, error)) ([]Record, error) {
+	if at := refused.Load(); at != nil && time.Since(*at) < probeInterval {
 		return nil, ErrUnsupported
 	}
+	got, err := send()
+	if errors.Is(err, ErrUnsupported) {
+		refused.Store(new(time.Now()))
+	}
+	return got, err
+}
+
+func (r *runner) nextRequest(count int, wait time.Duration, finish *wire.Finish) wire.LeaseNext {
 	once := wire.LeaseOnce{Lease: r.request(0, count, wait), ID: rand.Text(), Confirm: true}
 	q := wire.LeaseNext{LeaseOnce: once, Queues: r.Queues[1:], Finish: finish}
 	if r.Grace > defaultGrace {
 		q.Grace = min(r.Grace, wire.MaxTimeout)
 	}
-	got, err := do(ctx, c, q, wire.ReadJobs)
-	if errors.Is(err, ErrUnsupported) {
-		now := time.Now()
-		r.refused.Store(&now)
-	}
-	return got, err
+	return q
 }
 
 func (r *runner) request(queue, count int, wait time.Duration) Lease {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -16,8 +17,25 @@ import (
 
 // outcome is the result of one run.
 type outcome struct {
-	output []byte
-	err    error
+	output   []byte
+	err      error
+	timedOut bool // output ends with the timeout
+}
+
+// reason returns how a failed run ended, or "" if its output already ends with that. A long error
+// loses its middle, since wrapping puts the operation first and the cause last.
+func (o outcome) reason() string {
+	if e, ok := errors.AsType[*delayError](o.err); o.err == nil || ok && e.snooze && !errors.Is(o.err, ErrDoNotRetry) {
+		return ""
+	}
+	reason := o.err.Error()
+	if bytes.HasSuffix(o.output, []byte(reason[max(0, len(reason)-wire.MaxOutput):])) || o.timedOut {
+		return ""
+	}
+	if half := (wire.MaxReason - len("…")) / 2; len(reason) > wire.MaxReason {
+		reason = strings.ToValidUTF8(reason[:half], "") + "…" + strings.ToValidUTF8(reason[len(reason)-half:], "")
+	}
+	return reason
 }
 
 // errHandBack is the outcome of a run that StopTimeout has interrupted.
@@ -64,6 +82,12 @@ func (r *runner) isOverdue() bool {
 // report commits the outcome, together with a lease if chain is set and the cluster supports it.
 func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 	ctx := r.reporting
+	if reason := o.reason(); reason != "" {
+		next, err := probe(&r.refusedReason, func() ([]Record, error) { return r.reportWithReason(j, o, chain, reason) })
+		if !errors.Is(err, ErrUnsupported) {
+			return next, err
+		}
+	}
 	if errors.Is(o.err, ErrDoNotRetry) {
 		err := r.results.Abort(ctx, j, o.output)
 		if !errors.Is(err, ErrUnsupported) {
@@ -84,6 +108,21 @@ func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 		}
 	}
 	return nil, r.results.ok(ctx, finish)
+}
+
+// reportWithReason is report for a failed run, in a cluster of version 5 or later.
+func (r *runner) reportWithReason(j *Record, o outcome, chain bool, reason string) ([]Record, error) {
+	finish := wire.Finish{ID: j.ID, Token: j.Token, Failed: true, Output: o.output}
+	q := wire.WithReason{Request: finish, Reason: reason}
+	if errors.Is(o.err, ErrDoNotRetry) {
+		q.Request = wire.Abort{ID: j.ID, Token: j.Token, Output: o.output}
+	} else if e, ok := errors.AsType[*delayError](o.err); ok {
+		q.Request = e.request(j, o.output)
+	} else if chain {
+		q.Request = r.nextRequest(1, 0, &finish)
+		return do(r.reporting, r.results, q, wire.ReadJobs)
+	}
+	return nil, r.results.ok(r.reporting, q)
 }
 
 // run calls the handler and renews the lease meanwhile. A short job starts no goroutine for that.
@@ -177,5 +216,5 @@ func (r *runner) handleWithin(ctx context.Context, j Record, limit time.Duration
 	if e, ok := errors.AsType[*delayError](o.err); ok && e.snooze { // a run that timed out spends its try
 		o.err = nil
 	}
-	return outcome{o.output, errors.Join(timedOut, o.err)}
+	return outcome{o.output, errors.Join(timedOut, o.err), true}
 }

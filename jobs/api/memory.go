@@ -14,9 +14,9 @@ import (
 
 // The totals of one API server. A request that needs two shares takes that of its body first.
 const (
-	bodyTotal  = 64 << 20 // request bodies
+	bodyTotal  = 48 << 20 // request bodies
 	replyTotal = 32 << 20 // jobs, lists, statistics and the results of batches
-	leaseTotal = 64 << 20 // leased jobs; apart from replyTotal, so that no reader delays a worker
+	leaseTotal = 48 << 20 // leased jobs; apart from replyTotal, so that no reader delays a worker
 
 	patience = 5 * time.Second // with a stalled client, while other requests wait
 
@@ -36,7 +36,7 @@ func sizeOf(all ...jobs.Record) (size int) {
 	for i := range all {
 		size += itemSize + len(all[i].Payload) + len(all[i].Output)
 		for _, e := range all[i].Errors {
-			size += len(e.Output)
+			size += len(e.Worker) + len(e.Output) + len(e.Reason)
 		}
 	}
 	return size
@@ -68,10 +68,10 @@ func fetch[T any](ctx context.Context, pool *membudget.Pool, read func() (T, int
 	if err != nil || share.TrySet(size) {
 		return result, share, err
 	}
-	if err = share.Grow(ctx, size, size); err == nil {
-		result, size, err = read()
+	if err := share.Grow(ctx, size, size); err != nil {
+		return none, share, err
 	}
-	if err != nil {
+	if result, size, err = read(); err != nil {
 		share.Release()
 		return none, share, err
 	}

@@ -47,6 +47,7 @@ type runError struct {
 	At     time.Time `json:"at"`
 	Worker string    `json:"worker"`
 	Output string    `json:"output"`
+	Reason string    `json:"reason,omitempty"`
 }
 
 // detail adds the exact bytes, which JSON values and strings cannot always carry.
@@ -75,7 +76,7 @@ func fromRecord(j *wire.Record) record {
 	}
 	var failures []runError
 	for _, e := range j.Errors {
-		failures = append(failures, runError{e.Run, clampDate(e.At), e.Worker, string(e.Output)})
+		failures = append(failures, runError{e.Run, clampDate(e.At), e.Worker, string(e.Output), e.Reason})
 	}
 	return record{
 		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, toMillis(j.Backoff), toMillis(j.Timeout)},
@@ -116,6 +117,8 @@ type stats struct {
 	Queues    []queue   `json:"queues"`
 	Workers   []worker  `json:"workers"`
 	Retention retention `json:"retention"`
+
+	Unreachable []string `json:"unreachable"`
 }
 
 type queue struct {
@@ -147,6 +150,7 @@ type worker struct {
 func fromStats(s *wire.Stats) stats {
 	all := stats{Primary: s.Node, Term: s.Term, Nodes: s.Nodes, Queues: make([]queue, len(s.Queues)), Workers: make([]worker, len(s.Members))}
 	all.Version, all.Retention = s.Version, fromRetention(s.Retention)
+	all.Unreachable = append([]string{}, s.Unreachable...)
 	for i, q := range s.Queues {
 		_, paused := slices.BinarySearch(s.Paused, q.Name)
 		all.Queues[i] = queue{

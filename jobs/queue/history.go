@@ -11,6 +11,7 @@ type runError struct {
 	at     int64
 	run    int
 	worker name
+	reason name
 	output Ref
 	memory *[]byte // the output, if its Segment is 0
 }
@@ -25,7 +26,7 @@ func (s *State) stamp() int64 {
 }
 
 // countFailure records that the job's latest run has failed. A stored output stays on disk.
-func (s *State) countFailure(j *job, output []byte) {
+func (s *State) countFailure(j *job, output []byte, reason string) {
 	if j.queue.Failures++; s.version < 4 {
 		return
 	}
@@ -37,7 +38,7 @@ func (s *State) countFailure(j *job, output []byte) {
 		s.setValue(j, fixedValues, nil)
 		x.errors = slices.Delete(x.errors, 0, 1)
 	}
-	x.addError(runError{at: s.now, run: int(j.runs), worker: j.view().worker})
+	x.addError(runError{at: s.now, run: int(j.runs), worker: j.view().worker, reason: intern(reason)})
 	s.setValue(j, j.values()-1, output[max(0, len(output)-errorSize):])
 }
 
@@ -52,7 +53,7 @@ func (x *extras) addError(e runError) {
 // errors returns the job's errors from that one on, without their outputs.
 func (j *job) errors(first int) (all []wire.RunError) {
 	for _, e := range j.viewExtras().errors[first:] {
-		all = append(all, wire.RunError{Run: e.run, At: moment(e.at), Worker: e.worker.String()})
+		all = append(all, wire.RunError{Run: e.run, At: moment(e.at), Worker: e.worker.String(), Reason: e.reason.String()})
 	}
 	return all
 }

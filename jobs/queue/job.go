@@ -102,14 +102,14 @@ func (j *job) setDetails(d details) {
 	}
 }
 
-// name is a worker's name, shared by its jobs, in half the size of a string.
+// name is a worker's name or the reason of a failure, shared by jobs, in half the size of a string.
 type name unique.Handle[string]
 
-func intern(worker string) name {
-	if worker == "" {
+func intern(s string) name {
+	if s == "" {
 		return name{}
 	}
-	return name(unique.Make(worker))
+	return name(unique.Make(s))
 }
 
 func (n name) String() string {
@@ -147,7 +147,7 @@ func newJob(r *wire.Record) *job {
 	})
 	for _, e := range r.Errors {
 		x := j.editExtras()
-		x.addError(runError{at: wire.Millis(e.At), run: e.Run, worker: intern(e.Worker)})
+		x.addError(runError{at: wire.Millis(e.At), run: e.Run, worker: intern(e.Worker), reason: intern(e.Reason)})
 		x.failingSince = wire.Millis(r.FailingSince)
 	}
 	return j

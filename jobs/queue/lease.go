@@ -48,10 +48,37 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 		s.startRun(j, q.Timeout.Milliseconds(), q.Grace.Milliseconds())
 		s.hold(j, q.For)
 		leased = append(leased, j)
-		size += j.size(payload)
-		s.entryLeased += j.size(payload)
+		size += s.leasedSize(j)
+		s.entryLeased += s.leasedSize(j)
 	}
 	return leased
+}
+
+// leasedSize is what a job counts toward maxLeased.
+func (s *State) leasedSize(j *job) int {
+	if s.version < 5 {
+		return j.size(payload)
+	}
+	return j.recordSize() + j.size(payload) + j.size(output)
+}
+
+// recordSize bounds the bytes of a job in a reply, without its payload, output and errors.
+func (j *job) recordSize() int {
+	return recordOverhead + len(j.id) + len(j.queue.Name) + len(j.view().worker.String())
+}
+
+// LeaseSize estimates the bytes of the reply to q. It takes the next job as typical of its queue.
+func (s *State) LeaseSize(q wire.LeaseNext) (size int) {
+	whole := func(j *job) int { return j.recordSize() + j.size(payload) + j.size(output) }
+	if g := s.grants[q.ID]; g != nil {
+		for _, j := range g.jobs {
+			size += whole(j)
+		}
+	} else if from := s.nextQueue(&q); from != nil {
+		next := whole(from.ready.first())
+		size = min(next*min(q.Count, from.ready.len()), maxLeased+next)
+	}
+	return size
 }
 
 // nextQueue returns the least recently served of the request's queues that have a job ready, or nil.
@@ -182,7 +209,7 @@ func (s *State) expire(j *job) {
 		return
 	}
 	reason := fmt.Appendf(nil, "the lease of worker %q ended", j.view().worker)
-	s.countFailure(j, reason)
+	s.countFailure(j, reason, "")
 	if j.runs < j.tries {
 		s.ready(j)
 		return

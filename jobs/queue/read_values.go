@@ -9,12 +9,15 @@ type batchLoader interface {
 	LoadAll(refs []Ref) ([][]byte, error)
 }
 
+// errorOverhead bounds the bytes of an error's numbers and framing in a reply.
+const errorOverhead = 64
+
 // reading is a list of records whose stored values have yet to be loaded.
 type reading struct {
 	noOutput bool
 	storage  Storage
 	records  []wire.Record
-	size     int // of all values
+	size     int // of the reply
 	refs     []Ref
 	targets  []target // of refs
 }
@@ -36,6 +39,7 @@ func valueOf(r *wire.Record, which int) *[]byte {
 // only the last error.
 func (r *reading) add(j *job, full bool) {
 	r.records = append(r.records, j.record(j.queue.Name))
+	r.size += j.recordSize()
 	skipBytes, skipErrors := 0, 0
 	if full {
 		r.addValue(j, payload, payload, 0)
@@ -47,6 +51,9 @@ func (r *reading) add(j *job, full bool) {
 	}
 	r.addValue(j, output, output, skipBytes)
 	r.records[len(r.records)-1].Errors = j.errors(skipErrors)
+	for _, e := range r.records[len(r.records)-1].Errors {
+		r.size += errorOverhead + len(e.Worker) + len(e.Reason)
+	}
 	for which := fixedValues + skipErrors; which < j.values(); which++ {
 		r.addValue(j, which, which-skipErrors, 0)
 	}

@@ -43,7 +43,7 @@ const (
 	noRetry   = -2
 )
 
-func (s *State) finish(q wire.Finish, delay int64) error {
+func (s *State) finish(q wire.Finish, delay int64, reason string) error {
 	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
@@ -59,13 +59,13 @@ func (s *State) finish(q wire.Finish, delay int64) error {
 		s.end(j, done)
 		return nil
 	}
-	s.failRun(j, q.Output, delay)
+	s.failRun(j, q.Output, delay, reason)
 	return nil
 }
 
 // failRun schedules the next try, unless the failure is final or none is left.
-func (s *State) failRun(j *job, output []byte, delay int64) {
-	s.countFailure(j, output)
+func (s *State) failRun(j *job, output []byte, delay int64, reason string) {
+	s.countFailure(j, output, reason)
 	if delay == noRetry || j.runs >= j.tries {
 		s.end(j, failed)
 		return

@@ -92,6 +92,9 @@ func (c *Snapshot) appendHistory(b []byte, j *job) []byte {
 	b = appendVarints(b, j.submitted, d.started, j.ended, int64(x.request), int64(len(x.errors))<<1|bit(d.rescheduled))
 	for _, e := range x.errors {
 		b = appendText(appendVarints(b, e.at, int64(e.run)), e.worker.String())
+		if c.version >= 5 {
+			b = appendText(b, e.reason.String())
+		}
 	}
 	if len(x.errors) > 0 {
 		b = appendVarints(b, x.failingSince)
@@ -110,7 +113,11 @@ func (c *Snapshot) readHistory(d *decoder, r *row) {
 	}
 	x := r.editExtras()
 	for range min(flags>>1, maxErrors) {
-		x.addError(runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))})
+		e := runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))}
+		if c.version >= 5 {
+			e.reason = intern(string(d.bytes()))
+		}
+		x.addError(e)
 	}
 	x.failingSince = d.int()
 }

@@ -37,7 +37,7 @@ type State struct {
 
 	entry       applying
 	loaded      [fixedValues][]byte // buffers for replies
-	entryLeased int                 // payload bytes leased by the current entry
+	entryLeased int                 // bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
@@ -101,6 +101,10 @@ func (s *State) apply(dst, entry []byte) ([]byte, error) {
 // run appends the reply to one request.
 func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	var err error
+	var reason string
+	if outer, ok := q.(wire.WithReason); ok {
+		q, reason = outer.Request, outer.Reason
+	}
 	switch q := q.(type) {
 	case wire.Submit:
 		var index uint64
@@ -113,7 +117,7 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
 	case wire.LeaseNext:
 		if q.Finish != nil && !s.Granted(q.ID) {
-			err = s.finish(*q.Finish, byBackoff)
+			err = s.finish(*q.Finish, byBackoff, reason)
 		}
 		if err == nil {
 			return s.appendLeased(dst, s.lease(q)), nil
@@ -121,11 +125,11 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	case wire.Renew:
 		err = s.renew(q)
 	case wire.Finish:
-		err = s.finish(q, byBackoff)
+		err = s.finish(q, byBackoff, reason)
 	case wire.Abort:
-		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, noRetry)
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, noRetry, reason)
 	case wire.FailAfter:
-		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, q.Delay.Milliseconds())
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, q.Delay.Milliseconds(), reason)
 	case wire.Snooze:
 		err = s.snooze(q)
 	case wire.Reschedule:

@@ -35,7 +35,7 @@ func (s *State) timeOut(j *job) {
 	s.setValue(j, output, reason)
 	s.detach(j)
 	j.edit().token = 0
-	s.failRun(j, reason, byBackoff)
+	s.failRun(j, reason, byBackoff, "")
 }
 
 // shiftDeadlines moves the deadlines across a gap in time, as resume does with leases.

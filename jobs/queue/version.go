@@ -30,7 +30,7 @@ const (
 	maxBackoff     = 60 * 60 * 1000
 	keepEnded      = 15 * 60 * 1000
 	keepFailed     = 7 * 24 * 60 * 60 * 1000
-	maxLeased      = 4 << 20 // payload bytes after which a lease, or a page, has enough jobs
+	maxLeased      = 4 << 20 // bytes after which a lease, or a page, has enough jobs; see leasedSize
 	timersPerEntry = 10_000
 
 	// Since version 2.
@@ -49,6 +49,9 @@ const (
 	errorSize  = 1 << 10 // bytes at the end of a failed run's output
 	maxLimited = 10_000
 	rateBurst  = 100 // how far starts may run ahead of the rate; it exceeds the interval of the leader's ticks
+
+	// Since version 5.
+	recordOverhead = 320 // bytes of a record's numbers and framing in a reply
 )
 
 // Header begins a log entry. Requests, as package wire writes them, follow; there may be none.

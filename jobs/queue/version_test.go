@@ -92,3 +92,12 @@ func TestVersion3RecordsNoHistory(t *testing.T) {
 	require.Equal(t, []wire.RunError{{Run: 2, At: r.at, Worker: "w", Output: []byte("again")}}, j.Errors)
 	require.Equal(t, 1, r.Queues()[0].Retrying)
 }
+
+func TestTheReasonOfAFailureSurvivesASnapshot(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.submit(work("a")))
+	failure := wire.Finish{ID: "a", Token: r.lease("w").Token, Failed: true, Output: []byte("log")}
+	require.NoError(t, r.do(wire.WithReason{Request: failure, Reason: "signal: killed"}))
+	r.restart()
+	require.Equal(t, []wire.RunError{{Run: 1, At: r.at, Worker: "w", Output: []byte("log"), Reason: "signal: killed"}}, r.Get("a").Errors)
+}

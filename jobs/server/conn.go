@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -31,6 +32,8 @@ type conn struct {
 
 	order   order
 	watches watches
+
+	replyShare *membudget.Share // of the writer
 
 	// of the reader
 	known bool   // it has said the secret
@@ -59,7 +62,7 @@ func newConn(s *Server, c net.Conn) *conn {
 	return &conn{
 		Conn: c, s: s, batch: s.node.NewBatch(), known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
 		replies: make(chan reply, maxWaiting), pushes: make(chan []byte, maxWaiting), gone: make(chan struct{}),
-		watches: watches{ids: map[string]struct{}{}, wake: make(chan struct{}, 1)},
+		watches: watches{ids: map[string]struct{}{}, wake: make(chan struct{}, 1)}, replyShare: s.replies.NewShare(),
 	}
 }
 
@@ -69,16 +72,18 @@ func (c *conn) read(first byte) {
 	defer close(c.replies)
 	defer close(c.gone)
 	scanner := resp.NewScanner(resp.Limits{Bulk: maxFrame, Elements: 4096, Depth: 1, Line: 1024})
-	buf := append(make([]byte, 0, 16<<10), first)
-	for {
+	in := inbox{buf: append(make([]byte, 0, 16<<10), first), share: c.s.frames.NewShare()}
+	defer in.share.Release()
+	for need := 0; ; {
 		c.expect()
-		n, err := c.Read(buf[len(buf):cap(buf)])
-		buf = buf[:len(buf)+n]
-		start, need, filled := 0, 0, len(buf) == cap(buf)
-		for start < len(buf) {
+		err := in.fill(c, need)
+		start := 0
+		for start < len(in.buf) {
 			var size int
 			var bad error
-			size, need, _, bad = scanner.Next(buf[start:])
+			if size, need, _, bad = scanner.Next(in.buf[start:]); need > maxFrame+frameSlack {
+				bad = wire.Refuse(wire.Invalid, "the request has more than %d bytes", maxFrame)
+			}
 			if bad != nil {
 				c.flush()
 				c.replies <- said(wire.AppendError(nil, bad))
@@ -87,7 +92,7 @@ func (c *conn) read(first byte) {
 			if size == 0 {
 				break
 			}
-			frame := buf[start : start+size]
+			frame := in.buf[start : start+size]
 			start += size
 			c.take(frame)
 		}
@@ -95,11 +100,7 @@ func (c *conn) read(first byte) {
 		if err != nil {
 			return
 		}
-		rest := copy(buf, buf[start:])
-		// Each read becomes an entry, so a small buffer would split a burst over several syncs.
-		if buf = buf[:rest]; need > cap(buf) || filled && cap(buf) < maxEntry {
-			buf = append(make([]byte, 0, max(need, 2*cap(buf))), buf...)
-		}
+		in.advance(start, need)
 	}
 }
 
@@ -149,6 +150,7 @@ func (c *conn) note(err error) {
 // write writes replies in order, and pushes between them.
 func (c *conn) write() {
 	var out []byte
+	to := c.replyShare.Writer(c.Conn, c.interrupt)
 	for {
 		out = out[:0]
 		select {
@@ -166,7 +168,9 @@ func (c *conn) write() {
 			}
 		}
 		_ = c.SetWriteDeadline(time.Now().Add(wire.MaxWait))
-		if _, err := c.Write(out); err != nil {
+		c.replyShare.Set(len(out))
+		_, err := to.Write(out)
+		if c.replyShare.Release(); err != nil {
 			_ = c.Close() // the reader ends, too
 			c.refuse()
 			for r := range c.replies {
@@ -176,7 +180,7 @@ func (c *conn) write() {
 			}
 			return
 		}
-		if cap(out) > 1<<20 {
+		if cap(out) > 2*membudget.Small {
 			out = nil
 		}
 	}

@@ -96,6 +96,8 @@ func writes(q wire.Request) (id string, ok bool) {
 		return "", q.Finish != nil
 	case wire.Pause, wire.Retain, wire.Bulk, wire.Limit, wire.SetLimits:
 		return "", true
+	case wire.WithReason:
+		return writes(q.Request)
 	case wire.Retry:
 		return q.ID, true
 	}

@@ -25,6 +25,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/node"
 )
@@ -57,6 +58,9 @@ type Server struct {
 	node     *node.Node
 	listener net.Listener
 	handler  http.Handler
+	frames   *membudget.Pool
+	replies  *membudget.Pool
+	loads    chan struct{} // see loading
 	wg       sync.WaitGroup
 	mu       struct {
 		sync.Mutex
@@ -98,7 +102,8 @@ func Start(o Options) (*Server, error) {
 	if o.TLS != nil {
 		l = tls.NewListener(l, o.TLS)
 	}
-	s := &Server{o: o, listener: l}
+	s := &Server{o: o, listener: l, frames: membudget.New(frameTotal, patience), replies: membudget.New(replyTotal, patience)}
+	s.loads = make(chan struct{}, maxLoading)
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
 	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
 	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})

@@ -78,7 +78,9 @@ func (c *conn) flush() {
 		pending := c.batch.Apply(c.served(false), c.run)
 		c.note(pending.Refused())
 		c.replies <- written{pending, c.count}
-		c.run, c.count = c.run[:0], 0
+		if c.run, c.count = c.run[:0], 0; cap(c.run) > 4*maxEntry {
+			c.run = nil
+		}
 	}
 }
 
@@ -143,20 +145,20 @@ type read struct {
 	q    wire.Request
 }
 
-// append only selects while it holds the state. Loading and encoding come after, and delay no write.
-func (r read) append(dst []byte) []byte {
+// build only selects while it holds the state. Loading and encoding come after, and delay no write.
+func (r read) build(dst []byte) []byte {
 	start := len(dst)
 	err := r.DoThen(func(s *queue.State) func() {
 		switch q := r.q.(type) {
 		case wire.Get:
 			job := s.BeginGet(q.ID)
-			return func() { dst = wire.AppendJob(dst, job()) }
+			return r.c.s.loading(func() { dst = wire.AppendJob(dst, job()) })
 		case wire.Watch:
 			job, err := r.c.watch(s, q.ID)
 			if err != nil {
 				return func() { dst = wire.AppendError(dst, err) }
 			}
-			return func() { dst = wire.AppendJob(dst, job()) }
+			return r.c.s.loading(func() { dst = wire.AppendJob(dst, job()) })
 		case wire.GetBrief:
 			job := s.GetBrief(q.ID)
 			return func() { dst = wire.AppendJob(dst, job) }
@@ -165,19 +167,22 @@ func (r read) append(dst []byte) []byte {
 			return func() { dst = wire.AppendLimits(dst, limits) }
 		case wire.ListNoOutput:
 			page := s.BeginListNoOutput(wire.List(q))
-			return func() { dst = wire.AppendPage(dst, page()) }
+			return r.c.s.loading(func() { dst = wire.AppendPage(dst, page()) })
 		case wire.List:
 			page := s.BeginList(q)
-			return func() { dst = wire.AppendPage(dst, page()) }
+			return r.c.s.loading(func() { dst = wire.AppendPage(dst, page()) })
 		}
 		stats := wire.Stats{Node: r.c.s.o.Addr, Term: r.term, Nodes: r.c.s.node.Nodes(), Last: s.Last(), Version: s.Version(), Retention: s.Retention()}
 		if r.q == (wire.GetStats{Brief: true}) {
-			return func() { dst = wire.AppendStats(dst, &stats) }
+			return func() {
+				stats.Unreachable = r.c.s.unreachable()
+				dst = wire.AppendStats(dst, &stats)
+			}
 		}
 		queues := s.BeginQueues()
 		stats.Paused = s.Paused()
 		return func() {
-			stats.Queues, stats.Members = queues(), r.c.s.members()
+			stats.Queues, stats.Members, stats.Unreachable = queues(), r.c.s.members(), r.c.s.unreachable()
 			dst = wire.AppendStats(dst, &stats)
 		}
 	})
@@ -185,4 +190,14 @@ func (r read) append(dst []byte) []byte {
 		return wire.AppendError(dst[:start], err)
 	}
 	return dst
+}
+
+// unreachable returns the voters that do not answer this leader.
+func (s *Server) unreachable() (addrs []string) {
+	for _, f := range s.node.Followers() {
+		if f.Voter && !f.Reachable {
+			addrs = append(addrs, f.Addr)
+		}
+	}
+	return addrs
 }

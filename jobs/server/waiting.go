@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"container/list"
-	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -75,6 +74,7 @@ func (l lease) append(dst []byte) []byte {
 
 		got, err := l.try()
 		if none := err == nil && len(got) == 0; none && !last {
+			l.c.replyShare.Release()
 			select {
 			case <-me.woken:
 			case <-changed:
@@ -136,10 +136,14 @@ func (l lease) try() (got []byte, err error) {
 	if n.Term() != l.term {
 		return nil, n.Refusal()
 	}
-	ready := false
-	n.View(func(s *queue.State) { ready = slices.ContainsFunc(l.queues(), s.Ready) || s.Granted(l.q.ID) })
-	if !ready {
+	size := 0
+	if n.View(func(s *queue.State) { size = s.LeaseSize(l.q) }); size == 0 {
 		return nil, nil
+	}
+	if !l.c.replyShare.TrySet(size) {
+		if l.c.awaitRoom(size); isClosed(l.c.gone) {
+			return nil, nil
+		}
 	}
 	if n.Version() < 2 { // some member cannot read the options
 		l.q.LeaseOnce = wire.LeaseOnce{Lease: l.q.Lease}

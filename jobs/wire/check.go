@@ -11,7 +11,7 @@ func MinVersion(q Request) int {
 		return 3
 	case Snooze, FailAfter, Reschedule, CancelOnce, Limit, Watch, Unwatch:
 		return 4
-	case SetLimits:
+	case SetLimits, WithReason:
 		return 5
 	case ListNoOutput:
 		return MinVersion(List(q))
@@ -58,6 +58,8 @@ func check(q Request) error {
 	case Abort:
 		return check(Finish{Output: q.Output})
 	case LeaseNext:
+		return q.check()
+	case WithReason:
 		return q.check()
 	case RetryOnce:
 		return checkRequestID(q.RequestID)

@@ -31,6 +31,8 @@ func TestVersion3RequestsAreValidated(t *testing.T) {
 		"only failed jobs":     Bulk{Filter: Filter{State: Waiting}},
 		"want waiting":         Bulk{Filter: Filter{State: Done}, Cancel: true},
 		"queue name length":    Pause{},
+		"REASON needs FAIL":    WithReason{waiting, "why"},
+		"reason length":        WithReason{Abort{}, string(make([]byte, MaxReason+1))},
 		"wait-ms must be 0":    LeaseNext{LeaseOnce: waiting, Finish: &Finish{}},
 		"number of queues":     LeaseNext{LeaseOnce: leaseOnce, Queues: make([]string, MaxQueues)},
 		"GRACE is":             LeaseNext{LeaseOnce: leaseOnce, Grace: -time.Second},
@@ -74,5 +76,19 @@ func TestLimitRequestsRoundTrip(t *testing.T) {
 	} {
 		_, err := ReadRequest(q.Append(nil))
 		require.ErrorIs(t, err, Invalid)
+	}
+}
+
+func TestReasonsRoundTrip(t *testing.T) {
+	leaseOnce := LeaseOnce{Lease: Lease{Queue: "q", Count: 1, For: time.Second}}
+	for _, q := range []Request{
+		WithReason{Finish{"a", 9, true, []byte("no")}, "why"}, WithReason{FailAfter{"a", 9, []byte("no"), time.Second}, "why"},
+		WithReason{Abort{"a", 9, []byte("no")}, "why"},
+		WithReason{LeaseNext{LeaseOnce: leaseOnce, Finish: &Finish{"a", 9, true, []byte("no")}}, "why"},
+	} {
+		got, err := ReadRequest(q.Append(nil))
+		require.NoError(t, err)
+		require.Equal(t, q, got)
+		require.Equal(t, 5, MinVersion(got))
 	}
 }

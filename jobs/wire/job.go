@@ -80,6 +80,9 @@ type RunError struct {
 	At     time.Time
 	Worker string
 	Output []byte // the last ListOutput bytes
+	// Reason is how the run ended, such as "signal: killed". It is empty if the worker gave none, as
+	// when Output already says so, and before cluster version 5.
+	Reason string
 }
 
 func (j *Record) hasHistory() bool {
@@ -119,8 +122,13 @@ func AppendRecord(dst []byte, j *Record) []byte {
 	dst = appendInt(appendInt(dst, Millis(j.Ended)), Millis(j.FailingSince))
 	dst = resp.AppendArrayHeader(dst, len(j.Errors))
 	for _, e := range j.Errors {
-		dst = appendInt(appendInt(resp.AppendArrayHeader(dst, 4), int64(e.Run)), Millis(e.At))
-		dst = resp.AppendBulk(resp.AppendBulkString(dst, e.Worker), e.Output)
+		if n = 4; e.Reason != "" {
+			n = 5
+		}
+		dst = appendInt(appendInt(resp.AppendArrayHeader(dst, n), int64(e.Run)), Millis(e.At))
+		if dst = resp.AppendBulk(resp.AppendBulkString(dst, e.Worker), e.Output); n == 5 {
+			dst = resp.AppendBulkString(dst, e.Reason)
+		}
 	}
 	return dst
 }
@@ -138,7 +146,7 @@ func ReadRecord(r *resp.Reader) (j Record, err error) {
 	j.Submitted, j.Started, j.Ended, j.FailingSince = f.time(), f.time(), f.time(), f.time()
 	f.each(func(r *resp.Reader) error {
 		f := open(r)
-		j.Errors = append(j.Errors, RunError{int(f.int()), f.time(), f.text(), append([]byte(nil), f.bytes()...)})
+		j.Errors = append(j.Errors, RunError{int(f.int()), f.time(), f.text(), append([]byte(nil), f.bytes()...), f.text()})
 		return f.close()
 	})
 	return j, f.close()

@@ -308,7 +308,7 @@ func read(word string, f *fields) (q Request, known bool) {
 	case "LEASE":
 		return readLease(f), true
 	case "ABORT":
-		return Abort{f.text(), f.uint(), f.bytes()}, true
+		return readAbort(f), true
 	case "RENEW":
 		return Renew{f.text(), f.uint(), f.duration()}, true
 	case "DONE", "FAIL":

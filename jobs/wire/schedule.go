@@ -86,9 +86,13 @@ func readFinish(f *fields, failed bool) Request {
 	if !failed || f.left == 0 {
 		return q
 	}
-	later := FailAfter{ID: q.ID, Token: q.Token, Output: q.Output}
-	f.options([]option{{"DELAY", func() { later.Delay = f.duration() }}})
-	return later
+	var request Request = q
+	var reason string
+	f.options([]option{
+		{"DELAY", func() { request = FailAfter{q.ID, q.Token, q.Output, f.duration()} }},
+		{"REASON", func() { reason = f.text() }},
+	})
+	return withReason(request, reason)
 }
 
 func (q Limit) check() error {

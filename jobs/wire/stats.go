@@ -19,6 +19,9 @@ type Stats struct {
 	Version   int      // of the cluster
 	Paused    []string // sorted names of the paused queues, which are in Queues even when empty
 	Retention Retention
+
+	// Unreachable are the Nodes that do not answer the primary. Servers that predate cluster version 5 report none.
+	Unreachable []string
 }
 
 // Queue is a queue now and since the cluster began. Rates are differences of the totals.
@@ -49,7 +52,7 @@ type Joined struct {
 
 // AppendStats writes the reply to a GetStats.
 func AppendStats(dst []byte, s *Stats) []byte {
-	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 10), s.Node)
+	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 11), s.Node)
 	dst = appendTexts(resp.AppendBulkUint(dst, s.Term), s.Nodes)
 	dst = resp.AppendArrayHeader(dst, len(s.Queues))
 	for _, q := range s.Queues {
@@ -67,7 +70,8 @@ func AppendStats(dst []byte, s *Stats) []byte {
 		dst = appendInt(appendInt(resp.AppendBulkString(dst, m.Addr), Millis(m.Since)), Millis(m.Seen))
 	}
 	dst = appendTexts(appendInt(resp.AppendBulkUint(dst, s.Last), int64(s.Version)), s.Paused)
-	return appendInt(appendInt(dst, s.Retention.Done.Milliseconds()), s.Retention.Failed.Milliseconds())
+	dst = appendInt(appendInt(dst, s.Retention.Done.Milliseconds()), s.Retention.Failed.Milliseconds())
+	return appendTexts(dst, s.Unreachable)
 }
 
 // ReadStats reads the reply to a GetStats.
@@ -92,5 +96,6 @@ func ReadStats(frame []byte) (s Stats, err error) {
 	})
 	s.Last, s.Version, s.Paused = f.uint(), int(f.int()), f.texts()
 	s.Retention = Retention{Done: f.duration(), Failed: f.duration()}
+	s.Unreachable = f.texts()
 	return s, asRefusal(f.close())
 }

@@ -66,7 +66,11 @@ func printJob(w io.Writer, j *jobs.Record) error {
 	}
 	field("worker:", text.Terminal(j.Worker))
 	for _, e := range j.Errors {
-		field("error:", fmt.Sprintf("run %d at %s on %s\n%s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker), e.Output))
+		run := fmt.Sprintf("run %d at %s on %s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker))
+		if e.Reason != "" {
+			run += ": " + text.Terminal(e.Reason)
+		}
+		field("error:", fmt.Sprintf("%s\n%s", run, e.Output))
 	}
 	field("payload:", string(j.Payload))
 	field("output:", string(j.Output)) // last, so that scripts can read it to the end

@@ -41,6 +41,20 @@ func TestAJobIsDoneWhenItsCommandExitsDespiteABackgroundProcess(t *testing.T) {
 	require.Equal(t, wire.Done, j.State)
 }
 
+func TestTheHistoryKeepsHowACommandEnded(t *testing.T) {
+	t.Parallel()
+	cluster := startNodes(t, 1, 100*time.Millisecond)
+	cluster.role("work", "--", "sh")
+	c := cluster.connect()
+	for end, want := range map[string]string{"kill -9 $$": "signal: killed", "exit 3": "exit status 3"} {
+		j := runToEnd(t, c, wire.Job{ID: end, Queue: "default", Tries: 1, Payload: []byte("echo loading; " + end)})
+		require.Equal(t, []string{"loading\n", "loading\n", want}, []string{string(j.Output), string(j.Errors[0].Output), j.Errors[0].Reason})
+		var shown strings.Builder
+		require.NoError(t, printJob(&shown, j))
+		require.Contains(t, shown.String(), want)
+	}
+}
+
 // An environment cannot hold NUL, so such a job never started. Ids also reached the terminal raw.
 func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
 	t.Parallel()

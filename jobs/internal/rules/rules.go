@@ -8,5 +8,6 @@ package rules
 //	2  LEASE with ID and CONFIRM, Header.Resume, and EXPIRED by what was really forgotten
 //	3  run timeouts, ABORT, LEASE with several queues or a completion, and the operator's controls
 //	4  times and errors of jobs, SNOOZE, retry delays, RESCHEDULE, REPLACE, and limits per queue
-//	5  a snoozed job wakes behind the ready ones; SETLIMITS
+//	5  a snoozed job wakes behind the ready ones; SETLIMITS; REASON of a failed run; the size of a
+//	   lease counts whole records
 const Newest = 5

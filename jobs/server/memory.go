@@ -1,0 +1,109 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// The totals for the large buffers of all connections. Waits for them need no deadline: a client that
+// stalls while it holds a share is disconnected.
+const (
+	frameTotal = 48 << 20
+	replyTotal = 48 << 20
+	patience   = 2 * time.Second // below the clients' default read timeout
+
+	maxLoading = 8 // replies that are being loaded from disk, and have no share yet
+
+	frameSlack = 4 << 10 // for the fields around a payload
+	fullPage   = 5 << 20 // about the largest reply to a LIST
+)
+
+// inbox is the read buffer of a connection. A frame larger than maxEntry gets a buffer of its own,
+// with a share of frameTotal.
+type inbox struct {
+	buf   []byte // received, and not yet taken
+	small []byte // the usual buffer, while buf is a large one
+	share *membudget.Share
+}
+
+// fill reads once, or for a large frame until it has made progress toward need bytes.
+func (in *inbox) fill(c *conn, need int) (err error) {
+	n, room := 0, in.buf[len(in.buf):cap(in.buf)]
+	if in.small == nil {
+		n, err = c.Read(room)
+	} else {
+		n, err = in.share.Read(c.Conn, room, min(max(need-len(in.buf), 1), len(room)), c.interrupt)
+	}
+	in.buf = in.buf[:len(in.buf)+n]
+	return err
+}
+
+// advance drops the bytes that were taken, and makes room for a frame of at least need bytes.
+func (in *inbox) advance(taken, need int) {
+	rest, filled := in.buf[taken:], len(in.buf) == cap(in.buf)
+	if in.small != nil && taken > 0 && len(rest) < cap(in.small) {
+		in.buf, in.small = in.small, nil
+		in.share.Release()
+	}
+	in.buf = append(in.buf[:0], rest...)
+	size := cap(in.buf)
+	switch {
+	case in.small != nil && len(in.buf) == size:
+		size = min(2*size, maxFrame+frameSlack)
+	case in.small != nil:
+	case need > maxEntry:
+		in.small, size = in.buf, min(need, wire.MaxPayload)+frameSlack
+	case need > size || filled: // each read becomes an entry, so a small buffer would split a burst over several syncs
+		size = min(max(need, 2*size), maxEntry)
+	}
+	if size > cap(in.buf) {
+		_ = in.share.Grow(context.Background(), size, maxFrame+frameSlack)
+		in.buf = append(make([]byte, 0, size), in.buf...)
+	}
+}
+
+// interrupt disconnects a client that stalls while others wait for its memory.
+func (c *conn) interrupt() {
+	c.s.o.Log.Warn("disconnecting a client that has stalled in a large request or reply", "client", c.RemoteAddr().String())
+	_ = c.Close()
+}
+
+// awaitRoom waits for the share of the next reply. Only the writer calls it.
+func (c *conn) awaitRoom(size int) { _ = c.replyShare.Grow(context.Background(), size, size) }
+
+// append answers a read. If a large reply finds no room, it drops the reply and builds it again
+// once there is, so that a small one never waits.
+func (r read) append(dst []byte) []byte {
+	if isFullList(r.q) {
+		r.c.awaitRoom(2 * fullPage) // the records and their encoding
+	}
+	reply := r.build(dst)
+	if size := len(reply); !r.c.replyShare.TrySet(size) {
+		r.c.replyShare.Release()
+		r.c.awaitRoom(size)
+		return r.build(dst)
+	}
+	return reply
+}
+
+// loading returns load, limited to maxLoading concurrent calls.
+func (s *Server) loading(load func()) func() {
+	return func() {
+		s.loads <- struct{}{}
+		defer func() { <-s.loads }()
+		load()
+	}
+}
+
+func isFullList(q wire.Request) bool {
+	switch q := q.(type) {
+	case wire.List:
+		return q.Full
+	case wire.ListNoOutput:
+		return q.Full
+	}
+	return false
+}

@@ -1,0 +1,34 @@
+package server
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+func TestStatsNameTheNodesThatAreDown(t *testing.T) {
+	t.Parallel()
+	var all []*Server
+	addrs := testserver.FreeAddrs(t, 3)
+	for _, addr := range addrs {
+		all = append(all, start(t, Options{Addr: addr, Peers: addrs}))
+	}
+	await := func(unreachable ...string) (s wire.Stats) {
+		require.Eventually(t, func() bool {
+			c := primary(t, all...)
+			defer c.Close()
+			s, _ = wire.ReadStats(c.do(wire.GetStats{}))
+			return len(s.Nodes) == 3 && slices.Equal(unreachable, s.Unreachable)
+		}, time.Minute, 50*time.Millisecond)
+		return s
+	}
+	follower := (slices.Index(addrs, await().Node) + 1) % 3
+	require.NoError(t, all[follower].Close())
+	all = slices.Delete(all, follower, follower+1)
+	await(addrs[follower])
+}
