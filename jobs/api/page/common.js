@@ -2,14 +2,17 @@
 // Requests, formatting and table cells. The server joins the scripts of this directory into /page.js.
 const $ = id => document.getElementById(id)
 const HOUR = 3600e3
+const MIN_PAUSE = 2000, MAX_PAUSE = 10000 // between refreshes
+const READ_TIMEOUT = 30000 // so that a dead connection does not stop the refreshes for good
 let stats // the latest response of /stats
 
 // modern reports whether the cluster has history, limits and rescheduling.
 const modern = () => stats?.version >= 4
 
 async function ask(method, path, body) {
+  const signal = method === "GET" ? AbortSignal.timeout(READ_TIMEOUT) : undefined
   // A relative URL would inherit any credentials in the page's own, which fetch rejects.
-  const r = await fetch(new URL(path, location.origin + location.pathname), { method, body: JSON.stringify(body) })
+  const r = await fetch(new URL(path, location.origin + location.pathname), { method, signal, body: JSON.stringify(body) })
   if (r.ok) return r.status === 204 ? null : r.json()
   const { error } = await r.json().catch(() => ({ error: `HTTP ${r.status}` }))
   throw Object.assign(new Error(r.status === 404 ? "No such job. Its retention may have passed." : error), { status: r.status })
@@ -39,11 +42,8 @@ function clock(time) {
 
 const moment = time => time ? `${clock(time)} (${relative(time)})` : ""
 
-// lastLine is where most programs and tracebacks put the cause of an error.
-function lastLine(output = "") {
-  const line = output.trim().split("\n").at(-1).trim()
-  return visible(line.length > 160 ? line.slice(0, 160) + "…" : line)
-}
+const shorten = line => visible(line.trim().replace(/^(.{160}).+/su, "$1…"))
+const lastLine = (output = "") => shorten(output.trim().split("\n").at(-1))
 
 function element(tag, properties, ...children) {
   const e = Object.assign(document.createElement(tag), properties)

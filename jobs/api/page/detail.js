@@ -51,7 +51,8 @@ function showDetail({ id, job: j }) {
     ["output", j.output && j.output !== j.errors?.at(-1).output && pre(j.output)],
   ].filter(([, value]) => value))
   fill("detail-errors", (j.errors ?? []).toReversed().map(e => [
-    `run ${e.run}`, element("div", {}, styled("dim", `${clock(e.at)} on ${visible(e.worker)}`), pre(e.output)),
+    `run ${e.run}`, element("div", {}, styled("dim", `${clock(e.at)} on ${visible(e.worker)}`),
+      element("div", { className: "bad" }, visible(e.reason ?? "")), pre(e.output)),
   ]), modern() ? "none" : "To record errors, upgrade every node.")
   $("detail").hidden = false
 }

@@ -55,7 +55,7 @@ function showJobs({ jobs, next }) {
   const state = $("filter-state").value
   fill("jobs", jobs.map(j => [
     jobLink(j, visible(j.id)), label(j.queue), stateCell(j), td("n", `${j.runs || 0}/${j.tries}`), lastEvent(j),
-    pre(lastLine(j.output || lastError(j).output)), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
+    pre(j.state === "done" && j.output ? lastLine(j.output) : errorLine(lastError(j))), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
   ]), "none")
   $("filter-order").disabled = !modern()
   if (!modern()) $("filter-order").value = "oldest"

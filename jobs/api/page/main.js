@@ -17,10 +17,10 @@ async function show() {
     showCharts()
     ;[showFailing, showJobs, showDetail].forEach((draw, i) => parts[i].value && draw(parts[i].value))
     const failure = parts.find(part => part.reason)
-    if (failure) throw failure.reason
+    noteRefresh(failure?.reason)
     return took
   } catch (e) {
-    if (mine === latest) report("state", `${e.message} (the page may be out of date)`, true)
+    if (mine === latest) noteRefresh(e)
     return performance.now() - began
   }
 }
@@ -48,7 +48,9 @@ addEventListener("click", event => {
 addEventListener("hashchange", () => follow(location.hash))
 
 async function watch() {
-  setTimeout(watch, Math.min(10000, Math.max(2000, 3 * await show()))) // back off from a busy server
+  const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, 3 * await show())) // back off from a busy server
+  refreshDue = Math.min(refreshDue, Date.now() + pause)
+  setTimeout(watch, pause)
 }
 follow(location.hash)
 watch()

@@ -25,11 +25,11 @@ function loadFailing() {
   }))
 }
 
-// causes groups jobs by the last line of their last error, whatever numbers it contains.
+// causes groups jobs by the line that names their last error, whatever long numbers it contains.
 function causes(jobs) {
-  const groups = [...Map.groupBy(jobs, j => lastLine(lastError(j).output).replace(/\d{4,}/g, "#")).values()].sort((a, b) => b.length - a.length)
+  const groups = [...Map.groupBy(jobs, j => errorLine(lastError(j)).replace(/\d{4,}/g, "#")).values()].sort((a, b) => b.length - a.length)
   const lines = groups.slice(0, SHOWN_CAUSES).map(group => element("div", {},
-    styled("dim", `${group.length} × `), jobLink(group[0], lastLine(lastError(group[0]).output) || "no output")))
+    styled("dim", `${group.length} × `), jobLink(group[0], errorLine(lastError(group[0])) || "no output")))
   if (groups.length > SHOWN_CAUSES) lines.push(element("div", { className: "dim" }, `and ${groups.length - SHOWN_CAUSES} more`))
   return element("div", {}, ...lines)
 }
@@ -67,5 +67,7 @@ function showStats() {
   for (const q of stats.queues) if (!offered.has(q.url_name)) offerQueue(q.url_name, q.name)
   $("keep-done").defaultValue = stats.retention.done_ms / HOUR // leaves an edited field alone
   $("keep-failed").defaultValue = stats.retention.failed_ms / HOUR
-  report("state", `the leader is ${stats.primary}, of ${plural(stats.nodes.length, "node")}`)
+  const down = stats.unreachable ?? [], nodes = plural(stats.nodes.length, "node")
+  const health = down.length ? `; ${down.length} of ${nodes} ${down.length === 1 ? "is" : "are"} down: ${down.join(", ")}` : `, of ${nodes}`
+  report("state", `the leader is ${stats.primary}${health}`, down.length > 0)
 }
