@@ -81,7 +81,8 @@ func (r *run) build() (current, first string, err error) {
 	if current, err = jobdtest.Build(r.dir, files); err != nil {
 		return "", "", err
 	}
-	first, err = jobdtest.BuildRelease(r.dir, []string{jobdtest.LatestRelease, jobdtest.Release}[r.seed%2], "jobd")
+	release := []string{jobdtest.Version4Release, jobdtest.Release, jobdtest.Version3Release}[r.seed%3]
+	first, err = jobdtest.BuildRelease(r.dir, release, "jobd")
 	if errors.Is(err, jobdtest.ErrNoHistory) {
 		fmt.Fprintln(r.out, "skipping mixed versions:", err)
 		return current, current, nil

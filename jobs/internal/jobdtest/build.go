@@ -13,8 +13,11 @@ import (
 // Release is the commit that upgrades start from. Its nodes speak cluster version 1.
 const Release = "20726d2"
 
-// LatestRelease speaks cluster version 3.
-const LatestRelease = "3b88ee2"
+// The later releases, by their cluster version.
+const (
+	Version3Release = "3b88ee2"
+	Version4Release = "97c0f6b"
+)
 
 // ErrNoHistory means that a release is unavailable, as in a source archive or a shallow clone.
 var ErrNoHistory = errors.New("building a release needs git and its commit")
@@ -80,9 +83,9 @@ func BuildRelease(dir, release, command string) (string, error) {
 	if release == Release { // it refers to the root module by a replace directive
 		workspace = "off"
 	}
-	// -trimpath keeps the temporary directory out of the build cache's keys.
+	// Without -trimpath, the compiled dependencies are shared with the current build and make compat.
 	_, err = runTool(filepath.Join(source, "jobs"), "env", "GOWORK="+workspace,
-		"go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/"+command)
+		"go", "build", "-buildvcs=false", "-o", binary, "./cmd/"+command)
 	return binary, err
 }
 
