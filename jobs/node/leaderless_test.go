@@ -28,6 +28,7 @@ func TestAdviceWithoutALeader(t *testing.T) {
 			require.Contains(t, why, want)
 			require.NotContains(t, why, "recover")
 		}
+		require.Contains(t, a.view(t.Context()).Advice(), "A majority is up")
 
 		c.wipe("b")
 		c.wipe("c")
