@@ -24,7 +24,7 @@ type controls struct {
 func startControls(ctx context.Context, l *load) *controls {
 	c := &controls{load: l}
 	ctx, c.cancel = context.WithCancel(ctx)
-	c.stopLoad = repeat(ctx, 50*time.Millisecond, c.submitBurst, c.watchLimits, c.replace)
+	c.stopLoad = repeat(ctx, 50*time.Millisecond, c.submitBurst, c.watchLimits, c.replace, c.poll)
 	c.stopWorkers = repeat(ctx, 0, c.work, c.work)
 	return c
 }
@@ -117,6 +117,44 @@ func (c *controls) watchLimits(ctx, stopping context.Context) error {
 		c.ledger.sawLimited(q, stats.Last)
 	}
 	return client.SetLimits(ctx, limitedQueue, jobs.QueueLimits{})
+}
+
+// poll submits parents that snooze until their child has run, and then the child. The parents alone
+// would keep the only worker busy. Its leases never expire, so a parent reruns only after a snooze.
+func (c *controls) poll(ctx, stopping context.Context) error {
+	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // earlier versions starve the child
+		return nil
+	}
+	client, left, child := c.cluster.Client, 0, ""
+	for range 3 {
+		q := c.newRequest(pollingQueue, smallPayload)
+		if err := c.submit(ctx, client, q); err == nil {
+			left, child = left+1, q.id
+		} else if !errors.Is(err, wire.Expired) {
+			return err
+		}
+	}
+	for left > 0 && jobdtest.Sleep(ctx, 20*time.Millisecond) {
+		leased, err := client.Lease(ctx, wire.Lease{Queue: pollingQueue, Count: 1, For: wire.MaxLease})
+		if err != nil {
+			return err
+		} else if len(leased) == 0 {
+			continue
+		}
+		j := &leased[0]
+		if j.ID == child {
+			child = ""
+		}
+		if fair := c.ledger.ranPolling(j, child); child == "" {
+			left, err = left-1, client.Done(ctx, j, nil)
+		} else if err = client.Snooze(ctx, j, time.Millisecond); !fair {
+			child = "" // lets the queue drain
+		}
+		if err != nil {
+			return fmt.Errorf("ending a run of %s: %w", j.ID, err)
+		}
+	}
+	return ctx.Err()
 }
 
 // replace takes a new id through three replacements. After each has ended, it repeats all of their

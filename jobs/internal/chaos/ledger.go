@@ -23,6 +23,7 @@ const (
 	corrupted  violation = "corrupted"  // a job differs from what was submitted
 	spentTry   violation = "spent_try"  // a snooze or hand-back was a job's last run
 	overLimit  violation = "over_limit" // a queue exceeded or lost its limits
+	starved    violation = "starved"    // a job that woke from a snooze overtook a ready one
 )
 
 // execution is one run of a job, as its worker saw it.

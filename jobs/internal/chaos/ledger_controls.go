@@ -18,6 +18,7 @@ const (
 	handedBack
 	replaced
 	limitChecked
+	starvationChecked
 )
 
 var limits = wire.QueueLimits{Running: 2, Rate: 10}
@@ -70,6 +71,22 @@ func (l *ledger) auditRateLocked() {
 			l.flagLocked(overLimit, limitedQueue, fmt.Sprintf("started %d jobs in %v, up to token %d", window, took, token))
 		}
 	}
+}
+
+// ranPolling records a run of the polling queue. waiting is the id of a job that has been ready since
+// before j's first run and has not run yet, or empty; j then snoozes. It may overtake that job only once.
+func (l *ledger) ranPolling(j *wire.Record, waiting string) (fair bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ranLocked(j, waiting != "")
+	if e := l.mu.jobs[j.ID]; e != nil && len(e.runs) > 1 {
+		if waiting != "" {
+			l.flagLocked(starved, waiting, fmt.Sprintf("was ready, but %s ran again after a snooze, with token %d", j.ID, j.Token))
+			return false
+		}
+		l.mu.uses[starvationChecked]++
+	}
+	return true
 }
 
 // sendReplaceable records an id that is going to be replaced.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,12 +15,14 @@ import (
 const resumeLimit = 20 * time.Second
 
 // requireService submits a job that needs large packets. The caller knows of a healthy majority.
-func (r *run) requireService(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.resume)
+func (r *run) requireService(ctx context.Context) error { return r.requireServiceWithin(ctx, r.resume) }
+
+func (r *run) requireServiceWithin(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
 	if err := r.load.submitBatch(ctx, bulkQueue, 1, largePayload); err != nil {
-		return fmt.Errorf("a healthy majority accepted no job within %v: %w", r.resume, err)
+		return fmt.Errorf("a healthy majority accepted no job within %v: %w", limit, err)
 	}
 	r.slowestResume = max(r.slowestResume, time.Since(began))
 	r.log.Printf("a job was accepted after %v", time.Since(began).Round(time.Millisecond))
@@ -57,6 +60,37 @@ var lastingKinds = []kind{
 	lasting("follower's syncs hang", false, hangSyncs),
 	lasting("follower loses large packets", false, holdLargePackets),
 	lasting("follower is cut off", false, cutOff),
+	{"all disks hang, then are slow", (*run).slowAllDisks},
+}
+
+// slowAllDisks hangs every disk until the leader has stepped down. Then a sync takes so long that a
+// vote outlasts the first election timeout, and the cluster must serve at that speed.
+func (r *run) slowAllDisks(ctx context.Context, f fault) error {
+	members := r.roster.members()
+	leader, err := r.cluster.AwaitVoters(ctx, members)
+	if err != nil {
+		return err
+	}
+	r.log.Printf("%s: %v", f.name, members)
+	orderAll := func(o faultdisk.Order) (err error) {
+		for _, n := range members {
+			err = errors.Join(err, order(n, o))
+		}
+		return err
+	}
+	for _, n := range members {
+		defer withdraw(n)
+	}
+	if err := orderAll(faultdisk.Order{Effect: faultdisk.Stall}); err != nil {
+		return err
+	}
+	if err := jobdtest.Await(ctx, "the leader to step down", func() error { return leader.CheckMetric("jobd_primary", 0) }); err != nil {
+		return err
+	}
+	if err := orderAll(faultdisk.Order{Effect: faultdisk.Slow, Delay: jobdtest.Failover}); err != nil {
+		return err
+	}
+	return r.requireServiceWithin(ctx, 2*r.resume)
 }
 
 func hangSyncs(_ *run, n *jobdtest.Node) (func(), error) {

@@ -23,6 +23,7 @@ const (
 	backlogQueue = "backlog" // has no worker until the end, so its jobs must survive every fault
 	limitedQueue = "limited" // see controls
 	replaceQueue = "replace"
+	pollingQueue = "polling"
 
 	smallPayload = 32
 	largePayload = 96 << 10

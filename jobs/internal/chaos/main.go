@@ -2,7 +2,7 @@
 // and checks that every acknowledged job exists once and is run, and that a healthy majority serves.
 // See docs/TESTING.md.
 //
-//	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease|vote|progress] [-v]
+//	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease|vote|progress|election|snooze] [-v]
 //
 // The last line of output is the summary. After a failure the exit code is 1 and the logs and data
 // directories are kept.
@@ -40,7 +40,7 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1e6), "seed of the schedule; random if omitted")
 	flag.IntVar(&o.faults, "faults", 200, "minimum number of faults")
 	flag.DurationVar(&o.gap, "gap", time.Second, "mean time between faults; a fault lasts up to four times as long")
-	flag.StringVar(&o.revert, "revert", "", "build jobd without a `fix`: identity, lease, vote or progress; the run should then fail")
+	flag.StringVar(&o.revert, "revert", "", "build jobd without a `fix`: identity, lease, vote, progress, election or snooze; the run should then fail")
 	flag.BoolVar(&o.verbose, "v", false, "print every fault")
 	flag.Parse()
 	if flag.NArg() > 0 || o.faults < 1 || o.gap <= 0 {
@@ -72,7 +72,8 @@ func chaos(ctx context.Context, o options, out io.Writer) bool {
 	if len(v.counts) > 0 {
 		err = errors.Join(err, errors.New(strings.Join(v.examples, "\n")))
 	}
-	fmt.Fprintf(out, "snoozed=%d handed_back=%d replaced=%d limit_checks=%d\n", v.uses[snoozed], v.uses[handedBack], v.uses[replaced], v.uses[limitChecked])
+	fmt.Fprintf(out, "snoozed=%d handed_back=%d replaced=%d limit_checks=%d starvation_checks=%d\n",
+		v.uses[snoozed], v.uses[handedBack], v.uses[replaced], v.uses[limitChecked], v.uses[starvationChecked])
 	summary := fmt.Sprintf("chaos: seed=%d faults=%d acked=%d lost=%d duplicated=%d never_ran=%d",
 		o.seed, r.injected.Load(), v.acked, v.counts[lost], v.counts[duplicated], v.counts[neverRan])
 	if err != nil {

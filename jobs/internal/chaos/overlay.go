@@ -32,6 +32,10 @@ var reverts = map[string][]patch{
 	},
 	// A leader without progress keeps its role.
 	"progress": {{"node/stall.go", "n.resign(term, stall)", ""}},
+	// The election timeout does not grow.
+	"election": {{"node/timeouts.go", "min(2*timeout,", "min(timeout,"}},
+	// A snoozed job keeps its place.
+	"snooze": {{"queue/requests.go", "s.version >= 5 && q.Delay > 0", "false"}},
 	// The server ignores the ID and CONFIRM options of LEASE.
 	"lease": {{"queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false
 		if g := s.grants[q.ID]; g != nil {`}},
@@ -44,7 +48,7 @@ func overlay(names ...string) (jobdtest.Overlay, error) {
 	for _, name := range names {
 		more, known := reverts[name]
 		if !known && name != "" {
-			return nil, fmt.Errorf("-revert is %q: want identity, lease, vote or progress", name)
+			return nil, fmt.Errorf("-revert is %q: want identity, lease, vote, progress, election or snooze", name)
 		}
 		patches = append(patches, more...)
 	}

@@ -1,6 +1,6 @@
 // Package faultdisk is the file system of the nodes in a chaos run. It is the operating system's,
-// except that an [Order] in a control file makes a sync hang, fail or end in a power cut. It models
-// the contents of files: changes to directories are always durable. The product does not import it.
+// except that an [Order] in a control file makes a sync slow, hang, fail or end in a power cut. It
+// models the contents of files: changes to directories are always durable. The product does not import it.
 package faultdisk
 
 import (
@@ -24,6 +24,7 @@ type Effect string
 // The effects. Fail and PowerCut happen once, and the process then removes the control file.
 const (
 	Stall    Effect = "stall"     // syncs hang until the control file is removed
+	Slow     Effect = "slow"      // each sync takes Order.Delay
 	Fail     Effect = "fail"      // the sync returns EIO, and the file loses its unsynced writes
 	PowerCut Effect = "power cut" // the process is killed before the sync, and all files lose theirs
 )
@@ -34,6 +35,7 @@ type Order struct {
 	Suffix string // of the files whose syncs count; empty = all
 	Skip   int    // syncs that succeed first
 	Seed   uint64 // unless 0, a random prefix of each file's unsynced writes survives a power cut
+	Delay  time.Duration
 }
 
 // ControlFile returns the name of the control file for a data directory.
@@ -159,6 +161,10 @@ func (f *file) SyncData() error {
 	d, order := f.d, f.order()
 	for ; order.Effect == Stall; order = f.order() {
 		time.Sleep(20 * time.Millisecond)
+	}
+	if order.Effect == Slow {
+		time.Sleep(order.Delay)
+		order = Order{}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
