@@ -26,7 +26,12 @@ func Supported() error {
 		return err
 	}
 	defer conn.Close()
-	if remoteSocket(conn) == "" {
+	accepted, err := l.Accept()
+	if err != nil {
+		return err
+	}
+	defer accepted.Close()
+	if remoteSocket(accepted) == "" {
 		return errors.New("the jobd test rig needs a kernel with sock_diag for TCP")
 	}
 	return nil
@@ -79,7 +84,7 @@ func remoteSocket(conn net.Conn) string {
 	defer kernel.Close()
 	var reply diagReply // an error reply quotes the request, so it is at least as long
 	if binary.Write(kernel, binary.NativeEndian, q) != nil || binary.Read(kernel, binary.NativeEndian, &reply) != nil ||
-		reply.Header.Type != unix.SOCK_DIAG_BY_FAMILY {
+		reply.Header.Type != unix.SOCK_DIAG_BY_FAMILY || reply.Inode == 0 {
 		return ""
 	}
 	return fmt.Sprintf("socket:[%d]", reply.Inode)

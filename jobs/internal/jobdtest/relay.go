@@ -163,6 +163,9 @@ func (w *Network) forward(ctx context.Context, to io.Writer, from io.Reader, f f
 // dialer asks the kernel, because not every peer request names its sender.
 func (w *Network) dialer(conn net.Conn) *Node {
 	socket := remoteSocket(conn)
+	if socket == "" { // searching in vain would delay the other connections until they are abandoned too
+		return nil
+	}
 	for _, n := range w.nodes {
 		if p := n.Process(); p.Running() && p.owns(socket) {
 			return n
