@@ -176,12 +176,15 @@ func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
 	bodies := make(chan string, 1)
 	f.poll(t.Context(), bodies, `"queue":"q"`)
 	require.Empty(t, f.lease(`{"queue":"other","wait_ms":50}`))
-	a, b := m.leases.NewShare(), m.leases.NewShare()
-	a.Set(smallTotal)
-	b.Set(smallTotal)
+	_, release := occupy(t, m.leases)
+	require.Eventually(t, func() bool {
+		overdraft := m.leases.NewShare()
+		overdraft.Set(smallTotal)
+		overdraft.Release()
+		return !hasRoom(m.leases, membudget.Small+1) // the poll waits for a share
+	}, time.Minute, 10*time.Millisecond)
 	f.submit(jobs.Job{ID: "a", Queue: "q"})
-	a.Release()
-	b.Release()
+	release()
 	require.Contains(t, <-bodies, `"runs":1,`)
 }
 
