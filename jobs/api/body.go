@@ -5,16 +5,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
+	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -26,14 +27,9 @@ const (
 var errEncoded = errors.New("the body has a Content-Encoding: send it uncompressed")
 
 // decode reads the body, one JSON object, into a struct. A query parameter of the route supplies the
-// field of the same name. It consumes the whole body, because only then does net/http watch for the
-// client to disconnect.
+// field of the same name.
 func decode[T any](r *http.Request) (v T, err error) {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return v, bad(err)
-	}
-	body = trimJSON(body)
+	body := trimJSON(bodyOf(r))
 	switch encoding := r.Header.Get("Content-Encoding"); {
 	case len(body) == 0:
 		return v, bad(errors.New("the body is empty: want a JSON object"))
@@ -120,11 +116,24 @@ func (f field) fromJSON(into reflect.Value, value []byte) error {
 		into.SetBytes(value)
 	case t == reflect.TypeFor[string]() && value[0] == '"' && utf8.Valid(value):
 		into.SetString(unquote(value))
+	case (t == reflect.TypeFor[time.Time]() || t == reflect.TypeFor[*time.Time]()) && value[0] == '"':
+		parsed, err := timestamp.Parse(unquote(value))
+		if err != nil {
+			return fmt.Errorf("time %.40q: %w", unquote(value), err)
+		}
+		if t.Kind() == reflect.Pointer {
+			into.Set(reflect.ValueOf(&parsed))
+		} else {
+			into.Set(reflect.ValueOf(parsed))
+		}
 	default:
 		return f.explain(json.Unmarshal(value, into.Addr().Interface()))
 	}
 	return nil
 }
+
+// unescapedSign matches a time whose offset lost its + in a query.
+var unescapedSign = regexp.MustCompile(`(:[\d.,]+ ?) (\d\d(?::?\d\d)?)$`)
 
 func (f field) fromQuery(into reflect.Value, value string) error {
 	switch {
@@ -132,7 +141,7 @@ func (f field) fromQuery(into reflect.Value, value string) error {
 		into.SetString(value)
 		return nil
 	case into.Type() == reflect.TypeFor[time.Time]():
-		value = strconv.Quote(strings.ReplaceAll(value, " ", "+")) // the sign of an offset that was not escaped
+		value = strconv.Quote(unescapedSign.ReplaceAllString(value, "$1+$2"))
 	}
 	if value == "null" || !json.Valid([]byte(value)) {
 		return fmt.Errorf("%s is %.32q: want %s", f.name, value, jsonType(into.Type()))
@@ -166,13 +175,10 @@ func isUnicode(value []byte) bool {
 	return true
 }
 
-// explain restates a decoding error without Go's type names and time layouts.
+// explain restates a decoding error without Go's type names.
 func (f field) explain(err error) error {
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("%s: got %.40s, want %s", f.name, e.Value, jsonType(e.Type))
-	}
-	if e, ok := errors.AsType[*time.ParseError](err); ok {
-		return fmt.Errorf("time %.40q: want RFC 3339, such as 2030-01-31T08:00:00Z", e.Value)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %.200s", f.name, err)

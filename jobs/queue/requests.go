@@ -43,7 +43,7 @@ const (
 	noRetry   = -2
 )
 
-func (s *State) finish(q wire.Finish, delay int64) error {
+func (s *State) finish(q wire.Finish, delay int64, reason string) error {
 	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
 		return nil // the reply to the first one was lost
 	}
@@ -59,13 +59,13 @@ func (s *State) finish(q wire.Finish, delay int64) error {
 		s.end(j, done)
 		return nil
 	}
-	s.failRun(j, q.Output, delay)
+	s.failRun(j, q.Output, delay, reason)
 	return nil
 }
 
 // failRun schedules the next try, unless the failure is final or none is left.
-func (s *State) failRun(j *job, output []byte, delay int64) {
-	s.countFailure(j, output)
+func (s *State) failRun(j *job, output []byte, delay int64, reason string) {
+	s.countFailure(j, output, reason)
 	if delay == noRetry || j.runs >= j.tries {
 		s.end(j, failed)
 		return
@@ -118,7 +118,7 @@ func (s *State) snooze(q wire.Snooze) error {
 	}
 	j, err := s.leased(q.ID, q.Token)
 	if err == nil {
-		j.edit().spoken = q.Token
+		j.edit().spoken, j.edit().snoozed = q.Token, s.version >= 5 && q.Delay > 0
 		s.giveBack(j, s.now+q.Delay.Milliseconds())
 	}
 	return err

@@ -39,6 +39,9 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 	if c.version >= 4 {
 		b = c.appendHistory(b, j)
 	}
+	if c.version >= 5 {
+		b = appendVarints(b, int64(j.viewExtras().rank)<<1|bit(d.snoozed))
+	}
 	for which := range j.values() {
 		ref := j.ref(which)
 		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
@@ -64,6 +67,12 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 	if c.version >= 4 {
 		c.readHistory(d, r)
 	}
+	if c.version >= 5 {
+		n := d.int()
+		if r.decoded.snoozed = n&1 != 0; n>>1 != 0 {
+			r.editExtras().rank = uint64(n >> 1)
+		}
+	}
 	for which := range r.values() {
 		size := uint32(d.int())
 		if size == 0 {
@@ -83,6 +92,9 @@ func (c *Snapshot) appendHistory(b []byte, j *job) []byte {
 	b = appendVarints(b, j.submitted, d.started, j.ended, int64(x.request), int64(len(x.errors))<<1|bit(d.rescheduled))
 	for _, e := range x.errors {
 		b = appendText(appendVarints(b, e.at, int64(e.run)), e.worker.String())
+		if c.version >= 5 {
+			b = appendText(b, e.reason.String())
+		}
 	}
 	if len(x.errors) > 0 {
 		b = appendVarints(b, x.failingSince)
@@ -101,7 +113,11 @@ func (c *Snapshot) readHistory(d *decoder, r *row) {
 	}
 	x := r.editExtras()
 	for range min(flags>>1, maxErrors) {
-		x.addError(runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))})
+		e := runError{at: d.int(), run: int(d.int()), worker: intern(string(d.bytes()))}
+		if c.version >= 5 {
+			e.reason = intern(string(d.bytes()))
+		}
+		x.addError(e)
 	}
 	x.failingSince = d.int()
 }

@@ -37,14 +37,14 @@ type State struct {
 
 	entry       applying
 	loaded      [fixedValues][]byte // buffers for replies
-	entryLeased int                 // payload bytes leased by the current entry
+	entryLeased int                 // bytes leased by the current entry
 }
 
 // counters are the scalar fields of a State.
 type counters struct {
 	version int
 	now     int64  // of the latest entry; it may go back
-	last    uint64 // index or token given; the next one is higher
+	last    uint64 // index, token or rank given; the next one is higher
 	horizon int64  // every forgotten job was first sent by this time
 	rewound int64  // the horizon may reach this time early, because the clock was set back
 }
@@ -101,6 +101,10 @@ func (s *State) apply(dst, entry []byte) ([]byte, error) {
 // run appends the reply to one request.
 func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	var err error
+	var reason string
+	if outer, ok := q.(wire.WithReason); ok {
+		q, reason = outer.Request, outer.Reason
+	}
 	switch q := q.(type) {
 	case wire.Submit:
 		var index uint64
@@ -113,7 +117,7 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
 	case wire.LeaseNext:
 		if q.Finish != nil && !s.Granted(q.ID) {
-			err = s.finish(*q.Finish, byBackoff)
+			err = s.finish(*q.Finish, byBackoff, reason)
 		}
 		if err == nil {
 			return s.appendLeased(dst, s.lease(q)), nil
@@ -121,17 +125,19 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	case wire.Renew:
 		err = s.renew(q)
 	case wire.Finish:
-		err = s.finish(q, byBackoff)
+		err = s.finish(q, byBackoff, reason)
 	case wire.Abort:
-		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, noRetry)
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, noRetry, reason)
 	case wire.FailAfter:
-		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, q.Delay.Milliseconds())
+		err = s.finish(wire.Finish{ID: q.ID, Token: q.Token, Failed: true, Output: q.Output}, q.Delay.Milliseconds(), reason)
 	case wire.Snooze:
 		err = s.snooze(q)
 	case wire.Reschedule:
 		return s.onceOK(dst, q.RequestID, func() error { return s.reschedule(q) }), nil
 	case wire.Limit:
 		return s.onceOK(dst, q.RequestID, func() error { return s.setLimits(q) }), nil
+	case wire.SetLimits:
+		return s.changeLimits(dst, q), nil
 	case wire.CancelOnce:
 		return s.onceOK(dst, q.RequestID, func() error { return s.cancel(q.ID) }), nil
 	case wire.Cancel:
@@ -182,6 +188,10 @@ func (s *State) pass() {
 
 // ready lets workers have the job.
 func (s *State) ready(j *job) {
+	if j.view().snoozed { // with its old rank, polling jobs could take every start of the queue
+		s.last++
+		j.edit().snoozed, j.editExtras().rank = false, s.last
+	}
 	s.become(j, waiting)
 	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})

@@ -11,6 +11,8 @@ func MinVersion(q Request) int {
 		return 3
 	case Snooze, FailAfter, Reschedule, CancelOnce, Limit, Watch, Unwatch:
 		return 4
+	case SetLimits, WithReason:
+		return 5
 	case ListNoOutput:
 		return MinVersion(List(q))
 	case List:
@@ -57,6 +59,8 @@ func check(q Request) error {
 		return check(Finish{Output: q.Output})
 	case LeaseNext:
 		return q.check()
+	case WithReason:
+		return q.check()
 	case RetryOnce:
 		return checkRequestID(q.RequestID)
 	case Pause:
@@ -78,6 +82,10 @@ func check(q Request) error {
 		return checkRequestID(q.RequestID)
 	case Limit:
 		return q.check()
+	case GetLimits:
+		return checkQueue(q.Queue)
+	case SetLimits:
+		return Limit{q.Queue, q.Over(QueueLimits{}), q.RequestID}.check()
 	case Unwatch:
 		return within("the number of ids", int64(len(q.IDs)), 1, MaxCount)
 	case Join:
