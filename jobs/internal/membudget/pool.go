@@ -67,6 +67,7 @@ func (s *Share) Held() int { return s.held }
 
 // Grow waits until the share has size bytes, or ctx ends. peak is the most that the share will grow
 // to before it is released. Both are capped at the pool's total. Empty shares are served in order.
+// After an error the share is unchanged.
 func (s *Share) Grow(ctx context.Context, size, peak int) error {
 	if size <= max(Small, s.held) {
 		return nil
@@ -84,7 +85,11 @@ func (s *Share) Grow(ctx context.Context, size, peak int) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.waiters = slices.DeleteFunc(p.mu.waiters, func(other *waiter) bool { return other == w })
+	i := slices.Index(p.mu.waiters, w)
+	if i < 0 { // granted as well
+		return nil
+	}
+	p.mu.waiters = slices.Delete(p.mu.waiters, i, i+1)
 	p.grantLocked()
 	return ctx.Err()
 }

@@ -103,3 +103,17 @@ func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
 		})
 	}
 }
+
+// Callers do not release a share after a failed Grow.
+func TestAFailedGrowTakesNothing(t *testing.T) {
+	p := New(mib, time.Second)
+	ctx, leave := context.WithCancel(t.Context())
+	leave()
+	for range 100 {
+		s := p.NewShare()
+		if s.Grow(ctx, mib, mib) != nil {
+			require.Zero(t, s.Held())
+		}
+		s.Release()
+	}
+}
