@@ -36,8 +36,11 @@ func (r sampleRow) has(column string) bool {
 }
 
 func (r sampleRow) isComment() bool {
-	return len(r.values) > 0 && (strings.HasPrefix(r.values[0], "# ") || strings.HasPrefix(r.values[0], "```"))
+	return len(r.values) > 0 && strings.HasPrefix(r.values[0], "# ")
 }
+
+// isFence recognizes the start of a Markdown code block, whose end would pass for a row of one column.
+func (r sampleRow) isFence() bool { return len(r.values) > 0 && strings.HasPrefix(r.values[0], "```") }
 
 // isGenerated recognizes the names of columns that have none in the header.
 func isGenerated(column string) bool { return strings.HasPrefix(column, "column_") }
@@ -95,7 +98,7 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
 		}
 		if first = header.line; first > best[0].line {
 			o.Notice(fmt.Sprintf("taking line %d as the header and skipping the lines above it; --header-line overrides this", first))
-		} else if top == 0 && header.isComment() {
+		} else if top == 0 && (header.isComment() || header.isFence()) {
 			o.Notice(fmt.Sprintf("taking line %d as the header, although it looks like a comment; --header-line overrides this", first))
 		}
 	}
