@@ -233,3 +233,12 @@ func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
 	require.Equal(t, fields(encoded(nil, jobPage{7, []record{fromRecord(&all[0]), fromRecord(&all[1])}})),
 		fields(streamed(nil, func(w *jobWriter) { w.page(jobs.Page{Next: 7, Jobs: all[:2]}) })))
 }
+
+func TestTheResultsOfABatchDoNotRepeatLongInput(t *testing.T) {
+	f, long := newFixture(t), strings.Repeat("<", 1<<20)
+	body := fmt.Sprintf(`{"jobs":[{"id":%[1]q},{"queue":%[1]q},{%[1]q:1},{"due":%[1]q},{"id":%[2]q}]}`, long, strings.Repeat("x", wire.MaxID+1))
+	answer := (<-f.begin(t.Context(), "POST", "/jobs/batch", strings.NewReader(body))).Body.String()
+	require.Less(t, len(answer), 5*itemSize)
+	require.Contains(t, answer, `"failed":5`)
+	require.Contains(t, answer, `"id":"xxx`)
+}

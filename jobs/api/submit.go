@@ -106,6 +106,9 @@ type batchResult struct {
 }
 
 func (b *batchResults) fail(i int, id string, err error) {
+	if len(id) > itemSize { // invalid, and more than the share of the results allows for
+		id = ""
+	}
 	b.Results[i] = batchResult{Status: statusOf(err), ID: id, Error: err.Error()}
 	b.Failed++
 }
