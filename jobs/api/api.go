@@ -31,6 +31,7 @@ type service struct {
 // Lease requests and large submits use further connections, which close after c has closed at the latest.
 //
 // Request bodies and responses above 128 KiB wait for a share of fixed totals, which docs/JOBD-LIMITS.md lists.
+// A body that arrives over HTTP/2 never waits, so only a server of HTTP/1 bounds their memory.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, h := range routes(c, newMemory()) {

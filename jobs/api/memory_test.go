@@ -242,3 +242,19 @@ func TestTheResultsOfABatchDoNotRepeatLongInput(t *testing.T) {
 	require.Contains(t, answer, `"failed":5`)
 	require.Contains(t, answer, `"id":"xxx`)
 }
+
+// The streams of a connection share one flow-control window, which a body that waits would fill.
+func TestABodyOverHTTP2DoesNotBlockItsConnection(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	s := httptest.NewUnstartedServer(f.h)
+	s.EnableHTTP2 = true
+	s.StartTLS()
+	defer s.Close()
+	_, release := occupy(t, m.bodies)
+	defer release()
+	s.Client().Timeout = time.Minute
+	response, err := s.Client().Post(s.URL+"/jobs", "application/json", strings.NewReader(largeJob("a")))
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	require.Equal(t, [2]int{2, 201}, [2]int{response.ProtoMajor, response.StatusCode})
+}

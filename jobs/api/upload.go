@@ -35,7 +35,9 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 			size = peak
 		}
 		began := time.Now()
-		if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
+		if r.ProtoMajor > 1 { // an unread body would fill the flow-control window of the other streams
+			share.Set(size - 1)
+		} else if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
 			return nil, err
 		}
 		if share.Held() > 0 {
