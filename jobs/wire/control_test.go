@@ -92,3 +92,16 @@ func TestReasonsRoundTrip(t *testing.T) {
 		require.Equal(t, 5, MinVersion(got))
 	}
 }
+
+// A request enters the log as it was sent, and an older node stops at an option that it does not know.
+func TestEmptyReasonNeedsVersion5(t *testing.T) {
+	failed := Finish{"a", 9, true, []byte("no")}
+	for _, q := range []Request{
+		failed, FailAfter{"a", 9, nil, time.Second}, Abort{"a", 9, nil},
+		LeaseNext{LeaseOnce: LeaseOnce{Lease: Lease{Queue: "q", Count: 1, For: time.Second}}, Finish: &failed},
+	} {
+		got, err := ReadRequest(WithReason{Request: q}.Append(nil))
+		require.NoError(t, err)
+		require.Equal(t, 5, MinVersion(got), "%T", q)
+	}
+}

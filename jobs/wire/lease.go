@@ -85,7 +85,7 @@ func (q Finish) appendFields(dst []byte) []byte {
 // readLease returns the oldest of the three types that can hold the request.
 func readLease(f *fields) Request {
 	var q LeaseNext
-	var reason string
+	var reason *string
 	q.Lease = Lease{f.text(), f.text(), int(f.int()), f.duration(), f.duration()}
 	finish := func(failed bool) {
 		if f.left < 3 || q.Finish != nil {
@@ -101,11 +101,11 @@ func readLease(f *fields) Request {
 		{"GRACE", func() { q.Grace = f.duration() }},
 		{"DONE", func() { finish(false) }},
 		{"FAIL", func() { finish(true) }},
-		{"REASON", func() { reason = f.text() }},
+		{"REASON", func() { reason = new(f.text()) }},
 	})
 	switch {
-	case reason != "":
-		return WithReason{q, reason}
+	case reason != nil:
+		return withReason(q, reason)
 	case q.Queues != nil || q.Timeout != 0 || q.Grace != 0 || q.Finish != nil:
 		return q
 	case q.ID != "" || q.Confirm:

@@ -25,17 +25,19 @@ func (q WithReason) Append(dst []byte) []byte {
 	return appendOption(dst, "REASON", q.Reason)
 }
 
-// withReason returns q itself if the reason is empty.
-func withReason(q Request, reason string) Request {
-	if reason == "" {
+// withReason returns q itself if it had no REASON. An empty one needs version 5 like any other, since
+// the request enters the log as it was sent.
+func withReason(q Request, reason *string) Request {
+	if reason == nil {
 		return q
 	}
-	return WithReason{q, reason}
+	return WithReason{q, *reason}
 }
 
 func readAbort(f *fields) Request {
-	q, reason := Abort{f.text(), f.uint(), f.bytes()}, ""
-	f.options([]option{{"REASON", func() { reason = f.text() }}})
+	q := Abort{f.text(), f.uint(), f.bytes()}
+	var reason *string
+	f.options([]option{{"REASON", func() { reason = new(f.text()) }}})
 	return withReason(q, reason)
 }
 

@@ -87,10 +87,10 @@ func readFinish(f *fields, failed bool) Request {
 		return q
 	}
 	var request Request = q
-	var reason string
+	var reason *string
 	f.options([]option{
 		{"DELAY", func() { request = FailAfter{q.ID, q.Token, q.Output, f.duration()} }},
-		{"REASON", func() { reason = f.text() }},
+		{"REASON", func() { reason = new(f.text()) }},
 	})
 	return withReason(request, reason)
 }
