@@ -28,7 +28,7 @@ func (o outcome) reason() string {
 	if e, ok := errors.AsType[*delayError](o.err); o.err == nil || ok && e.snooze && !errors.Is(o.err, ErrDoNotRetry) {
 		return ""
 	}
-	reason := o.err.Error()
+	reason := fmt.Sprint(o.err) // Error may panic, as on a nil pointer
 	if bytes.HasSuffix(o.output, []byte(reason[max(0, len(reason)-wire.MaxOutput):])) || o.timedOut {
 		return ""
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,6 +30,7 @@ func TestAnErrorBesideAnOutputIsKeptInTheHistory(t *testing.T) {
 		"final":     {"log", fmt.Errorf("%w: %w", refused, jobs.ErrDoNotRetry), "^refused: "},
 		"long":      {"log", fmt.Errorf("get %s: %w", strings.Repeat("€", 999), refused), "^get €+…€+: refused$"},
 		"in output": {"refused", refused, "^$"},
+		"typed nil": {"log", (*exec.ExitError)(nil), "^<nil>$"},
 	}
 	run(t, jobs.Worker{Options: o, Queue: "q"}, func(_ context.Context, j *wire.Record) ([]byte, error) {
 		return []byte(cases[j.ID].output), cases[j.ID].err
