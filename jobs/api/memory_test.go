@@ -159,6 +159,8 @@ func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 
 func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
+	f.want(201, "POST", "/jobs", largeJob("earlier"))
+	require.Len(t, f.lease(`{"queue":"large"}`), 1)
 	f.want(201, "POST", "/jobs", largeJob("a"))
 	awaitWaiter, release := occupy(t, m.leases)
 	ctx, leave := context.WithCancel(t.Context())
@@ -169,6 +171,31 @@ func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	require.Zero(t, f.await("a", jobs.Waiting).Runs)
 	release()
 	require.Equal(t, 1.0, f.lease(`{"queue":"large"}`)[0]["runs"])
+}
+
+func TestLeasesOfSmallJobsDoNotWaitForMemory(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	_, release := occupy(t, m.leases)
+	defer release()
+	for range 3 {
+		require.Empty(t, f.lease(`{"queue":"q","count":1000}`))
+		f.submit(jobs.Job{Queue: "q"})
+		require.Len(t, f.lease(`{"queue":"q","count":1000}`), 1)
+	}
+}
+
+func TestUnexpectedLargeLeasesStopAtAnOverdraft(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	f.want(201, "POST", "/jobs", largeJob("a"))
+	_, release := occupy(t, m.leases)
+	overdraft := m.leases.NewShare()
+	overdraft.Set(smallTotal)
+	done := f.begin(t.Context(), "POST", "/leases", strings.NewReader(`{"queue":"large"}`))
+	require.Never(t, func() bool { return len(done) > 0 }, 100*time.Millisecond, 10*time.Millisecond)
+	require.Zero(t, f.await("a", jobs.Waiting).Runs)
+	overdraft.Release()
+	release()
+	require.Contains(t, (<-done).Body.String(), `"runs":1,`)
 }
 
 func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {

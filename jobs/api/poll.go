@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"sync"
 	"time"
 
@@ -20,7 +21,7 @@ const (
 
 var (
 	errSuperseded = errors.New("superseded by a request with the same id")
-	errOverdrawn  = errors.New("waiting leases have received more than there is memory for")
+	errOverdrawn  = errors.New("leases have received more than there is memory for")
 )
 
 type drainKey struct{}
@@ -44,6 +45,7 @@ type leaser struct {
 	memory *membudget.Pool
 	idle   chan *jobs.Client // unbuffered; see park
 	gates  pollGates
+	sizes  leaseSizes
 	mu     struct {
 		sync.Mutex
 		polls map[string]*context.CancelCauseFunc // by request id
@@ -53,6 +55,7 @@ type leaser struct {
 func newLeaser(c *jobs.Client, memory *membudget.Pool) *leaser {
 	l := &leaser{shared: c, memory: memory, idle: make(chan *jobs.Client)}
 	l.mu.polls = map[string]*context.CancelCauseFunc{}
+	l.sizes.seed = maphash.MakeSeed()
 	l.gates.mu.byQueues = map[string]*pollGate{}
 	return l
 }
@@ -78,8 +81,8 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 	}, nil
 }
 
-// lease waits up to q.Wait for jobs. It first waits until share covers the largest possible reply,
-// so that no lease runs out while its jobs wait for memory.
+// lease waits up to q.Wait for jobs. It first waits until share covers the expected reply, so that no
+// lease runs out while its jobs wait for memory. Requests for small jobs do not wait.
 func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
@@ -87,9 +90,11 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	}
 	defer end()
 	o.Confirm = true
-	for deadline, size := time.Now().Add(q.Wait), largestLease(q.Count); ; {
+	queues, deadline := fmt.Sprintf("%q%q", q.Queue, o.Queues), time.Now().Add(q.Wait)
+	for size := l.sizes.of(queues).reservation(q.Count); ; size = largestLease(q.Count) {
+		share.Release() // shares that grow while they are held could wait for each other
 		if err = share.Grow(ctx, size, size); err == nil {
-			leased, err = l.attempt(ctx, share, q, o, deadline)
+			leased, err = l.attempt(ctx, share, queues, q, o, deadline)
 		}
 		if !errors.Is(err, errOverdrawn) { // the request id recovers any jobs of the interrupted attempt
 			break
@@ -101,22 +106,33 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	return leased, err
 }
 
-// attempt leases the jobs that are ready, or else gives up the share and waits for some. If waiting
-// requests have received far more than there is memory for, the others fail with errOverdrawn.
-func (l *leaser) attempt(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
-	leased, err := l.onConnection(ctx, ctx, share, q, o, time.Time{})
-	if err != nil || len(leased) > 0 || !time.Now().Before(deadline) {
-		return leased, err
-	}
-	share.Release()
-	waiting, cancel := context.WithCancelCause(ctx)
+// attempt leases the jobs that are ready, or else gives up the share and waits for some. If requests
+// have received far more than there is memory for, those whose share may be too small fail with
+// errOverdrawn.
+func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues string, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
+	overdrawn := l.memory.Overdrawn()
+	unreserved, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(l.memory.Overdrawn(), func() { cancel(errOverdrawn) })()
-	l.gates.pass(waiting, fmt.Sprintf("%q%q", q.Queue, o.Queues), deadline, func() {
-		leased, err = l.onConnection(ctx, waiting, share, q, o, deadline)
-	})
-	if len(leased) == 0 && waiting.Err() != nil {
-		return nil, context.Cause(waiting)
+	defer context.AfterFunc(overdrawn, func() { cancel(errOverdrawn) })()
+	polling := unreserved
+	if share.Held() >= min(largestLease(q.Count), l.memory.Total()) {
+		polling = ctx
+	} else if overdrawn.Err() != nil {
+		return nil, errOverdrawn
+	}
+	leased, err := l.onConnection(ctx, polling, share, q, o, time.Time{})
+	if err == nil && len(leased) == 0 && time.Now().Before(deadline) {
+		share.Release()
+		polling = unreserved
+		l.gates.pass(unreserved, queues, deadline, func() {
+			leased, err = l.onConnection(ctx, unreserved, share, q, o, deadline)
+		})
+	}
+	if len(leased) == 0 && polling.Err() != nil {
+		return nil, context.Cause(polling)
+	}
+	if err == nil {
+		l.sizes.of(queues).record(sizeOf(leased...))
 	}
 	return leased, err
 }

@@ -45,6 +45,9 @@ func New(total int, patience time.Duration) *Pool {
 	return p
 }
 
+// Total returns the size of the pool, which is also the most that one share can hold.
+func (p *Pool) Total() int { return p.total }
+
 // Overdrawn returns a context that ends when [Share.Set] has taken the pool to more than one and a
 // half times its total. A call after the pool has recovered returns a new context.
 func (p *Pool) Overdrawn() context.Context {
