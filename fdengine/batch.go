@@ -20,7 +20,12 @@ import (
 func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) error {
 	if a, ok := ctx.(*attempt.Pipeline); ok {
 		e.doPipeline(a, cmds, errs)
-		return cmp.Or(errs[:a.Submitted]...)
+		for _, err := range errs[:a.Submitted] {
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))

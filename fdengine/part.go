@@ -54,16 +54,10 @@ func (p *part) startRun(c *call, requests *attempt.Requests, first int) *run {
 	return u
 }
 
-// hasRoom reports whether u, which may be nil, can take another request of the given size.
-func (u *run) hasRoom(size int, most load) bool {
-	return u != nil && int(u.commands) < most.calls && u.wire+size <= most.bytes
-}
-
-// extend adds a request of the given size to u. errs ends with the outcome of that command.
-func (u *run) extend(size int, errs []error) {
-	u.commands++
-	u.wire += size
-	u.errs = errs[len(errs)-int(u.commands):]
+// takes reports whether c can join u, which may be nil, without exceeding most.
+func (u *run) takes(c *call, most load) bool {
+	return u != nil && int(u.commands) < most.calls && u.wire+c.size() <= most.bytes &&
+		u.deadline == c.deadline && u.spec.Budget == c.spec.Budget && u.spec.FailFast == c.spec.FailFast
 }
 
 // fitsRun reports whether the prepared call c needs nothing that a run lacks. A timeout that counts
@@ -111,12 +105,13 @@ func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []err
 			p.callsUsed++
 			continue
 		}
-		if !u.hasRoom(c.size(), most) || u.deadline != c.deadline || u.spec.Budget != c.spec.Budget || u.spec.FailFast != c.spec.FailFast {
+		if !u.takes(c, most) {
 			u = p.startRun(c, p.requests, len(p.requests.List))
 		}
 		p.copyRequest(c)
-		u.extend(c.size(), errs[:n+1])
-		u.cmds = append(u.cmds, c.cmd)
+		u.commands++
+		u.wire += c.size()
+		u.cmds, u.errs = append(u.cmds, c.cmd), errs[n+1-int(u.commands):n+1]
 		if e.opt.Observer != nil {
 			u.names = append(u.names, c.name)
 		}
@@ -141,26 +136,25 @@ func (p *part) adopt(e *Engine, a *attempt.Pipeline, errs []error) {
 	if rejection == nil {
 		rejection = e.configure(settings, Spec{Budget: from.Budget}, &a.State)
 	}
-	var u *run
-	most, start := e.opt.maxRun(), 0
-	for i := range from.List {
-		end := from.Start(i + 1).Wire
-		size := end - start
-		start = end
-		if size > e.opt.MaxRequest || !u.hasRoom(size, most) {
-			u = p.startRun(settings, &from.Requests, i)
-			u.receiver = from.Receiver
-			if rejection != nil {
-				u.rejected(rejection)
+	most, size := e.opt.maxRun(), func(i, j int) int { return from.Start(j).Wire - from.Start(i).Wire }
+	for i, j := 0, 1; i < len(from.List); i, j = j, j+1 {
+		u := p.startRun(settings, &from.Requests, i)
+		switch last := min(i+most.calls, len(from.List)); {
+		case rejection != nil:
+			u.rejected(rejection)
+			j = len(from.List)
+		case size(i, j) > e.opt.MaxRequest:
+			u.rejected(e.requestTooLarge(size(i, j)))
+		case size(i, last) <= min(most.bytes, e.opt.MaxRequest):
+			j = last
+		default:
+			for j < last && size(i, j+1) <= most.bytes && size(j, j+1) <= e.opt.MaxRequest {
+				j++
 			}
 		}
-		u.extend(size, errs[:i+1])
-		if e.opt.Observer != nil {
-			u.names = append(u.names, from.Receiver.Name(i))
-		}
-		if size > e.opt.MaxRequest && rejection == nil {
-			u.rejected(e.requestTooLarge(size))
-			u = nil
+		u.receiver, u.commands, u.wire, u.errs = from.Receiver, int32(j-i), size(i, j), errs[i:j]
+		for k := i; e.opt.Observer != nil && k < j; k++ {
+			u.names = append(u.names, from.Receiver.Name(k))
 		}
 	}
 	settings.reset()

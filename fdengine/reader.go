@@ -195,17 +195,17 @@ func (r *reader) answer() error {
 		if c == nil || r.unsolicited > 0 {
 			return errSurplus
 		}
+		if c.isRun() {
+			if err := r.replyInRun(c.run, rest[:n], kind == KindRefusal); err != nil {
+				return err
+			}
+			continue
+		}
 		if kind == KindRefusal {
 			r.refusals = append(r.refusals, refusedFrame{r.frames, r.replyLen, r.replyLen + n})
 		}
 		r.frames++
 		r.replyLen += n
-		if c.isRun() {
-			if err := r.replyInRun(c.run, rest[:n]); err != nil {
-				return err
-			}
-			continue
-		}
 		if r.frames <= int(c.spec.Skip) {
 			if r.skip = r.replyLen; r.frames == c.prefixFrames() {
 				r.prefixLen = r.replyLen

@@ -106,22 +106,14 @@ func (r *reader) breakStream(c *call) {
 	}
 }
 
-// advance moves the reader's positions past c, or one command of a run, in the batch and past its
-// reply in the buffer. The reply's bytes stay valid for DecodeReply. Call advance first, so that a
-// panic in DecodeReply cannot cause the reply to be handled twice.
+// advance moves the reader's positions past c in the batch and past its reply in the buffer. The
+// reply's bytes stay valid for DecodeReply. Call advance first, so that a panic in DecodeReply
+// cannot cause the reply to be handled twice.
 func (r *reader) advance(c *call) {
+	r.next++
 	r.r += r.replyLen
 	r.frames, r.replyLen, r.skip, r.prefixLen, r.refusals = 0, 0, 0, 0, r.refusals[:0]
-	if !c.isRun() {
-		r.answered.add(c.load())
-		r.next++
-		return
-	}
-	u := c.run
-	r.answered.add(load{1, u.sizeOf(u.read)})
-	if u.read++; u.read == int(u.commands) {
-		r.next++
-	}
+	r.answered.add(c.load())
 }
 
 func (r *reader) settle(c *call, fate carry.Fate, err error) {

@@ -80,7 +80,7 @@ func (r *reader) requestOf(u *run, i int) []byte {
 }
 
 // replyInRun is reader.reply for the next command of a run. frame is its reply.
-func (r *reader) replyInRun(u *run, frame []byte) error {
+func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 	i := u.read
 	if f := r.s.e.opt.OnReply; f != nil {
 		request := r.requestOf(u, i)
@@ -88,15 +88,23 @@ func (r *reader) replyInRun(u *run, frame []byte) error {
 		f(request)
 		r.boundary = ""
 	}
-	refused := len(r.refusals) > 0
 	if refused {
-		if v, _ := r.judgeRefusals(&u.call, frame); v.Then != Deliver || v.Conn != Keep {
+		r.boundary = "Verdict"
+		v := r.proto.Verdict(frame, false)
+		r.boundary = ""
+		if v.Then != Deliver || v.Conn != Keep {
 			r.splitBatch()
+			r.frames, r.replyLen, r.refusals = 1, len(frame), append(r.refusals, refusedFrame{0, 0, len(frame)})
 			return r.applyVerdict(r.head(), v, false)
 		}
 	}
 	owned := u.claim()
-	r.advance(&u.call)
+	// As in advance, move on before the decoder can panic.
+	r.r += len(frame)
+	r.answered.add(load{1, u.sizeOf(i)})
+	if u.read++; u.read == int(u.commands) {
+		r.next++
+	}
 	if !r.refusedHere {
 		r.goodReplies++
 	}
@@ -125,7 +133,11 @@ func (r *reader) settleInRun(u *run, fate carry.Fate, err error) {
 	if err != nil {
 		u.errs[i] = err
 	}
-	r.out.countRun(u, i, i+1, fate, err, 0)
+	if len(u.names) == 0 {
+		r.out.fates[fate]++
+	} else {
+		r.out.countRun(u, i, i+1, fate, err, 0)
+	}
 	if u.cursor.Add(^(decoding-1))&stopped != 0 {
 		signal(u.ready) // the run has failed meanwhile, and its caller waits only for this command
 	} else if u.read == int(u.commands) && u.state.CompareAndSwap(sent, deciding) {

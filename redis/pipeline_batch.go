@@ -42,6 +42,7 @@ const maxPooledBatch = 1 << 16
 var pipelineBatches = sync.Pool{New: func() any {
 	b := &pipelineBatch{later: command.NewFootprints(false)}
 	b.scratch.init()
+	b.scratch.forPart = true
 	return b
 }}
 
@@ -153,16 +154,16 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 func (b *pipelineBatch) settlePart(part *encodedPart) {
 	var call *typedCall // decodes the replies in turn
 	for i, err := range part.errs {
-		cmd := &part.cmds[i]
+		result := part.cmds[i].result
 		b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
-		if cmd.status {
-			err = cmd.result.settle(nil, err)
+		if status, ok := result.(*Status); ok {
+			status.err, status.decode = err, nil
 		} else {
 			if call == nil {
 				call = replyCalls.Get().(*typedCall)
 			}
-			cmd.lendReply(call)
-			err = cmd.result.settle(call, err)
+			part.lendReply(i, call)
+			err = result.settle(call, err)
 			b.results.bytes += call.replySize()
 			call.answer.reply, call.decoder = nil, decoder{}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -22,11 +23,13 @@ import (
 type encodedPart struct {
 	attempt.Encoded
 	cmds       []encodedCmd
+	decodes    bool           // one of cmds needs its reply
+	replies    []encodedReply // by command, from the submission on; empty unless decodes is set
 	errs       []error
 	submission attempt.Pipeline
 	recovered  bool // its commands have calls, which hold their replies
 
-	// These back the frames in cmds. The engine's reader owns them and cmds during the submission.
+	// These back the frames in replies. The engine's reader owns both during the submission.
 	blocks []*replyBlock
 	free   []byte                       // the unused end of the last block
 	large  []*bytebufferpool.ByteBuffer // one for each frame of spillFrom bytes or more
@@ -42,9 +45,13 @@ type encodedCmd struct {
 	direct  directForm
 	status  bool // its result needs no reply
 	exposed bool // it is a Replay read that is sent as NoRetry; see exposedReads
-	copied  bool // the reply is a bulk string, and text or reply holds its value
-	reply   []byte
-	text    string
+}
+
+// encodedReply is the reply to an encodedCmd.
+type encodedReply struct {
+	copied bool   // it is a bulk string, and text or bytes holds its value
+	bytes  []byte // otherwise the frame
+	text   string
 }
 
 // maxEncoded is the size of the largest command in an encodedPart, in bytes.
@@ -76,23 +83,29 @@ func (p *encodedPart) full() bool {
 // encodable reports whether the sealed call can be sent as it is, and is small enough to be copied.
 func (c *typedCall) encodable() bool {
 	e := c.cmd.entry
-	return !c.unsent() && e.Known && e.Conflict == command.Shares && !expiresFields(e) && c.cmd.args.Size() <= maxEncoded
+	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && c.cmd.args.Size() <= maxEncoded
 }
 
 // add appends an encodable call. Its payloads are strings, because it is deferred.
 func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	cmd, from := &call.cmd, len(p.Bytes)
-	p.Bytes = cmd.args.AppendWith(p.Bytes, nil)
-	size, enc := len(p.Bytes)-from, len(p.Bytes)-len(cmd.args.Enc)
+	all := append(resp.AppendArrayHeader(p.Bytes, cmd.args.Count()), cmd.args.Enc...)
+	size, enc := len(all)-from, len(all)-len(cmd.args.Enc)
+	p.Bytes = all
 	for _, large := range cmd.args.Payloads() {
 		p.Payloads = append(p.Payloads, attempt.Payload{At: enc + large.At, Value: large.String})
 		size += len(large.String)
 	}
-	p.End(size, cmd.Class(), cmd.entry.Script)
-	p.cmds = slices.Grow(p.cmds, 1)[:len(p.cmds)+1] // release has cleared it
-	last := &p.cmds[len(p.cmds)-1]
-	last.result, last.entry, last.words, last.direct = result, cmd.entry, cmd.args.N, call.direct
-	_, last.status = result.(*Status)
+	class := cmd.entry.Class
+	if cmd.chosen {
+		class = cmd.class
+	}
+	p.End(size, class, cmd.entry.Script)
+	_, status := result.(*Status)
+	p.cmds = append(p.cmds, encodedCmd{})
+	last := &p.cmds[len(p.cmds)-1] // copying it whole would stall on its recent stores
+	last.result, last.entry, last.words, last.direct, last.status = result, cmd.entry, cmd.args.N, call.direct, status
+	p.decodes = p.decodes || !status
 }
 
 // encodedArgs returns the bytes of command i after its array header.
@@ -134,15 +147,17 @@ func (p *encodedPart) Receive(i int, frame []byte) error {
 	if e := errorOf(frame); e != nil {
 		return e
 	}
-	cmd := &p.cmds[i]
+	if !p.decodes || p.cmds[i].status {
+		return nil
+	}
+	reply, form := &p.replies[i], p.cmds[i].direct
 	switch value, bulk := bulkValue(frame); {
-	case cmd.status:
-	case bulk && cmd.direct == directText:
-		cmd.text, cmd.copied = string(value), true
-	case bulk && cmd.direct == directBytes:
-		cmd.reply, cmd.copied = bytes.Clone(value), true
+	case bulk && form == directText:
+		reply.text, reply.copied = string(value), true
+	case bulk && form == directBytes:
+		reply.bytes, reply.copied = bytes.Clone(value), true
 	default:
-		cmd.reply = p.keep(frame)
+		reply.bytes = p.keep(frame)
 	}
 	return nil
 }
@@ -164,13 +179,14 @@ func (p *encodedPart) keep(frame []byte) []byte {
 	return kept
 }
 
-// lendReply makes c the answered call for cmd. c then refers to the memory of the part.
-func (cmd *encodedCmd) lendReply(c *typedCall) {
-	c.direct, c.answer.answered, c.answer.copied = cmd.direct, true, cmd.copied
-	if cmd.copied {
-		c.decoder.readyText, c.decoder.readyBytes, c.decoded = cmd.text, cmd.reply, true
+// lendReply makes c the answered call for command i. c then refers to the memory of p.
+func (p *encodedPart) lendReply(i int, c *typedCall) {
+	reply := &p.replies[i]
+	c.direct, c.answer.answered, c.answer.copied = p.cmds[i].direct, true, reply.copied
+	if reply.copied {
+		c.decoder.readyText, c.decoder.readyBytes, c.decoded = reply.text, reply.bytes, true
 	} else {
-		c.answer.reply = cmd.reply
+		c.answer.reply = reply.bytes
 	}
 }
 
@@ -190,10 +206,12 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 		}
 		switch {
 		case len(p.errs) == 0 || p.errs[i] != nil:
-		case cmd.copied:
-			cmd.lendReply(call)
+		case cmd.status:
+			call.answer.answered = true
+		case p.replies[i].copied:
+			p.lendReply(i, call)
 		default:
-			_ = call.keep(cmd.reply)
+			_ = call.keep(p.replies[i].bytes)
 		}
 		b.cmds = append(b.cmds, &call.cmd)
 	}
@@ -202,6 +220,9 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 // send submits p to n and fills p.errs. It returns false if some outcomes are not final yet.
 func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *CallOptions) (final bool) {
 	p.errs, p.Budget = slices.Grow(p.errs, len(p.cmds))[:len(p.cmds)], min(o.Budget, math.MaxInt16)
+	if p.decodes {
+		p.replies = slices.Grow(p.replies, len(p.cmds))[:len(p.cmds)]
+	}
 	s := &p.submission
 	s.Context, s.Encoded, s.State = ctx, &p.Encoded, call.Submission()
 	s.Timeout, s.FailFast = max(o.Timeout, 0), s.FailFast || o.FailFast
@@ -221,6 +242,10 @@ func (p *encodedPart) release() {
 	}
 	clear(p.cmds)
 	clear(p.errs)
+	if p.decodes {
+		clear(p.replies)
+		p.replies, p.decodes = p.replies[:0], false
+	}
 	retained := p.submission.Retained
 	p.cmds, p.errs, p.recovered, p.submission = p.cmds[:0], p.errs[:0], false, attempt.Pipeline{}
 	if !retained {

@@ -45,7 +45,7 @@ func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 		p := r.With(settings).Pipeline()
 		var results []func() (string, error)
 		for range n {
-			key, value := fmt.Sprint(random.IntN(4)), strings.Repeat("v", []int{1, 200, 3000}[random.IntN(3)])
+			key, value := fmt.Sprint(random.IntN(4)), strings.Repeat("v", []int{1, 400, 3000}[random.IntN(3)])
 			if random.IntN(40) == 0 {
 				value = strings.Repeat("v", maxEncoded)
 			}
@@ -125,7 +125,7 @@ func TestCanceledEncodedPipelineKeepsItsRequests(t *testing.T) {
 		r.server.FreezeReplies(true)
 		var want []string
 		for round := range 3 {
-			p, key, value := r.Pipeline(), fmt.Sprint("k", round), strings.Repeat(fmt.Sprint(round), referenceFrom)
+			p, key, value := r.Pipeline(), fmt.Sprint("k", round), strings.Repeat(fmt.Sprint(round), partReferenceFrom)
 			result := p.Set(key, value)
 			want = append(want, string(scripted.AppendRequest(nil, "SET", key, value)))
 			ctx, cancel := context.WithTimeout(bg, time.Millisecond)

@@ -47,14 +47,13 @@ func (s decodedStatus) settle(call *typedCall, err error) error {
 
 // pendingResult is a Result of any type.
 type pendingResult interface {
-	// settle decodes the call's reply unless sending it failed, and returns the Result's error. call
-	// may be nil for a Status.
+	// settle decodes the call's reply unless sending it failed, and returns the Result's error.
 	settle(call *typedCall, sendErr error) error
 }
 
 func (r *Result[T]) settle(call *typedCall, err error) error {
 	_, status := pendingResult(r).(*Status)
-	if err == nil && call != nil && !call.noop && !(status && call.answer.answered) {
+	if err == nil && !call.noop && !(status && call.answer.answered) {
 		r.value, err = decodeCall(call, r.decode)
 	}
 	r.err, r.decode = err, nil

@@ -39,6 +39,7 @@ type typedCall struct {
 	direct   directForm
 	noop     bool  // an empty list makes the result the zero value; nothing is sent
 	deferred bool  // it is queued in a pipeline, so the caller's bytes must be copied
+	forPart  bool  // it is the scratch call of a pipeline; constant
 	spilled  bool  // request or reply holds a shared buffer
 	decoded  bool  // the decoder holds more than readyText
 	invalid  error // the first rejected argument
@@ -62,7 +63,9 @@ const (
 const (
 	spillFrom     = 2 << 10 // bytes from which a request or reply uses a shared buffer
 	referenceFrom = 128     // bytes from which a value is copied only once, into the engine
-	maxReferences = 64      // such values per call; further ones are copied
+	// partReferenceFrom is referenceFrom for an encodedPart, where a reference saves less.
+	partReferenceFrom = 384
+	maxReferences     = 64 // such values per call; further ones are copied
 )
 
 var (
@@ -171,7 +174,7 @@ func (b *callBlocks) rewind() {
 // seal completes the command, or returns why it cannot be sent.
 func (c *typedCall) seal(o *CallOptions) error {
 	c.cmd.entry = c.cmd.entry.With(&c.cmd.args)
-	if *o != (CallOptions{}) {
+	if o.Retry != 0 || o.FailFast || o.Budget != 0 || o.Timeout != 0 { // comparing the struct would take a call
 		o.apply(&c.cmd)
 	}
 	return c.invalid

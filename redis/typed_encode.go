@@ -42,7 +42,7 @@ func (c *typedCall) strs(all []string) *typedCall {
 
 // value is str for a payload, which routing never reads.
 func (c *typedCall) value(s string) *typedCall {
-	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences {
+	if len(s) < referenceFrom || c.forPart && len(s) < partReferenceFrom || len(c.more.Payloads) == maxReferences {
 		return c.str(s)
 	}
 	return c.reference(len(s), command.Payload{String: s})

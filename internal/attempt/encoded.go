@@ -67,8 +67,10 @@ type Position struct {
 
 // End completes a command, which takes size bytes on the wire.
 func (r *Requests) End(size int, class carry.Class, opaque bool) {
-	end := Position{int32(len(r.Bytes)), int32(len(r.Payloads)), r.Size() + size}
-	r.List = append(r.List, Request{end, class, opaque})
+	size += r.Size()
+	r.List = append(r.List, Request{})
+	last := &r.List[len(r.List)-1] // copying it whole would stall on its recent stores
+	last.end.Bytes, last.end.Payloads, last.end.Wire, last.Class, last.Opaque = int32(len(r.Bytes)), int32(len(r.Payloads)), size, class, opaque
 }
 
 // Start returns where command i begins. i may be the number of commands.

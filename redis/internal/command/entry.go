@@ -30,6 +30,7 @@ type Entry struct {
 	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
 
 	variant *Entry // replaces this entry for certain options; see With
+	usual   int32  // a number of arguments that never selects the variant, or 0
 	option  string // selects the variant of a module's command
 }
 
@@ -120,7 +121,7 @@ func buildTable() map[string]*Entry {
 		t[name].variant = new(*t[name])
 		return t[name].variant
 	}
-	vary("SET").Class = carry.NoRetry
+	vary("SET").Class, t["SET"].usual = carry.NoRetry, 3
 	vary("XREAD").Conflict = Shares
 	vary("XREADGROUP").Conflict = Shares
 	vary("CLUSTER|SLOT-STATS").Scope = EachMaster
@@ -134,9 +135,13 @@ func buildTable() map[string]*Entry {
 
 // With returns the entry that applies to these arguments.
 func (e *Entry) With(a *Args) *Entry {
-	if e.variant == nil {
+	if e.variant == nil || a.N == e.usual {
 		return e
 	}
+	return e.choose(a)
+}
+
+func (e *Entry) choose(a *Args) *Entry {
 	var varies bool
 	switch e.Word {
 	case "SET":
