@@ -86,10 +86,10 @@ func learnedEntry(info *Info) *Entry {
 		return e
 	}
 	e := *builtin
-	e.Known, e.Cacheable = false, false
+	e.Known, e.Plain, e.Cacheable = false, false, false
 	if e.variant != nil {
 		e.variant = new(*e.variant)
-		e.variant.Known = false
+		e.variant.Known, e.variant.Plain = false, false
 	}
 	return &e
 }

@@ -1,0 +1,20 @@
+package redis
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A renamed command keeps the description of the built-in one, but must not take its short path.
+func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
+	t.Parallel()
+	nodes, c := startCluster(t, "--rename-command", "INCR", "X.INCR", "--cluster-node-timeout", "60000")
+	cmd := NewCmd("X.INCR", "{k}n")
+	require.NoError(t, c.Do(bg, cmd))
+	require.NoError(t, c.Do(bg, Del("{k}n")))
+	defer beginMove(nodes, "k")()
+	n, err := Ask(bg, c, cmd, (*Cmd).Int64)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, n)
+}
