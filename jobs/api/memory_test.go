@@ -161,6 +161,9 @@ func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	f.want(201, "POST", "/jobs", largeJob("earlier"))
 	require.Len(t, f.lease(`{"queue":"large"}`), 1)
+	for range 40 { // an empty queue says nothing about the size of its jobs
+		require.Empty(t, f.lease(`{"queue":"large"}`))
+	}
 	f.want(201, "POST", "/jobs", largeJob("a"))
 	awaitWaiter, release := occupy(t, m.leases)
 	ctx, leave := context.WithCancel(t.Context())

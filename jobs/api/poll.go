@@ -82,7 +82,7 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 }
 
 // lease waits up to q.Wait for jobs. It first waits until share covers the expected reply, so that no
-// lease runs out while its jobs wait for memory. Requests for small jobs do not wait.
+// lease runs out while its jobs wait for memory. It does not wait if recent replies were small.
 func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
@@ -131,7 +131,7 @@ func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues str
 	if len(leased) == 0 && polling.Err() != nil {
 		return nil, context.Cause(polling)
 	}
-	if err == nil {
+	if len(leased) > 0 {
 		l.sizes.of(queues).record(sizeOf(leased...))
 	}
 	return leased, err
