@@ -84,22 +84,16 @@ func (statusCall) DecodeReply(r fdengine.Reply) error {
 	return nil
 }
 
-// plainEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
-// Otherwise it returns nil.
-func (c *core) plainEngine(cmd *Cmd) *fdengine.Engine {
-	e := cmd.described()
-	switch {
-	case !e.Plain || c.options.ReplicaReads && e.Replica:
-		return nil
-	case c.router == nil:
-		return c.node.engine
-	case e.Scope != command.OneMaster || e.Script || e.Unchecked || cmd.part || cmd.needsSplit() || c.router.closing.Load():
+// plainEngine is core.plainEngine in a cluster, for a command that is plain on a single server.
+func (r *router) plainEngine(cmd *Cmd) *fdengine.Engine {
+	e := cmd.entry
+	if e.Scope != command.OneMaster || e.Script || e.Unchecked || cmd.part || cmd.needsSplit() || r.closing.Load() {
 		return nil
 	}
 	if key, ok := e.FirstKey(&cmd.args); ok {
-		return c.router.at(key).engine
+		return r.at(key).engine
 	}
-	return c.router.any().engine
+	return r.any().engine
 }
 
 // sendPlain sends cmd to e, the result of plainEngine, and waits for its reply. encoder stands for cmd.

@@ -88,15 +88,32 @@ func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(
 // dispatch sends one command and waits for its reply.
 func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	if v, _ := cmd.(*Cmd); v != nil {
-		switch e := c.plainEngine(v); {
+		switch e, r := c.plainEngine(v); {
 		case e == nil:
-		case c.router == nil:
+		case r == nil:
 			return e.Do(ctx, (*cmdEncoder)(v))
 		default:
-			return c.router.sendPlain(ctx, e, v, (*cmdEncoder)(v))
+			return r.sendPlain(ctx, e, v, (*cmdEncoder)(v))
 		}
 	}
 	return c.dispatchRecorded(ctx, cmd)
+}
+
+// plainEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
+// Otherwise it returns nil. In a cluster the command must be sent through the router that it returns.
+func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
+	switch e := cmd.described(); {
+	case !e.Plain || c.options.ReplicaReads && e.Replica:
+		return nil, nil
+	case c.router == nil:
+		return c.node.engine, nil
+	}
+	return c.router.plainEngine(cmd), c.router
+}
+
+// takesEncoded reports whether a pipeline goes to one engine, and nothing on the way looks at its commands.
+func (c *core) takesEncoded() bool {
+	return c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
 }
 
 // dispatchRecorded keeps the record, which is large, off the stack of a plain send.

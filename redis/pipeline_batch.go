@@ -50,7 +50,7 @@ var pipelineBatches = sync.Pool{New: func() any {
 func (p *Pipeline) begin() {
 	p.batch = pipelineBatches.Get().(*pipelineBatch)
 	c := p.target.shared
-	p.batch.encodes = !p.atomic && c != nil && c.hooks == nil && c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
+	p.batch.encodes = !p.atomic && c != nil && c.hooks == nil && c.takesEncoded()
 }
 
 // nextCall returns an unused call, in which the next command is built.

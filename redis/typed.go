@@ -111,12 +111,12 @@ func (c *commands) send(ctx context.Context, call *typedCall, encoder fdengine.C
 		return err
 	}
 	if s := c.shared; s != nil && s.hooks == nil && c.cacheTTL <= 0 {
-		switch e := s.plainEngine(&call.cmd); {
+		switch e, r := s.plainEngine(&call.cmd); {
 		case e == nil:
-		case s.router == nil:
+		case r == nil:
 			return e.Do(ctx, encoder)
 		default:
-			return s.router.sendPlain(ctx, e, &call.cmd, encoder)
+			return r.sendPlain(ctx, e, &call.cmd, encoder)
 		}
 	}
 	return c.route(ctx, call)
