@@ -70,8 +70,8 @@ func (j *job) recordSize() int {
 // LeaseSize estimates the bytes of the reply to q. It takes the next job as typical of its queue.
 func (s *State) LeaseSize(q wire.LeaseNext) (size int) {
 	whole := func(j *job) int { return j.recordSize() + j.size(payload) + j.size(output) }
-	if g := s.grants[q.ID]; g != nil {
-		for _, j := range g.jobs {
+	if earlier := s.grants[q.ID]; earlier != nil {
+		for _, j := range earlier.jobs {
 			size += whole(j)
 		}
 	} else if from := s.nextQueue(&q); from != nil {
