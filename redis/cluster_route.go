@@ -286,7 +286,8 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 		}
 		p := parts[master]
 		if p == nil {
-			p = &part{call: *call}
+			share := min(len(cmds)/len(shards.nodes)+4, len(cmds)-i)
+			p = &part{call: *call, cmds: make([]*Cmd, 0, share), indexes: make([]int, 0, share)}
 			parts[master] = p
 		}
 		p.cmds, p.indexes = append(p.cmds, cmd), append(p.indexes, i)
