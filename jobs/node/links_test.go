@@ -56,7 +56,13 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 				select {
 				case b := <-s.writes:
 					for p := range slices.Chunk(b, packet) {
-						if d := current.Load(); d != nil && !pause(s.ctx, (*d)(l, len(p))) {
+						var delay time.Duration
+						if d := current.Load(); d != nil {
+							delay = (*d)(l, len(p))
+						}
+						// Timers that are already due run on their own goroutines. Two of them at
+						// once in a bubble crash the race detector of Go 1.26.
+						if delay > 0 && !pause(s.ctx, delay) {
 							return
 						}
 						if _, err := conn.Write(p); err != nil {
