@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"testing/synctest"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -85,8 +84,9 @@ func (w *world) finish(callers <-chan struct{}) {
 		time.Sleep(3 * time.Second) // a dial that is already in progress may take this long
 		if w.p.opt.ReadTimeout <= 0 {
 			w.server.CloseConns() // without ReadTimeout, a silent connection would stay open
-			// In an expired outage a command gets one connection attempt, which must not be this one.
-			synctest.Wait()
+			// In an expired outage a command gets one connection attempt. That must be neither this one,
+			// nor one that it shares with a faulty command that was stuck or that a completion submits.
+			time.Sleep(3 * time.Second)
 		}
 		r := w.prepare(&plan{token: "health", class: carry.Replay, budget: 1000}, "Do", ctxPlan{how: "deadline", at: settleTimeout}, nil)
 		if err := w.do(r); err != nil {
