@@ -1,11 +1,14 @@
 package redis
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/scripted"
 )
 
@@ -53,4 +56,43 @@ func TestPartReusesItsReplyBufferAfterManyPipelines(t *testing.T) {
 		pipeline()
 	}
 	require.Zero(t, testing.AllocsPerRun(100, pipeline))
+}
+
+// heapProbe measures the live heap when it is decoded, which is after the last part has its outcomes.
+type heapProbe struct{ live int }
+
+func (h *heapProbe) UnmarshalText([]byte) error {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	h.live = int(m.HeapAlloc)
+	return nil
+}
+
+// A part that fails gets calls, with copies of its requests. They must not pile up over the parts.
+func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
+	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Token() == "hash" {
+			return scripted.Action{Reply: scripted.AppendRequest(nil, "field", "value")}
+		}
+		return scripted.Action{}
+	}}
+	// Each value is rejected, as it would be after a cancel or a timeout.
+	bubble(t, server, Options{Engine: fdengine.Options{MaxRequest: 1000}}, func(t *testing.T, r *rig) {
+		const size = 8 * attempt.PartBytes
+		var queued heapProbe
+		var dest struct {
+			Field heapProbe `redis:"field"`
+		}
+		p, value := r.Pipeline(), make([]byte, 32<<10)
+		p.HGetAllStruct("hash", &dest)
+		for range size / len(value) {
+			p.SetBytes("key", value)
+		}
+		require.NoError(t, queued.UnmarshalText(nil))
+		require.ErrorIs(t, p.Exec(bg), fdengine.ErrTooLarge)
+		require.NotZero(t, dest.Field.live)
+		require.Less(t, dest.Field.live-queued.live, size/4)
+	})
 }
