@@ -130,21 +130,15 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 	}
 	for _, part := range b.parts {
 		if !part.send(ctx, n, &call, o) {
-			from := len(b.cmds)
 			part.expand(b, o)
-			n.recoverPart(ctx, &call, part, b.cmds[from:])
-			part.recovered = true
+			n.recoverPart(ctx, &call, part, b.cmds)
+			part.collapse(b.cmds)
+			b.releaseCalls()
 		}
 	}
 	// Decoders may be slow, so none runs while the timeout still applies to a later part.
-	recovered := b.cmds
 	for i, part := range b.parts {
-		if part.recovered {
-			b.settleCalls(recovered[:len(part.errs)], part.errs)
-			recovered = recovered[len(part.errs):]
-		} else {
-			b.settlePart(part)
-		}
+		b.settlePart(part)
 		part.release()
 		b.parts[i] = nil
 	}
@@ -202,13 +196,13 @@ func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic 
 	default:
 		target.doEach(ctx, sent, b.errs)
 	}
-	b.settleCalls(b.cmds, b.errs)
+	b.settleCalls(b.errs)
 }
 
-// settleCalls settles the results of cmds and resets their calls. errs has the outcomes of those that
+// settleCalls settles the results of b.cmds and resets their calls. errs has the outcomes of those that
 // were sent.
-func (b *pipelineBatch) settleCalls(cmds []*Cmd, errs []error) {
-	for _, cmd := range cmds {
+func (b *pipelineBatch) settleCalls(errs []error) {
+	for _, cmd := range b.cmds {
 		call, err := cmd.call, cmd.call.invalid
 		if !call.unsent() {
 			err, errs = errs[0], errs[1:]
@@ -242,6 +236,18 @@ func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*
 	return err
 }
 
+// releaseCalls makes the calls, which must have been reset, available again.
+func (b *pipelineBatch) releaseCalls() {
+	if len(b.cmds) < b.calls.used { // an encoder panicked and left its call behind
+		b.calls = callBlocks{}
+	}
+	if b.calls.rewind(); !b.encodes || len(b.cmds) > 0 {
+		clear(b.cmds)
+		clear(b.errs)
+		b.cmds, b.errs, b.invalid, b.unsent, b.tx = b.cmds[:0], b.errs[:0], nil, 0, Tx{}
+	}
+}
+
 // release recycles b, whose parts have been released and whose calls have been reset.
 func (b *pipelineBatch) release() {
 	if b.count > maxPooledBatch {
@@ -251,14 +257,7 @@ func (b *pipelineBatch) release() {
 		b.scratch.reset()
 		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
 	}
-	if len(b.cmds) < b.calls.used { // an encoder panicked and left its call behind
-		b.calls = callBlocks{}
-	}
-	if b.calls.rewind(); !b.encodes || len(b.cmds) > 0 {
-		clear(b.cmds)
-		clear(b.errs)
-		b.cmds, b.errs, b.invalid, b.unsent, b.tx = b.cmds[:0], b.errs[:0], nil, 0, Tx{}
-	}
+	b.releaseCalls()
 	b.results.trim()
 	clear(b.parts)
 	b.count, b.first, b.anySent = 0, nil, false

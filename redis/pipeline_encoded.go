@@ -27,7 +27,6 @@ type encodedPart struct {
 	replies    []encodedReply // by command, from the submission on; empty unless decodes is set
 	errs       []error
 	submission attempt.Pipeline
-	recovered  bool // its commands have calls, which hold their replies
 
 	// These back the frames in replies. The engine's reader owns both during the submission.
 	blocks []*replyBlock
@@ -217,6 +216,20 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 	}
 }
 
+// collapse undoes expand after a recovery: it takes over the replies of cmds and resets their calls.
+func (p *encodedPart) collapse(cmds []*Cmd) {
+	for i, cmd := range cmds {
+		switch call := cmd.call; {
+		case p.errs[i] != nil || p.cmds[i].status:
+		case call.answer.copied:
+			p.replies[i] = encodedReply{copied: true, bytes: call.decoder.readyBytes, text: call.decoder.readyText}
+		case p.replies[i].copied || !bytes.Equal(p.replies[i].bytes, call.answer.reply):
+			p.replies[i] = encodedReply{bytes: p.keep(call.answer.reply)}
+		}
+		cmd.call.reset()
+	}
+}
+
 // send submits p to n and fills p.errs. It returns false if some outcomes are not final yet.
 func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *CallOptions) (final bool) {
 	p.errs, p.Budget = slices.Grow(p.errs, len(p.cmds))[:len(p.cmds)], min(o.Budget, math.MaxInt16)
@@ -247,7 +260,7 @@ func (p *encodedPart) release() {
 		p.replies, p.decodes = p.replies[:0], false
 	}
 	retained := p.submission.Retained
-	p.cmds, p.errs, p.recovered, p.submission = p.cmds[:0], p.errs[:0], false, attempt.Pipeline{}
+	p.cmds, p.errs, p.submission = p.cmds[:0], p.errs[:0], attempt.Pipeline{}
 	if !retained {
 		p.Reset()
 		encodedParts.Put(p)
