@@ -169,6 +169,39 @@ func TestProducerDetectsARollback(t *testing.T) {
 	pollUntil(t, func() bool { return strings.Contains(log.text(), "lost acknowledged jobs") })
 }
 
+func TestProducerStopsAfterAProvenLoss(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.reopen(ProducerOptions{StopOnFailure: true})
+		require.NoError(t, r.add("kept"))
+		name := r.lanes()[0]
+		replicated := r.server.Text("GET", name)
+		held, release := r.holdNextBatch()
+		errs := make(chan error, 3)
+		for _, job := range []string{"lost", "lost with", "another"} {
+			require.NoError(t, r.async(job, func(err error) { errs <- err }))
+			<-held
+		}
+		release()
+		require.NoError(t, errors.Join(<-errs, <-errs, <-errs))
+
+		r.do("SET", name, replicated)
+		r.loseNextReply(func() {
+			if err := r.async("queued", func(err error) { errs <- err }); err != nil {
+				t.Error(err)
+			}
+		})
+		require.NoError(t, r.add("proof"))
+		for _, err := range []error{<-errs, r.add("late"), r.Check(bg)} {
+			requireFate(t, fdengine.NotSent, err)
+			require.ErrorIs(t, err, fdengine.ErrClosed)
+			loss, _ := errors.AsType[*LossError](err)
+			require.Equal(t, &LossError{Jobs: 3, Since: 1}, loss)
+		}
+		require.Equal(t, "proof", r.stored()[4])
+		require.Len(t, r.stored(), 5)
+	})
+}
+
 func TestProducerRefusalsNameTheirCause(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		verb := string(r.sender.verb)

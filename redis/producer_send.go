@@ -34,6 +34,7 @@ type sender struct {
 	succeeded   atomic.Pointer[time.Time] // when the last batch did
 	fastRefused atomic.Pointer[time.Time] // when the fast form last failed
 	obstacle    atomic.Pointer[error]     // why the last attempt failed; nil if it did not
+	loss        atomic.Pointer[LossError] // that stops the producer; set only with StopOnFailure
 	deleted     atomic.Bool               // a Shutdown has dealt with the lanes
 
 	counts ProducerStats // guarded by the lock of client.producers
@@ -54,7 +55,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	}
 	switch {
 	case s.closed(ctx):
-		return batcher.Result{Err: failure.NotSent(fdengine.ErrClosed, nil)}
+		return batcher.Result{Err: s.closedError()}
 	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
 		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
 	case !l.Usable(now) || !l.Probed:
@@ -65,13 +66,13 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	b.Gather()
 	content, ok := b.Seal()
 	if !ok {
-		return batcher.Result{Err: failure.NotSent(fdengine.ErrClosed, nil)}
+		return batcher.Result{Err: s.closedError()}
 	}
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
 	defer func() { end(cmp.Or(r.Unconfirmed, r.Err)) }()
 	for call, moves := s.begin(), 0; ; moves++ {
-		d := delivery{lane: l, number: l.Next(), batch: b, content: content, call: call}
+		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, call: call}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			return s.result(next, &d)
 		}
@@ -87,8 +88,11 @@ func (s *sender) Fatal(r batcher.Result) bool {
 	if !s.options.StopOnFailure {
 		return false
 	}
-	if r.Unconfirmed != nil || r.Err == nil {
-		return r.Unconfirmed != nil
+	if r.Unconfirmed != nil || s.loss.Load() != nil {
+		return true
+	}
+	if r.Err == nil {
+		return false
 	}
 	e, refused := errors.AsType[*ServerError](r.Err)
 	return !refused || fdengine.FateOf(r.Err) != fdengine.Answered || judge(e, "").Then != fdengine.Deliver
@@ -97,6 +101,14 @@ func (s *sender) Fatal(r batcher.Result) bool {
 // closed reports whether the producer or its client is closed. ctx is that of Send.
 func (s *sender) closed(ctx context.Context) bool {
 	return ctx.Err() != nil || s.client.leases.Open.Err() != nil
+}
+
+// closedError returns the error of a job that a closed producer does not send.
+func (s *sender) closedError() error {
+	if loss := s.loss.Load(); loss != nil {
+		return failure.NotSent(fdengine.ErrClosed, loss)
+	}
+	return failure.NotSent(fdengine.ErrClosed, nil)
 }
 
 // begin returns the record of a batch, or of opening a lane. It holds only the deadline and the
@@ -258,13 +270,15 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	}
 }
 
-var errJobsLost = errors.New("redis: the server has lost jobs that it had acknowledged")
-
 func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time) {
-	if d.lane.Applied(d.result, began) {
-		s.event(ctx, "PRODUCER LOSS", errJobsLost, func(n *ProducerStats) { n.Losses++ })
+	if lost := d.lane.Applied(d.result, began); lost > 0 {
+		loss := &LossError{Jobs: lost, Since: d.result.Added}
+		if s.options.StopOnFailure {
+			s.loss.Store(loss)
+		}
+		s.event(ctx, "PRODUCER LOSS", loss, func(n *ProducerStats) { n.Losses++ })
 		s.client.options.Engine.Logger.Log(slog.LevelError, "the server has lost acknowledged jobs",
-			"server", s.client.serverOf(s.key), "key", s.options.Key, "batch", d.number, "previous", d.result.Previous)
+			"server", s.client.serverOf(s.key), "key", s.options.Key, "jobs", lost, "batch", d.number, "previous", d.result.Previous)
 	}
 	if d.result.Repeat && d.batch != nil {
 		s.event(ctx, "PRODUCER DEDUPLICATED", nil, func(n *ProducerStats) { n.Deduplicated++ })
@@ -326,7 +340,7 @@ func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 // check opens a lane of its own, which no worker uses.
 func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
-		return failure.NotSent(fdengine.ErrClosed, nil)
+		return s.closedError()
 	}
 	var l lane.Lane
 	err := s.open(ctx, s.begin(), &l)

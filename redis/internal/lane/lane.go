@@ -64,20 +64,21 @@ func hasTag(key string) bool {
 // Usable reports whether the lane was created and has at least half of its TTL left.
 func (l *Lane) Usable(now time.Time) bool { return l.Name != "" && now.Sub(l.renewed) < TTL/2 }
 
-// Next returns the number for a new batch.
-func (l *Lane) Next() uint64 {
-	l.last++
+// Next returns the number for a new batch of so many jobs. Numbers count jobs, so the difference of
+// two is the number of jobs that were sent between them.
+func (l *Lane) Next(jobs int) uint64 {
+	l.last += uint64(max(jobs, 1))
 	return l.last
 }
 
-// Applied records the result of a batch that was sent at the given time. It reports whether the
-// result proves that the server has lost acknowledged jobs, and does so once per loss.
-func (l *Lane) Applied(r Result, sent time.Time) (loss bool) {
+// Applied records the result of a batch that was sent at the given time. If the result proves that the
+// server has lost acknowledged jobs, it returns how many at most, and does so once per loss.
+func (l *Lane) Applied(r Result, sent time.Time) (lost int) {
 	l.renewed = sent
-	if loss = r.Previous < l.acked; loss {
-		l.acked = 0
+	if r.Previous < l.acked {
+		lost, l.acked = int(l.acked-r.Previous), 0
 	}
-	return loss
+	return lost
 }
 
 // Acknowledge records that jobs of the current batch are reported as added.
