@@ -116,6 +116,9 @@ func (n *node) moved(addr string, abort bool) {
 	n.primary.Store(&addr)
 	n.pool.Moved(addr, abort)
 	n.leases.Conns.Moved(addr, abort)
+	for _, c := range n.confirmers() {
+		c.leaveFormerPrimary(addr)
+	}
 }
 
 // The methods from here to abort implement backend.

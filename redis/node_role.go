@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -113,7 +114,7 @@ func watchSilence(over <-chan struct{}, clients func() []*node, refresh func()) 
 			s := c.engine.Stats()
 			silent := s.OldestAge > maxSilence
 			c.pool.stalled.Store(silent || s.Outage > maxSilence || c.pool.stalled.Load() && s.State != "running")
-			anySilent = anySilent || silent
+			anySilent = anySilent || silent || slices.ContainsFunc(c.confirmers(), (*confirmer).overdue)
 		}
 		if anySilent {
 			refresh()

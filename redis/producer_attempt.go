@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -12,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/groupwait"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
@@ -22,6 +24,9 @@ type laneOutcome struct {
 	sends        int
 	class, cause error // of the CallError, should this attempt fail the batch
 	fastFailed   bool  // the fast form does not work with this server or user
+	busy         bool  // the server has refused it for now, and the engine has not retried it
+
+	roundTrip time.Duration // from its submission to its outcome
 }
 
 const (
@@ -34,32 +39,19 @@ const (
 
 // attempt sends d once more. earlier is the number of attempts before.
 func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) laneOutcome {
-	left, size := d.call.Deadline().Sub(now), len(d.content.Body)
-	if left <= 0 {
+	deadline, t := d.call.Deadline(), d.turn
+	if d.turn = nil; !now.Before(deadline) {
 		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
 	}
-	cmd := &batchCmd{key: s.key, body: d.content.Body, confirm: s.options.confirmation(), Request: lane.Request{
-		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
-		Fast: earlier == 0 && s.useFast(size, now),
-	}}
-	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {
-		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
+	cmd := s.newBatchCmd(d, earlier, now)
+	var err error
+	if s.options.confirmation() == (WaitOptions{}) {
+		err = s.client.backend.primaryOf(s.key).engine.Do(ctx, cmd)
+	} else {
+		cmd.wait = min(s.waitTime(earlier), deadline.Sub(now))
+		err = s.sendConfirmed(ctx, cmd, t, deadline)
 	}
-	cmd.spec = fdengine.Spec{
-		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: left,
-		FailFast: s.options.FailFast && !d.state.Maybe,
-	}
-	if cmd.Fast {
-		cmd.spec.Class, cmd.spec.Atomic = fdengine.NoRetry, true
-	}
-	if d.batch == nil || size > lane.MaxBytes {
-		cmd.spec.Budget = smallBudget
-	}
-	if cmd.confirms() {
-		cmd.spec.Frames++
-		cmd.wait = cmd.confirm.command(max(min(s.waitTime(earlier), left).Milliseconds(), 1))
-	}
-	if err := s.client.sendBatchCmd(ctx, cmd); err != nil {
+	if err != nil {
 		if d.batch != nil {
 			d.batch.Pin() // the engine's writer may still be copying it
 		}
@@ -68,8 +60,53 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true // MULTI is denied
 		}
 	}
-	cmd.outcome.Fast = cmd.Fast
+	cmd.outcome.Fast, cmd.outcome.roundTrip = cmd.Fast, time.Since(cmd.sent)
 	return cmd.outcome
+}
+
+func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd {
+	size := len(d.content.Body)
+	cmd := &batchCmd{key: s.key, body: d.content.Body, sent: now, Request: lane.Request{
+		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
+		Fast: earlier == 0 && s.useFast(size, now),
+	}}
+	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {
+		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
+	}
+	cmd.spec = fdengine.Spec{
+		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: d.call.Deadline().Sub(now),
+		FailFast: s.options.FailFast && !d.state.Maybe,
+	}
+	if cmd.Fast {
+		cmd.spec.Class, cmd.spec.Atomic = fdengine.NoRetry, true
+	}
+	if d.batch == nil || size > lane.MaxBytes {
+		cmd.spec.Budget = smallBudget
+	}
+	return cmd
+}
+
+// sendConfirmed sends cmd in the turn t, or if that is nil in the next one, and awaits its confirmation.
+// An error means that the batch itself has no reply.
+func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, deadline time.Time) error {
+	if t == nil {
+		next, err := s.takeTurn(ctx, deadline)
+		if err != nil {
+			return failure.NotSent(fdengine.ErrTimeout, err)
+		}
+		t, cmd.sent = &next, time.Now()
+		cmd.spec.Timeout = max(deadline.Sub(cmd.sent), 0)
+	}
+	if t.confirmer == nil {
+		return failure.NotSent(fdengine.ErrClosed, nil)
+	}
+	if err := t.confirmer.do(ctx, cmd, &t.Turn); err != nil || cmd.write == nil {
+		return err
+	}
+	if err := cmd.write.Await(ctx, deadline); err != nil {
+		cmd.outcome.unconfirmed(err)
+	}
+	return nil
 }
 
 // useFast reports whether a batch of size bytes should first be sent in the fast form.
@@ -170,20 +207,21 @@ func (c createCmd) Verdict(frame []byte, _ bool) (v fdengine.Verdict) {
 	return v
 }
 
-// batchCmd is one attempt as a command: the batch, and a WAIT if it is to be confirmed.
+// batchCmd is one attempt to send a batch.
 type batchCmd struct {
 	lane.Request
-	key     []byte
-	body    string
-	confirm WaitOptions
-	wait    *Cmd // nil unless it confirms
-	spec    fdengine.Spec
-	outcome laneOutcome // of the last reply
-
+	key      []byte
+	body     string
+	spec     fdengine.Spec
+	sent     time.Time
+	outcome  laneOutcome // of the last reply
 	refusals refusalLog
-}
 
-func (c *batchCmd) confirms() bool { return c.confirm != WaitOptions{} }
+	// These are set only if the batch is to be confirmed.
+	confirmer atomic.Pointer[confirmer] // whose engine has it; a redirect changes that
+	wait      time.Duration             // the timeout that it wants for the WAIT
+	write     *groupwait.Write          // once a reply shows that there is something to confirm
+}
 
 // Key selects the shard.
 func (c *batchCmd) Key() ([]byte, bool) { return c.key, true }
@@ -196,49 +234,40 @@ func (c *batchCmd) Spec() fdengine.Spec { return c.spec }
 
 // AppendRequest implements fdengine.Command.
 func (c *batchCmd) AppendRequest(dst []byte) ([]byte, error) {
-	return c.appendEnd(append(c.AppendHead(dst), c.body...)), nil
+	return c.AppendTail(append(c.AppendHead(dst), c.body...)), nil
 }
 
 // AppendSplit implements fdengine.Splitter, which saves a copy of the jobs.
 func (c *batchCmd) AppendSplit(_ fdengine.Command, dst []byte) (request []byte, at int, payload string) {
 	dst = c.AppendHead(dst)
-	return c.appendEnd(dst), len(dst), c.body
+	return c.AppendTail(dst), len(dst), c.body
 }
 
-func (c *batchCmd) appendEnd(dst []byte) []byte {
-	if dst = c.AppendTail(dst); c.wait != nil {
-		dst = c.wait.appendTo(dst)
-	}
-	return dst
-}
-
-// Verdict implements fdengine.Verdicter. It ignores the reply to WAIT, which a demotion turns into an
-// error after the batch has run.
+// Verdict implements fdengine.Verdicter.
 func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
-	all, err := remainingValues(resp.NewReader(frames))
-	if err != nil || len(all) < c.spec.Frames {
-		c.outcome = laneOutcome{cause: errors.Join(errors.New("redis: malformed reply to a batch"), err)}
-		return v
-	}
-	var acks []byte
-	if c.confirms() {
-		acks = all[len(all)-1]
-	}
 	if c.Fast {
-		v = c.readTx(frames[:len(frames)-len(acks)])
+		v = c.readTx(frames)
 	} else {
-		v = c.readScript(all[0])
-	}
-	if a := &c.outcome; c.confirms() && a.Outcome == lane.Applied && (a.result.Added > 0 || c.Jobs == 0) {
-		c.readWait(acks)
+		v = c.readScript(frames)
 	}
 	c.refusals.note(v, c.outcome.cause)
+	switch via := c.confirmer.Load(); {
+	case via == nil:
+	case v.Then == fdengine.Reroute:
+		via.judged = c
+	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep: // the engine's retry would not wait for a turn
+		v.Then, c.outcome.busy = fdengine.Deliver, true
+	}
 	return v
 }
 
 // DecodeReply implements fdengine.Command. Verdict has read the reply.
 func (c *batchCmd) DecodeReply(r fdengine.Reply) error {
-	c.outcome.sends, c.outcome.Maybe = r.Sends, r.Maybe
+	a := &c.outcome
+	a.sends, a.Maybe = r.Sends, r.Maybe
+	if via := c.confirmer.Load(); via != nil && a.Outcome == lane.Applied && (a.result.Added > 0 || c.Jobs == 0) {
+		c.write = via.group.Written(c.sent, c.wait)
+	}
 	return nil
 }
 
@@ -301,23 +330,4 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	}
 	c.outcome.fastFailed = x.ran || c.outcome.Outcome == lane.Refused || c.outcome.Outcome == lane.Unknown
 	return v
-}
-
-// readWait changes the outcome Applied unless the reply to WAIT confirms it.
-func (c *batchCmd) readWait(frame []byte) {
-	a, r := &c.outcome, resp.NewReader(frame)
-	acks, err := readAcks(&r)
-	if err == nil {
-		err = c.confirm.check(acks)
-	}
-	if err == nil {
-		return
-	}
-	a.Outcome, a.cause = lane.Short, err
-	if e := errorOf(frame); e != nil {
-		a.cause = refusedBy(c.wait.Name(), e)
-		if forbidden(e) || strings.Contains(e.Message, "appendonly is disabled") || strings.Contains(e.Message, "NOPERM") {
-			a.Outcome = lane.Unconfirmable
-		}
-	}
 }

@@ -2,34 +2,90 @@ package redis
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/groupwait"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
-// WAIT blocks its connection, so confirmed batches have an engine of their own on each primary. There
-// is one for each kind of confirmation, so that a producer that lacks replicas delays only its equals.
+// confirmer sends the confirmed batches of one primary, on a connection of their own because WAIT
+// blocks it. There is one for each kind of confirmation, so that a producer that lacks replicas delays
+// only its equals. It is the Leaser and Rerouter of its engine.
+type confirmer struct {
+	*pool.Pool // of dedicated connections
+	node       *node
+	options    WaitOptions
+	engine     *fdengine.Engine
+	group      *groupwait.Group
 
-// sendBatchCmd runs cmd on the primary of its key.
-func (c *core) sendBatchCmd(ctx context.Context, cmd *batchCmd) error {
-	n := c.backend.primaryOf(cmd.key)
-	engine := n.engine
-	if cmd.confirms() {
-		if engine = n.confirmingEngine(cmd.confirm); engine == nil {
-			return failure.NotSent(fdengine.ErrClosed, nil)
-		}
+	judged *batchCmd // the batch whose reply is being judged; owned by the engine's reader
+
+	mu struct {
+		sync.Mutex
+		conn *pool.Conn // in use by the engine, or nil
 	}
-	return engine.Do(ctx, cmd)
 }
 
-// waitTime returns the timeout of WAIT after the given number of attempts. It starts short enough for
-// all lanes to get a reply in time, since their WAITs run in turn. It grows because each resend is a new
-// write, which a lagging replica must catch up with.
-func (s *sender) waitTime(attempts int) time.Duration {
-	first := min(time.Second, s.options.Timeout/time.Duration(2*s.options.Lanes))
-	return min(first<<min(attempts, 20), s.client.options.longestWait())
+// confirmer returns the confirmer of n for o, or nil if n is closed. It does not block.
+func (n *node) confirmer(o WaitOptions) *confirmer {
+	set, l := n.producers, n.leases
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if c := set.mu.confirmers[o]; c != nil {
+		return c
+	}
+	if !l.Hold() {
+		return nil
+	}
+	c := &confirmer{Pool: l.Conns, node: n, options: o}
+	c.group = groupwait.NewGroup(c.sendWait)
+	var err error
+	if c.engine, err = fdengine.New(c.engineOptions()); err != nil {
+		panic(err) // New has validated them
+	}
+	go func() {
+		defer l.Release()
+		<-l.Open.Done()
+		_ = c.engine.Close()
+		<-c.engine.Done()
+	}()
+	if set.mu.confirmers == nil {
+		set.mu.confirmers = map[WaitOptions]*confirmer{}
+	}
+	set.mu.confirmers[o] = c
+	return c
+}
+
+func (n *node) confirmers() []*confirmer {
+	n.producers.mu.Lock()
+	defer n.producers.mu.Unlock()
+	return slices.Collect(maps.Values(n.producers.mu.confirmers))
+}
+
+func (c *confirmer) engineOptions() fdengine.Options {
+	n := c.node
+	o := n.options.engine(c)
+	o.Protocol, o.OnPush, o.IdleRelease = c.protocol, n.pushed, 30*time.Second
+	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's are for the shared connection
+	if n.cache != nil {
+		o.OnReply = n.cache.Written
+	}
+	if n.owner != nil {
+		o.Rerouter = c
+	}
+	if limit := n.options.readTimeout(); limit > 0 {
+		o.ReadTimeout = max(limit+n.options.longestWait(), limit) // the sum may overflow
+	}
+	return o
 }
 
 // longestWait is how long a producer's WAIT may block its connection.
@@ -40,77 +96,175 @@ func (o Options) longestWait() time.Duration {
 	return 5 * time.Second
 }
 
-// confirmingEngine returns the engine of n, the client of one primary, for batches that wait for confirm.
-// It returns nil if n is closed. It does not block.
-func (n *node) confirmingEngine(confirm WaitOptions) (e *fdengine.Engine) {
-	set, l := n.producers, n.leases
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	if e = set.mu.engines[confirm]; e != nil {
-		return e
-	}
-	if !l.Hold() {
-		return nil
-	}
-	e, err := fdengine.New(n.confirmingOptions(confirm))
-	if err != nil {
-		panic(err) // New has validated them
-	}
-	go func() {
-		defer l.Release()
-		<-l.Open.Done()
-		_ = e.Close()
-		<-e.Done()
-	}()
-	if set.mu.engines == nil {
-		set.mu.engines = map[WaitOptions]*fdengine.Engine{}
-	}
-	set.mu.engines[confirm] = e
-	return e
-}
-
-func (n *node) confirmingOptions(confirm WaitOptions) fdengine.Options {
-	route := &confirmingRoute{Pool: n.leases.Conns, node: n, confirm: confirm}
-	o := n.options.engine(route)
-	o.Protocol, o.OnPush, o.IdleRelease = route.protocol, n.pushed, 30*time.Second
-	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's are for the shared connection
-	if n.cache != nil {
-		o.OnReply = n.cache.Written
-	}
-	if n.owner != nil {
-		o.Rerouter = route
-	}
-	if limit := n.options.readTimeout(); limit > 0 {
-		o.ReadTimeout = max(limit+n.options.longestWait(), limit) // the sum may overflow
-	}
-	return o
-}
-
-// confirmingRoute connects a confirming engine to its primary, through the pool of dedicated
-// connections, and to its peers on the other primaries of a cluster.
-type confirmingRoute struct {
-	*pool.Pool
-	node    *node
-	confirm WaitOptions
-	conn    *pool.Conn // of the last Lease; the engine calls Lease and protocol in turn
-}
-
 // Lease implements pool.Leaser.
-func (r *confirmingRoute) Lease(ctx context.Context) (_ *pool.Conn, err error) {
-	r.conn, err = r.node.leases.DialOnce(ctx)
-	return r.conn, err
+func (c *confirmer) Lease(ctx context.Context) (*pool.Conn, error) {
+	conn, err := c.node.leases.DialOnce(ctx)
+	c.use(conn)
+	return conn, err
 }
 
-func (r *confirmingRoute) protocol() fdengine.Protocol {
-	p := r.node.newProtocol(r.conn.Addr(), r.conn)
-	p.follows = r.node.owner == nil
+// Put implements pool.Leaser.
+func (c *confirmer) Put(conn *pool.Conn) {
+	c.use(nil)
+	c.Pool.Put(conn)
+}
+
+// Remove implements pool.Leaser.
+func (c *confirmer) Remove(conn *pool.Conn, why error) {
+	c.use(nil)
+	c.Pool.Remove(conn, why)
+}
+
+// use records a change of connection. A WAIT on the next one says nothing about earlier batches.
+func (c *confirmer) use(conn *pool.Conn) {
+	c.group.Disconnected()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.conn = conn
+}
+
+func (c *confirmer) protocol() fdengine.Protocol {
+	c.mu.Lock()
+	conn := c.mu.conn
+	c.mu.Unlock()
+	p := c.node.newProtocol(conn.Addr(), conn)
+	p.follows = c.node.owner == nil
 	return p
 }
 
-// Reroute implements fdengine.Rerouter.
-func (r *confirmingRoute) Reroute(h fdengine.Hint) *fdengine.Engine {
-	if c := r.node.owner.redirect(h); c != nil {
-		return c.confirmingEngine(r.confirm)
+// Reroute implements fdengine.Rerouter. The batch is then confirmed where it runs.
+func (c *confirmer) Reroute(h fdengine.Hint) *fdengine.Engine {
+	n := c.node.owner.redirect(h)
+	if n == nil {
+		return nil
 	}
+	to := n.confirmer(c.options)
+	if to == nil {
+		return nil
+	}
+	c.judged.confirmer.Store(to)
+	return to.engine
+}
+
+// overdue reports whether a reply is later than a WAIT can explain.
+func (c *confirmer) overdue() bool { return c.engine.Stats().OldestAge > c.group.Timeout()+maxSilence }
+
+// leaveFormerPrimary cuts the connection if the role has moved away from its server. Nothing is gained by
+// waiting for its replies, because every batch can be resent.
+func (c *confirmer) leaveFormerPrimary(primary string) {
+	c.mu.Lock() // keeps the connection from going back to the pool
+	defer c.mu.Unlock()
+	if conn := c.mu.conn; conn != nil && conn.Addr() != primary && conn.ShouldHandoff() {
+		_ = conn.Abort()
+	}
+}
+
+// do sends a batch in the given turn, and waits for its own reply.
+func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn) error {
+	// A batch must not time out in the server's input buffer, which would leave its jobs in doubt.
+	cmd.spec.Timeout += turn.Delay
+	cmd.confirmer.Store(c)
+	done := make(resultChannel, 1)
+	if err := c.engine.Submit(ctx, cmd, done); err != nil {
+		turn.End(0)
+		return err
+	}
+	turn.End(cmd.wait)
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	for {
+		cmd.confirmer.Load().engine.Withdraw(cmd)
+		select {
+		case err := <-done:
+			return err
+		case <-time.After(10 * time.Millisecond): // a redirect was moving it
+		}
+	}
+}
+
+// resultChannel receives the result of one command. It needs a capacity of 1.
+type resultChannel chan error
+
+// Complete implements fdengine.Completion.
+func (r resultChannel) Complete(_ fdengine.Command, err error) { r <- err }
+
+func (c *confirmer) sendWait(timeout time.Duration) {
+	w := &waitCmd{c, c.options.command(max(timeout.Milliseconds(), 1))}
+	if c.engine.Submit(context.Background(), w, w) != nil {
+		c.group.Ended(false)
+	}
+}
+
+// waitCmd is the WAIT or WAITAOF that ends a round of batches.
+type waitCmd struct {
+	confirmer *confirmer
+	request   *Cmd
+}
+
+// Spec implements fdengine.Speccer. In an outage the batches wait in the engine, under their own
+// limits, and not for this command.
+func (w *waitCmd) Spec() fdengine.Spec { return fdengine.Spec{FailFast: true} }
+
+// AppendRequest implements fdengine.Command.
+func (w *waitCmd) AppendRequest(dst []byte) ([]byte, error) { return w.request.appendTo(dst), nil }
+
+// Verdict implements fdengine.Verdicter. No error is retried, not even that of a demotion.
+func (w *waitCmd) Verdict([]byte, bool) (v fdengine.Verdict) { return v }
+
+// DecodeReply implements fdengine.Command.
+func (w *waitCmd) DecodeReply(reply fdengine.Reply) error {
+	o, r := w.confirmer.options, resp.NewReader(reply.Frame)
+	acks, err := readAcks(&r)
+	switch e := errorOf(reply.Frame); {
+	case e != nil:
+		err = refusedBy(w.request.Name(), e)
+	case err == nil && acks.Replicas < o.Replicas:
+		err = fmt.Errorf("a replica is missing or lagging: %d of %d replicas acknowledged the last batch", acks.Replicas, o.Replicas)
+	case err == nil:
+		err = o.check(acks)
+	}
+	w.confirmer.group.Answered(err)
 	return nil
+}
+
+// Complete implements fdengine.Completion.
+func (w *waitCmd) Complete(_ fdengine.Command, err error) { w.confirmer.group.Ended(err == nil) }
+
+// turn is a batch's place in the next round of a confirmer. The zero value is none.
+type turn struct {
+	groupwait.Turn
+	confirmer *confirmer
+}
+
+// takeTurn waits until a confirmed batch can be sent. It returns no turn if batches need none, or if the
+// primary's node is closed.
+func (s *sender) takeTurn(ctx context.Context, deadline time.Time) (t turn, err error) {
+	if o := s.options.confirmation(); o != (WaitOptions{}) {
+		t.confirmer = s.client.backend.primaryOf(s.key).confirmer(o)
+	}
+	if t.confirmer != nil {
+		t.Turn, err = t.confirmer.group.Join(ctx, deadline)
+	}
+	return t, err
+}
+
+// waitTime returns the timeout of WAIT after the given number of attempts. It starts short, so that a
+// failure is noticed soon. It grows because each resend is a new write, which a lagging replica must
+// catch up with.
+func (s *sender) waitTime(attempts int) time.Duration {
+	first := max(min(time.Second, s.options.Timeout/4), time.Millisecond)
+	return min(first<<min(attempts, 20), s.client.options.longestWait())
+}
+
+// unconfirmed changes the outcome Applied of a batch whose confirmation has failed with err.
+func (a *laneOutcome) unconfirmed(err error) {
+	a.Outcome, a.cause = lane.Short, err
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		if forbidden(e) || strings.Contains(e.Message, "appendonly is disabled") || strings.Contains(e.Message, "NOPERM") {
+			a.Outcome = lane.Unconfirmable
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -34,7 +35,7 @@ func TestProducerWaitsForReplicas(t *testing.T) {
 		// The first send runs on another connection, so only a write in the resend makes WAIT cover it.
 		replica.Stop()
 		r.onNextBatch(func(w producerRequest) bool {
-			w.raw = w.raw[:strings.LastIndex(string(w.raw), "*3\r\n$4\r\nWAIT")]
+			w.raw, _, _ = bytes.Cut(w.raw, []byte("*3\r\n$4\r\nWAIT"))
 			r.deliver(w)
 			return true
 		})
@@ -154,13 +155,8 @@ func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
 	s.Need(t, "WAITAOF")
 	r := newProducerRig(t, s, fastForm, Options{})
 	r.reopen(ProducerOptions{LocalFsync: true})
-	r.onNextBatch(func(w producerRequest) bool {
-		if !strings.Contains(string(w.raw), "WAITAOF\r\n$1\r\n1\r\n$1\r\n0\r\n") {
-			t.Errorf("no WAITAOF for the primary in %q", w.raw)
-		}
-		return false
-	})
 	require.NoError(t, r.add("a"))
+	require.Contains(t, s.Text("CLIENT", "LIST"), " cmd=waitaof ")
 	s.Kill9()
 	s.Restart()
 	require.Equal(t, []string{"a"}, r.stored())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -29,12 +30,13 @@ type sender struct {
 	first   string // of a stream: the argument of XADD that follows the key
 	maxJob  int    // in bytes, as batcher.Size counts them
 	queue   *batcher.Queue
-	lanes   []lane.Lane // each belongs to the worker of that number until the queue is done
+	lanes   []*lane.Lane // each belongs to the worker of that number until the queue is done; nil until it is used
 
 	succeeded   atomic.Pointer[time.Time] // when the last batch did
 	fastRefused atomic.Pointer[time.Time] // when the fast form last failed
 	obstacle    atomic.Pointer[error]     // why the last attempt failed; nil if it did not
 	loss        atomic.Pointer[LossError] // that stops the producer; set only with StopOnFailure
+	reached     atomic.Bool               // a lane has been created
 	deleted     atomic.Bool               // a Shutdown has dealt with the lanes
 
 	counts ProducerStats // guarded by the lock of client.producers
@@ -49,7 +51,8 @@ const (
 
 // Send implements batcher.Sender.
 func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batcher.Result) {
-	l, now, waiting := &s.lanes[worker], time.Now(), b.Created
+	l, ready := s.laneOf(worker), s.begin()
+	now, waiting := ready.Began, b.Created
 	if at := s.succeeded.Load(); at != nil && at.After(waiting) {
 		waiting = *at
 	}
@@ -59,10 +62,19 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
 		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
 	case !l.Usable(now) || !l.Probed:
-		if err := s.open(ctx, s.begin(), l); err != nil {
+		if err := s.open(ctx, ready, l); err != nil {
 			return batcher.Result{Err: err}
 		}
 	}
+	// The batch is sealed only in its turn, so jobs can join and leave it until then.
+	first, err := s.takeTurn(ctx, ready.Deadline())
+	if err != nil && s.closed(ctx) {
+		return batcher.Result{Err: s.closedError()}
+	} else if err != nil {
+		s.obstacle.Store(new(err))
+		return batcher.Result{Err: jobError(fdengine.NotSent, 0, fdengine.ErrTimeout, fmt.Errorf("redis: earlier batches are unconfirmed: %w", err))}
+	}
+	defer first.End(0)
 	b.Gather()
 	content, ok := b.Seal()
 	if !ok {
@@ -73,6 +85,9 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	defer func() { end(cmp.Or(r.Unconfirmed, r.Err)) }()
 	for call, moves := s.begin(), 0; ; moves++ {
 		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, call: call}
+		if moves == 0 {
+			d.turn = &first
+		}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			return s.result(next, &d)
 		}
@@ -81,6 +96,19 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
+}
+
+// Prepare implements batcher.Sender.
+func (s *sender) Prepare(ctx context.Context, worker int) bool {
+	l := s.laneOf(worker)
+	return l.Usable(time.Now()) && l.Probed || s.open(ctx, s.begin(), l) == nil
+}
+
+func (s *sender) laneOf(worker int) *lane.Lane {
+	if s.lanes[worker] == nil {
+		s.lanes[worker] = new(lane.Lane)
+	}
+	return s.lanes[worker]
 }
 
 // Fatal implements batcher.Sender.
@@ -134,6 +162,7 @@ func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane) (err
 		switch next := s.deliver(ctx, &d); {
 		case next == lane.Settle:
 			l.Probed = true
+			s.queue.Measure(d.last.roundTrip)
 			return nil
 		case next != lane.Reopen:
 			return openError(d.last.class, d.last.cause)
@@ -159,8 +188,12 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 		err := call.DoAuxiliary(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
 		if err == nil {
 			*l = fresh
+			s.reached.Store(true)
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
 			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
+		}
+		if ctx.Err() != nil {
+			*l = lane.Lane{Name: fresh.Name} // unusable, but Shutdown deletes it
 		}
 		before := a.cause
 		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
@@ -183,6 +216,7 @@ type delivery struct {
 	batch   *batcher.Batch
 	content batcher.Content
 	call    retry.Record
+	turn    *turn // for the first attempt, if it has been taken already
 
 	state  lane.State
 	sends  int
@@ -220,6 +254,9 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		return
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
+	if a.Wait = s.waitsOut(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
+		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause) // a timeout replaces the class
+	}
 	switch closed := s.closed(ctx); {
 	case closed && waiting:
 		a.Last, a.class, a.cause = true, fdengine.ErrClosed, before
@@ -235,6 +272,30 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 	if a.cause != nil {
 		s.obstacle.Store(new(a.cause))
+	}
+}
+
+// waitsOut reports whether a has met an outage that does not fail the batch yet. The default MaxOutage
+// is no longer than Sentinel's default for a failover, so only Timeout applies in its place.
+func (s *sender) waitsOut(call *retry.Record, a *laneOutcome) bool {
+	switch {
+	case a.class != fdengine.ErrUnavailable || a.cause == nil || pool.IsPermanent(a.cause):
+		return false
+	case s.client.options.Engine.MaxOutage == 0 && !s.options.FailFast && s.hasReachedServer():
+		return true
+	case a.busy:
+		call.Since = cmp.Or(call.Since, time.Now())
+		return time.Since(call.Since) < call.MaxOutage
+	}
+	return false
+}
+
+func (s *sender) hasReachedServer() bool {
+	select {
+	case <-s.client.backend.primaryOf(s.key).engine.Ready():
+		return true
+	default:
+		return s.reached.Load()
 	}
 }
 
@@ -295,6 +356,9 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 		} else if r.Added > 0 {
 			d.lane.Acknowledge()
 			s.succeeded.Store(new(time.Now()))
+			if d.sends == 1 {
+				r.RoundTrip = d.last.roundTrip
+			}
 		}
 		if r.Added == d.content.Jobs {
 			return r
@@ -347,15 +411,15 @@ func (s *sender) check(ctx context.Context) error {
 	if err != nil && ctx.Err() != nil {
 		return s.explain(fdengine.NotSent, nil, ctx.Err())
 	}
-	s.delete(ctx, l)
+	s.delete(ctx, &l)
 	return err
 }
 
 // delete removes the lanes that have no batch in doubt, if it can. Otherwise they expire.
-func (s *sender) delete(ctx context.Context, lanes ...lane.Lane) {
+func (s *sender) delete(ctx context.Context, lanes ...*lane.Lane) {
 	var names []string
 	for _, l := range lanes {
-		if l.Name != "" && !l.InDoubt {
+		if l != nil && l.Name != "" && !l.InDoubt {
 			names = append(names, l.Name)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
@@ -40,10 +39,10 @@ type ProducerStats struct {
 type producerSet struct {
 	mu struct {
 		sync.Mutex
-		busy    map[*sender]struct{}
-		counts  ProducerStats
-		closed  bool                             // no producer may become busy
-		engines map[WaitOptions]*fdengine.Engine // see confirmingEngine
+		busy       map[*sender]struct{}
+		counts     ProducerStats
+		closed     bool                       // no producer may become busy
+		confirmers map[WaitOptions]*confirmer // of a node
 	}
 }
 

@@ -156,6 +156,8 @@ type Result struct {
 	IDs         []string // of those, if they have ids
 	Unconfirmed error    // of those; nil if they succeeded
 	Err         error    // of all others
+
+	RoundTrip time.Duration // of a batch that succeeded on its first send; else 0
 }
 
 // outcome returns the id and the error of job i of a finished batch.

@@ -19,6 +19,7 @@ import (
 // batch, or in the queue.
 type Limits struct {
 	Workers    int // batches being sent
+	MaxWorkers int // if above Workers, the queue adds workers up to this number while that helps
 	BatchJobs  int
 	BatchBytes int
 	Bytes      int // of all unfinished jobs
@@ -27,8 +28,10 @@ type Limits struct {
 // Sender is the user of a [Queue]. Wake, Rest, Count and Fatal run under the queue's lock.
 type Sender interface {
 	// Send seals and sends b, or fails it unsealed. Batches are passed in the order of acceptance.
-	// worker is below Limits.Workers, and identifies one call at a time. ctx ends with Close.
+	// worker is below the most workers, and identifies one call at a time. ctx ends with Close.
 	Send(ctx context.Context, worker int, b *Batch) Result
+	// Prepare makes an added worker ready for Send, and reports whether it is.
+	Prepare(ctx context.Context, worker int) bool
 	// Wake is called before an idle queue accepts a job, and may refuse it.
 	Wake() bool
 	// Rest is called when the queue is idle again.
@@ -71,6 +74,7 @@ type Queue struct {
 		waiting []*Batch // for a worker, oldest first
 		free    []int    // workers that are not running; the last one starts next
 		due     []*Batch // finished, with callbacks left to run
+		scale   scale
 
 		gathering *Batch        // the open batch, while it waits in Gather; else nil
 		gathered  chan struct{} // closed to end that wait
@@ -93,6 +97,7 @@ func New(limits Limits, sender Sender) *Queue {
 		stopped: make(chan struct{}), done: make(chan struct{}), turn: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
+	q.mu.scale.wanted, q.mu.scale.ready = limits.Workers, limits.Workers
 	for worker := range limits.Workers {
 		q.mu.free = append(q.mu.free, worker)
 	}

@@ -64,11 +64,12 @@ func (r *rig) Send(ctx context.Context, _ int, b *Batch) Result {
 	}
 }
 
-func (*rig) Wake() bool          { return true }
-func (*rig) Rest()               {}
-func (*rig) Count(Tally)         {}
-func (*rig) Fatal(r Result) bool { return r.Err == errFatal }
-func (r *rig) Panicked(e error)  { r.t.Error(e) }
+func (*rig) Prepare(context.Context, int) bool { return true }
+func (*rig) Wake() bool                        { return true }
+func (*rig) Rest()                             {}
+func (*rig) Count(Tally)                       {}
+func (*rig) Fatal(r Result) bool               { return r.Err == errFatal }
+func (r *rig) Panicked(e error)                { r.t.Error(e) }
 
 type callback func(error)
 

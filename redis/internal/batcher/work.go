@@ -33,7 +33,7 @@ func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
 
 // finish gives the jobs of b their outcome, and returns the worker's next batch. If there is none,
 // the worker is free before any caller wakes, so that a lone caller keeps using one worker.
-func (q *Queue) finish(worker int, b *Batch, r Result) (next *Batch) {
+func (q *Queue) finish(worker int, b *Batch, r Result) *Batch {
 	defer close(b.done)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -52,11 +52,10 @@ func (q *Queue) finish(worker int, b *Batch, r Result) (next *Batch) {
 		q.mu.goroutines++
 		go q.dispatch(shift(&q.mu.due), 0)
 	}
-	if next = shift(&q.mu.waiting); next == nil {
-		q.mu.free = append(q.mu.free, worker)
-		q.exitLocked()
+	if r.RoundTrip > 0 && q.limits.MaxWorkers > q.limits.Workers {
+		q.scaleLocked(r.RoundTrip)
 	}
-	return next
+	return q.nextLocked(worker)
 }
 
 func tally(r Result, jobs int) (t Tally) {

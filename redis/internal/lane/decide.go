@@ -33,6 +33,7 @@ type Attempt struct {
 	Outcome Outcome
 	Maybe   bool // one of the sends before the last may have run
 	Fast    bool // it was in the fast form
+	Wait    bool // the producer waits out the outage that it has met
 	Last    bool // no attempt may follow: the deadline has passed, or the producer is closed
 }
 
@@ -73,7 +74,7 @@ func Decide(s State, a Attempt) (Next, State) {
 	case Misrouted:
 		next = Resend
 	case Unavailable:
-		if s.Maybe { // only a resend can remove the doubt
+		if s.Maybe || a.Wait { // only a resend can remove the doubt
 			next = Resend
 		}
 	case Refused:

@@ -38,12 +38,12 @@ func TestLaneIsUsableForHalfItsTTL(t *testing.T) {
 
 func TestOnlyAcknowledgedBatchesCountAsLost(t *testing.T) {
 	l := New("k", "R", time.Time{})
-	l.Next()
+	l.Next(3)
 	l.Acknowledge()
-	l.Next() // fails
-	require.False(t, l.Applied(Result{Previous: 1}, time.Time{}))
-	require.True(t, l.Applied(Result{Previous: 0}, time.Time{}))
-	require.False(t, l.Applied(Result{Previous: 0}, time.Time{}), "the same loss, seen by a resend")
+	l.Next(3) // fails
+	require.Zero(t, l.Applied(Result{Previous: 3}, time.Time{}))
+	require.Equal(t, 3, l.Applied(Result{Previous: 0}, time.Time{}))
+	require.Zero(t, l.Applied(Result{Previous: 0}, time.Time{}), "the same loss, seen by a resend")
 }
 
 func TestDecide(t *testing.T) {

@@ -75,7 +75,7 @@ const (
 	FastCheck    = 2
 )
 
-// Overhead bounds the size of a request for key without its jobs and their layout, including a WAIT.
+// Overhead bounds the size of a request for key without its jobs and their layout.
 func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
 
 // Frames returns the number of replies to r.

@@ -1,0 +1,105 @@
+package batcher
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// A worker carries one batch per round trip, so on a slow link batches wait for a worker. More workers
+// remove that wait. But they also make batches smaller, which only adds to the load of a busy server.
+// The queue therefore compares the wait for a worker with the queueing delay in the round trip, which is
+// its excess over the shortest recent one. Only successful batches are measured, so no worker is added
+// while the server does not answer.
+
+// scaleWindow is how long a shortest round trip stays valid, at least. Each window starts with the fewest
+// workers, so that their own load does not pass for a slower link.
+const scaleWindow = 5 * time.Second
+
+// scale is how many workers the queue has and wants. The queue's lock guards it.
+type scale struct {
+	wanted    int
+	ready     int   // workers that are free or sending
+	preparing int   // workers that are about to be
+	spare     []int // workers that were let go; the last one returns first
+
+	began            time.Time     // of the current window
+	shortest, before time.Duration // round trip in the current window, and in the one before; 0: none
+}
+
+// measure records a round trip, and returns its excess over the shortest and that shortest one.
+func (s *scale) measure(roundTrip time.Duration, now time.Time, fewest int) (excess, shortest time.Duration) {
+	if now.Sub(s.began) > scaleWindow {
+		s.began, s.before, s.shortest, s.wanted = now, s.shortest, roundTrip, fewest
+	}
+	s.shortest = min(s.shortest, roundTrip)
+	shortest = min(s.shortest, cmp.Or(s.before, s.shortest))
+	return roundTrip - shortest, shortest
+}
+
+// Measure records the round trip of a request without jobs, which shows the delay of the link.
+func (q *Queue) Measure(roundTrip time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.scale.measure(roundTrip, time.Now(), q.limits.Workers)
+}
+
+// scaleLocked adjusts the workers after a batch that succeeded in the given time.
+func (q *Queue) scaleLocked(roundTrip time.Duration) {
+	s, now := &q.mu.scale, time.Now()
+	switch excess, shortest := s.measure(roundTrip, now, q.limits.Workers); {
+	case excess > shortest:
+		s.wanted = max(s.wanted-1, q.limits.Workers)
+	case len(q.mu.waiting) > 0 && now.Sub(q.mu.waiting[0].Created) > excess:
+		s.wanted = min(s.wanted+1, q.limits.MaxWorkers)
+	}
+	for s.ready > s.wanted && len(q.mu.free) > 0 {
+		s.ready, s.spare = s.ready-1, append(s.spare, q.mu.free[0])
+		q.mu.free = slices.Delete(q.mu.free, 0, 1)
+	}
+	if s.ready+s.preparing < s.wanted && len(q.mu.waiting) > 0 {
+		worker := s.ready + s.preparing
+		if last := len(s.spare) - 1; last >= 0 {
+			worker, s.spare = s.spare[last], s.spare[:last]
+		}
+		s.preparing++
+		q.mu.goroutines++
+		go q.prepare(worker)
+	}
+}
+
+// prepare adds a worker. No batch is assigned to it before it is ready, so a failure affects no job.
+func (q *Queue) prepare(worker int) {
+	ready := false
+	if err := panics.Isolate("producer", func() error { ready = q.sender.Prepare(q.ctx, worker); return nil }); err != nil {
+		q.sender.Panicked(err)
+	}
+	var first *Batch
+	q.mu.Lock()
+	s := &q.mu.scale
+	if s.preparing--; ready {
+		s.ready++
+		first = q.nextLocked(worker)
+	} else {
+		s.wanted, s.spare = max(s.wanted-1, q.limits.Workers), append(s.spare, worker)
+		q.exitLocked()
+	}
+	q.mu.Unlock()
+	q.work(worker, first)
+}
+
+// nextLocked returns the next batch of a worker. If it returns nil, the worker is free or was let go, and
+// its goroutine must end.
+func (q *Queue) nextLocked(worker int) *Batch {
+	if s := &q.mu.scale; s.ready > s.wanted {
+		s.ready, s.spare = s.ready-1, append(s.spare, worker)
+	} else if next := shift(&q.mu.waiting); next != nil {
+		return next
+	} else {
+		q.mu.free = append(q.mu.free, worker)
+	}
+	q.exitLocked()
+	return nil
+}

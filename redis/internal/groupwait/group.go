@@ -1,0 +1,230 @@
+// Package groupwait lets the writes on one connection share their WAIT commands. It knows neither
+// commands nor connections: its user sends the writes, and reports the replies in the order of their
+// arrival.
+//
+// A WAIT covers every earlier write of its connection, and blocks all later commands. Writes therefore
+// go in rounds, each followed by one WAIT. A write that would sit behind a blocked WAIT is held back
+// in the client, where it is certainly unsent.
+//
+// A confirmation does not depend on the rounds. It applies to exactly the writes whose replies
+// preceded its own on the same connection.
+package groupwait
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// Rounds overlap only on a slow link whose WAITs return quickly. Those WAITs get a short timeout, so
+// that the rounds in flight are answered soon if a replica fails.
+const (
+	slowLink  = time.Millisecond
+	maxDepth  = 16
+	quickWait = 100 * time.Millisecond // added to the round trip
+	// serverTick is how late an idle server may notice that a WAIT has timed out.
+	serverTick = 100 * time.Millisecond
+)
+
+// ErrDisconnected is the result of a write whose connection ended before a WAIT covered it.
+var ErrDisconnected = errors.New("the connection ended before the confirmation")
+
+// Group schedules the WAITs of one connection and its successors. It is safe for concurrent use.
+type Group struct {
+	send func(timeout time.Duration)
+
+	mu struct {
+		sync.Mutex
+		members int           // turns of the open round that have not ended
+		wanted  time.Duration // the timeout for that round's WAIT; 0 while it has no write
+		held    int           // callers of Join that wait for the next round
+		opened  chan struct{} // closed to admit them
+
+		waits   int           // WAITs that were sent and have not ended
+		timeout time.Duration // of the last one
+		written []*Write      // answered on this connection since the last WAIT was
+
+		depth     int           // how many WAITs may be outstanding
+		link      time.Duration // the shortest round trip of a write on this connection; 0: unknown
+		repliedAt time.Time     // of the last write
+		shortfall error         // why the last WAIT did not confirm; nil if it did
+	}
+}
+
+// NewGroup returns a Group that calls send for each WAIT. send must queue it behind the writes so far,
+// and see to it that [Group.Ended] is called once.
+func NewGroup(send func(timeout time.Duration)) *Group {
+	g := &Group{send: send}
+	g.mu.depth = 1
+	return g
+}
+
+// Turn is the right to queue one write. It belongs to one goroutine.
+type Turn struct {
+	// Delay is how long the WAITs ahead of the write, and the link, may hold up its reply.
+	Delay time.Duration
+	group *Group // nil once it has ended
+}
+
+// Join waits for a turn, which must be ended promptly. At the deadline it returns why the last WAIT
+// failed, or context.DeadlineExceeded.
+func (g *Group) Join(ctx context.Context, deadline time.Time) (Turn, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.waits < g.mu.depth {
+		g.mu.members++
+	} else if err := g.holdLocked(ctx, deadline); err != nil {
+		return Turn{}, err
+	}
+	return Turn{group: g, Delay: time.Duration(g.mu.waits+1) * (quickWait + g.mu.link + serverTick)}, nil
+}
+
+// holdLocked waits until the caller is a member of a round. It releases the lock meanwhile.
+func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
+	if g.mu.held++; g.mu.opened == nil {
+		g.mu.opened = make(chan struct{})
+	}
+	opened, expiry := g.mu.opened, time.NewTimer(time.Until(deadline))
+	defer expiry.Stop()
+	g.mu.Unlock()
+	select {
+	case <-opened:
+	case <-expiry.C:
+	case <-ctx.Done():
+	}
+	if g.mu.Lock(); g.mu.opened != opened {
+		return nil
+	}
+	g.mu.held--
+	return cmp.Or(ctx.Err(), g.mu.shortfall, context.DeadlineExceeded)
+}
+
+// End ends the turn, unless it has ended. wait is the timeout that its write wants for the WAIT, or 0
+// if it has queued none.
+func (t *Turn) End(wait time.Duration) {
+	if g := t.group; g != nil {
+		t.group = nil
+		g.advance(func() { g.mu.members, g.mu.wanted = g.mu.members-1, max(g.mu.wanted, wait) })
+	}
+}
+
+// advance applies a change under the lock. It then admits the held callers or sends a WAIT, if either is due.
+func (g *Group) advance(change func()) {
+	g.mu.Lock()
+	if change(); g.mu.waits < g.mu.depth && g.mu.held > 0 {
+		close(g.mu.opened)
+		g.mu.members, g.mu.held, g.mu.opened = g.mu.members+g.mu.held, 0, nil
+	}
+	timeout := g.dueLocked()
+	if timeout > 0 {
+		g.mu.waits, g.mu.wanted, g.mu.timeout = g.mu.waits+1, 0, timeout
+	}
+	g.mu.Unlock()
+	if timeout > 0 {
+		g.send(timeout)
+	}
+}
+
+// dueLocked returns the timeout of the WAIT to send now, or 0 if none is due.
+func (g *Group) dueLocked() time.Duration {
+	if g.mu.members > 0 {
+		return 0
+	}
+	timeout := g.mu.wanted
+	if g.mu.waits == 0 { // a replayed or redirected write has no WAIT behind it
+		for _, w := range g.mu.written {
+			timeout = max(timeout, w.wait)
+		}
+	}
+	if g.mu.depth > 1 {
+		return min(timeout, quickWait+g.mu.link)
+	}
+	return timeout
+}
+
+// Write is an answered write that needs a confirmation.
+type Write struct {
+	group  *Group
+	wait   time.Duration
+	result chan error // capacity 1
+}
+
+// Written records the reply to a write that was queued at the given time. wait is as for [Turn.End],
+// and must be positive. Call it on the goroutine that reads the replies.
+func (g *Group) Written(sent time.Time, wait time.Duration) *Write {
+	w, now := &Write{g, wait, make(chan error, 1)}, time.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	took := now.Sub(sent)
+	g.mu.written, g.mu.repliedAt, g.mu.link = append(g.mu.written, w), now, min(took, cmp.Or(g.mu.link, took))
+	return w
+}
+
+// Await returns the result of the WAIT that covers w. Its other errors are those of [Group.Join].
+func (w *Write) Await(ctx context.Context, deadline time.Time) error {
+	g := w.group
+	g.advance(func() {})
+	expiry := time.NewTimer(time.Until(deadline))
+	defer expiry.Stop()
+	select {
+	case err := <-w.result:
+		return err
+	case <-expiry.C:
+	case <-ctx.Done():
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(w.result) > 0 {
+		return <-w.result
+	}
+	return cmp.Or(ctx.Err(), g.mu.shortfall, context.DeadlineExceeded)
+}
+
+// Answered records the reply to a WAIT. shortfall is nil if it confirms the writes. Call it on the
+// goroutine that reads the replies.
+func (g *Group) Answered(shortfall error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch g.mu.shortfall = shortfall; {
+	case shortfall != nil, g.mu.link < slowLink:
+		g.mu.depth = 1
+	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1): // no WAIT with a long timeout remains
+		blocked := max(time.Since(g.mu.repliedAt), 1)
+		g.mu.depth = int(min(max(g.mu.link/blocked, 1), maxDepth))
+	}
+	g.settleLocked(shortfall)
+}
+
+// Ended records the end of a WAIT, after [Group.Answered] if it had a reply.
+func (g *Group) Ended(answered bool) {
+	g.advance(func() {
+		if g.mu.waits--; !answered {
+			g.settleLocked(ErrDisconnected)
+		}
+	})
+}
+
+// Disconnected records the end of the connection. Call it before any reply of the next one.
+func (g *Group) Disconnected() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.depth, g.mu.link = 1, 0
+	g.settleLocked(ErrDisconnected)
+}
+
+func (g *Group) settleLocked(result error) {
+	for _, w := range g.mu.written {
+		w.result <- result
+	}
+	clear(g.mu.written)
+	g.mu.written = g.mu.written[:0]
+}
+
+// Timeout returns how long the last WAIT may block the connection.
+func (g *Group) Timeout() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.mu.timeout
+}

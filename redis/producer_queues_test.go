@@ -1,0 +1,172 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/latency"
+	"github.com/fdengine/fullduplex/internal/testserver"
+)
+
+// openQueues returns producers for the lists q0, q1 and so on, each with a lane that has carried the job "first".
+func openQueues(t *testing.T, c *Client, n int, o ProducerOptions) (queues []*ListProducer) {
+	for i := range n {
+		o.Key = fmt.Sprint("q", i)
+		p, err := NewListProducer(c, o)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = p.Close(); <-p.Done() })
+		require.NoError(t, p.Push(bg, "first"))
+		queues = append(queues, p)
+	}
+	return queues
+}
+
+func callsOf(s *testserver.Redis, command string) (n int) {
+	if m := regexp.MustCompile(`cmdstat_` + command + `:calls=(\d+)`).FindStringSubmatch(s.Text("INFO", "commandstats")); m != nil {
+		n, _ = strconv.Atoi(m[1])
+	}
+	return n
+}
+
+func TestProducersShareAWait(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	queues := openQueues(t, connect(t, Options{Addr: master.Addr()}), 200, ProducerOptions{Replicas: 1})
+	replica.Stop() // holds the first WAIT until all queues have a job
+	master.Text("CONFIG", "RESETSTAT")
+	errs := make(chan error, len(queues))
+	for _, p := range queues {
+		require.NoError(t, p.PushAsync(bg, "second", func(err error) { errs <- err }))
+	}
+	awaitWait(t, master)
+	require.Empty(t, errs)
+	replica.Cont()
+	for range queues {
+		require.NoError(t, <-errs)
+	}
+	require.Less(t, callsOf(master, "wait"), len(queues)/4)
+	for i := range queues {
+		require.Equal(t, "[first second]", replica.Text("LRANGE", fmt.Sprint("q", i), "0", "-1"))
+	}
+}
+
+func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	c := connect(t, Options{Addr: master.Addr()})
+	queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
+	pollUntil(t, func() bool { _, busy := c.producers.snapshot(false); return len(busy) == 0 })
+	replica.Kill9()
+	const jobs = 6 // more than the lanes of a queue
+	errs := make([][jobs]error, len(queues))
+	var all sync.WaitGroup
+	for i, p := range queues {
+		p.sender.options.Timeout = testserver.ShortTimeout * time.Duration(1+i%2)
+		for job := range jobs {
+			all.Go(func() {
+				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond) // spreads them over the rounds
+				errs[i][job] = p.Push(bg, job)
+			})
+		}
+	}
+	all.Wait()
+	named := 0
+	for i := range queues {
+		stored, err := master.Do("LRANGE", fmt.Sprint("q", i), "0", "-1")
+		require.NoError(t, err)
+		for job, err := range errs[i] {
+			if errors.Is(err, ErrUnconfirmed) {
+				requireFate(t, fdengine.Answered, err)
+				require.Contains(t, stored, fmt.Sprint(job))
+				continue
+			}
+			requireFate(t, fdengine.NotSent, err)
+			require.NotContains(t, stored, fmt.Sprint(job))
+			if regexp.MustCompile("a replica is missing.* 0 of 1 replicas").MatchString(err.Error()) {
+				named++
+			}
+		}
+	}
+	require.Positive(t, named)
+}
+
+func TestProducerAddsLanesOnlyByDefault(t *testing.T) {
+	topologyTest(t)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: latency.Relay(t, s.Addr(), 50*time.Millisecond)})
+	for _, lanes := range []int{0, 3} {
+		s.Text("FLUSHALL")
+		p, jobs := scriptForm.open(t, c, ProducerOptions{Lanes: lanes}), 0
+		pollUntil(t, func() bool {
+			jobs++
+			require.NoError(t, p.async("a", func(error) {}))
+			return p.Stats().LanesOpened > 3 || lanes > 0 && p.Stats().Batches > 20
+		})
+		require.NoError(t, second(p.Shutdown(bg)))
+		require.Equal(t, lanes == 0, p.Stats().LanesOpened > 3)
+		require.Equal(t, jobs, s.Int("LLEN", "jobs"))
+		require.Equal(t, "[jobs]", s.Text("KEYS", "*"))
+	}
+}
+
+// A server that the client has never reached gets a limit of 5 s in place of the default MaxOutage. So does
+// the connection for confirmed batches, which makes it show what follows the default in a short time.
+func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
+	topologyTest(t)
+	master, _ := replicatedPair(t)
+	for _, outage := range []time.Duration{0, testserver.ShortTimeout} {
+		master.Text("FLUSHALL")
+		var down atomic.Bool
+		c := connect(t, Options{
+			Addr: master.Addr(), Engine: fdengine.Options{MaxOutage: outage},
+			DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if down.Load() {
+					return nil, errors.New("no route")
+				}
+				return new(net.Dialer).DialContext(ctx, network, addr)
+			},
+		})
+		require.NoError(t, c.Ping(bg))
+		down.Store(true)
+		p, result := fastForm.open(t, c, ProducerOptions{Replicas: 1, Timeout: MaxProducerTimeout}), make(chan error, 1)
+		require.NoError(t, p.async("a", func(err error) { result <- err }))
+		if outage > 0 {
+			err := <-result
+			requireFate(t, fdengine.NotSent, err)
+			require.ErrorIs(t, err, fdengine.ErrUnavailable)
+			require.NotErrorIs(t, err, fdengine.ErrTimeout)
+			continue
+		}
+		pollUntil(t, func() bool { return p.sender.obstacle.Load() != nil || len(result) > 0 }) // the engine has given up
+		down.Store(false)
+		require.NoError(t, <-result)
+		require.Equal(t, []string{"a"}, fastForm.stored(t, master))
+	}
+}
+
+// Without a ReadTimeout, only the change of role can end the wait for the frozen master.
+func TestConfirmedBatchesLeaveAFrozenMaster(t *testing.T) {
+	topologyTest(t)
+	nodes, _ := stableCluster(t)
+	old := nodes.Master(slotOfKey("jobs"))
+	next := nodes.Replica(old)
+	c := clientFactory(t, NewCluster, Options{Addrs: nodes.Addrs(), Engine: fdengine.Options{ReadTimeout: -1}})()
+	p := fastForm.open(t, c, ProducerOptions{Replicas: 1, Lanes: 1})
+	require.NoError(t, p.add("a"))
+	old.Stop()
+	defer old.Cont()
+	require.NoError(t, p.async("b", func(error) {}))
+	next.Text("CLUSTER", "FAILOVER", "TAKEOVER")
+	pollUntil(t, func() bool { length, _ := next.Do("LLEN", "jobs"); return fmt.Sprint(length) == "2" })
+}
