@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
@@ -28,11 +30,21 @@ type destination struct {
 	addr   string
 	master string // makes addr a Sentinel
 	stream bool
+	queues int // 0 means 1
 }
 
-// enqueuer adds jobs to a destination.
+// keys returns the key of each queue. The first is jobsKey.
+func (d destination) keys() []string {
+	keys := []string{jobsKey}
+	for i := 1; i < d.queues; i++ {
+		keys = append(keys, fmt.Sprint(jobsKey, i))
+	}
+	return keys
+}
+
+// enqueuer adds jobs to a destination through one client. queue is an index into its keys.
 type enqueuer struct {
-	add   func(ctx context.Context, job string) error
+	add   func(ctx context.Context, queue int, job string) error
 	close func() error
 }
 
@@ -50,12 +62,15 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 func enqueuing(names ...string) (contenders []contender) {
 	for _, name := range names {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {
-			e, err := enqueuers[name](destination{addr: addr, stream: l.stream})
+			d := destination{addr: addr, stream: l.stream, queues: l.queues}
+			e, err := enqueuers[name](d)
 			job := l.value()
-			add := func() error { return e.add(context.Background(), job) }
 			return client{
-				caller: func(int) func() error { return add },
-				verify: func(calls int64) error { return countAndDelete(addr, l.stream, calls) },
+				caller: func(i int) func() error {
+					queue := i % max(l.queues, 1)
+					return func() error { return e.add(context.Background(), queue, job) }
+				},
+				verify: d.countAndDelete,
 				close:  e.close,
 			}, err
 		}})
@@ -63,17 +78,24 @@ func enqueuing(names ...string) (contenders []contender) {
 	return contenders
 }
 
-func countAndDelete(addr string, stream bool, want int64) error {
-	length := "LLEN"
-	if stream {
+// drainScript deletes its keys and returns the sum of their lengths, by the command ARGV[1].
+const drainScript = `local n = 0
+for _, key in ipairs(KEYS) do
+	n = n + redis.call(ARGV[1], key)
+	redis.call('DEL', key)
+end
+return n`
+
+func (d destination) countAndDelete(want int64) error {
+	keys, length := d.keys(), "LLEN"
+	if d.stream {
 		length = "XLEN"
 	}
-	n, _, err := askNodes([]string{addr}, length, jobsKey)
+	n, _, err := askNodes([]string{d.addr}, slices.Concat([]string{"EVAL", drainScript, strconv.Itoa(len(keys))}, keys, []string{length})...)
 	if err == nil && n != want {
 		err = fmt.Errorf("the server has %v of %d jobs", n, want)
 	}
-	_, _, deleteErr := askNodes([]string{addr}, "DEL", jobsKey)
-	return errors.Join(err, deleteErr)
+	return err
 }
 
 func (d destination) client() (*redis.Client, func() error, error) {
@@ -90,57 +112,70 @@ func openProducer(d destination, replicas int) (enqueuer, error) {
 	if err != nil {
 		return enqueuer{}, err
 	}
-	o := redis.ProducerOptions{Key: jobsKey, Replicas: replicas}
-	if d.stream {
-		p, err := redis.NewStreamProducer(c, o)
-		return enqueuer{func(ctx context.Context, job string) error {
-			_, err := p.Add(ctx, "payload", job)
-			return err
-		}, stop}, err
+	keys := d.keys()
+	lists, streams := make([]*redis.ListProducer, len(keys)), make([]*redis.StreamProducer, len(keys))
+	for i, key := range keys {
+		o := redis.ProducerOptions{Key: key, Replicas: replicas}
+		if d.stream {
+			streams[i], err = redis.NewStreamProducer(c, o)
+		} else {
+			lists[i], err = redis.NewListProducer(c, o)
+		}
+		if err != nil {
+			return enqueuer{}, errors.Join(err, stop())
+		}
 	}
-	p, err := redis.NewListProducer(c, o)
-	return enqueuer{func(ctx context.Context, job string) error { return p.Push(ctx, job) }, stop}, err
+	return enqueuer{func(ctx context.Context, queue int, job string) error {
+		if d.stream {
+			_, err := streams[queue].Add(ctx, "payload", job)
+			return err
+		}
+		return lists[queue].Push(ctx, job)
+	}, stop}, nil
 }
 
 func openPlainPush(d destination) (enqueuer, error) {
+	keys := d.keys()
 	c, stop, err := d.client()
-	return enqueuer{func(ctx context.Context, job string) (err error) {
+	return enqueuer{func(ctx context.Context, queue int, job string) (err error) {
 		if d.stream {
-			_, err = c.XAdd(ctx, redis.XAddArgs{Stream: jobsKey, Values: []string{"payload", job}})
+			_, err = c.XAdd(ctx, redis.XAddArgs{Stream: keys[queue], Values: []string{"payload", job}})
 		} else {
-			_, err = c.RPush(ctx, jobsKey, job)
+			_, err = c.RPush(ctx, keys[queue], job)
 		}
 		return err
 	}, stop}, err
 }
 
 func openRueidisPush(d destination) (enqueuer, error) {
+	keys := d.keys()
 	r, err := rueidis.NewClient(rueidis.ClientOption{
 		InitAddress: []string{d.addr}, Sentinel: rueidis.SentinelOption{MasterSet: d.master}, ForceSingleClient: d.master == "",
 		DisableCache: true, MaxFlushDelay: delay, PipelineMultiplex: -1,
 	})
-	return enqueuer{func(ctx context.Context, job string) error {
+	return enqueuer{func(ctx context.Context, queue int, job string) error {
 		if d.stream {
-			return r.Do(ctx, r.B().Xadd().Key(jobsKey).Id("*").FieldValue().FieldValue("payload", job).Build()).Error()
+			return r.Do(ctx, r.B().Xadd().Key(keys[queue]).Id("*").FieldValue().FieldValue("payload", job).Build()).Error()
 		}
-		return r.Do(ctx, r.B().Rpush().Key(jobsKey).Element(job).Build()).Error()
+		return r.Do(ctx, r.B().Rpush().Key(keys[queue]).Element(job).Build()).Error()
 	}, func() error { r.Close(); return nil }}, err
 }
 
 // openGoRedisPush is for lists only.
 func openGoRedisPush(d destination, wait bool) enqueuer {
+	keys := d.keys()
 	var r *goredis.Client
 	if d.master != "" {
 		r = goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: d.master, SentinelAddrs: []string{d.addr}})
 	} else {
 		r = newGoRedis(d.addr, load{})
 	}
-	return enqueuer{func(ctx context.Context, job string) error {
+	return enqueuer{func(ctx context.Context, queue int, job string) error {
 		if !wait {
-			return r.RPush(ctx, jobsKey, job).Err()
+			return r.RPush(ctx, keys[queue], job).Err()
 		}
 		p := r.Pipeline()
-		p.RPush(ctx, jobsKey, job)
+		p.RPush(ctx, keys[queue], job)
 		replicas := p.Do(ctx, "WAIT", 1, 1000)
 		if _, err := p.Exec(ctx); err != nil || replicas.Val() != int64(0) {
 			return err

@@ -89,7 +89,7 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 	for i := range acked {
 		callers.Go(func() {
 			for ; !stop.Load(); time.Sleep(10 * time.Millisecond) {
-				if job := strconv.FormatInt(last.Add(1), 10); e.add(context.Background(), job) == nil {
+				if job := strconv.FormatInt(last.Add(1), 10); e.add(context.Background(), 0, job) == nil {
 					acked[i] = append(acked[i], job)
 				}
 			}

@@ -12,14 +12,14 @@ import (
 
 func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	addr := serve(t, "replicated")
-	for _, l := range slices.Concat(pushing[:1], pushing[3:], confirmed) {
+	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed) {
 		eachContender(t, l, addr, succeeds)
 	}
 }
 
 func TestAJobThatIsNotOnTheServerIsNoticed(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	require.ErrorContains(t, countAndDelete(server.Addr(), false, 1), "has 0 of 1 jobs")
+	require.ErrorContains(t, destination{addr: server.Addr()}.countAndDelete(1), "has 0 of 1 jobs")
 
 	h := enqueueDuring(t, plainPush, destination{addr: server.Addr()}, func() *testserver.Redis {
 		require.Eventually(t, func() bool { return server.Int("LLEN", jobsKey) > 1 }, time.Minute, time.Millisecond)

@@ -20,6 +20,7 @@ type load struct {
 	batch      int  // commands in a call that has several
 	deadline   bool // each call has a context with a timeout
 	stream     bool // jobs go to a stream instead of a list
+	queues     int  // keys over which the callers are spread; 0 means 1
 }
 
 // call is the shape of one call to a Redis client.
@@ -45,6 +46,8 @@ var (
 	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
 	// A slice has to span many round trips, or its start and end would dominate.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
+	// The warm-up lets a producer open its lanes, which takes several round trips.
+	slowLink = schedule{warmUp: 400 * time.Millisecond, slices: 2, slice: 500 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
 )
 
@@ -104,15 +107,24 @@ var (
 		load{name: "list, 512 callers", callers: 512},
 		load{name: "list, 512 callers, 4 KiB", callers: 512, size: 4 << 10},
 		load{name: "stream, 512 callers", callers: 512, stream: true},
+		load{name: "list, 512 callers, 2 ms", server: "2 ms", callers: 512},
+	)
+	distant = group(enqueuing(producer, plainPush, rueidisPush), slowLink,
+		load{name: "list, 64 callers, 20 ms", server: "20 ms", callers: 64},
+		load{name: "list, 512 callers, 20 ms", server: "20 ms", callers: 512},
+		load{name: "list, 512 callers, 4 KiB, 20 ms", server: "20 ms", callers: 512, size: 4 << 10},
+		load{name: "stream, 512 callers, 20 ms", server: "20 ms", callers: 512, stream: true},
 	)
 	confirmed = group(enqueuing(producerWait, goRedisWait), standard,
-		load{name: "list, 512 callers, one replica", server: "replicated", callers: 512})
+		load{name: "list, 512 callers, one replica", server: "replicated", callers: 512},
+		load{name: "200 queues, one replica", server: "replicated", callers: 200, queues: 200},
+	)
 
 	// tenLoads make up the geometric means.
 	tenLoads = slices.Concat(calling, pipelined[:2])
 
 	clientLoads   = slices.Concat(calling, pipelined, submitting, computing, sweep, alone, large, observed, putting, unanswered)
-	producerLoads = slices.Concat(pushing, confirmed)
+	producerLoads = slices.Concat(pushing, distant, confirmed)
 	clusterLoads  = group(clusterContenders(), standard,
 		load{name: "cluster, 64 computing callers", server: "cluster", callers: 64, work: 20, size: 64},
 		load{name: "cluster, 256 computing callers", server: "cluster", callers: 256, work: 20, size: 64},

@@ -32,7 +32,8 @@ func runServer(kind string) error {
 
 // roundTrips are the kinds of server that are a redis-server behind a relay.
 var roundTrips = map[string]time.Duration{
-	"0.5 ms": 500 * time.Microsecond, "2 ms": 2 * time.Millisecond, "40 ms": 40 * time.Millisecond,
+	"0.5 ms": 500 * time.Microsecond, "2 ms": 2 * time.Millisecond,
+	"20 ms": 20 * time.Millisecond, "40 ms": 40 * time.Millisecond,
 }
 
 // serve starts a kind of server and returns its address.

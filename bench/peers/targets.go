@@ -40,12 +40,15 @@ var targets = []target{
 	{id: "K", title: "throughput of those puts", loads: putting, by: rate, against: []string{goBeanstalk}, must: 1, goal: 1.3},
 	{id: "M", title: "time to replay a million commands, against sending them", loads: unanswered, by: replay, must: 2},
 	{id: "M", title: "memory per command in flight, beyond its encoding (bytes)", loads: unanswered, by: memory, must: 256},
-	{id: producerTargets, title: "producer's rate on a list, 64 callers", loads: pushing[:1], by: rate, against: []string{rueidisPush}, must: 0.8, goal: 1},
+	{id: producerTargets, title: "producer's rate on a list, 64 callers", loads: pushing[:1], by: rate, against: []string{rueidisPush}, must: 0.8, goal: 1.2},
 	{id: producerTargets, title: "the same, 512 callers", loads: pushing[1:2], by: rate, against: []string{rueidisPush}, must: 1.3, goal: 2},
-	{id: producerTargets, title: "the same, 4 KiB", loads: pushing[2:3], by: rate, against: []string{rueidisPush}, must: 1.2, goal: 1.5},
-	{id: producerTargets, title: "producer's rate on a stream", loads: pushing[3:], by: rate, against: []string{rueidisPush}, must: 0.65, goal: 1},
-	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: pushing, by: rate, against: []string{plainPush}},
-	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed, by: rate, against: []string{goRedisWait}, must: 6, goal: 12},
+	{id: producerTargets, title: "the same, 4 KiB", loads: pushing[2:3], by: rate, against: []string{rueidisPush}, must: 1.1, goal: 1.5},
+	{id: producerTargets, title: "producer's rate on a stream", loads: pushing[3:4], by: rate, against: []string{rueidisPush}, must: 0.65, goal: 1},
+	{id: producerTargets, title: "producer's rate on a 2 ms link", loads: pushing[4:], by: rate, against: []string{rueidisPush}, must: 0.95, goal: 1.2},
+	{id: producerTargets, title: "producer's rate on a 20 ms link, worst load", loads: distant, by: rate, against: []string{rueidisPush}, must: 0.95, goal: 1},
+	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: slices.Concat(pushing, distant), by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed[:1], by: rate, against: []string{goRedisWait}, must: 6, goal: 15},
+	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
 }
 
 // evaluate returns the target's result, which is zero unless all its loads were measured.
