@@ -14,7 +14,7 @@ import (
 // PrimaryName is what the Sentinels call the primary.
 const PrimaryName = "primary"
 
-// Sentinel is a primary with two replicas, and the three Sentinels that replace it when it does not answer for a second.
+// Sentinel is a primary with its replicas, and the three Sentinels that replace it when it does not answer for a second.
 // Kill, stop and restart any of them as any Process. Its methods belong to the goroutine of the test and fail the test
 // when they cannot do what they say.
 //
@@ -26,19 +26,18 @@ type Sentinel struct {
 	tb        testing.TB
 }
 
-// StartSentinel returns when the replicas are in sync and every Sentinel knows all others. The arguments are for each
-// server of data, as those of StartCluster.
+// StartSentinel runs two replicas, and returns when they are in sync and every Sentinel knows all others. The arguments
+// are for each server of data, as those of StartCluster.
 func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	tb.Helper()
-	s := &Sentinel{tb: tb}
-	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)
-	for range 3 {
-		s.Nodes = append(s.Nodes, StartRedis(tb, RedisOptions{Args: args}))
-	}
+	return Monitor(tb, StartNodes(tb, 2, args...))
+}
+
+// Monitor starts the Sentinels for the result of StartNodes, and returns when each knows all others.
+func Monitor(tb testing.TB, nodes []*Redis) *Sentinel {
+	tb.Helper()
+	s := &Sentinel{tb: tb, Nodes: nodes}
 	port := strconv.Itoa(s.Nodes[0].place.Port)
-	for _, n := range s.Nodes[1:] {
-		n.Text("REPLICAOF", "127.0.0.1", port)
-	}
 	// The defaults are made for slow failovers. A Sentinel finds the others by what they publish, and the role of a node
 	// by INFO; a new primary whose first PING comes later than down-after is replaced at once; and a Sentinel that did
 	// not run for two seconds does nothing for the tilt period. They are forgotten at a restart.
@@ -47,9 +46,6 @@ func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	}
 	if !RedisVersion().AtLeast(7, 0) {
 		periods = nil // not configurable: failovers take longer
-	}
-	for _, n := range s.Nodes[1:] { // so that the first INFO of each Sentinel lists them
-		await(tb, func() error { return inSync(n) })
 	}
 	for range 3 {
 		config := filepath.Join(tb.TempDir(), "sentinel.conf")
