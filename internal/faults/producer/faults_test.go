@@ -99,11 +99,8 @@ func (d *deployment) startServer() {
 }
 
 func (d *deployment) startSentinel() {
-	s := testserver.StartSentinel(d.t, appendOnly("no")...)
-	for _, n := range s.Sentinels { // a busy machine should not cause failovers of its own
-		n.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "2000", "failover-timeout", "5000")
-	}
-	d.options.Addrs, d.options.MasterName, d.replicas = s.Addrs(), testserver.PrimaryName, len(s.Nodes)-1
+	s, o := monitor(d.t, testserver.StartNodes(d.t, 2, appendOnly("no")...))
+	d.options, d.replicas = o, len(s.Nodes)-1
 	d.primary = func() *testserver.Redis {
 		primary, _ := s.AwaitPrimary(nil)
 		return primary

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 var errNoResult = errors.New("the call got no result")
@@ -52,6 +53,7 @@ type counts struct {
 	acked, lost, duplicated int
 	failed                  int // calls without a short deadline that returned an error
 	notSent, maybe          int // calls that failed with these fates
+	unconfirmed             int // calls that failed with ErrUnconfirmed; not counted in maybe
 	phantom                 int // on the server, but reported as not added or never submitted
 	reordered               int // acknowledged, and stored after a later job of the same caller
 	wrongID                 int // stored under another id than the call returned
@@ -60,7 +62,7 @@ type counts struct {
 func (c *counts) add(o counts) {
 	*c = counts{
 		c.acked + o.acked, c.lost + o.lost, c.duplicated + o.duplicated, c.failed + o.failed, c.notSent + o.notSent,
-		c.maybe + o.maybe, c.phantom + o.phantom, c.reordered + o.reordered, c.wrongID + o.wrongID,
+		c.maybe + o.maybe, c.unconfirmed + o.unconfirmed, c.phantom + o.phantom, c.reordered + o.reordered, c.wrongID + o.wrongID,
 	}
 }
 
@@ -79,7 +81,7 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 		case copies[c] > 1:
 			n.duplicated++
 		case c.err != nil:
-			if fdengine.FateOf(c.err) == fdengine.NotSent {
+			if fdengine.FateOf(c.err) != fdengine.MaybeExecuted && !errors.Is(c.err, redis.ErrUnconfirmed) {
 				n.phantom++
 			}
 		case c.id != e.id:
@@ -98,6 +100,8 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 					n.lost++
 				}
 				continue
+			case errors.Is(c.err, redis.ErrUnconfirmed):
+				n.unconfirmed++
 			case fate == fdengine.NotSent:
 				n.notSent++
 			case fate == fdengine.MaybeExecuted:

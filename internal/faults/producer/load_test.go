@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -33,29 +34,34 @@ type queue struct {
 	padding string // of each job, because only batches of 1 KiB or more use the fast form
 	options redis.ProducerOptions
 
+	callers   int           // 1 if the calls are asynchronous
+	pause     time.Duration // of a caller, between calls or bursts
+	deadlines bool          // caller 0 has short deadlines
+
 	add      func(ctx context.Context, job string) (id string, err error)
 	addAsync func(job string, done func(id string, err error)) error // nil: the callers block
 	shutdown func(context.Context) (fdengine.Report, error)
 
 	acked atomic.Int64
-	calls [][]*call // by caller; caller 0 of a blocking queue has short deadlines
+	calls [][]*call // by caller
 }
 
 func (q *queue) key() string { return tag + q.name }
 
 func (q *queue) async() bool { return q.addAsync != nil }
 
-// newQueues returns a queue for each form and kind of call, and the control.
+// newQueues returns a queue for each form and kind of call, many quiet queues, and the control.
 func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 	for _, async := range []bool{false, true} {
 		for _, form := range []string{"fast", "script", "stream"} {
-			q := &queue{name: form, stream: form == "stream"}
+			q := &queue{name: form, stream: form == "stream", callers: blockingCallers, pause: pause, deadlines: !async}
 			q.options = redis.ProducerOptions{Replicas: replicas, ScriptOnly: form == "script", Timeout: 2 * time.Minute}
 			if form == "fast" {
 				q.padding = strings.Repeat(" ", 150)
 			}
 			if async {
 				q.name += "-async"
+				q.callers = 1
 				q.options.Left = form == "fast"
 				if form != "script" {
 					q.options.Lanes = 1
@@ -73,12 +79,26 @@ func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 			queues = append(queues, q)
 		}
 	}
-	control := &queue{name: "control", control: true}
+	for i := range quietQueues {
+		o := redis.ProducerOptions{Replicas: replicas, Timeout: 2 * time.Minute}
+		o.LocalFsync = replicas == 0 && testserver.RedisVersion().AtLeast(7, 2)
+		queues = append(queues, newBlockingList(t, c, fmt.Sprint("quiet-", i), o, 1, quietPause))
+	}
+	control := &queue{name: "control", control: true, callers: blockingCallers, pause: pause}
 	control.add = func(ctx context.Context, job string) (string, error) {
 		_, err := c.RPush(ctx, control.key(), job)
 		return "", err
 	}
 	return append(queues, control)
+}
+
+// newBlockingList returns a list whose callers block without a deadline.
+func newBlockingList(t *testing.T, c *redis.Client, name string, o redis.ProducerOptions, callers int, pause time.Duration) *queue {
+	q := &queue{name: name, options: o, callers: callers, pause: pause}
+	q.options.Key = q.key()
+	q.useList(t, c)
+	q.addAsync = nil
+	return q
 }
 
 func (q *queue) useList(t *testing.T, c *redis.Client) {
@@ -106,17 +126,17 @@ const (
 	blockingCallers = 24
 	asyncBurst      = 20
 	pause           = 5 * time.Millisecond
+
+	quietQueues = 40 // with one caller each; their confirmations share a connection
+	quietPause  = 50 * time.Millisecond
 )
 
 // feed starts the callers, which run until stop ends.
 func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Rand) {
-	q.calls = make([][]*call, blockingCallers)
-	if q.async() {
-		q.calls = q.calls[:1]
-	}
+	q.calls = make([][]*call, q.callers)
 	for i := range q.calls {
 		callers.Go(func() {
-			for ; stop.Err() == nil; time.Sleep(pause) {
+			for ; stop.Err() == nil; time.Sleep(q.pause) {
 				if q.async() {
 					q.callAsync()
 					continue
@@ -134,7 +154,7 @@ func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Ra
 	}
 }
 
-func (q *queue) impatient(caller int) bool { return caller == 0 && !q.async() && !q.control }
+func (q *queue) impatient(caller int) bool { return caller == 0 && q.deadlines }
 
 func (q *queue) callAsync() {
 	for range asyncBurst {

@@ -25,7 +25,7 @@ var total struct {
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		if p, c := total.producer, total.control; tally.Full() {
+		if p, c := total.producer, total.control; tally.Full() && total.faults > 0 {
 			fmt.Printf("plain RPUSH: acked=%d errors=%d lost=%d duplicated=%d\n", c.acked, c.failed, c.lost, c.duplicated)
 			fmt.Printf("producer: faults=%d acked=%d lost=%d duplicated=%d\n", total.faults, p.acked, p.lost, p.duplicated)
 		}
@@ -73,12 +73,12 @@ func (d *deployment) run(name string) {
 		q.feed(feeding, &callers, tally.Rand(uint64(100+i)))
 	}
 	for _, f := range faults {
-		d.awaitProgress(queues)
+		awaitProgress(t, queues, tally.Count(0, jobsPerFault))
 		t.Logf("%5.1f s: %s", time.Since(begun).Seconds(), f.name)
 		f.inject()
 		total.faults++
 	}
-	d.awaitProgress(queues)
+	awaitProgress(t, queues, tally.Count(0, jobsPerFault))
 	stop()
 	callers.Wait()
 
@@ -93,7 +93,7 @@ func (d *deployment) run(name string) {
 		_, err := q.shutdown(t.Context())
 		require.NoError(t, err)
 		n, first := q.judge(q.read(t, d.primary()))
-		assert.Equal(t, counts{acked: n.acked, notSent: n.notSent, maybe: n.maybe}, n, "%s; first error: %v", q.name, first)
+		assert.Equal(t, counts{acked: n.acked, notSent: n.notSent, maybe: n.maybe, unconfirmed: n.unconfirmed}, n, "%s; first error: %v", q.name, first)
 		sum.add(n)
 	}
 	total.producer.add(sum)
@@ -107,8 +107,8 @@ func (d *deployment) run(name string) {
 	}
 }
 
-// awaitProgress waits until every producer has acknowledged more jobs, and all together jobsPerFault.
-func (d *deployment) awaitProgress(queues []*queue) {
+// awaitProgress waits until every producer has acknowledged more jobs, and all together that many.
+func awaitProgress(t *testing.T, queues []*queue, jobs int) {
 	queues = slices.DeleteFunc(slices.Clone(queues), func(q *queue) bool { return q.control })
 	acked := func() (sum int64) {
 		for _, q := range queues {
@@ -116,12 +116,16 @@ func (d *deployment) awaitProgress(queues []*queue) {
 		}
 		return sum
 	}
-	want, each := acked()+int64(tally.Count(0, jobsPerFault)), make([]int64, len(queues))
+	want, each := acked()+int64(jobs), make([]int64, len(queues))
 	for i, q := range queues {
-		each[i] = q.acked.Load() + 100
+		more := int64(100)
+		if q.pause == quietPause {
+			more = 2 // the first may have been in flight during the fault
+		}
+		each[i] = q.acked.Load() + more
 	}
 	for i, q := range queues {
-		require.Eventually(d.t, func() bool { return q.acked.Load() >= each[i] && acked() >= want }, time.Minute, pause,
+		require.Eventually(t, func() bool { return q.acked.Load() >= each[i] && acked() >= want }, time.Minute, pause,
 			"%s makes no progress", q.name)
 	}
 }
