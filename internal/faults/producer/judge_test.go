@@ -118,7 +118,7 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 }
 
 func TestTheJudgeFindsEachViolation(t *testing.T) {
-	q := &queue{calls: [][]*call{{{}, {}, {err: &fdengine.CallError{Fate: fdengine.NotSent}}}}}
+	q := &queue{deadlines: true, calls: [][]*call{{{}, {}, {err: &fdengine.CallError{Fate: fdengine.NotSent}}}}}
 	a, b := entry{job: "0:0"}, entry{job: "0:1"}
 	for _, c := range []struct {
 		stored []entry
@@ -135,4 +135,14 @@ func TestTheJudgeFindsEachViolation(t *testing.T) {
 		got, _ := q.judge(c.stored)
 		require.Equal(t, c.want, got)
 	}
+}
+
+func TestOnlyUnconfirmedAndDoubtfulFailuresMayBeStored(t *testing.T) {
+	q := &queue{calls: [][]*call{{
+		{err: &fdengine.CallError{Fate: fdengine.Answered, Class: redis.ErrUnconfirmed}},
+		{err: &fdengine.CallError{Fate: fdengine.MaybeExecuted}},
+		{err: &fdengine.CallError{Fate: fdengine.Answered}},
+	}}}
+	got, _ := q.judge([]entry{{job: "0:0"}, {job: "0:1"}, {job: "0:2"}})
+	require.Equal(t, counts{failed: 3, unconfirmed: 1, maybe: 1, phantom: 1}, got)
 }
