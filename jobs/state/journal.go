@@ -106,7 +106,13 @@ func (j *Journal) Allow(n int64) {
 }
 
 // Acked notes that the lines first to last need nothing more.
-func (j *Journal) Acked(first, last int64) { j.next.acked.Add(first, last) }
+func (j *Journal) Acked(first, last int64) {
+	j.next.acked.Add(first, last)
+	j.next.lost.RemoveRange(first, last)
+}
+
+// Lost revokes the acknowledgment of the lines first to last, so that the next run finds them in doubt.
+func (j *Journal) Lost(first, last int64) { j.next.lost.Add(first, last) }
 
 // Known notes that an acknowledged line was known to the target already.
 func (j *Journal) Known(line int64) { j.next.known.Add(line, line) }

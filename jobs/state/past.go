@@ -34,6 +34,7 @@ type Past struct {
 	Twice  Set    // of the lines up to Sent: sent again although they were in doubt
 	Told   Set    // corrupt, and the user has been told
 	Again  int64  // how often a run was allowed to send a job again that may have been taken, at most
+	Lost   Set    // acknowledged, then possibly lost by the target, and not acknowledged since
 }
 
 // Doubts is how many lines may have been taken; see Doubt.
@@ -120,6 +121,7 @@ func (p *Past) apply(r *record) {
 	}
 	for _, x := range r.acked.r {
 		p.Acked.Add(x.First, x.Last)
+		p.Lost.RemoveRange(x.First, x.Last)
 	}
 	for _, x := range r.known.r {
 		p.Known.Add(x.First, x.Last)
@@ -132,6 +134,11 @@ func (p *Past) apply(r *record) {
 	}
 	for _, x := range r.told.r {
 		p.Told.Add(x.First, x.Last)
+	}
+	for _, x := range r.lost.r { // after acked and known, which may hold the same lines
+		p.Acked.RemoveRange(x.First, x.Last)
+		p.Known.RemoveRange(x.First, x.Last)
+		p.Lost.Add(x.First, x.Last)
 	}
 	p.Again = max(p.Again, r.again)
 }

@@ -19,6 +19,7 @@ const magic = "jobsub-state 1 "
 //	t=17,19          of earlier lines, these may be sent from now on
 //	a=1-80,83        acknowledged
 //	k=83             of those, the target had them already
+//	l=70-80          acknowledged, here or earlier, and in doubt again because the target lost jobs
 //	f=81-82          certainly not taken
 //	d=17             lines in doubt that are sent again all the same from now on
 //	c=12             no jobs, and the user has been told
@@ -79,6 +80,7 @@ type record struct {
 	free  Set
 	twice Set
 	told  Set
+	lost  Set
 	again int64
 }
 
@@ -102,8 +104,10 @@ type field struct {
 	set  *Set
 }
 
-func (r *record) sets() [6]field {
-	return [6]field{{"t=", &r.tried}, {"a=", &r.acked}, {"k=", &r.known}, {"f=", &r.free}, {"d=", &r.twice}, {"c=", &r.told}}
+func (r *record) sets() [7]field {
+	return [7]field{
+		{"t=", &r.tried}, {"a=", &r.acked}, {"k=", &r.known}, {"f=", &r.free}, {"d=", &r.twice}, {"c=", &r.told}, {"l=", &r.lost},
+	}
 }
 
 func (r *record) encode() []byte {

@@ -31,20 +31,26 @@ func (s *Set) Add(first, last int64) {
 }
 
 // Remove takes line n out.
-func (s *Set) Remove(n int64) {
-	i := s.at(n)
-	if i == len(s.r) || s.r[i].First > n {
+func (s *Set) Remove(n int64) { s.RemoveRange(n, n) }
+
+// RemoveRange removes the lines first to last. It does nothing if last is before first.
+func (s *Set) RemoveRange(first, last int64) {
+	from := s.at(first)
+	to := from
+	for to < len(s.r) && s.r[to].First <= last {
+		to++
+	}
+	if last < first || from == to {
 		return
 	}
-	r := s.r[i]
 	var rest []Range
-	if r.First < n {
-		rest = append(rest, Range{r.First, n - 1})
+	if r := s.r[from]; r.First < first {
+		rest = append(rest, Range{r.First, first - 1})
 	}
-	if n < r.Last {
-		rest = append(rest, Range{n + 1, r.Last})
+	if r := s.r[to-1]; last < r.Last {
+		rest = append(rest, Range{last + 1, r.Last})
 	}
-	s.r = slices.Replace(s.r, i, i+1, rest...)
+	s.r = slices.Replace(s.r, from, to, rest...)
 }
 
 // Has says whether line n is in.
