@@ -20,9 +20,9 @@ type Account struct {
 	Once     int64 `json:"once"`         // of Answered: there exactly once, since the target remembers the id
 	Known    int64 `json:"known"`        // of Once: the target had the id already and added nothing
 	Lines    int64 `json:"lines"`        // number of the last line that was dealt with
-	Open     int64 `json:"first_open"`   // number of the first line whose job was not taken, or that was corrupt and ended the run; 0 = none
+	Open     int64 `json:"first_open"`   // number of the first line whose job was not taken or was lost, or that was corrupt and ended the run; 0 = none
 
-	Lost       *int64 `json:"lost"`       // answered jobs that a read-back did not find; nil = not verified
+	Lost       *int64 `json:"lost"`       // answered jobs that a read-back did not find, or else the lines of a LossError; nil = unknown
 	Duplicated *int64 `json:"duplicated"` // copies beyond the first that a read-back found; nil = not verified
 
 	Elapsed time.Duration `json:"-"` // from the first job to the last settled one

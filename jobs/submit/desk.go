@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -23,7 +24,7 @@ type desk struct {
 
 	mu struct {
 		sync.Mutex
-		counts  Account // Answered, Failed, NotSent, Maybe, Open
+		counts  Account // Answered, Failed, NotSent, Maybe, Open, Lost
 		settled []*Ticket
 		need    int // wake the collector at this many settled; 0 = it is not waiting
 		start   time.Time
@@ -71,6 +72,14 @@ func (d *desk) open(line int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.openLocked(line)
+}
+
+// lose counts lines, which must not be empty, as lost and unfinished.
+func (d *desk) lose(lines *state.Set) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.counts.Lost = new(lines.Count())
+	d.openLocked(lines.Ranges()[0].First)
 }
 
 func (d *desk) openLocked(line int64) {

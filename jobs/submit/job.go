@@ -62,7 +62,8 @@ type Target interface {
 	// It may block while there is no room, until ctx ends.
 	Submit(ctx context.Context, job Job, t *Ticket, done Done) error
 	// Shutdown settles everything that was accepted: it waits for answers until ctx ends, then fails the rest.
-	// No Done call is outstanding when it returns.
+	// No Done call is outstanding when it returns. If the server has lost acknowledged jobs, the error
+	// contains a [*LossError] for each such server.
 	Shutdown(ctx context.Context) error
 }
 

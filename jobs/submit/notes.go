@@ -9,8 +9,8 @@ import (
 // Note is one line of the report: a job that was not answered well, or a corrupt line.
 type Note struct {
 	Line  int64  `json:"line"`
-	ID    string `json:"id"`   // empty when the line is corrupt
-	Fate  string `json:"fate"` // answered (the server refused it), not sent, maybe executed, corrupt
+	ID    string `json:"id"`   // empty when the line is corrupt or lost
+	Fate  string `json:"fate"` // answered (the server refused it), not sent, maybe executed, corrupt, lost
 	Error string `json:"error"`
 }
 

@@ -68,7 +68,7 @@ func (r *Run) Account() Account { return r.desk.snapshot() }
 // blocks that long. When ctx ends it stops reading (in is closed if it is a Closer, since a read cannot be
 // interrupted otherwise), waits Options.Drain for the answers of what was accepted, and has the target settle the
 // rest. Errors: ErrInterrupted, ErrCorrupt, ErrHopeless (with the outcome), ErrNoJobs, an error of in, of the report, of the
-// target's Shutdown, ErrUnanswered. A job that was refused or not sent is no error of Run: see the account.
+// target's Shutdown, such as a [*LossError], ErrUnanswered. A job that was refused or not sent is no error of Run: see the account.
 func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error) {
 	if r.o.Journal != nil {
 		t := time.NewTicker(flushEvery)
@@ -180,7 +180,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	before := r.desk.line.Load()
 	r.desk.accept(it.job.Line)
 	if t.Resumed && !traits.Once && !traits.Resumable {
-		r.desk.Done(t, errInDoubt)
+		r.desk.Done(t, r.doubtOf(t.Line))
 		return nil
 	}
 	err = to.Submit(ctx, it.job, t, r.desk)

@@ -125,15 +125,17 @@ func (r *Run) shutdown(to Target) error {
 		cancel()
 	}
 	err := to.Shutdown(ctx)
+	losses := lossesIn(err)
 	if open > 0 {
 		if errors.Is(err, context.Canceled) {
-			err = nil // our own word
+			err = errors.Join(losses...) // the cancellation is our own
 		}
 		err = errors.Join(fmt.Errorf("%w: %d jobs, %v after the interruption", ErrUnanswered, open, max(0, r.o.Drain)), err)
 	}
 	wait, stop := context.WithTimeout(context.Background(), settleGrace)
 	defer stop()
 	err = errors.Join(err, r.settleAll(wait))
+	err = errors.Join(err, r.revoke(losses)) // after the last acknowledgment is booked
 	r.desk.stop()
 	if open = r.made - len(r.free); open > 0 {
 		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))

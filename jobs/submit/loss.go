@@ -1,0 +1,97 @@
+package submit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/fdengine/fullduplex/jobs/state"
+)
+
+// LossError is returned by Target.Shutdown if a server has provably lost jobs that it acknowledged.
+type LossError struct {
+	Target string    // the server's name
+	Lines  state.Set // covers the lost jobs, and may include others
+}
+
+// maxShownRanges bounds the text of a LossError.
+const maxShownRanges = 8
+
+func (e *LossError) Error() string {
+	var shown []string
+	for i, r := range e.Lines.Ranges() {
+		if i == maxShownRanges {
+			shown = append(shown, "...")
+			break
+		}
+		if r.First == r.Last {
+			shown = append(shown, fmt.Sprint(r.First))
+		} else {
+			shown = append(shown, fmt.Sprintf("%d-%d", r.First, r.Last))
+		}
+	}
+	return fmt.Sprintf("%s: the server has lost up to %d acknowledged jobs, probably in a failover: lines %s",
+		e.Target, e.Lines.Count(), strings.Join(shown, ", "))
+}
+
+// errLostEarlier is errInDoubt for a line that an earlier run has recorded as lost.
+var errLostEarlier = errors.New("acknowledged in an earlier run, in which the server then lost jobs")
+
+// doubtOf returns the outcome of a line that is in doubt and is not sent again.
+func (r *Run) doubtOf(line int64) error {
+	if r.o.Past.Lost.Has(line) {
+		return errLostEarlier
+	}
+	return errInDoubt
+}
+
+// lossesIn returns every *LossError in the tree of err.
+func lossesIn(err error) (losses []error) {
+	switch e := err.(type) {
+	case *LossError:
+		return []error{e}
+	case interface{ Unwrap() error }:
+		return lossesIn(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, inner := range e.Unwrap() {
+			losses = append(losses, lossesIn(inner)...)
+		}
+	}
+	return losses
+}
+
+// revoke records the lines of losses, a result of lossesIn, in the account, journal and report.
+func (r *Run) revoke(losses []error) error {
+	var ranges []state.Range
+	for _, loss := range losses {
+		ranges = append(ranges, loss.(*LossError).Lines.Ranges()...)
+	}
+	slices.SortFunc(ranges, func(a, b state.Range) int { return cmp.Compare(a.First, b.First) })
+	var lines state.Set
+	for _, x := range ranges {
+		lines.Add(x.First, x.Last)
+	}
+	for _, x := range slices.Concat(r.o.Past.Acked.Ranges(), r.landed.Ranges()) { // not sent by this run
+		lines.RemoveRange(x.First, x.Last)
+	}
+	if lines.Count() == 0 {
+		return nil
+	}
+	r.desk.lose(&lines)
+	if r.o.Journal != nil {
+		for _, x := range lines.Ranges() {
+			r.o.Journal.Lost(x.First, x.Last)
+		}
+	}
+	flushed := r.flush() // before the report, which may take long
+	for _, x := range lines.Ranges() {
+		for line := x.First; line <= x.Last; line++ {
+			if err := r.notes.write(Note{Line: line, Fate: "lost", Error: "acknowledged before the server lost jobs"}); err != nil {
+				return errors.Join(flushed, err)
+			}
+		}
+	}
+	return flushed
+}

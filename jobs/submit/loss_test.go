@@ -1,0 +1,67 @@
+package submit_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// lossy is a fake whose Shutdown returns err, and the error of its context.
+type lossy struct {
+	fake
+	err error
+}
+
+func (l *lossy) Shutdown(ctx context.Context) error {
+	return errors.Join(l.fake.Shutdown(ctx), ctx.Err(), l.err)
+}
+
+func lossOf(first, last int64) error {
+	e := &submit.LossError{Target: "t"}
+	e.Lines.Add(first, last)
+	return e
+}
+
+// The losses of all targets are recorded, also in an interrupted run, and spare the lines of earlier runs.
+func TestRunRecordsEveryLoss(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "state")
+	run := func(ctx context.Context, lines int, to submit.Target) (submit.Account, error) {
+		j, err := state.Open(path)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, j.Close()) }()
+		require.NoError(t, j.Start(state.Origin{Settings: map[string]string{}}))
+		r, err := submit.New(submit.Options{Journal: j, Past: j.Past(), Drain: -1})
+		require.NoError(t, err)
+		return r.Run(ctx, strings.NewReader(strings.Repeat("job\n", lines)), to)
+	}
+	_, err := run(t.Context(), 2, new(fake))
+	require.NoError(t, err)
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	to := &lossy{err: errors.Join(lossOf(7, 8), fmt.Errorf("wrapped: %w", errors.Join(lossOf(1, 4))))}
+	to.answer = func(c call) error {
+		if c.line < 10 {
+			return nil
+		}
+		interrupt()
+		return errOpen
+	}
+	a, err := run(ctx, 10, to)
+	require.ErrorIs(t, err, submit.ErrUnanswered)
+	require.ErrorContains(t, err, "lines 7-8")
+	require.ErrorContains(t, err, "lines 1-4")
+	require.EqualValues(t, 4, *a.Lost)
+	require.EqualValues(t, 3, a.Open)
+	past, err := state.Load(path)
+	require.NoError(t, err)
+	require.Equal(t, []state.Range{{First: 1, Last: 2}, {First: 5, Last: 6}, {First: 9, Last: 9}}, past.Acked.Ranges())
+}
