@@ -3,6 +3,7 @@ package target
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,30 +14,34 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// batchScript is script for several jobs. KEYS: the stream or list, the set of ids. ARGV: the
-// command, the number of its arguments after the key, 1 if a WAIT follows, and then each job's id
-// and arguments. The reply has a 1 for each job that was added and a 0 for each known id. If a job
-// is refused, the script stops, and the server's error follows.
+// batchScript is script for several jobs. KEYS: the stream or list, the set of ids, the [idCounter].
+// ARGV: the command, the number of its arguments after the key, the batch's number, the counter's TTL
+// in milliseconds, and then each job's id and arguments. The reply begins with the number that the
+// batch first found in the counter, 0 if there was none, and a space. It then has a 1 for each job that
+// was added and a 0 for each known id. If a job is refused, the script stops, and the server's error
+// follows.
 //
-// WAIT covers only the writes of its own connection, so the script writes even if all ids are known.
-const batchScript = `local width, flags = tonumber(ARGV[2]), {}
-for at = 4, #ARGV, width + 1 do
+// WAIT covers only the writes of its own connection, so even a repeat writes to the counter.
+const batchScript = `local width, number, flags = tonumber(ARGV[2]), ARGV[3], {}
+local last, previous = string.match(redis.call('GET', KEYS[3]) or '0 0', '^(%d+) (%d+)$')
+if number - last > 0 then
+  previous = last
+  redis.call('SET', KEYS[3], number .. ' ' .. previous, 'PX', ARGV[4])
+else
+  redis.call('PEXPIRE', KEYS[3], ARGV[4])
+end
+for at = 5, #ARGV, width + 1 do
   local new = redis.call('SADD', KEYS[2], ARGV[at])
   if new == 1 then
     local put = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, at + 1, at + width))
     if type(put) == 'table' and put.err then
       redis.call('SREM', KEYS[2], ARGV[at])
-      return table.concat(flags) .. '-' .. put.err
+      return previous .. ' ' .. table.concat(flags) .. '-' .. put.err
     end
   end
   flags[#flags + 1] = new
 end
-flags = table.concat(flags)
-if ARGV[3] == '1' and not string.find(flags, '1', 1, true) then
-  if redis.call('SADD', KEYS[2], '') == 1 then redis.call('SREM', KEYS[2], '')
-  else redis.call('SREM', KEYS[2], '') redis.call('SADD', KEYS[2], '') end
-end
-return flags`
+return previous .. ' ' .. table.concat(flags)`
 
 // resendBudget is so large that a batch is limited by its deadline.
 const resendBudget = 1 << 15
@@ -45,6 +50,7 @@ const resendBudget = 1 << 15
 // them. The two are one command, so that every retry and redirect takes both to one connection.
 type idBatch struct {
 	t        *server
+	counter  *idCounter
 	replicas int
 	deadline time.Time
 	eval     redis.Cmd
@@ -58,13 +64,13 @@ type idBatch struct {
 func (b *idBatch) build(jobs []*orderedJob) {
 	t := b.t
 	b.flags, b.refusal, b.maybe, b.added = "", nil, false, make([]bool, len(jobs))
-	b.eval.Reset("EVAL").Arg(batchScript).Arg("2").Arg(t.key).Arg(t.idsKey).Arg(t.verb())
+	b.eval.Reset("EVAL").Arg(batchScript).Arg("3").Arg(t.key).Arg(t.idsKey).Arg(b.counter.key).Arg(t.verb())
 	if t.list {
 		b.eval.ArgInt(1)
 	} else {
 		b.eval.ArgInt(7)
 	}
-	b.eval.ArgInt(int64(min(b.replicas, 1)))
+	b.eval.ArgInt(b.counter.next(len(jobs))).ArgInt(counterTTL.Milliseconds())
 	for _, j := range jobs {
 		t.appendJob(b.eval.ArgBytes(j.job.ID), j.job, j.body)
 	}
@@ -124,6 +130,12 @@ func (b *idBatch) DecodeReply(r fdengine.Reply) error {
 	if err != nil {
 		return err
 	}
+	number, text, _ := strings.Cut(text, " ")
+	previous, err := strconv.ParseInt(number, 10, 64)
+	if err != nil {
+		return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err}
+	}
+	b.counter.observe(previous)
 	flags, refusal, refused := strings.Cut(text, "-")
 	if len(flags) > len(b.added) || !refused && len(flags) < len(b.added) {
 		return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: fmt.Errorf("%d results for %d jobs", len(flags), len(b.added))}
@@ -160,6 +172,7 @@ func replyText(frame []byte) (string, error) {
 // settle gives each job its outcome. err is that of the whole batch.
 func (b *idBatch) settle(jobs []*orderedJob, err error) {
 	if err == nil {
+		b.counter.acknowledge(len(b.flags))
 		for i, j := range jobs[:len(b.flags)] {
 			j.ticket.Known = !b.added[i]
 			j.settle(nil)

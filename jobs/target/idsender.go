@@ -25,7 +25,8 @@ var errSenderClosed = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.E
 // idSender sends jobs with ids in batches, one at a time, so that no retry can reorder them. Its
 // WAIT blocks the shared connection of the server's client, which has no other pending work then.
 type idSender struct {
-	t        *server
+	q        *ordered
+	counter  *idCounter
 	replicas int
 	timeout  time.Duration // of a batch
 	close    context.CancelFunc
@@ -39,9 +40,12 @@ type idSender struct {
 	}
 }
 
-func startIDSender(t *server, replicas int, timeout time.Duration) *idSender {
+func startIDSender(q *ordered, replicas int, timeout time.Duration) *idSender {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &idSender{t: t, replicas: replicas, timeout: timeout, close: cancel, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	s := &idSender{
+		q: q, counter: newIDCounter(q.t.key), replicas: replicas, timeout: timeout,
+		close: cancel, wake: make(chan struct{}, 1), done: make(chan struct{}),
+	}
 	go s.run(ctx)
 	return s
 }
@@ -90,12 +94,20 @@ func (s *idSender) take() (jobs []*orderedJob, draining bool) {
 func (s *idSender) run(ctx context.Context) {
 	defer close(s.done)
 	defer s.close()
-	b := &idBatch{t: s.t, replicas: s.replicas}
+	b := &idBatch{t: s.q.t, counter: s.counter, replicas: s.replicas}
 	for {
 		switch jobs, draining := s.take(); {
+		case len(jobs) > 0 && s.q.hasLoss():
+			for _, j := range jobs {
+				j.settle(errAfterLoss)
+			}
 		case len(jobs) > 0:
 			b.build(jobs)
-			b.settle(jobs, s.send(ctx, b))
+			err := s.send(ctx, b)
+			if s.counter.lost > 0 {
+				s.q.lostIDs(s.counter.lost)
+			}
+			b.settle(jobs, err)
 		case draining:
 			return
 		default:
@@ -114,7 +126,7 @@ func (s *idSender) send(ctx context.Context, b *idBatch) error {
 	b.deadline = time.Now().Add(s.timeout)
 	var unconfirmed error // the last attempt that ran
 	for ctx.Err() == nil {
-		err := s.t.client.Do(ctx, b)
+		err := s.q.t.client.Do(ctx, b)
 		switch {
 		case errors.Is(err, redis.ErrUnconfirmed):
 			unconfirmed = err

@@ -21,7 +21,8 @@ var errHalted = errors.New("an earlier job could not be delivered")
 // a job waits until the pending jobs of the other kind have settled.
 //
 // A failed batch stops its sender before the next one can be sent: the producer closes itself, and the
-// idSender settles jobs on the goroutine that sends them.
+// idSender settles jobs on the goroutine that sends them. A batch that proves the loss of earlier jobs
+// succeeds, and stops both senders.
 type ordered struct {
 	t        *server
 	producer producer
@@ -35,6 +36,10 @@ type ordered struct {
 		withIDs bool          // their kind
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
+
+		acked  ackLog
+		ending laneEnding
+		idLoss *submit.LossError // proved by the idSender
 	}
 }
 
@@ -44,6 +49,7 @@ type producer interface {
 	Shutdown(context.Context) (fdengine.Report, error)
 	Close() error
 	Done() <-chan struct{}
+	Stats() redis.ProducerStats
 }
 
 // openOrdered opens a lane, so that missing rights or replicas are reported before any job is in
@@ -66,7 +72,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	if err := q.producer.Check(ctx); err != nil {
 		return nil, errors.Join(t.toProduce(err, o.Replicas), end(q.producer))
 	}
-	q.ids = startIDSender(t, o.Replicas, timeout)
+	q.ids = startIDSender(q, o.Replicas, timeout)
 	return q, nil
 }
 
@@ -129,6 +135,8 @@ func (q *ordered) enter(ctx context.Context, withID bool) error {
 	switch {
 	case ctx.Err() != nil:
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: ctx.Err()}
+	case q.mu.idLoss != nil:
+		return errAfterLoss
 	case q.mu.halted:
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
 	}
@@ -205,7 +213,8 @@ func (q *ordered) shutdown(ctx context.Context) error {
 	q.ids.drain()
 	_, err := q.producer.Shutdown(ctx)
 	q.wait()
-	return err
+	q.ids.counter.delete(ctx, q.t.client)
+	return errors.Join(err, q.lossError())
 }
 
 // close fails the pending jobs. It does not block.
@@ -235,6 +244,7 @@ type orderedJob struct {
 
 func (j *orderedJob) settle(err error) {
 	q, ticket, done := j.q, j.ticket, j.done
+	q.record(ticket, err)
 	if err != nil {
 		err = q.failed(err, ticket.Traits.Once)
 	}

@@ -78,11 +78,15 @@ func (t *server) connect(ctx context.Context) (err error) {
 // idsInSlot is the set of ids in a cluster, where it must be in the slot of the stream or list: one without a {hash tag}
 // is the tag of the set.
 func idsInSlot(key string) string {
-	_, behind, _ := strings.Cut(key, "{")
-	if tag, _, closed := strings.Cut(behind, "}"); closed && tag != "" {
+	if hasHashTag(key) {
 		return key + ":ids"
 	}
 	return "{" + key + "}:ids"
+}
+
+func hasHashTag(key string) bool {
+	_, rest, _ := strings.Cut(key, "{")
+	return strings.IndexByte(rest, '}') > 0
 }
 
 // look asks where the stream or list stands. Verify says that it will be read: who may ask for the length of a list need
@@ -176,7 +180,13 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 }
 
 // Parts implements Target.
-func (t *server) Parts() []Part { return []Part{{Name: t.name, Mark: t.mark}} }
+func (t *server) Parts() []Part {
+	p := Part{Name: t.name, Mark: t.mark}
+	if t.ordered != nil {
+		p.Warning = t.ordered.warning()
+	}
+	return []Part{p}
+}
 
 // Engine implements Target.
 func (t *server) Engine() fdengine.Stats { return t.client.Stats().Engine }

@@ -173,8 +173,15 @@ var outcomes = map[string]string{
 // tellNext says how to go on with a run that left something open.
 func (w *work) tellNext(e ending, open bool) {
 	a := e.account
+	_, lost := errors.AsType[*submit.LossError](e.err)
+	if lost && w.report == "" {
+		w.say("--report FILE lists the lost lines")
+	}
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
+	case w.resume != "" && lost:
+		w.say("run the same command again: it resends the lost jobs that have ids, and reports the other missing ones as maybe; " +
+			"add --maybe resend to send those too, although workers may have run them before the loss")
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
 		w.say("run the same command without --strict to skip that line and continue")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:

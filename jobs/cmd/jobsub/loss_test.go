@@ -1,0 +1,226 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// pause is a corrupt line. jobsub submits nothing further until it has written its message about it.
+const pause = "pause\n"
+
+// stepWriter is a standard error that runs one step at each pause.
+type stepWriter struct {
+	text  strings.Builder
+	steps []func()
+}
+
+func (w *stepWriter) Write(p []byte) (int, error) {
+	if len(w.steps) > 0 && bytes.Contains(p, []byte("not valid JSON")) {
+		w.steps[0]()
+		w.steps = w.steps[1:]
+	}
+	return w.text.Write(p)
+}
+
+// stepped runs jobsub submit --json with a step for each pause in the input.
+func stepped(t *testing.T, args []string, steps ...func()) (s summary, errs string) {
+	t.Helper()
+	var out bytes.Buffer
+	w := &stepWriter{steps: steps}
+	run(append([]string{"submit", "--json", "--quiet", "--idempotent", "--skip-corrupt"}, args...), std{strings.NewReader(""), &out, w})
+	require.Empty(t, w.steps, w.text.String())
+	require.NoError(t, json.Unmarshal(out.Bytes(), &s))
+	return s, w.text.String()
+}
+
+// snapshot returns a function that resets s to its present data, like a failover to a stale replica.
+func snapshot(t *testing.T, s *testserver.Redis) (restore func()) {
+	keys, err := s.Do("KEYS", "*")
+	require.NoError(t, err)
+	dumps := map[string]string{}
+	for _, key := range keys.([]any) {
+		dumps[key.(string)] = s.Text("DUMP", key.(string))
+	}
+	return func() {
+		s.Text("FLUSHALL")
+		for key, dump := range dumps {
+			s.Text("RESTORE", key, "0", dump)
+		}
+	}
+}
+
+// jobCount returns the total length of the list or stream "jobs" on the servers.
+func jobCount(servers ...*testserver.Redis) (n int) {
+	for _, s := range servers {
+		switch s.Text("TYPE", "jobs") {
+		case "list":
+			n += s.Int("LLEN", "jobs")
+		case "stream":
+			n += s.Int("XLEN", "jobs")
+		}
+	}
+	return n
+}
+
+func awaitJobs(t *testing.T, n int, servers ...*testserver.Redis) {
+	require.Eventually(t, func() bool { return jobCount(servers...) == n }, testWait, testPoll)
+}
+
+// script returns an input with a line for each letter: n is a job without an id, i a job with one,
+// and | a pause. A job's payload is its line number.
+func script(letters string) string {
+	var b strings.Builder
+	for i, letter := range letters {
+		switch letter {
+		case 'n':
+			fmt.Fprintf(&b, "{\"payload\":%d}\n", i+1)
+		case 'i':
+			fmt.Fprintf(&b, "{\"id\":\"job-%d\",\"payload\":%[1]d}\n", i+1)
+		default:
+			b.WriteString(pause)
+		}
+	}
+	return b.String()
+}
+
+func lostLines(t *testing.T, report string) (lines []int64) {
+	text, err := os.ReadFile(report)
+	require.NoError(t, err)
+	for line := range bytes.Lines(text) {
+		var note submit.Note
+		require.NoError(t, json.Unmarshal(line, &note))
+		if note.Fate == "lost" {
+			lines = append(lines, note.Line)
+		}
+	}
+	return lines
+}
+
+// A proven loss fails the run, no job follows the batch that proved it, and no resumed run succeeds
+// while a job is missing.
+func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for name, tc := range map[string]struct {
+		kind  string
+		input string // kept | lost | the proving batch | later jobs
+		lines string // in the message
+		lost  []int64
+		maybe int64 // in a resumed run
+	}{
+		"list":                {"list", "nnn|nnn|n|nn", "5-7", []int64{5, 6, 7}, 3},
+		"stream":              {"stream", "nnn|nnn|n|nn", "5-7", []int64{5, 6, 7}, 3},
+		"last batch":          {"list", "nnn|nnn|n|", "5-7", []int64{5, 6, 7}, 3},
+		"ids":                 {"list", "iii|iii|i|ii", "5-7", []int64{5, 6, 7}, 0},
+		"ids, last batch":     {"stream", "iii|iii|i|", "5-7", []int64{5, 6, 7}, 0},
+		"ids stop too":        {"list", "inn|ini|n|in", "5-7", []int64{5, 6, 7}, 1},
+		"ids stop the others": {"list", "nii|nin|i|ni", "5-7", []int64{5, 6, 7}, 2},
+		"kept job in doubt":   {"stream", "iin|iii|i|", "3, 5-7", []int64{3, 5, 6, 7}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server.Text("FLUSHALL")
+			report, jobs := filepath.Join(t.TempDir(), "report"), len(tc.input)-3
+			args := []string{"--to", "redis://" + server.Addr() + "?" + tc.kind + "=jobs", "--report", report,
+				"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(tc.input))}
+			var failover func()
+			s, errs := stepped(t, args,
+				func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+				func() { awaitJobs(t, 6, server); failover() },
+				func() { awaitJobs(t, 4, server) })
+			require.Equal(t, exitFailed, s.Exit, errs)
+			require.Equal(t, 4, jobCount(server))
+			require.Equal(t, tc.lost, lostLines(t, report))
+			require.Equal(t, tc.lost[0], s.Open)
+			require.Contains(t, errs, fmt.Sprintf("maybe=0 lost=%d duplicated=? ", len(tc.lost)))
+			require.Contains(t, s.Error, "lines "+tc.lines)
+			require.Contains(t, errs, "--maybe resend")
+			require.Empty(t, s.Targets[0].Warning)
+
+			s, errs = stepped(t, args)
+			require.Equal(t, tc.maybe, s.Maybe, errs)
+			require.Equal(t, jobs-int(tc.maybe), jobCount(server))
+			if tc.maybe > 0 {
+				require.Equal(t, exitFailed, s.Exit)
+				require.Contains(t, errs, "lost")
+			}
+
+			s, errs = stepped(t, append(args, "--maybe", "resend", "--verify"))
+			require.Zero(t, s.Exit, errs)
+			require.Equal(t, tc.maybe, s.Accepted)
+			require.Contains(t, errs, "lost=0 duplicated=0 ")
+			require.Equal(t, jobs, jobCount(server))
+		})
+	}
+}
+
+func TestLossOfOneTargetLeavesTheOtherAlone(t *testing.T) {
+	a, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	part := strings.Repeat("n", 50)
+	args := []string{"--to", "redis://" + a.Addr() + "?list=jobs", "--to", "redis://" + b.Addr() + "?list=jobs",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(part+"|"+part+"|"+part))}
+	var failover func()
+	s, errs := stepped(t, args,
+		func() { awaitJobs(t, 50, a, b); failover = snapshot(t, a) },
+		func() { awaitJobs(t, 100, a, b); failover() })
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Equal(t, s.Answered-int64(jobCount(a, b)), *s.Lost)
+	require.Contains(t, errs, a.Addr()+"/0?list=jobs: the server has lost")
+
+	s, errs = stepped(t, append(args, "--maybe", "resend", "--verify"))
+	require.Zero(t, s.Exit, errs)
+	require.Equal(t, 150, jobCount(a, b))
+}
+
+func TestLossWithoutResumeRestartsAtTheFirstLostLine(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	var failover func()
+	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), "--verify", file(t, script("nnn|nnn|n"))},
+		func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+		func() { awaitJobs(t, 6, server); failover() })
+	require.Equal(t, exitFailed, s.Exit)
+	require.Contains(t, errs, "--from-line 5 ")
+	require.Contains(t, errs, "lost=3 duplicated=0 ")
+}
+
+func TestVanishedLaneIsAWarning(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, input := range []string{"nnn|n", "iii|i"} {
+		server.Text("FLUSHALL")
+		s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), file(t, script(input))},
+			func() { awaitJobs(t, 3, server); server.Text("FLUSHALL") })
+		require.Zero(t, s.Exit, errs)
+		require.Nil(t, s.Lost)
+		require.Contains(t, s.Targets[0].Warning, "--verify")
+		require.Equal(t, "[]", server.Text("KEYS", "jobs:producer:*"))
+	}
+}
+
+// The jobs of an unconfirmed batch are not acknowledged, so they do not shift the lost lines.
+func TestLossProvedByAnUnconfirmedBatch(t *testing.T) {
+	primary, replica := testserver.StartReplicated(t)
+	primary.Text("ACL", "SETUSER", "u", "on", ">pw", "~*", "+@all")
+	report := filepath.Join(t.TempDir(), "report")
+	var failover func()
+	// The job with an id is sent only after the others are acknowledged.
+	args := []string{"--replicas", "1", "--report", report, "--to", "redis://u:pw@" + primary.Addr(), file(t, script("nnn|nnni|n"))}
+	s, errs := stepped(t, args,
+		func() { awaitJobs(t, 3, primary); failover = snapshot(t, primary) },
+		func() {
+			awaitJobs(t, 7, replica)
+			require.Eventually(t, func() bool { return !waitsForReplicas(primary) }, testWait, testPoll)
+			failover()
+			primary.Text("ACL", "SETUSER", "u", "-wait")
+		})
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.EqualValues(t, 1, s.Maybe, errs)
+	require.Equal(t, []int64{5, 6, 7, 8}, lostLines(t, report), errs)
+}
