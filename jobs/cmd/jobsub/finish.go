@@ -26,6 +26,12 @@ type ending struct {
 	ends        target.Ends // with --wait
 }
 
+// provedLoss reports whether a target has provably lost acknowledged jobs.
+func (e *ending) provedLoss() bool {
+	_, ok := errors.AsType[*submit.LossError](e.err)
+	return ok
+}
+
 // summary is what --json prints.
 type summary struct {
 	submit.Account
@@ -147,7 +153,11 @@ func (w *work) tell(e ending) {
 		w.say("known=%d: these ids already existed, from an earlier run, line or retry; nothing was added", a.Known)
 	}
 	open := a.Failed + a.NotSent + a.Maybe
-	if w.report == "" && open+w.wrong(a) > 0 {
+	switch {
+	case w.report != "":
+	case e.provedLoss():
+		w.say("--report FILE lists the jobs that were lost or not acknowledged, and the corrupt records")
+	case open+w.wrong(a) > 0:
 		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
 	w.tellNext(e, open > 0)
@@ -173,13 +183,9 @@ var outcomes = map[string]string{
 // tellNext says how to go on with a run that left something open.
 func (w *work) tellNext(e ending, open bool) {
 	a := e.account
-	_, lost := errors.AsType[*submit.LossError](e.err)
-	if lost && w.report == "" {
-		w.say("--report FILE lists the lost lines")
-	}
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
-	case w.resume != "" && lost:
+	case w.resume != "" && e.provedLoss():
 		w.say("run the same command again: it resends the lost jobs that have ids, and reports the other missing ones as maybe; " +
 			"add --maybe resend to send those too, although workers may have run them before the loss")
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
