@@ -117,7 +117,7 @@ func (c *confirmer) Remove(conn *pool.Conn, why error) {
 
 // use records a change of connection. A WAIT on the next one says nothing about earlier batches.
 func (c *confirmer) use(conn *pool.Conn) {
-	c.group.Disconnected()
+	c.group.Reset()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.conn = conn
@@ -191,9 +191,15 @@ type resultChannel chan error
 // Complete implements fdengine.Completion.
 func (r resultChannel) Complete(_ fdengine.Command, err error) { r <- err }
 
+// sendWait queues a WAIT without blocking. One that has to wait for room still covers its batches.
 func (c *confirmer) sendWait(timeout time.Duration) {
 	w := &waitCmd{c, c.options.command(max(timeout.Milliseconds(), 1))}
-	if c.engine.Submit(context.Background(), w, w) != nil {
+	awaitRoom := func() {
+		if c.engine.Submit(context.Background(), w, w) != nil {
+			c.group.Ended(false)
+		}
+	}
+	if err := c.engine.TrySubmit(w, w); err != nil && !(errors.Is(err, fdengine.ErrQueueFull) && c.node.leases.Go(awaitRoom)) {
 		c.group.Ended(false)
 	}
 }
@@ -255,7 +261,11 @@ func (s *sender) takeTurn(ctx context.Context, deadline time.Time) (t turn, err 
 // failure is noticed soon. It grows because each resend is a new write, which a lagging replica must
 // catch up with.
 func (s *sender) waitTime(attempts int) time.Duration {
-	first := max(min(time.Second, s.options.Timeout/4), time.Millisecond)
+	first := time.Second
+	if s.options.LocalFsync || s.options.ReplicaFsync {
+		first *= 2 // with appendfsync everysec, the next fsync can end more than a second later
+	}
+	first = max(min(first, s.options.Timeout/4), time.Millisecond)
 	return min(first<<min(attempts, 20), s.client.options.longestWait())
 }
 

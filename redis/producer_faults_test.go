@@ -349,6 +349,10 @@ func TestProducerWorksBehindTwemproxy(t *testing.T) {
 		require.Equal(t, []string{"a", "b"}, form.stored(t, s))
 	}
 	require.Zero(t, c.Stats().Engine.Cuts, "it hangs up at MULTI")
+
+	err := scriptForm.open(t, c, ProducerOptions{Replicas: 1}).add("it hangs up at WAIT")
+	requireFate(t, fdengine.NotSent, err)
+	require.ErrorIs(t, err, fdengine.ErrBudget)
 }
 
 func TestProducerSurvivesCutsUnderLoad(t *testing.T) {

@@ -61,6 +61,21 @@ func TestProducersShareAWait(t *testing.T) {
 	}
 }
 
+func TestWaitFindsRoomInAFullEngine(t *testing.T) {
+	topologyTest(t)
+	master, replica := replicatedPair(t)
+	c := connect(t, Options{Addr: master.Addr(), Engine: fdengine.Options{Window: 1, Queue: 1}})
+	queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
+	errs := make(chan error, len(queues))
+	for _, p := range queues {
+		require.NoError(t, p.PushAsync(bg, "second", func(err error) { errs <- err }))
+	}
+	for range queues {
+		require.NoError(t, <-errs)
+	}
+	require.Equal(t, 2, replica.Int("LLEN", "q19"))
+}
+
 func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)

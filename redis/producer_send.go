@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/groupwait"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
@@ -227,9 +228,14 @@ type delivery struct {
 // deliver makes attempts until lane.Decide asks for something else than a resend.
 func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	d.lane.InDoubt = true
-	for attempts := 0; ; attempts++ {
+	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
+		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // a proxy may hang up at every WAIT
+			if cuts++; cuts > smallBudget {
+				a.Last, a.class = true, fdengine.ErrBudget
+			}
+		}
 		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
 		if d.batch == nil { // no job depends on what became of a probe

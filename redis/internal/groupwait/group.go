@@ -48,6 +48,7 @@ type Group struct {
 
 		depth     int           // how many WAITs may be outstanding
 		link      time.Duration // the shortest round trip of a write on this connection; 0: unknown
+		changedAt time.Time     // when the connection last did
 		repliedAt time.Time     // of the last write
 		shortfall error         // why the last WAIT did not confirm; nil if it did
 	}
@@ -157,8 +158,10 @@ func (g *Group) Written(sent time.Time, wait time.Duration) *Write {
 	w, now := &Write{g, wait, make(chan error, 1)}, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	took := now.Sub(sent)
-	g.mu.written, g.mu.repliedAt, g.mu.link = append(g.mu.written, w), now, min(took, cmp.Or(g.mu.link, took))
+	g.mu.written, g.mu.repliedAt = append(g.mu.written, w), now
+	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // else it includes a dial, or an outage
+		g.mu.link = min(took, cmp.Or(g.mu.link, took))
+	}
 	return w
 }
 
@@ -206,11 +209,11 @@ func (g *Group) Ended(answered bool) {
 	})
 }
 
-// Disconnected records the end of the connection. Call it before any reply of the next one.
-func (g *Group) Disconnected() {
+// Reset records that the connection has ended, or that the next one begins.
+func (g *Group) Reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.depth, g.mu.link = 1, 0
+	g.mu.depth, g.mu.link, g.mu.changedAt, g.mu.shortfall = 1, 0, time.Now(), nil
 	g.settleLocked(ErrDisconnected)
 }
 

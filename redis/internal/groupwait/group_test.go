@@ -78,7 +78,7 @@ func TestWaitCoversNoWriteOfAnotherConnection(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.queue(1)
 		result := r.written(time.Now())
-		r.Disconnected()
+		r.Reset()
 		r.answer(nil)
 		require.ErrorIs(t, <-result, ErrDisconnected)
 	})
@@ -92,6 +92,19 @@ func TestReplayedWriteGetsAWait(t *testing.T) {
 		require.Len(t, r.waits, 2)
 		r.answer(nil)
 		require.NoError(t, <-result)
+	})
+}
+
+func TestOutageIsNoSlowLink(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.queue(1)
+		sent := time.Now()
+		time.Sleep(time.Minute)
+		r.Reset()
+		r.written(sent)
+		r.answer(nil)
+		r.queue(100)
+		require.Len(t, r.waits, 2)
 	})
 }
 
