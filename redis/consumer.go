@@ -143,7 +143,8 @@ func transient(err error) bool {
 const closeWait = 5 * time.Second
 
 // Close interrupts Reserve and releases the prefetched entries, which other consumers then get in
-// about a second. An error means that the release failed, and that they get them after the TTR.
+// about a second. An error means that the release failed, and that they get them after the TTR,
+// or it counts prefetched entries that are lost because they were trimmed from the stream.
 // If the reply to a read was lost, Close looks for its entries for up to a second, and any that it
 // misses also wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus
 // Options.CancelWait.
@@ -190,8 +191,12 @@ func (j *Job) Ack(ctx context.Context) error { return j.completed(ctx, j.c.group
 // Delete is like Ack, but also removes the entry from the stream, for all groups.
 func (j *Job) Delete(ctx context.Context) error { return j.completed(ctx, j.c.group.delete(ctx, j.ID)) }
 
-// completed lets a consumer that was closed with jobs outstanding leave the group after the last.
+// completed records the outcome of Ack or Delete. A consumer that was closed with jobs outstanding
+// leaves the group after the last.
 func (j *Job) completed(ctx context.Context, err error) error {
+	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
+		j.reservation.Complete()
+	}
 	if err == nil && j.c.closed.Load() {
 		j.c.state.Leave(ctx)
 	}
@@ -199,16 +204,20 @@ func (j *Job) completed(ctx context.Context, err error) error {
 }
 
 // Touch restarts the TTR, or returns [ErrReservationLost]. It still succeeds after the TTR if the
-// job has not been redelivered yet.
+// job has not been redelivered yet, and after the entry was trimmed from the stream.
 func (j *Job) Touch(ctx context.Context) error { return lostUnless(j.reservation.Touch(ctx)) }
 
 // Release returns the job for redelivery in about a second, or returns [ErrReservationLost].
+// A job whose entry was trimmed from the stream cannot be redelivered. Since Redis 7, Release then
+// returns ErrReservationLost too, with a cause that names the trim.
 func (j *Job) Release(ctx context.Context) error { return lostUnless(j.reservation.Release(ctx)) }
 
 func lostUnless(held bool, err error) error {
 	switch {
 	case codeOf(err) == "NOGROUP":
 		return fmt.Errorf("%w: %w", ErrReservationLost, err)
+	case errors.Is(err, stream.ErrTrimmed):
+		return &fdengine.CallError{Fate: carry.Answered, Cause: fmt.Errorf("%w: %w", ErrReservationLost, err)}
 	case err == nil && !held:
 		return &fdengine.CallError{Fate: carry.Answered, Cause: ErrReservationLost}
 	}

@@ -50,10 +50,30 @@ const maxClaims = 4
 // errWindow is the cause of a claim that was given up because its check had become too old.
 var errWindow = errors.New("redis: the check before a claim is out of date")
 
-// swap claims an entry if decide accepts its current state. seen is an optional first observation.
-// It returns the claimed entry, or nil if the entry is not pending or was declined. doubt reports
-// that an earlier attempt may have succeeded; decide has then been called again.
-func (m member) swap(ctx context.Context, id string, seen *observation, decide func(Pending) (Claim, bool)) (
+// trim is the evidence that an entry was trimmed or deleted from the stream. Since Redis 7, XCLAIM
+// removes such an entry from the pending list and does not return it. The server then has no record
+// of it, so its holder has to remember the claim.
+type trim uint8
+
+const (
+	trimUnknown   trim = iota
+	trimSuspected      // the last claim did not return the entry, or its reply was lost
+	trimConfirmed      // after that, the entry was not pending
+)
+
+// trimAfter returns the evidence for a pending entry that a claim with this error did not return.
+func trimAfter(err error) trim {
+	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
+		return trimSuspected
+	}
+	return trimUnknown
+}
+
+// swap claims an entry if decide accepts its current state, and updates t. seen is an optional
+// first observation. It returns the claimed entry, or nil if the entry is not pending or was
+// declined. doubt reports that an earlier attempt may have succeeded; decide has then been called
+// again.
+func (m member) swap(ctx context.Context, id string, t *trim, seen *observation, decide func(Pending) (Claim, bool)) (
 	claimed *Entry, doubt bool, err error,
 ) {
 	window := m.ttr
@@ -61,10 +81,13 @@ func (m member) swap(ctx context.Context, id string, seen *observation, decide f
 		if seen == nil {
 			asked := time.Now()
 			list, err := m.group.Pending(ctx, Range{From: id, To: id, Count: 1})
+			if err == nil && len(list) == 0 && *t == trimSuspected {
+				*t = trimConfirmed
+			}
 			if err != nil || len(list) == 0 {
 				return nil, doubt, err
 			}
-			seen = m.observe(list[0], asked)
+			seen, *t = m.observe(list[0], asked), trimUnknown
 		}
 		claim, ok := decide(seen.Pending)
 		if !ok {
@@ -75,9 +98,11 @@ func (m member) swap(ctx context.Context, id string, seen *observation, decide f
 		entries, err = m.claimBefore(ctx, seen.asked.Add(window), claim)
 		fate := fdengine.FateOf(err)
 		doubt = doubt || fate == carry.MaybeExecuted
-		switch {
-		case len(entries) > 0:
+		if len(entries) > 0 {
 			return &entries[0], doubt, nil
+		}
+		*t = trimAfter(err)
+		switch {
 		case errors.Is(err, errWindow):
 			window *= 2 // so that a link slower than the TTR still makes progress
 		case err == nil, fate == carry.MaybeExecuted && ctx.Err() == nil:

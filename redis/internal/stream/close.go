@@ -3,17 +3,19 @@ package stream
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
 // Close releases the entries that were not delivered, and then tries to leave the group. Only a
 // failure of the first step is an error. Next must not be called afterwards.
 func (c *Consumer) Close(ctx context.Context) error {
-	var err error
+	var current []candidate
 	if e := c.current; e != nil && e.count >= 0 {
-		err = c.giveBack(ctx, []candidate{*e})
+		current = []candidate{*e}
 	}
-	err = errors.Join(err, c.giveBack(ctx, c.ahead))
+	err := errors.Join(c.giveBack(ctx, current), c.giveBack(ctx, c.ahead))
+	trimmed := c.countTrimmed(ctx, current) + c.countTrimmed(ctx, c.ahead)
 	c.ahead = nil
 	if err == nil && c.wasCut {
 		c.giveBackUnknown(ctx)
@@ -22,7 +24,32 @@ func (c *Consumer) Close(ctx context.Context) error {
 	c.current = nil
 	c.removeClosed(ctx)
 	c.Leave(ctx)
+	if trimmed > 0 {
+		err = errors.Join(err, fmt.Errorf("redis: cannot release %d of the prefetched entries: trimmed or deleted from the stream", trimmed))
+	}
 	return err
+}
+
+// countTrimmed counts the prefetched entries that a claim of this consumer has shown to be trimmed.
+// They come from one read, so no other entry lies between them.
+func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) int {
+	suspects := map[string]bool{}
+	for _, e := range entries {
+		if e.Fields != nil && e.trim != trimUnknown {
+			suspects[e.ID] = true
+		}
+	}
+	if len(suspects) == 0 {
+		return 0
+	}
+	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch})
+	if err != nil {
+		return 0
+	}
+	for _, p := range list {
+		delete(suspects, p.ID)
+	}
+	return len(suspects)
 }
 
 // unknownWait limits giveBackUnknown, because a read is often cut by an outage.
@@ -66,10 +93,7 @@ func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	counts := make(map[string]int, len(entries))
-	for _, e := range entries {
-		counts[e.ID] = e.count
-	}
+	wanted := byID(entries)
 	asked := time.Now()
 	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch, Consumer: c.name})
 	claim := Claim{MinIdle: c.expiry(), Idle: c.expiry(), Deliveries: -1}
@@ -77,14 +101,14 @@ func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
 		claim.Deliveries = entries[0].count - 1 // the read counted a delivery that did not happen
 	}
 	for _, p := range list {
-		if count, ok := counts[p.ID]; ok && count == p.Deliveries {
+		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
 			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
 		}
 	}
 	if len(claim.IDs) == 0 {
 		return err
 	}
-	if _, err = c.claimBefore(ctx, asked.Add(c.ttr), claim); errors.Is(err, errWindow) {
+	if _, err = c.claimAll(ctx, asked.Add(c.ttr), claim, wanted); errors.Is(err, errWindow) {
 		return nil // a TTR has passed, so they expire by themselves
 	}
 	return err

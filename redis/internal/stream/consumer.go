@@ -39,7 +39,8 @@ type Consumer struct {
 // candidate is an entry that may be delivered, subject to a check that nobody else holds it.
 type candidate struct {
 	Entry           // Fields is nil unless it was prefetched
-	read  time.Time // if it was prefetched: when that read, or its last renewal, was sent
+	read  time.Time // if it was prefetched: when its age began, at the read or its last renewal
+	trim  trim
 
 	expired  *observation // if a scan found it
 	count    int          // its delivery count while it waits here; negative if it is not yet ours
@@ -131,8 +132,12 @@ func (c *Consumer) recover(ctx context.Context) error {
 
 // prefetch reads new entries. It waits for them until the next scan is due.
 func (c *Consumer) prefetch(ctx context.Context) error {
-	sent := time.Now() // a long wait for an entry looks like a slow reply, so both count as its age
-	entries, err := c.group.Read(ctx, c.batch, c.scan.wait())
+	block, read := c.scan.wait(), time.Now()
+	entries, err := c.group.Read(ctx, c.batch, block)
+	// An entry's age counts from the reply, unless that is so late that the entry may have expired.
+	if time.Since(read) <= block+c.ttr {
+		read = time.Now()
+	}
 	if len(entries) == 0 {
 		c.scan.nothingNew()
 	}
@@ -151,7 +156,7 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	}
 	c.inDoubt, c.behind = false, c.inDoubt
 	for _, e := range entries {
-		c.ahead = append(c.ahead, candidate{Entry: e, read: sent, count: 1})
+		c.ahead = append(c.ahead, candidate{Entry: e, read: read, count: 1})
 		c.took(e.ID)
 	}
 	return nil
@@ -199,7 +204,7 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	if e.claiming == 0 {
 		seen = e.expired
 	}
-	claimed, _, err := c.swap(ctx, e.ID, seen, func(p Pending) (Claim, bool) {
+	claimed, _, err := c.swap(ctx, e.ID, &e.trim, seen, func(p Pending) (Claim, bool) {
 		if !c.mayTake(e, p) {
 			return Claim{}, false
 		}
@@ -212,8 +217,8 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 		return Claim{Deliveries: e.claiming, Fetch: !counted}, true
 	})
 	switch {
-	case claimed == nil:
-		return false, err
+	case claimed == nil: // no other consumer can get a trimmed entry, so it runs here if it was read
+		return counted && e.trim == trimConfirmed, err
 	case counted:
 	case claimed.Fields == nil: // Redis 6.2 keeps a deleted entry pending
 		return false, c.group.Ack(ctx, e.ID)
@@ -239,5 +244,5 @@ func (c *Consumer) mayTake(e *candidate, p Pending) bool {
 }
 
 func (c *Consumer) reservation(e *candidate) *Reservation {
-	return &Reservation{Entry: e.Entry, Deliveries: e.count, member: c.member, epoch: c.epoch, busy: make(chan struct{}, 1)}
+	return &Reservation{Entry: e.Entry, Deliveries: e.count, member: c.member, epoch: c.epoch, busy: make(chan struct{}, 1), trim: e.trim}
 }

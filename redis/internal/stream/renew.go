@@ -12,7 +12,7 @@ import (
 // so one claim also renews the entries that they are likely to take next. A slow worker renews no
 // others, which therefore still expire and go to other consumers.
 
-// freshFor is how long a prefetched entry stays fresh after its read or renewal was sent.
+// freshFor is how long a prefetched entry stays fresh after it was read or renewed.
 func (m member) freshFor() time.Duration { return m.grace() / 2 }
 
 // pace estimates how many entries the workers take while one stays fresh.
@@ -35,7 +35,7 @@ func (p *pace) count() { p.streak, p.delivered = p.streak+1, time.Now() }
 // if e still needs a claim of its own.
 func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	next := c.ahead[:min(2*c.pace.streak, len(c.ahead))]
-	if c.pace.streak = 0; len(next) == 0 {
+	if c.pace.streak = 0; len(next) == 0 || e.trim != trimUnknown {
 		return false, nil
 	}
 	asked := time.Now()
@@ -43,10 +43,8 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	wanted := map[string]*candidate{e.ID: e}
-	for i := range next {
-		wanted[next[i].ID] = &next[i]
-	}
+	wanted := byID(next)
+	wanted[e.ID] = e
 	// One MinIdle guards entries of different ages poorly, so the claim names only entries that
 	// cannot expire before its deadline.
 	claim := Claim{MinIdle: c.ttr, Deliveries: e.count}
@@ -59,14 +57,36 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 		return false, nil
 	}
 	sent := time.Now()
-	renewed, err := c.claimBefore(ctx, asked.Add(c.ttr/2), claim)
+	renewed, err := c.claimAll(ctx, asked.Add(c.ttr/2), claim, wanted)
 	for _, r := range renewed {
-		if w := wanted[r.ID]; w != nil {
-			w.read = sent
-		}
+		r.read = sent
 	}
 	if errors.Is(err, errWindow) {
 		return false, nil
 	}
 	return e.read.Equal(sent) && time.Since(sent) < c.ttr/10, err
+}
+
+func byID(entries []candidate) map[string]*candidate {
+	index := make(map[string]*candidate, len(entries))
+	for i := range entries {
+		index[entries[i].ID] = &entries[i]
+	}
+	return index
+}
+
+// claimAll is claimBefore for several candidates. It returns those that were claimed, and records
+// that the others may have been trimmed.
+func (m member) claimAll(ctx context.Context, deadline time.Time, claim Claim, wanted map[string]*candidate) ([]*candidate, error) {
+	entries, err := m.claimBefore(ctx, deadline, claim)
+	for _, id := range claim.IDs {
+		wanted[id].trim = trimAfter(err)
+	}
+	var claimed []*candidate
+	for _, entry := range entries {
+		if e := wanted[entry.ID]; e != nil {
+			e.trim, claimed = trimUnknown, append(claimed, e)
+		}
+	}
+	return claimed, err
 }

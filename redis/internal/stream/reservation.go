@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -18,9 +19,21 @@ type Reservation struct {
 	member member
 	epoch  *epoch
 
-	busy     chan struct{} // a lock, which orders Touch and Release and guards released
+	completed atomic.Bool // an acknowledgement has run, or may have
+
+	busy     chan struct{} // a lock, which orders Touch and Release and guards the fields below
 	released bool          // a release has run, or may have
+	trim     trim
 }
+
+// ErrTrimmed is the error of a release whose entry is no longer in the stream.
+var ErrTrimmed = errors.New("the entry was trimmed or deleted from the stream, and cannot be redelivered")
+
+// Complete records that the entry was acknowledged, or may have been.
+func (r *Reservation) Complete() { r.completed.Store(true) }
+
+// trimmed reports whether a trim is why the entry is no longer pending.
+func (r *Reservation) trimmed() bool { return r.trim == trimConfirmed && !r.completed.Load() }
 
 // epoch lasts until the group is rewound: recreated, reset by XGROUP SETID, or rolled back by a
 // failover. Delivery counts then start again, so they cannot identify older reservations.
@@ -49,10 +62,11 @@ func (r *Reservation) Touch(ctx context.Context) (held bool, err error) {
 		return false, nil
 	}
 	held, _, err = r.setIdle(ctx, 0)
-	return held, err
+	return held || r.trimmed(), err
 }
 
-// Release makes the entry free to reclaim, and reports false if the reservation is lost.
+// Release makes the entry free to reclaim, and reports false if the reservation is lost. For a
+// trimmed entry it also returns ErrTrimmed.
 func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	if err := r.lock(ctx); err != nil {
 		return false, err
@@ -60,12 +74,18 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	defer r.unlock()
 	held, doubt, err := r.setIdle(ctx, r.member.expiry())
 	held = held || doubt // an attempt whose reply was lost may be why another worker has the entry
-	r.released = r.released || held
+	if held {
+		r.trim = trimUnknown // and that worker may have completed it
+	}
+	r.released = r.released || held || r.trimmed()
+	if err == nil && r.trimmed() {
+		err = ErrTrimmed
+	}
 	return held, err
 }
 
 func (r *Reservation) setIdle(ctx context.Context, idle time.Duration) (held, doubt bool, err error) {
-	claimed, doubt, err := r.member.swap(ctx, r.ID, nil, func(p Pending) (Claim, bool) {
+	claimed, doubt, err := r.member.swap(ctx, r.ID, &r.trim, nil, func(p Pending) (Claim, bool) {
 		return Claim{Idle: idle, Deliveries: p.Deliveries}, r.holds(p) // miniredis would count a delivery
 	})
 	if doubt && err != nil && fdengine.FateOf(err) != carry.MaybeExecuted {

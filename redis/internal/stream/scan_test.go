@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -23,6 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // model is a consumer group whose stream has the entries 1-0 to length-0.
 type model struct {
 	length, read int
+	trimmed      int     // the entries up to trimmed-0 are no longer in the stream
 	pending      []*slot // in order of id
 }
 
@@ -38,6 +41,8 @@ type view struct {
 	name                    string
 	beforeClaim, afterClaim func()
 	afterRead               func()
+	loseClaim               bool // the reply to the next claim is lost
+	visited                 int  // pending entries that the server had to look at
 }
 
 var fields = map[string]string{"f": "v"}
@@ -57,10 +62,16 @@ func (v *view) Read(_ context.Context, count int, block time.Duration) (entries 
 
 func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 	from, open := strings.CutPrefix(r.From, "(")
-	for _, s := range v.pending {
-		s.Idle = time.Since(s.since)
-		inRange := (above(s.ID, from) || s.ID == from && !open) && (r.To == "+" || !above(s.ID, r.To))
-		if inRange && s.Idle >= r.MinIdle && (r.Consumer == "" || r.Consumer == s.Consumer) && len(list) < r.Count {
+	first := sort.Search(len(v.pending), func(i int) bool { return above(v.pending[i].ID, from) || v.pending[i].ID == from && !open })
+	for _, s := range v.pending[first:] {
+		if len(list) == r.Count || r.To != "+" && above(s.ID, r.To) {
+			break
+		}
+		if r.Consumer != "" && r.Consumer != s.Consumer {
+			continue // the server has a list for each consumer
+		}
+		v.visited++
+		if s.Idle = time.Since(s.since); s.Idle >= r.MinIdle {
 			list = append(list, s.Pending)
 		}
 	}
@@ -68,6 +79,9 @@ func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 }
 
 func (v *view) LastPending(context.Context) (string, error) {
+	if len(v.pending) == 0 {
+		return "", nil
+	}
 	return v.pending[len(v.pending)-1].ID, nil
 }
 
@@ -83,6 +97,9 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 		return nil, failure.Canceled(ctx, carry.NotSent)
 	}
 	defer callOnce(&v.afterClaim)
+	v.pending = slices.DeleteFunc(v.pending, func(s *slot) bool {
+		return v.trimmed > 0 && slices.Contains(c.IDs, s.ID) && !above(s.ID, fmt.Sprint(v.trimmed, "-0"))
+	})
 	for _, s := range v.pending {
 		if slices.Contains(c.IDs, s.ID) && time.Since(s.since) >= c.MinIdle {
 			if s.Consumer, s.since = v.name, time.Now().Add(-c.Idle); c.Deliveries >= 0 {
@@ -90,6 +107,10 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 			}
 			entries = append(entries, Entry{s.ID, fields})
 		}
+	}
+	if v.loseClaim {
+		v.loseClaim = false
+		return nil, &fdengine.CallError{Fate: carry.MaybeExecuted}
 	}
 	return entries, nil
 }
@@ -121,6 +142,15 @@ func (w worker) reserve() *Reservation {
 	}
 	w.t.Fatal("no job")
 	return nil
+}
+
+// run completes jobs, each of which takes the given time.
+func (w worker) run(jobs int, work time.Duration) {
+	for range jobs {
+		r := w.reserve()
+		time.Sleep(work)
+		require.NoError(w.t, w.c.group.Ack(w.t.Context(), r.ID))
+	}
 }
 
 func (w worker) release(r *Reservation) {
@@ -209,17 +239,31 @@ func TestJobHasItsWholeTTRAfterAnyWait(t *testing.T) {
 	}
 }
 
-// A consumer cannot tell a read that waited for an entry from one whose reply was slow.
-func TestJobHasItsWholeTTRAfterALateRead(t *testing.T) {
+// The time that a reply spends on the network counts toward the TTR, unless it may exceed the TTR.
+func TestLateReadIsCheckedOnlyAfterBlockPlusTTR(t *testing.T) {
+	for delay, idle := range map[time.Duration]time.Duration{
+		800 * time.Millisecond:             800 * time.Millisecond,
+		scanEvery + ttr + time.Millisecond: 0,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := (&model{length: 1}).join(t, "a", 10)
+			a.afterRead = func() { time.Sleep(delay) }
+			require.Equal(t, 1, a.reserve().Deliveries)
+			require.Equal(t, idle, time.Since(a.pending[0].since))
+		})
+	}
+}
+
+func TestLateReadDeliversNoJobOfAnotherWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &model{length: 1}
 		a := m.join(t, "a", 10)
-		a.afterRead = func() { time.Sleep(800 * time.Millisecond) }
-		a.reserve()
-		time.Sleep(ttr)
-		b, expired := m.join(t, "b", 10), time.Now()
-		b.reserve()
-		require.Equal(t, scanEvery, time.Since(expired), "the first scan must not find it")
+		a.afterRead = func() {
+			time.Sleep(scanEvery + ttr + time.Millisecond)
+			m.join(t, "b", 1).reserve()
+			m.length++
+		}
+		require.Equal(t, "2-0", a.reserve().ID)
 	})
 }
 
