@@ -287,16 +287,17 @@ func readPending(r *resp.Reader) (stream.Pending, error) {
 	return stream.Pending{ID: id, Consumer: consumer, Idle: time.Duration(idle) * time.Millisecond, Deliveries: int(deliveries)}, err
 }
 
-func (g *streamGroup) LastPending(ctx context.Context) (string, error) {
-	highest := func(r *resp.Reader) (string, error) {
-		_, err := r.Array()
-		if err = errors.Join(err, r.Skip(), r.Skip()); err != nil { // the count and the lowest id
-			return "", err
-		}
-		return orZero(r, (*resp.Reader).Text)
-	}
+func (g *streamGroup) Summary(ctx context.Context) (stream.Summary, error) {
 	cmd := Build("XPENDING").Arg(g.key).Arg(g.group)
-	return Ask(ctx, g.client, cmd, func(c *Cmd) (string, error) { return As(c, highest) })
+	return Ask(ctx, g.client, cmd, func(c *Cmd) (stream.Summary, error) { return As(c, readSummary) })
+}
+
+func readSummary(r *resp.Reader) (stream.Summary, error) {
+	_, noArray := r.Array()
+	count, noCount := r.Int()
+	first, noFirst := orZero(r, (*resp.Reader).Text)
+	last, noLast := orZero(r, (*resp.Reader).Text)
+	return stream.Summary{Count: int(count), First: first, Last: last}, errors.Join(noArray, noCount, noFirst, noLast)
 }
 
 func (g *streamGroup) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry, error) {

@@ -129,6 +129,19 @@ func TestConsumerFindsAReleaseBehindALongPendingList(t *testing.T) {
 	require.Equal(t, job.ID, reserveJob(t, consume(t, h, "b", batchOf(1))).ID)
 }
 
+func TestConsumerPagesThroughALongPendingList(t *testing.T) {
+	s, client := withJobs(t, 10001)
+	dead := consume(t, client, "dead", batchOf(10001))
+	first := reserveJob(t, dead)
+	list, err := client.XPendingExt(bg, XPendingExtArgs{Stream: "jobs", Group: "workers", Start: "-", End: "+", Count: 1001})
+	require.NoError(t, err)
+	expireJob(s, "dead", first)
+	s.Text("XCLAIM", "jobs", "workers", "dead", "0", list[1000].ID, "IDLE", "7200000", "JUSTID")
+	c := consume(t, client, "me", batchOf(1))
+	require.Equal(t, "0", reserveJob(t, c).Fields["n"])
+	require.Equal(t, "1000", reserveJob(t, c).Fields["n"])
+}
+
 func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 	_, client := withJobs(t, 2)
 	c := consume(t, client, "me", batchOf(10))

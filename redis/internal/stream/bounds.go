@@ -3,6 +3,7 @@ package stream
 import (
 	"fmt"
 	"math"
+	"math/rand/v2"
 )
 
 // Bounds returns From and To as inclusive ids, because test servers such as miniredis lack
@@ -27,4 +28,16 @@ func (r Range) Bounds() (from, to string) {
 		to = fmt.Sprintf("%d-%d", ms, seq)
 	}
 	return from, to
+}
+
+// randomID returns an id between two others, inclusive. It need not be the id of an entry.
+func randomID(low, high string) string {
+	var lowMs, lowSeq, highMs, highSeq uint64
+	if _, err := fmt.Sscanf(low+" "+high, "%d-%d %d-%d", &lowMs, &lowSeq, &highMs, &highSeq); err != nil || !above(high, low) {
+		return low
+	}
+	if lowMs == highMs {
+		return fmt.Sprintf("%d-%d", lowMs, lowSeq+1+rand.N(highSeq-lowSeq))
+	}
+	return fmt.Sprintf("%d-0", lowMs+1+rand.N(highMs-lowMs))
 }

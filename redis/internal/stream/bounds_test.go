@@ -18,3 +18,13 @@ func TestBoundsAreInclusive(t *testing.T) {
 		require.Equal(t, want, [2]string{from, to})
 	}
 }
+
+func TestRandomIDStaysInItsRange(t *testing.T) {
+	const last = "18446744073709551615"
+	for _, r := range [][2]string{{"5-9", "5-9"}, {"5-9", "5-12"}, {"5-9", "6-0"}, {"0-1", last + "-" + last}} {
+		for range 100 {
+			id := randomID(r[0], r[1])
+			require.False(t, above(r[0], id) || above(id, r[1]), "%s is outside %v", id, r)
+		}
+	}
+}

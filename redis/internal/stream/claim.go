@@ -70,7 +70,7 @@ func trimAfter(err error) trim {
 }
 
 // swap claims an entry if decide accepts its current state, and updates t. seen is an optional
-// first observation. It returns the claimed entry, or nil if the entry is not pending or was
+// observation by a scan. It returns the claimed entry, or nil if the entry is not pending or was
 // declined. doubt reports that an earlier attempt may have succeeded; decide has then been called
 // again.
 func (m member) swap(ctx context.Context, id string, t *trim, seen *observation, decide func(Pending) (Claim, bool)) (
@@ -78,7 +78,8 @@ func (m member) swap(ctx context.Context, id string, t *trim, seen *observation,
 ) {
 	window := m.ttr
 	for claims := 0; claims < maxClaims; seen = nil {
-		if seen == nil {
+		scanned := seen != nil
+		if !scanned {
 			asked := time.Now()
 			list, err := m.group.Pending(ctx, Range{From: id, To: id, Count: 1})
 			if err == nil && len(list) == 0 && *t == trimSuspected {
@@ -103,6 +104,8 @@ func (m member) swap(ctx context.Context, id string, t *trim, seen *observation,
 		}
 		*t = trimAfter(err)
 		switch {
+		case err == nil && scanned: // another consumer was faster, or the entry is deleted
+			return nil, false, nil
 		case errors.Is(err, errWindow):
 			window *= 2 // so that a link slower than the TTR still makes progress
 		case err == nil, fate == carry.MaybeExecuted && ctx.Err() == nil:

@@ -57,7 +57,7 @@ func NewConsumer(group Group, name string, batch int, ttr time.Duration) *Consum
 
 // Reset forgets the entries of a group that no longer exists.
 func (c *Consumer) Reset() {
-	c.current, c.ahead, c.last, c.gap.before, c.scan.cursor = nil, nil, noID, "", ""
+	c.current, c.ahead, c.last, c.gap.before, c.scan.pass = nil, nil, noID, "", pass{}
 }
 
 // Next takes one step toward a delivery. It returns nil if more steps are needed. An error loses
@@ -158,6 +158,7 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	for _, e := range entries {
 		c.ahead = append(c.ahead, candidate{Entry: e, read: read, count: 1})
 		c.took(e.ID)
+		c.scan.yield = true // a worker is waiting for it, so a scan that has become due goes second
 	}
 	return nil
 }

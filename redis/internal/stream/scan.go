@@ -2,29 +2,48 @@ package stream
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
 
-// scanEvery is the pause between two passes over the group's expired and released entries.
-const scanEvery = time.Second
+const (
+	// scanEvery is the pause between two passes over the group's pending list, and between two pages
+	// of a long list.
+	scanEvery = time.Second
+	// shortList is the longest list that the server filters by idle time. COUNT does not bound that
+	// work, so a longer list is read in pages and filtered here.
+	shortList = 10000
+	// pageSize bounds a reply. A full page takes the server about 0.4 ms.
+	pageSize = 1000
+)
 
-// scan schedules those passes. A pass takes one entry at a time, when a worker is ready for it, so
-// a consumer never hoards expired entries.
+// scan finds expired and released entries. It claims one at a time, when a worker is ready for it,
+// so a consumer never hoards them.
 //
 // New and expired entries share the consumer's time. After each expired entry, new ones get the
 // turn for as long as that one took, up to scanEvery, and at least for one entry. A job that keeps
 // failing therefore starves nothing, and neither does a backlog of new ones.
 type scan struct {
-	cursor string    // the last id of the current pass so far; empty between passes
-	end    string    // the highest pending id when the pass began
-	due    time.Time // of the next pass
+	pass
+	due    time.Time // of the next pass or page
+	spread bool      // the jump to a random place in a long list has been made
 
 	yield      bool      // a new entry goes next, if there is one
 	yieldUntil time.Time // new entries go first until then
 	delivered  time.Time // of an expired entry, if that was the last step
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
+}
+
+// pass is the progress of one pass over the pending list.
+type pass struct {
+	rest Range // the query for the next page; zero after the last page
+	more bool  // the next page is due at once
+
+	expired []*observation // the expired entries of the current page that are still to try
+	span    Range          // the query that lists them again
+	missed  bool           // the last one that was tried has not been delivered
 }
 
 // resume accounts for the time that the worker spent on an expired entry.
@@ -39,7 +58,7 @@ func (s *scan) resume() {
 
 // wait returns the time until there is something to scan: 0, or at least a millisecond.
 func (s *scan) wait() time.Duration {
-	if left := time.Until(s.due); s.cursor == "" && left > 0 {
+	if left := time.Until(s.due); len(s.expired) == 0 && !s.more && left > 0 {
 		return max(left, time.Millisecond)
 	}
 	return 0
@@ -57,7 +76,7 @@ func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 // reclaimed records the delivery of an entry that was found in state p. Only Close sets a delivery
 // count of 0.
 func (s *scan) reclaimed(p Pending) {
-	s.delivered = time.Now()
+	s.delivered, s.missed = time.Now(), false
 	if p.Deliveries == 0 && p.Consumer != "" && !slices.Contains(s.closed, p.Consumer) {
 		s.closed = append(s.closed, p.Consumer)
 	}
@@ -66,34 +85,103 @@ func (s *scan) reclaimed(p Pending) {
 // findExpired makes the next expired entry of the pass current, if there is one.
 func (c *Consumer) findExpired(ctx context.Context) error {
 	s := &c.scan
-	r := Range{From: "(" + s.cursor, To: s.end, Count: 2, MinIdle: c.expiry()}
-	if s.cursor == "" {
-		c.removeClosed(ctx)
-		r.From, r.To = "-", "+"
-	}
-	asked := time.Now()
-	list, err := c.group.Pending(ctx, r)
-	if err == nil && len(list) > 1 && s.cursor == "" {
-		// Without an end, new jobs that keep failing could prolong the pass for ever.
-		s.end, err = c.group.LastPending(ctx)
+	var err error
+	switch {
+	case len(s.expired) == 0:
+		err = c.nextPage(ctx)
+	case s.missed:
+		err = c.reloadPage(ctx)
+	case time.Since(s.expired[0].asked) >= c.freshFor():
+		err = c.recheck(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	s.cursor, s.due = "", time.Now().Add(scanEvery)
-	if len(list) == 0 {
-		return nil
-	}
-	p := list[0]
-	if len(list) > 1 && s.end != "" {
-		s.cursor = p.ID
-	}
-	s.yield = true
-	// An entry that expired while it waited here was never delivered, so it keeps its count.
-	waiting := func(e candidate) bool { return e.ID == p.ID && p.Consumer == c.name && p.Deliveries == e.count }
-	if !slices.ContainsFunc(c.ahead, waiting) {
-		c.current = &candidate{Entry: Entry{ID: p.ID}, expired: c.observe(p, asked), count: -1}
-		c.took(p.ID)
+	s.due = time.Now().Add(scanEvery)
+	for len(s.expired) > 0 && c.current == nil {
+		seen := s.expired[0]
+		// An entry that expired while it waited here was never delivered, so it keeps its count.
+		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
+		if s.expired = s.expired[1:]; seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
+			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
+			c.took(seen.ID)
+			s.yield, s.missed = true, true
+		}
 	}
 	return nil
+}
+
+// nextPage reads a page of the pending list, and begins a pass if none is under way.
+func (c *Consumer) nextPage(ctx context.Context) error {
+	s := &c.scan
+	r := s.rest
+	if r == (Range{}) {
+		c.removeClosed(ctx)
+		all, err := c.group.Summary(ctx)
+		if err != nil || all.Count == 0 {
+			return err
+		}
+		// Without an end, new jobs that keep failing could prolong the pass for ever.
+		if r = (Range{From: all.First, To: all.Last, Count: pageSize}); all.Count <= shortList {
+			r.MinIdle = c.expiry()
+		}
+	}
+	list, expired, err := c.listExpired(ctx, r)
+	if err != nil {
+		return err
+	}
+	s.pass = pass{expired: expired}
+	if n := len(expired); n > 0 {
+		s.span = Range{From: expired[0].ID, To: expired[n-1].ID, Count: pageSize, MinIdle: c.expiry()}
+	}
+	if len(list) < pageSize || list[len(list)-1].ID == r.To {
+		return nil
+	}
+	last := list[len(list)-1].ID
+	s.rest, s.more = r, len(expired) > 0
+	s.rest.From = "(" + last
+	if !s.more && !s.spread { // consumers that start together then cover different parts of the list
+		s.rest.From, s.spread = randomID(last, r.To), true
+	}
+	return nil
+}
+
+// reloadPage lists the expired entries of the page again, because another consumer is taking them.
+// It goes on from a random one, so that the two do not compete for each. The page never grows, or
+// entries that keep failing could hold the pass here for ever.
+func (c *Consumer) reloadPage(ctx context.Context) error {
+	s := &c.scan
+	_, expired, err := c.listExpired(ctx, s.span)
+	if err != nil {
+		return err
+	}
+	i := rand.N(max(len(expired), 1))
+	s.expired, s.missed = slices.Concat(expired[i:], expired[:i])[:min(len(expired), len(s.expired))], false
+	return nil
+}
+
+// recheck renews the observation of the next entry. If that is no longer expired, it reloads the page.
+func (c *Consumer) recheck(ctx context.Context) error {
+	id := c.scan.expired[0].ID
+	_, expired, err := c.listExpired(ctx, Range{From: id, To: id, Count: 1})
+	switch {
+	case err != nil:
+		return err
+	case len(expired) == 0:
+		return c.reloadPage(ctx)
+	}
+	c.scan.expired[0] = expired[0]
+	return nil
+}
+
+// listExpired returns the pending entries of a range, and those of them that are expired.
+func (m member) listExpired(ctx context.Context, r Range) (list []Pending, expired []*observation, err error) {
+	asked := time.Now()
+	list, err = m.group.Pending(ctx, r)
+	for _, p := range list {
+		if seen := m.observe(p, asked); seen.Idle >= m.expiry() {
+			expired = append(expired, seen)
+		}
+	}
+	return list, expired, err
 }

@@ -78,11 +78,11 @@ func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 	return list, nil
 }
 
-func (v *view) LastPending(context.Context) (string, error) {
-	if len(v.pending) == 0 {
-		return "", nil
+func (v *view) Summary(context.Context) (Summary, error) {
+	if n := len(v.pending); n > 0 {
+		return Summary{n, v.pending[0].ID, v.pending[n-1].ID}, nil
 	}
-	return v.pending[len(v.pending)-1].ID, nil
+	return Summary{}, nil
 }
 
 func callOnce(hook *func()) {
@@ -291,5 +291,87 @@ func TestLateReplyDeliversNoJobOfAnotherWorker(t *testing.T) {
 			m.length++
 		}
 		require.Equal(t, "2-0", a.reserve().ID)
+	})
+}
+
+func TestLongListIsReadOnePageASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := heldBy("busy", 100000, 0)
+		w := m.join(t, "a", 1)
+		w.c.ttr = time.Hour
+		for _, i := range []int{99999, 1500, 50000} {
+			m.pending[i].since = time.Now().Add(-2 * time.Hour)
+			id, began := m.pending[i].ID, time.Now()
+			w.visited = 0
+			require.Equal(t, id, w.reserve().ID)
+			seconds := int(time.Since(began) / time.Second)
+			require.LessOrEqual(t, seconds, 101)
+			require.LessOrEqual(t, w.visited, (seconds+1)*pageSize)
+		}
+	})
+}
+
+func TestConsumersSpreadOverALongList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := heldBy("busy", 100000, 0)
+		places := map[string]bool{}
+		for range 20 {
+			w := m.join(t, "a", 1)
+			for w.visited == 0 {
+				_, err := w.c.Next(t.Context())
+				require.NoError(t, err)
+			}
+			places[w.c.scan.rest.From] = true
+		}
+		require.Greater(t, len(places), 10)
+	})
+}
+
+func TestExpiredBacklogIsTakenInOrderWithoutAPause(t *testing.T) {
+	for _, n := range []int{2*pageSize + 1, shortList + 1} {
+		synctest.Test(t, func(t *testing.T) {
+			w, began := heldBy("dead", n, 2*ttr).join(t, "a", 1), time.Now()
+			for i := range 2*pageSize + 1 {
+				require.Equal(t, fmt.Sprint(i+1, "-0"), w.reserve().ID)
+			}
+			require.Zero(t, time.Since(began))
+		})
+	}
+}
+
+// The entry was delivered and released elsewhere while its page waited here.
+func TestOldObservationIsCheckedBeforeTheClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := heldBy("dead", 2, 0)
+		time.Sleep(2 * ttr)
+		a := m.join(t, "a", 1)
+		a.reserve()
+		time.Sleep(time.Second)
+		m.pending[1].Deliveries = 5
+		require.Equal(t, 6, a.reserve().Deliveries)
+	})
+}
+
+// Every entry of the first page fails at once, and a rival wins every second claim.
+func TestContestedPageStarvesNoLaterEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := heldBy("dead", pageSize+1, 2*ttr)
+		w := m.join(t, "a", 1)
+		for n := 0; ; n++ {
+			require.Less(t, n, pageSize)
+			var taken *slot
+			w.beforeClaim = func() {
+				if i := slices.IndexFunc(m.pending, func(s *slot) bool { return s.ID == w.c.current.ID }); i < pageSize {
+					taken = m.pending[i]
+					taken.since = time.Now()
+				}
+			}
+			r := w.reserve()
+			if r.ID == m.pending[pageSize].ID {
+				return
+			}
+			w.release(r)
+			taken.since = time.Now().Add(-2 * ttr)
+		}
 	})
 }

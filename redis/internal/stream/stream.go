@@ -26,6 +26,12 @@ type Pending struct {
 	Deliveries   int
 }
 
+// Summary describes the pending list of a group. The ids are empty if Count is 0.
+type Summary struct {
+	Count       int
+	First, Last string
+}
+
 // Range selects pending entries, as the arguments of XPENDING do.
 type Range struct {
 	From, To string
@@ -48,8 +54,7 @@ type Group interface {
 	// Read returns new entries. It waits for up to block, and not at all if that is 0.
 	Read(ctx context.Context, count int, block time.Duration) ([]Entry, error)
 	Pending(ctx context.Context, r Range) ([]Pending, error)
-	// LastPending returns the highest pending id, or "" if there is none.
-	LastPending(ctx context.Context) (string, error)
+	Summary(ctx context.Context) (Summary, error)
 	// Claim must not be resent once it may have run.
 	Claim(ctx context.Context, c Claim) ([]Entry, error)
 	Ack(ctx context.Context, id string) error

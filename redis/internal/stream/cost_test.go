@@ -1,0 +1,149 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// meter serializes and counts the commands of several consumers. A consumer waits for each reply,
+// so a command is also a round trip.
+type meter struct {
+	sync.Mutex
+	calls map[string]int
+}
+
+func (m *meter) total() (n int) {
+	for _, calls := range m.calls {
+		n += calls
+	}
+	return n
+}
+
+// metered is a view on a link with a round trip of 1 ms.
+type metered struct {
+	*view
+	meter *meter
+}
+
+// begin starts a command, and returns the function that ends it.
+func (m metered) begin(name string) func() {
+	m.meter.Lock()
+	m.meter.calls[name]++
+	return func() {
+		m.meter.Unlock()
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (m metered) Read(ctx context.Context, count int, block time.Duration) ([]Entry, error) {
+	end := m.begin("XREADGROUP")
+	entries, err := m.view.Read(ctx, count, 0)
+	if end(); entries == nil {
+		time.Sleep(block)
+	}
+	return entries, err
+}
+
+func (m metered) Pending(ctx context.Context, r Range) ([]Pending, error) {
+	defer m.begin("XPENDING")()
+	return m.view.Pending(ctx, r)
+}
+
+func (m metered) Summary(ctx context.Context) (Summary, error) {
+	defer m.begin("XPENDING")()
+	return m.view.Summary(ctx)
+}
+
+func (m metered) Claim(ctx context.Context, c Claim) ([]Entry, error) {
+	defer m.begin("XCLAIM")()
+	return m.view.Claim(ctx, c)
+}
+
+func (m metered) Ack(ctx context.Context, id string) error {
+	defer m.begin("XACK")()
+	return m.view.Ack(ctx, id)
+}
+
+func newMeter() *meter { return &meter{calls: map[string]int{}} }
+
+func (m *meter) attach(w worker) worker {
+	w.c.group = metered{w.view, m}
+	return w
+}
+
+// heldBy returns a model whose n entries are all pending for another consumer.
+func heldBy(name string, n int, idle time.Duration) *model {
+	m := &model{length: n, read: n}
+	for i := range n {
+		m.pending = append(m.pending, &slot{Pending{ID: fmt.Sprint(i+1, "-0"), Consumer: name, Deliveries: 1}, time.Now().Add(-idle)})
+	}
+	return m
+}
+
+func TestCommandsOfAWaitingWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cost := newMeter()
+		w := cost.attach((&model{length: 200}).join(t, "a", 1))
+		for range 200 {
+			w.afterRead = func() { time.Sleep(250 * time.Millisecond) } // the wait for the entry
+			w.run(1, 0)
+		}
+		// One XPENDING recovers, and the others are the summaries of 50 seconds.
+		require.Equal(t, map[string]int{"XREADGROUP": 200, "XACK": 200, "XPENDING": 51}, cost.calls)
+	})
+}
+
+func TestCommandsOfABusyWorker(t *testing.T) {
+	for work, want := range map[time.Duration]map[string]int{
+		0:                      {"XREADGROUP": 20, "XACK": 200, "XPENDING": 2},
+		200 * time.Millisecond: {"XREADGROUP": 20, "XACK": 200, "XCLAIM": 180, "XPENDING": 180 + 61},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cost := newMeter()
+			cost.attach((&model{length: 200}).join(t, "a", 10)).run(200, work)
+			require.Equal(t, want, cost.calls, "jobs of %v", work)
+		})
+	}
+}
+
+func TestCommandsOfATakeover(t *testing.T) {
+	const jobs = 600
+	for _, work := range []time.Duration{5 * time.Millisecond, 300 * time.Millisecond} {
+		for consumers, limit := range map[int]float64{1: 4.1, 60: 12, 200: 12} {
+			synctest.Test(t, func(t *testing.T) {
+				m, cost := heldBy("dead", jobs, 2*ttr), newMeter()
+				ctx, finish := context.WithCancel(t.Context())
+				defer finish()
+				var done []string // guarded by cost
+				var wg sync.WaitGroup
+				for i := range consumers {
+					c := cost.attach(m.join(t, fmt.Sprint("c", i), 10)).c
+					wg.Go(func() {
+						for ctx.Err() == nil {
+							if r, _ := c.Next(t.Context()); r != nil {
+								time.Sleep(work)
+								_ = c.group.Ack(ctx, r.ID)
+								cost.Lock()
+								if done = append(done, r.ID); len(m.pending) == 0 {
+									finish()
+								}
+								cost.Unlock()
+							}
+						}
+					})
+				}
+				wg.Wait()
+				each := float64(cost.total()) / jobs
+				t.Logf("%d consumers, jobs of %v: %.1f commands a job, %v", consumers, work, each, cost.calls)
+				require.Len(t, done, jobs)
+				require.LessOrEqual(t, each, limit)
+			})
+		}
+	}
+}
