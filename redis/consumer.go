@@ -61,6 +61,9 @@ type StreamClient interface {
 // It recovers from lost connections, server restarts and the loss of the group. A recreated group
 // starts at the beginning of the stream, so it redelivers entries that were acknowledged but not
 // deleted. The server must be Redis 6.2 or later, or Valkey.
+//
+// An expired or released job is redelivered in about a second while the group has at most 10,000
+// pending entries. Beyond that it takes up to a second for every 1,000.
 type StreamConsumer struct {
 	group streamGroup
 	ctx   context.Context // done once Close is called
