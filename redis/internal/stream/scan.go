@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -43,7 +44,7 @@ type pass struct {
 
 	expired []*observation // the expired entries of the current page that are still to try
 	span    Range          // the query that lists them again
-	missed  bool           // the last one that was tried has not been delivered
+	misses  uint           // how many were tried since one was delivered
 }
 
 // resume accounts for the time that the worker spent on an expired entry.
@@ -76,7 +77,7 @@ func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 // reclaimed records the delivery of an entry that was found in state p. Only Close sets a delivery
 // count of 0.
 func (s *scan) reclaimed(p Pending) {
-	s.delivered, s.missed = time.Now(), false
+	s.delivered, s.misses = time.Now(), 0
 	if p.Deliveries == 0 && p.Consumer != "" && !slices.Contains(s.closed, p.Consumer) {
 		s.closed = append(s.closed, p.Consumer)
 	}
@@ -89,7 +90,7 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	switch {
 	case len(s.expired) == 0:
 		err = c.nextPage(ctx)
-	case s.missed:
+	case bits.OnesCount(s.misses) == 1: // ever more rarely, because each trimmed entry is a miss too
 		err = c.reloadPage(ctx)
 	case time.Since(s.expired[0].asked) >= c.freshFor():
 		err = c.recheck(ctx)
@@ -105,7 +106,7 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 		if s.expired = s.expired[1:]; seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
 			c.took(seen.ID)
-			s.yield, s.missed = true, true
+			s.yield, s.misses = true, s.misses+1
 		}
 	}
 	return nil
@@ -156,7 +157,7 @@ func (c *Consumer) reloadPage(ctx context.Context) error {
 		return err
 	}
 	i := rand.N(max(len(expired), 1))
-	s.expired, s.missed = slices.Concat(expired[i:], expired[:i])[:min(len(expired), len(s.expired))], false
+	s.expired = slices.Concat(expired[i:], expired[:i])[:min(len(expired), len(s.expired))]
 	return nil
 }
 

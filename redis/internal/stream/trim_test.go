@@ -59,3 +59,18 @@ func TestEntryCompletedElsewhereIsNotTakenForTrimmed(t *testing.T) {
 		require.Equal(t, "3-0", a.reserve().ID)
 	})
 }
+
+// The claim of a trimmed entry fails like one that another consumer has won.
+func TestTrimmedBacklogIsNotListedAgainForEachEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := heldBy("dead", pageSize, 2*ttr)
+		m.trimmed = pageSize
+		w := m.join(t, "a", 1)
+		for steps := 0; len(m.pending) > 0; steps++ {
+			require.Less(t, steps, 3*pageSize)
+			_, err := w.c.Next(t.Context())
+			require.NoError(t, err)
+		}
+		require.Less(t, w.visited, 12*pageSize)
+	})
+}
