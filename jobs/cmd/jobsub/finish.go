@@ -146,7 +146,7 @@ func (w *work) tell(e ending) {
 	for _, r := range e.reasons {
 		w.say("%d %s: %s", r.Jobs, outcomes[r.Fate], r.Text)
 	}
-	if a.Once > 0 {
+	if a.Once > 0 && !e.provedLoss() {
 		w.say("once=%d: the server deduplicates these jobs by id, so each was added exactly once", a.Once)
 	}
 	if a.Known > 0 {
@@ -186,8 +186,8 @@ func (w *work) tellNext(e ending, open bool) {
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
 	case w.resume != "" && e.provedLoss():
-		w.say("run the same command again: it resends the lost jobs that have ids, and reports the other missing ones as maybe; " +
-			"add --maybe resend to send those too, although workers may have run them before the loss")
+		w.say("run the same command again: it resends the lost jobs that have ids, and reports the others as maybe unless it finds them; " +
+			"add --maybe resend to send those too, at the risk of duplicates: they may have survived, or have run before the loss")
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
 		w.say("run the same command without --strict to skip that line and continue")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:

@@ -143,6 +143,7 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 			require.Contains(t, errs, fmt.Sprintf("maybe=0 lost=%d duplicated=? ", len(tc.lost)))
 			require.Contains(t, s.Error, "lines "+tc.lines)
 			require.Contains(t, errs, "--maybe resend")
+			require.NotContains(t, errs, "exactly once")
 			require.Empty(t, s.Targets[0].Warning)
 
 			s, errs = stepped(t, args)
@@ -160,6 +161,22 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 			require.Equal(t, jobs, jobCount(server))
 		})
 	}
+}
+
+// A list without body=job has no lookup, so resending also repeats a job in doubt that survived.
+func TestLossAdviceWarnsOfDuplicates(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"--to", "redis://" + server.Addr() + "?list=jobs",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("inn|iii|i"))}
+	var failover func()
+	_, advice := stepped(t, args,
+		func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+		func() { awaitJobs(t, 6, server); failover() })
+
+	s, errs := stepped(t, append(args, "--maybe", "resend"))
+	require.Zero(t, s.Exit, errs)
+	require.Equal(t, 7+2, jobCount(server), "lines 2 and 3 are stored twice")
+	require.Contains(t, advice, "risk of duplicates")
 }
 
 func TestLossOfOneTargetLeavesTheOtherAlone(t *testing.T) {
