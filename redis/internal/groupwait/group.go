@@ -18,11 +18,14 @@ import (
 	"time"
 )
 
-// Rounds overlap only on a slow link whose WAITs return quickly. Those WAITs get a short timeout, so
-// that the rounds in flight are answered soon if a replica fails.
+// Rounds overlap only while WAITs return quickly. Those WAITs get a short timeout, so that the rounds in
+// flight are answered soon if a replica fails.
 const (
-	slowLink  = time.Millisecond
-	maxDepth  = 16
+	// negligible is a delay of the link or of a WAIT that is mostly computing.
+	negligible = time.Millisecond
+	// localDepth keeps client, primary and replica busy at once. maxDepth is for a slow link.
+	localDepth, maxDepth = 2, 16
+
 	quickWait = 100 * time.Millisecond // added to the round trip
 	// serverTick is how late an idle server may notice that a WAIT has timed out.
 	serverTick = 100 * time.Millisecond
@@ -191,13 +194,24 @@ func (g *Group) Answered(shortfall error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch g.mu.shortfall = shortfall; {
-	case shortfall != nil, g.mu.link < slowLink:
+	case shortfall != nil, g.mu.link == 0:
 		g.mu.depth = 1
 	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1): // no WAIT with a long timeout remains
-		blocked := max(time.Since(g.mu.repliedAt), 1)
-		g.mu.depth = int(min(max(g.mu.link/blocked, 1), maxDepth))
+		g.mu.depth = depthFor(g.mu.link, time.Since(g.mu.repliedAt))
 	}
 	g.settleLocked(shortfall)
+}
+
+// depthFor returns how many rounds may overlap without their WAITs queueing on the server.
+func depthFor(link, blocked time.Duration) int {
+	depth := 1
+	if blocked < negligible {
+		depth = localDepth
+	}
+	if link < negligible {
+		return depth
+	}
+	return max(depth, int(min(link/max(blocked, 1), maxDepth)))
 }
 
 // Ended records the end of a WAIT, after [Group.Answered] if it had a reply.

@@ -133,7 +133,8 @@ func TestRoundsOverlapOnlyWhileWaitsAreQuick(t *testing.T) {
 		"slow link":             {20 * ms, ms / 10, nil, maxDepth, quickWait + 20*ms},
 		"slow link and replica": {20 * ms, 15 * ms, nil, 1, time.Second},
 		"missing replica":       {20 * ms, ms / 10, errShort, 1, time.Second},
-		"loopback":              {ms / 10, 0, nil, 1, time.Second},
+		"loopback":              {ms / 10, 0, nil, localDepth, quickWait + ms/10},
+		"slow replica":          {ms / 10, 10 * ms, nil, 1, time.Second},
 	} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.queue(1)
