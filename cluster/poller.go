@@ -116,9 +116,13 @@ func (r *poller[T]) run() {
 			return
 		}
 		gap, jitter := r.pace()
-		select {
-		case <-time.After(max(gap-time.Since(began), 0) + rand.N(jitter+1)):
-		case <-r.ctx.Done():
+		if pause := max(gap-time.Since(began), 0) + rand.N(jitter+1); pause > 0 {
+			select {
+			case <-time.After(pause):
+			case <-r.ctx.Done():
+			}
+		}
+		if r.ctx.Err() != nil {
 			return
 		}
 		r.mu.Lock()

@@ -207,6 +207,9 @@ func (e *Engine) moves() (moved <-chan struct{}) {
 // pause waits out a backoff of length d. It returns early if the engine stops, or if the moved
 // channel is closed, which means that there is a new server to try.
 func (e *Engine) pause(d time.Duration, moved <-chan struct{}) {
+	if d <= 0 {
+		return
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

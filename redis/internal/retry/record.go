@@ -240,7 +240,11 @@ func (r *Record) Backoff(ctx context.Context, earlier int) {
 
 // Sleep waits until the given time, the end of ctx, or the client's Close.
 func (r *Record) Sleep(ctx context.Context, until time.Time) {
-	t := time.NewTimer(time.Until(until))
+	left := time.Until(until)
+	if left <= 0 {
+		return
+	}
+	t := time.NewTimer(left)
 	defer t.Stop()
 	select {
 	case <-t.C:
