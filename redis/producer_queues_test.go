@@ -48,6 +48,7 @@ func TestProducersShareAWait(t *testing.T) {
 	errs := make(chan error, len(queues))
 	for _, p := range queues {
 		require.NoError(t, p.PushAsync(bg, "second", func(err error) { errs <- err }))
+		time.Sleep(2 * time.Millisecond) // a burst would share a round even if no batch were held back
 	}
 	awaitWait(t, master)
 	require.Empty(t, errs)

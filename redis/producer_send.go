@@ -21,7 +21,8 @@ import (
 )
 
 // sender sends the batches of one producer. The engine retries each attempt across connections and
-// redirects. The sender makes a further attempt only where the engine cannot; see lane.Decide.
+// redirects. The sender makes a further attempt where the engine cannot or has given up; see
+// lane.Decide and waitsOut.
 type sender struct {
 	client  *core
 	hooks   *hooks          // may be nil
