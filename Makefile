@@ -26,7 +26,7 @@ test: servers tools/bin/gotestsum ## Run all tests under the race detector, agai
 	@GO=$(GO) .ci/test $(TIMEOUT)
 
 # -short skips the slow tests and those that need a server.
-QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... beanstalkd internal/faults/recovery
+QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... beanstalkd internal/testrig/faults/recovery
 .PHONY: quick
 quick: ## Test the core and the clients without servers, in under a minute (ARGS=)
 	$(GO) test -short -timeout $(TIMEOUT) $(QUICK_PACKAGES:%=./%) $(ARGS)
@@ -86,7 +86,7 @@ vuln: ## Look for known vulnerabilities (DB=)
 
 # Import table and leak checks. Never from the test cache.
 house: ## Check import rules, leak checks and the code in the docs
-	$(GO) test -count=1 ./internal/house
+	$(GO) test -count=1 ./internal/testrig/house
 
 # Each fuzz target for FUZZTIME.
 fuzz: ## Run each fuzz target (FUZZTIME=)
@@ -155,8 +155,8 @@ histories: ## Check that jobd histories are linearizable (SEED=)
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
-	$(GO) test -race -count=1 -p 1 -timeout 30m ./internal/faults/{consumers,hostile,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
-	$(GO) test -race -count=1 ./internal/faults/proxy || bad=1; \
+	$(GO) test -race -count=1 -p 1 -timeout 30m ./internal/testrig/faults/{consumers,hostile,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
+	$(GO) test -race -count=1 ./internal/testrig/relay || bad=1; \
 	if [ -n "$$bad" ]; then echo "failed with seed $$seed"; exit 1; fi
 
 # What callers see while servers elect, halt, lie, move slots, come and go: a line for each scenario, in about four
@@ -165,7 +165,7 @@ faults: servers ## Run the full fault injection and soak tests (SEED=)
 cluster: export FULLDUPLEX_REQUIRE_SERVERS := 1
 cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
 	@$(GO) test -count=1 ./redis -run TestPipelinesDuringSlotMigration -pipeline.moves 40 -pipeline.seed $(or $(SEED),1)
-	@$(GO) test -c -o bin/failover ./internal/faults/failover
+	@$(GO) test -c -o bin/failover ./internal/testrig/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
 
 # A million jobs and more through the Redis producers, under 108 random faults, in about three minutes. SEED=n repeats
@@ -173,7 +173,7 @@ cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios
 .PHONY: producer
 producer: export FULLDUPLEX_REQUIRE_SERVERS := 1
 producer: servers ## Inject random faults under the Redis producers (SEED=, ARGS=)
-	@$(GO) test -c -o bin/producer ./internal/faults/producer
+	@$(GO) test -c -o bin/producer ./internal/testrig/faults/producer
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bin/producer -test.timeout 15m -faults.full -faults.seed=$$seed $(ARGS)
 
 # Changes one operator of the core at a time and runs the tests, which should notice: docs/TESTING.md. By hand only, it

@@ -15,7 +15,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
 func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {

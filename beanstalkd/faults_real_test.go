@@ -13,7 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
 // withPausedJob runs f with a reserved job, whose connection is not read for the next minute.

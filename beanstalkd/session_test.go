@@ -16,7 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/echo"
-	"github.com/fdengine/fullduplex/internal/latency"
+	"github.com/fdengine/fullduplex/internal/testrig/echo"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -38,7 +38,7 @@ type method func(testing.TB, *fixture) (send func(n int) error)
 
 func newFixture(tb testing.TB, l load) *fixture {
 	f := &fixture{load: l, server: echo.Start(tb), cmd: &echo.Cmd{Value: bytes.Repeat([]byte("v"), l.size)}}
-	f.addr = latency.Relay(tb, f.server.Addr(), l.rtt)
+	f.addr = relay.WithLatency(tb, f.server.Addr(), l.rtt)
 	f.engine = newEngine(tb, f.addr, 0)
 	return f
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/echo"
+	"github.com/fdengine/fullduplex/internal/testrig/echo"
 	"github.com/fdengine/fullduplex/pool"
 )
 

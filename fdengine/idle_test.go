@@ -12,7 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // pings returns the number of PINGs received on connection i, excluding the handshake's.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // record holds the history and outcome of one command in a model run.

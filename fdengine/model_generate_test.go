@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 const ms = time.Millisecond

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
 )
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )

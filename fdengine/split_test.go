@@ -10,7 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/echo"
+	"github.com/fdengine/fullduplex/internal/testrig/echo"
 )
 
 // split is a Splitter command whose payload is Value[from:to].

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 func TestStatsReportLatencyAddrAndLastError(t *testing.T) {

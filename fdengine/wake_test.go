@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/echo"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/echo"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // cancelling is a command that cancels its context in DecodeReply, so that the reply and the

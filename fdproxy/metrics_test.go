@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 var metricFamily = regexp.MustCompile(`^# HELP (\w+) .+\n# TYPE (\w+) (?:counter|gauge)\n((?:\w+(?:\{\w+="[^"\\\n]*"\})? [\d.]+\n)+)`)

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWhenItGoesOn(t *testing.T) {

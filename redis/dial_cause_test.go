@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
 // Every kind of client reports why it cannot connect, whichever timeout ends the wait.

@@ -8,28 +8,28 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // A balancer can end the client's side of a connection and still deliver its requests.
 func TestFenceAfterPeerClose(t *testing.T) {
-	for name, end := range map[string]func(*proxy.Link){
-		"reset": func(l *proxy.Link) { l.Reset(proxy.Client) },
-		"FIN":   func(l *proxy.Link) { l.HalfClose(proxy.Replies) },
+	for name, end := range map[string]func(*relay.Link){
+		"reset": func(l *relay.Link) { l.Reset(relay.Client) },
+		"FIN":   func(l *relay.Link) { l.HalfClose(relay.Replies) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := start(t, testserver.RedisOptions{})
-			relay, err := proxy.New(s.Addr())
+			proxy, err := relay.New(s.Addr())
 			require.NoError(t, err)
-			defer relay.Close()
-			c := connect(t, Options{Addr: relay.Addr()})
+			defer proxy.Close()
+			c := connect(t, Options{Addr: proxy.Addr()})
 			id, err := do(t, c, NewCmd("CLIENT", "ID")).Int64()
 			require.NoError(t, err)
-			link := relay.Each(func(l *proxy.Link) { l.Freeze(proxy.Requests) })[0]
+			link := proxy.Each(func(l *relay.Link) { l.Freeze(relay.Requests) })[0]
 			writes, old := c.Stats().Engine.Writes, newOutcome()
-			lane := link.Lanes(proxy.Requests)[0]
+			lane := link.Lanes(relay.Requests)[0]
 			before := lane.Accepted()
 			require.NoError(t, c.Submit(bg, Set("k", "old"), old))
 			require.Eventually(t, func() bool { return lane.Accepted() > before && c.Stats().Engine.Writes > writes }, time.Minute, time.Millisecond)
@@ -38,7 +38,7 @@ func TestFenceAfterPeerClose(t *testing.T) {
 			require.NoError(t, old.err)
 			do(t, c, Set("k", "new"))
 			require.NotContains(t, "\n"+s.Text("CLIENT", "LIST"), fmt.Sprintf("\nid=%d ", id))
-			link.Thaw(proxy.Requests)
+			link.Thaw(relay.Requests)
 			<-link.Done()
 			require.Equal(t, "new", s.Text("GET", "k"))
 		})
@@ -49,12 +49,12 @@ func TestFenceAfterPeerClose(t *testing.T) {
 func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-client", "+client|id", "+client|kill")
-	relay, err := proxy.New(s.Addr())
+	proxy, err := relay.New(s.Addr())
 	require.NoError(t, err)
-	defer relay.Close()
-	c := connect(t, Options{Addr: relay.Addr(), Username: "u", Password: "p"})
+	defer proxy.Close()
+	c := connect(t, Options{Addr: proxy.Addr(), Username: "u", Password: "p"})
 	do(t, c, Get("k"))
-	relay.Each(func(l *proxy.Link) { l.Reset(proxy.BothSides) })
+	proxy.Each(func(l *relay.Link) { l.Reset(relay.BothSides) })
 	do(t, c, Get("k"))
 	require.NotContains(t, strings.ToLower(s.Text("INFO", "commandstats")), "client|kill")
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // prefixing returns an interceptor that puts prefix before each key.

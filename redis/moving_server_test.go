@@ -12,7 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // beginMove marks the slot of a key as being moved, and moves nothing yet: what is not there is asked for elsewhere.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // playPipeline runs a random pipeline against a fault at one of its commands, and describes the results

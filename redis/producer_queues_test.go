@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/latency"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // openQueues returns producers for the lists q0, q1 and so on, each with a lane that has carried the job "first".
@@ -120,7 +120,7 @@ func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
 func TestProducerAddsLanesOnlyByDefault(t *testing.T) {
 	topologyTest(t)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := connect(t, Options{Addr: latency.Relay(t, s.Addr(), 50*time.Millisecond)})
+	c := connect(t, Options{Addr: relay.WithLatency(t, s.Addr(), 50*time.Millisecond)})
 	for _, lanes := range []int{0, 3} {
 		s.Text("FLUSHALL")
 		p, jobs := scriptForm.open(t, c, ProducerOptions{Lanes: lanes}), 0

@@ -7,7 +7,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // MULTI was refused to such a user, and the server ran the commands behind it one by one.

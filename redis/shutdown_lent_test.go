@@ -9,7 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // A Shutdown that was cut short told "context canceled" once for each lent connection.

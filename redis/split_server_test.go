@@ -11,7 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func slotOfKey(key string) int { return int(cluster.Slot([]byte(key))) }

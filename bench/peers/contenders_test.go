@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/scripted"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // eachContender runs two minimal slices of each contender of l, and passes their error to check.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // enqueueFaults are the scenarios of the fault comparison. Each starts its own servers.
@@ -40,15 +40,15 @@ func measureHarm(scenario, who string, length time.Duration) (h harm, err error)
 // underCuts cuts each connection at its first reply after 250 ms.
 func underCuts(tb testing.TB, who string, length time.Duration) harm {
 	server, _ := testserver.StartReplicated(tb)
-	relay, err := proxy.New(server.Addr())
+	proxy, err := relay.New(server.Addr())
 	if err != nil {
 		tb.Fatal(err)
 	}
-	defer relay.Close()
-	relay.OnLink(func(l *proxy.Link) {
-		time.AfterFunc(250*time.Millisecond, func() { l.Lanes(proxy.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
+	defer proxy.Close()
+	proxy.OnLink(func(l *relay.Link) {
+		time.AfterFunc(250*time.Millisecond, func() { l.Lanes(relay.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
 	})
-	return enqueueDuring(tb, who, destination{addr: relay.Addr()}, func() *testserver.Redis {
+	return enqueueDuring(tb, who, destination{addr: proxy.Addr()}, func() *testserver.Redis {
 		time.Sleep(length)
 		return server
 	})

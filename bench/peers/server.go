@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/latency"
-	"github.com/fdengine/fullduplex/internal/scripted"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // runServer is the process of a server: it prints the address in JSON and exits when its input closes.
@@ -57,7 +57,7 @@ func serve(tb testing.TB, kind string) string {
 	case "tls":
 		return testserver.StartRedis(tb, testserver.RedisOptions{TLS: true}).TLSAddr()
 	}
-	return latency.Relay(tb, testserver.StartRedis(tb, testserver.RedisOptions{}).Addr(), roundTrips[kind])
+	return relay.WithLatency(tb, testserver.StartRedis(tb, testserver.RedisOptions{}).Addr(), roundTrips[kind])
 }
 
 // startServer starts a server in a process of its own.

@@ -14,7 +14,7 @@ import (
 
 	fdotel "github.com/fdengine/fullduplex/contrib/otel"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
 

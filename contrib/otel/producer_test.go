@@ -8,19 +8,19 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
 
 func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	relay, err := proxy.New(server.Addr())
+	proxy, err := relay.New(server.Addr())
 	require.NoError(t, err)
-	defer relay.Close()
-	_, c, recorder := open(t, redis.Options{Addr: relay.Addr()})
+	defer proxy.Close()
+	_, c, recorder := open(t, redis.Options{Addr: proxy.Addr()})
 	p, err := redis.NewListProducer(c.Client, redis.ProducerOptions{Key: "jobs", Lanes: 1})
 	require.NoError(t, err)
 	push := func() { require.NoError(t, p.Push(t.Context(), "secret")) }
@@ -28,7 +28,7 @@ func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	push()
 	lane := server.Text("EVAL", "return redis.call('KEYS', 'jobs:producer:*')[1]", "0")
 	earlier := server.Text("GET", lane)
-	relay.Each(func(l *proxy.Link) { l.Lanes(proxy.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
+	proxy.Each(func(l *relay.Link) { l.Lanes(relay.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
 	push()
 	server.Text("SET", lane, earlier) // as after a failover to a replica that lags
 	push()

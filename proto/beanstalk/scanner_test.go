@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/frames"
+	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
 func TestEveryReplyIsFramedAndTakenApart(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/frames"
+	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
 // counted is a Scanner and where it counts the bytes that it looked at.

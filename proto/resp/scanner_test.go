@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/frames"
+	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
 func TestEveryFrameIsFoundWholeWhereverTheStreamIsSplit(t *testing.T) {

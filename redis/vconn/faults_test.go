@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // bubble runs f with a dialer that leads to a scripted server, in a synctest bubble. That server answers each command

@@ -13,10 +13,10 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/scripted"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -73,7 +73,7 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 	first := testserver.StartRedis(t, testserver.RedisOptions{})
 	second, _ := testserver.StartReplicated(t)
 	for _, renew := range []bool{false, true} {
-		balancer, err := proxy.New(first.Addr())
+		balancer, err := relay.New(first.Addr())
 		require.NoError(t, err)
 		defer balancer.Close()
 		d := &Dialer{ErrorReplies: true}
@@ -97,7 +97,7 @@ func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 	usual, _ := testserver.StartReplicated(t)
 	other, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
-	balancer, err := proxy.New(usual.Addr())
+	balancer, err := relay.New(usual.Addr())
 	require.NoError(t, err)
 	defer balancer.Close()
 	c := dial(t, d, balancer.Addr())
@@ -208,7 +208,7 @@ func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
 	s.Text("ACL", "SETUSER", "noinfo", "on", ">pw", "+@all", "-info", "~*", "allchannels")
 	var fronts []string
 	for range 2 {
-		front, err := proxy.New(s.Addr())
+		front, err := relay.New(s.Addr())
 		require.NoError(t, err)
 		defer front.Close()
 		fronts = append(fronts, front.Addr())

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // overFailover submits 8,000 jobs to a stream, at 4,000 a second, and calls fail when a quarter of them is there. args

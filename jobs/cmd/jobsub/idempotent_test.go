@@ -14,9 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/faults/proxy"
-	"github.com/fdengine/fullduplex/internal/memnet"
-	"github.com/fdengine/fullduplex/internal/testserver"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 // mixedJobs returns jobs with the payloads from to to-1. Every other run of 50 has ids.
@@ -81,12 +81,12 @@ func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s 
 
 // cuttingProxy cuts each connection as the server replies, after least bytes and up to a sixth more.
 func cuttingProxy(t *testing.T, to string, least int64) (addr string, links *atomic.Int64) {
-	p, err := proxy.New(to)
+	p, err := relay.New(to)
 	require.NoError(t, err)
 	t.Cleanup(p.Close)
 	links = new(atomic.Int64)
-	p.OnLink(func(l *proxy.Link) {
-		l.Lanes(proxy.Replies)[0].CutAfter(least+links.Add(1)*37%(least/6), memnet.Cut{Drop: true})
+	p.OnLink(func(l *relay.Link) {
+		l.Lanes(relay.Replies)[0].CutAfter(least+links.Add(1)*37%(least/6), memnet.Cut{Drop: true})
 	})
 	return p.Addr(), links
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )

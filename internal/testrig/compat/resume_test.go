@@ -1,0 +1,174 @@
+//go:build unix
+
+package compat_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// A state file names its targets, so the server must be reachable at a fixed address. The port is
+// above those of package testserver and below the ephemeral range.
+const (
+	resumeAddr = "127.0.0.1:30417"
+	toA        = " --to redis://" + resumeAddr + "?stream=a"
+	toBoth     = toA + " --to redis://" + resumeAddr + "?stream=b"
+)
+
+// resumeCase is a command line and the format of its input lines, whose payload is their number.
+type resumeCase struct{ flags, line string }
+
+var resumeCases = map[string]resumeCase{
+	"default":           {toA, `{"payload":%d}`},
+	"default-ids":       {toA, `{"id":%d,"payload":%[1]d}`},
+	"default-text":      {toA, "%d"},
+	"auto":              {toA + " --format auto", "%d"},
+	"lines":             {toA + " --format lines --queue q", "%d"},
+	"spread":            {toBoth, `{"id":%d,"payload":%[1]d}`},
+	"spread-ndjson":     {toBoth + " --format ndjson", `{"id":%d,"payload":%[1]d}`},
+	"spread-ids-always": {toBoth + " --format lines --ids always", "%d"},
+}
+
+// resumeFixture is an interrupted run: lines 1 to 4 are acknowledged, and 5 to 16 reached the
+// server without the state file knowing.
+type resumeFixture struct {
+	State  string
+	Server []string // commands that restore the server's content
+}
+
+func (c resumeCase) submit(t *testing.T, dir string, jobs int, flags string) (string, error) {
+	var input strings.Builder
+	for i := range jobs {
+		fmt.Fprintf(&input, c.line+"\n", i+1)
+	}
+	write(t, dir, "in", input.String())
+	return run(t, dir, "jobsub submit --quiet --resume state in"+c.flags+" "+flags)
+}
+
+func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) {
+	dir := t.TempDir()
+	if out, err := c.submit(t, dir, 4, "--dry-run"); err != nil {
+		t.Skip("this release rejects the command line: ", out)
+	}
+	ask(t, conn, "FLUSHALL")
+	for _, jobs := range []int{4, 16} {
+		out, err := c.submit(t, dir, jobs, "")
+		require.NoError(t, err, out)
+	}
+	// The file is append-only: a crash before the last acknowledgements leaves this prefix.
+	var fixture resumeFixture
+	for line := range strings.Lines(read(t, dir, "state")) {
+		if fixture.State += line; strings.HasPrefix(line, "s=16 ") {
+			break
+		}
+	}
+	for _, stream := range []string{"a", "b"} {
+		for _, entry := range entries(t, conn, stream) {
+			fixture.Server = append(fixture.Server, "XADD "+stream+" * "+entry)
+		}
+		for _, id := range ask(t, conn, "SMEMBERS %s:ids", stream).([]any) {
+			fixture.Server = append(fixture.Server, fmt.Sprintf("SADD %s:ids %s", stream, id))
+		}
+	}
+	b, err := json.MarshalIndent(fixture, "", "\t")
+	require.NoError(t, err)
+	write(t, *record, "resume/"+name+".json", string(b)+"\n")
+}
+
+// check resumes with a longer input, twice, and requires each job on the server exactly once.
+func (c resumeCase) check(t *testing.T, conn *testserver.Witness, fixture resumeFixture) {
+	dir := t.TempDir()
+	write(t, dir, "state", fixture.State)
+	ask(t, conn, "FLUSHALL")
+	for _, command := range fixture.Server {
+		ask(t, conn, "%s", command)
+	}
+	out, err := c.submit(t, dir, 20, "--dry-run")
+	require.NoError(t, err, out)
+	require.Contains(t, out, " earlier=4 ")
+	for _, jobs := range []int{20, 24} {
+		out, err = c.submit(t, dir, jobs, "--verify")
+		require.NoError(t, err, out)
+		var want, got []string
+		for i := range jobs {
+			want = append(want, fmt.Sprint(i+1))
+		}
+		for _, entry := range append(entries(t, conn, "a"), entries(t, conn, "b")...) {
+			_, payload, _ := strings.Cut(entry, " payload ")
+			got = append(got, payload)
+		}
+		require.ElementsMatch(t, want, got)
+	}
+	require.Contains(t, out, " earlier=20")
+}
+
+// entries returns the fields and values of each stream entry, separated by spaces.
+func entries(t *testing.T, conn *testserver.Witness, stream string) (all []string) {
+	for _, entry := range ask(t, conn, "XRANGE %s - +", stream).([]any) {
+		all = append(all, strings.TrimSpace(fmt.Sprintln(entry.([]any)[1].([]any)...)))
+	}
+	return all
+}
+
+// forward relays resumeAddr to backend. It waits while a concurrent test run holds the port.
+func forward(t *testing.T, backend string) {
+	var listener net.Listener
+	require.Eventually(t, func() bool {
+		var err error
+		listener, err = net.Listen("tcp", resumeAddr)
+		return err == nil
+	}, 2*time.Minute, 50*time.Millisecond, "%s is in use", resumeAddr)
+	var wg sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); wg.Wait() })
+	wg.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", backend)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			wg.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
+			wg.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
+		}
+	})
+}
+
+func TestSubmitResumesFromReleasedStates(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	conn := server.Witness()
+	forward(t, server.Addr())
+	if *record != "" {
+		for name, c := range resumeCases {
+			t.Run(name, func(t *testing.T) { c.record(t, conn, name) })
+		}
+		return
+	}
+	eachRelease(t, "resume", func(t *testing.T, release string) {
+		paths, err := filepath.Glob(filepath.Join(release, "resume", "*.json"))
+		require.NoError(t, err)
+		for _, path := range paths {
+			name := strings.TrimSuffix(filepath.Base(path), ".json")
+			t.Run(name, func(t *testing.T) {
+				var fixture resumeFixture
+				require.NoError(t, json.Unmarshal([]byte(read(t, "", path)), &fixture))
+				require.Contains(t, resumeCases, name)
+				resumeCases[name].check(t, conn, fixture)
+			})
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package failover
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// forgetful loses the replies to many commands, five times, and ends: the server ran them and nobody sees it.
+type forgetful struct {
+	net.Conn
+	reads *atomic.Int64
+}
+
+func (f forgetful) Read(p []byte) (int, error) {
+	n, err := f.Conn.Read(p)
+	if n < 100 || bytes.Contains(p[:n], []byte("server")) { // a few commands, or what a dial asks
+		return n, err
+	}
+	if n := f.reads.Add(1); n%3 == 0 && n <= 15 {
+		_ = f.Close()
+		return 0, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+// repeating does what many clients do: it sends again what was cut.
+type repeating struct{ *redis.Client }
+
+func (r repeating) Do(ctx context.Context, cmd fdengine.Command) error {
+	err := r.Client.Do(ctx, cmd)
+	for errors.Is(err, fdengine.ErrMaybeExecuted) {
+		err = r.Client.Do(ctx, cmd)
+	}
+	return err
+}
+
+// repeated reports whether n has more entries from some waiting NoRetry caller than that has sent.
+func (r *rig) repeated(n *testserver.Redis) bool {
+	return slices.ContainsFunc(r.callers[:waiting], func(c *caller) bool {
+		reply, err := n.Do("XLEN", c.key)
+		entries, _ := strconv.Atoi(fmt.Sprint(reply))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return err == nil && c.class == fdengine.NoRetry && entries > len(c.mu.told)
+	})
+}
+
+// The scenarios prove something only if a client that breaks the promises fails them.
+func TestABrokenClientFailsTheSameChecks(t *testing.T) {
+	cut := func(r *rig) {
+		var reads atomic.Int64
+		r.options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+			return forgetful{c, &reads}, err
+		}
+		c := r.cluster()
+		r.begin(single)
+		// A cut may miss the few commands that the broken client would repeat.
+		for round := 0; r.wrap != nil && round < 100 && !r.repeated(c.Master(0)); round++ {
+			reads.Store(0)
+			r.wrong(r.reached(1000))
+		}
+		r.end()
+		require.Positive(t, r.maybe.Load())
+	}
+	t.Run("not one that says maybe", func(t *testing.T) {
+		if !tally.Full() {
+			t.Skip("the scenarios are the control in the short run")
+		}
+		r := &rig{T: t}
+		cut(r)
+		require.NotContains(t, fmt.Sprint(r.wrongs), "ran ")
+	})
+	t.Run("one that repeats what was cut", func(t *testing.T) {
+		r := &rig{T: t, wrap: func(c *redis.Client) client { return repeating{c} }}
+		cut(r)
+		require.ErrorContains(t, errors.Join(r.wrongs...), "ran 2 times")
+	})
+	t.Run("one that keeps the old address", func(t *testing.T) {
+		if !tally.Full() {
+			t.Skip("it takes long: make cluster")
+		}
+		r := &rig{T: t}
+		var old, next atomic.Pointer[string]
+		r.options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if to := next.Load(); to != nil && addr == *to {
+				addr = *old.Load()
+			}
+			return (&net.Dialer{}).DialContext(ctx, network, addr)
+		}
+		c := r.cluster()
+		r.begin(single)
+		r.fault(func() {
+			from, to := c.Nodes[0].Addr(), c.Nodes[3].Addr()
+			old.Store(&from)
+			next.Store(&to)
+			c.Nodes[0].Kill9()
+			c.AwaitMaster(0, c.Nodes[0])
+		})
+		r.end()
+		require.ErrorContains(t, errors.Join(r.wrongs...), "callers wait for one")
+	})
+}

@@ -1,0 +1,202 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// client is what the load needs of one.
+type client interface {
+	redis.Doer
+	fdengine.Submitter
+}
+
+// kind of load.
+type kind uint8
+
+const (
+	single       kind = iota
+	streams           // half of what is submitted is in Streams
+	transactions      // of two commands each
+)
+
+// load is 64 callers that wait for each command, and 16 that have 256 under way each. Half of the keys are in the first
+// thousand slots, which the scenarios do something to. Half of the commands may run more than once.
+type load struct {
+	client  client
+	kind    kind
+	callers []*caller
+	all     sync.WaitGroup
+	stop    chan struct{}
+
+	begun, answered, refused, maybe atomic.Int64
+	refusal                         atomic.Pointer[error] // the first
+}
+
+const waiting, submitting, each = 64, 16, 256
+
+func (l *load) start(stream func() *fdengine.Stream) {
+	l.stop = make(chan struct{})
+	for i := range waiting + submitting {
+		c := &caller{key: keyIn(i, i%2 == 0)}
+		if i/2%2 == 0 && l.kind != transactions {
+			c.class = carry.Replay
+		}
+		c.mu.last = time.Now()
+		l.callers = append(l.callers, c)
+		if i < waiting {
+			l.all.Go(func() { l.wait(c) })
+			continue
+		}
+		if l.kind == streams && i/4%2 == 0 {
+			c.stream = stream()
+		}
+		l.all.Go(func() { l.submit(c) })
+	}
+}
+
+// keyIn makes a key for caller i, in the first thousand slots or in those of other masters.
+func keyIn(i int, low bool) string {
+	for n := 0; ; n++ {
+		key := fmt.Sprintf("c%d.%d", i, n)
+		if slot := cluster.Slot([]byte(key)); low && slot < 1000 || !low && slot > 6000 {
+			return key
+		}
+	}
+}
+
+// next makes the next command of c.
+func (l *load) next(c *caller, done func()) (*write, fdengine.Command) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := &write{load: l, by: c, n: len(c.mu.told), done: done}
+	c.mu.told = append(c.mu.told, outcome{epoch: c.mu.epoch})
+	w.Cmd = redis.XAdd(c.key, "*", "n", w.n).WithClass(c.class)
+	l.begun.Add(1)
+	if l.kind == transactions {
+		return w, redis.NewTx(w.Cmd, redis.Incr("{"+c.key+"}n"))
+	}
+	return w, w
+}
+
+func (l *load) running() bool {
+	select {
+	case <-l.stop:
+		return false
+	default:
+		return true
+	}
+}
+
+func (l *load) rest(d time.Duration) {
+	select {
+	case <-l.stop:
+	case <-time.After(d):
+	}
+}
+
+func (l *load) wait(c *caller) {
+	for l.running() {
+		w, cmd := l.next(c, func() {})
+		w.Complete(cmd, l.client.Do(context.Background(), cmd))
+		if w.n > tally.Count(50, 1000) { // what takes long need not fill the disk
+			l.rest(time.Duration(tally.Count(50, 5)) * time.Millisecond)
+		}
+	}
+}
+
+func (l *load) submit(c *caller) {
+	room := make(chan struct{}, each)
+	var to fdengine.Submitter = l.client
+	if c.stream != nil {
+		to = c.stream
+	}
+	for l.running() {
+		room <- struct{}{}
+		if c.stream != nil {
+			l.renew(c)
+		}
+		w, cmd := l.next(c, func() { <-room })
+		n := w.n
+		if err := to.Submit(context.Background(), cmd, w); err != nil {
+			w.Complete(cmd, err)
+		}
+		if n%each == 0 && n > tally.Count(3, 20)*each { // likewise, in bursts
+			l.rest(time.Duration(tally.Count(1000, 200)) * time.Millisecond)
+		}
+	}
+	for range each {
+		room <- struct{}{}
+	}
+}
+
+// renew begins a new epoch of a Stream that is broken, after a pause: it would be refused thousands of times else.
+func (l *load) renew(c *caller) {
+	c.mu.Lock()
+	broken := c.mu.broken
+	c.mu.Unlock()
+	if !broken {
+		return
+	}
+	_ = c.stream.Flush(context.Background()) // it says that the Stream is broken
+	l.rest(10 * time.Millisecond)
+	_ = c.stream.Reset()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.broken = false
+	c.mu.epoch++
+}
+
+// owed is how many commands are under way.
+func (l *load) owed() int64 {
+	return l.begun.Load() - l.answered.Load() - l.refused.Load() - l.maybe.Load()
+}
+
+// count accounts for an outcome.
+func (l *load) count(fate carry.Fate, err error) {
+	switch {
+	case err == nil:
+		l.answered.Add(1)
+		return
+	case fate == carry.MaybeExecuted:
+		l.maybe.Add(1)
+	default: // also by an answer, where that is what a refusal means
+		l.refused.Add(1)
+	}
+	l.refusal.CompareAndSwap(nil, &err)
+}
+
+// reached waits until n commands more and each waiting caller were answered, and says what is missing after 10 seconds.
+func (l *load) reached(n int) error {
+	want, since := l.answered.Load()+int64(n), time.Now()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		late := 0
+		for _, c := range l.callers[:waiting] {
+			c.mu.Lock()
+			if !c.mu.last.After(since) {
+				late++
+			}
+			c.mu.Unlock()
+		}
+		answered := l.answered.Load()
+		if answered >= want && late == 0 {
+			return nil
+		}
+		// The full run measures; the short one shares its machine and only has to notice a hang.
+		if limit := time.Duration(tally.Count(60, 10)) * time.Second; time.Since(since) > limit {
+			return fmt.Errorf("after %v %d answers are missing, and %d callers wait for one", limit, max(want-answered, 0), late)
+		}
+		<-tick.C
+	}
+}

@@ -1,0 +1,215 @@
+package hostile
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+)
+
+const budget = 1
+
+// variant says which commands of the pipeline may run again, and which of them comes first.
+type variant struct {
+	rotate                               int
+	pieceReplay, ghostReplay, flowReplay bool
+}
+
+// variants is how many there are.
+const variants = 10
+
+// variantOf spreads the classes over the rotations: in two consecutive rounds of five each kind has both classes at
+// each position.
+func variantOf(i int) variant {
+	odd := i/5%2 == 1
+	return variant{rotate: i % 5, pieceReplay: odd != (i%2 == 0), ghostReplay: odd, flowReplay: odd != (i%3 == 0)}
+}
+
+// side is what is cut.
+type side int
+
+const (
+	nothing   side = iota
+	setup          // what the client sends, counted from the start: inside the handshake
+	requests       // what it sends, counted from the end of the handshake
+	responses      // what the server answers, counted from the start
+)
+
+// cut is one end of a connection, at a byte.
+type cut struct {
+	side side
+	at   int
+}
+
+// plan is one story: how the first connection ends, and perhaps the second.
+type plan struct {
+	variant
+	cut
+	second cut // at counts from the start of the connection
+	how    memnet.Cut
+	vague  bool // the connection cannot tell how far a failed write came
+	read   int  // bytes that the server reads at a time
+}
+
+func (p plan) String() string {
+	type plain plan
+	return fmt.Sprintf("%+v", plain(p))
+}
+
+// story is what a plan led to.
+type story struct {
+	plan
+	*pipeline
+	conns   []*conn
+	client  client
+	open    int   // connections that the client left open
+	taken   int64 // bytes of answers that the client read on the first connection
+	stats   fdengine.Stats
+	flowing bool // the first connection was the one on which the ghost's caller left
+}
+
+// tell carries a plan out, inside a bubble.
+func tell(t *testing.T, k kit, p plan) (s *story) {
+	synctest.Test(t, func(t *testing.T) {
+		s = &story{plan: p}
+		w := &server{dialect: k.dialect, read: p.read}
+		frozen, submitted, thaw := make(chan *conn, 1), make(chan struct{}), make(chan struct{})
+		thawed := sync.OnceFunc(func() { close(thaw) })
+		var first atomic.Bool
+		w.greeted = func(c *conn) <-chan struct{} {
+			if first.Swap(true) {
+				return nil
+			}
+			if p.side == requests {
+				c.raw.In().SetBuffer(orNone(p.at))
+			}
+			frozen <- c
+			return thaw
+		}
+		network := &memnet.Network{OnDial: func(n int, client, server *memnet.Conn) error {
+			<-submitted
+			p.arm(n, client, server)
+			return nil
+		}}
+		l, err := network.Listen("server:1")
+		require.NoError(t, err)
+		w.serve(l)
+		s.client, err = k.open(network, false, fdengine.Options{Budget: budget, BackoffMax: 20 * time.Millisecond})
+		require.NoError(t, err)
+		s.pipeline = k.five(p.variant)
+		defer func() { // a failed test must not leave goroutines, or the bubble hides why it failed
+			if t.Failed() {
+				thawed()
+				_ = s.client.Close()
+				w.wait(l)
+				<-s.client.Done()
+			}
+		}()
+
+		leave := s.submit(t)
+		close(submitted)
+		c := <-frozen
+		s.flowing = c.index == 0
+		synctest.Wait()
+		leave()
+		synctest.Wait()
+		if p.side == requests {
+			c.raw.In().CutAfter(0, p.how)
+		}
+		thawed()
+		s.finish(t)
+		s.open = network.Open()
+		s.conns = w.wait(l)
+		s.taken = s.conns[0].raw.Out().Taken()
+	})
+	return s
+}
+
+// arm prepares a connection, numbered from 1, for its end.
+func (p plan) arm(n int, client, server *memnet.Conn) {
+	c := p.second
+	if n == 1 {
+		c = p.cut
+	}
+	if n <= 2 && p.vague {
+		client.SetExactWrite(false)
+	}
+	switch {
+	case n > 2:
+	case c.side == setup:
+		client.Out().CutAt(int64(c.at), p.how)
+	case c.side == requests && n == 2:
+		client.Out().CutAt(int64(c.at), p.how)
+	case c.side == responses:
+		server.Out().CutAt(int64(c.at), p.how)
+	}
+}
+
+// orNone makes a size for SetBuffer.
+func orNone(n int) int {
+	if n == 0 {
+		return -1
+	}
+	return n
+}
+
+// submit queues the five, in order; leave lets the one caller go and returns when he has gone.
+func (s *story) submit(t *testing.T) (leave func()) {
+	flow := s.client.Stream()
+	for _, c := range s.five {
+		switch c.role {
+		case plain:
+			require.NoError(t, s.client.Submit(context.Background(), c.cmd, c))
+		case streams:
+			require.NoError(t, flow.Submit(context.Background(), c.cmd, c))
+			s.next.cmd = onStream{flow, s.next.cmd}
+		case leaves:
+			ctx, cancel := context.WithCancel(context.Background())
+			done := make(chan struct{})
+			go func() {
+				c.Complete(c.cmd, s.client.Do(ctx, c.cmd))
+				close(done)
+			}()
+			synctest.Wait() // it is queued
+			leave = func() { cancel(); <-done }
+		}
+	}
+	return leave
+}
+
+// onStream remembers the Stream of a command that is submitted later.
+type onStream struct {
+	flow *fdengine.Stream
+	fdengine.Command
+}
+
+// finish waits for all outcomes, sends what comes after, and ends the client.
+func (s *story) finish(t *testing.T) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, c := range s.five {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			require.FailNow(t, "never settled", "%v: %s", s.plan, c.name)
+		}
+	}
+	// Let the reader see a cut that follows the last reply. Otherwise the next command can be written
+	// to the dead connection, meet the second cut too, and rightly exhaust its budget of one retry.
+	synctest.Wait()
+	s.after.Complete(nil, s.client.Do(ctx, s.after.cmd))
+	next := s.next.cmd.(onStream)
+	s.next.Complete(nil, next.flow.Do(ctx, next.Command))
+	_, err := s.client.Shutdown(ctx)
+	require.NoError(t, err, "%v", s.plan)
+	<-s.client.Done()
+	s.stats = s.client.Engine().Stats()
+}

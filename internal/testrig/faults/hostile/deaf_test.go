@@ -1,0 +1,46 @@
+package hostile
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+)
+
+func TestAPeerThatStopsReadingIsGivenUpAfterTheWriteTimeout(t *testing.T) {
+	for _, k := range kits() {
+		t.Run(k.name, func(t *testing.T) {
+			// Twice: within the first five seconds the kernel still took some.
+			a := attack{size: 60 << 10, within: 10 * time.Second, options: fdengine.Options{ReadTimeout: -1}}
+			a.evil = deaf
+			a.dial = narrow
+			a.calm = true // the others did not leave whole: they are sent, once
+			a.check = maybe
+			a.run(t, k)
+		})
+	}
+}
+
+// narrow gives the first connection a buffer that holds the first two commands and little more.
+func narrow(n int, client, _ *memnet.Conn) {
+	if n == 1 {
+		client.Out().SetBuffer(4 << 10)
+	}
+}
+
+// deaf reads nothing more.
+func deaf(v *conn, _ string, m *meter) {
+	m.sample()
+	<-v.over
+}
+
+func TestAPeerThatEndsItsHalfIsGivenUpAtOnce(t *testing.T) {
+	for _, k := range kits() {
+		t.Run(k.name, func(t *testing.T) {
+			attack{check: maybe, evil: func(v *conn, _ string, _ *meter) { require.NoError(t, v.raw.CloseWrite()) }}.run(t, k)
+		})
+	}
+}

@@ -1,0 +1,89 @@
+package hostile
+
+import (
+	"crypto/tls"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// certified is a server's side of TLS.
+func certified(t *testing.T) *tls.Config {
+	c := testserver.NewCertificate(t).Server
+	c.SessionTicketsDisabled = true
+	return c
+}
+
+// trusting checks no certificate: who the server is, is not what these tests are about.
+func trusting() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+
+func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnything(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: makes hundreds of TLS handshakes")
+	}
+	secure := certified(t)
+	for _, k := range kits() {
+		t.Run(k.name, func(t *testing.T) {
+			for at := int64(0); at < 900; at += int64(tally.Count(150, 5)) {
+				for _, ends := range []bool{false, true} {
+					a := attack{secure: secure, calm: true, within: 5 * time.Second, dial: func(n int, client, _ *memnet.Conn) {
+						switch {
+						case n > 1:
+						case ends:
+							client.In().CutAt(at, memnet.Cut{})
+						default:
+							client.In().StallAt(at)
+						}
+					}}
+					a.run(t, k)
+				}
+			}
+		})
+	}
+}
+
+func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: makes hundreds of TLS handshakes")
+	}
+	secure := certified(t)
+	for _, k := range kits() {
+		t.Run(k.name, func(t *testing.T) {
+			for at := int64(1); at < 30; at += int64(tally.Count(4, 1)) {
+				for _, ends := range []bool{false, true} {
+					a := attack{secure: secure, within: 5 * time.Second, evil: func(v *conn, reply string, _ *meter) {
+						if out := v.raw.Out(); ends {
+							out.CutAfter(at, memnet.Cut{})
+						} else {
+							out.StallAt(out.Accepted() + at)
+						}
+						v.say(reply)
+					}}
+					a.check = late
+					if ends {
+						a.check = maybe
+					}
+					a.run(t, k)
+				}
+			}
+		})
+	}
+}
+
+func TestAPlainServerBehindTLSIsAFailedDial(t *testing.T) {
+	a := attack{secure: certified(t), calm: true, within: time.Second}
+	a.dial = func(n int, _, server *memnet.Conn) {
+		if n == 1 {
+			_, err := server.Write([]byte("-ERR this is no TLS, go away\r\n"))
+			require.NoError(t, err)
+		}
+	}
+	for _, k := range kits() {
+		t.Run(k.name, func(t *testing.T) { a.run(t, k) })
+	}
+}

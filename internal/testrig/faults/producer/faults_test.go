@@ -1,0 +1,161 @@
+package producer
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// fault is a kind of fault. inject returns when the servers are healthy again.
+type fault struct {
+	name   string
+	count  int // in a full run
+	inject func()
+}
+
+// deployment is servers, each behind a proxy, and the faults that they can suffer.
+type deployment struct {
+	t        *testing.T
+	rnd      *rand.Rand
+	options  redis.Options
+	replicas int // of the primary
+	primary  func() *testserver.Redis
+	faults   []fault
+	proxies  map[string]*relay.Relay // by the server's address
+}
+
+// appendOnly returns the arguments for an append-only file with that fsync policy.
+func appendOnly(fsync string) []string {
+	return []string{"--appendonly", "yes", "--appendfsync", fsync, "--auto-aof-rewrite-percentage", "0"}
+}
+
+// connect routes the connections to nodes through proxies, and adds the network faults.
+func (d *deployment) connect(nodes ...*testserver.Redis) {
+	d.proxies = map[string]*relay.Relay{}
+	for _, n := range nodes {
+		p, err := relay.New(n.Addr())
+		require.NoError(d.t, err)
+		d.t.Cleanup(p.Close)
+		d.proxies[n.Addr()] = p
+	}
+	d.options.Engine.MaxOutage = 2 * time.Minute
+	d.options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if p := d.proxies[addr]; p != nil {
+			addr = p.Addr()
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	d.faults = append(d.faults,
+		fault{"cut in a request", 6, func() { d.cutWithin(relay.Requests) }},
+		fault{"cut in a reply", 8, func() { d.cutWithin(relay.Replies) }},
+		fault{"lost replies", 6, func() { d.abandon(relay.Replies) }},
+		fault{"late requests", 6, func() { d.abandon(relay.Requests) }})
+}
+
+// sleepUpTo pauses for a random time, of at least a tenth of limit.
+func (d *deployment) sleepUpTo(limit time.Duration) {
+	time.Sleep(limit/10 + time.Duration(d.rnd.Int64N(int64(limit-limit/10))))
+}
+
+// cutWithin cuts each connection to the primary after some more bytes in one direction.
+func (d *deployment) cutWithin(direction relay.Direction) {
+	after, how := 1+d.rnd.Int64N(2000), memnet.Cut{Reset: d.rnd.IntN(2) == 0, Drop: d.rnd.IntN(2) == 0}
+	d.proxies[d.primary().Addr()].Each(func(l *relay.Link) { l.Lanes(direction)[0].CutAfter(after, how) })
+}
+
+// abandon holds back one direction, and then resets the client's side only. Requests that were held
+// reach the server while the client resends them on a new connection.
+func (d *deployment) abandon(direction relay.Direction) {
+	links := d.proxies[d.primary().Addr()].Each(func(l *relay.Link) { l.Freeze(direction) })
+	d.sleepUpTo(200 * time.Millisecond)
+	for _, l := range links {
+		l.Reset(relay.Client)
+	}
+	d.sleepUpTo(100 * time.Millisecond)
+	for _, l := range links {
+		l.Thaw(direction)
+	}
+}
+
+func (d *deployment) startServer() {
+	s := testserver.StartRedis(d.t, testserver.RedisOptions{Args: appendOnly("always")})
+	d.options.Addr = s.Addr()
+	d.primary = func() *testserver.Redis { return s }
+	d.faults = []fault{
+		{"kill -9 and restart", 10, func() { s.Kill9(); d.sleepUpTo(300 * time.Millisecond); s.Restart() }},
+		{"pause", 2, func() { s.Stop(); d.sleepUpTo(time.Second); s.Cont() }},
+	}
+	d.connect(s)
+}
+
+func (d *deployment) startSentinel() {
+	s, o := monitor(d.t, testserver.StartNodes(d.t, 2, appendOnly("no")...))
+	d.options, d.replicas = o, len(s.Nodes)-1
+	d.primary = func() *testserver.Redis {
+		primary, _ := s.AwaitPrimary(nil)
+		return primary
+	}
+	replace := func(stop, resume func(*testserver.Process)) func() {
+		return func() {
+			old := d.primary()
+			stop(old.Process)
+			s.AwaitPrimary(old)
+			s.AwaitHealthy()
+			resume(old.Process)
+			s.AwaitHealthy()
+		}
+	}
+	d.faults = []fault{
+		{"kill -9 of the primary", 3, replace((*testserver.Process).Kill9, (*testserver.Process).Restart)},
+		{"pause of the primary", 1, replace((*testserver.Process).Stop, (*testserver.Process).Cont)},
+		{"SENTINEL FAILOVER", 2, func() { s.Failover(); s.AwaitHealthy() }},
+		{"cut replication", 2, func() { d.primary().Text("CLIENT", "KILL", "TYPE", "replica"); s.AwaitHealthy() }},
+	}
+	d.connect(s.Nodes...)
+}
+
+func (d *deployment) startCluster() {
+	const nodeTimeout = 2 * time.Second
+	c := testserver.StartCluster(d.t, append(appendOnly("no"), "--cluster-node-timeout", "2000")...)
+	slot := int(cluster.Slot([]byte(tag)))
+	d.options.Addrs, d.replicas = c.Addrs(), 1
+	d.primary = func() *testserver.Redis { return c.Master(slot) }
+	var elected time.Time
+	election := func(cause func()) func() {
+		return func() {
+			time.Sleep(time.Until(elected.Add(4 * nodeTimeout))) // see testserver.Cluster
+			cause()
+			elected = time.Now()
+			c.AwaitHealthy()
+		}
+	}
+	d.faults = []fault{
+		{"kill -9 of the primary", 3, election(func() {
+			old := d.primary()
+			old.Kill9()
+			c.AwaitMaster(slot, old)
+			old.Restart()
+		})},
+		{"CLUSTER FAILOVER", 2, election(func() { c.Failover(slot) })},
+		{"slot migration", 5, func() {
+			others := []*testserver.Redis{}
+			for _, other := range []int{0, cluster.Slots / 2, cluster.Slots - 1} {
+				if n := c.Master(other); n != d.primary() {
+					others = append(others, n)
+				}
+			}
+			c.MoveSlots(slot, slot, d.primary(), others[d.rnd.IntN(len(others))])
+		}},
+	}
+	d.connect(c.Nodes...)
+}

@@ -1,0 +1,181 @@
+package producer
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// tag puts all queues into one slot, so that every fault in a cluster hits them all.
+const tag = "{jobs}"
+
+// call is the result of one call. Its job is "CALLER:INDEX", by its place in queue.calls.
+type call struct {
+	id  string // of the stream entry
+	err error
+}
+
+// queue is one key and the callers that feed it.
+type queue struct {
+	name    string
+	stream  bool
+	control bool   // fed with plain RPUSH
+	padding string // of each job, because only batches of 1 KiB or more use the fast form
+	options redis.ProducerOptions
+
+	callers   int           // 1 if the calls are asynchronous
+	pause     time.Duration // of a caller, between calls or bursts
+	deadlines bool          // caller 0 has short deadlines
+
+	add      func(ctx context.Context, job string) (id string, err error)
+	addAsync func(job string, done func(id string, err error)) error // nil: the callers block
+	shutdown func(context.Context) (fdengine.Report, error)
+
+	acked atomic.Int64
+	calls [][]*call // by caller
+}
+
+func (q *queue) key() string { return tag + q.name }
+
+func (q *queue) async() bool { return q.addAsync != nil }
+
+// newQueues returns a queue for each form and kind of call, many quiet queues, and the control.
+func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
+	for _, async := range []bool{false, true} {
+		for _, form := range []string{"fast", "script", "stream"} {
+			q := &queue{name: form, stream: form == "stream", callers: blockingCallers, pause: pause, deadlines: !async}
+			q.options = redis.ProducerOptions{Replicas: replicas, ScriptOnly: form == "script", Timeout: 2 * time.Minute}
+			if form == "fast" {
+				q.padding = strings.Repeat(" ", 150)
+			}
+			if async {
+				q.name += "-async"
+				q.callers = 1
+				q.options.Left = form == "fast"
+				if form != "script" {
+					q.options.Lanes = 1
+				}
+			}
+			q.options.Key = q.key()
+			if q.stream {
+				q.useStream(t, c)
+			} else {
+				q.useList(t, c)
+			}
+			if !async {
+				q.addAsync = nil
+			}
+			queues = append(queues, q)
+		}
+	}
+	for i := range quietQueues {
+		o := redis.ProducerOptions{Replicas: replicas, Timeout: 2 * time.Minute}
+		o.LocalFsync = replicas == 0 && testserver.RedisVersion().AtLeast(7, 2)
+		queues = append(queues, newBlockingList(t, c, fmt.Sprint("quiet-", i), o, 1, quietPause))
+	}
+	control := &queue{name: "control", control: true, callers: blockingCallers, pause: pause}
+	control.add = func(ctx context.Context, job string) (string, error) {
+		_, err := c.RPush(ctx, control.key(), job)
+		return "", err
+	}
+	return append(queues, control)
+}
+
+// newBlockingList returns a list whose callers block without a deadline.
+func newBlockingList(t *testing.T, c *redis.Client, name string, o redis.ProducerOptions, callers int, pause time.Duration) *queue {
+	q := &queue{name: name, options: o, callers: callers, pause: pause}
+	q.options.Key = q.key()
+	q.useList(t, c)
+	q.addAsync = nil
+	return q
+}
+
+func (q *queue) useList(t *testing.T, c *redis.Client) {
+	p, err := redis.NewListProducer(c, q.options)
+	require.NoError(t, err)
+	q.shutdown = p.Shutdown
+	q.add = func(ctx context.Context, job string) (string, error) { return "", p.Push(ctx, job) }
+	q.addAsync = func(job string, done func(string, error)) error {
+		return p.PushAsync(context.Background(), job, func(err error) { done("", err) })
+	}
+}
+
+func (q *queue) useStream(t *testing.T, c *redis.Client) {
+	p, err := redis.NewStreamProducer(c, q.options)
+	require.NoError(t, err)
+	q.shutdown = p.Shutdown
+	q.add = func(ctx context.Context, job string) (string, error) { return p.Add(ctx, "job", job) }
+	q.addAsync = func(job string, done func(string, error)) error {
+		return p.AddAsync(context.Background(), done, "job", job)
+	}
+}
+
+// The pace of the callers. It keeps batches in flight, and the queues small enough to migrate.
+const (
+	blockingCallers = 24
+	asyncBurst      = 20
+	pause           = 5 * time.Millisecond
+
+	quietQueues = 40 // with one caller each; their confirmations share a connection
+	quietPause  = 50 * time.Millisecond
+)
+
+// feed starts the callers, which run until stop ends.
+func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Rand) {
+	q.calls = make([][]*call, q.callers)
+	for i := range q.calls {
+		callers.Go(func() {
+			for ; stop.Err() == nil; time.Sleep(q.pause) {
+				if q.async() {
+					q.callAsync()
+					continue
+				}
+				timeout := time.Hour
+				if q.impatient(i) { // may expire before or after the batch is sealed
+					timeout = time.Duration(rnd.Int64N(int64(pause)))
+				}
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
+				job, done := q.begin(i)
+				done(q.add(ctx, job))
+				cancel()
+			}
+		})
+	}
+}
+
+func (q *queue) impatient(caller int) bool { return caller == 0 && q.deadlines }
+
+func (q *queue) callAsync() {
+	for range asyncBurst {
+		job, done := q.begin(0)
+		if err := q.addAsync(job, done); err != nil {
+			done("", err)
+		}
+	}
+}
+
+// begin returns the next job of a caller, and the function that records its result.
+func (q *queue) begin(caller int) (job string, done func(id string, err error)) {
+	c := &call{err: errNoResult}
+	job = fmt.Sprintf("%d:%d%s", caller, len(q.calls[caller]), q.padding)
+	q.calls[caller] = append(q.calls[caller], c)
+	return job, func(id string, err error) {
+		if c.err != errNoResult {
+			panic("two results for job " + job)
+		}
+		if c.id, c.err = id, err; err == nil {
+			q.acked.Add(1)
+		}
+	}
+}

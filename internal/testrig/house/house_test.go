@@ -1,0 +1,165 @@
+// Package house_test holds the rules of this repository that a compiler does not: who may import whom, and that every
+// package's tests look for leaked goroutines.
+package house_test
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const (
+	root = "../../.."
+	ours = "github.com/fdengine/fullduplex/"
+)
+
+// mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
+// below it. Whatever is not listed may import nothing of ours.
+var mayImport = map[string][]string{
+	"bench":                {"fdengine", "pool"},
+	"panics":               {},
+	"carry":                {},
+	"proto/":               {},
+	"pool":                 {"panics", "internal/dialtrace"},
+	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/defaults"},
+	"fdengine/bindingtest": {"fdengine"},
+	"examples/":            {"cluster", "fdengine", "pool"},
+	"cluster/policy":       {},
+	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace"},
+	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/defaults"},
+	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
+	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
+	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
+	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
+	"internal/":            {""},                  // mostly test support, which may import everything
+
+	// The layers inside package redis, from the bottom.
+	"redis/internal/command":     {"redis/internal/fanout"},
+	"redis/internal/command/gen": {"redis/internal/command"},
+	"redis/internal/typedgen":    {"redis/internal/command"},
+	"redis/internal/cache":       {"redis/internal/command", "redis/internal/failure"},
+	"redis/internal/retry":       {"redis/internal/failure"},
+	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
+	"redis/internal/dial":        {"redis/internal/failure"},
+	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
+	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace"},
+	"redis/internal/stream":      {"redis/internal/failure"},
+	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace"},
+}
+
+// thirdParty is what the code of the root module may import beside the standard library; tests may also use
+// testOnly.
+var (
+	thirdParty = []string{"github.com/valyala/bytebufferpool", "golang.org/x/sys", "github.com/cespare/xxhash/v2"}
+	testOnly   = []string{"github.com/stretchr/testify", "go.uber.org/goleak"}
+)
+
+// files are the Go files of a module, as slash-separated paths below its directory; all: those of the modules below it
+// too.
+func files(t *testing.T, all bool) (out []string) {
+	require.NoError(t, filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
+		if err != nil || name == root {
+			return err
+		}
+		if d.IsDir() {
+			_, err := os.Stat(filepath.Join(name, "go.mod"))
+			if strings.HasPrefix(d.Name(), ".") || !all && err == nil {
+				return filepath.SkipDir
+			}
+			return nil
+		}
+		if strings.HasSuffix(name, ".go") {
+			name, err = filepath.Rel(root, name)
+			out = append(out, filepath.ToSlash(name))
+		}
+		return err
+	}))
+	require.Contains(t, out, "fdengine/engine.go")
+	return out
+}
+
+func under(pkg, rule string) bool {
+	return pkg == rule || rule == "" || strings.HasSuffix(rule, "/") && strings.HasPrefix(pkg, rule)
+}
+
+// allowed says whether a file of package from may import path.
+func allowed(from string, test bool, path string) bool {
+	first, _, _ := strings.Cut(path, "/")
+	pkg, own := strings.CutPrefix(path, ours)
+	switch {
+	case !strings.Contains(first, "."):
+		return true // the standard library
+	case !own:
+		others := thirdParty
+		if test || under(from, "internal/") {
+			others = slices.Concat(thirdParty, testOnly)
+		}
+		return slices.ContainsFunc(others, func(a string) bool { return path == a || strings.HasPrefix(path, a+"/") })
+	case test && (pkg == from || under(pkg, "internal/") || pkg == "fdengine/bindingtest" || from == "fdengine/bindingtest" && pkg == "pool"):
+		return true
+	}
+	for rule, may := range mayImport {
+		if under(from, rule) && slices.ContainsFunc(may, func(m string) bool { return under(pkg, m) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
+	for _, name := range files(t, false) {
+		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ImportsOnly)
+		require.NoError(t, err)
+		for _, s := range f.Imports {
+			p, err := strconv.Unquote(s.Path.Value)
+			require.NoError(t, err)
+			if !allowed(path.Dir(name), strings.HasSuffix(name, "_test.go"), p) {
+				t.Errorf("%s imports %s: see mayImport and thirdParty", name, p)
+			}
+		}
+	}
+	require.False(t, allowed("carry", false, ours+"panics"))
+	require.False(t, allowed("fdengine", true, ours+"redis"))
+	require.False(t, allowed("fdproxy", false, ours+"internal/testrig/testserver"))
+	require.False(t, allowed("redis/internal/dial", false, ours+"redis/internal/lease"))
+	require.False(t, allowed("redis/internal/pubsub", false, ours+"redis"))
+	require.False(t, allowed("pool", false, testOnly[0]))
+}
+
+func TestEveryPackageWithTestsLooksForLeakedGoroutines(t *testing.T) {
+	looks := map[string]bool{} // by directory
+	for _, name := range files(t, true) {
+		if strings.HasSuffix(name, "_test.go") {
+			b, err := os.ReadFile(filepath.Join(root, name))
+			require.NoError(t, err)
+			looks[path.Dir(name)] = looks[path.Dir(name)] || strings.Contains(string(b), "{ goleak.VerifyTestMain(") ||
+				strings.Contains(string(b), "\tgoleak.VerifyTestMain(")
+		}
+	}
+	for pkg, ok := range looks {
+		require.True(t, ok, "%s has no TestMain with goleak.VerifyTestMain", pkg)
+	}
+}
+
+func TestTheRootModuleRequiresOnlyTheFive(t *testing.T) {
+	b, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	require.NoError(t, err)
+	for line := range strings.Lines(string(b)) {
+		if f := strings.Fields(strings.TrimPrefix(strings.TrimSpace(line), "require ")); len(f) == 2 && strings.HasPrefix(f[1], "v") {
+			require.Contains(t, slices.Concat(thirdParty, testOnly), f[0])
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package testserver_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+func TestSentinelsReplaceAPrimaryThatDiesHaltsOrStepsDown(t *testing.T) {
+	t.Parallel() // it mostly waits
+	s := testserver.StartSentinel(t)
+	require.Len(t, s.Addrs(), 3)
+	first := s.Nodes[0]
+	require.Equal(t, "OK", first.Text("SET", "k", "v"))
+	require.NoError(t, first.Replicated(2))
+
+	first.Kill9()
+	second, took := s.AwaitPrimary(first)
+	t.Logf("killed: %v", took)
+	require.NotSame(t, first, second)
+	require.Equal(t, "v", second.Text("GET", "k"))
+	first.Restart()
+	s.AwaitHealthy()
+	s.Sentinels[0].Restart()
+	s.AwaitHealthy()
+
+	second.Stop()
+	third, took := s.AwaitPrimary(second)
+	t.Logf("halted: %v", took)
+	require.NotSame(t, second, third)
+	second.Cont()
+	s.AwaitHealthy()
+
+	next, took := s.Failover()
+	t.Logf("planned: %v", took)
+	require.NotSame(t, third, next)
+	require.Equal(t, "v", next.Text("GET", "k"))
+	s.AwaitHealthy()
+}
