@@ -49,12 +49,13 @@ func mixedJobs(n int) string {
 
 func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
 	to := open(t, "embedded:", target.Options{})
-	before := to.Engine().Settled
+	before := to.Engine().Accepted // Settled may not include the reply to Open's command yet
 	a, v := submitAll(t, to, mixedJobs(2_000))
 	require.EqualValues(t, 2_000, a.Answered)
 	require.Zero(t, a.Failed)
 	require.Equal(t, submit.Verdict{}, v)
-	require.EqualValues(t, 2_000, to.Engine().Settled-before)
+	require.Eventually(t, func() bool { return to.Engine().Settled == before+2_000 }, time.Minute, time.Millisecond)
+	require.EqualValues(t, 2_000, to.Engine().Accepted-before)
 }
 
 func TestJobsReachARealServerByteForByte(t *testing.T) {
