@@ -7,8 +7,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// bulk runs one step of a bulk retry or cancel. It visits only the matches, but every replica must
-// end the step at the same job: after bulkChanges changes, or after bulkVisits jobs of any kind.
+// bulk runs one step of a bulk retry or cancel. It visits only matching jobs. Every replica must
+// end the step at the same job, so a step ends after bulkChanges changes, or once its range covers
+// bulkVisits jobs, matching or not.
 func (s *State) bulk(q wire.Bulk) wire.Progress {
 	change := s.retry
 	if q.Cancel {

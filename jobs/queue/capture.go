@@ -8,27 +8,29 @@ import (
 	"sync"
 )
 
-// captureStep is how many jobs a capture copies while it holds the State.
+// captureStep is the number of jobs that a capture copies each time it locks the State.
 const captureStep = 2048
 
-// capture is a Snapshot that is taken in steps while the State changes. It copies the jobs in the
-// order of their indexes. A job that changes before its turn is copied at that moment.
+// capture is a Snapshot that is taken in steps while the State changes. It copies the jobs in index
+// order. A job that is about to change before the capture reaches it is copied early.
 type capture struct {
 	*Snapshot
-	done    uint64            // the jobs up to this index are in blocks
-	early   map[uint64][]byte // rows, by index
+	done    uint64            // jobs up to this index have been copied into the snapshot's blocks
+	early   map[uint64][]byte // rows of the jobs that were copied early, by job index
 	indexes indexSet          // the keys of early
 }
 
-// captures are those in progress. The lock orders readers of the State; a writer has no need of it.
+// captures lists the captures in progress. Its mutex serializes goroutines that share read access
+// to the State. A writer has exclusive access and does not need it.
 type captures struct {
 	sync.Mutex
 	all []*capture
 }
 
-// BeginSnapshot is [State.Snapshot] for a reader that must not hold up writes for long. The caller
-// releases its lock on the State and then must call finish, which takes it again for each step, by
-// way of view. The result is the State as it was at BeginSnapshot.
+// BeginSnapshot is an incremental [State.Snapshot] for callers that must not block writes for long.
+// The caller releases its lock on the State and then must call finish. finish calls view once per
+// step, and view must run the step with the lock held. The result is the State as it was at
+// BeginSnapshot.
 func (s *State) BeginSnapshot() (finish func(view func(step func())) *Snapshot) {
 	queues, c := s.BeginQueues(), &capture{Snapshot: s.emptySnapshot(), early: map[uint64][]byte{}}
 	s.captures.Lock()
@@ -46,7 +48,7 @@ func (s *State) BeginSnapshot() (finish func(view func(step func())) *Snapshot) 
 func (s *State) advance(c *capture) {
 	rest := s.jobs[sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > c.done }):]
 	for range captureStep {
-		at := cmp.Or(c.indexes.next(c.done), math.MaxUint64) // that job may have left the table
+		at := cmp.Or(c.indexes.next(c.done), math.MaxUint64) // a job copied early may have been removed since
 		if len(rest) > 0 {
 			at = min(at, rest[0].index)
 		}
@@ -70,7 +72,8 @@ func (s *State) advance(c *capture) {
 	}
 }
 
-// willChange must precede any change to an existing job, which may be nil. It returns the job.
+// willChange copies j for the captures in progress that have not reached it, and returns j. It must
+// be called before any change to an existing job. j may be nil.
 func (s *State) willChange(j *job) *job {
 	for _, c := range s.captures.all {
 		if j != nil && c.done < j.index && j.index <= c.last && c.early[j.index] == nil {
@@ -81,7 +84,7 @@ func (s *State) willChange(j *job) *job {
 	return j
 }
 
-// updateTimers lets change modify every job that has a timer.
+// updateTimers calls change for every job that has a timer, and re-sorts the timers.
 func (s *State) updateTimers(change func(*job)) {
 	s.timers.update(func(j *job) { change(s.willChange(j)) })
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// resume moves relative timers across a gap in time, forward or backward, as if no time had
-// passed. Due times that submitters chose are absolute and stay.
+// resume shifts relative timers across an outage or clock jump, forward or backward, as if no time
+// had passed. Due times chosen by submitters are absolute and do not change.
 func (s *State) resume(now int64) {
 	gap := now - s.now
 	s.updateTimers(func(j *job) {
@@ -32,24 +32,24 @@ func (j *job) hasRelativeDue() bool {
 }
 
 // mayBeForgotten reports whether an unknown id, first sent at since, may belong to a job that has
-// already run and been forgotten.
+// already run and was deleted after its retention period.
 func (s *State) mayBeForgotten(since int64) bool {
 	old := since < s.now-keepEnded
 	switch {
 	case s.version < 2:
 		return old
 	case s.now < s.rewound+clockSkew && max(since-s.now, s.now-since) < clockSkew:
-		// The horizon comes from a clock that was ahead. Trusting it would refuse every new job
+		// The horizon was set by a clock that ran ahead. Trusting it would refuse every new job
 		// until real time caught up.
 		return false
-	case old: // it may have been answered EXISTS at any time during the retention
+	case old: // the submit may have got an EXISTS reply at any time while the job was retained
 		return since <= s.horizon+keepEnded
 	}
 	return since <= s.horizon
 }
 
-// maxIdle bounds the time between entries while timers are pending, and so how much idle time
-// resume mistakes for an outage.
+// maxIdle is the longest time between log entries, in milliseconds, while timers are pending. It
+// bounds the idle time that resume can mistake for an outage.
 const maxIdle = 10 * 1000
 
 // Overdue reports whether an entry without requests is needed to advance the timers.
@@ -60,8 +60,8 @@ func (s *State) Overdue(now time.Time) bool {
 func (s *State) late(now int64) bool { return s.timers.len() > 0 && s.timers.first().at <= now }
 
 // Fence raises future indexes and fencing tokens above any that were issued after this State was
-// saved. It uses the time in microseconds: no cluster issues a million a second, and the result
-// stays exact in a JSON number.
+// saved. It restarts the sequence at the current time in microseconds. No cluster issues a million
+// numbers per second, and the result still fits a JSON number exactly.
 func (s *State) Fence(now time.Time) error {
 	if now.UnixMicro() <= int64(s.last) {
 		return fmt.Errorf("the clock is earlier than the last restore (%s), so fencing tokens could repeat: set the clock",

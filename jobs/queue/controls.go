@@ -9,13 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// controls is the state that version 3 adds.
+// controls holds the state added in cluster version 3: retention, pauses, run deadlines and stored
+// replies.
 type controls struct {
 	keepEnded, keepFailed int64
 	paused                map[string]bool
-	deadlines             map[string]deadline // by job id, of the runs that have a timeout
-	receipts              map[string]string   // replies, by request id
-	receiptOrder          []string            // oldest first
+	deadlines             map[string]deadline // deadlines of runs that have a timeout, by job id
+	receipts              map[string]string   // stored replies for deduplication, by request id
+	receiptOrder          []string            // keys of receipts, oldest first
 }
 
 func newControls() controls {
@@ -25,7 +26,8 @@ func newControls() controls {
 	}
 }
 
-// once appends the reply of run, or the stored reply if a request with this id has succeeded.
+// once deduplicates a request by id. If a request with this id has already succeeded, once appends
+// the stored reply. Otherwise it calls run and appends its reply.
 func (s *State) once(dst []byte, id string, run func() (reply []byte, err error)) []byte {
 	if reply, ok := s.receipts[id]; ok {
 		return append(dst, reply...)
@@ -40,7 +42,7 @@ func (s *State) once(dst []byte, id string, run func() (reply []byte, err error)
 	return append(dst, reply...)
 }
 
-// onceOK is once for a request whose reply is OK.
+// onceOK is like once, for a request whose reply on success is OK.
 func (s *State) onceOK(dst []byte, id string, run func() error) []byte {
 	return s.once(dst, id, func() ([]byte, error) { return wire.AppendOK(nil), run() })
 }
@@ -67,7 +69,7 @@ func (s *State) pause(q wire.Pause) error {
 	return nil
 }
 
-// announce wakes the workers of a queue that may have become ready.
+// announce emits an event that wakes the queue's workers, if the queue has a job ready.
 func (s *State) announce(name string) {
 	if s.Ready(name) {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: name})
@@ -84,7 +86,7 @@ func (s *State) Retention() wire.Retention {
 
 func duration(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// retention is how long a job is kept after it ended in that state.
+// retention returns how long, in milliseconds, a job that ended in the given state is kept.
 func (c *controls) retention(of state) int64 {
 	if of == failed {
 		return c.keepFailed
@@ -92,7 +94,7 @@ func (c *controls) retention(of state) int64 {
 	return c.keepEnded
 }
 
-// retain also moves the expiry of the jobs that have already ended.
+// retain sets the retention periods and adjusts the expiry of jobs that have already ended.
 func (s *State) retain(r wire.Retention) {
 	old := s.controls
 	s.keepEnded, s.keepFailed = cmp.Or(r.Done.Milliseconds(), s.keepEnded), cmp.Or(r.Failed.Milliseconds(), s.keepFailed)

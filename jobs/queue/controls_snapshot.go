@@ -58,7 +58,7 @@ func writeChunks(w io.Writer, b []byte) (err error) {
 	return err
 }
 
-// chunks reads what writeChunks wrote.
+// chunks reads the records written by writeChunks and returns their concatenated data.
 func (r *records) chunks() (b []byte) {
 	for more := true; more; more = r.int() == 1 {
 		r.next()
@@ -67,7 +67,7 @@ func (r *records) chunks() (b []byte) {
 	return b
 }
 
-// readControls restores what appendControls wrote, after the jobs have been restored.
+// readControls decodes the output of appendControls. The jobs must be restored first.
 func (s *State) readControls(b []byte) error {
 	if len(b) == 0 {
 		return nil

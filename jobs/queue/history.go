@@ -13,11 +13,11 @@ type runError struct {
 	worker name
 	reason name
 	output Ref
-	memory *[]byte // the output, if its Segment is 0
+	memory *[]byte // holds the output if it is not in storage (output.Segment is 0)
 }
 
-// stamp returns the time for a job's history. Earlier versions have none, so that replicas of all
-// releases agree.
+// stamp returns the timestamp to record in a job's history. Before version 4 it returns 0, so that
+// the state matches that of replicas running older releases.
 func (s *State) stamp() int64 {
 	if s.version < 4 {
 		return 0
@@ -31,7 +31,7 @@ func (s *State) countFailure(j *job, output []byte, reason string) {
 		return
 	}
 	x := j.editExtras()
-	if j.runs == 1 && x.failingSince == 0 { // a job that failed before version 4 keeps its zero
+	if j.runs == 1 && x.failingSince == 0 { // if it already failed before version 4, failingSince stays 0
 		s.setFailingSince(j, s.now)
 	}
 	if len(x.errors) == maxErrors {
@@ -42,7 +42,7 @@ func (s *State) countFailure(j *job, output []byte, reason string) {
 	s.setValue(j, j.values()-1, output[max(0, len(output)-errorSize):])
 }
 
-// addError allocates no spare room, since every job of a backlog may fail.
+// addError appends e without allocating spare capacity, since every job in a backlog may fail.
 func (x *extras) addError(e runError) {
 	if len(x.errors) == cap(x.errors) {
 		x.errors = append(make([]runError, 0, len(x.errors)+1), x.errors...)
@@ -50,7 +50,7 @@ func (x *extras) addError(e runError) {
 	x.errors = append(x.errors, e)
 }
 
-// errors returns the job's errors from that one on, without their outputs.
+// errors returns the job's errors starting at position first, without their outputs.
 func (j *job) errors(first int) (all []wire.RunError) {
 	for _, e := range j.viewExtras().errors[first:] {
 		all = append(all, wire.RunError{Run: e.run, At: moment(e.at), Worker: e.worker.String(), Reason: e.reason.String()})
@@ -58,7 +58,8 @@ func (j *job) errors(first int) (all []wire.RunError) {
 	return all
 }
 
-// setFailingSince must be followed by a change of state, which lists the job as retrying again.
+// setFailingSince sets the start of the job's series of failures, which removes the job from the
+// retrying sets. The caller must then set the job's state, which adds it back if needed.
 func (s *State) setFailingSince(j *job, at int64) {
 	if j.viewExtras().failingSince != at {
 		s.setRetrying(j, false)
@@ -66,10 +67,12 @@ func (s *State) setFailingSince(j *job, at int64) {
 	}
 }
 
-// hasFailedTry is meaningful for a job that is about to wait.
+// hasFailedTry reports whether the job has used up at least one try. The result is valid only for a
+// job that is entering the waiting state.
 func (j *job) hasFailedTry() bool { return int64(j.runs) > bit(j.view().unconfirmed) }
 
-// setRetrying maintains the sets of jobs that wait for a retry. They are derived, and not stored.
+// setRetrying adds j to, or removes it from, the sets of jobs that wait for a retry. The sets are
+// derived from the jobs and are not stored.
 func (s *State) setRetrying(j *job, is bool) {
 	if j.view().retrying == is {
 		return
@@ -91,7 +94,7 @@ func (s *State) setRetrying(j *job, is bool) {
 // timeSet is a multiset of times that finds the earliest. It ignores 0, and its zero value is empty.
 type timeSet struct {
 	distinct indexSet
-	repeats  map[int64]int32 // occurrences beyond the first
+	repeats  map[int64]int32 // number of extra occurrences of each duplicate time
 }
 
 func (t *timeSet) add(at int64) {
@@ -111,7 +114,7 @@ func (t *timeSet) remove(at int64) {
 	case at <= 0:
 	case n == 0:
 		if t.distinct.remove(uint64(at)); t.earliest() == 0 {
-			t.repeats = nil // a map never shrinks
+			t.repeats = nil // free the memory, since a map never shrinks
 		}
 	case n == 1:
 		delete(t.repeats, at)
@@ -120,5 +123,5 @@ func (t *timeSet) remove(at int64) {
 	}
 }
 
-// earliest returns 0 for an empty set.
+// earliest returns the earliest time, or 0 if the set is empty.
 func (t *timeSet) earliest() int64 { return int64(t.distinct.next(0)) }

@@ -6,8 +6,8 @@ import (
 	"sort"
 )
 
-// stateIndex has the indexes of some jobs by state, so that a query visits only its matches. It is
-// derived from the jobs, and not stored.
+// stateIndex holds one set of job indexes per state, so that a query visits only matching jobs. It
+// is derived from the jobs and is not stored.
 type stateIndex [len(names)]indexSet
 
 // anyState selects the set of all jobs in a stateIndex. Forgotten jobs are in no set.
@@ -26,21 +26,22 @@ func (x *stateIndex) change(index uint64, from, to state) {
 	}
 }
 
-// indexSet is an ordered set of positive numbers: a sparse bitmap whose words are split into runs,
-// so that an insertion moves few of them. The zero value is empty.
+// indexSet is an ordered set of positive numbers, stored as a sparse bitmap. The bitmap's words are
+// split into short slices (runs), so that an insertion moves few words. The zero value is empty.
 type indexSet struct {
 	runs [][]bitWord // ascending; none is empty unless it is the only one
 }
 
-// bitWord has the members from base to base+63, at least one.
+// bitWord is a bitmap of the set members from base to base+63. At least one bit is set.
 type bitWord struct{ base, bits uint64 }
 
-const maxRun = 128 // words
+const maxRun = 128 // maximum words per run
 
-// search returns the position at which the word of n is or belongs. The set needs a run.
+// search returns the position of the word that contains n, or where that word would be inserted.
+// s.runs must not be empty.
 func (s *indexSet) search(n uint64) (run, at int) {
 	n &^= 63
-	if first := s.runs[0]; len(first) > 0 && first[0].base >= n { // jobs leave at the front, and arrive at the end
+	if first := s.runs[0]; len(first) > 0 && first[0].base >= n { // fast path: jobs are mostly removed at the front
 		return 0, 0
 	}
 	if run = len(s.runs) - 1; run > 0 && s.runs[run][0].base > n {
@@ -97,7 +98,7 @@ func (s *indexSet) remove(n uint64) {
 // next returns the lowest member above after, or 0.
 func (s *indexSet) next(after uint64) uint64 { return s.skip(after, 0) }
 
-// skip is like next, but passes over that many members first.
+// skip is like next, but skips count members first.
 func (s *indexSet) skip(after uint64, count int) uint64 {
 	if s.runs == nil {
 		return 0
@@ -120,7 +121,8 @@ func (s *indexSet) skip(after uint64, count int) uint64 {
 	return 0
 }
 
-// previous returns the highest member below before, or 0. A before of 0 is above all members.
+// previous returns the highest member below before, or 0 if there is none. If before is 0, it
+// returns the highest member of the set.
 func (s *indexSet) previous(before uint64) uint64 {
 	if s.runs == nil {
 		return 0

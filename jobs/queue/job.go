@@ -7,26 +7,27 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// job is a compact wire.Record. There may be millions, so it and its details each fill a size class
-// of the allocator exactly: 112 and 80 bytes.
+// job is a compact wire.Record. There may be millions, so job and details each fill an allocator
+// size class exactly: 112 and 80 bytes.
 //
-// It is in one line at any time: in that of its queue when a worker may have it, else in timers.
+// A job is always in exactly one priority queue. While it can be leased, that is the ready list of
+// its queue. Otherwise it is in State.timers, and the timer's meaning depends on the job's state:
 //
-//	waiting  timers until it is due, then the queue's
-//	running  timers: the lease ends
-//	ended    timers: it is forgotten
+//	waiting  the job becomes due
+//	running  the lease expires
+//	ended    the job is deleted (forgotten)
 type job struct {
 	id               string
 	queue            *queue
-	details          *details // nil stands for zeros; use view and edit
+	details          *details // nil means all fields are zero; access through view and edit
 	payload          Ref
 	index            uint64
-	hash             uint64 // of queue and payload
-	at               int64  // when its timer ends; in its queue, since when it is there
-	seen             int64  // the later of its SINCE and its end; 0 in version 1
-	submitted, ended int64  // 0 before version 4
+	hash             uint64 // hash of the queue name and payload
+	at               int64  // when its timer expires or, for a ready job, when it became ready
+	seen             int64  // the later of the submit's SINCE time and the job's end; 0 in version 1
+	submitted, ended int64  // timestamps; 0 before version 4
 	backoff          int32  // in milliseconds
-	place            int32  // in its line
+	place            int32  // position in the priority queue that holds the job
 	priority         int16
 	runs, tries      int16
 	state            state
@@ -37,31 +38,31 @@ type job struct {
 type details struct {
 	worker      name
 	output      Ref
-	extras      *extras // nil stands for zeros; use viewExtras and editExtras
-	grant       *grant  // nil unless its latest LEASE had an id
+	extras      *extras // nil means all fields are zero; access through viewExtras and editExtras
+	grant       *grant  // nil unless the job's latest LEASE had a request id
 	token       uint64
-	spoken      uint64 // the token whose DONE or FAIL was the last one taken
+	spoken      uint64 // token of the last accepted DONE, FAIL or SNOOZE; identifies repeats
 	due         int64
-	started     int64  // 0 before version 4
-	timeout     uint32 // of a run, in milliseconds
-	unconfirmed bool   // its last try is counted in runs, but no worker has begun it
-	rescheduled bool   // an operator chose due, and the job has not been leased since
-	snoozed     bool   // it gets a new rank when it is next ready
-	retrying    bool   // it is in the sets of jobs that wait for a retry; derived
+	started     int64  // start of the latest run; 0 before version 4
+	timeout     uint32 // time limit of a run, in milliseconds
+	unconfirmed bool   // the final try is counted in runs, but no worker has confirmed starting it
+	rescheduled bool   // an operator set the due time, and the job has not been leased since
+	snoozed     bool   // the job gets a new rank when it next becomes ready
+	retrying    bool   // the job is in the sets of jobs that wait for a retry; not stored
 }
 
 // extras are the fields that a stored job needs only if it fails, snoozes or replaces another.
 type extras struct {
-	memory       [fixedValues][]byte // the values whose Segment is 0
+	memory       [fixedValues][]byte // payload and output, if they are not in storage
 	errors       []runError          // oldest first
 	failingSince int64
-	request      uint64 // the key of the REPLACE that created the job
-	rank         uint64 // 0 until it wakes from a snooze; see job.rank
+	request      uint64 // replaceKey of the REPLACE that created the job
+	rank         uint64 // 0 until the job wakes from a snooze; see job.rank
 }
 
 var noExtras extras
 
-// viewExtras returns a value that must not be changed.
+// viewExtras returns the job's extras for reading. The caller must not modify them.
 func (j *job) viewExtras() *extras {
 	if j.details == nil || j.details.extras == nil {
 		return &noExtras
@@ -77,8 +78,8 @@ func (j *job) editExtras() *extras {
 	return d.extras
 }
 
-// rank orders the ready jobs of one priority. It is the job's index, or the number that the job drew
-// from the same sequence when it last woke from a snooze.
+// rank orders ready jobs of equal priority. It is the job's index or, if the job has been snoozed,
+// the later sequence number that it was assigned when it last woke.
 func (j *job) rank() uint64 { return max(j.index, j.viewExtras().rank) }
 
 func (j *job) view() details {
@@ -102,7 +103,7 @@ func (j *job) setDetails(d details) {
 	}
 }
 
-// name is a worker's name or the reason of a failure, shared by jobs, in half the size of a string.
+// name is an interned worker name or failure reason. It is half the size of a string header.
 type name unique.Handle[string]
 
 func intern(s string) name {
@@ -135,7 +136,7 @@ const (
 
 var names = [...]wire.State{"", wire.Waiting, wire.Running, wire.Done, wire.Failed, wire.Canceled}
 
-// newJob ignores the payload of r and all its outputs.
+// newJob converts r to a job. It does not copy the payload or any output.
 func newJob(r *wire.Record) *job {
 	j := &job{
 		id: r.ID, index: r.Index, backoff: int32(r.Backoff.Milliseconds()), priority: int16(r.Priority),
@@ -153,7 +154,7 @@ func newJob(r *wire.Record) *job {
 	return j
 }
 
-// record omits the payload, output and errors.
+// record converts the job to a wire.Record without payload, output and errors.
 func (j *job) record(queue string) wire.Record {
 	d := j.view()
 	r := wire.Record{
@@ -170,7 +171,7 @@ func (j *job) record(queue string) wire.Record {
 	return r
 }
 
-// moment is the zero time for 0.
+// moment converts Unix milliseconds to a time. It returns the zero time for 0.
 func moment(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -178,7 +179,7 @@ func moment(ms int64) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// become changes a job's state, and the counts and indexes that follow from it.
+// become sets a job's state and updates the counts and indexes that depend on it.
 func (s *State) become(j *job, to state) {
 	s.setRetrying(j, to == waiting && j.hasFailedTry())
 	if j.state == to {
@@ -199,16 +200,16 @@ func (s *State) become(j *job, to state) {
 	}
 }
 
-// queue is removed with its last job.
+// queue is a named job queue. It is deleted when its last job is removed.
 type queue struct {
-	wire.Queue   // Waiting counts the delayed ones, too
+	wire.Queue   // here Waiting includes delayed jobs
 	ready        line
-	readySince   timeSet // of the jobs in ready
+	readySince   timeSet // when each job in ready became ready
 	retrying     indexSet
-	failingSince timeSet // of the jobs in retrying
+	failingSince timeSet // when each job in retrying began to fail
 	byState      stateIndex
 	jobs         int
-	served       uint64 // the token of its latest lease; 0 before version 3
+	served       uint64 // token of the queue's latest lease; 0 before version 3
 }
 
 func (q *queue) count(s state, by int) {

@@ -9,8 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// grant is the result of a LEASE with an id. A job leaves it when it is finished, canceled,
-// retried, forgotten or leased by another request; the grant is removed with its last job.
+// grant records the jobs leased by a LEASE with a request id, so that a repeat gets the same jobs.
+// A job leaves the grant when it is finished, canceled, retried, forgotten or leased by another
+// request. The grant is deleted with its last job.
 type grant struct {
 	id   string
 	jobs []*job
@@ -23,7 +24,7 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 	if g := s.grants[q.ID]; g != nil {
 		return s.replay(g, q.For)
 	}
-	if q.Finish != nil && s.entryLeased >= maxLeased { // many of these can share an entry
+	if q.Finish != nil && s.entryLeased >= maxLeased { // an entry can hold many finish-and-lease requests
 		return nil
 	}
 	for size := 0; len(leased) < q.Count && size < maxLeased; {
@@ -54,7 +55,7 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 	return leased
 }
 
-// leasedSize is what a job counts toward maxLeased.
+// leasedSize returns the number of bytes that a job counts toward maxLeased.
 func (s *State) leasedSize(j *job) int {
 	if s.version < 5 {
 		return j.size(payload)
@@ -67,7 +68,8 @@ func (j *job) recordSize() int {
 	return recordOverhead + len(j.id) + len(j.queue.Name) + len(j.view().worker.String())
 }
 
-// LeaseSize estimates the bytes of the reply to q. It takes the next job as typical of its queue.
+// LeaseSize estimates the size of the reply to q in bytes. It assumes that the next job is typical
+// of its queue.
 func (s *State) LeaseSize(q wire.LeaseNext) (size int) {
 	whole := func(j *job) int { return j.recordSize() + j.size(payload) + j.size(output) }
 	if earlier := s.grants[q.ID]; earlier != nil {
@@ -99,10 +101,11 @@ func (s *State) readyQueue(name string) *queue {
 	return nil
 }
 
-// replay answers a LEASE whose reply was lost. Its jobs have not run, so their leases start anew,
-// even those that have expired meanwhile. If such a job has lost its slot, it gets its try back instead.
+// replay answers a repeated LEASE whose first reply was lost. The jobs have not run, so their
+// leases restart, even if they have expired. The exception is an expired job whose queue is now at
+// its limit of running jobs: it waits again, and the try is not counted.
 func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
-	slices.SortFunc(g.jobs, func(a, b *job) int { // a snapshot does not keep the order
+	slices.SortFunc(g.jobs, func(a, b *job) int { // restore the order, which snapshots do not keep
 		if before(a, b) {
 			return -1
 		}
@@ -119,7 +122,8 @@ func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 	return g.jobs
 }
 
-// appendLeased appends what wire.AppendJobs would, loading one job's values at a time.
+// appendLeased appends the same bytes as wire.AppendJobs, but loads the payload and output of only
+// one job at a time.
 func (s *State) appendLeased(dst []byte, jobs []*job) []byte {
 	if s.entry.quiet {
 		jobs = nil
@@ -168,8 +172,9 @@ func (s *State) hold(j *job, d time.Duration) {
 	s.timer(j, running, until)
 }
 
-// leased returns the job if the token is its latest, which proves that the worker received it. The
-// lease may have expired: until another worker gets the job, this one may renew or finish it.
+// leased returns the job if token is its latest token. A match proves that the worker received the
+// job, so the lease becomes confirmed. The lease may have expired: the worker may still renew or
+// finish the job until another worker leases it.
 func (s *State) leased(id string, token uint64) (*job, error) {
 	if j := s.willChange(s.find(id)); j != nil && token != 0 && j.view().token == token {
 		if j.view().unconfirmed {
@@ -200,7 +205,7 @@ func (s *State) renew(q wire.Renew) error {
 
 // expire ends a lease that was not renewed.
 func (s *State) expire(j *job) {
-	if j.view().unconfirmed { // it has not run: the next lease reuses the try
+	if j.view().unconfirmed { // the job has not run, so the next lease reuses the try
 		s.ready(j)
 		return
 	}
@@ -217,7 +222,7 @@ func (s *State) expire(j *job) {
 	s.setValue(j, output, reason)
 	token := j.view().token
 	s.end(j, failed)
-	if j.view().grant != nil { // no other worker will run it, so this one may still renew or finish it
+	if j.view().grant != nil { // no other worker will run the job, so its worker may still renew or finish it
 		j.edit().token = token
 	}
 }

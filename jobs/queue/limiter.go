@@ -6,27 +6,29 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// limiter has the limits of the queues. Rates follow the times that the leader puts into the
-// entries, so every replica grants the same leases without reading a clock.
+// limiter enforces the concurrency and rate limits of the queues. Rates are measured by the
+// timestamps that the leader puts into log entries, so every replica grants the same leases without
+// reading a clock.
 type limiter struct {
 	limits map[string]*limit // by queue
 
-	// Derived, and used only to wake workers.
-	throttled map[string]bool // queues that have used up their rate
-	refillAt  int64           // none of those can start a job earlier
+	// The remaining fields are derived from limits, and used only to wake workers.
+	throttled map[string]bool // queues that are waiting for their rate limit
+	refillAt  int64           // no throttled queue can start a job before this time
 }
 
 func newLimiter() limiter { return limiter{limits: map[string]*limit{}, throttled: map[string]bool{}} }
 
-// limit spaces starts evenly, by the generic cell rate algorithm.
+// limit is the limiter state of one queue. It spaces job starts evenly with the generic cell rate
+// algorithm.
 type limit struct {
 	wire.QueueLimits
-	next int64 // when the next start is on schedule, in nanoseconds since 1970; 0 without a rate
+	next int64 // scheduled time of the next start, in Unix nanoseconds; 0 without a rate limit
 }
 
 const nanosPerMilli = 1_000_000
 
-// interval is the time between starts in nanoseconds, or 0.
+// interval returns the time between job starts in nanoseconds, or 0 without a rate limit.
 func (l *limit) interval() int64 {
 	if l.Rate == 0 {
 		return 0
@@ -34,7 +36,8 @@ func (l *limit) interval() int64 {
 	return int64(math.Ceil(1e9 / l.Rate))
 }
 
-// startsAt is the first millisecond in which the rate allows a start.
+// startsAt returns the earliest time, in Unix milliseconds, at which the rate allows a job to
+// start.
 func (l *limit) startsAt() int64 { return (l.next+nanosPerMilli-1)/nanosPerMilli - rateBurst }
 
 func (s *State) setLimits(q wire.Limit) error {
@@ -47,7 +50,7 @@ func (s *State) setLimits(q wire.Limit) error {
 	case l == nil:
 		s.limits[q.Queue] = &limit{QueueLimits: q.QueueLimits}
 	default:
-		last := l.next - l.interval() // the new rate applies from the latest start on
+		last := l.next - l.interval() // the new interval is measured from the latest start
 		if l.QueueLimits = q.QueueLimits; l.Rate == 0 || last <= 0 {
 			l.next = 0
 		} else {
@@ -67,8 +70,8 @@ func (s *State) Limits(queue string) wire.QueueLimits {
 	return wire.QueueLimits{}
 }
 
-// changeLimits appends the limits in force afterward. A repeat changes nothing, so its reply may
-// differ from both the request and the first reply.
+// changeLimits applies q and appends the resulting limits to dst. A repeated request changes
+// nothing and gets the current limits, which may differ from both the request and the first reply.
 func (s *State) changeLimits(dst []byte, q wire.SetLimits) []byte {
 	change := wire.Limit{Queue: q.Queue, QueueLimits: q.Over(s.Limits(q.Queue))}
 	if err := wire.ReadOK(s.onceOK(nil, q.RequestID, func() error { return s.setLimits(change) })); err != nil {
@@ -88,7 +91,8 @@ func (s *State) withinLimits(q *queue) bool {
 	return l == nil || s.hasSlot(q) && l.startsAt() <= s.now
 }
 
-// freeSlot follows the end of a run.
+// freeSlot is called after a run ends. It wakes the workers if the queue was at its limit of
+// running jobs.
 func (s *State) freeSlot(q *queue) {
 	if l := s.limits[q.Name]; l != nil && q.Running == l.Running-1 {
 		s.announce(q.Name)
@@ -117,8 +121,9 @@ func (s *State) noteThrottled(name string) {
 
 func (s *State) refillDue(now int64) bool { return len(s.throttled) > 0 && s.refillAt <= now }
 
-// setTime moves the State to the time of an entry. It wakes the queues that may start jobs again,
-// and keeps a clock that was set back from stopping them.
+// setTime sets the State's clock to the time of a log entry, and wakes the throttled queues that
+// may start jobs again. If the clock was set back, it shifts the rate schedules so that the queues
+// do not stall.
 func (s *State) setTime(now int64) {
 	if gap := now - s.now; gap < 0 {
 		s.refillAt += gap

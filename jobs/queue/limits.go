@@ -2,13 +2,13 @@ package queue
 
 import "github.com/fdengine/fullduplex/jobs/wire"
 
-// Usage is what a State holds.
+// Usage measures the jobs that a State holds.
 type Usage struct {
 	Unfinished   int   // waiting, delayed and running jobs
-	PayloadBytes int64 // of unfinished and failed jobs
+	PayloadBytes int64 // total payload size of unfinished and failed jobs
 }
 
-// Usage takes constant time.
+// Usage returns the current usage in constant time.
 func (s *State) Usage() Usage { return Usage{Unfinished: s.unfinished, PayloadBytes: s.bytes[payload]} }
 
 // CheckSubmit returns the refusal that q would get, or nil if it would create a job.
@@ -28,7 +28,8 @@ func (s *State) checkSubmit(q *wire.Submit, sum uint64) error {
 	return nil
 }
 
-// duplicate is the reply to a submit with the job's id and that hash.
+// duplicate returns the refusal for a submit that reuses j's id: EXISTS if sum matches j's hash,
+// and CONFLICT otherwise.
 func (j *job) duplicate(sum uint64) error {
 	if j.hash == sum {
 		return &wire.Refusal{Word: wire.Exists, Index: j.index, State: names[j.state]}

@@ -5,12 +5,14 @@ import (
 	"slices"
 )
 
-// line is a priority queue of jobs. Most jobs arrive in order, and those are added and removed in
-// constant time. The others go to a heap, whose every level costs a cache miss in a large backlog.
+// line is a priority queue of jobs. Most jobs arrive in order and go into a sorted slice, where
+// they are added and removed in constant time. The others go into a heap, which costs a cache miss
+// per level in a large backlog.
 //
-// A job's place is its position in the heap, or the complement of its position in sorted.
+// job.place holds the job's position in the heap, or the bitwise complement of its position in
+// sorted.
 type line struct {
-	sorted []*job // nil where a job was removed; neither sorted[head] nor the last one is nil
+	sorted []*job // removed jobs leave nil; sorted[head] and the last element are never nil
 	head   int
 	holes  int
 	heap   jobHeap
@@ -18,7 +20,7 @@ type line struct {
 
 func newLine(less func(a, b *job) bool) line { return line{heap: jobHeap{less: less}} }
 
-// before is the order in which workers get jobs.
+// before reports whether a is leased before b: higher priority first, then lower rank.
 func before(a, b *job) bool {
 	return a.priority > b.priority || a.priority == b.priority && a.rank() < b.rank()
 }
@@ -29,7 +31,7 @@ func earlier(a, b *job) bool {
 
 func (l *line) len() int { return len(l.sorted) - l.holes + l.heap.Len() }
 
-// first needs a line that is not empty.
+// first returns the job that sorts first. l must not be empty.
 func (l *line) first() *job {
 	if len(l.sorted) == 0 || l.heap.Len() > 0 && l.heap.less(l.heap.jobs[0], l.sorted[l.head]) {
 		return l.heap.jobs[0]
@@ -112,12 +114,12 @@ func (h *jobHeap) Pop() any {
 	return j
 }
 
-// lineKind says which line has a job.
+// lineKind identifies the priority queue that holds a job.
 type lineKind uint8
 
 const (
 	noLine    lineKind = iota
-	readyLine          // of its queue
+	readyLine          // the ready list of the job's queue
 	timerLine
 )
 
@@ -128,7 +130,8 @@ func (s *State) lineOf(j *job) *line {
 	return &s.timers
 }
 
-// move takes the job out of its line and puts it into another one, or the same, with a new time.
+// move removes the job from its current priority queue, sets its time to at, and inserts it into
+// the priority queue given by to, which may be the same one.
 func (s *State) move(j *job, to lineKind, at int64) {
 	if j.in != noLine {
 		s.lineOf(j).remove(j)

@@ -15,13 +15,13 @@ import (
 )
 
 // WriteLocal writes the snapshot with references in place of stored payloads and outputs, so the
-// result is of use only beside the same [Storage]. The layout belongs to the state's version; each
+// result can be used only with the same [Storage]. The layout depends on the state's version. Each
 // list begins with its length:
 //
 //	version now last horizon rewound jobs [name submitted done failures] controls [value] [rows] XXH64
 func (c *Snapshot) WriteLocal(to io.Writer) error {
 	sum := xxhash.New()
-	w := bufio.NewWriterSize(io.MultiWriter(sum, to), blockSize) // keeps the first error
+	w := bufio.NewWriterSize(io.MultiWriter(sum, to), blockSize) // Flush reports any write error
 	b := appendVarints(nil, int64(c.version), c.now, int64(c.last), c.horizon, c.rewound, int64(c.jobs), int64(len(c.queues)))
 	for _, q := range c.queues {
 		b = appendVarints(appendText(b, q.Name), int64(q.Submitted), int64(q.Done), int64(q.Failures))
@@ -41,8 +41,8 @@ func (c *Snapshot) WriteLocal(to io.Writer) error {
 	return err
 }
 
-// ParseLocal verifies what [Snapshot.WriteLocal] wrote. The result retains b, and does not pin the
-// storage.
+// ParseLocal verifies and parses the output of [Snapshot.WriteLocal]. The result retains b, and
+// does not pin the storage.
 func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 	end := len(b) - 8
 	if end < 0 || xxhash.Sum64(b[:end]) != binary.BigEndian.Uint64(b[end:]) {
@@ -72,7 +72,7 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 func (c *Snapshot) State() (*State, error) {
 	s := NewStored(c.storage)
 	s.counters, s.table = c.counters, newTable(c.jobs)
-	var queue string // consecutive jobs tend to share these
+	var queue string // reused, since consecutive jobs often share a queue and worker
 	var worker name
 	for r := range c.rows() {
 		if queue != string(r.queue) {

@@ -10,11 +10,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Get returns the job, or nil. Its payload and output are the State's: read only.
+// Get returns the job, or nil. The caller must not modify the payload or output, which the State
+// owns.
 func (s *State) Get(id string) *wire.Record { return s.BeginGet(id)() }
 
-// BeginGet is [State.Get] in two steps. The second one loads from the [Storage] and does not use the
-// State, which may change meanwhile. The caller must keep the Storage from reclaiming until then.
+// BeginGet is [State.Get] in two steps. finish loads from the [Storage] and does not use the State,
+// which may change meanwhile. The caller must keep the Storage from reclaiming space until finish
+// returns.
 func (s *State) BeginGet(id string) (finish func() *wire.Record) {
 	j := s.find(id)
 	if j == nil {
@@ -40,10 +42,10 @@ func (s *State) Len() int { return s.len() }
 // Time returns the time of the latest entry, or the zero time.
 func (s *State) Time() time.Time { return moment(s.now) }
 
-// Size is about how many bytes a Snapshot writes, payloads and outputs aside.
+// Size estimates the bytes that a Snapshot writes, excluding payloads and outputs.
 func (s *State) Size() int { return 200 * s.len() }
 
-// List returns a page, as wire describes it. It visits only the jobs that it returns.
+// List returns the page of jobs that q selects. It visits only the jobs that it returns.
 func (s *State) List(q wire.List) wire.Page { return s.BeginList(q)() }
 
 // BeginList is [State.List] in two steps, like [State.BeginGet].
@@ -88,7 +90,7 @@ func (s *State) listed(q wire.List) *indexSet {
 	return new(indexSet)
 }
 
-// selected is matching for the name of a state. An unknown one matches nothing.
+// selected is like matching, but takes the state by name. An unknown name matches no job.
 func (s *State) selected(queue string, name wire.State) *indexSet {
 	if is := slices.Index(names[:], name); is >= 0 {
 		return s.matching(queue, state(is))
@@ -96,7 +98,8 @@ func (s *State) selected(queue string, name wire.State) *indexSet {
 	return new(indexSet)
 }
 
-// seek returns jobs from the one with that index on, in time logarithmic in its position.
+// seek returns the suffix of jobs that starts at the given job index. Its cost is logarithmic in
+// the number of jobs skipped.
 func seek(jobs []*job, index uint64) []*job {
 	end := 1
 	for end < len(jobs) && jobs[end].index < index {
@@ -106,16 +109,16 @@ func seek(jobs []*job, index uint64) []*job {
 	return jobs[sort.Search(min(end-end/2, len(jobs)), func(i int) bool { return jobs[i].index >= index }):]
 }
 
-// Last is the highest index given so far.
+// Last returns the highest index issued so far.
 func (s *State) Last() uint64 { return s.last }
 
 // Ready reports whether a lease of that queue would get a job.
 func (s *State) Ready(name string) bool { return s.readyQueue(name) != nil }
 
-// Queues returns the queues that have jobs or limits, or are paused, by name.
+// Queues returns the queues that have jobs or limits, or are paused, sorted by name.
 func (s *State) Queues() []wire.Queue { return s.BeginQueues()() }
 
-// BeginQueues is [State.Queues] in two steps. The second one sorts, and does not use the State.
+// BeginQueues is [State.Queues] in two steps. finish sorts the result and does not use the State.
 func (s *State) BeginQueues() (finish func() []wire.Queue) {
 	all := make([]wire.Queue, 0, len(s.queues))
 	for _, q := range s.queues {

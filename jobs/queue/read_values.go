@@ -17,14 +17,15 @@ type reading struct {
 	noOutput bool
 	storage  Storage
 	records  []wire.Record
-	size     int // of the reply
+	size     int // estimated size of the reply in bytes
 	refs     []Ref
-	targets  []target // of refs
+	targets  []target // targets[i] is the field that receives the value at refs[i]
 }
 
 type target struct{ record, which int }
 
-// valueOf returns the field for one of a job's values.
+// valueOf returns the field of r that holds the value numbered which: the payload, the output, or
+// the output of an error.
 func valueOf(r *wire.Record, which int) *[]byte {
 	switch which {
 	case payload:
@@ -35,8 +36,8 @@ func valueOf(r *wire.Record, which int) *[]byte {
 	return &r.Errors[which-fixedValues].Output
 }
 
-// add appends a job's record. Unless it is full, it has no payload, only the end of the output, and
-// only the last error.
+// add appends a job's record. Unless full is set, the record has no payload, only the end of the
+// output, and only the last error.
 func (r *reading) add(j *job, full bool) {
 	r.records = append(r.records, j.record(j.queue.Name))
 	r.size += j.recordSize()
@@ -73,7 +74,8 @@ func (r *reading) addValue(j *job, which, field, skip int) {
 
 func (r *reading) set(to target, value []byte) { *valueOf(&r.records[to.record], to.which) = value }
 
-// load completes the records without using the State. See [Storage] for the errors.
+// load fills in the stored values and returns the records. It does not use the State. A value that
+// fails to load is omitted; see [Storage].
 func (r *reading) load() []wire.Record {
 	if batch, ok := r.storage.(batchLoader); ok && len(r.refs) > 1 {
 		values, _ := batch.LoadAll(r.refs)

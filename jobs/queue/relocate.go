@@ -5,9 +5,10 @@ import "sort"
 // relocateStep is how many jobs one call of Relocate visits.
 const relocateStep = 4096
 
-// Relocate follows a [Storage] that has copied values: it replaces each location by the result of
-// move. It covers some of the jobs above the index after, and returns after for the next call, or 0
-// at the end. Locations are local to a replica, so this is not part of the log.
+// Relocate updates the State after its [Storage] has moved values, replacing each location with the
+// result of move. One call handles a batch of the jobs whose index is greater than after. It
+// returns the after for the next call, or 0 when done. Locations are local to a replica, so
+// relocation is not part of the log.
 func (s *State) Relocate(after uint64, move func(Ref) Ref) (next uint64) {
 	rest := s.jobs[sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > after }):]
 	if len(rest) > relocateStep {

@@ -8,18 +8,20 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A job remembers the REPLACE that created it, so a retry is recognized for as long as the job is
-// kept, however many other requests there are. If the job is replaced in turn, a receipt takes over.
+// A job records the REPLACE that created it, so a retry of that request is recognized for as long
+// as the job is kept, regardless of other traffic. If the job is itself replaced, the reply to the
+// earlier REPLACE is stored in State.receipts instead.
 
-// replaceKey is never 0.
+// replaceKey returns a nonzero hash that identifies a REPLACE request.
 func replaceKey(q *wire.Submit) uint64 {
 	return xxhash.Sum64(appendText(appendText(nil, q.ID), q.Replace)) | 1
 }
 
-// replaceReceipt is longer than a request id may be, so that no client can use it as one.
+// replaceReceipt returns the key under which the reply to a REPLACE is stored. The key is longer
+// than any valid request id, so it cannot collide with a client's.
 func replaceReceipt(key uint64) string { return fmt.Sprintf("replace %0128x", key) }
 
-// checkReplace returns the reply if q must not replace old, which may be nil.
+// checkReplace returns the refusal for q, or nil if q may replace old. old may be nil.
 func (s *State) checkReplace(old *job, q *wire.Submit, sum uint64) error {
 	key := replaceKey(q)
 	switch reply, superseded := s.receipts[replaceReceipt(key)]; {
@@ -45,8 +47,8 @@ func (s *State) replace(j *job, q *wire.Submit) {
 	if key := old.viewExtras().request; key != 0 {
 		s.remember(replaceReceipt(key), string(wire.AppendError(nil, old.duplicate(old.hash))))
 	}
-	j.seen = max(j.seen, old.seen) // the id is still known, so the horizon stays
-	s.assign(j, q.Queue)           // first, so that the queue keeps its totals
+	j.seen = max(j.seen, old.seen) // the id stays known, so s.horizon need not advance
+	s.assign(j, q.Queue)           // before the removal, which could delete the queue and its totals
 	s.remove(old)
 	s.table.add(j)
 }

@@ -4,11 +4,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// submit returns the index of the new job.
+// submit creates a job and returns its index.
 func (s *State) submit(q wire.Submit) (uint64, error) {
 	sum, since := hash(&q.Job), wire.Millis(q.Since)
 	if err := s.checkSubmit(&q, sum); err != nil {
-		// However long the retention, mayBeForgotten must cover a retry of this submit.
+		// Advance seen, so that mayBeForgotten detects a retry of this submit after the job is
+		// deleted, whatever the retention period.
 		if j := s.find(q.ID); j != nil && j.hash == sum && s.version >= 3 {
 			s.willChange(j).seen = max(j.seen, min(since, s.now)-keepEnded)
 		}
@@ -37,7 +38,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 	return j.index, nil
 }
 
-// The delay after a failed run is a number of milliseconds, or one of these.
+// Special values for the retry delay after a failed run, which is otherwise in milliseconds.
 const (
 	byBackoff = -1
 	noRetry   = -2
@@ -45,7 +46,7 @@ const (
 
 func (s *State) finish(q wire.Finish, delay int64, reason string) error {
 	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
-		return nil // the reply to the first one was lost
+		return nil // a repeated request whose first reply was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
 	if err != nil {
@@ -63,7 +64,8 @@ func (s *State) finish(q wire.Finish, delay int64, reason string) error {
 	return nil
 }
 
-// failRun schedules the next try, unless the failure is final or none is left.
+// failRun records a failed run and schedules the next try. It fails the job instead if delay is
+// noRetry or no tries are left.
 func (s *State) failRun(j *job, output []byte, delay int64, reason string) {
 	s.countFailure(j, output, reason)
 	if delay == noRetry || j.runs >= j.tries {
@@ -114,7 +116,7 @@ func (s *State) retry(id string) error {
 
 func (s *State) snooze(q wire.Snooze) error {
 	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && j.state != done {
-		return nil // the reply to the first one was lost
+		return nil // a repeated request whose first reply was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
 	if err == nil {
@@ -124,12 +126,12 @@ func (s *State) snooze(q wire.Snooze) error {
 	return err
 }
 
-// giveBack ends the job's latest lease and returns its try.
+// giveBack ends the job's latest lease without counting it as a try. The job waits until due.
 func (s *State) giveBack(j *job, due int64) {
 	s.detach(j)
 	d := j.edit()
 	d.token, d.unconfirmed, d.due = 0, false, due
-	if j.runs--; j.runs == 0 { // an expiry of this lease no longer counts
+	if j.runs--; j.runs == 0 { // an expiry of this lease no longer counts as a failure
 		s.setFailingSince(j, 0)
 	}
 	s.wait(j, due)

@@ -22,8 +22,8 @@ func Read(from io.Reader) (*State, error) {
 	return ReadStored(from, nil, func([]byte) (Ref, error) { return Ref{}, nil })
 }
 
-// ReadStored is [Read] for a State on that storage. It passes each payload and output to put, which
-// returns its location, or zero to keep it in memory.
+// ReadStored is like [Read], but returns a State backed by storage. It passes each payload and
+// output to put, which returns the value's location, or a zero Ref to keep the value in memory.
 func ReadStored(from io.Reader, storage Storage, put func([]byte) (Ref, error)) (*State, error) {
 	r := newRecords(from)
 	s := NewStored(storage)
@@ -125,7 +125,7 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	return r.err
 }
 
-// restore adds a job of a snapshot.
+// restore adds a job that was read from a snapshot to the State.
 func (s *State) restore(j *job, queue string, is state, ready bool) {
 	s.add(j, queue)
 	s.become(j, is)
@@ -150,7 +150,7 @@ func (s *State) restoreTotals(totals []wire.Queue) {
 // records reads the arrays of a snapshot. It keeps the first error.
 type records struct {
 	frames *bufio.Scanner
-	fields resp.Reader // of the current record
+	fields resp.Reader // reads the fields of the current record
 	sum    *xxhash.Digest
 	err    error
 }

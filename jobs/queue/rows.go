@@ -6,11 +6,13 @@ import (
 	"iter"
 )
 
-// A Snapshot holds its jobs as rows of varints and length-prefixed strings, in blocks of about
-// blockSize bytes. That takes a third of the memory of a copy, and is also the local format.
+// blockSize is the approximate size of a block of rows. A Snapshot encodes each job as a row of
+// varints and length-prefixed strings. Rows take a third of the memory of copied jobs, and
+// WriteLocal writes them unchanged.
 const blockSize = 256 << 10
 
-// row is a job apart from its State. The byte slices stand for the job's fields of the same names.
+// row is a job decoded from a Snapshot, with no links into a State. The byte slices replace the
+// job's fields of the same names.
 type row struct {
 	job
 	id, queue, worker, grant []byte
@@ -122,7 +124,7 @@ func (c *Snapshot) readHistory(d *decoder, r *row) {
 	x.failingSince = d.int()
 }
 
-// rows yields the jobs by index, reusing one row.
+// rows yields the jobs in index order. It reuses one row for all of them.
 func (c *Snapshot) rows() iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		var r row
@@ -144,7 +146,7 @@ type decoder struct {
 }
 
 func (d *decoder) int() int64 {
-	if d.at < len(d.data) && d.data[d.at] == 0 { // most fields of a waiting job
+	if d.at < len(d.data) && d.data[d.at] == 0 { // fast path: most fields of a waiting job are 0
 		d.at++
 		return 0
 	}

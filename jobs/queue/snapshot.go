@@ -25,20 +25,20 @@ import (
 //	trailer  XXH64 of all bytes before it; since version 3 padded to 20 digits
 const newestFormat = 2
 
-// Snapshot is a State as it was. It shares payloads with the State, which never changes them, and
-// can be written while that goes on.
+// Snapshot is a point-in-time copy of a State. It shares payloads with the State, which never
+// modifies them, so it can be written while the State changes.
 type Snapshot struct {
 	counters
 	queues   []wire.Queue
 	controls []byte
 	jobs     int
-	blocks   [][]byte // of rows
+	blocks   [][]byte // encoded jobs, one row each
 	memory   [][]byte // the payloads and outputs that are not in storage
 	storage  Storage
 	unpin    func() // may be nil
 }
 
-// Snapshot copies what can change.
+// Snapshot returns a snapshot of the State. It copies only the mutable data.
 func (s *State) Snapshot() *Snapshot {
 	c := s.emptySnapshot()
 	c.queues = s.Queues()
@@ -63,7 +63,8 @@ func (c *Snapshot) add(j *job) {
 	}
 }
 
-// emptySnapshot lacks the queues and the jobs.
+// emptySnapshot returns a snapshot that has everything except the queues and jobs, and pins the
+// storage.
 func (s *State) emptySnapshot() *Snapshot {
 	c := &Snapshot{counters: s.counters, controls: s.appendControls(nil), jobs: s.len(), storage: s.storage, blocks: make([][]byte, 1)}
 	if s.storage != nil {
@@ -110,7 +111,8 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// blanks loads arbitrary bytes of the right length.
+// blanks is a Storage for measuring sizes. Its Load returns arbitrary bytes of the right length
+// without any I/O.
 type blanks struct{ Storage }
 
 func (blanks) Load(dst []byte, ref Ref) ([]byte, error) {

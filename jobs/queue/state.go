@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// State is all jobs. Times in it are milliseconds since 1970.
+// State holds all jobs and queues. Internally, times are in Unix milliseconds.
 type State struct {
 	counters
 	controls
@@ -24,7 +24,7 @@ type State struct {
 	table
 	grants map[string]*grant
 	queues map[string]*queue
-	timers line // jobs to which something happens at a time
+	timers line // delayed, running and ended jobs, ordered by timer expiry
 	events []wire.Event
 
 	captures   captures
@@ -32,8 +32,8 @@ type State struct {
 	retrying   indexSet
 	unfinished int // waiting and running jobs
 
-	storage Storage  // nil = payloads and outputs are in memory
-	bytes   [2]int64 // of all payloads, and of all outputs
+	storage Storage  // nil if payloads and outputs are kept in memory
+	bytes   [2]int64 // total size of all payloads, and of all outputs
 
 	entry       applying
 	loaded      [fixedValues][]byte // buffers for replies
@@ -43,10 +43,10 @@ type State struct {
 // counters are the scalar fields of a State.
 type counters struct {
 	version int
-	now     int64  // of the latest entry; it may go back
-	last    uint64 // index, token or rank given; the next one is higher
-	horizon int64  // every forgotten job was first sent by this time
-	rewound int64  // the horizon may reach this time early, because the clock was set back
+	now     int64  // time of the latest entry; may move backward
+	last    uint64 // highest number issued as an index, token or rank
+	horizon int64  // no forgotten job was first sent after this time
+	rewound int64  // after the clock was set back: horizon may be wrongly ahead, up to this time
 }
 
 // New returns an empty State that keeps payloads and outputs in memory.
@@ -61,9 +61,9 @@ func NewStored(storage Storage) *State {
 	}
 }
 
-// Apply runs the requests of an entry and appends their replies to dst. An error says that the
-// entry cannot be read, as one that a later version wrote: this node must not go on, it would
-// differ from the others. The State keeps nothing of entry.
+// Apply executes the requests in a log entry and appends their replies to dst. An error means that
+// the entry is unreadable, for example because a later version wrote it. The node must then stop,
+// or it would diverge from the other replicas. Apply does not retain entry.
 func (s *State) Apply(dst, entry []byte) ([]byte, error) {
 	return s.ApplyStored(dst, entry, Ref{}, false)
 }
@@ -98,7 +98,7 @@ func (s *State) apply(dst, entry []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// run appends the reply to one request.
+// run executes one request and appends its reply to dst.
 func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	var err error
 	var reason string
@@ -161,15 +161,15 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 	return wire.AppendOK(dst), nil
 }
 
-// Events returns what happened since the last call, for those who joined.
+// Events returns the events since the last call, for delivery to clients that sent JOIN.
 func (s *State) Events() []wire.Event {
 	events := s.events
 	s.events = nil
 	return events
 }
 
-// pass does what time does: jobs are due, leases end, ended jobs are forgotten. After a long
-// silence that is a lot, so one entry does a part.
+// pass fires the expired timers: delayed jobs become ready, leases expire, and ended jobs are
+// forgotten. Many timers can be due after a long gap, so one entry fires at most timersPerEntry.
 func (s *State) pass() {
 	for range timersPerEntry {
 		if !s.late(s.now) {
@@ -186,9 +186,9 @@ func (s *State) pass() {
 	}
 }
 
-// ready lets workers have the job.
+// ready makes the job available for leasing.
 func (s *State) ready(j *job) {
-	if j.view().snoozed { // with its old rank, polling jobs could take every start of the queue
+	if j.view().snoozed { // move it to the back, or jobs that poll could starve the queue
 		s.last++
 		j.edit().snoozed, j.editExtras().rank = false, s.last
 	}
@@ -199,7 +199,7 @@ func (s *State) ready(j *job) {
 	s.move(j, readyLine, s.now)
 }
 
-// wait makes the job ready at that time, or now if it has passed.
+// wait makes the job ready at due, or immediately if due has passed.
 func (s *State) wait(j *job, due int64) {
 	if due > s.now {
 		s.timer(j, waiting, due)
@@ -208,16 +208,16 @@ func (s *State) wait(j *job, due int64) {
 	}
 }
 
-// timer gives the job a state that ends at a time.
+// timer sets the job's state and starts a timer that expires at the given time.
 func (s *State) timer(j *job, to state, at int64) {
 	s.become(j, to)
 	s.move(j, timerLine, at)
 }
 
-// end is the last run's, or that of a job that is canceled. Who cannot run any more needs no
-// payload.
+// end moves the job to a final state (done, failed or canceled) and starts its retention period. It
+// drops the payload unless the job failed, because only a failed job can run again.
 func (s *State) end(j *job, to state) {
-	if j.view().token != 0 { // canceling a backlog must not need more memory
+	if j.view().token != 0 { // avoid allocating details: canceling a backlog must not use more memory
 		j.edit().token = 0
 	}
 	if to != failed {
@@ -239,7 +239,7 @@ func (s *State) forget(j *job) {
 	s.remove(j)
 }
 
-// remove deletes an ended job, and its queue if that has no other.
+// remove deletes an ended job. It also deletes the job's queue if no jobs remain in it.
 func (s *State) remove(j *job) {
 	s.detach(j)
 	for which := range j.values() {
@@ -253,7 +253,8 @@ func (s *State) remove(j *job) {
 	s.table.forget(j)
 }
 
-// add takes a job in, which is in no line yet.
+// add registers a new job with the named queue and the job table. It does not make the job ready or
+// start a timer.
 func (s *State) add(j *job, name string) {
 	s.assign(j, name)
 	s.table.add(j)
@@ -269,7 +270,8 @@ func (s *State) assign(j *job, name string) {
 	j.queue.jobs++
 }
 
-// hash is what tells two jobs with one id apart.
+// hash returns a hash of the job's queue name and payload, which distinguishes a duplicate submit
+// from a different job with the same id.
 func hash(j *wire.Job) uint64 {
 	return xxhash.Sum64(j.Payload) ^ xxhash.Sum64String(j.Queue)*3
 }

@@ -15,14 +15,14 @@ type Ref struct {
 // Storage holds payloads and outputs for a State, which then keeps only their locations. The bytes
 // at a Ref never change. Implementations must be safe for concurrent use.
 type Storage interface {
-	// Load appends the bytes at ref to dst. [State.Get] and [State.List] cannot return its error and
-	// omit the value, so their caller has to ask the Storage whether it has failed.
+	// Load appends the bytes at ref to dst. If it fails, [State.Get] and [State.List] omit the
+	// value without reporting an error, so their caller must check the Storage for failures.
 	Load(dst []byte, ref Ref) ([]byte, error)
-	// Pin keeps everything that the State refers to now readable until release is called.
+	// Pin keeps every value that the State currently refers to readable until release is called.
 	Pin() (release func())
 }
 
-// The values of a job are these two, followed by the outputs of its errors.
+// A job's values are numbered: the payload, the output, and then the output of each error.
 const (
 	payload = iota
 	output
@@ -31,7 +31,8 @@ const (
 
 func (j *job) values() int { return fixedValues + len(j.viewExtras().errors) }
 
-// ref locates a value. One whose Segment is 0 is in memory.
+// ref returns the location of the value numbered which. A Segment of 0 means that the value is in
+// memory.
 func (j *job) ref(which int) Ref {
 	switch which {
 	case payload:
@@ -42,7 +43,8 @@ func (j *job) ref(which int) Ref {
 	return j.viewExtras().errors[which-fixedValues].output
 }
 
-// inMemory returns a value whose Segment is 0. That of an error must not be empty.
+// inMemory returns a value that is held in memory. If which selects the output of an error, that
+// output must not be empty.
 func (j *job) inMemory(which int) []byte {
 	if which < fixedValues {
 		return j.viewExtras().memory[which]
@@ -63,7 +65,8 @@ func (j *job) setRef(which int, at Ref) {
 
 func (j *job) size(which int) int { return int(j.ref(which).Size) }
 
-// set refers to b at that location, or retains b if the location is zero.
+// set sets the value numbered which to the stored location at. If at is zero, it retains b in
+// memory instead.
 func (j *job) set(which int, b []byte, at Ref) {
 	if at.Segment == 0 {
 		at = Ref{Size: uint32(len(b))}
@@ -97,8 +100,8 @@ func (j *job) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
 type applying struct {
 	data  []byte
 	at    Ref
-	quiet bool  // nobody reads the replies
-	err   error // of the Storage
+	quiet bool  // the caller discards the replies
+	err   error // error from loading a value from the Storage
 }
 
 // locate returns the stored location of b if it is a part of the entry, or else zero.
@@ -113,9 +116,9 @@ func (e *applying) locate(b []byte) Ref {
 	return Ref{e.at.Segment, e.at.Offset + uint32(offset), uint32(len(b))}
 }
 
-// ApplyStored is [State.Apply] for an entry that the State's [Storage] holds at that location. Jobs
-// refer to their payloads and outputs within it. If quiet is set, the replies omit leased jobs,
-// which spares a replica the reads.
+// ApplyStored is like [State.Apply], for an entry that is stored in the State's [Storage] at the
+// location at. Jobs then refer to their payloads and outputs inside the stored entry. If quiet is
+// set, the replies omit leased jobs, so that a replica does not have to load their values.
 func (s *State) ApplyStored(dst, entry []byte, at Ref, quiet bool) ([]byte, error) {
 	if s.storage == nil {
 		at = Ref{}

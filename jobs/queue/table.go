@@ -11,14 +11,14 @@ import (
 // times the memory, never shrinks, and makes the garbage collector visit the jobs in random order,
 // which cost a quarter of a node's CPU time at a million jobs.
 type table struct {
-	jobs  []*job // a forgotten job stays until compact, and so does its slot
-	gone  int    // how many are forgotten
-	slots []slot // a power of two, of which at most three quarters are used
+	jobs  []*job // in index order; a forgotten job and its slot stay until compact runs
+	gone  int    // number of forgotten jobs in jobs
+	slots []slot // hash table; its length is a power of two, and it is at most 3/4 full
 }
 
 type slot struct {
 	hash     uint32
-	position uint32 // in jobs, counted from 1; 0 = the slot is free
+	position uint32 // 1-based position in table.jobs; 0 if the slot is free
 }
 
 // idSeed differs between replicas. No result depends on the order of the slots.
@@ -44,7 +44,7 @@ func (t *table) probe(hash uint32, match func(*job) bool) *slot {
 	}
 }
 
-// find returns nil for an unknown id.
+// find returns the job with the given id, or nil.
 func (t *table) find(id string) *job {
 	if s := t.probe(hashID(id), func(j *job) bool { return j.id == id && !j.isForgotten() }); s.position != 0 {
 		return t.jobs[s.position-1]
@@ -52,7 +52,7 @@ func (t *table) find(id string) *job {
 	return nil
 }
 
-// add needs a new id, and an index above all others.
+// add inserts j. Its id must be new, and its index must be higher than all others.
 func (t *table) add(j *job) {
 	if t.jobs = append(t.jobs, j); len(t.jobs) > len(t.slots)/4*3 {
 		t.rehash(func(position uint32) uint32 { return position })
@@ -60,10 +60,12 @@ func (t *table) add(j *job) {
 	t.insert(slot{hashID(j.id), uint32(len(t.jobs))})
 }
 
-// insert reuses the slot of a forgotten job with that hash, so that a recurring id takes only one.
+// insert adds s to the hash table. It reuses the slot of a forgotten job with the same hash, so
+// that a recurring id occupies only one slot.
 func (t *table) insert(s slot) { *t.probe(s.hash, (*job).isForgotten) = s }
 
-// rehash fits the slots to the number of jobs. It drops those whose new position is 0.
+// rehash resizes the hash table for the current number of jobs. moved maps each old position to the
+// new one, or to 0 to drop the slot.
 func (t *table) rehash(moved func(position uint32) uint32) {
 	old := t.slots
 	t.slots = newSlots(len(t.jobs))
@@ -74,7 +76,8 @@ func (t *table) rehash(moved func(position uint32) uint32) {
 	}
 }
 
-// forget clears the job, except for the index by which jobs is searched.
+// forget marks j as deleted by clearing it. Only the index is kept, because t.jobs is searched by
+// index.
 func (t *table) forget(j *job) {
 	*j = job{index: j.index}
 	if t.gone++; t.gone >= 64 && t.gone >= len(t.jobs)/2 {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 )
 
-// deadline limits a run, however often its lease is renewed. Few jobs have one at a time, so it is
-// not a field of job.
+// deadline limits the duration of a run, however often its lease is renewed. Few jobs have a
+// deadline at any time, so it is not a field of job.
 type deadline struct{ timeout, grace, at int64 }
 
-// startRun sets the deadline from the job's timeout or the lease's, whichever is shorter, and
-// the grace period that the worker needs to stop the run.
+// startRun sets the run's deadline from the job's timeout or the lease's, whichever is shorter,
+// plus the grace period that the worker needs to stop the run.
 func (s *State) startRun(j *job, timeout, grace int64) {
 	own := int64(j.view().timeout)
 	if timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout)); timeout > 0 {
@@ -18,7 +18,7 @@ func (s *State) startRun(j *job, timeout, grace int64) {
 	}
 }
 
-// restartRun is for a leased job that turns out not to have begun yet.
+// restartRun restarts the deadline of a leased job whose run turns out not to have begun yet.
 func (s *State) restartRun(j *job) {
 	d := s.deadlines[j.id]
 	s.startRun(j, d.timeout, d.grace)

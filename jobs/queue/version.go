@@ -22,44 +22,44 @@ var ErrNewerVersion = errors.New("a later version of jobd wrote it")
 // ErrBadSnapshot means that a snapshot could not be read to its end. The error also wraps the cause.
 var ErrBadSnapshot = errors.New("not a jobd snapshot or backup, or damaged")
 
-// These constants decide the result of replaying a log, so they are part of the stored format.
-// Changing one takes a new version. Durations are in milliseconds.
+// These constants determine the result of replaying a log, so they are part of the stored format.
+// Changing one requires a new cluster version. Durations are in milliseconds.
 const (
 	defaultTries   = 16
 	defaultBackoff = 1000
 	maxBackoff     = 60 * 60 * 1000
 	keepEnded      = 15 * 60 * 1000
 	keepFailed     = 7 * 24 * 60 * 60 * 1000
-	maxLeased      = 4 << 20 // bytes after which a lease, or a page, has enough jobs; see leasedSize
+	maxLeased      = 4 << 20 // no more jobs are added to a lease or page of this many bytes; see leasedSize
 	timersPerEntry = 10_000
 
 	// Since version 2.
-	leaseGrace = 10 * 1000     // for a worker to reconnect and renew after an outage
-	clockSkew  = 5 * 60 * 1000 // tolerated between a submitter and the leader
+	leaseGrace = 10 * 1000     // time for a worker to reconnect and renew after an outage
+	clockSkew  = 5 * 60 * 1000 // tolerated clock difference between a submitter and the leader
 
 	// Since version 3.
-	timeoutGrace = 1000 // for a worker to report a timeout itself, with the run's output
-	bulkChanges  = 1000 // jobs per step
+	timeoutGrace = 1000 // time for a worker to report a timeout itself, with the run's output
+	bulkChanges  = 1000 // jobs changed per step of a bulk request
 	bulkVisits   = 100_000
 	maxPaused    = 10_000
 	maxReceipts  = 1 << 15
 
 	// Since version 4.
 	maxErrors  = 5
-	errorSize  = 1 << 10 // bytes at the end of a failed run's output
+	errorSize  = 1 << 10 // bytes kept from the end of a failed run's output
 	maxLimited = 10_000
-	rateBurst  = 100 // how far starts may run ahead of the rate; it exceeds the interval of the leader's ticks
+	rateBurst  = 100 // time by which job starts may run ahead of the rate; longer than a leader tick
 
 	// Since version 5.
 	recordOverhead = 320 // bytes of a record's numbers and framing in a reply
 )
 
-// Header begins a log entry. Requests, as package wire writes them, follow; there may be none.
+// Header is the start of a log entry. Zero or more requests follow it, encoded by package wire.
 type Header struct {
 	Now     time.Time // everything in the entry happens at this time
-	Version int       // every replica must support it
-	// Resume marks the time since the previous entry as an outage or a clock jump. It does not
-	// count against leases or retention. Version 1 ignores it.
+	Version int       // cluster version; every replica must support it
+	// Resume marks the time since the previous entry as an outage or a clock jump. That time does
+	// not count against leases or retention. Version 1 ignores Resume.
 	Resume bool
 }
 
@@ -104,13 +104,14 @@ func readHeader(entry []byte) (h Header, r resp.Reader, err error) {
 	return h, r, err
 }
 
-// Version returns the cluster version whose rules the State follows. That is the highest among its
-// entries, so an old log replays as it first ran.
+// Version returns the cluster version whose rules the State follows. It is the highest version
+// among the applied entries, so replaying an old log gives the original results.
 func (s *State) Version() int { return s.version }
 
 func (s *State) upgrade(to int) {
 	if s.version < 2 && s.last > 0 {
-		// Version 1 recorded neither what it forgot nor when a job ended.
+		// Version 1 recorded neither the horizon of forgotten jobs nor when a job ended, so derive
+		// both.
 		s.horizon = s.now - keepEnded
 		s.updateTimers(func(j *job) {
 			if j.hasEnded() {
