@@ -7,31 +7,32 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Account counts jobs by what became of them. Accepted = Answered + NotSent + Maybe once everything is settled.
+// Account counts jobs by outcome. Once every job has an outcome, Accepted = Answered + NotSent +
+// Maybe.
 type Account struct {
 	Accepted int64 `json:"accepted"`     // well-formed jobs that were handed to the target
-	Answered int64 `json:"answered"`     // the server replied, Failed included
-	Failed   int64 `json:"failed"`       // of Answered: the reply was a refusal
-	NotSent  int64 `json:"not_sent"`     // the server cannot have taken it
-	Maybe    int64 `json:"maybe"`        // the server may have taken it
-	Corrupt  int64 `json:"corrupt"`      // lines that are no job; not Accepted
-	Told     int64 `json:"corrupt_told"` // of Corrupt: an earlier run has come to its end and told them
-	Earlier  int64 `json:"earlier"`      // jobs that an earlier run has dealt with; not Accepted
-	Once     int64 `json:"once"`         // of Answered: there exactly once, since the target remembers the id
-	Known    int64 `json:"known"`        // of Once: the target had the id already and added nothing
-	Lines    int64 `json:"lines"`        // number of the last line that was dealt with
-	Open     int64 `json:"first_open"`   // number of the first line whose job was not taken or was lost, or that was corrupt and ended the run; 0 = none
+	Answered int64 `json:"answered"`     // jobs that the server replied to, including Failed
+	Failed   int64 `json:"failed"`       // Answered jobs that the server refused
+	NotSent  int64 `json:"not_sent"`     // jobs that the server certainly did not store
+	Maybe    int64 `json:"maybe"`        // jobs that the server may have stored
+	Corrupt  int64 `json:"corrupt"`      // lines that are not valid jobs; not counted in Accepted
+	Told     int64 `json:"corrupt_told"` // Corrupt lines that an earlier, uninterrupted run already reported
+	Earlier  int64 `json:"earlier"`      // jobs skipped because an earlier run delivered them; not counted in Accepted
+	Once     int64 `json:"once"`         // Answered jobs stored exactly once, because the target deduplicates by id
+	Known    int64 `json:"known"`        // Once jobs whose id the target already had, so it added nothing
+	Lines    int64 `json:"lines"`        // number of the last line processed
+	Open     int64 `json:"first_open"`   // first line whose job failed or was lost, or the corrupt line that stopped the run; 0 = none
 
-	Lost       *int64 `json:"lost"`       // answered jobs that a read-back did not find, or else the lines of a LossError; nil = unknown
-	Duplicated *int64 `json:"duplicated"` // copies beyond the first that a read-back found; nil = not verified
+	Lost       *int64 `json:"lost"`       // answered jobs missing from a read-back, or else the line count of a LossError; nil = unknown
+	Duplicated *int64 `json:"duplicated"` // extra copies of jobs that a read-back found; nil = not verified
 
-	Elapsed time.Duration `json:"-"` // from the first job to the last settled one
+	Elapsed time.Duration `json:"-"` // time from the first accepted job to the last outcome
 }
 
-// Unsettled is how many accepted jobs are still open.
+// Unsettled returns the number of accepted jobs that have no outcome yet.
 func (a Account) Unsettled() int64 { return a.Accepted - a.Answered - a.NotSent - a.Maybe }
 
-// Rate is answered jobs per second.
+// Rate returns the number of answered jobs per second.
 func (a Account) Rate() float64 {
 	if a.Elapsed <= 0 {
 		return 0
@@ -39,8 +40,9 @@ func (a Account) Rate() float64 {
 	return float64(a.Answered) / a.Elapsed.Seconds()
 }
 
-// String is the account line that every run ends with. Numbers that were not verified are shown as ?; once, known,
-// earlier and corrupt only when there are any.
+// String returns the account line that is printed at the end of every run. Counts that were not
+// verified are shown as "?". The counts once, known, earlier and corrupt appear only if there are
+// such jobs.
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())
@@ -63,7 +65,7 @@ func known(n *int64) string {
 	return fmt.Sprint(*n)
 }
 
-// settle books one ticket.
+// settle counts the outcome of one ticket.
 func (a *Account) settle(t *Ticket) {
 	switch {
 	case t.fate == carry.NotSent:

@@ -55,8 +55,8 @@ func (g *gunzip) Read(p []byte) (n int, err error) {
 type crLines struct {
 	in               io.Reader
 	limit            int
-	head             []byte // read ahead
-	err              error  // follows head
+	head             []byte // bytes read ahead to detect the line ending
+	err              error  // read error to return once head is consumed
 	started, convert bool
 	afterCR          bool
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// desk is where the target's goroutines and the goroutine of Run meet: outcomes are put on it in passing and
-// collected in heaps. It never holds more tickets than the window, since Run makes no more.
+// desk passes outcomes from the target's goroutines to Run, which takes them in batches. It never
+// holds more than Options.Window tickets, because Run allocates no more than that.
 type desk struct {
-	wake     chan struct{} // cap 1: the collector's call
-	accepted atomic.Int64  // these are written by Run only
+	wake     chan struct{} // capacity 1; signals that Run has outcomes to collect
+	accepted atomic.Int64  // only Run writes this counter and the four below
 	corrupt  atomic.Int64
 	told     atomic.Int64
 	earlier  atomic.Int64
@@ -24,11 +24,11 @@ type desk struct {
 
 	mu struct {
 		sync.Mutex
-		counts  Account // Answered, Failed, NotSent, Maybe, Open, Lost
+		counts  Account // holds the outcome counts, Open and Lost
 		settled []*Ticket
-		need    int // wake the collector at this many settled; 0 = it is not waiting
+		need    int // signal wake when this many tickets are settled; 0 = Run is not waiting
 		start   time.Time
-		end     time.Time // zero while the run lasts
+		end     time.Time // when the run finished; zero until then
 	}
 }
 
@@ -38,15 +38,15 @@ func newDesk(window int) *desk {
 	return d
 }
 
-// Done implements Done.
+// Done counts the outcome of t and queues the ticket for Run to collect.
 func (d *desk) Done(t *Ticket, err error) {
 	t.err, t.fate = err, fdengine.FateOf(err)
 	left := err != nil
 	if t.Resumed && t.Traits.Resumable && !t.Traits.Once && errors.Is(err, wire.Full) {
-		t.doubt = false // an id that an earlier run had delivered would get EXISTS or EXPIRED
+		t.doubt = false // had an earlier run delivered this id, the reply would be EXISTS or EXPIRED
 	}
 	if t.doubt && err != nil {
-		t.fate = carry.MaybeExecuted // whatever became of this send, the earlier one may have landed
+		t.fate = carry.MaybeExecuted // this send failed, but the earlier run's send may have succeeded
 	}
 	d.mu.Lock()
 	d.mu.counts.settle(t)
@@ -62,12 +62,12 @@ func (d *desk) Done(t *Ticket, err error) {
 	if call {
 		select {
 		case d.wake <- struct{}{}:
-		default: // an earlier call is still unheard and will do
+		default: // a wakeup is already pending
 		}
 	}
 }
 
-// open notes that the work of a line is not done.
+// open records line as unfinished, for Account.Open.
 func (d *desk) open(line int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -97,14 +97,15 @@ func (d *desk) accept(line int64) {
 	}
 }
 
-// withdraw undoes accept for a job that the target did not take; line is the one before it.
+// withdraw undoes accept for a job that the target did not take. line is the last line processed
+// before that job.
 func (d *desk) withdraw(line int64) {
 	d.accepted.Add(-1)
 	d.line.Store(line)
 }
 
-// collect returns all settled tickets, appended to into. When there are none it asks for a call once need of
-// them have come in, and the caller waits on wake.
+// collect appends all settled tickets to into and returns the result. If there are none, it
+// arranges for wake to be signaled once need tickets are settled.
 func (d *desk) collect(into []*Ticket, need int) []*Ticket {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -118,7 +119,7 @@ func (d *desk) collect(into []*Ticket, need int) []*Ticket {
 	return into
 }
 
-// stop freezes the clock of the account.
+// stop records the end of the run, so that Account.Elapsed stops growing.
 func (d *desk) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +130,8 @@ func (d *desk) snapshot() Account {
 	d.mu.Lock()
 	a, start, end := d.mu.counts, d.mu.start, d.mu.end
 	d.mu.Unlock()
-	// Read after the outcomes, so that a snapshot never shows more settled jobs than accepted ones.
+	// Read these counters after the outcomes, so that a snapshot never shows more settled jobs than
+	// accepted ones.
 	a.Accepted, a.Corrupt, a.Lines = d.accepted.Load(), d.corrupt.Load(), d.line.Load()
 	a.Earlier, a.Told = d.earlier.Load(), d.told.Load()
 	switch {

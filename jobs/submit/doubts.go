@@ -7,18 +7,19 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// Doubts are the jobs that earlier runs may have sent and whose target can show whether it has them: nothing protects
-// them (Traits.Once), and they can be told from others (not Traits.Bare). It takes memory for each of them. One
-// goroutine at a time.
+// Doubts holds the jobs that earlier runs may have sent and that can be looked up in the target. It
+// covers only jobs that the target does not deduplicate (not Traits.Once) and that it stores with
+// their id (not Traits.Bare). Its memory grows with the number of such jobs. It is not safe for
+// concurrent use.
 type Doubts struct {
 	lines map[uint64][]int64
-	sure  map[uint64]int // copies of equal jobs that were taken, at most
-	own   bool           // some bring an id of their own, and so may be equal to others
+	sure  map[uint64]int // by job key: most copies that identical, acknowledged jobs can account for
+	own   bool           // some jobs have an id from the input, so they may be identical to other jobs
 	found state.Set
 }
 
-// FindDoubts reads what earlier runs have read of an input (o.Past), with the options of the run that goes on with it.
-// open is called up to twice.
+// FindDoubts returns the jobs in doubt among the lines that earlier runs processed (o.Past). o must
+// be the options of the resuming run. open opens the input, and is called up to twice.
 func FindDoubts(open func() (io.ReadCloser, error), o Options, to Target) (*Doubts, error) {
 	d := &Doubts{lines: map[uint64][]int64{}, sure: map[uint64]int{}}
 	past := o.withDefaults().Past
@@ -47,7 +48,7 @@ func FindDoubts(open func() (io.ReadCloser, error), o Options, to Target) (*Doub
 	})
 }
 
-// read calls f for each job up to the last line that was dealt with.
+// read calls f for each job in the lines that earlier runs processed.
 func (d *Doubts) read(open func() (io.ReadCloser, error), o Options, to Target, f func(Job, Traits)) (err error) {
 	in, err := open()
 	if err != nil {
@@ -63,7 +64,7 @@ func (d *Doubts) read(open func() (io.ReadCloser, error), o Options, to Target, 
 	return nil
 }
 
-// Count is how many there are.
+// Count returns the number of jobs in doubt that have not been found.
 func (d *Doubts) Count() (n int) {
 	for _, lines := range d.lines {
 		n += len(lines)
@@ -71,19 +72,19 @@ func (d *Doubts) Count() (n int) {
 	return n
 }
 
-// Found records one job that the target has; see Target.ReadBack.
+// Found records one job that was read back from the target; see Target.ReadBack.
 func (d *Doubts) Found(id, queue, payload []byte) {
 	k := key(id, queue, payload)
 	lines := d.lines[k]
 	switch {
 	case len(lines) == 0:
 	case d.sure[k] > 0:
-		d.sure[k]-- // of one that is known to be taken
+		d.sure[k]-- // attribute this copy to an identical job that was acknowledged
 	default:
 		d.found.Add(lines[0], lines[0])
 		d.lines[k] = lines[1:]
 	}
 }
 
-// Landed are the lines whose jobs were found; see Run.Landed.
+// Landed returns the lines whose jobs were found in the target; see Run.Landed.
 func (d *Doubts) Landed() state.Set { return d.found }

@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// A batch holds so many items and bytes at most, a last long line apart. With a journal it is larger: a sync of the
-// disk goes before each.
+// Limits on the items and bytes of one batch. The last line of a batch may exceed the byte limit.
+// With a journal the larger, synced limits apply, because each batch costs an fsync.
 const (
 	batchItems = 256
 	batchBytes = 64 << 10
@@ -19,7 +19,8 @@ const (
 	syncedBytes = 1 << 20
 )
 
-// item is one line that is a job, or is corrupt (err), or ended the stream (last).
+// item is one parsed entry of the input: a job, a corrupt line (err is set), or the end of the
+// input (last is set).
 type item struct {
 	job  Job
 	err  error
@@ -27,37 +28,38 @@ type item struct {
 	was  was
 }
 
-// was is what an earlier run did with a line.
+// was is the status in which earlier runs left a line.
 type was uint8
 
 const (
 	unsent  was = iota
-	free        // it was announced, and is certainly not taken
-	inDoubt     // it may have been taken
-	acked       // it was taken
-	landed      // it was in doubt, and turned out to be taken
+	free        // recorded in the journal, but certainly not stored by the target
+	inDoubt     // the target may have stored the job
+	acked       // the target acknowledged the job
+	landed      // the job was in doubt, but a read-back found it
 )
 
-// batch is some items and the bytes they point into. upto is the last line that went into it, whether it became an
-// item or not; hash is that of the input up to there, when a journal wants it.
+// batch holds consecutive items and the buffer that their slices point into. upto is the last line
+// read for the batch, even if that line produced no item. hash is the checksum of the input through
+// that line, and is needed only with a journal.
 type batch struct {
 	items   []item
 	buf     []byte
 	upto    int64
 	hash    uint64
 	notices []string
-	foreign error // the input is something else, and nothing of it is to be submitted
+	foreign error // set if the input has the wrong format; nothing may be submitted
 }
 
-// feed reads and parses on a goroutine of its own, so that parsing overlaps with submitting, and hands over
-// batches. A batch goes out when it is full or when the input has nothing more at hand, so that a slow writer
-// on the other side of a pipe sees each of its lines submitted at once. Two batches circulate.
+// feed reads and parses the input on its own goroutine, so that parsing overlaps with submitting.
+// It delivers a batch when the batch is full or no more input is buffered, so lines from a slow
+// pipe are submitted without delay. It reuses two batches in turn.
 type feed struct {
 	past         *state.Past
 	landed       *state.Set
-	items, bytes int  // of a batch
-	whole        bool // a batch goes out when it is full and not before: the input is a file
-	begun        bool // there was a line that is not blank
+	items, bytes int  // limits of one batch
+	whole        bool // deliver only full batches, because the input is a file
+	begun        bool // a non-blank line has been read
 	warnedCR     bool
 	out          chan *batch
 	free         chan *batch
@@ -71,7 +73,7 @@ func startFeed(in io.Reader, o Options, landed *state.Set) *feed {
 	l := newSource(in, o, o.Journal != nil)
 	if o.Journal != nil {
 		f.items, f.bytes, f.whole = syncedItems, syncedBytes, true
-		if o.Rate > 0 { // no more than a tenth of a second ahead
+		if o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
 			f.items = max(1, min(f.items, int(o.Rate/10)))
 		}
 	}
@@ -109,7 +111,8 @@ func (f *feed) run(l *source, p *parser, from int64) {
 	}
 }
 
-// read adds the next line to b, if it is a job or corrupt. false: the input has ended.
+// read reads the next line and adds it to b if it is a job or is corrupt. It returns false at the
+// end of the input or on an error that stops reading.
 func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 	r, err := l.next()
 	number := r.Number
@@ -123,14 +126,14 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 	case err != nil:
 		b.items = append(b.items, item{job: Job{Line: number}, err: err, last: true})
 		return false
-	case number < from && p.format != FormatAuto: // a skipped line still selects the format
+	case number < from && p.format != FormatAuto: // with FormatAuto, a skipped line is parsed to detect the format
 		return true
 	}
 	job, ok, err := p.record(r)
 	if !ok || number < from {
 		return true
 	}
-	f.begun = f.begun || number <= f.past.Sent // an earlier run has accepted this input
+	f.begun = f.begun || number <= f.past.Sent // skip the format check if an earlier run passed it
 	if !f.begun {
 		f.begun = true
 		if b.foreign = p.checkFirst(r); b.foreign != nil {
@@ -150,7 +153,7 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 	return true
 }
 
-// before says what an earlier run did with a line.
+// before returns the status in which earlier runs left a line.
 func (f *feed) before(line int64) was {
 	switch {
 	case line > f.past.Sent:
@@ -165,14 +168,15 @@ func (f *feed) before(line int64) was {
 	return inDoubt
 }
 
-// keep copies s into the batch. A buffer that grows leaves earlier slices on the old array, which is fine.
+// keep copies s into the batch's buffer and returns the copy. If the buffer is reallocated, earlier
+// copies remain valid in the old array.
 func (b *batch) keep(s []byte) []byte {
 	at := len(b.buf)
 	b.buf = append(b.buf, s...)
 	return b.buf[at:len(b.buf):len(b.buf)]
 }
 
-// recycle gives a batch back. One that a long line has blown up is dropped.
+// recycle returns a batch for reuse. It drops a buffer that a long line made too large.
 func (f *feed) recycle(b *batch) {
 	if cap(b.buf) > 4*f.bytes {
 		b.buf = nil
@@ -180,10 +184,11 @@ func (f *feed) recycle(b *batch) {
 	f.free <- b
 }
 
-// end stops the goroutine as soon as its Read returns; a Closer is closed, which makes most Reads return.
+// end makes the feed's goroutine exit as soon as its current Read returns. If in is a Closer, end
+// closes it, which interrupts most Reads.
 func (f *feed) end(in io.Reader) {
 	close(f.stop)
 	if c, ok := in.(io.Closer); ok {
-		_ = c.Close() // nothing more is wanted of it
+		_ = c.Close() // the input is no longer needed
 	}
 }

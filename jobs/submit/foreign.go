@@ -11,10 +11,10 @@ import (
 	"slices"
 )
 
-// ErrNoJobs: the input is something else than the jobs that were expected, and none of it was submitted.
+// ErrNoJobs means that the input is not in the expected format. None of it was submitted.
 var ErrNoJobs = errors.New("the input cannot be read as jobs")
 
-// packed is how files begin that hold others. Never written.
+// packed lists the magic numbers of compressed files and archives. It is read-only.
 var packed = []struct{ head, is string }{
 	{"\x1f\x8b", "gzip data"},
 	{"\x28\xb5\x2f\xfd", "zstd data"},
@@ -22,11 +22,13 @@ var packed = []struct{ head, is string }{
 	{"PK\x03\x04", "a zip archive, or a spreadsheet workbook"},
 }
 
-// arrayStart is how an array of objects begins. A line of a log may begin with [ as well.
-var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // never written
+// arrayStart matches the start of a JSON array of objects. A leading [ is not enough, because log
+// lines may start with one too.
+var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // read-only
 
-// foreign says what an input is that is no jobs, by its first line that is not blank, or the beginning of that when it
-// is not whole. The lines of such an input are pieces of jobs.
+// foreign returns an ErrNoJobs that names the actual format if the input is clearly not in format
+// f. Splitting such an input into lines would submit fragments of jobs. line is the first non-blank
+// line, or only its beginning if whole is false.
 func foreign(line []byte, whole bool, f Format) error {
 	for _, p := range packed {
 		if bytes.HasPrefix(line, []byte(p.head)) {
@@ -63,7 +65,8 @@ func foreign(line []byte, whole bool, f Format) error {
 	return nil
 }
 
-// utf16 says whether text begins with a byte order mark of UTF-16, or with a character that only takes two bytes there.
+// utf16 reports whether text looks like UTF-16: it starts with a UTF-16 byte order mark, or exactly
+// one of its first two bytes is zero.
 func utf16(text []byte) bool {
 	return len(text) > 1 && (text[0]|text[1] == 0xff && text[0]&text[1] == 0xfe || (text[0] == 0) != (text[1] == 0))
 }

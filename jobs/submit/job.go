@@ -16,58 +16,60 @@ import (
 // Target.Submit only.
 type Job struct {
 	Line    int64  // line of the input, or position in a JSON array, from 1
-	ID      []byte // given, or made of Options.IDPrefix and the line
-	Queue   []byte // given, or Options.Queue
+	ID      []byte // from the input, or else Options.IDPrefix plus the line number
+	Queue   []byte // from the input, or else Options.Queue
 	Payload []byte // the line, or the raw JSON text of the field payload; not validated as UTF-8
-	Own     bool   // ID was given
+	Own     bool   // ID came from the input and was not generated
 	JSON    bool   // Payload is JSON text
 
 	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }
 
-// Ticket stands for one accepted job until it is settled. Tickets are recycled: a Target must not touch one
-// after it called Done with it.
+// Ticket tracks one accepted job until it has an outcome. Tickets are reused, so a Target must not
+// touch one after passing it to Done.
 type Ticket struct {
 	Line    int64
 	ID      []byte
 	Traits  Traits
-	Sends   int  // set by the Target before Done: how often the job left this process, as far as it knows
-	Known   bool // set by the Target before Done: it had a job of that id already, and so did not add this one
+	Sends   int  // set by the Target before Done: how many times it sent the job, as far as it knows
+	Known   bool // set by the Target before Done: the id already existed, so the job was not added
 	Resumed bool // an earlier run may have sent the job, and the user accepts no duplicate
-	Carrier any  // the Target's own, kept from one use of the ticket to the next (an encoded-command object)
+	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
-	key    uint64 // Ledger key, when one is kept
-	doubt  bool   // an earlier run may have sent it
-	before int    // how often, at most
+	key    uint64 // the job's key in the Ledger, if the run has one
+	doubt  bool   // an earlier run may have sent the job
+	before int    // most times that earlier runs may have sent the job
 	fate   carry.Fate
 	err    error
 }
 
-// Traits is what a Target makes of a job.
+// Traits describes how a Target handles a job.
 type Traits struct {
-	Once bool // sent again, the job is there once: the target remembers its id
-	Bare bool // of the job only the payload reaches the target, so that only it can be read back
-	Part int  // which of several targets it goes to, from 0
+	Once bool // the target deduplicates by id, so resending adds no second copy
+	Bare bool // the target stores only the payload, so a read-back has no id or queue
+	Part int  // index of the target that receives the job, if there are several
 
 	Resumable bool // the target generates the same id in a resumed run, so resending is safe; see Ticket.Resumed
 	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
 }
 
-// Target is where jobs go.
+// Target is the destination of a run's jobs, such as a Redis list or a jobd queue.
 type Target interface {
-	// Traits says what the target would make of job. It does not block and depends on nothing but job.
+	// Traits returns how the target would handle job. It does not block, and its result depends
+	// only on job.
 	Traits(job Job) Traits
-	// Submit hands over one job. It must copy or encode job before it returns. nil means that done.Done will be
-	// called exactly once for t; an error means that it will not be, and its fate (fdengine.FateOf) is the job's.
-	// It may block while there is no room, until ctx ends.
+	// Submit sends one job. It must copy or encode job before it returns. If it returns nil,
+	// done.Done is called exactly once for t. If it returns an error, done.Done is not called, and
+	// fdengine.FateOf of the error is the job's fate. While the target is full, Submit may block
+	// until ctx is done.
 	Submit(ctx context.Context, job Job, t *Ticket, done Done) error
-	// Shutdown settles everything that was accepted: it waits for answers until ctx ends, then fails the rest.
-	// No Done call is outstanding when it returns. If the server has lost acknowledged jobs, the error
-	// contains a [*LossError] for each such server.
+	// Shutdown gives every accepted job an outcome: it waits for replies until ctx is done, then
+	// fails the remaining jobs. No Done call is outstanding when it returns. The error contains a
+	// [*LossError] for each server that has lost acknowledged jobs.
 	Shutdown(ctx context.Context) error
 }
 
-// Done is told the outcome of a job. It may be called from any goroutine, several at once; it does not block.
-// err is nil for a job the server took; its fate is what fdengine.FateOf says, Answered meaning that the server
-// refused the job.
+// Done receives the outcome of a job. Its method does not block and is safe for concurrent use. err
+// is nil if the server stored the job. Otherwise fdengine.FateOf(err) is the job's fate, where
+// Answered means that the server refused the job.
 type Done interface{ Done(t *Ticket, err error) }

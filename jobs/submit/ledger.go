@@ -6,39 +6,46 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// Ledger remembers every job, as a hash of id, queue and payload, so that a read-back of the server can be
-// compared with it. It takes about 40 bytes a job, twice that for a tracked one. Jobs that are equal in all
-// three are counted together. One goroutine at a time.
+// Ledger records every submitted job as a hash of its id, queue and payload, for comparison with
+// the jobs read back from the server. It takes about 40 bytes per job, or twice that with
+// Traits.Tracked. Jobs that are equal in all three fields are counted together. It is not safe for
+// concurrent use.
 type Ledger struct {
 	jobs map[uint64]entry
 	odd  int64
 
-	tracked map[uint64]uint64 // key of a job, by its identity
+	tracked map[uint64]uint64 // maps a job's id hash or line number to its key in jobs
 	expired int64
 }
 
-// entry counts jobs that were answered well, that the target had already, and that may be there; the sends of all
-// of them; how many of those were sent again while in doubt; and what was found.
+// entry holds the counts for one group of identical jobs:
+//
+//   - sure: jobs that the target acknowledged as new
+//   - known: jobs whose id the target already had
+//   - open: jobs that the target may have stored
+//   - sends: sends of all these jobs
+//   - again: repeated sends of jobs that were in doubt
+//   - seen: copies that the read-back found
 type entry struct {
 	sure, known, open, sends, again, seen int32
-	once                                  bool // the target remembers the id
+	once                                  bool // the target deduplicates the job by id
 	tracked                               bool
 }
 
-// copies is how many there may be, sent as often as they were submitted.
+// copies returns how many copies the target may hold if no job was duplicated by a resend.
 func (e *entry) copies() int32 {
-	if e.once { // those that were known are the one that was taken, or from before
+	if e.once { // a job reported as known matched an existing copy and added none
 		return max(e.sure, min(1, e.known+e.open))
 	}
 	return e.sure + e.known + e.open
 }
 
-// NewLedger returns an empty one.
+// NewLedger returns an empty Ledger.
 func NewLedger() *Ledger {
 	return &Ledger{jobs: make(map[uint64]entry), tracked: make(map[uint64]uint64)}
 }
 
-// keyOf is the key of a job as a read-back of its target will show it.
+// keyOf returns the hash of those fields of a job that a read-back of its target returns.
 func keyOf(job Job, t Traits) uint64 {
 	if t.Bare {
 		return key(nil, nil, job.Payload)
@@ -48,8 +55,8 @@ func keyOf(job Job, t Traits) uint64 {
 
 func key(id, queue, payload []byte) uint64 {
 	var d xxhash.Digest
-	d.ResetWithSeed(uint64(len(id))<<32 + uint64(len(queue))) // so that the borders between the parts count
-	_, _ = d.Write(id)                                        // a hash does not fail
+	d.ResetWithSeed(uint64(len(id))<<32 + uint64(len(queue))) // include the field boundaries in the hash
+	_, _ = d.Write(id)                                        // writing to a hash cannot fail
 	_, _ = d.Write(queue)
 	_, _ = d.Write(payload)
 	return d.Sum64()
@@ -70,7 +77,7 @@ func (l *Ledger) settled(t *Ticket) {
 	case t.err == nil:
 		e.sure++
 	case t.fate != carry.NotSent:
-		e.open++ // a refusal may follow a send that ran
+		e.open++ // even a refused job may have been stored by an earlier send
 	}
 	l.jobs[t.key] = e
 }
@@ -78,13 +85,13 @@ func (l *Ledger) settled(t *Ticket) {
 // sent adds n sends of one job.
 func (e *entry) sent(traits Traits, n int) {
 	if e.once = e.once || traits.Once; traits.Once {
-		n = min(n, 1) // whatever was sent, one copy is all that may be there
+		n = min(n, 1) // deduplication allows one copy, however often the job was sent
 	}
 	e.sends += int32(n)
 	e.tracked = traits.Tracked
 }
 
-// earlier adds a job that an earlier run has seen taken.
+// earlier adds a job that the target stored during an earlier run.
 func (l *Ledger) earlier(k uint64, traits Traits, sends int, known bool) {
 	e := l.jobs[k]
 	e.sent(traits, sends)
@@ -99,7 +106,7 @@ func (l *Ledger) earlier(k uint64, traits Traits, sends int, known bool) {
 	l.jobs[k] = e
 }
 
-// Found records one job that the server has.
+// Found records one job that was read back from the server.
 func (l *Ledger) Found(id, queue, payload []byte) {
 	k := key(id, queue, payload)
 	e, ok := l.jobs[k]
@@ -111,7 +118,8 @@ func (l *Ledger) Found(id, queue, payload []byte) {
 	l.jobs[k] = e
 }
 
-// identity recognizes a job without its payload.
+// identity returns a key for a job that does not depend on its payload: the hash of its id, or its
+// line number if bare is set.
 func identity(job Job, bare bool) uint64 {
 	if bare {
 		return uint64(job.Line)
@@ -142,18 +150,18 @@ func (l *Ledger) FoundEnded(job Job) {
 // that many missing tracked jobs do not count as lost.
 func (l *Ledger) Expired(n int64) { l.expired += n }
 
-// Verdict is what a read-back proved.
+// Verdict is the result of comparing the submitted jobs with those read back from the server.
 type Verdict struct {
-	Lost       int64 `json:"lost"`       // answered, not found
-	Duplicated int64 `json:"duplicated"` // found more often than submitted
-	Excess     int64 `json:"excess"`     // of Duplicated: found more often than sent
-	Resent     int64 `json:"resent"`     // of Duplicated: sent again although in doubt, or by an earlier run that was allowed to
-	Landed     int64 `json:"landed"`     // of those whose fate was open: found
-	Before     int64 `json:"before"`     // the target had their ids already, with another payload or from before the part that was read back
-	Unsent     int64 `json:"unsent"`     // reported as not sent, and yet found: a defect of the client
-	Strange    int64 `json:"strange"`    // found, but not ours, or not as it was submitted
+	Lost       int64 `json:"lost"`       // jobs that were acknowledged but not found
+	Duplicated int64 `json:"duplicated"` // copies found beyond the number submitted
+	Excess     int64 `json:"excess"`     // Duplicated copies beyond even the number of sends
+	Resent     int64 `json:"resent"`     // Duplicated copies explained by this or an earlier run resending jobs in doubt
+	Landed     int64 `json:"landed"`     // jobs with an uncertain outcome that were found
+	Before     int64 `json:"before"`     // jobs whose id already existed, with another payload or outside the range read back
+	Unsent     int64 `json:"unsent"`     // jobs reported as not sent but found, which is a bug in the client
+	Strange    int64 `json:"strange"`    // jobs found that match no submitted job
 
-	Expired int64 `json:"expired,omitempty"` // not found, and presumed ended; see Ledger.Expired
+	Expired int64 `json:"expired,omitempty"` // jobs not found, presumably deleted after they ended; see Ledger.Expired
 }
 
 // Verdict compares what was found with what was submitted.
@@ -167,7 +175,7 @@ func (l *Ledger) Verdict() Verdict {
 		}
 		v.Excess += int64(max(0, e.seen-allowed))
 		v.Resent += int64(max(0, min(e.seen-all, e.again)))
-		more := e.seen - e.sure // beyond those that must be there
+		more := e.seen - e.sure // copies found beyond the acknowledged ones
 		if before := e.known - max(0, more); !e.once || e.seen == 0 {
 			v.Before += int64(max(0, before))
 		}

@@ -12,52 +12,55 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
-// ErrLineTooLong is a line over Options.MaxLine. The line is skipped whole; the next one is read as usual.
+// ErrLineTooLong reports a line longer than Options.MaxLine. The whole line is skipped, and reading
+// continues with the next one.
 var ErrLineTooLong = records.ErrTooLong
 
-// lines splits a stream at LF or CRLF. A byte order mark at the very start is dropped, a last line without a
-// line end counts, and bytes are passed on as they are. It holds at most one line of max bytes.
+// lines splits a stream into lines at LF or CRLF. It drops a leading byte order mark and leaves
+// other bytes unchanged. The last line needs no line ending. It holds at most one line of max
+// bytes.
 type lines struct {
 	r    *bufio.Reader
 	max  int
 	n    int64 // lines returned so far
 	long []byte
-	sum  *xxhash.Digest // of the lines returned so far; nil: not wanted
+	sum  *xxhash.Digest // checksum of the lines returned so far; nil = disabled
 }
 
 func newLines(r io.Reader, max int) *lines {
 	return &lines{r: bufio.NewReaderSize(r, 64<<10), max: max}
 }
 
-// buffered says whether next can return a line without reading from the stream, as far as that is known.
+// buffered reports whether a complete line is buffered, so that next need not read from the stream.
 func (l *lines) buffered() bool {
 	n := l.r.Buffered()
 	if n == 0 {
 		return false
 	}
-	b, _ := l.r.Peek(n) // cannot fail: these bytes are there
+	b, _ := l.r.Peek(n) // cannot fail: n bytes are buffered
 	return bytes.IndexByte(b, '\n') >= 0
 }
 
-// next returns the next line and its number, from 1. The line is valid until the next call. io.EOF ends the
-// stream, ErrLineTooLong speaks of this line only, of which the beginning is returned, any other error is the stream's.
+// next returns the next line and its number, counted from 1. The line is valid until the next call.
+// The error is io.EOF at the end of the stream. ErrLineTooLong affects only this line, and comes
+// with the beginning of the line. Any other error is a read error.
 func (l *lines) next() (line []byte, number int64, err error) {
 	if l.n == 0 {
 		l.dropBOM()
 	}
 	l.long = l.long[:0]
-	over := 0 // bytes of a line that is already over max
+	over := 0 // length so far of a line that exceeds max; 0 otherwise
 	for {
 		part, err := l.r.ReadSlice('\n')
 		if l.sum != nil {
-			_, _ = l.sum.Write(bytes.TrimSuffix(part, []byte("\n"))) // a hash does not fail
+			_, _ = l.sum.Write(bytes.TrimSuffix(part, []byte("\n"))) // writing to a hash cannot fail
 		}
 		switch {
 		case over > 0:
 			over += len(part)
 		case err == nil && len(l.long) == 0:
 			line = part // the common case: no copy
-		case len(l.long)+len(part) > l.max+2: // + CRLF
+		case len(l.long)+len(part) > l.max+2: // 2 bytes for CRLF
 			over = len(l.long) + len(part)
 			line, l.long = nil, append(l.long, part...)
 		default:
@@ -75,7 +78,7 @@ func (l *lines) next() (line []byte, number int64, err error) {
 		}
 		l.n++
 		if l.sum != nil {
-			_, _ = l.sum.Write([]byte("\n")) // also for a last line without an end, which may get one later
+			_, _ = l.sum.Write([]byte("\n")) // hash a missing final LF too, since the file may grow
 		}
 		line = trimEnd(line)
 		if over > 0 || len(line) > l.max {
@@ -91,7 +94,7 @@ func (l *lines) next() (line []byte, number int64, err error) {
 
 func (l *lines) dropBOM() {
 	if b, _ := l.r.Peek(3); bytes.Equal(b, mark) {
-		_, _ = l.r.Discard(3) // cannot fail: peeked
+		_, _ = l.r.Discard(3) // cannot fail after Peek
 	}
 }
 

@@ -13,10 +13,10 @@ import (
 // LossError is returned by Target.Shutdown if a server has provably lost jobs that it acknowledged.
 type LossError struct {
 	Target string    // the server's name
-	Lines  state.Set // covers the lost jobs, and may include others
+	Lines  state.Set // includes the lines of all lost jobs, and possibly others
 }
 
-// maxShownRanges bounds the text of a LossError.
+// maxShownRanges is the most line ranges that the message of a LossError lists.
 const maxShownRanges = 8
 
 func (e *LossError) Error() string {
@@ -36,7 +36,8 @@ func (e *LossError) Error() string {
 		e.Target, e.Lines.Count(), strings.Join(shown, ", "))
 }
 
-// errLostEarlier is errInDoubt for a line that an earlier run has recorded as lost.
+// errLostEarlier is the outcome of a job that is not resent because an earlier run recorded it as
+// possibly lost. It replaces errInDoubt for such a job.
 var errLostEarlier = errors.New("acknowledged in an earlier run, in which the server then lost jobs")
 
 // doubtOf returns the outcome of a line that is in doubt and is not sent again.
@@ -62,7 +63,8 @@ func lossesIn(err error) (losses []error) {
 	return losses
 }
 
-// revoke records the lines of losses, a result of lossesIn, in the account, journal and report.
+// revoke records the lines named by losses as lost in the account, the journal and the report.
+// Every element of losses must be a *LossError.
 func (r *Run) revoke(losses []error) error {
 	var ranges []state.Range
 	for _, loss := range losses {
@@ -85,7 +87,7 @@ func (r *Run) revoke(losses []error) error {
 			r.o.Journal.Lost(x.First, x.Last)
 		}
 	}
-	flushed := r.flush() // before the report, which may take long
+	flushed := r.flush() // flush first, since writing the report may take long
 	for _, x := range lines.Ranges() {
 		for line := x.First; line <= x.Last; line++ {
 			if err := r.notes.write(Note{Line: line, Fate: "lost", Error: "acknowledged before the server lost jobs"}); err != nil {

@@ -6,7 +6,8 @@ import (
 	"io"
 )
 
-// Note is one line of the report: a job that was not answered well, or a corrupt line.
+// Note is one line of the report. It describes a corrupt input line, or a job that failed or was
+// lost.
 type Note struct {
 	Line  int64  `json:"line"`
 	ID    string `json:"id"`   // empty when the line is corrupt or lost
@@ -14,7 +15,7 @@ type Note struct {
 	Error string `json:"error"`
 }
 
-// notes writes the report. One goroutine.
+// notes writes the report, one Note per JSON line. It is not safe for concurrent use.
 type notes struct {
 	w *bufio.Writer
 	e *json.Encoder

@@ -11,7 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// What can be wrong with an object. The error of a corrupt line wraps one of these or ErrLineTooLong.
+// Reasons why a job object is invalid. The error of a corrupt line wraps one of these or
+// ErrLineTooLong.
 var (
 	errNotJSON      = errors.New("not valid JSON")
 	errNoObject     = errors.New("not an object")
@@ -25,8 +26,9 @@ var (
 	errNotUTF8      = errors.New("not valid UTF-8")
 )
 
-// looseObject reads any spelling of a job object. Fields it does not know are an error, other letter case included,
-// and so are fields that come twice: a job that silently loses a field is worse than one that is refused.
+// looseObject parses a job object with any field order and spacing. Unknown and duplicate fields
+// are errors, because refusing a job is better than silently dropping a field. Field names are
+// case-sensitive.
 func looseObject(text []byte, job *Job) error {
 	o, err := fieldsOf(text)
 	if err != nil {
@@ -51,7 +53,7 @@ func looseObject(text []byte, job *Job) error {
 	return err
 }
 
-// object is the fields of a job as they are spelled; nil: not there.
+// object holds the raw JSON of each field of a job. A missing field is nil.
 type object struct{ id, queue, payload, priority, due, tries, backoff, timeout json.RawMessage }
 
 func (o *object) field(name string) *json.RawMessage {
@@ -76,7 +78,7 @@ func (o *object) field(name string) *json.RawMessage {
 	return nil
 }
 
-// syntax is the error of a decoder of JSON as that of a line.
+// syntax converts an error of the JSON decoder to the error of a corrupt line.
 func syntax(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errIncomplete
@@ -84,7 +86,7 @@ func syntax(err error) error {
 	return fmt.Errorf("%w: %v", errNotJSON, err)
 }
 
-// fieldsOf takes one object apart. Nothing may follow it.
+// fieldsOf splits a JSON object into its fields. Text after the object is an error.
 func fieldsOf(text []byte) (o object, err error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	open, err := d.Token()
@@ -123,10 +125,12 @@ func fieldsOf(text []byte) (o object, err error) {
 	return o, nil
 }
 
-// wholeNumber is how a number must be spelled that is an id: 2, 2.0 and 2e0 are one number, and would be three ids.
-var wholeNumber = regexp.MustCompile(`^(0|-?[1-9][0-9]*)$`) // never written
+// wholeNumber matches the only form in which a number is accepted as an id. Otherwise 2, 2.0 and
+// 2e0 would be three ids for the same number.
+var wholeNumber = regexp.MustCompile(`^(0|-?[1-9][0-9]*)$`) // read-only
 
-// idText gives the text of an id: a string's content, a whole number as it is written, nothing for null.
+// idText converts a JSON value to an id: the content of a string, or the digits of a whole number.
+// It returns nil for null or a missing field.
 func idText(raw json.RawMessage) ([]byte, error) {
 	switch {
 	case len(raw) == 0 || raw[0] == 'n':
@@ -139,7 +143,7 @@ func idText(raw json.RawMessage) ([]byte, error) {
 	return nil, fmt.Errorf("id %.40s: %w", raw, errID)
 }
 
-// queueText gives the name of a queue, nothing for null.
+// queueText converts a JSON string to a queue name. It returns nil for null or a missing field.
 func queueText(raw json.RawMessage) ([]byte, error) {
 	switch {
 	case len(raw) == 0 || raw[0] == 'n':
@@ -150,14 +154,15 @@ func queueText(raw json.RawMessage) ([]byte, error) {
 	return nil, fmt.Errorf("queue %.40s: %w", raw, errQueue)
 }
 
-// plainText gives the content of a JSON string.
+// plainText decodes a JSON string and rejects invalid UTF-8. field names the value in errors.
 func plainText(field string, raw json.RawMessage) ([]byte, error) {
 	var s string
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return nil, syntax(err)
 	}
 	if strings.ContainsRune(s, utf8.RuneError) {
-		// JSON replaces what is no text by this rune: two ids that differ would become one, and a job would be lost.
+		// Unmarshal replaces invalid UTF-8 with this rune. Two different ids could then become
+		// equal, and one job would be lost.
 		return nil, fmt.Errorf("%s %.40q: %w", field, s, errNotUTF8)
 	}
 	return []byte(s), nil

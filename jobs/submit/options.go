@@ -9,31 +9,32 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// Options configure a Run. Zero fields take the stated default, negative ones mean none where that is stated.
+// Options configure a Run. A zero field takes the stated default. A negative value disables a
+// setting where its comment allows that.
 type Options struct {
-	Format   Format        // of the input; default: lines
-	MaxLine  int           // bytes of one line without its end; default 1 MiB
+	Format   Format        // format of the input; default FormatLines
+	MaxLine  int           // maximum bytes in a line, excluding the line ending; default 1 MiB
 	FromLine int64         // lines before this one are skipped; default 1
-	IDPrefix string        // of the ids of jobs that bring none; the line number follows
-	Queue    string        // of jobs that name none; default "default"
-	Window   int           // jobs in flight; default 4,096
-	Rate     float64       // jobs per second; default none
-	Drain    time.Duration // how long an interrupted run waits for answers; default 10 s, negative = not at all
-	Strict   bool          // the first corrupt line ends the run
+	IDPrefix string        // a job without an id gets this prefix plus its line number
+	Queue    string        // queue for jobs that name none; default "default"
+	Window   int           // maximum jobs in flight; default 4,096
+	Rate     float64       // maximum jobs per second; default unlimited
+	Drain    time.Duration // how long an interrupted run waits for replies; default 10 s, negative = no wait
+	Strict   bool          // stop the run at the first corrupt line
 
 	Input  Input             // details of the format
 	Notice func(text string) // receives warnings about the input, on the goroutine of Run
 
-	Past        *state.Past    // what earlier runs on the same input did; nil = there were none. See CheckInput
-	Journal     *state.Journal // is kept up to date; nil = none. Past must be its own then, and the input a file
-	ResendMaybe bool           // jobs that an earlier run may have sent are sent again also where that may leave two
+	Past        *state.Past    // progress of earlier runs on the same input; nil = none. See CheckInput
+	Journal     *state.Journal // records progress; nil = none. Past must come from this journal, and the input must be a file
+	ResendMaybe bool           // resend jobs that an earlier run may have sent, even at the risk of duplicates
 
-	Ledger *Ledger   // remembers every job for a later comparison; nil = none
-	Report io.Writer // gets one JSON line per corrupt line and per job that was not answered well; nil = none
-	// Corrupt is told of each corrupt line that no earlier run has told, on the goroutine of Run. What err wraps last is
-	// the same value for the same reason.
+	Ledger *Ledger   // records every job for later verification; nil = none
+	Report io.Writer // receives one JSON line per corrupt line and per failed or lost job; nil = none
+	// Corrupt is called on the goroutine of Run for each corrupt line that no earlier run has
+	// reported. Lines that are corrupt for the same reason wrap the same innermost error value.
 	Corrupt  func(line int64, err error)
-	Hopeless func(err error) bool // says that after this outcome no further job will fare better; ends the run
+	Hopeless func(err error) bool // reports whether all later jobs would fail with err too; true stops the run
 }
 
 func (o Options) withDefaults() Options {
@@ -70,7 +71,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Validate returns all faults at once.
+// Validate checks the options and returns one error that lists every invalid field.
 func (o Options) Validate() error {
 	var errs []error
 	bound := func(name string, v, min, max int64) {

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// maxBurst is how much lost time a pacer makes up for at once: after a longer stall the rate is kept from then
-// on, instead of the backlog being thrown at a server that has just come back.
+// maxBurst is the longest delay that a pacer catches up on by sending faster. After a longer stall
+// it resumes at the normal rate, so as not to flood a server that has just recovered.
 const maxBurst = 100 * time.Millisecond
 
-// pacer spaces calls evenly. The zero value does not wait. One goroutine.
+// pacer limits the rate of jobs by spacing them evenly. The zero value does not wait. It is not
+// safe for concurrent use.
 type pacer struct {
 	gap time.Duration
-	due time.Time // when the next call is due
+	due time.Time // when the next job may be sent
 }
 
 func newPacer(perSecond float64) *pacer {
@@ -22,15 +23,15 @@ func newPacer(perSecond float64) *pacer {
 	return &pacer{gap: time.Duration(float64(time.Second) / perSecond)}
 }
 
-// wait returns when the next job may go, or with ctx's error. It sleeps in steps of a millisecond at least, so
-// that a high rate goes out in small bursts and costs no timer per job.
+// wait blocks until the next job may be sent, or returns ctx's error. It never sleeps for less than
+// a millisecond, so a high rate is sent in small bursts and needs no timer per job.
 func (p *pacer) wait(ctx context.Context) error {
 	if p.gap == 0 {
 		return nil
 	}
 	now := time.Now()
 	if early := now.Add(-maxBurst); p.due.Before(early) {
-		p.due = now // the first call, or a stall
+		p.due = now // restart the schedule on the first call or after a stall
 	}
 	if ahead := p.due.Sub(now); ahead >= time.Millisecond {
 		t := time.NewTimer(ahead)

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
-// Format says how a line becomes a job.
+// Format selects how the input is parsed into jobs.
 type Format uint8
 
 const (
@@ -17,7 +17,7 @@ const (
 	FormatNDJSON               // an object with payload (any JSON), id (string or whole number) and queue (string)
 	FormatAuto                 // NDJSON if the first non-blank line starts with {, otherwise lines
 	FormatCSV                  // a table with a header; each row becomes a JSON object of strings
-	FormatTSV                  // the same, preferring tab as the delimiter
+	FormatTSV                  // like FormatCSV, but prefers tab as the delimiter
 	FormatJSON                 // an array or sequence of the objects of FormatNDJSON, in any layout
 )
 
@@ -29,7 +29,7 @@ func (f Format) Unit() string {
 	return "line"
 }
 
-// ParseFormat reads the name of a format.
+// ParseFormat returns the Format with the given name.
 func ParseFormat(s string) (Format, error) {
 	switch s {
 	case "ndjson":
@@ -48,13 +48,13 @@ func ParseFormat(s string) (Format, error) {
 	return 0, fmt.Errorf("format %q: want auto, ndjson, lines, csv, tsv or json", s)
 }
 
-// parser makes jobs of lines. The slices of a job point into the line or into the parser: they are valid until
-// the next call.
+// parser converts lines to jobs. The slices of a job point into the line or into the parser, and
+// are valid until the next call.
 type parser struct {
 	format Format
-	prefix string // of generated ids
+	prefix string // prefix of generated ids
 	queue  []byte
-	id     []byte // scratch
+	id     []byte // reused buffer for the generated id
 
 	raw, scheduling bool
 }
@@ -63,7 +63,7 @@ func newParser(o Options) *parser {
 	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue), raw: o.Input.Raw, scheduling: o.Input.Scheduling}
 }
 
-// record is parse for a record of any format.
+// record converts a record of any format to a job. ok is false for a blank record.
 func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 	if r.Err != nil {
 		return Job{}, true, r.Err
@@ -78,7 +78,7 @@ func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 	return job, ok, err
 }
 
-// parse returns the job of one line. ok is false for a blank line, which is no job.
+// parse converts one line to a job. ok is false for a blank line.
 func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) {
 	text := trim(line)
 	if len(text) == 0 {
@@ -123,14 +123,14 @@ func (p *parser) checkFirst(r records.Record) error {
 	return foreign(r.Data, r.Err == nil, p.format)
 }
 
-// mark is the byte order mark of UTF-8. Files that were put together have one in the middle.
-var mark = []byte("\xef\xbb\xbf") // never written
+// mark is the UTF-8 byte order mark. Concatenated files can have one at the start of any line.
+var mark = []byte("\xef\xbb\xbf") // read-only
 
-// trim is a line without what may stand around an object.
+// trim removes a leading byte order mark and surrounding white space from line.
 func trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, mark)) }
 
-// plainObject takes the usual spelling {"id":"...","queue":"...","payload":...} apart with one pass over the
-// payload. It reports false, leaving job as it was, for anything it is not sure of.
+// plainObject is the fast path for the usual layout {"id":"...","queue":"...","payload":...}. It
+// scans the payload only once. For any other text it returns false and leaves job unchanged.
 func plainObject(text []byte, job *Job) bool {
 	id, rest, ok := plainString(text, `{"id":"`)
 	if !ok {
@@ -145,7 +145,7 @@ func plainObject(text []byte, job *Job) bool {
 		return false
 	}
 	rest, ok = bytes.CutSuffix(rest, []byte("}"))
-	// A payload followed by more fields is no single JSON value, so Valid refuses it.
+	// If more fields follow the payload, rest is not a single JSON value, so Valid rejects it.
 	if !ok || !json.Valid(rest) {
 		return false
 	}
@@ -153,7 +153,8 @@ func plainObject(text []byte, job *Job) bool {
 	return true
 }
 
-// plainString cuts head and a string of plain ASCII up to its closing quote off text.
+// plainString parses text as head, then a non-empty ASCII string without escapes, then a closing
+// quote. It returns the string and the text after the quote.
 func plainString(text []byte, head string) (s, rest []byte, ok bool) {
 	text, ok = bytes.CutPrefix(text, []byte(head))
 	if !ok {

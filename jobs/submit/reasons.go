@@ -11,21 +11,22 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Reason is why some jobs were not taken.
+// Reason counts the jobs that failed with the same fate and error text.
 type Reason struct {
-	Fate string `json:"fate"` // as in Note
+	Fate string `json:"fate"` // same values as Note.Fate
 	Text string `json:"reason"`
 	Jobs int64  `json:"jobs"`
 }
 
-// A run keeps so many different reasons, of so many bytes each, and counts the rest together.
+// A run keeps up to mostReasons distinct failure reasons, each truncated to reasonBytes. Further
+// reasons are counted together as otherReason.
 const (
 	mostReasons = 16
 	reasonBytes = 240
 	otherReason = "other reasons"
 )
 
-// reasons counts why jobs were not taken. One goroutine.
+// reasons counts failed jobs by fate and error text. It is not safe for concurrent use.
 type reasons struct {
 	counts map[Reason]int64
 	others map[carry.Fate]int64
@@ -58,8 +59,8 @@ func (r *reasons) all() []Reason {
 	return all
 }
 
-// reasonOf is the part of an error that is the same for all jobs that failed so: without the number of sends and
-// without the ports of a connection.
+// reasonOf returns the text of err without the number of sends and the addresses of the connection,
+// so that jobs that failed for the same reason get the same text.
 func reasonOf(err error) string {
 	var parts []string
 	for err != nil {

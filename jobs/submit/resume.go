@@ -11,19 +11,19 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// flushEvery is how long outcomes stay unwritten.
+// flushEvery is the interval at which outcomes are flushed to the journal.
 const flushEvery = 200 * time.Millisecond
 
-// ErrOtherInput: the input does not begin with the lines that the state speaks of.
+// ErrOtherInput means that the input does not begin with the lines recorded in the state file.
 var ErrOtherInput = errors.New("not the input of the earlier run")
 
-// errInDoubt is the outcome of a job that is not sent because an earlier run may have sent it. Its fate is
-// MaybeExecuted, as that of every error which does not know better.
+// errInDoubt is the outcome of a job that is not sent because an earlier run may have sent it. Its
+// fate is MaybeExecuted, the default for errors that carry no fate.
 var errInDoubt = errors.New("an earlier run may have sent it, and stopped before the reply")
 
-// CheckInput reads as much of in as earlier runs have dealt with and compares it with what they saw. It returns
-// ErrOtherInput, wrapped, when it is something else. Lines behind those may have changed or come to be.
-// It assumes a line format; see [Options.CheckInput] for the others.
+// CheckInput verifies that in begins with the lines that earlier runs processed. If not, it returns
+// an error that wraps ErrOtherInput. Later lines may have been changed or added. It assumes a line
+// format; see [Options.CheckInput] for the others.
 func CheckInput(in io.Reader, past *state.Past) error { return Options{}.CheckInput(in, past) }
 
 // CheckInput is like the function [CheckInput] for an input that is read with these options.
@@ -67,8 +67,8 @@ func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
 	}
 }
 
-// announce tells the journal, and the disk, that the lines of b may be sent from now on. Lines that are no items
-// are no jobs and need nothing more.
+// announce records in the journal that the lines of b are about to be sent, and syncs the journal
+// to disk. Lines without an item, such as blank ones, are recorded as done.
 func (r *Run) announce(b *batch) error {
 	if r.o.Journal == nil {
 		return nil
@@ -76,7 +76,7 @@ func (r *Run) announce(b *batch) error {
 	if err := r.collect(0); err != nil {
 		return err
 	}
-	next := max(r.upto, r.o.Past.Sent) + 1 // the first line that was never announced
+	next := max(r.upto, r.o.Past.Sent) + 1 // first line that the journal does not cover yet
 	for i := range b.items {
 		it := &b.items[i]
 		switch {
@@ -89,7 +89,7 @@ func (r *Run) announce(b *batch) error {
 			r.o.Journal.Acked(next, it.job.Line-1)
 			next = it.job.Line + 1
 			if it.err != nil {
-				r.o.Journal.Free(it.job.Line) // corrupt, unless other options are given one day
+				r.o.Journal.Free(it.job.Line) // corrupt now, but a later run with other options may send it
 			}
 		}
 	}
@@ -103,7 +103,8 @@ func (r *Run) announce(b *batch) error {
 	return nil
 }
 
-// takeBack tells the journal that items which were announced did not go out.
+// takeBack records in the journal that items, which it lists as about to be sent, were not sent
+// after all.
 func (r *Run) takeBack(items []item) {
 	if r.o.Journal == nil {
 		return
@@ -115,7 +116,7 @@ func (r *Run) takeBack(items []item) {
 	}
 }
 
-// record tells the journal how a job ended.
+// record adds the outcome of a job to the journal.
 func (r *Run) record(t *Ticket) {
 	switch {
 	case t.err == nil:
@@ -123,15 +124,15 @@ func (r *Run) record(t *Ticket) {
 		if t.Known {
 			r.o.Journal.Known(t.Line)
 		}
-	case t.fate != carry.MaybeExecuted: // which those in doubt always are
+	case t.fate != carry.MaybeExecuted: // a failed job that was in doubt stays in doubt
 		r.o.Journal.Free(t.Line)
 	}
 }
 
-// keepUp books what has come in and writes it.
+// keepUp records the outcomes received so far and flushes the journal.
 func (r *Run) keepUp() error { return errors.Join(r.collect(0), r.flush()) }
 
-// flush writes what the journal was told.
+// flush writes the journal's pending records to disk, if there is a journal.
 func (r *Run) flush() error {
 	if r.o.Journal == nil {
 		return nil

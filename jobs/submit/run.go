@@ -13,36 +13,38 @@ import (
 )
 
 var (
-	// ErrInterrupted: ctx ended before the input did, or before everything was answered.
+	// ErrInterrupted means that ctx was done before the input was read and every job was answered.
 	ErrInterrupted = errors.New("interrupted")
-	// ErrUnanswered: an interrupted run did not wait longer for the answers.
+	// ErrUnanswered means that an interrupted run stopped waiting for outstanding replies.
 	ErrUnanswered = errors.New("no reply before the run was stopped")
-	// ErrCorrupt: a corrupt line ended the run (Options.Strict).
+	// ErrCorrupt means that a corrupt line stopped the run; see Options.Strict.
 	ErrCorrupt = errors.New("corrupt line")
-	// ErrHopeless: an outcome ended the run (Options.Hopeless), or jobd refused a job with FULL.
+	// ErrHopeless means that the run stopped because Options.Hopeless returned true, or because
+	// jobd refused a job with FULL.
 	ErrHopeless = errors.New("gave up")
 )
 
-// settleGrace bounds the wait for outcomes that a Target owes after its Shutdown returned.
+// settleGrace bounds the wait for outcomes that are still missing after Target.Shutdown has
+// returned.
 const settleGrace = 5 * time.Second
 
-// Run is one submission. Make it with New and use it once.
+// Run submits one input to one target. Create it with New and use it only once.
 type Run struct {
 	o       Options
 	desk    *desk
 	pace    *pacer
 	landed  state.Set
 	notes   *notes
-	free    []*Ticket // owned by the goroutine of Run, as all below
+	free    []*Ticket // unused tickets; the goroutine of Run owns this field and those below
 	made    int
-	parts   []Account // by Traits.Part
+	parts   []Account // one account per target, indexed by Traits.Part
 	why     reasons
-	corrupt state.Set        // lines that no earlier run has told
-	upto    int64            // last line that was announced to the journal
-	tick    <-chan time.Time // time to flush the journal; nil without one
+	corrupt state.Set        // corrupt lines that no earlier run has reported
+	upto    int64            // last line recorded in the journal as about to be sent
+	tick    <-chan time.Time // fires when the journal is due for a flush; nil without a journal
 }
 
-// New checks the options.
+// New validates the options and returns a Run.
 func New(o Options) (*Run, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -51,24 +53,30 @@ func New(o Options) (*Run, error) {
 	return &Run{o: o, desk: newDesk(o.Window), pace: newPacer(o.Rate), notes: newNotes(o.Report)}, nil
 }
 
-// Parts are the accounts of each of several targets, by Traits.Part, once Run has returned. They have no Lines, Corrupt,
-// Earlier or Elapsed.
+// Parts returns one account per target, indexed by Traits.Part. Call it after Run has returned.
+// Lines, Corrupt, Earlier and Elapsed are not set in these accounts.
 func (r *Run) Parts() []Account { return r.parts }
 
-// Landed tells lines in doubt that turned out to be taken; see Doubts. Before Run.
+// Landed marks lines in doubt whose jobs were found in the target, so that the run skips them; see
+// Doubts. Call it before Run.
 func (r *Run) Landed(lines state.Set) { r.landed = lines }
 
-// Reasons are why jobs were not taken, the most frequent first, once Run has returned.
+// Reasons returns the reasons why jobs failed, most frequent first. Call it after Run has returned.
 func (r *Run) Reasons() []Reason { return r.why.all() }
 
-// Account is a snapshot, from any goroutine, at any time.
+// Account returns a snapshot of the counts. It may be called from any goroutine at any time.
 func (r *Run) Account() Account { return r.desk.snapshot() }
 
-// Run submits the jobs of in until it ends, then waits until each is settled and shuts the target down. It
-// blocks that long. When ctx ends it stops reading (in is closed if it is a Closer, since a read cannot be
-// interrupted otherwise), waits Options.Drain for the answers of what was accepted, and has the target settle the
-// rest. Errors: ErrInterrupted, ErrCorrupt, ErrHopeless (with the outcome), ErrNoJobs, an error of in, of the report, of the
-// target's Shutdown, such as a [*LossError], ErrUnanswered. A job that was refused or not sent is no error of Run: see the account.
+// Run submits all jobs of in, waits for their outcomes and shuts the target down.
+//
+// When ctx is done, Run stops reading and waits up to Options.Drain for outstanding replies. The
+// target then fails the remaining jobs. Run closes in if it is a Closer, since there is no other
+// way to interrupt a read.
+//
+// The error may match ErrInterrupted, ErrUnanswered, ErrCorrupt, ErrNoJobs or ErrHopeless, which
+// wraps the failed job's error. It may also come from reading in, writing the report or the
+// target's Shutdown, such as a [*LossError]. A job that was refused or not sent is not an error of
+// Run; see the account.
 func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error) {
 	if r.o.Journal != nil {
 		t := time.NewTicker(flushEvery)
@@ -78,7 +86,8 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 	f := startFeed(in, r.o, &r.landed)
 	err := r.read(ctx, f, to)
 	f.end(in)
-	// Of several errors of the way the first tells most; the ones of the end are told as well.
+	// Keep only the first error from submitting and waiting, since it explains the most. Errors
+	// from the shutdown are joined to it.
 	if e := r.settleAll(ctx); err == nil {
 		err = e
 	}
@@ -98,7 +107,8 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 	return r.Account(), err
 }
 
-// read submits until the input ends (nil) or something ends the run.
+// read submits the feed's jobs. It returns nil at the end of the input, or the error that stops the
+// run.
 func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 	for {
 		select {
@@ -132,7 +142,7 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 	}
 }
 
-// one deals with one line: nil to go on.
+// one submits, skips or reports one item of the input. An error stops the run.
 func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	switch {
 	case it.last:
@@ -187,7 +197,8 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	switch {
 	case err == nil:
 	case ctx.Err() != nil && fdengine.FateOf(err) == carry.NotSent:
-		// Interrupted while it waited for room: it stays in the input, and a later run begins with it.
+		// Interrupted while the target was full. The job does not count as accepted, and a later
+		// run starts with it.
 		r.desk.withdraw(before)
 		r.free = append(r.free, t)
 		return ErrInterrupted
@@ -197,7 +208,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	return nil
 }
 
-// fill makes t the ticket of a job.
+// fill initializes ticket t for the job in it.
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
 	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.was == inDoubt
@@ -210,7 +221,7 @@ func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	}
 }
 
-// skip books a job that an earlier run has dealt with.
+// skip counts a job that an earlier run has delivered, without sending it.
 func (r *Run) skip(it *item, traits Traits) {
 	r.desk.line.Store(it.job.Line)
 	r.desk.earlier.Add(1)
@@ -224,7 +235,7 @@ func (r *Run) skip(it *item, traits Traits) {
 	}
 }
 
-// before is how often earlier runs may have sent a job, at most.
+// before returns the most times that earlier runs may have sent a job.
 func (r *Run) before(it *item) int {
 	n := 1 + int(r.o.Past.Again)
 	if r.o.Past.Twice.Has(it.job.Line) {

@@ -29,7 +29,7 @@ var (
 	errDue       = errors.New(`want an RFC 3339 time with a zone, from 1970 on, such as "2030-01-31T09:00:00Z"`)
 )
 
-// schedule returns nil if the object has no scheduling field.
+// schedule parses the object's scheduling fields. It returns nil if there are none.
 func (o *object) schedule() (_ *Schedule, err error) {
 	if len(o.priority)+len(o.due)+len(o.tries)+len(o.backoff)+len(o.timeout) == 0 {
 		return nil, nil
@@ -55,8 +55,9 @@ func (o *object) schedule() (_ *Schedule, err error) {
 	return s, err
 }
 
-// exportedInteger matches 2.0 and "2", as data frames and converted tables write an integer.
-var exportedInteger = regexp.MustCompile(`^(?:(-?\d+)\.0+|"(-?\d+)(?:\.0+)?")$`) // never written
+// exportedInteger matches integers in the forms 2.0 and "2", which data frames and table converters
+// produce.
+var exportedInteger = regexp.MustCompile(`^(?:(-?\d+)\.0+|"(-?\d+)(?:\.0+)?")$`) // read-only
 
 func plainInteger(raw []byte) []byte {
 	if raw[0] != '"' && !bytes.Contains(raw, []byte(".")) {
@@ -65,7 +66,7 @@ func plainInteger(raw []byte) []byte {
 	return exportedInteger.ReplaceAll(raw, []byte("$1$2"))
 }
 
-// parseDue returns the zero time for null.
+// parseDue parses the JSON value of the field "due". It returns the zero time for null.
 func parseDue(raw json.RawMessage) (due time.Time, err error) {
 	var text *string
 	if json.Unmarshal(raw, &text) != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// ticket returns a free one, making no more than the window. Outcomes that have come in are booked first. When
-// all are out it waits until a quarter of the window is back, so that the next jobs go out in a burst and not
-// one by one.
+// ticket returns a free ticket. It collects finished tickets before it allocates one, and allocates
+// at most Options.Window. If all are in flight, it waits until a quarter of them are free, so that
+// the next jobs are sent in a burst rather than one by one.
 func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 	for {
 		if n := len(r.free); n > 0 {
@@ -41,8 +41,9 @@ func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 	}
 }
 
-// collect books the outcomes that have come in and frees their tickets. It returns ErrHopeless when one of them
-// was, and the error of the report.
+// collect records the outcomes received so far and frees their tickets. If there are none, it
+// requests a wakeup after need outcomes. It returns ErrHopeless if an outcome must stop the run, or
+// an error from writing the report.
 func (r *Run) collect(need int) error {
 	from := len(r.free)
 	r.free = r.desk.collect(r.free, need)
@@ -63,12 +64,12 @@ func (r *Run) collect(need int) error {
 		if first == nil {
 			first = err
 		}
-		t.err = nil // keeps nothing alive
+		t.err = nil // let the error be garbage collected
 	}
 	return first
 }
 
-// book enters one outcome wherever it counts.
+// book records one outcome in its target's account, the ledger and the journal.
 func (r *Run) book(t *Ticket) {
 	for len(r.parts) <= t.Traits.Part {
 		r.parts = append(r.parts, Account{})
@@ -84,7 +85,8 @@ func (r *Run) book(t *Ticket) {
 	}
 }
 
-// settleAll waits until every accepted job is settled and booked, or ctx ends; the first error of collect.
+// settleAll waits until the outcome of every accepted job is recorded, or ctx is done. It returns
+// the first error from collecting outcomes or flushing the journal.
 func (r *Run) settleAll(ctx context.Context) error {
 	var first error
 	for {
@@ -97,7 +99,7 @@ func (r *Run) settleAll(ctx context.Context) error {
 			return first
 		}
 		if len(r.free) > had {
-			continue // a collector that got something has not asked for a call
+			continue // collect requests a wakeup only when it finds no outcomes
 		}
 		select {
 		case <-r.desk.wake:
@@ -108,34 +110,34 @@ func (r *Run) settleAll(ctx context.Context) error {
 	}
 }
 
-// drain is settleAll for an interrupted run, within Options.Drain.
+// drain waits up to Options.Drain for the outstanding outcomes of an interrupted run.
 func (r *Run) drain() error {
 	ctx, cancel := context.WithTimeout(context.Background(), max(0, r.o.Drain))
 	defer cancel()
 	return r.settleAll(ctx)
 }
 
-// shutdown has the target settle what is left and books it. Whatever is still open then is a defect of the
-// target, and said.
+// shutdown shuts the target down and records the remaining outcomes. A job that still has no
+// outcome afterwards indicates a bug in the target, and is reported in the error.
 func (r *Run) shutdown(to Target) error {
 	ctx, cancel := context.WithTimeout(context.Background(), settleGrace)
 	defer cancel()
 	open := r.made - len(r.free)
-	if open > 0 { // the time for answers has passed
+	if open > 0 { // the wait for replies is over, so fail these jobs at once
 		cancel()
 	}
 	err := to.Shutdown(ctx)
 	losses := lossesIn(err)
 	if open > 0 {
 		if errors.Is(err, context.Canceled) {
-			err = errors.Join(losses...) // the cancellation is our own
+			err = errors.Join(losses...) // drop the error caused by the cancel above
 		}
 		err = errors.Join(fmt.Errorf("%w: %d jobs, %v after the interruption", ErrUnanswered, open, max(0, r.o.Drain)), err)
 	}
 	wait, stop := context.WithTimeout(context.Background(), settleGrace)
 	defer stop()
 	err = errors.Join(err, r.settleAll(wait))
-	err = errors.Join(err, r.revoke(losses)) // after the last acknowledgment is booked
+	err = errors.Join(err, r.revoke(losses)) // must follow the recording of the last acknowledgment
 	r.desk.stop()
 	if open = r.made - len(r.free); open > 0 {
 		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))

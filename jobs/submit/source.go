@@ -23,8 +23,8 @@ type Input struct {
 type Table struct {
 	Delimiter   byte   // default: detected among comma, semicolon, tab and |
 	HeaderLine  int64  // line of the column names, from 1; default: detected
-	IDColumn    string // supplies the ids of the jobs; default none
-	QueueColumn string // supplies their queues; default none
+	IDColumn    string // column that supplies the id of each job; default none
+	QueueColumn string // column that supplies the queue of each job; default none
 	Windows1252 bool   // the text is Windows-1252 instead of UTF-8
 }
 
@@ -32,14 +32,15 @@ type Table struct {
 type source struct {
 	o       Options
 	in      io.Reader
-	lines   *lines         // for the line formats
-	records records.Reader // for the others; opened by the first next
+	lines   *lines         // reader for the line formats
+	records records.Reader // reader for CSV, TSV and JSON; opened by the first call of next
 	n       int64          // number of the last record
-	sum     uint64         // checksum of the input up to there
+	sum     uint64         // checksum of the input through record n
 	notices []string
 }
 
-// newSource does not read. Lines are only checksummed on request.
+// newSource returns a source without reading from in. For the line formats, a checksum is computed
+// only if checksum is true.
 func newSource(in io.Reader, o Options, checksum bool) *source {
 	s := &source{o: o, in: in}
 	if o.Format <= FormatAuto {
