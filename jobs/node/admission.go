@@ -12,31 +12,33 @@ import (
 
 const (
 	maxUnapplied    = 32 << 20         // payload bytes in flight, over all connections
-	refusalInterval = 10 * time.Second // between log messages about refusals
+	refusalInterval = 10 * time.Second // minimum time between log messages about refusals
 )
 
-// admission enforces the limits before submits enter the log. Far from a limit it only counts: each
-// admitted job is assumed to be missing from the latest occupancy. When that estimate exceeds a
-// limit, it waits for the entries in flight and decides on exact numbers.
+// admission enforces the limits before submits enter the log. Far from a limit it uses a cheap
+// overestimate: the latest occupancy reading plus every admitted job that is not known to be
+// applied. When the estimate exceeds a limit, it waits for the entries in flight and decides on
+// exact numbers.
 //
 // Its volumes are running totals: surveyed <= applied <= proposed <= admitted.
 type admission struct {
-	proposed struct { // locked after mu, and while an entry is proposed
+	proposed struct { // locked after mu; held while an entry is proposed
 		sync.Mutex
 		volume
 	}
 	refused [limitCount]atomic.Int64
 
-	// mu is held during that wait, as backpressure on all submits. No other request takes it.
+	// mu is held while Admit waits for the entries in flight, which applies backpressure to all
+	// submits. Other requests never take it.
 	mu struct {
 		sync.Mutex
 		admitted  volume
-		applied   volume // certainly part of the occupancy's counts
-		surveyed  volume // applied before the members reported their free space
+		applied   volume // submits that are known to be included in occupancy
+		surveyed  volume // submits applied before the members last reported their free space
 		occupancy occupancy
-		term      uint64    // of the occupancy
-		read      time.Time // likewise
-		warned    time.Time // zero unless the latest log message reports refusals
+		term      uint64    // Raft term in which occupancy was read
+		read      time.Time // when occupancy was read
+		warned    time.Time // time of the last warning about refusals; zero once recovery is logged
 		refusedAt time.Time
 	}
 }
@@ -52,7 +54,7 @@ func (a *admission) proposedSoFar() volume {
 type Batch struct {
 	n        *Node
 	admitted volume
-	inFlight bool // an earlier entry, which may free space, is not known to be applied
+	inFlight bool // an earlier entry, which could free space, may not be applied yet
 }
 
 // NewBatch returns an empty Batch.
@@ -73,14 +75,16 @@ func (b *Batch) TryAdmit(term uint64, q wire.Submit) bool {
 	return b.reserveLocked(q) == nil
 }
 
-// Admit reserves room for a job, or returns its reply as a *wire.Refusal: FULL only if the job is
-// new. The reply comes from this node's state, so confirm it with [Node.Read] before sending it.
+// Admit reserves room for a job, or returns the reply to the submit as a *wire.Refusal. The reply
+// is FULL only if the job is new. It is based on this node's state, so confirm it with [Node.Read]
+// before sending it.
 func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
 	n, a := b.n, &b.n.admission.mu
 	a.Lock()
 	defer a.Unlock()
 	var over *breach
-	// Entries that are proposed meanwhile may count twice. They run out, as nothing else is admitted.
+	// Entries proposed during the wait may be counted twice, so loop until all are applied. The
+	// loop terminates because no other job is admitted meanwhile.
 	for over == nil || a.applied != n.admission.proposedSoFar() || over.limit == diskLimit && a.surveyed != a.applied {
 		if term == 0 || n.Term() != term || b.awaitAppliedLocked(term) != nil {
 			return n.Refusal()
@@ -114,7 +118,8 @@ func (b *Batch) Apply(term uint64, requests []byte) Pending {
 	return b.n.propose(term, requests)
 }
 
-// awaitAppliedLocked waits for all proposed submits, and for this connection's other entries.
+// awaitAppliedLocked waits until all proposed submits, and this connection's other entries, are
+// applied.
 func (b *Batch) awaitAppliedLocked(term uint64) error {
 	a := &b.n.admission
 	proposed := a.proposedSoFar()

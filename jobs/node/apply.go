@@ -16,13 +16,13 @@ const (
 	maxStall       = time.Second // a longer gap in the leader's time or progress is an outage
 )
 
-// proposer stamps entries. Its lock is held until Raft has queued the entry, so that the log has
-// them in the order of their stamps: no entry after an outage overtakes the one that marks it.
+// proposer timestamps log entries. Its lock is held until Raft has queued the entry, so that the
+// log is in timestamp order and no later entry overtakes one that marks an outage.
 type proposer struct {
 	sync.Mutex
 	resume  bool      // the next entry marks an outage
-	clock   time.Time // latest reading, without a monotonic part
-	applied int64     // the applied index, and when a proposal first saw it
+	clock   time.Time // latest wall clock reading, without a monotonic part
+	applied int64     // applied index at the latest proposal; since is when it was first seen
 	since   time.Time
 }
 
@@ -43,16 +43,17 @@ func (p *proposer) headerLocked(version int, applied int64) queue.Header {
 	return queue.Header{Now: now, Version: version, Resume: p.resume}
 }
 
-// Pending is an entry that was handed to the log.
+// Pending is an entry that has been proposed to the log.
 type Pending struct {
 	n      *Node
 	err    error
 	future raft.ApplyFuture
 }
 
-// Apply hands requests, as wire writes them, to the log, if this node serves in that term. They
-// must be valid in [Node.Version]. It blocks while many are in flight, and does not retain requests.
-// While the disk is low it refuses entries with a SUBMIT; a [Batch] enforces all [Limits] per job.
+// Apply proposes requests, encoded by package wire, as one log entry, provided that this node
+// serves in the given term. The requests must be valid in [Node.Version]. Apply blocks while many
+// entries are in flight, and does not retain requests. While disk space is low it refuses entries
+// that contain a SUBMIT. A [Batch] enforces all [Limits] per job.
 func (n *Node) Apply(term uint64, requests []byte) Pending {
 	if n.full.Load() && term != 0 && n.Term() == term && hasSubmit(requests) {
 		return Pending{err: &wire.Refusal{Word: wire.DiskFull, Term: term, Retry: time.Second, Text: "no disk space on node " + n.o.Addr}}
@@ -64,7 +65,7 @@ func (n *Node) propose(term uint64, requests []byte) Pending {
 	entry := appendTerm(make([]byte, 0, 32+len(requests)), term)
 	n.proposer.Lock()
 	defer n.proposer.Unlock()
-	abandon := *n.stalls.abandon.Load() // before the check, since resign replaces it after the term has ended
+	abandon := *n.stalls.abandon.Load() // load before checking the term: resign ends the term, then replaces the channel
 	if term == 0 || n.Term() != term {
 		return Pending{err: n.Refusal()}
 	}
@@ -77,8 +78,8 @@ func (n *Node) propose(term uint64, requests []byte) Pending {
 // Refused returns the error of an entry that Apply rejected at once, or nil.
 func (p Pending) Refused() error { return p.err }
 
-// Wait returns the replies, one after another. An error is a *wire.Refusal and stands for each of
-// them.
+// Wait waits until the entry is applied and returns the concatenated replies. An error is a
+// *wire.Refusal and applies to every request in the entry.
 func (p Pending) Wait() ([]byte, error) {
 	if p.err != nil {
 		return nil, p.err
@@ -87,7 +88,7 @@ func (p Pending) Wait() ([]byte, error) {
 	switch err := p.future.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return nil, p.n.Refusal() // it never came into the log
+		return nil, p.n.Refusal() // the entry never reached the log
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return nil, &wire.Refusal{Word: wire.Busy, Term: term(), Retry: 100 * time.Millisecond}
 	case errors.Is(err, raft.ErrRaftShutdown) && p.n.Healthy():

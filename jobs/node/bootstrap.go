@@ -37,8 +37,8 @@ func (n *Node) contacts() []string {
 	return n.others(all)
 }
 
-// findLeaders returns the answers of the nodes that claim to lead. It follows hints to leaders
-// outside the survey.
+// findLeaders queries every other node that one of the answers names as leader, even if it was not
+// surveyed. It returns the answers of those that claim to lead.
 func (n *Node) findLeaders(answers map[string]peer.Info) (leaders []peer.Info) {
 	var hints []string
 	for _, a := range answers {
@@ -55,8 +55,9 @@ func (n *Node) findLeaders(answers map[string]peer.Info) (leaders []peer.Info) {
 	return leaders
 }
 
-// bootstrap gives an empty node a cluster, or says what it waits for. It founds one only if every
-// contact answers and has none, because any of them might hold acknowledged jobs.
+// bootstrap makes an empty node join or found a cluster, and returns what the node is waiting for.
+// It founds a cluster only if every contact answers and none belongs to a cluster, because any of
+// them might hold acknowledged jobs.
 func (n *Node) bootstrap() (why string, err error) {
 	answers, silent := n.client().Survey(n.ctx, n.contacts(), surveyTimeout)
 	exists := false
@@ -89,7 +90,8 @@ func (n *Node) bootstrap() (why string, err error) {
 	return "the first election", n.found()
 }
 
-// founder is the first peer that has a backup, or else the first peer.
+// founder returns the address of the node that must found the cluster: the first peer that has a
+// backup, or else the first peer.
 func (n *Node) founder(answers map[string]peer.Info) string {
 	if len(n.o.Peers) < 2 {
 		return n.o.Addr
@@ -98,7 +100,7 @@ func (n *Node) founder(answers map[string]peer.Info) string {
 	return n.o.Peers[max(0, slices.IndexFunc(n.o.Peers, func(addr string) bool { return answers[addr].Origin != "" }))]
 }
 
-// found begins a cluster of this node alone, empty or from the backup.
+// found creates a cluster with this node as its only member, either empty or from the backup.
 func (n *Node) found() (err error) {
 	id := store.Identity{Cluster: rand.Text(), Origin: n.origin, Admitted: true}
 	if len(n.o.Peers) > 1 {
@@ -111,7 +113,7 @@ func (n *Node) found() (err error) {
 			return err
 		}
 	}
-	jobs, asOf := seed.State.Len(), seed.State.Time() // before the state machine owns it
+	jobs, asOf := seed.State.Len(), seed.State.Time() // read before the state machine takes over the state
 	if err := n.create(id, &seed); err != nil {
 		return err
 	}
@@ -122,8 +124,9 @@ func (n *Node) found() (err error) {
 	return nil
 }
 
-// fencedSeed completes the seed of a cluster that continues from an earlier one's state. That one
-// may have run on, so tokens and terms jump ahead: clients reject a term lower than one they saw.
+// fencedSeed completes the seed of a new cluster that starts from an earlier cluster's state. The
+// earlier cluster may have kept running, so fencing tokens and the term jump ahead. Clients reject
+// a term lower than one they have seen.
 func fencedSeed(state *queue.State, seed store.Seed, now time.Time) (store.Seed, error) {
 	if err := state.Fence(now); err != nil {
 		return seed, err

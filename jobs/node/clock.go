@@ -2,5 +2,6 @@ package node
 
 import "time"
 
-// wallClock is the time that goes into the log. The chaos run replaces this file to skew it.
+// wallClock returns the time that is written to the log. The chaos test replaces this file to skew
+// the clock.
 func wallClock() time.Time { return time.Now() }

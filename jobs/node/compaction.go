@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	snapshotBytes  = 16 << 20  // of new entries or of garbage, at least, between snapshots under load
-	idleGarbage    = 256 << 10 // is worth a snapshot on an idle node, or a nearly full one
-	idleBytes      = 16 << 10  // of entries in an upkeepInterval, below which a node is idle
+	snapshotBytes  = 16 << 20  // minimum bytes of new entries or garbage for a snapshot under load
+	idleGarbage    = 256 << 10 // minimum bytes of garbage for a snapshot on an idle or nearly full node
+	idleBytes      = 16 << 10  // a node that logs fewer bytes per upkeepInterval is idle
 	upkeepInterval = time.Second
-	minRepack      = 64 << 20 // bytes that one repack may copy; an eighth of a larger state
+	minRepack      = 64 << 20 // bytes that one repack may copy, or 1/8 of the state if that is more
 
-	// Entries before the snapshot spare a lagging follower a transfer.
+	// Bounds on the bytes of log that are kept from before the snapshot, so that a lagging follower
+	// can catch up without a snapshot transfer.
 	minTrailing = 4 << 20
 	maxTrailing = 256 << 20
-	maxCatchUp  = 1 << 30 // beyond the size of the state, for a follower that is reachable
+	maxCatchUp  = 1 << 30 // log bytes kept for a reachable follower, on top of the state's size
 )
 
 // footprint estimates the bytes that a state needs on disk.
@@ -28,10 +29,10 @@ func footprint(s *queue.State) int64 { return s.StoredBytes() + int64(s.Size())/
 
 // growth describes the changes since the stored snapshot, in bytes.
 type growth struct {
-	logged  int64 // that a restart would replay
-	garbage int64 // that a snapshot would free
-	cost    int64 // the equivalent of taking one
-	live    int64 // the footprint of the state
+	logged  int64 // log that a restart would replay
+	garbage int64 // disk space that a snapshot would free
+	cost    int64 // estimated size of a new snapshot
+	live    int64 // disk space that the state needs
 }
 
 func (m *machine) growth() growth {
@@ -50,7 +51,7 @@ func (m *machine) due() bool {
 // compact takes snapshots, truncates the log and reclaims disk space.
 func (n *Node) compact() {
 	var retry time.Time
-	unsaved := false // a repack waits for a snapshot
+	unsaved := false // a repack has happened, and no snapshot covers it yet
 	for checked, logged := time.Now(), int64(0); pause(n.ctx, tickInterval); {
 		g, periodic := n.machine.growth(), time.Since(checked) >= upkeepInterval
 		spare, _ := n.headroom()
@@ -65,7 +66,7 @@ func (n *Node) compact() {
 			continue
 		}
 		checked, logged = time.Now(), n.machine.growth().logged
-		// The store's failures stop the node.
+		// Errors are ignored here because a store failure stops the node.
 		n.store.SyncMark()
 		if first, _ := n.store.FirstIndex(); first != 0 {
 			if keep := n.oldestNeeded(); keep > first {
@@ -77,8 +78,8 @@ func (n *Node) compact() {
 	}
 }
 
-// repack moves the survivors out of mostly dead chunks, and reports whether there were any. The
-// next snapshot frees those chunks.
+// repack copies live values out of chunks that are mostly garbage, and reports whether it found
+// such chunks. The next snapshot frees them.
 func (n *Node) repack() bool {
 	_, free := n.headroom()
 	moves, _ := n.store.Repack(n.ctx, min(max(minRepack, n.machine.growth().live/8), free/4))
@@ -91,8 +92,8 @@ func (n *Node) repack() bool {
 	return true
 }
 
-// relocate applies the moves to some jobs, unless a received snapshot has replaced the state. The
-// store accepts no snapshot of the state between the first step and the last.
+// relocate applies moves to the next batch of jobs, unless a received snapshot has replaced the
+// state. The store rejects snapshots taken between the first batch and the last.
 func (m *machine) relocate(moves *store.Moves, after uint64) (next uint64, more bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -114,12 +115,13 @@ func (n *Node) save() (ok bool) {
 	return true
 }
 
-// oldestNeeded returns the index from which the log is kept. A follower that receives a snapshot
-// needs the entries after it, or it would be sent one snapshot after another.
+// oldestNeeded returns the index of the oldest log entry to keep. A follower that receives a
+// snapshot needs the entries after it, or it would be sent one snapshot after another.
 func (n *Node) oldestNeeded() uint64 {
 	size := n.machine.growth().live
 	spare, free := n.headroom()
-	// A nearly full node keeps a little too: a follower may have no room for a transfer.
+	// Even a nearly full node keeps some log, because a follower may have no room for a snapshot
+	// transfer.
 	trailing := min(minTrailing+size, maxTrailing, max(spare/4, min(minTrailing, free/16)))
 	catchUp := min(maxCatchUp+size, free/2)
 	keep, last := max(n.store.TrailingFrom(trailing), n.store.TrailingWasteFrom(minTrailing+size/8)), n.raft.Load().LastIndex()

@@ -15,7 +15,7 @@ import (
 const (
 	capacityInterval = time.Second
 	capacityTimeout  = 500 * time.Millisecond
-	capacityTTL      = 5 * time.Second // after which a silent member no longer limits the cluster
+	capacityTTL      = 5 * time.Second // a member that is silent for this long no longer limits the cluster
 
 	minReserve = 8 << 20
 )
@@ -35,11 +35,13 @@ func (n *Node) capacity() peer.Capacity {
 	return peer.Capacity{MaxJobs: l.MaxJobs, MaxRecords: l.MaxRecords, MaxBytes: l.MaxBytes, MinFree: l.MinFree, Free: n.usable(free)}
 }
 
-// usable adds the node's reserve to the file system's free bytes, and deducts its next snapshot.
+// usable returns the bytes available to the node: the file system's free bytes, plus the node's
+// reserve, minus the space for its next snapshot.
 func (n *Node) usable(free int64) int64 { return max(0, free+n.store.Reserved()-n.nextSnapshot.Load()) }
 
-// reserveSpace sets aside what it takes to drain the jobs on a full disk. A snapshot is written
-// beside the previous one, and records grow when their jobs run.
+// reserveSpace reserves the disk space needed to run the remaining jobs once the disk is full. That
+// covers a new snapshot, which is written beside the previous one, and the growth of job records as
+// jobs run.
 func (n *Node) reserveSpace() {
 	g, snapshot := n.machine.growth(), n.store.Snapshot().Size*3/2
 	n.nextSnapshot.Store(max(snapshot, g.cost))
@@ -87,7 +89,7 @@ type memberCapacity struct {
 	asked time.Time
 }
 
-// capacities holds the followers' latest answers on the leader.
+// capacities holds, on the leader, the latest capacity that each follower has reported.
 type capacities struct {
 	sync.Mutex
 	byAddr map[string]memberCapacity
@@ -99,7 +101,8 @@ func (n *Node) watchCapacity(ctx context.Context) {
 	}
 }
 
-// surveyCapacity skips unreachable followers, so that they delay no submit.
+// surveyCapacity asks the followers for their capacity and records the answers. It skips
+// unreachable followers, so that they do not delay submits.
 func (n *Node) surveyCapacity(ctx context.Context, timeout time.Duration) {
 	var addrs []string
 	for _, f := range n.Followers() {

@@ -14,13 +14,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// transferTimeout bounds each of draining and transferring leadership.
+// transferTimeout bounds each of the two steps of a handover: draining the accepted entries, and
+// transferring leadership.
 const transferTimeout = 3 * time.Second
 
 // suspend refuses new requests until the returned function is called.
 func (n *Node) suspend() (resume func()) {
 	n.suspended.Add(1)
-	n.observeClock(true) // waits for a proposal that is past the check
+	n.observeClock(true) // takes the proposer lock, to wait for a proposal already in progress
 	n.o.Changed()
 	return func() {
 		n.suspended.Add(-1)
@@ -35,7 +36,8 @@ func (n *Node) drain() error {
 	return await(ctx, n.raft.Load().Barrier(transferTimeout))
 }
 
-// transfer hands leadership to the voter that has applied most, as it can serve first.
+// transfer hands leadership to the voter with the highest applied index, since that voter can start
+// serving soonest.
 func (n *Node) transfer() error {
 	answers := n.surveyMembers(n.ctx, surveyTimeout)
 	var to raft.Server
@@ -47,8 +49,8 @@ func (n *Node) transfer() error {
 	if to.ID == "" {
 		return errors.New("no other voter can take over")
 	}
-	// Raft rejects entries during a transfer and accepts later ones if it fails. Draining first
-	// keeps that from leaving a hole in a client's pipeline.
+	// Raft rejects entries during a transfer, and accepts later ones if the transfer fails. That
+	// would leave a gap in a client's pipeline, so suspend and drain first.
 	defer n.suspend()()
 	if err := n.drain(); err != nil {
 		return err
@@ -56,7 +58,7 @@ func (n *Node) transfer() error {
 	return await(n.ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address))
 }
 
-// leader returns the address of the leader that this node knows, or "".
+// leader returns the address of the current leader, or "" if this node knows of none.
 func (n *Node) leader() string {
 	r := n.raft.Load()
 	if r == nil || n.transport.Resigned(r.CurrentTerm()) {
@@ -96,7 +98,7 @@ func (n *Node) campaignIfGone(leader string) {
 	if n.leader() != leader || !n.Joined() || !n.gone(ctx, leader) {
 		return
 	}
-	for _, s := range n.voters() { // take turns, to avoid a split vote
+	for _, s := range n.voters() { // stagger the campaigns to avoid a split vote
 		if s.ID == n.id() {
 			break
 		}
@@ -107,7 +109,8 @@ func (n *Node) campaignIfGone(leader string) {
 	if int64(r.LastIndex())-n.machine.applied.Load() > maxLag {
 		pause(ctx, 300*time.Millisecond) // still replaying: another node could serve sooner
 	}
-	// A campaign skips the pre-vote, so one bad link must not be enough to start it.
+	// Campaign skips the pre-vote, so a quorum must confirm that the leader is gone. One bad link
+	// must not start an election.
 	if !n.goneForQuorum(ctx, leader) || n.leader() != "" && r.CurrentTerm() != term {
 		return
 	}
@@ -115,7 +118,8 @@ func (n *Node) campaignIfGone(leader string) {
 	n.transport.Campaign()
 }
 
-// gone reports whether this node knows no other leader, and that one has exited or stepped down.
+// gone reports whether the given leader has exited or stepped down, and this node knows of no other
+// leader.
 func (n *Node) gone(ctx context.Context, leader string) bool {
 	if known := n.leader(); known != leader {
 		return known == ""
@@ -143,7 +147,7 @@ func (n *Node) goneForQuorum(ctx context.Context, leader string) bool {
 	}
 	votes := 0
 	for range voters {
-		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // the latter from version 1
+		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // version 1 nodes reply with NoMaster
 			if votes++; votes > len(voters)/2 {
 				return true
 			}

@@ -58,19 +58,20 @@ func advise(dir string, err error) error {
 	return fmt.Errorf("%s: %w%s", dir, err, advice)
 }
 
-// needsOperator reports whether a restart would fail again, or hide that the disk has dropped data.
-// A shortage may pass, whatever it made fail.
+// needsOperator reports whether a restart after err would fail again, or would hide that the disk
+// has lost data. It returns false if a shortage of disk space, file descriptors or memory caused
+// err, since that may be temporary.
 func needsOperator(err error) bool {
 	is := func(class error) bool { return errors.Is(err, class) }
 	return slices.ContainsFunc([]error{errRemoved, store.ErrDamaged, store.ErrWrite, store.ErrNewerFormat, queue.ErrNewerVersion}, is) &&
 		!slices.ContainsFunc([]error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, is)
 }
 
-// haltingStore ends the calling Raft goroutine on the errors to which Raft responds with a panic.
-// The store has already reported the cause, so the process exits with advice instead.
+// haltingStore exits the calling Raft goroutine after a store failure that would make Raft panic.
+// The store has already reported the cause, so the process exits with a helpful message instead.
 type haltingStore struct{ *store.Store }
 
-// GetLog omits the data of commands: the transport and the state machine load it as they go.
+// GetLog omits the data of command entries. The transport and the state machine load it on demand.
 func (s haltingStore) GetLog(index uint64, l *raft.Log) error {
 	return s.halt(s.Describe(index, l))
 }

@@ -10,7 +10,8 @@ import (
 
 // abortOn makes f.Error return once done is closed, and reports whether Raft accepted the request.
 // Raft abandons queued futures at shutdown, and its timeouts bound only the enqueueing. Its futures
-// have a field for this purpose, but their types are unexported; a test pins the field.
+// have a ShutdownCh field for this purpose, but their types are unexported, so abortOn uses
+// reflection. A test checks that the field exists.
 func abortOn(done chan struct{}, f raft.Future) (accepted bool) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer { // an immediate error
@@ -22,7 +23,7 @@ func abortOn(done chan struct{}, f raft.Future) (accepted bool) {
 	return true
 }
 
-// await waits for f until ctx ends.
+// await waits until f completes or ctx is done.
 func await(ctx context.Context, f raft.Future) error {
 	done := make(chan struct{})
 	defer context.AfterFunc(ctx, func() { close(done) })()
@@ -34,7 +35,7 @@ func await(ctx context.Context, f raft.Future) error {
 	return err
 }
 
-// pause sleeps, and reports whether ctx is still live.
+// pause sleeps for d or until ctx is done. It returns false if ctx is done.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/transport"
 )
 
-// maxLag is the number of entries by which a member lags in the view of a node that does not lead.
+// maxLag is the number of entries by which a member may trail before it counts as lagging. Only
+// non-leaders use it; the leader measures lag in time.
 const maxLag = 1000
 
 // Follower is another member as the leader sees it.
@@ -24,7 +25,7 @@ type Follower struct {
 	Reachable bool
 	Lagging   bool
 	Lag       uint64 // log entries that it has not acknowledged to this leader
-	Err       error  // of the latest request to it
+	Err       error  // error of the latest request to the follower
 	Stalled   bool   // replication to it makes no progress, even if it answers heartbeats
 }
 
@@ -38,7 +39,8 @@ func (f Follower) state() peer.State {
 	return peer.OK
 }
 
-// Followers returns nil unless this node is the leader.
+// Followers returns the replication status of the other members, or nil if this node is not the
+// leader.
 func (n *Node) Followers() (all []Follower) {
 	r, term := n.raft.Load(), n.leading.Load()
 	if !n.leads(term) {
@@ -60,8 +62,8 @@ func (n *Node) Followers() (all []Follower) {
 // Healthy reports whether the node has neither failed nor stopped.
 func (n *Node) Healthy() bool { return n.ctx.Err() == nil }
 
-// Ready returns nil if the node serves, or is a caught-up voter with a leader. Otherwise the error
-// says why not.
+// Ready returns nil if the node is the serving leader, or a caught-up voter with a leader.
+// Otherwise the error gives the reason.
 func (n *Node) Ready() error {
 	if n.closing.Load() || !n.Healthy() {
 		return errors.New("stopping")
@@ -72,7 +74,7 @@ func (n *Node) Ready() error {
 	return n.inService()
 }
 
-// inService is Ready for a running node without a stall.
+// inService is like Ready, but does not check for shutdown or stalls.
 func (n *Node) inService() error {
 	switch {
 	case n.Term() != 0:
@@ -87,15 +89,17 @@ func (n *Node) inService() error {
 	return nil
 }
 
-// caughtUp reports whether this follower has applied all that the leader had committed at some time
-// within transport.MaxDelay. A number of entries would say nothing about their size.
+// caughtUp reports whether this follower has applied everything that the leader had committed at
+// some point in the last transport.MaxDelay. Lag is measured in time because entries vary in size.
 func (n *Node) caughtUp() bool {
 	commit := n.transport.RecentCommit()
-	// Raft's applied index is what it has handed over. The state machine sees no no-ops or barriers.
+	// Raft's applied index includes entries that are still queued for the state machine. The state
+	// machine's own index skips no-ops and barriers. So check both.
 	return commit != 0 && n.raft.Load().AppliedIndex() >= commit && !n.store.HasChanges(uint64(n.machine.applied.Load()), commit)
 }
 
-// view describes the members from a survey, and on the leader also from replication.
+// view returns the status of all members. It surveys them, and on the leader it also uses their
+// replication progress.
 func (n *Node) view(ctx context.Context) peer.View {
 	answers := n.surveyMembers(ctx, surveyTimeout)
 	v, followers := peer.View{From: n.o.Addr, Leader: n.leader()}, n.Followers()
@@ -120,7 +124,8 @@ func (n *Node) view(ctx context.Context) peer.View {
 	return v
 }
 
-// persistent detects a condition that lasts, so that it is logged once.
+// persistent tracks how long a condition has lasted, so that a lasting condition is logged only
+// once.
 type persistent struct {
 	what     string
 	since    time.Time

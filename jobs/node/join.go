@@ -41,8 +41,8 @@ func (n *Node) join() {
 	}
 }
 
-// rejoin asks the leader for admission unless this node follows one as a member. why says what it
-// waits for; empty = nothing.
+// rejoin asks the leader to admit this node, unless it is already a member and has a leader. why
+// describes what the node is still waiting for, or is empty.
 func (n *Node) rejoin() (why string, err error) {
 	id := n.store.Identity()
 	if !id.Admitted && n.store.WasMember(n.id(), n.raft.Load().CommitIndex()) { // the reply to ADD was lost
@@ -93,8 +93,9 @@ func (n *Node) markAdmitted() error {
 	return n.store.UpdateIdentity(func(id *store.Identity) { id.Admitted = true })
 }
 
-// checkOutbound dials the leader until that has worked once. A follower only accepts connections,
-// so a wrong CA or a firewall would otherwise go unnoticed until the next election.
+// checkOutbound dials the leader, unless an earlier dial has succeeded, and describes any failure.
+// A follower only accepts connections, so a wrong CA or a firewall would otherwise go unnoticed
+// until the next election.
 func (n *Node) checkOutbound() (why string) {
 	if !n.dials.Load() {
 		if _, err := n.client().Survey(n.ctx, n.others([]string{n.leader()}), surveyTimeout); err != nil {
@@ -105,8 +106,9 @@ func (n *Node) checkOutbound() (why string) {
 	return ""
 }
 
-// form holds a new cluster back until all founding peers vote, or a majority has for a while. A
-// job acknowledged by the founder alone would be lost with one disk.
+// form keeps a new cluster from serving until all founding peers are voters, or a majority of them
+// have been voters for a few seconds. A job acknowledged by the founder alone would be lost with
+// one disk.
 func (n *Node) form() {
 	const patience = 5 * time.Second
 	founders := n.store.Identity().Founders

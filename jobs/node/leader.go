@@ -23,7 +23,7 @@ func (n *Node) leads(term uint64) bool {
 	return r.State() == raft.Leader && r.CurrentTerm() == term && !n.transport.Resigned(term)
 }
 
-// lead runs each term in which this node is the leader.
+// lead calls leadTerm for each term in which this node becomes the leader.
 func (n *Node) lead() {
 	for r := n.raft.Load(); n.nextTick(r); {
 		// The barrier applies everything that earlier leaders acknowledged.
@@ -58,7 +58,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 			return
 		}
 	}
-	n.upgrade(ctx, 250*time.Millisecond) // so that the term's first entry can extend the leases
+	n.upgrade(ctx, 250*time.Millisecond) // upgrade before serving, so that the term's first entry can extend the leases
 	wg.Go(func() {
 		for n.Version() < rules.Newest && pause(ctx, 500*time.Millisecond) {
 			n.upgrade(ctx, surveyTimeout)
@@ -74,7 +74,8 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	}
 }
 
-// observeClock returns the time, and whether an outage has yet to be marked in the log.
+// observeClock reads the clock, and records an outage if outage is set. It returns the time, and
+// whether the next log entry must mark an outage.
 func (n *Node) observeClock(outage bool) (now time.Time, resume bool) {
 	n.proposer.Lock()
 	defer n.proposer.Unlock()
@@ -83,7 +84,8 @@ func (n *Node) observeClock(outage bool) (now time.Time, resume bool) {
 	return now, n.proposer.resume
 }
 
-// tick commits an empty entry when timers or the version have to advance.
+// tick commits an empty entry if one is needed to fire timers, mark an outage or raise the cluster
+// version.
 func (n *Node) tick(term uint64) {
 	refusing := n.Term() != term
 	now, due := n.observeClock(refusing)
@@ -106,7 +108,7 @@ func (n *Node) upgrade(ctx context.Context, timeout time.Duration) {
 		return
 	}
 	defer n.endChange()
-	if n.replacing.Load() > 0 { // the node that is about to be added may be an older one
+	if n.replacing.Load() > 0 { // the node that is about to be added may run an older version
 		return
 	}
 	version := rules.Newest
@@ -130,7 +132,8 @@ func (n *Node) Term() uint64 {
 	return 0
 }
 
-// Refusal is the reply to a request that this node does not serve.
+// Refusal returns the reply for a request that this node cannot serve now, such as a redirect to
+// the leader.
 func (n *Node) Refusal() *wire.Refusal {
 	r := n.raft.Load()
 	if r == nil || n.store.Identity().Founders > 0 {

@@ -11,11 +11,13 @@ import (
 
 const noLeader = "the cluster has no leader"
 
-// cannotVote is the reason of a node that does not know the membership, and so cannot tell the cause.
+// cannotVote explains the missing leader on a node that does not know the membership, and so cannot
+// diagnose the cause.
 const cannotVote = noLeader + ", and a node with an empty directory cannot vote: the logs of the members name the cause"
 
-// whyLeaderless explains why a survey found no leader. silent has the errors of its requests. It
-// names jobd recover, which can lose jobs, only if the answers prove that waiting cannot help.
+// whyLeaderless explains why a survey found no leader. silent holds the errors of the survey's
+// failed requests. The text suggests jobd recover, which can lose jobs, only if the answers prove
+// that waiting cannot help.
 func (n *Node) whyLeaderless(answers map[string]peer.Info, silent error) string {
 	switch self, listed := n.server(n.id()); {
 	case errors.Is(silent, wire.Conflict):
@@ -28,11 +30,11 @@ func (n *Node) whyLeaderless(answers map[string]peer.Info, silent error) string 
 	return errors.Join(errors.New(n.countVoters(answers).explain()), silent).Error()
 }
 
-// voterCount sorts the voters by their answers to a survey.
+// voterCount classifies the voters by their answers to a survey.
 type voterCount struct {
 	all, up  int
-	stalled  []string // addresses of those that are up, but whose disk does not answer
-	replaced []string // addresses at which a node with another directory answers
+	stalled  []string // addresses of voters that are up but have a stalled disk
+	replaced []string // voter addresses at which a node with a different id answers
 }
 
 func (n *Node) countVoters(answers map[string]peer.Info) (c voterCount) {

@@ -18,22 +18,23 @@ import (
 type Limits struct {
 	MaxJobs    int64 // waiting, delayed and running jobs; default 10,000,000
 	MaxRecords int64 // all jobs, including retained ones that have ended; default: what fits in memory
-	MaxBytes   int64 // of the payloads of unfinished and failed jobs; default at most 45% of the file system
-	MinFree    int64 // bytes left on the file system; default a tenth of it, within 64 MiB to 1 GiB
+	MaxBytes   int64 // total payload size of unfinished and failed jobs; default at most 45% of the file system
+	MinFree    int64 // bytes to keep free on the file system; default a tenth of it, within 64 MiB to 1 GiB
 }
 
 const (
 	defaultMaxJobs = 10_000_000
 
-	baseMemory   = 200 << 20 // for buffers and caches
-	recordMemory = 640       // per job, with slack for the garbage collector
+	baseMemory   = 200 << 20 // bytes of memory for buffers and caches
+	recordMemory = 640       // bytes of memory per job, with slack for the garbage collector
 	minRecords   = 10_000
 
-	recordDisk = 512 // per job, beside its payload
-	diskCopies = 3   // of a new job that may exist until the log is compacted
+	recordDisk = 512 // bytes on disk per job, excluding its payload
+	diskCopies = 3   // copies of a new job that may be on disk until the log is compacted
 )
 
-// withDefaults takes the size of the file system, 0 if unknown, and the memory budget.
+// withDefaults fills in the unset limits from the size of the file system (0 if unknown) and the
+// memory budget.
 func (l Limits) withDefaults(disk, memory int64) Limits {
 	l.MaxJobs = cmp.Or(l.MaxJobs, defaultMaxJobs)
 	if memory != memlimit.Unknown {
@@ -88,7 +89,8 @@ type volume struct{ jobs, bytes int64 }
 func (v volume) plus(w volume) volume  { return volume{v.jobs + w.jobs, v.bytes + w.bytes} }
 func (v volume) minus(w volume) volume { return volume{v.jobs - w.jobs, v.bytes - w.bytes} }
 
-// occupancy is a reading of the state and of the members' capacities, this node's first.
+// occupancy is a reading of the state's size and of the members' capacities. This node's capacity
+// comes first in members.
 type occupancy struct {
 	volume
 	records int64
@@ -111,7 +113,8 @@ type breach struct {
 	addr  string
 }
 
-// check returns a limit that is exceeded if the state grows by added and the disks by written.
+// check returns the first limit that would be exceeded if the state grew by added and each disk by
+// written. It returns nil if there is none.
 func (o *occupancy) check(added, written volume) *breach {
 	for _, m := range o.members {
 		switch {
@@ -139,10 +142,10 @@ func (b *breach) String() string {
 
 // LimitStatus describes one of a node's own [Limits].
 type LimitStatus struct {
-	Name    string // of its jobd flag, such as max-jobs
-	Limit   int64  // negative = none
+	Name    string // name of the jobd flag, such as max-jobs
+	Limit   int64  // negative means no limit
 	Current int64  // the quantity that is compared with Limit
-	Refused int64  // submits that this node has refused for this limit of any member
+	Refused int64  // submits that this node refused because some member was at this limit
 }
 
 // LimitStatus returns the status of each limit.

@@ -11,8 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sink hands on what raft says. It complains of every attempt to reach a node that is away, and of
-// much that belongs to an election: only an error with a cause on this machine is one for people.
+// sink forwards Raft's log messages to slog. Raft warns about every failed attempt to reach a node
+// and about routine election events, so sink logs only errors with a local cause at error level,
+// and everything else at debug level.
 type sink struct{ log *slog.Logger }
 
 // Accept implements hclog.SinkAdapter.

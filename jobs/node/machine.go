@@ -20,35 +20,36 @@ import (
 
 const maxReplyBuffer = 1 << 20
 
-// machine applies the log to the state; a raft.FSM.
+// machine is the raft.FSM that applies log entries to the queue state.
 type machine struct {
 	mu     sync.RWMutex
 	state  *queue.State
-	broken error // an entry could not be read: the state is behind for ever
+	broken error // set once an entry cannot be read; no later entry is applied
 	logged int64 // bytes of log applied
-	saved  int64 // of these, how many a stored snapshot covers
+	saved  int64 // value of logged at the latest stored snapshot
 
-	replies []byte // a buffer, so that the replies to an entry take one allocation
+	replies []byte // reused buffer, so that an entry's replies take one allocation
 
-	savedFootprint int64 // of the state in that snapshot
+	savedFootprint int64 // footprint of the state at the latest stored snapshot
 	lineage        store.Lineage
 
-	applied      atomic.Int64  // index of the latest entry; raft knows only what it has handed over
-	membersIndex atomic.Uint64 // of the latest applied membership change
-	hasApplied   atomic.Bool   // a leader has served
+	applied      atomic.Int64  // index of the latest applied entry; Raft's own includes queued entries
+	membersIndex atomic.Uint64 // index of the latest applied membership change
+	hasApplied   atomic.Bool   // a command has been applied, so some leader has served
 
 	store  *store.Store
-	served *atomic.Uint64 // latest term in which this node served; it answers only entries of that term
+	served *atomic.Uint64 // latest term in which this node served; only its entries need replies
 
 	events func([]wire.Event)
 	failed chan<- error
 }
 
-// An entry in the log begins with the term that it was meant for.
+// appendTerm appends the prefix of a log entry: the term in which the entry was proposed.
 func appendTerm(dst []byte, term uint64) []byte { return binary.BigEndian.AppendUint64(dst, term) }
 
-// Apply returns the replies as []byte, or an error. An entry that was accepted in one term and came
-// into the log in a later one is left out, everywhere: what was sent before it may be lost.
+// Apply implements raft.FSM. It returns the replies as []byte, or an error. Every replica skips an
+// entry that was proposed in one term but appended in a later one, because requests sent before it
+// may have been lost.
 func (m *machine) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +60,7 @@ func (m *machine) Apply(l *raft.Log) any {
 		if err := m.store.Fill(l); err != nil {
 			return m.failLocked(fmt.Errorf("entry %d of the log: %w", l.Index, err))
 		}
-		defer func() { l.Data = nil }() // Raft retains the whole batch
+		defer func() { l.Data = nil }() // free the data, since Raft retains the whole batch
 	}
 	defer m.applied.Store(int64(l.Index))
 	m.hasApplied.Store(true)
@@ -102,7 +103,7 @@ func (m *machine) failLocked(err error) error {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	released := memlimit.Transient(int64(m.state.Size()) / 4) // about the size of the rows
+	released := memlimit.Transient(int64(m.state.Size()) / 4) // estimated memory of the snapshot's encoded jobs
 	return snapshot{m.state.Snapshot(), m, m.lineage, m.logged, footprint(m.state), released}, m.broken
 }
 
@@ -112,8 +113,8 @@ func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.applied.Store(int64(index))
 }
 
-// Restore implements raft.FSM. The store has built the state while it received the snapshot. Raft
-// would only log an error.
+// Restore implements raft.FSM. It takes the state that the store built while receiving the
+// snapshot. A failure stops the node, because Raft would only log it.
 func (m *machine) Restore(from io.ReadCloser) error {
 	defer from.Close()
 	if m.load() {
@@ -125,7 +126,8 @@ func (m *machine) Restore(from io.ReadCloser) error {
 	return m.failLocked(fmt.Errorf("the snapshot cannot be read: %w", cmp.Or(err, errors.New("it was not stored"))))
 }
 
-// load continues from the store's snapshot, and reports whether it had a new one.
+// load replaces the state with that of the store's snapshot, and reports whether the store had a
+// new one.
 func (m *machine) load() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

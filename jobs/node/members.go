@@ -13,7 +13,7 @@ import (
 
 const changeTimeout = 10 * time.Second
 
-// servers returns the latest membership in this node's log. It is shared: read only.
+// servers returns the latest membership in this node's log. The caller must not modify the slice.
 func (n *Node) servers() []raft.Server {
 	if r := n.raft.Load(); r != nil {
 		return r.GetConfiguration().Configuration().Servers
@@ -50,7 +50,8 @@ func (n *Node) Joined() bool {
 	return ok && s.Suffrage == raft.Voter && string(s.Address) == n.o.Addr
 }
 
-// beginChange waits for other changes of membership or version. It returns false if ctx ends first.
+// beginChange acquires the semaphore that serializes changes of membership and version. It returns
+// false if ctx is done first.
 func (n *Node) beginChange(ctx context.Context) bool {
 	select {
 	case n.changing <- struct{}{}:
@@ -62,8 +63,9 @@ func (n *Node) beginChange(ctx context.Context) bool {
 
 func (n *Node) endChange() { <-n.changing }
 
-// changeMembers calls decide on the leader while the membership is committed. decide returns the
-// change that it requested, if any; Raft rejects it unless prev is still the membership's index.
+// changeMembers waits until the current membership is committed, and then calls decide. It fails
+// unless this node is the leader. decide returns the future of the change that it requested, if
+// any. Raft rejects that change unless prev is still the index of the latest membership.
 func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev uint64) (raft.Future, error)) error {
 	if !n.beginChange(ctx) {
 		return n.Refusal()
@@ -90,8 +92,8 @@ func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev
 	return err
 }
 
-// admit adds a new node as a non-voter, in place of any member at its address. For a member it
-// records a new address. admitted says that the node knows that it has been a member.
+// admit adds a new node as a non-voter, replacing any member at its address. For an existing member
+// it records the new address. admitted is set if the node has recorded that it was once a member.
 func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, admitted bool) (err error) {
 	info := n.info()
 	if id != n.id() {
@@ -124,7 +126,7 @@ func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddr
 			return r.RemoveServer(all[holder].ID, prev, enqueueTimeout), nil
 		}
 		n.o.Log.Info("a node joins", "member", addr)
-		return r.AddNonvoter(id, addr, prev, enqueueTimeout), nil // a voter keeps its vote
+		return r.AddNonvoter(id, addr, prev, enqueueTimeout), nil // does not demote an existing voter
 	}
 	if err := n.changeMembers(ctx, decide); err != nil || replaced == 0 {
 		return err
@@ -154,8 +156,8 @@ func (n *Node) promote(ctx context.Context, term uint64) {
 	}
 }
 
-// remove takes a member out, unless the rest would have no reachable quorum. The leader transfers
-// leadership instead of removing itself, and the caller retries at its successor.
+// remove removes a member, unless the remaining voters would have no reachable quorum. Asked to
+// remove itself, the leader transfers leadership instead, and the caller retries at the new leader.
 func (n *Node) remove(ctx context.Context, id raft.ServerID) error {
 	answers := n.surveyMembers(ctx, surveyTimeout)
 	return n.changeMembers(ctx, func(r *raft.Raft, prev uint64) (raft.Future, error) {

@@ -33,24 +33,24 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Options of a Node. Dir, Addr and Dial are required.
+// Options configures a Node. Dir, Addr and Dial are required.
 type Options struct {
-	Dir  string // its files; one process at a time
-	Addr string // host:port by which the other nodes and clients reach it
-	// Peers are the addresses of all nodes, Addr among them, in the same order everywhere. A node
-	// with an empty directory joins the cluster that one of them knows. While there is none, and
-	// all of them are there, the first that has a Backup, or else the first, founds it. Without
-	// Peers, a node with an empty directory founds its own; see FoundAfter.
+	Dir  string // data directory; only one process may use it at a time
+	Addr string // host:port at which other nodes and clients reach this node
+	// Peers are the addresses of all nodes, including Addr, in the same order on every node. A node
+	// with an empty directory joins the cluster that any peer belongs to. If all peers answer and
+	// none has a cluster, the first peer with a Backup founds one, or else the first peer. Without
+	// Peers, a node with an empty directory founds its own cluster; see FoundAfter.
 	Peers    []string
-	Backup   io.Reader     // for a new cluster; the node fails if it cannot be used; nil = none
-	Secret   string        // that nodes tell each other; empty = none
-	Failover time.Duration // silence of the primary after which the others elect another one; default 1 s
+	Backup   io.Reader     // optional backup to restore into a new cluster; the node fails if it is unusable
+	Secret   string        // shared secret that authenticates nodes to each other; empty means none
+	Failover time.Duration // how long the leader may be silent before an election starts; default 1 s
 	MinFree  int64         // used if Limits.MinFree is 0
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Log      *slog.Logger // default slog.Default()
 
-	// Events gets what happened to queues and jobs. Changed is told that the Term may have changed.
-	// Both may be nil, must not block and must not call the Node.
+	// Events is called with queue and job events. Changed is called when [Node.Term] may have
+	// changed. Both may be nil. They must not block or call the Node.
 	Events  func([]wire.Event)
 	Changed func()
 
@@ -58,7 +58,7 @@ type Options struct {
 	// cluster contacts it meanwhile as a member, it joins that one instead. Default: no wait.
 	FoundAfter time.Duration
 
-	Limits Limits // beyond which new jobs are refused
+	Limits Limits // new jobs that would exceed these limits are refused
 }
 
 func (o Options) withDefaults() Options {
@@ -85,32 +85,32 @@ type Node struct {
 	transport    *transport.Transport
 	machine      *machine
 	raft         atomic.Pointer[raft.Raft] // nil while the node has no cluster
-	full         atomic.Bool               // the disk
-	nextSnapshot atomic.Int64              // disk space to keep for it
+	full         atomic.Bool               // free disk space is below Limits.MinFree
+	nextSnapshot atomic.Int64              // bytes of disk space to keep free for the next snapshot
 
-	// Joining.
+	// State for joining a cluster.
 	origin  string                 // digest of Options.Backup
-	backup  *queue.State           // until it is used; owned by the join goroutine
+	backup  *queue.State           // parsed Options.Backup, until it is used; owned by the join goroutine
 	waits   atomic.Pointer[string] // what the node is waiting for
-	caller  atomic.Pointer[string] // a node whose cluster expects a member at this address
+	caller  atomic.Pointer[string] // address of a node whose cluster expects a member at this address
 	sponsor atomic.Pointer[string] // the version 1 leader that is admitting this node
-	dials   atomic.Bool            // it has connected to a leader
+	dials   atomic.Bool            // this node has successfully dialed a leader
 
-	// Leading. Lock order: changing, proposer.
-	leading    atomic.Uint64 // latest term in which it caught up as the leader
-	term       atomic.Uint64 // latest term in which it served
+	// Leader state. Lock order: changing, then proposer.
+	leading    atomic.Uint64 // latest term in which this node was leader and had applied the whole log
+	term       atomic.Uint64 // latest term in which this node served requests
 	suspended  atomic.Int32  // requests are refused while this is positive
-	version    atomic.Int64  // of new entries
+	version    atomic.Int64  // cluster version of new entries
 	changing   chan struct{} // a semaphore for changes of membership and version
-	replacing  atomic.Int32  // members that were removed for a node that is not added yet
+	replacing  atomic.Int32  // number of removed members whose replacement is not added yet
 	proposer   proposer
 	admission  admission
 	capacities capacities
 	stalls     stalls
-	reads      chan struct{} // a read is waiting for heartbeats
-	hangups    chan string   // a connection from this leader has closed
+	reads      chan struct{} // signals that a read is waiting for heartbeats
+	hangups    chan string   // receives the leader's address when a connection from it closes
 
-	ctx     context.Context // ends at Close or the first failure
+	ctx     context.Context // canceled by Close or the first failure
 	cancel  context.CancelFunc
 	closing atomic.Bool
 	close   func() error
@@ -122,7 +122,7 @@ type Node struct {
 // A damaged directory is left unchanged, and the error says what to do.
 func Open(o Options) (*Node, error) { return openOn(nil, o) }
 
-// openOn lets tests replace the file system.
+// openOn is like Open, but lets tests replace the file system.
 func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	o = o.withDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
@@ -182,7 +182,7 @@ func (n *Node) start() error {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // see compact
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // turn off Raft's own compaction; see Node.compact
 	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}
@@ -194,7 +194,7 @@ func (n *Node) start() error {
 		return cmp.Or(n.store.Err(), err)
 	}
 	if voters := n.voters(); len(voters) == 1 && voters[0].ID == n.id() {
-		n.transport.Campaign() // nobody else can lead
+		n.transport.Campaign() // the only voter need not wait for the election timeout
 	}
 	for _, loop := range []func(){
 		n.lead, n.form, n.watchLeader, n.watchProgress, n.adaptTimeouts, n.promptReads, n.compact, n.watchDisk, n.comparePeers,
@@ -204,7 +204,8 @@ func (n *Node) start() error {
 	return nil
 }
 
-// awaitStop releases everything that waits for Raft or the network, at Close or after a failure.
+// awaitStop waits for Close or a failure. It then shuts down the transport and Raft, which unblocks
+// every goroutine that waits for them.
 func (n *Node) awaitStop(broken <-chan error) {
 	select {
 	case err := <-broken:
@@ -213,7 +214,7 @@ func (n *Node) awaitStop(broken <-chan error) {
 	}
 	_ = n.transport.Close()
 	if r := n.raft.Load(); r != nil {
-		_ = r.Shutdown().Error() // only waits
+		_ = r.Shutdown().Error() // Error only waits for the shutdown to finish
 	}
 }
 
@@ -227,11 +228,11 @@ func (n *Node) shutDown() (err error) {
 	if r := n.raft.Load(); r != nil && n.leads(r.CurrentTerm()) && n.Healthy() {
 		n.stepDown()
 		n.suspend()
-		_ = n.drain() // the rest is answered UNCERTAIN
+		_ = n.drain() // requests still in flight afterward get UNCERTAIN
 	}
 	n.cancel()
 	n.wg.Wait()
-	if r := n.raft.Load(); r != nil { // it may have started after awaitStop looked
+	if r := n.raft.Load(); r != nil { // Raft may have started after awaitStop checked for it
 		err = r.Shutdown().Error()
 	}
 	return errors.Join(err, n.store.Close())

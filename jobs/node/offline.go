@@ -14,7 +14,8 @@ import (
 )
 
 // Summary describes the history in a stopped node's directory, including entries that were never
-// acknowledged. Of two members, the one with the higher Term, or else Index, has more.
+// acknowledged. Of two members, the one with the higher Term is more up to date. Index breaks a
+// tie.
 type Summary struct {
 	Addr        string
 	Members     []string
@@ -28,8 +29,8 @@ func Inspect(dir string) (Summary, error) {
 	return offline(store.Options{Dir: dir, ReadOnly: true}, func(*store.Store, *queue.State, Summary) error { return nil })
 }
 
-// Backup writes a backup of a stopped node's directory without changing it. It lacks whatever the
-// cluster acknowledged without this node.
+// Backup writes a backup of a stopped node's directory without changing it. The backup lacks any
+// entries that the cluster committed without this node.
 func Backup(dir string, to io.Writer) (Summary, error) {
 	return offline(store.Options{Dir: dir, ReadOnly: true}, func(_ *store.Store, state *queue.State, _ Summary) error {
 		return state.Snapshot().WriteBackup(to)

@@ -14,12 +14,13 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// First is the first byte of another node's request.
+// First is the first byte of every node-to-node request, which distinguishes it from a client's.
 const First = peer.First
 
 const surveyTimeout = 2 * time.Second
 
-// Peer answers another node, and owns the connection from now on. The first byte has been read.
+// Peer serves a request from another node and takes ownership of conn. The caller must already have
+// read the byte [First].
 func (n *Node) Peer(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(peer.Timeout))
 	var reply []byte
@@ -85,13 +86,15 @@ func (n *Node) noteCaller(q peer.Request, own string) {
 	}
 }
 
-// acceptRaft keeps this node from voting or acknowledging for an earlier one at the same address.
+// acceptRaft accepts a Raft connection only if it is meant for this node's id. That keeps the node
+// from voting or acknowledging entries in place of an earlier node at the same address.
 func (n *Node) acceptRaft(from, target string) ([]byte, error) {
 	if target == string(n.id()) {
 		return resp.AppendBulkString(nil, target), nil
 	}
-	// Version 1 names no target. A node whose log lists it has every entry of its predecessor, and
-	// so has a leader that proved its quorum without this node.
+	// A version 1 node sends no target id. Accepting it is safe if this node's log lists it as a
+	// member, because it then has every entry of its predecessor. It is also safe from the sponsor,
+	// a leader that has proved its quorum without this node.
 	_, listed := n.server(n.id())
 	if sponsor := n.sponsor.Load(); target == "" && (listed || sponsor != nil && *sponsor == from) {
 		return wire.AppendOK(nil), nil
@@ -121,7 +124,8 @@ func (n *Node) client() peer.Client {
 	return peer.Client{Dial: n.o.Dial, Secret: n.o.Secret, Cluster: n.store.Identity().Cluster, Addr: n.o.Addr}
 }
 
-// surveyMembers returns the members that answer at their address, and this node.
+// surveyMembers returns the info of this node and of every member that answers at its address with
+// the expected id.
 func (n *Node) surveyMembers(ctx context.Context, timeout time.Duration) map[raft.ServerID]peer.Info {
 	answers, _ := n.client().Survey(ctx, n.others(addresses(n.servers())), timeout)
 	byID := map[raft.ServerID]peer.Info{n.id(): n.info()}

@@ -14,7 +14,7 @@ type Reading struct {
 	began time.Time
 }
 
-// Read begins a read in that term.
+// Read begins a linearizable read in the given term.
 func (n *Node) Read(term uint64) Reading {
 	if term == 0 || n.Term() != term {
 		return Reading{err: n.Refusal()}
@@ -30,8 +30,8 @@ func (n *Node) Read(term uint64) Reading {
 // Refused returns the error of a read that Read rejected at once, or nil.
 func (r Reading) Refused() error { return r.err }
 
-// promptReads triggers heartbeats for waiting reads. It keeps one request in flight, because a
-// full queue of them can block Raft's shutdown.
+// promptReads triggers heartbeats for waiting reads. It keeps at most one VerifyLeader request in
+// flight, because a full queue of them can block Raft's shutdown.
 func (n *Node) promptReads() {
 	for {
 		select {
@@ -43,9 +43,10 @@ func (n *Node) promptReads() {
 	}
 }
 
-// Do calls f with the state as it is then, which has all that was acknowledged before Read, by any
-// node. f must neither change nor keep anything of it. An error is a *wire.Refusal; f was not
-// called, or its result must be discarded because a payload was unreadable.
+// Do confirms leadership and calls f with the current state, which includes every write that any
+// node acknowledged before Read. f must not modify or retain any part of the state. An error is a
+// *wire.Refusal. It means that f was not called, or that its result must be discarded because a
+// payload was unreadable.
 func (r Reading) Do(f func(*queue.State)) error {
 	return r.DoThen(func(s *queue.State) func() {
 		f(s)
@@ -53,8 +54,8 @@ func (r Reading) Do(f func(*queue.State)) error {
 	})
 }
 
-// DoThen is Do with a second step, which f returns. That runs while entries are applied again, and
-// may still load the payloads and outputs that the state had.
+// DoThen is like Do, but also calls the function that f returns. That function runs after the state
+// is unlocked, and may still load the payloads and outputs that the state referred to.
 func (r Reading) DoThen(f func(*queue.State) (then func())) error {
 	if r.err != nil {
 		return r.err
@@ -71,7 +72,8 @@ func (r Reading) DoThen(f func(*queue.State) (then func())) error {
 	return nil
 }
 
-// View calls f like Do, with the state as this node knows it: a primary may have gone further.
+// View calls f with this node's current state, which may be behind the leader's. f must not modify
+// or retain any part of the state.
 func (n *Node) View(f func(*queue.State)) {
 	n.machine.mu.RLock()
 	defer n.machine.mu.RUnlock()

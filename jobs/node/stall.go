@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Stall is one cause for which a node can make no progress.
+// Stall is the status of one condition that can keep a node from making progress.
 type Stall struct {
 	Cause     string // "disk" or "replication"
 	Active    bool
-	StepDowns uint64 // terms that the node has given up for it since it started
+	StepDowns uint64 // times that the node has stepped down for this cause since it started
 }
 
 type stallCause int
@@ -32,14 +32,14 @@ type stallError struct {
 
 func (e *stallError) Error() string { return e.text }
 
-// stalls is written only by watchProgress.
+// stalls holds the node's stall status. Only watchProgress writes it.
 type stalls struct {
 	current   atomic.Pointer[stallError] // nil while there is progress
 	stepDowns [len(stallCauses)]atomic.Uint64
 	abandon   atomic.Pointer[chan struct{}] // closed to release the callers that wait for entries
 }
 
-// Stalls returns the state of each cause.
+// Stalls returns the status of each possible cause of a stall.
 func (n *Node) Stalls() (all []Stall) {
 	current := n.stalls.current.Load()
 	for cause, name := range stallCauses {
@@ -48,17 +48,18 @@ func (n *Node) Stalls() (all []Stall) {
 	return all
 }
 
-// stallLimit is how long one step may take: a disk operation, or the next bytes to a follower. A
-// commit has several steps, so a busy cluster may take much longer for it.
+// stallLimit returns how long a single step may take before it counts as a stall. A step is one
+// disk operation, or sending the next bytes to a follower. A commit has several steps, so it may
+// take much longer on a busy cluster.
 func (n *Node) stallLimit() time.Duration { return 4*time.Second + n.o.Failover }
 
-// watchProgress reports stalls, and makes a stalled leader resign. Raft notices only silence, and
-// its heartbeats need neither the disk nor large packets. Nothing here may wait for the disk, the
-// state machine or Raft's main loop.
+// watchProgress reports stalls, and makes a stalled leader resign. Raft alone would miss them,
+// because its heartbeats need neither the disk nor large packets. watchProgress must never wait for
+// the disk, the state machine or Raft's main loop.
 func (n *Node) watchProgress() {
 	defer func() { close(*n.stalls.abandon.Load()) }()
 	r := n.raft.Load()
-	commit, committed := r.CommitIndex(), time.Now() // when it last advanced, or nothing was pending
+	commit, committed := r.CommitIndex(), time.Now() // committed is when commit last advanced or nothing was pending
 	for pause(n.ctx, tickInterval) {
 		term := r.CurrentTerm()
 		if index := r.CommitIndex(); index != commit || index >= r.LastIndex() || !n.leads(term) {
@@ -69,7 +70,7 @@ func (n *Node) watchProgress() {
 			stall = n.replicationStall(term)
 		}
 		if stall == nil && previous != nil && previous.cause == replicationStalled && n.inService() != nil {
-			continue // it remains the reason why the node is not ready
+			continue // keep reporting the stall until the node is ready again
 		}
 		n.stalls.current.Store(stall)
 		if stall != nil && (previous == nil || previous.cause != stall.cause) {
@@ -95,7 +96,8 @@ func (n *Node) followerStalled(id raft.ServerID, term uint64) bool {
 	return n.transport.Progress(id, term).Stalled(n.stallLimit())
 }
 
-// replicationStall returns nil if a quorum makes progress.
+// replicationStall returns an error that names the stalled voters, or nil if a quorum makes
+// progress.
 func (n *Node) replicationStall(term uint64) *stallError {
 	var stalled []string
 	voters := n.voters()
@@ -111,7 +113,8 @@ func (n *Node) replicationStall(term uint64) *stallError {
 		strings.Join(stalled, " and ") + ", and whether the network passes large packets to them"}
 }
 
-// resign gives up the term. A leadership transfer would need the main loop and working replication.
+// resign gives up leadership in this term. It does not use a leadership transfer, which would need
+// Raft's main loop and working replication.
 func (n *Node) resign(term uint64, why *stallError) {
 	n.o.Log.Warn("stepping down so that another node can lead", "addr", n.o.Addr, "term", term, "why", why)
 	n.stalls.stepDowns[why.cause].Add(1)

@@ -6,15 +6,16 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 )
 
-// unknownCandidate equals no address.
+// unknownCandidate is a placeholder candidate that matches no node's address.
 const unknownCandidate = "\x00"
 
-// voteStore hides the candidate of a vote from before this start, so that the node grants no further
-// vote in that term. Raft repeats a stored vote without comparing logs, and earlier releases could
-// leave a new term beside the previous candidate. Only Raft's main loop uses it.
+// voteStore hides the candidate of a vote that was stored before the node started, so that the node
+// grants no further vote in that term. Raft repeats a stored vote without comparing logs, and
+// earlier releases could store a new term together with the previous term's candidate. Only Raft's
+// main loop uses a voteStore.
 type voteStore struct {
 	raft.StableStore
-	voted bool // since this start
+	voted bool // a vote has been stored since the node started
 }
 
 func (s *voteStore) Set(key, value []byte) error {
