@@ -22,13 +22,14 @@ import (
 )
 
 const (
-	// mostUnused is how many backends are kept without a virtual connection. Rotating passwords
-	// would otherwise leave one behind each.
+	// mostUnused is the maximum number of backends kept open without a virtual connection. Without
+	// the limit, each password rotation would leave a backend behind.
 	mostUnused = 8
-	// mostSpare is how many unused links a backend keeps for each master.
+	// mostSpare is the default number of idle dedicated connections that a backend keeps per
+	// master.
 	mostSpare = 8
-	// spareTime is how long an unused link or backend is kept. They count toward the server's
-	// maxclients, which other sessions and programs need.
+	// spareTime is how long an idle dedicated connection or an unused backend is kept. Both count
+	// toward the server's maxclients limit, which other sessions and programs share.
 	spareTime = 5 * time.Second
 
 	defaultReadTimeout = 30 * time.Second
@@ -37,47 +38,47 @@ const (
 // upstream is what all backends for one address know about the server or cluster there.
 type upstream struct {
 	scripts      scriptcache.Cache
-	flushes      atomic.Uint64 // SCRIPT FLUSH commands
-	connects     atomic.Uint64 // connections that may have led to a new server process
+	flushes      atomic.Uint64 // number of SCRIPT FLUSH commands
+	connects     atomic.Uint64 // number of connects; each may have reached a new server process
 	standalone   atomic.Bool   // known not to be a cluster
-	limitsOutput atomic.Bool   // it disconnects a client whose replies exceed a limit
+	limitsOutput atomic.Bool   // the server disconnects a client whose replies exceed a limit
 }
 
-// backend is the redis.Client that the virtual connections with one session share.
+// backend holds the redis.Client that is shared by all virtual connections with the same session.
 type backend struct {
 	dialer   *Dialer
 	session  session
 	upstream *upstream
 	created  time.Time
 	close    context.CancelFunc
-	done     chan struct{} // closed when the client has ended
+	done     chan struct{} // closed when the client has shut down
 
 	ready  chan struct{} // closed when client or err is set
 	client *redis.Client
 	err    error
 
 	connected  atomic.Bool // a handshake has succeeded
-	accepted   atomic.Bool // and the server has not refused the login since
-	identified atomic.Bool // CLIENT INFO works, so the peer is no proxy that hangs up at unusual commands
+	accepted   atomic.Bool // the server accepted the login and has not refused it since
+	identified atomic.Bool // CLIENT INFO works, so the peer is not a proxy that rejects unusual commands
 	dials      atomic.Int64
-	dialed     sync.Map // the dialed address of each master, by the remote address
+	dialed     sync.Map // maps each master's remote address to the address that was dialed
 	servers    serverLog
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
-	dialError atomic.Pointer[string] // why the last failed dial failed
+	dialError atomic.Pointer[string] // error text of the last failed dial
 
-	checking chan struct{} // a lock for checked that can be abandoned
-	checked  time.Time     // start of the last successful check of the login
+	checking chan struct{} // lock for checked; a channel, so that waiting for it can be canceled
+	checked  time.Time     // when the last successful login check began
 
 	// Guarded by the dialer's lock.
 	refs     int
-	writers  int // virtual connections that may need it for a WAIT; they prevent only expire
+	writers  int // virtual connections that may need this backend for a WAIT; only expire honors this count
 	released time.Time
 	expiry   *time.Timer // runs expire; nil before the first release
 }
 
-// acquire returns the backend of a session, which must be released.
+// acquire returns the backend of a session, creating it if needed. The caller must release it.
 func (d *Dialer) acquire(s session) *backend {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -128,7 +129,7 @@ func (b *backend) release() {
 	}
 }
 
-// addWriters changes the number of writers.
+// addWriters adds n to the number of virtual connections that may need b for a WAIT.
 func (b *backend) addWriters(n int) {
 	b.dialer.mu.Lock()
 	defer b.dialer.mu.Unlock()
@@ -137,7 +138,8 @@ func (b *backend) addWriters(n int) {
 	}
 }
 
-// expire closes an unused backend. The last one of an address stays, since it keeps the upstream.
+// expire closes b if it is unused. The last backend of an address stays open, to preserve what its
+// upstream knows about the server.
 func (b *backend) expire() {
 	d := b.dialer
 	d.mu.Lock()
@@ -182,7 +184,7 @@ func (b *backend) opened() *redis.Client {
 	}
 }
 
-// open makes a client for the session.
+// open creates the client for the backend's session.
 func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 	o := b.options()
 	if o.ReplicaReads {
@@ -207,14 +209,14 @@ func (b *backend) options() redis.Options {
 	if !s.inherited {
 		o.Username, o.Password, o.Credentials = s.username, s.password, nil
 	} else if o.Credentials != nil {
-		o.Username = "" // it only labels the session
+		o.Username = "" // the session's username is only a label here
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, mostSpare), cmp.Or(o.IdleTimeout, spareTime)
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, defaultReadTimeout)
-	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the replies to a pipeline count as one
+	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the limit applies to all replies of a pipeline together
 	if b.upstream.connects.Load() > 0 {
-		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage) // the address is known to be right
+		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage) // an earlier connect proved the address valid
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
 	discover.SetGroup(&o, &b.dialer.sentinels)
@@ -235,8 +237,8 @@ func (d *Dialer) dialSentinel(ctx context.Context, network, addr string) (net.Co
 	return d.dialReal(ctx, network, addr, (o.SentinelUsername != "" || o.SentinelPassword != "") && o.SentinelTLS == nil)
 }
 
-// dialReal opens every real connection. loginInClear means that its handshake will send credentials
-// without adding TLS.
+// dialReal opens a real connection; all dials go through it. loginInClear means that the handshake
+// will send credentials without adding TLS.
 func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClear bool) (conn net.Conn, err error) {
 	dial := d.Options.DialFunc
 	if dial == nil {
@@ -253,7 +255,7 @@ func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClea
 	return conn, err
 }
 
-// retrying reports whether open, which has not returned, has found no server at its first attempt.
+// retrying reports whether open is still running and its first attempt reached no server.
 func (b *backend) retrying() bool {
 	return b.opened() == nil && b.dials.Load() > int64(max(len(b.dialer.Options.Addrs), 1))
 }
@@ -268,7 +270,7 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	}
 	shared := ctx.Value(forLink{}) == nil
 	if b.servers.note(ctx, c, shared); !shared {
-		return nil // the shared connection to this server has done the rest
+		return nil // the remaining setup is done on the server's shared connection
 	}
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
 		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())
@@ -297,7 +299,8 @@ func serverSession(conn net.Conn) redis.Session {
 	return redis.Session{}
 }
 
-// readOutputLimit finds out whether one client's large reply would close the shared connection.
+// readOutputLimit checks whether the server has an output buffer limit. If so, one client's large
+// reply could close the shared connection.
 func (b *backend) readOutputLimit(ctx context.Context, c redis.Doer) {
 	if b.noConfig.Load() {
 		return

@@ -12,12 +12,12 @@ import (
 
 // outcomes are the results of one request on several masters.
 type outcomes struct {
-	replies [][]byte // of the masters that answered
-	errs    []error  // of each master; nil if it answered
+	replies [][]byte // one per master that answered
+	errs    []error  // one per master; nil if that master answered
 }
 
-// broadcast runs a request on all masters of a cluster at once, so that one which has failed or
-// stopped does not keep it from the others. dedicated avoids the shared connections.
+// broadcast runs a request on all masters of a cluster in parallel, so that a failed or stalled
+// master does not delay the others. If dedicated is set, it avoids the shared connections.
 func (w *worker) broadcast(r *redis.Request, dedicated bool) outcomes {
 	masters := w.backend.client.Masters()
 	w.waitFor(false, masters...)
@@ -41,8 +41,8 @@ func (w *worker) broadcast(r *redis.Request, dedicated bool) outcomes {
 	return o
 }
 
-// doDedicated runs x, which leaves no state, on a connection of its own. It gives up on a silent
-// master when the shared connection would.
+// doDedicated runs x on a dedicated connection to master, with the same read timeout as the shared
+// connection. x must leave no state on the connection.
 func (b *backend) doDedicated(ctx context.Context, master *redis.Client, x *exchange) error {
 	if err := awaitServer(ctx, master); err != nil {
 		return err
@@ -60,7 +60,8 @@ func (b *backend) doDedicated(ctx context.Context, master *redis.Client, x *exch
 	return lent.Do(ctx, x)
 }
 
-// refusal returns the first error reply, or nil. The client that KILL names is on one master at most.
+// refusal returns the first error reply, or nil. It ignores "No such client", because the target of
+// a CLIENT KILL exists on at most one master.
 func (o outcomes) refusal() []byte {
 	for _, reply := range o.replies {
 		if isError(reply) && !hasCode(reply, "ERR No such client") {
@@ -70,8 +71,8 @@ func (o outcomes) refusal() []byte {
 	return nil
 }
 
-// reportFailure answers a request that a master has refused or missed, and reports whether there is
-// such a master. err is what the request as a whole ends with if one has missed it.
+// reportFailure reports whether a broadcast failed on any master, and if so passes the failure to
+// the client. err is the error of the whole request if a master did not answer.
 func (w *worker) reportFailure(o outcomes, err error) (failed bool, _ error) {
 	if refusal := o.refusal(); refusal != nil {
 		w.pass(refusal)
@@ -83,8 +84,8 @@ func (w *worker) reportFailure(o outcomes, err error) (failed bool, _ error) {
 	return false, nil
 }
 
-// unpause sends CLIENT UNPAUSE to all masters, because other commands avoid the paused one. A paused
-// write may hold up a shared connection.
+// unpause sends CLIENT UNPAUSE to all masters, because normal routing would avoid the paused one.
+// It uses dedicated connections, since a paused write may be blocking a shared one.
 func (w *worker) unpause(r *redis.Request) error {
 	o := w.broadcast(r, true)
 	failed, err := w.reportFailure(o, fdengine.BatchError(o.errs...))

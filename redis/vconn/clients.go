@@ -13,10 +13,11 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// CLIENT LIST, KILL, UNBLOCK and TRACKING name other clients. The server runs them first, which
-// checks the ACL and the syntax and covers its real clients. The virtual ones are added here.
+// CLIENT LIST, KILL, UNBLOCK and TRACKING refer to other clients. The server runs each command
+// first, which checks the ACL and the syntax and handles the server's real clients. This file then
+// applies the command to virtual connections.
 
-// neighbours describes the dialer's virtual connections to the same address.
+// neighbours describes the dialer's open virtual connections to w's address, including w's own.
 func (w *worker) neighbours() (all []description) {
 	w.mu.Lock()
 	w.publishLocked()
@@ -29,7 +30,8 @@ func (w *worker) neighbours() (all []description) {
 	return all
 }
 
-// matches applies the filters of CLIENT LIST or KILL. An unknown filter matches nothing.
+// matches reports whether d passes the filters of CLIENT LIST or KILL. An unknown filter matches
+// nothing.
 func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
 	for len(filters) > 1 {
 		name, negated := strings.CutPrefix(strings.ToLower(filters[0]), "not-")
@@ -60,14 +62,15 @@ func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
 	return !skipSelf || d.conn != self
 }
 
-// onMasters runs CLIENT LIST or KILL on the server. On a cluster that is all masters, or any one.
+// onMasters runs CLIENT LIST or KILL on the server. On a cluster it runs on every master if all is
+// set, and otherwise on any one.
 func (w *worker) onMasters(r *redis.Request, all bool) outcomes {
 	if w.cluster && all {
 		return w.broadcast(r, false)
 	}
 	x := exchangeOf(r)
 	var err error
-	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME spares the shared connection
+	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // the server's SKIPME default protects the shared connection
 		err = w.share(w.backend.client, x)
 	} else {
 		x.exclusive = w.needsLink(r)
@@ -87,7 +90,7 @@ func (w *worker) listClients(r *redis.Request) error {
 		return err
 	}
 	neighbours := w.neighbours()
-	linkLines := map[string]string{} // by the first two fields
+	linkLines := map[string]string{} // CLIENT LIST lines of links, keyed by their id and addr fields
 	start := func(l *link) string { return fmt.Sprintf("id=%d addr=%s", l.server.ID, l.server.Addr) }
 	for _, d := range neighbours {
 		if d.link != nil {
@@ -123,12 +126,12 @@ func (w *worker) listClients(r *redis.Request) error {
 
 func (w *worker) killClients(r *redis.Request) error {
 	filters := words(r)[2:]
-	byAddress := len(filters) == 1 // the old form
+	byAddress := len(filters) == 1 // the old syntax: CLIENT KILL addr
 	if byAddress {
 		filters = []string{"ADDR", filters[0]}
 	}
 	filtersBy := func(names ...string) bool {
-		for i := 0; i < len(filters); i += 2 { // a value, such as the user "id", is no filter
+		for i := 0; i < len(filters); i += 2 { // skip values: a user named "id" is not the ID filter
 			if slices.Contains(names, strings.ToUpper(filters[i])) {
 				return true
 			}
@@ -137,10 +140,11 @@ func (w *worker) killClients(r *redis.Request) error {
 	}
 	victims := slices.DeleteFunc(w.neighbours(), func(d description) bool { return !d.matches(filters, w.Conn, !byAddress) })
 	if w.cluster && len(victims) == 0 && filtersBy("ID") {
-		w.answer(":0\r\n") // a real id names another client on each master
+		w.answer(":0\r\n") // a real client id means a different client on each master
 		return nil
 	}
-	// For virtual connections named one by one, a master only has to check the ACL and the syntax.
+	// If the filter selects virtual connections by id or address, one master is enough: it only has
+	// to check the ACL and the syntax.
 	o := w.onMasters(r, len(victims) == 0 || !filtersBy("ID", "ADDR"))
 	if len(o.replies) == 0 || o.refusal() != nil {
 		victims = nil
@@ -154,7 +158,7 @@ func (w *worker) killClients(r *redis.Request) error {
 		}
 	}
 	for _, d := range victims {
-		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // else the server has counted its link
+		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // otherwise the server's count includes its link
 			killed++
 		}
 		d.conn.abort(io.EOF)
@@ -172,8 +176,8 @@ func (w *worker) killClients(r *redis.Request) error {
 	return nil
 }
 
-// withNeighbour calls f for the virtual connection with an id, if it has a link. That link is not
-// released during the call.
+// withNeighbour calls f with the identity of the virtual connection that has the given id, if that
+// connection has a link. The link is not released during the call.
 func (w *worker) withNeighbour(id string, f func(*identity)) {
 	n, _ := strconv.ParseInt(id, 10, 64)
 	w.dialer.mu.Lock()
@@ -198,10 +202,11 @@ func (w *worker) unblockClient(r *redis.Request) error {
 	w.withNeighbour(args[2], func(id *identity) {
 		if id.blocked {
 			target = id.link
-			target.dirty.Store(true) // the command must not reach the link's next user
+			target.dirty.Store(true) // CLIENT UNBLOCK must not hit the link's next user
 		}
 	})
-	// The client's own connection checks the ACL and the syntax. On a cluster a real id is ambiguous.
+	// Check the ACL and the syntax on this client's shared connection. On a cluster a real client
+	// id is ambiguous, so send id 0, which matches no client.
 	if _, err := strconv.ParseInt(args[2], 10, 64); err == nil && w.cluster {
 		args[2] = "0"
 	}
@@ -224,7 +229,8 @@ func (w *worker) unblockClient(r *redis.Request) error {
 	return nil
 }
 
-// track runs CLIENT TRACKING, and points its REDIRECT at the link of a subscribed virtual connection.
+// track runs CLIENT TRACKING. If REDIRECT names a virtual connection, it substitutes the server's
+// id for that connection's link.
 func (w *worker) track(r *redis.Request) error {
 	args := words(r)
 	var redirect int64

@@ -15,14 +15,14 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
 )
 
-// scatter runs the stateless requests at the start of data in parallel, as far as their slots
-// differ. A second request for a slot could overtake a redirected one.
+// scatter runs the stateless requests at the start of data in parallel, and returns their length.
+// It stops before the second request for any slot, which could overtake a redirected first one.
 func (w *worker) scatter(data []byte) (n int, err error) {
 	var (
 		cmds    []*redis.Cmd
 		slots   []uint16
 		masters []*redis.Client
-		movable bool // the only command can go to any master
+		movable bool // there is a single command, and any master can run it
 	)
 	for r := range requests(data) {
 		if w.resolve(&r) != nil && n > 0 {
@@ -30,9 +30,9 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		}
 		key, keyed := r.Key()
 		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
-		// The channel of PUBLISH chooses a master only to keep its messages in order.
+		// PUBLISH can run on any master. It is routed by channel only to keep messages in order.
 		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.heard.has(w.masterOf(key)))
-		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1 // unknown, with nothing to route by
+		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1 // an unknown command without arguments to route by
 		alone := exclusive || anywhere || r.Spread
 		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
 			break
@@ -80,7 +80,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 	return w.checkScripts(n, len(cmds))
 }
 
-// doAnywhere runs a command that any master can serve. preferred is the one of its channel, if any.
+// doAnywhere runs a command that any master can serve. If the command has a channel, preferred is
+// the master of that channel.
 func (w *worker) doAnywhere(cmd *redis.Cmd, preferred *redis.Client) error {
 	do := func(ctx context.Context, master *redis.Client) error { return master.Do(ctx, cmd) }
 	if _, channel := cmd.Key(); channel {
@@ -89,7 +90,7 @@ func (w *worker) doAnywhere(cmd *redis.Cmd, preferred *redis.Client) error {
 	return w.withoutKey(w.backend.client, cmd.Spec(), do)
 }
 
-// gather answers one request of scatter.
+// gather passes the reply or the error of one request run by scatter to the client.
 func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	reply, unanswered := redis.As(cmd, (*resp.Reader).Raw)
 	refusal, refused := errors.AsType[*redis.ServerError](err)
@@ -101,7 +102,7 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	case refused && fate != fdengine.MaybeExecuted && !loginRefused(err):
 		reply = []byte(errorReply(refusalText(refusal)))
 	case fate == fdengine.NotSent && w.ctx.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && (failure == nil || failure.Class == nil):
-		reply = []byte(errorReply("ERR " + err.Error())) // a cluster cannot run it
+		reply = []byte(errorReply("ERR " + err.Error())) // the request cannot run on a cluster
 	default:
 		return w.fail(err, 1)
 	}
@@ -129,7 +130,7 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 		w.answer(errorReply("ERR " + strings.ReplaceAll(r.Name, "|", " ") + " is not supported in front of a cluster"))
 	case r.Name == "CLIENT|UNPAUSE":
 		return w.unpause(r)
-	case r.Name == "EXEC": // with arguments, which the server refuses, and which ends a WATCH
+	case r.Name == "EXEC": // EXEC with arguments: the server refuses it and cancels any WATCH
 		if err := w.onLink(r); err != nil {
 			return err
 		}
@@ -140,8 +141,8 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 	return nil
 }
 
-// partialSubscription reports whether r asks for keyspace notifications, of which one link would
-// receive only those of its master.
+// partialSubscription reports whether r subscribes to keyspace notifications on a cluster with
+// several masters. A single link would receive only the notifications of its own master.
 func (w *worker) partialSubscription(r *redis.Request) bool {
 	return w.cluster && (r.Name == "SUBSCRIBE" || r.Name == "PSUBSCRIBE") && len(w.backend.client.Masters()) > 1 &&
 		slices.ContainsFunc(words(r), keyspace.Is)
@@ -151,7 +152,7 @@ func (w *worker) partialSubscription(r *redis.Request) bool {
 type watch struct {
 	*link
 	key       []byte // the first watched key
-	importing bool   // the link leads to the master that imports the slot and has that key
+	importing bool   // the link goes to the master that is importing the slot and already has key
 	lost      bool   // a key could not be watched, so EXEC must abort
 }
 

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// readAhead is how many bytes of requests may wait before Write blocks.
+	// readAhead is how many bytes of requests may be queued before Write blocks.
 	readAhead = 256 << 10
-	// stalledReadAhead replaces it while the server does not answer, so that a proxy can read on to
-	// its client's disconnect.
+	// stalledReadAhead replaces readAhead while the server does not answer, so that a proxy can
+	// keep reading and notice when its client disconnects.
 	stalledReadAhead = 16 << 20
 	stallAfter       = 500 * time.Millisecond
 )
@@ -28,23 +28,24 @@ type Conn struct {
 	dialer  *Dialer
 	addr    addr
 	peer    Peer
-	proxied bool // its client is behind a socket, and never sees the error of Read
+	proxied bool // the client is connected through a proxy's socket, so it never sees Read's error
 	id      int64
 	created time.Time
 
 	counters *counters
 
-	ctx      context.Context // ends when no more commands may be sent
+	ctx      context.Context // canceled when no more commands may be sent
 	cancel   context.CancelCauseFunc
 	inputEnd chan struct{} // closed when nothing more will be written
-	done     chan struct{} // closed when the worker has ended
+	done     chan struct{} // closed when the worker has exited
 
-	reading, writing         sync.Mutex    // one Read and one Write at a time
+	reading, writing         sync.Mutex    // serialize calls of Read and of Write
 	readable, writable, work chan struct{} // wake Read, Write and the worker
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
-	// partlyRan is set when a step has ended since the client last had all its replies. The unanswered
-	// requests are then part of a pipeline that must not be retried as a whole.
+	// partlyRan is set if a step has completed since the client last had no replies outstanding.
+	// The unanswered requests then belong to a partly executed pipeline, which must not be retried
+	// as a whole.
 	partlyRan atomic.Bool
 
 	express express
@@ -53,27 +54,27 @@ type Conn struct {
 		sync.Mutex
 		framer   framing.Framer
 		in       framing.Queue // complete requests
-		batch    []byte        // the chunk of in that the worker is running
-		inErr    error         // why Write takes no more
+		batch    []byte        // the requests that the worker is running; a chunk taken from in
+		inErr    error         // returned by Write once the input is closed
 		invalid  error         // the protocol error that follows the last request
 		admitted bool          // the client is logged in, or its session was accepted before
 
-		out    framing.Queue // replies
-		head   []byte        // the chunk of out that Read is returning
+		out    framing.Queue // replies that the client has not read
+		head   []byte        // the replies that Read is returning; a chunk taken from out
 		taken  int           // bytes of head that were read
 		read   int           // bytes read in total
-		outErr error         // follows the last reply
+		outErr error         // returned by Read after the last reply
 
 		waiting  waiting
-		leftAt   time.Time // of CloseWrite or Close
+		leftAt   time.Time // when the client called CloseWrite or Close
 		closed   bool
 		identity identity
 
 		idleTimer *time.Timer // nil without Dialer.IdleTimeout
-		active    time.Time   // the last input, output or completed request
+		active    time.Time   // time of the last input, output or completed request
 
-		timer *time.Timer // of the read deadline
-		fires int64       // when, as readBy; 0: not set
+		timer *time.Timer // wakes Read at the read deadline
+		fires int64       // when timer fires, in Unix nanoseconds; 0: not armed
 	}
 }
 
@@ -104,8 +105,9 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Write implements net.Conn. Requests may be split anywhere. It blocks while many are waiting. A
-// protocol error ends the connection, after an error reply as from a server.
+// Write implements net.Conn. Requests may be split across calls at any byte. Write blocks while too
+// many requests are queued. A protocol error closes the connection after an error reply, as on a
+// server.
 func (c *Conn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -144,8 +146,8 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 	return idle && c.express.claimLocked(), nil
 }
 
-// startBatchLocked gives an idle worker the next requests. Later writes do not join them, so they
-// do not share their fate.
+// startBatchLocked gives an idle worker the next queued requests as its batch. Requests written
+// later are not added to that batch, so they do not fail with it.
 func (c *Conn) startBatchLocked() {
 	if c.mu.batch == nil && c.mu.in.Len() > 0 {
 		if c.mu.in.Len() >= readAhead || !c.mu.admitted {
@@ -167,7 +169,7 @@ func (c *Conn) awaitRoomLocked() error {
 			return c.lateLocked()
 		case queued < readAhead:
 			return nil
-		case c.mu.identity.blocked && queued < c.mu.framer.Limit: // a disconnect must end the command
+		case c.mu.identity.blocked && queued < c.mu.framer.Limit: // keep reading, so that a disconnect can cancel the blocking command
 			return nil
 		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
 			return nil
@@ -186,7 +188,7 @@ func (c *Conn) awaitRoomLocked() error {
 	return c.mu.inErr
 }
 
-// endInputLocked makes Write fail. The worker ends after the requests that are queued.
+// endInputLocked makes Write fail with err. The worker exits after it has run the queued requests.
 func (c *Conn) endInputLocked(err error) {
 	if c.mu.inErr == nil {
 		c.mu.inErr = err
@@ -197,9 +199,9 @@ func (c *Conn) endInputLocked(err error) {
 }
 
 // Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
-// passes while a command that is not idempotent is unanswered, the error is no timeout but matches
-// fdengine.ErrMaybeExecuted. If that command is still waiting for the server to return, it is
-// withdrawn and the connection ends, with an error that matches fdengine.ErrNotSent.
+// passes while a non-idempotent command is unanswered, the error is not a timeout but matches
+// fdengine.ErrMaybeExecuted. If that command is still unsent because the server is down, it is
+// withdrawn and the connection closes with an error that matches fdengine.ErrNotSent.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
@@ -227,8 +229,8 @@ func (c *Conn) take(p []byte) (n int, err error) {
 	return 0, c.nothingToReadLocked()
 }
 
-// WriteTo implements io.WriterTo. It writes replies to w as they arrive, until Read would fail or w
-// does, and needs no buffer while it waits.
+// WriteTo implements io.WriterTo. It writes replies to w as they arrive, until Read would fail or
+// w.Write fails. It holds no buffer while it waits.
 func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
@@ -250,7 +252,7 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 		case next == nil:
 			<-c.readable
 		default:
-			n, err = w.Write(next[:min(len(next), 4*mostKept)]) // in pieces, which show progress
+			n, err = w.Write(next[:min(len(next), 4*mostKept)]) // write in pieces, so that progress is recorded
 		}
 	}
 }
@@ -283,7 +285,7 @@ func (c *Conn) nothingToReadLocked() error {
 	by := c.readBy.Load()
 	late := by != 0 && time.Now().UnixNano() >= by
 	switch unsent, withdrawn := c.mu.outErr.(unsentTimeout); {
-	case withdrawn && !late: // a client that polls must see that the connection has ended
+	case withdrawn && !late: // a polling client must see a closed connection, not a timeout
 		return unsent.unsentError
 	case c.mu.outErr != nil:
 		return c.mu.outErr
@@ -296,12 +298,13 @@ func (c *Conn) nothingToReadLocked() error {
 
 func (c *Conn) unreadLocked() int { return c.mu.out.Len() + len(c.mu.head) - c.mu.taken }
 
-// behindLocked reports whether the client has so much to read that the worker should wait.
+// behindLocked reports whether the client has so many unread replies that the worker should wait.
 func (c *Conn) behindLocked() bool {
 	return c.unreadLocked() > cmp.Or(max(c.dialer.MaxUnread, 0), 1<<30)/64
 }
 
-// deliverLocked queues replies for Read. It takes ownership of more than mostKept bytes.
+// deliverLocked queues replies for Read. It takes ownership of the slice if it is longer than
+// mostKept, and otherwise copies it.
 func (c *Conn) deliverLocked(replies []byte) {
 	switch most := c.dialer.MaxUnread; {
 	case len(replies) == 0 || c.mu.outErr != nil:
@@ -317,14 +320,14 @@ func (c *Conn) deliverLocked(replies []byte) {
 	signal(c.readable)
 }
 
-// discardOutputLocked makes Read and Write fail at once.
+// discardOutputLocked drops the unread replies and makes Read and Write fail with err at once.
 func (c *Conn) discardOutputLocked(err error) {
 	c.endInputLocked(err)
 	c.mu.out, c.mu.head, c.mu.taken, c.mu.inErr, c.mu.outErr = framing.Queue{}, nil, 0, err, err
 	signal(c.readable)
 }
 
-// finish ends the connection. Read returns err after the buffered replies.
+// finish closes the connection. Read returns err after the buffered replies.
 func (c *Conn) finish(err error) {
 	c.cancel(err)
 	c.mu.Lock()
@@ -344,5 +347,5 @@ func (c *Conn) finish(err error) {
 // LocalAddr implements net.Conn. A virtual connection has no address of its own.
 func (c *Conn) LocalAddr() net.Addr { return addr{"virtual", "virtual"} }
 
-// RemoteAddr implements net.Conn: the address that was dialed.
+// RemoteAddr implements net.Conn. It returns the address that was dialed.
 func (c *Conn) RemoteAddr() net.Addr { return c.addr }

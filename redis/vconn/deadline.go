@@ -35,7 +35,7 @@ func nanos(t time.Time) int64 {
 	return max(t.UnixNano(), 1)
 }
 
-// moment is the opposite of nanos.
+// moment converts Unix nanoseconds to a time. 0 becomes the zero time.
 func moment(nanos int64) (t time.Time) {
 	if nanos != 0 {
 		t = time.Unix(0, nanos)
@@ -43,10 +43,10 @@ func moment(nanos int64) (t time.Time) {
 	return t
 }
 
-// lateLocked is the error of a deadline that has passed. It may release the lock meanwhile.
+// lateLocked returns the error for an expired deadline. It may release the lock temporarily.
 func (c *Conn) lateLocked() error {
 	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
-	if unsafe || setsUpSession(c.mu.batch) { // the command that needed the new connection gets this error
+	if unsafe || setsUpSession(c.mu.batch) { // a library reports a failed session setup as its command's error
 		if err := c.withdrawLocked(!unsafe); err != nil {
 			return err
 		}
@@ -57,8 +57,8 @@ func (c *Conn) lateLocked() error {
 	return os.ErrDeadlineExceeded
 }
 
-// armLocked makes the timer fire at the read deadline, or before: then it is set again. So a client
-// that moves its deadline with each command sets no timer for that.
+// armLocked makes sure that the timer fires no later than the read deadline. A timer that fires
+// early is rearmed, so a client that extends its deadline for each command causes no timer reset.
 func (c *Conn) armLocked() {
 	by := c.readBy.Load()
 	if by == 0 || c.mu.fires != 0 && c.mu.fires <= by {

@@ -24,7 +24,8 @@ var (
 )
 
 // onLink runs one request on the held link, or on a borrowed one. Any failure closes the virtual
-// connection, since workers and subscribers recover from that and not from an unknown error reply.
+// connection, because job workers and subscribers recover from a disconnect but not from an unknown
+// error reply.
 func (w *worker) onLink(r *redis.Request) (err error) {
 	if w.partialSubscription(r) {
 		w.answer("-ERR keyspace notifications are not supported in front of a cluster: subscribe at each master\r\n")
@@ -73,24 +74,24 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 		w.backend.client.RefreshTopology()
 		if v.Then == fdengine.RetryHere && (w.cluster || len(w.dialer.Options.Addrs) > 0) {
 			x.reply, x.got = nil, 0
-			return errReconnect // the server is no master any more
+			return errReconnect // the server is no longer a master
 		}
 	}
 	return nil
 }
 
-// onBorrowed runs x on a new link, and follows redirects and failovers that refuse it unexecuted.
-// The caller must settle the link.
+// onBorrowed runs x on a newly borrowed link. If the server refuses x without executing it, because
+// of a redirect or a failover, x is retried. The caller must pass the returned link to settle.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	policy := retry.NewPolicy(w.dialer.Options.Engine)
-	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1}) // its size may be what closes the link
+	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1}) // one retry only: the request's size may have closed the link
 	call.NoReplay = x.blocks
 	defer func() {
 		if failure != nil && call.Maybe {
 			failure = errLinkLost
 		}
 	}()
-	var master *redis.Client // nil: that of the key
+	var master *redis.Client // nil: use the master of x.key
 	for {
 		x.reply, x.got = x.reply[:0], 0
 		if master == nil {
@@ -105,7 +106,7 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 		sent := time.Now()
 		o, target := w.attempt(l, x)
 		o.Served = x.blocks && call.Served(sent)
-		d := call.Apply(context.Background(), o) // the next borrow reports a client that has left
+		d := call.Apply(context.Background(), o) // if the client has left, the next borrow fails
 		if !d.Action.Again() && (o.Err == nil || o.Err == errRefused) {
 			return l, nil
 		}
@@ -127,7 +128,8 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	}
 }
 
-// errRefused stands for a refusal that the client gets as its reply unless the request is retried.
+// errRefused marks an attempt that the server refused. Unless the request is retried, the client
+// gets the server's error reply.
 var errRefused = errors.New("the server refused the request")
 
 // attempt sends x on a borrowed link. target is the master that a redirect names, or nil.
@@ -152,7 +154,7 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 		w.backend.client.RefreshTopology()
 	}
-	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream; on a cluster it may have migrated
+	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream was deleted; on a cluster it may only have migrated
 	switch {
 	case deleted || v.Ran != fdengine.RanNo:
 	case redirected:
@@ -166,8 +168,9 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	return retry.Outcome{}, nil
 }
 
-// scriptMayHaveRun reports whether the redirect that answered x may be the return value of a NoRetry
-// script. The server's own redirect also answers another command on the script's key.
+// scriptMayHaveRun reports whether the redirect that answered x may be the return value of a
+// NoRetry script. It probes with EXISTS on the script's key: a real redirect applies to that
+// command too.
 func (w *worker) scriptMayHaveRun(l *link, x *exchange) bool {
 	if r := parse(x.request); !runsScript(&r) || x.spec.Class == fdengine.Replay {
 		return false
@@ -193,7 +196,9 @@ func (w *worker) redirectTarget(from *link, v fdengine.Verdict) *redis.Client {
 func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	var inputEnd <-chan struct{}
 	if x.blocks {
-		// A client that has only closed its sending side may still be waiting, but not after a delay.
+		// Do not block for a client that has closed the connection. One that closed only its
+		// sending side may still be waiting, but is treated as gone if the step has been delayed
+		// for over a second.
 		if step, leftAt, closed := w.departure(); closed || !leftAt.IsZero() && time.Since(step.since) > time.Second {
 			return io.EOF
 		}
@@ -219,7 +224,7 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 			x.unwritten = err
 		}
 		l.dirty.Store(true)
-		_ = l.conn.SetReadDeadline(time.Now().Add(time.Second)) // the server may have given a reason
+		_ = l.conn.SetReadDeadline(time.Now().Add(time.Second)) // the server may have sent an error reply first
 	}
 	other := w.held
 	if other == l {
@@ -241,7 +246,8 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	return err
 }
 
-// receive handles a frame that arrives while x is unanswered; nil means that the link is lost.
+// receive handles a frame that arrives while x is unanswered. A nil frame means that the link is
+// lost.
 func (w *worker) receive(l *link, x *exchange, frame []byte) error {
 	if frame == nil {
 		return errLinkLost
@@ -262,8 +268,8 @@ func (w *worker) receive(l *link, x *exchange, frame []byte) error {
 	return nil
 }
 
-// interrupt ends a blocking command after the end of the input. It returns nil if a reply may still
-// come, which must reach the client because it may hold a popped element.
+// interrupt cancels a blocking command after the client's input has ended. It returns nil if a
+// reply may still arrive. That reply must reach the client, because it may hold a popped element.
 func (w *worker) interrupt(l *link) error {
 	_, leftAt, closed := w.departure()
 	if closed {
@@ -273,8 +279,9 @@ func (w *worker) interrupt(l *link) error {
 	w.mu.Lock()
 	w.mu.waiting.since = time.Now()
 	w.mu.Unlock()
-	// A server drops a reply that it has not written when it sees the end of its input. UNBLOCK
-	// avoids that, but is slower, and a client that has left must stop popping at once.
+	// A server that sees EOF drops any reply that it has not yet written. CLIENT UNBLOCK avoids
+	// that loss but is slower, so it is not used for a client that has left, which must stop
+	// popping at once.
 	if leftAt.IsZero() && l.server.ID != 0 {
 		x := single("CLIENT", "UNBLOCK", strconv.FormatInt(l.server.ID, 10))
 		x.spec = fdengine.Spec{Frames: 1, Timeout: time.Second, FailFast: true}

@@ -40,11 +40,13 @@ import (
 // version share one real connection. The zero value is ready for use, and its methods are safe for
 // concurrent use.
 type Dialer struct {
-	// Options configure the real connections. Without Addr or Addrs, each virtual connection leads
-	// to the address it is dialed with. A client's AUTH, SELECT and HELLO override Options. By
-	// default Engine.ReadTimeout is 30 s, since clients have their own timeouts, and Lent is unlimited.
-	// MaxIdle is 8 and IdleTimeout 5 s, so that a burst of blocking commands leaves the server room.
+	// Options configure the real connections. Without Addr or Addrs, each virtual connection uses
+	// the address that it was dialed with. A client's AUTH, SELECT and HELLO override Options.
 	// ReplicaReads is not supported: with it, commands fail.
+	//
+	// By default Engine.ReadTimeout is 30 s, since clients have their own timeouts, and Lent is
+	// unlimited. MaxIdle is 8 and IdleTimeout 5 s, so that the connections opened for a burst of
+	// blocking commands do not keep using up the server's maxclients.
 	Options redis.Options
 	// FindCluster detects a Redis Cluster and presents it as one server: each command goes to the
 	// master that has its key, and redirects are followed. The keys of a command or transaction must
@@ -55,16 +57,16 @@ type Dialer struct {
 	// UNCERTAIN if the command may have run, UNAVAILABLE if not. Losing a dedicated connection still
 	// closes the virtual one.
 	ErrorReplies bool
-	// MaxUnread is how many bytes of replies a client may leave unread. The next reply ends its
-	// connection with ErrUnread. A client that is reading gets backpressure at a 64th of the limit.
-	// 0: no limit.
+	// MaxUnread is how many bytes of replies a client may leave unread. Above the limit, the next
+	// reply closes the connection with ErrUnread. A client that is still reading gets backpressure
+	// at 1/64 of the limit. 0: no limit.
 	MaxUnread int
 	// MaxRequest is the size limit of a request and of a transaction, in bytes. The default is
 	// Options.Engine.MaxRequest, or 512 MiB.
 	MaxRequest int
-	// IdleTimeout closes a virtual connection that has moved no data for this long, like the timeout
-	// setting of a server: Read returns io.EOF. It spares one that is subscribed, monitoring or
-	// waiting for a reply. 0: no limit.
+	// IdleTimeout closes a virtual connection that has transferred no data for this long, like a
+	// server's timeout setting: Read returns io.EOF. It does not apply to a connection that is
+	// subscribed, monitoring or waiting for a reply. 0: no limit.
 	IdleTimeout time.Duration
 
 	plaintext plaintextAddrs
@@ -72,23 +74,24 @@ type Dialer struct {
 
 	counters counters
 	heard    recentAnswers
-	retiring struct { // locked before mu
+	retiring struct { // lock order: retiring, then mu
 		sync.Mutex
-		counted Usage // by the backends that have ended
+		counted Usage // the counters of closed backends
 	}
 
 	mu struct {
 		sync.Mutex
 		backends map[session]*backend
-		running  map[*backend]struct{} // also those that are closing
+		running  map[*backend]struct{} // all backends, including those that are closing
 		conns    map[int64]*Conn       // by id, while their workers run
-		departed map[int64]*Conn       // those whose clients have left
+		departed map[int64]*Conn       // connections whose clients left with commands unanswered
 		lastID   int64
 		closed   bool
 	}
 }
 
-// ErrUnread ends a virtual connection whose client does not read its replies: see Dialer.MaxUnread.
+// ErrUnread is the error of a virtual connection that was closed because its client did not read
+// its replies. See Dialer.MaxUnread.
 var ErrUnread = errors.New("vconn: the client does not read its replies")
 
 var errReplicaReads = errors.New("vconn: Options.ReplicaReads is not supported: a connection must see its own writes")
@@ -96,19 +99,20 @@ var errReplicaReads = errors.New("vconn: Options.ReplicaReads is not supported: 
 // Peer describes the client of a proxy.
 type Peer struct {
 	Addr, LocalAddr string // as CLIENT LIST shows them
-	// Trusted starts the connection logged in with the credentials of Dialer.Options. If there are
-	// any, an untrusted client must log in with its own.
+	// Trusted starts the connection logged in with the credentials of Dialer.Options. If Options
+	// has credentials, an untrusted client must log in with its own.
 	Trusted bool
-	// OnUnread is called when the connection has ended with ErrUnread. The proxy's own Read may be
-	// stuck behind a write to that client. Optional.
+	// OnUnread is called when the connection has been closed with ErrUnread. The proxy may not see
+	// that error from Read, because it may be blocked writing to the client. Optional.
 	OnUnread func()
-	// OnIdle is the same for Dialer.IdleTimeout.
+	// OnIdle is called when Dialer.IdleTimeout has closed the connection. Optional.
 	OnIdle func()
 	// OnErrorReply is called before the client gets UNAVAILABLE or UNCERTAIN. It must not block.
 	// Optional.
 	OnErrorReply func()
-	// Probe marks a health check, whose commands and errors Dialer.Usage leaves out. If it begins
-	// with PING, that takes a shared connection that serves clients, whatever its session.
+	// Probe marks the connection as a health check. Dialer.Usage does not count its commands and
+	// errors. If it starts with PING, the PING is sent on a shared connection that other clients
+	// use, even if their session differs.
 	Probe bool
 }
 
@@ -119,7 +123,7 @@ func notify(optional func()) {
 }
 
 // DialContext makes a virtual connection, which must be closed. It sends nothing and does not wait,
-// so a wrong address fails the first command. Its only error is that of ctx.
+// so a wrong address fails the first command. It fails only if ctx is done.
 func (d *Dialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -150,7 +154,8 @@ func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 	if d.mu.conns == nil {
 		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
 		d.mu.running, d.sentinels.DialFunc = map[*backend]struct{}{}, d.dialSentinel
-		// Far from the ids of the server and of other proxies, and exact as a float64.
+		// Start at a random id far from those of the server and of other proxies, but small enough
+		// to be exact as a float64.
 		d.mu.lastID = (1<<10 + rand.Int64N(1<<20)) << 32
 	}
 	d.mu.lastID++
@@ -200,8 +205,8 @@ func (d *Dialer) stop() []*Conn {
 	return d.conns()
 }
 
-// Shutdown takes no more commands, waits until those already written are answered or ctx ends, and
-// closes the real connections. Blocking commands end without a reply.
+// Shutdown stops accepting commands, waits until those already written are answered or ctx is done,
+// and closes the real connections. Blocking commands are canceled without a reply.
 func (d *Dialer) Shutdown(ctx context.Context) error {
 	defer d.Close()
 	conns := d.stop()
@@ -240,13 +245,13 @@ func (d *Dialer) Close() error {
 	return nil
 }
 
-// Stats returns the statistics of each shared connection, under its server, database and user.
+// Stats returns the statistics of each shared connection, keyed by its server, database and user.
 func (d *Dialer) Stats() map[string]redis.Stats {
 	all, seen := map[string]redis.Stats{}, map[string]int{}
 	for _, b := range d.backends() {
 		if client := b.opened(); client != nil {
 			name := b.session.String()
-			if seen[name]++; seen[name] > 1 { // the passwords differ
+			if seen[name]++; seen[name] > 1 { // sessions that differ only in the password
 				name += fmt.Sprint(" #", seen[name])
 			}
 			all[name] = client.Stats()

@@ -12,37 +12,40 @@ import (
 )
 
 const (
-	// A group's replies are buffered together, so its size adapts to keep them near large bytes.
+	// firstGroup is the initial limit on the requests in a group. A group's replies are buffered
+	// together, so the limit adapts, up to maxGroup, to keep them at about 1 MiB (the constant
+	// large).
 	firstGroup = 64
 	maxGroup   = 256
 	large      = 1 << 20
 
-	// maxShared is the largest request for the shared connection. A server closes the connection of
-	// a request beyond proto-max-bulk-len or client-query-buffer-limit, which are at least 1 MiB.
+	// maxShared is the size limit of a request on the shared connection. A server closes a
+	// connection whose request exceeds proto-max-bulk-len or client-query-buffer-limit, which are
+	// at least 1 MiB.
 	maxShared = 512 << 10
 )
 
 // exchange is one or more requests that are sent, answered and retried together.
 type exchange struct {
 	request   []byte
-	spec      fdengine.Spec // Atomic: from MULTI to EXEC
-	key       []byte        // routes it on a cluster; nil: any master
-	exclusive bool          // it needs a link
+	spec      fdengine.Spec // spec.Atomic is set for a transaction, from MULTI to EXEC
+	key       []byte        // routing key on a cluster; nil: any master
+	exclusive bool          // must run on a dedicated connection
 	blocks    bool
 	pubsub    bool // the replies are subscription confirmations, or one error
-	asking    bool // it follows an ASK redirect on a link
+	asking    bool // send ASKING first, to follow an ASK redirect on a link
 
 	reply     []byte
-	got       int   // frames in reply
-	unwritten error // of the last write to a link, if that sent nothing
+	got       int   // number of frames in reply
+	unwritten error // error of the last write to a link, if that write sent no bytes
 }
 
-// single makes the exchange of one idempotent command.
+// single returns an exchange for one idempotent command.
 func single(words ...string) *exchange {
 	return &exchange{request: appendRequest(nil, words...), spec: fdengine.Spec{Class: fdengine.Replay, Frames: 1}}
 }
 
-// exchangeOf makes the exchange of a client's request.
+// exchangeOf returns an exchange for a client's request.
 func exchangeOf(r *redis.Request) *exchange {
 	x := &exchange{request: r.Frame, spec: fdengine.Spec{Class: r.Class, Opaque: r.Opaque, Frames: 1}, blocks: r.Blocks}
 	x.key, _ = r.Key()
@@ -55,8 +58,8 @@ func (x *exchange) Spec() fdengine.Spec { return x.spec }
 // Name labels the exchange in metrics and traces.
 func (x *exchange) Name() string { return nameOf(x.request, x.spec) }
 
-// nameOf names a group of requests. Names come from the command table, so that clients cannot
-// create labels.
+// nameOf returns the metrics label for a group of requests. Names come from the command table, so
+// that clients cannot create arbitrary labels.
 func nameOf(request []byte, spec fdengine.Spec) string {
 	switch {
 	case spec.Atomic:
@@ -68,7 +71,7 @@ func nameOf(request []byte, spec fdengine.Spec) string {
 	return cmp.Or(name, "UNKNOWN")
 }
 
-// Key routes the exchange on a cluster.
+// Key returns the key by which the exchange is routed on a cluster.
 func (x *exchange) Key() (key []byte, ok bool) { return x.key, x.key != nil }
 
 // AppendRequest implements fdengine.Command.
@@ -122,7 +125,8 @@ func (x *exchange) do(ctx context.Context, client *redis.Client) error {
 	return client.Do(ctx, x)
 }
 
-// execute runs x on the connection that it needs. If that is a link, the caller must settle it.
+// execute runs x on the held link, a borrowed link or the shared connection, as x requires. The
+// caller must pass the returned link to settle.
 func (w *worker) execute(x *exchange) (*link, error) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -133,7 +137,8 @@ func (w *worker) execute(x *exchange) (*link, error) {
 	return nil, w.share(w.backend.client, x)
 }
 
-// forward runs the stateless requests at the start of data, of which r is the first, as one group.
+// forward runs the stateless requests at the start of data as one group, and returns their length.
+// r is the first of them, already parsed.
 func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	x := &w.x
 	x.spec, x.exclusive = fdengine.Spec{Class: r.Class, Opaque: r.Opaque}, w.needsLink(r)
@@ -174,7 +179,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	case err != nil:
 		return n, w.fail(err, x.spec.Frames-x.got)
 	case l != nil && !r.Opaque && hasCode(w.reply, "ERR Protocol error"):
-		return 0, errReconnect // as the server has done
+		return 0, errReconnect // close the connection, as the server did
 	case observed:
 		replies := w.reply
 		for r := range requests(x.request) {
@@ -184,7 +189,8 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	return w.checkScripts(n, x.spec.Frames)
 }
 
-// classOfGroup returns the class of a group with a write after a read, given the lowest class of its requests.
+// classOfGroup returns the retry class of a group that has a write after a read. spec.Class must be
+// the lowest class of its requests.
 func classOfGroup(spec fdengine.Spec, requests []byte) fdengine.Class {
 	if spec.Class == fdengine.Replay && spec.Frames > 1 && redis.OverwritesRead(requests) {
 		return fdengine.NoRetry
@@ -192,7 +198,8 @@ func classOfGroup(spec fdengine.Spec, requests []byte) fdengine.Class {
 	return spec.Class
 }
 
-// needsLink reports whether a stateless request or its reply could close the shared connection.
+// needsLink reports whether a stateless request needs a dedicated connection, because its size or
+// that of its reply could make the server close the shared one.
 func (w *worker) needsLink(r *redis.Request) bool {
 	if len(r.Frame) > maxShared {
 		return true
@@ -213,8 +220,8 @@ func (w *worker) needsLink(r *redis.Request) bool {
 	return true
 }
 
-// permitted checks the ACL for a command that is emulated here, by sending a form of it that has no
-// effect. If the command is denied, the client has its reply.
+// permitted checks the ACL for a command that this package emulates, by sending a form of it that
+// has no effect. If the server denies it, permitted passes the error reply to the client.
 func (w *worker) permitted(words ...string) (bool, error) {
 	if !w.session.namedUser() {
 		return true, nil

@@ -7,17 +7,19 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// express is the path of the common case: the worker is idle in state sharing, and a Write brings
-// one group of commands whose replies change no state. Write submits it and the engine's reader
-// delivers the replies, which saves two goroutine switches. A failure goes to the worker. The
-// connection's lock guards all fields; those of a running group are constant.
+// express is the fast path that bypasses the worker. It applies when the worker is idle in state
+// sharing, and a Write brings one group of commands whose replies change no state. Write submits
+// the group and the engine's reader delivers the replies, which saves two goroutine switches. The
+// worker handles failures.
+//
+// The connection's lock guards all fields. Those that describe a group do not change while it runs.
 type express struct {
 	conn *Conn
 
 	// Set by the worker.
 	open    bool
 	backend *backend
-	writes  bool // its writeLog has the backend
+	writes  bool // the backend is already in the worker's writeLog
 
 	running bool
 	request []byte
@@ -35,7 +37,8 @@ func (w *worker) openExpressLocked() {
 	}
 }
 
-// claimLocked takes the current batch if it qualifies.
+// claimLocked takes the current batch for the express path if it qualifies, and reports whether it
+// did.
 func (e *express) claimLocked() bool {
 	c := e.conn
 	if !e.open || c.mu.batch == nil || len(c.mu.batch) > maxShared || c.behindLocked() || e.backend.upstream.limitsOutput.Load() {
@@ -65,7 +68,7 @@ func (e *express) submit() {
 	}
 }
 
-// handBack leaves the batch to the worker: to run it, or to report err.
+// handBack returns the batch to the worker, which runs it if err is nil and otherwise reports err.
 func (e *express) handBack(err error) {
 	e.conn.mu.Lock()
 	defer e.conn.mu.Unlock()
@@ -109,7 +112,7 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	if !e.open || c.mu.in.Len() > 0 {
 		signal(c.work)
 	}
-	e.open = e.open && len(replies)*firstGroup <= e.spec.Frames*large // else the worker makes smaller groups
+	e.open = e.open && len(replies)*firstGroup <= e.spec.Frames*large // after large replies, the worker must form smaller groups
 	return nil
 }
 
@@ -120,7 +123,8 @@ func (e *express) Complete(_ fdengine.Command, err error) {
 	}
 }
 
-// awaitExpress closes the express path, waits for its group and reports a failure of it.
+// awaitExpress closes the express path and waits for its running group, if any. If the group
+// failed, it reports the failure to the client.
 func (w *worker) awaitExpress() error {
 	for e := &w.express; ; {
 		w.mu.Lock()
@@ -141,7 +145,7 @@ func (w *worker) awaitExpress() error {
 		e.backend.client.Engine().Withdraw(e)
 		select {
 		case <-w.work:
-		case <-time.After(outagePoll): // it was between two places in the engine
+		case <-time.After(outagePoll): // Withdraw misses a command that is moving between queues; retry
 		}
 	}
 }

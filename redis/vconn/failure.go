@@ -11,12 +11,12 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
-// errReconnect closes a virtual connection whose state is lost, so that its client connects and
-// sets the state up again.
+// errReconnect closes a virtual connection whose state is lost, so that its client reconnects and
+// sets up the state again.
 var errReconnect = errors.New("the connection to the server was lost")
 
-// uncertainError ends a virtual connection on which a command may have run that must not run twice.
-// It hides its cause, since client libraries retry after a closed connection or a timeout.
+// uncertainError closes a virtual connection on which a non-idempotent command may have run. It
+// does not wrap its cause, since client libraries retry after a closed connection or a timeout.
 type uncertainError struct{ why string }
 
 func (e *uncertainError) Error() string {
@@ -25,16 +25,16 @@ func (e *uncertainError) Error() string {
 
 func (e *uncertainError) Is(target error) bool { return target == fdengine.ErrMaybeExecuted }
 
-// Fate is MaybeExecuted.
+// Fate returns MaybeExecuted.
 func (e *uncertainError) Fate() fdengine.Fate { return fdengine.MaybeExecuted }
 
-// notSent is the error of a command that was not sent because of err.
+// notSent returns the error for a command that was not sent because of err.
 func notSent(err error) error {
 	if fdengine.FateOf(err) == fdengine.NotSent {
 		return err
 	}
 	if fdengine.FateOf(err) == fdengine.MaybeExecuted && errors.As(err, new(*fdengine.CallError)) {
-		err = errors.New(err.Error()) // that fate is the one of our own probe
+		err = errors.New(err.Error()) // drop the fate: it is that of an internal probe, not of the command
 	}
 	return &fdengine.CallError{Fate: fdengine.NotSent, Cause: err}
 }
@@ -54,8 +54,8 @@ var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
 func errorReply(text string) string { return "-" + oneLine.Replace(text) + "\r\n" }
 
-// fail reports n stateless commands that ended with err: as error replies, or by returning the
-// error that ends the connection.
+// fail reports that n stateless commands failed with err. It either gives the client error replies,
+// or returns the error with which the connection must close.
 func (w *worker) fail(err error, n int) error {
 	refusal, refused := errors.AsType[*redis.ServerError](err)
 	fate := fdengine.FateOf(err)
@@ -74,7 +74,7 @@ func (w *worker) fail(err error, n int) error {
 		w.answer(strings.Repeat(errorReply("ERR "+err.Error()), n))
 	case w.ctx.Err() != nil:
 		return connectionError(err)
-	case !w.dialer.ErrorReplies || w.muted: // a suppressed error would hide the loss
+	case !w.dialer.ErrorReplies || w.muted: // CLIENT REPLY would suppress the error reply and hide the failure
 		w.counters.countFailed(fate, n)
 		return connectionError(err)
 	default:
@@ -86,11 +86,11 @@ func (w *worker) fail(err error, n int) error {
 	return nil
 }
 
-// answerFailure gives error replies to n commands that an outage has failed.
+// answerFailure gives error replies to n commands that failed because of an outage.
 func (w *worker) answerFailure(err error, n int) {
 	fate, text := fdengine.FateOf(err), "UNCERTAIN the server may have run this: "+err.Error()
 	if fate == fdengine.NotSent {
-		why := strings.Replace(err.Error(), " (not sent)", "", 1) // state the fate once
+		why := strings.Replace(err.Error(), " (not sent)", "", 1) // the prefix below already says "not sent"
 		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
 	}
 	if w.counters.countFailed(fate, n); w.dialer.ErrorReplies {
@@ -99,15 +99,16 @@ func (w *worker) answerFailure(err error, n int) {
 	w.answer(strings.Repeat(errorReply(text), n))
 }
 
-// failAndClose reports a failed command on which the next ones depend, such as SELECT.
+// failAndClose reports a failed command and returns an error that closes the connection. Use it for
+// a command on which later ones depend, such as SELECT.
 func (w *worker) failAndClose(err error) error { return cmp.Or(w.fail(err, 1), connectionError(err)) }
 
-// dueToOutage reports whether a virtual connection ends with err because the server has failed it.
+// dueToOutage reports whether err, which is closing a virtual connection, was caused by an outage.
 func dueToOutage(err error) bool {
 	return errors.Is(err, errReconnect) || errors.Is(err, fdengine.ErrMaybeExecuted) || errors.As(err, new(*fdengine.CallError))
 }
 
-// connectionError is what Read returns for a failed command.
+// connectionError returns the error that Read reports for a failed command.
 func connectionError(err error) error {
 	if errors.Is(err, errReconnect) || fdengine.FateOf(err) == fdengine.NotSent {
 		return err
@@ -124,7 +125,8 @@ func afterEarlierPart(err error, earlier []byte) error {
 	return fdengine.BatchError(err, nil)
 }
 
-// refusalText is a server's error without the redaction that a handshake applies.
+// refusalText returns the text of a server error. For login errors, whose message the handshake
+// redacts, it returns the standard text.
 func refusalText(e *redis.ServerError) string {
 	switch e.Code {
 	case "WRONGPASS":
@@ -135,7 +137,8 @@ func refusalText(e *redis.ServerError) string {
 	return strings.TrimSpace(e.Code + " " + e.Message)
 }
 
-// refuse answers requests for which there is no backend, and returns their length.
+// refuse fails the requests at the start of data, which cannot run because logging in or connecting
+// failed with err. It returns their length.
 func (w *worker) refuse(r *redis.Request, data []byte, err error) (int, error) {
 	switch {
 	case loginRefused(err) && w.loggedIn:
@@ -162,7 +165,7 @@ func (w *worker) refuse(r *redis.Request, data []byte, err error) (int, error) {
 	return n, w.fail(err, count)
 }
 
-// protocolError answers an invalid request and returns the error that ends the connection.
+// protocolError answers an invalid request and returns the error that closes the connection.
 func (w *worker) protocolError(err error) error {
 	if w.counters.invalid.Add(1); err != framing.ErrHTTP {
 		w.answer(errorReply("ERR Protocol error: " + err.Error()))

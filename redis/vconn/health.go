@@ -8,9 +8,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// pingForProbe runs the PING of a health check on a shared connection that serves clients. The check's
-// own session may need a new connection, which a server at maxclients refuses. It reports false if
-// there is no such connection.
+// pingForProbe runs a health check's PING on a shared connection that other clients use. The
+// check's own session might need a new connection, which a server at maxclients refuses. done is
+// false if no such shared connection exists.
 func (w *worker) pingForProbe() (done bool, err error) {
 	masters := w.dialer.serving(w.addr)
 	if len(masters) == 0 {
@@ -23,7 +23,7 @@ func (w *worker) pingForProbe() (done bool, err error) {
 		err = w.share(master, x)
 	}
 	switch {
-	case loginRefused(err), errors.Is(err, fdengine.ErrClosed): // the session is over, which is no outage
+	case loginRefused(err), errors.Is(err, fdengine.ErrClosed): // only this session has failed; the server is not down
 		return false, nil
 	case err != nil:
 		return true, w.fail(err, 1)
@@ -32,8 +32,8 @@ func (w *worker) pingForProbe() (done bool, err error) {
 	return true, nil
 }
 
-// serving returns the masters of the sessions that have clients, or else of the connected ones that
-// are kept for the next client. Those with a working connection come first.
+// serving returns the masters of the backends for address a that have clients. If no backend has
+// any, it returns the connected masters of the unused backends. Responsive masters come first.
 func (d *Dialer) serving(a addr) []*redis.Client {
 	var used, unused []*redis.Client
 	d.mu.Lock()

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// labels are what a client reports about itself.
+// labels are the values that a client sets with CLIENT SETNAME and CLIENT SETINFO.
 type labels struct{ name, library, version string }
 
 func validLabel(s string) bool {
@@ -26,7 +26,7 @@ type identity struct {
 	command       string
 	queued        int // requests of the open transaction, including MULTI
 	subscriptions [subscriptionKinds]int
-	link          *link // the blocked or held one
+	link          *link // the link that the client is blocked on or holds
 	blocked       bool
 	monitoring    bool
 }
@@ -48,7 +48,7 @@ func (w *worker) publishLocked() {
 	}
 }
 
-// identify runs the CLIENT commands that concern the client itself.
+// identify runs the CLIENT subcommands that read or set the client's own id, name and info.
 func (w *worker) identify(r *redis.Request) error {
 	args := words(r)
 	var check []string
@@ -141,7 +141,7 @@ func (w *worker) textReply(text string) []byte {
 	return resp.AppendBulkString(nil, text)
 }
 
-// description is a virtual connection in the terms of CLIENT LIST.
+// description holds the fields that CLIENT LIST shows for a virtual connection.
 type description struct {
 	identity
 	conn   *Conn
@@ -173,8 +173,9 @@ func (c *Conn) describe() description {
 	}}
 }
 
-// line formats the client with the fields of a server's line. If that line describes the client's
-// own link, it supplies the flags and the values that only the server knows.
+// line formats the client's CLIENT LIST line, with the same fields as the server's line in
+// template. If own is set, template describes the client's own link, and supplies the flags and the
+// values that only the server knows.
 func (d description) line(template string, own bool) string {
 	fields := strings.Fields(template)
 	for i, field := range fields {

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A server's timeout counts from the last byte read or written, and spares clients that are blocked,
-// subscribed or monitoring. WATCH, MULTI, tracking and an incomplete request are no excuse.
+// The idle timeout follows the server's rules. It counts from the last byte read or written, and
+// exempts clients that are blocked, subscribed or monitoring. WATCH, MULTI, tracking and an
+// incomplete request do not exempt a client.
 
 // watchIdle starts the timer of Dialer.IdleTimeout.
 func (c *Conn) watchIdle() {
@@ -17,7 +18,7 @@ func (c *Conn) watchIdle() {
 	}
 }
 
-// touchLocked restarts the idle time.
+// touchLocked records activity, which restarts the idle timeout.
 func (c *Conn) touchLocked() {
 	if c.mu.idleTimer != nil {
 		c.mu.active = time.Now()
@@ -31,14 +32,15 @@ func (c *Conn) checkIdle() {
 	}
 }
 
-// closeIfIdle ends the connection or sets the timer again. No request that it cuts off has run.
+// closeIfIdle closes the connection if it is idle, or rearms the timer. It reports whether it
+// closed it. A request that is lost this way has not run.
 func (c *Conn) closeIfIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limit := c.dialer.IdleTimeout
 	left := limit - time.Since(c.mu.active)
 	switch id := &c.mu.identity; {
-	case c.mu.outErr != nil && c.unreadLocked() == 0: // it has ended already
+	case c.mu.outErr != nil && c.unreadLocked() == 0: // already closed
 	case c.mu.outErr == nil && (c.mu.batch != nil || c.mu.in.Len() > 0 || id.subscribed() || id.monitoring):
 		c.mu.idleTimer.Reset(limit)
 	case left > 0:

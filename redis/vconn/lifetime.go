@@ -15,8 +15,8 @@ import (
 )
 
 // The commands of a client that has left still run while the server is healthy, as they would from
-// the server's socket buffer. An outage withdraws them: the client may have retried them elsewhere,
-// and nobody would receive what they pop.
+// the server's socket buffer. During an outage they are withdrawn: the client may have retried them
+// elsewhere, and any element that they popped would be lost.
 
 const (
 	outagePoll = 20 * time.Millisecond
@@ -29,7 +29,7 @@ type waiting struct {
 	since   time.Time
 	opening *backend
 	masters []*redis.Client
-	dialing bool // for a link
+	dialing bool // the step is waiting for a link to be dialed
 }
 
 // waitFor records the masters on which the current step depends.
@@ -40,16 +40,16 @@ func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
 	w.opening, w.dialing, w.masters = nil, dialing, append(w.masters[:0], masters...)
 }
 
-// Drain ends the input on behalf of a client that is still connected. Read returns io.EOF after the
-// replies to everything written. A command that blocks ends the connection without a reply.
+// Drain closes the input on behalf of a client that is still connected. Read returns io.EOF after
+// the replies to everything written. A blocking command closes the connection without a reply.
 func (c *Conn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endInputLocked(io.EOF)
 }
 
-// CloseWrite is Drain for a client that may have left: during an outage its unsent commands are
-// withdrawn.
+// CloseWrite is like Drain, but assumes that the client may have disconnected: during an outage its
+// unsent commands are withdrawn.
 func (c *Conn) CloseWrite() error {
 	c.leave()
 	return nil
@@ -70,7 +70,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// abort withdraws the unsent commands and ends the worker.
+// abort withdraws the unsent commands and stops the worker.
 func (c *Conn) abort(cause error) {
 	c.cancel(cause)
 	signal(c.work)
@@ -103,7 +103,8 @@ func (c *Conn) leave() {
 	}
 }
 
-// departure returns the current wait, and when the client left; zero if it has not.
+// departure returns what the current step waits for, when the client left (zero if it has not), and
+// whether it called Close.
 func (c *Conn) departure() (w waiting, leftAt time.Time, closed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,13 +113,14 @@ func (c *Conn) departure() (w waiting, leftAt time.Time, closed bool) {
 	return w, c.mu.leftAt, c.mu.closed
 }
 
-// watchForOutage runs from the client's departure until its last command has run or is withdrawn.
+// watchForOutage aborts the connection of a client that has left if an outage delays its commands.
+// It returns when the last command has run or is withdrawn.
 func (c *Conn) watchForOutage() {
 	defer c.abort(io.EOF)
 	for probed := false; !c.inOutage(); {
 		w, _, _ := c.departure()
 		for _, master := range w.masters {
-			// The engine may be in a backoff pause, so it does not know whether the server is back.
+			// An engine in backoff does not know whether the server is back, so probe with a dial.
 			if s := master.Engine().Stats(); !probed && s.Outage > 0 && s.State != running {
 				if probed = true; c.dialFails(master) {
 					return
@@ -133,7 +135,7 @@ func (c *Conn) watchForOutage() {
 	}
 }
 
-// running is fdengine.Stats.State of an engine that has a connection.
+// running is the value of fdengine.Stats.State while an engine is connected.
 const running = "running"
 
 func (c *Conn) dialFails(master *redis.Client) bool {
@@ -158,13 +160,14 @@ func (c *Conn) inOutage() bool {
 		waited, left := time.Since(w.since), time.Since(leftAt)
 		s := master.Engine().Stats()
 		failed := s.LastError != "" && s.LastErrorAge <= waited
-		recovered := s.State == running && s.SessionAge > left // while the client was still there
+		recovered := s.State == running && s.SessionAge > left // reconnected before the client left
 		refused := s.QueueCommands > 0 && s.InFlightCommands == 0
 		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaults.MaxOutage
 	})
 }
 
-// withdrawDeparted runs during each reconnect, which may be quicker than outagePoll.
+// withdrawDeparted aborts the connections whose clients left during an outage. It runs on each
+// reconnect, because polling every outagePoll could miss a short outage.
 func (d *Dialer) withdrawDeparted() {
 	d.mu.Lock()
 	departed := slices.Collect(maps.Values(d.mu.departed))

@@ -14,32 +14,32 @@ import (
 // link is a dedicated connection: a real one that a virtual connection has borrowed. It returns to
 // the pool only if the server's replies prove that it has no state.
 type link struct {
-	// Constant.
+	// These fields never change.
 	backend *backend
 	master  *redis.Client
 	lent    *redis.Conn
 	conn    net.Conn
 	server  redis.Session
 	frames  chan []byte // closed when the connection is lost
-	stop    func() bool // stops closing the connection with the virtual one
+	stop    func() bool // stops conn from being closed along with the virtual connection
 
-	// Other clients set these too, when they use the link's id.
-	dirty  atomic.Bool // it must not be reused
-	pinned atomic.Bool // it has state that lasts until RESET
+	// Other clients' workers also set these two flags, when their commands use the link's id.
+	dirty  atomic.Bool // the link must not be reused
+	pinned atomic.Bool // the link has server-side state that lasts until RESET
 
 	// Owned by the worker.
-	named         bool // it has the client's name
-	skip          int  // replies to our own commands that come first
+	named         bool // the client's name was set with CLIENT SETNAME
+	skip          int  // number of replies to prepended commands that are still to be dropped
 	watching      bool
 	monitoring    bool
-	redirect      int64 // the virtual id given to CLIENT TRACKING
+	redirect      int64 // the virtual connection id given to CLIENT TRACKING REDIRECT
 	subscriptions [subscriptionKinds]int
 }
 
-// forLink marks the context of a link's dial.
+// forLink is the context key that marks a dial as being for a link.
 type forLink struct{}
 
-// awaitServer lets the shared connection wait out an outage and restore the scripts.
+// awaitServer waits until master's shared connection is up, which also restores the cached scripts.
 func awaitServer(ctx context.Context, master *redis.Client) error {
 	if master.Engine().Stats().State != running {
 		if err := master.Do(ctx, single("PING")); err != nil {
@@ -57,7 +57,7 @@ func (w *worker) borrow(master *redis.Client) (*link, error) {
 	}
 	if err == nil && w.labels.name != "" && l.server.ID != 0 {
 		l.named = true
-		l.prepend("CLIENT", "SETNAME", w.labels.name) // for CLIENT LIST at the server and at other proxies
+		l.prepend("CLIENT", "SETNAME", w.labels.name) // visible in CLIENT LIST on the server and through other proxies
 	}
 	return l, err
 }
@@ -83,7 +83,8 @@ func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Clien
 	return l, nil
 }
 
-// prepend sends a command whose reply is dropped. A failure shows in the next read.
+// prepend sends an internal command ahead of the client's request. Its reply is dropped, and a
+// write error surfaces in the next read.
 func (l *link) prepend(words ...string) {
 	l.skip++
 	_, _ = l.conn.Write(appendRequest(nil, words...))
@@ -94,7 +95,7 @@ func (l *link) read(buf []byte) {
 	defer close(l.frames)
 	const small = 4 << 10
 	scanner := resp.NewScanner(anyReply)
-	for size := cap(buf); ; { // of the array behind buf
+	for size := cap(buf); ; { // size is the capacity of buf's whole underlying array
 		n, need, _, err := scanner.Next(buf)
 		if n > 0 {
 			l.frames <- buf[:n:n]
@@ -106,7 +107,7 @@ func (l *link) read(buf []byte) {
 			case len(buf) == cap(buf):
 				buf = slices.Grow(buf, max(small, len(buf), min(need, 8*len(buf))-len(buf)))
 				size = cap(buf)
-			case len(buf) == 0 && size > small: // a subscriber may wait here for days
+			case len(buf) == 0 && size > small: // drop a large buffer: a subscriber may be idle for days
 				buf, size = make([]byte, 0, small), small
 			}
 			n, err = l.conn.Read(buf[len(buf):cap(buf)])
@@ -121,7 +122,7 @@ func (l *link) read(buf []byte) {
 	}
 }
 
-// incoming returns the frames of l, which may be nil.
+// incoming returns l's channel of frames, or nil if l is nil.
 func (l *link) incoming() <-chan []byte {
 	if l == nil {
 		return nil
@@ -131,7 +132,8 @@ func (l *link) incoming() <-chan []byte {
 
 func (l *link) hasState() bool { return l.watching || l.subscribed() || l.pinned.Load() }
 
-// settle holds a link that has state after a step, and releases any other.
+// settle keeps l as the held link if it has server-side state after a step, and otherwise releases
+// it.
 func (w *worker) settle(l *link) {
 	switch {
 	case l == nil:
@@ -151,7 +153,7 @@ func (w *worker) release(l *link) {
 		w.watch = nil
 	}
 	w.mu.Lock()
-	w.publishLocked() // no other client finds l from now on
+	w.publishLocked() // from now on, other clients cannot find l
 	w.mu.Unlock()
 	reusable := l.stop() && !l.hasState() && !l.dirty.Load() && l.skip == 0 && l.restoreName() &&
 		l.conn.SetReadDeadline(time.Unix(1, 0)) == nil
@@ -168,7 +170,8 @@ func (w *worker) release(l *link) {
 	l.backend.release()
 }
 
-// restoreName removes the client's name from the link. A reply is waiting, so it gives up quickly.
+// restoreName removes the client's name from the link, and reports whether it succeeded. Its
+// timeout is short, because it delays the client's reply.
 func (l *link) restoreName() bool {
 	if !l.named {
 		return true

@@ -18,8 +18,8 @@ import (
 // the server. AUTH is never sent on a shared connection: Redis 8 drops the reply to a failed AUTH
 // while earlier replies are buffered, which would give each later reply to the wrong client.
 
-// logIn runs the session commands of a client that is logged out. It returns false for a request
-// that needs admit.
+// logIn runs AUTH, HELLO or SELECT for a client that is logged out. done is false if it did not
+// handle the request; the caller must then call admit.
 func (w *worker) logIn(r *redis.Request) (done bool, err error) {
 	if r.Name != "AUTH" && r.Name != "HELLO" && r.Name != "SELECT" || framing.CheckLoginLimits(r.Frame) != nil {
 		return false, nil
@@ -35,7 +35,7 @@ func (w *worker) logIn(r *redis.Request) (done bool, err error) {
 	return true, nil
 }
 
-// admit logs the client in without a password if the server would.
+// admit logs the client in without AUTH if the server would allow that.
 func (w *worker) admit() (err error) {
 	if w.disconnect(); w.mustLogIn(w.session) {
 		return errNoAuth
@@ -46,7 +46,7 @@ func (w *worker) admit() (err error) {
 	if w.backend.connected.Load() {
 		err = w.checkAnonymous(w.backend)
 	} else {
-		err = w.share(w.backend.client, single("PING")) // the handshake decides
+		err = w.share(w.backend.client, single("PING")) // the first handshake checks the login
 	}
 	if err != nil {
 		w.disconnect()
@@ -60,7 +60,8 @@ func (w *worker) admit() (err error) {
 	return nil
 }
 
-// admitOversize decides on an incomplete request that only a logged-in client may send.
+// admitOversize handles an incomplete request that exceeds the size limits for logged-out clients.
+// It logs the client in if no password is needed, and otherwise reports the protocol error.
 func (w *worker) admitOversize(oversize error) error {
 	err := w.admit()
 	if loginRefused(err) {
@@ -81,7 +82,7 @@ func (w *worker) checkAnonymous(b *backend) error {
 	maxAge := time.Second
 	if b.identified.Load() && !b.noACL.Load() {
 		x := single("ACL", "GETUSER", "default")
-		x.spec.Timeout = time.Second // the client may have come to end a CLIENT PAUSE
+		x.spec.Timeout = time.Second // the client may be connecting to lift a CLIENT PAUSE
 		if err := w.share(b.client, x); err != nil && !errors.Is(err, fdengine.ErrTimeout) {
 			return err
 		}
@@ -95,7 +96,7 @@ func (w *worker) checkAnonymous(b *backend) error {
 	}
 	return w.check(b, maxAge, func(ctx context.Context, master *redis.Client) error {
 		o := b.options()
-		o.OnConnect = b.dialer.Options.OnConnect // it must not pass for the shared connection
+		o.OnConnect = b.dialer.Options.OnConnect // skip b.onConnect, which would record this as the shared connection
 		if master != b.client {
 			if err := awaitServer(ctx, master); err != nil {
 				return err
@@ -138,11 +139,11 @@ func (w *worker) checkPassword(b *backend) error {
 	})
 }
 
-// check runs one verification of a backend's login at a time. Clients share the result of one that
-// succeeded and began at most maxAge before they asked.
+// check verifies a backend's login, with only one verification running at a time. It skips verify
+// if a successful verification began at most maxAge before this call.
 func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) error {
 	asked := time.Now()
-	if err := w.onAnyMaster(b.client, awaitServer); err != nil { // all clients at once
+	if err := w.onAnyMaster(b.client, awaitServer); err != nil { // before the lock, so that clients wait out an outage in parallel
 		return err
 	}
 	select {

@@ -11,22 +11,23 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Any master of a cluster can serve a login or a command without a key, so one that has stopped must
-// not hold them up. An idempotent step moves to another master when its own is slow. Any other step
-// is sent once, to a master that has just answered.
+// Any master of a cluster can serve a login or a command without a key, so a stalled master must
+// not delay these. An idempotent step moves to another master when the first is slow. Any other
+// step is sent once, to a master that has just answered.
 
 const (
-	// patience is how long a master may be silent before another one is asked.
+	// patience is how long to wait for a master's reply before trying another master.
 	patience = 200 * time.Millisecond
-	// justNow is how long a reply shows that its master answers, which saves a busy client the PING.
+	// justNow is how long after a reply a master counts as responsive. It saves a busy client from
+	// sending a PING before each command.
 	justNow = 2 * time.Millisecond
 )
 
-// masterStep is a step that runs on one master, until ctx ends.
+// masterStep runs a step on one master. It must return when ctx is done.
 type masterStep func(ctx context.Context, master *redis.Client) error
 
-// candidates returns the masters of a cluster in the order in which to try them: first the preferred
-// one, unless it owes a reply or is down.
+// candidates returns the masters of a cluster in the order in which to try them. The preferred one
+// comes first, unless it is down or has an overdue reply.
 func candidates(client, preferred *redis.Client) []*redis.Client {
 	all := client.Masters()
 	i := max(slices.Index(all, preferred), 0)
@@ -52,7 +53,8 @@ func ping(ctx context.Context, master *redis.Client, results chan<- pong) {
 	results <- pong{master, master.Do(ctx, single("PING"))}
 }
 
-// firstToAnswer asks the masters in turn, without waiting long for any of them.
+// firstToAnswer pings the masters in order and returns the first that answers. It starts the next
+// PING when one fails or is slow.
 func firstToAnswer(ctx context.Context, masters []*redis.Client) (*redis.Client, error) {
 	if len(masters) == 1 {
 		return masters[0], nil
@@ -80,13 +82,14 @@ func firstToAnswer(ctx context.Context, masters []*redis.Client) (*redis.Client,
 
 // withoutKey runs the step of a command that any master of a cluster can serve.
 func (w *worker) withoutKey(client *redis.Client, spec fdengine.Spec, step masterStep) error {
-	if spec.Class == fdengine.Replay && !spec.Opaque { // a slow script must not occupy each master in turn
+	if spec.Class == fdengine.Replay && !spec.Opaque { // moving a slow script would block every master in turn
 		return w.onAnyMaster(client, step)
 	}
 	return w.onAnswering(client, client.MasterOf(nil), step)
 }
 
-// onAnswering runs a step once, on the preferred master if that answers.
+// onAnswering runs a step once, on the preferred master if it is responsive and otherwise on
+// another.
 func (w *worker) onAnswering(client, preferred *redis.Client, step masterStep) error {
 	master, err := w.answering(client, preferred)
 	if err != nil {
@@ -112,7 +115,8 @@ func (w *worker) answering(client, preferred *redis.Client) (*redis.Client, erro
 	return master, err
 }
 
-// masterFor returns the master for a link that will carry a command with a key, or with none.
+// masterFor returns the master from which to borrow a link for a command with the given key. For a
+// nil key it returns a responsive master.
 func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	if key != nil || !w.cluster {
 		return w.masterOf(key), nil
@@ -120,7 +124,8 @@ func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	return w.answering(w.backend.client, w.masterOf(nil))
 }
 
-// onAnyMaster runs an idempotent step on the server of client, or on one master after another.
+// onAnyMaster runs an idempotent step on client's server. On a cluster it moves the step to another
+// master whenever the current one is slow.
 func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	if client.Engine() != nil {
 		w.waitFor(false, client)
@@ -143,12 +148,14 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	}
 }
 
-// overtaken cancels a step whose master is silent while another one answers.
+// overtaken is the cause with which a step is canceled when its master is unresponsive and another
+// master answers.
 type overtaken struct{ by *redis.Client }
 
 func (overtaken) Error() string { return "another master answers sooner" }
 
-// awaitOvertaken returns overtaken, or the error of ctx.
+// awaitOvertaken pings the masters until one other than slow answers first, and returns an
+// [overtaken] that names it. If ctx is done first, it returns ctx.Err().
 func awaitOvertaken(ctx context.Context, client, slow *redis.Client) error {
 	for {
 		if master, err := firstToAnswer(ctx, candidates(client, slow)); err == nil && master != slow {
@@ -162,12 +169,12 @@ func awaitOvertaken(ctx context.Context, client, slow *redis.Client) error {
 	}
 }
 
-// recentAnswers remembers the masters that have answered just now.
+// recentAnswers records the masters that have answered within the last justNow interval.
 type recentAnswers struct {
 	mu struct {
 		sync.Mutex
 		masters []*redis.Client
-		until   time.Time // when all of them are forgotten
+		until   time.Time // when the whole list expires
 	}
 }
 

@@ -16,11 +16,12 @@ import (
 	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// A client library drops its TLS settings when it is given a dialer, so a login may be meant for a
-// TLS port although Options have no TLS. Credentials therefore go out in clear only to an address
-// that has answered a request without any.
+// A client library ignores its TLS settings when it is given a dialer, so a login may be meant for
+// a TLS port although Options has no TLS. Credentials are therefore sent in plaintext only to an
+// address that has answered a plaintext request without credentials.
 
-// maxPlaintextAddrs bounds plaintextAddrs. Beyond it all addresses are probed again.
+// maxPlaintextAddrs bounds plaintextAddrs. When it is full, it is cleared and addresses are probed
+// again.
 const maxPlaintextAddrs = 4096
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -60,7 +61,7 @@ func (p *plaintextAddrs) dial(ctx context.Context, dial dialFunc, network, addr 
 		return conn, nil
 	}
 	_ = conn.Close()
-	if err != nil && !isTimeout(err) && !errors.Is(err, pool.ErrForeign) { // some servers hang up at anything but a login
+	if err != nil && !isTimeout(err) && !errors.Is(err, pool.ErrForeign) { // some servers disconnect on any command but AUTH
 		if conn, err = dial(ctx, network, addr); err != nil {
 			return nil, err
 		}

@@ -16,7 +16,7 @@ const (
 	subscriptionKinds
 )
 
-// subscriptionKind returns the kind that a command changes.
+// subscriptionKind returns the kind of subscription that a command adds or removes.
 func subscriptionKind(command string) (kind int, ok bool) {
 	switch command {
 	case "SUBSCRIBE", "UNSUBSCRIBE":
@@ -50,11 +50,12 @@ type frameKind uint8
 
 const (
 	replyFrame        frameKind = iota
-	confirmationFrame           // of a subscribe or unsubscribe command
-	pushFrame                   // answers no request
+	confirmationFrame           // confirms a subscribe or unsubscribe command
+	pushFrame                   // sent by the server without a request
 )
 
-// classify finds the kind of a frame, and counts the subscriptions that it confirms.
+// classify returns the kind of a frame. For a confirmation it also updates the link's subscription
+// counts.
 func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind {
 	if l.monitoring && frame[0] == '+' && '0' <= frame[1] && frame[1] <= '9' {
 		return pushFrame
@@ -86,7 +87,8 @@ func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind 
 	return replyFrame
 }
 
-// relay passes on a frame of the held link that answers no request; nil means that the link is lost.
+// relay passes an unsolicited frame from the held link to the client. A nil frame means that the
+// link is lost.
 func (w *worker) relay(frame []byte) error {
 	if frame == nil {
 		return errReconnect
@@ -98,8 +100,8 @@ func (w *worker) relay(frame []byte) error {
 	return w.push(frame, kind)
 }
 
-// suppresses reports whether CLIENT REPLY drops a frame that answers no request. It spares messages
-// and invalidations, but not the output of MONITOR.
+// suppresses reports whether the CLIENT REPLY mode drops an unsolicited frame. It drops the output
+// of MONITOR, but not messages or invalidations.
 func (w *worker) suppresses(frame []byte, kind frameKind) bool {
 	return kind == pushFrame && frame[0] == '+' && (w.muted || w.replies != repliesOn)
 }

@@ -18,7 +18,7 @@ const (
 	replyCrossSlot = "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
 )
 
-// parse returns the first of the requests that a Framer has validated.
+// parse returns the first request in data, which a Framer must have validated.
 func parse(data []byte) redis.Request {
 	r, _, err := redis.ParseRequest(data)
 	if err != nil || r.Frame == nil {
@@ -49,7 +49,7 @@ func stateless(r *redis.Request) bool {
 		return false
 	case "CLIENT|UNPAUSE": // the shared connection may be paused
 		return false
-	case "DEBUG": // may send extra frames
+	case "DEBUG": // DEBUG may send extra frames
 		return false
 	}
 	return r.Shares && !ambiguous(r)
@@ -58,8 +58,8 @@ func stateless(r *redis.Request) bool {
 // hasSideEffect reports whether the reply to a stateless request must pass through observe.
 func hasSideEffect(r *redis.Request) bool { return usesScript(r) || r.Name == "CONFIG|SET" }
 
-// ambiguous reports whether the server may take r for a stateful command that the command table
-// does not see in it. Servers compare some words only up to a NUL byte.
+// ambiguous reports whether the server may treat r as a stateful command although the command table
+// does not. For example, servers compare some words only up to a NUL byte.
 func ambiguous(r *redis.Request) bool {
 	switch r.Name {
 	case "CLIENT": // an unknown subcommand
@@ -95,7 +95,7 @@ func argument(r *redis.Request, i int) []byte {
 	return b
 }
 
-// words returns all arguments.
+// words returns the command name and all arguments of r.
 func words(r *redis.Request) (all []string) {
 	reader := resp.NewReader(r.Frame)
 	for n, _ := reader.Array(); n > 0; n-- {
@@ -122,26 +122,26 @@ func nextReply(replies *[]byte) []byte {
 		return nil
 	}
 	end := len(value)
-	if all[0] == byte(resp.TypeAttribute) { // which Raw leaves out
+	if all[0] == byte(resp.TypeAttribute) { // Raw omits a leading attribute
 		end, _, _, _ = resp.NewScanner(anyReply).Next(all)
 	}
 	*replies = all[end:]
 	return all[:end:end]
 }
 
-// anyReply accepts whatever a server sends.
+// anyReply disables all of the scanner's limits on replies.
 var anyReply = resp.Limits{Depth: -1, Elements: -1, Line: -1, Bulk: -1}
 
 func isError(reply []byte) bool { return len(reply) > 0 && (reply[0] == '-' || reply[0] == '!') }
 
-// hasCode reports whether reply is an error that starts with these words.
+// hasCode reports whether reply is an error that starts with code, which may be several words.
 func hasCode(reply []byte, code string) bool {
 	return len(reply) > len(code)+1 && reply[0] == '-' && string(reply[1:len(code)+1]) == code && reply[len(code)+1] < 'A'
 }
 
 func isRedirect(reply []byte) bool { return hasCode(reply, "MOVED") || hasCode(reply, "ASK") }
 
-// null returns the null of the session's protocol; resp2 is its form in RESP2.
+// null returns the null reply in the session's protocol version. resp2 is the form to use in RESP2.
 func (w *worker) null(resp2 string) string {
 	if w.session.protocol == 3 {
 		return "_\r\n"
@@ -149,7 +149,8 @@ func (w *worker) null(resp2 string) string {
 	return resp2
 }
 
-// resolve asks the server about a command that the table lacks: a module's command may block.
+// resolve asks the server about a command that is not in the command table, since a module's
+// command may block.
 func (w *worker) resolve(r *redis.Request) error {
 	if !r.Opaque || !r.Spread || w.held != nil && !w.cluster || ambiguous(r) {
 		return nil

@@ -11,15 +11,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
 )
 
-// Some client libraries send a script's source once per connection and its digest from then on. So
-// a hidden reconnect reloads the cached scripts, and closes a client whose script is still missing.
+// Some client libraries send a script's source once per connection, and only its digest after that.
+// They cannot see a reconnect of the shared connection, so the reconnect reloads the cached
+// scripts. A client whose script is still missing is disconnected.
 
 // usedScripts records the scripts that one client expects the server to have.
 type usedScripts struct {
-	connects map[string]uint64 // by digest: upstream.connects at the last use
-	overflow uint64            // the same for the first script that did not fit; 0: all fit
-	flushes  uint64            // upstream.flushes
-	lost     int               // NOSCRIPT replies of the current step that a reconnect explains
+	connects map[string]uint64 // by digest: upstream.connects when the script was last used
+	overflow uint64            // upstream.connects when a script first did not fit in the map; 0: all fit
+	flushes  uint64            // upstream.flushes when this record was started
+	lost     int               // number of NOSCRIPT replies in the current step that are due to a reconnect
 }
 
 func usesScript(r *redis.Request) bool {
@@ -70,8 +71,9 @@ func (w *worker) observeScript(r *redis.Request, reply []byte) {
 	}
 }
 
-// checkScripts ends a step of n bytes. If a reconnect has lost one of its scripts the client is
-// closed, without the replies if none of the commands ran.
+// checkScripts completes a step that ran n bytes of requests. If one of its scripts was lost in a
+// reconnect, it returns errReconnect to close the connection. If no command of the step ran, it
+// also drops the replies.
 func (w *worker) checkScripts(n, commands int) (int, error) {
 	switch w.scripts.lost {
 	case 0:
@@ -82,7 +84,8 @@ func (w *worker) checkScripts(n, commands int) (int, error) {
 	return n, errReconnect
 }
 
-// restoreScripts loads the cached scripts that the server lacks. checkScripts covers a failure.
+// restoreScripts loads the cached scripts that the server lacks. It ignores errors, because
+// checkScripts handles a script that is still missing.
 func (u *upstream) restoreScripts(ctx context.Context, c *redis.Conn) {
 	scripts := u.scripts.All()
 	exists := redis.Build("SCRIPT").Arg("EXISTS")
@@ -124,7 +127,8 @@ func (w *worker) broadcastScript(r *redis.Request) {
 			loaded.Complete(x, err)
 		}
 	}
-	// A slow master has it in its queue, ahead of later commands on the shared connection.
+	// Do not wait long: on a slow master, SCRIPT LOAD is already queued ahead of later commands on
+	// the shared connection.
 	ctx, cancel := context.WithTimeout(w.ctx, patience)
 	defer cancel()
 	for range masters {
@@ -136,7 +140,7 @@ func (w *worker) broadcastScript(r *redis.Request) {
 	s.Broadcast.Store(true)
 }
 
-// completions receives a value for each command that has ended. It needs room for all of them.
+// completions receives a value for each completed command. Its capacity must cover all of them.
 type completions chan struct{}
 
 // Complete implements fdengine.Completion.

@@ -9,10 +9,11 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A new session has to find the cluster, and the configured node may be the one that has stopped.
-// The sessions that are open already know the others.
+// A new session has to discover the cluster, but the configured seed node may be down. It can then
+// use the masters that the open sessions already know.
 
-// find is redis.Open that turns to the masters of other sessions if the configured servers are slow.
+// find is like redis.Open, but also tries the masters known to other sessions if the configured
+// servers are slow.
 func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -44,13 +45,14 @@ func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, err
 	return client, err
 }
 
-// findElsewhere opens the cluster through masters that answer another session.
+// findElsewhere opens the cluster through responsive masters known to another session. It returns
+// nil, nil if there are none.
 func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Client, error) {
 	addrs := b.answeringAddrs(ctx)
 	if len(addrs) == 0 {
 		return nil, nil
 	}
-	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // a refused login shows here
+	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // this call detects a refused login
 	defer discard(client)
 	if err != nil || client.Engine() != nil {
 		return nil, err
@@ -62,7 +64,8 @@ func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Cl
 	return redis.NewCluster(o)
 }
 
-// answeringAddrs returns the addresses of up to two masters that answer. Two outvote a silent seed.
+// answeringAddrs returns the addresses of up to two responsive masters. Two are enough for a
+// majority when the configured seed node does not answer.
 func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
 	const want, mostAsked = 2, 4
 	backends := b.dialer.backends()
@@ -105,7 +108,7 @@ func withAddr(o redis.Options, addr string) redis.Options {
 	return o
 }
 
-// discard closes a client, which may be nil, and waits for its end.
+// discard closes a client, which may be nil, and waits until it has shut down.
 func discard(client *redis.Client) {
 	if client != nil {
 		_ = client.Close()

@@ -12,8 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
-// serverID is what a real connection shows of its server. A balancer can put several servers behind
-// one address, or one server behind several. The zero value is no connection.
+// serverID identifies the server behind a real connection. The address alone is not enough: a load
+// balancer can put several servers behind one address, or one server behind several. The zero value
+// means no connection.
 type serverID struct {
 	dialed, remote string // the name that was dialed, and the address that it led to
 	local          string // laddr in CLIENT INFO; empty if that is denied
@@ -49,15 +50,15 @@ func addressesOf(conn net.Conn) serverID {
 type serverLog struct {
 	mu struct {
 		sync.Mutex
-		byRemote map[string]serverID // of the latest shared connection
-		byDialed map[string]serverID // likewise
-		runIDs   map[serverID]string // by addressesOf
-		switches uint64              // how often a shared connection has reached another server than the last
+		byRemote map[string]serverID // server of the latest shared connection, by remote address
+		byDialed map[string]serverID // server of the latest shared connection, by dialed address
+		runIDs   map[serverID]string // run_id, keyed by the result of addressesOf
+		switches uint64              // number of shared connections that reached a different server than their predecessor
 	}
 }
 
-// note records a new connection. It asks for the run_id only if the dialed name may have several
-// addresses, and on a link only if that has not taken the path of the shared connection.
+// note records the server of a new connection. It asks for the run_id only if the dialed name may
+// have several addresses. It skips a link whose addresses match those of the shared connection.
 func (l *serverLog) note(ctx context.Context, c *redis.Conn, shared bool) {
 	conn, _ := c.NetConn()
 	addresses := addressesOf(conn)
@@ -94,7 +95,7 @@ func (l *serverLog) ofLink(conn net.Conn) serverID {
 	return id
 }
 
-// ofShared returns the server of the shared connection that has a remote address.
+// ofShared returns the server of the shared connection with the given remote address.
 func (l *serverLog) ofShared(remote string) serverID {
 	l.mu.Lock()
 	defer l.mu.Unlock()

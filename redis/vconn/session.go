@@ -10,9 +10,10 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// session is what virtual connections that share a real one have in common.
+// session is the server, protocol version, database and credentials of a connection. Virtual
+// connections with equal sessions share a real connection.
 type session struct {
-	addr               addr // only a name if Options.Addrs is set
+	addr               addr // only a label, and not dialed, if Options.Addrs is set
 	protocol, db       int
 	username, password string
 	inherited          bool // the credentials are those of Dialer.Options
@@ -38,19 +39,19 @@ func (s session) String() string {
 type sessionChange struct {
 	session session
 	name    string
-	login   bool     // it carries credentials
-	words   []string // the request without options; it changes nothing on a connection of the new session
+	login   bool     // the request carries credentials
+	words   []string // the request without HELLO's options; a no-op on a connection of the new session
 	invalid string   // the reply to a malformed request
 }
 
 func (c *sessionChange) logIn(username, password string) {
 	if username == "" && password == "" {
-		username = "default" // not an anonymous session
+		username = "default" // distinguishes this from an anonymous session
 	}
 	c.login, c.session.inherited, c.session.username, c.session.password = true, false, username, password
 }
 
-// sessionChange parses AUTH, HELLO or SELECT; false if it is malformed.
+// sessionChange parses AUTH, HELLO or SELECT. ok is false if the request is malformed.
 func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 	c = sessionChange{session: w.session, name: w.labels.name, invalid: replySyntax}
 	if len(r.Frame) > maxShared {
@@ -65,7 +66,7 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 		c.session.db, _ = strconv.Atoi(args[1])
 		return c, c.session.db >= 0 && c.session.db <= 1<<30 && strconv.Itoa(c.session.db) == args[1]
 	case r.Name == "AUTH" && len(args) == 2 && args[1] == "" && w.session.anonymous():
-		c.invalid = errorReply(refusalText(&redis.ServerError{Code: "WRONGPASS"})) // no handshake can send this
+		c.invalid = errorReply(refusalText(&redis.ServerError{Code: "WRONGPASS"})) // a handshake cannot send an empty password
 	case r.Name == "AUTH" && len(args) == 2:
 		c.logIn("", args[1])
 	case r.Name == "AUTH" && len(args) == 3:
@@ -135,7 +136,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	b, err := w.open(change.session)
 	if err == nil {
 		defer b.release()
-		// The first handshake is a check too, but HELLO accepts a password where none is set.
+		// A new backend's handshake checks the password, with one exception: HELLO accepts any
+		// password if the server has none set.
 		switch fresh := !b.connected.Load(); {
 		case change.login && (!fresh || b.session.protocol == 3 && b.session.username == ""):
 			err = w.checkPassword(b)
@@ -161,7 +163,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	case refused && (pool.IsPermanent(err) || loginRefused(err)):
 		w.answer(errorReply(refusalText(refusal)))
 	default:
-		// go-redis removes the outer layer of an error from a new connection, which must not be the fate.
+		// go-redis unwraps one layer of an error from a new connection, so add a layer to preserve
+		// the fate.
 		return fmt.Errorf("%w", w.failAndClose(notSent(err)))
 	}
 	return nil

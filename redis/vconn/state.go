@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
-// state decides how a request is run. Apart from MULTI, which is kept here until EXEC, a request
+// state determines how a request is run. MULTI is buffered locally until EXEC. Any other request
 // changes the state only through the server's reply to it: see observe.
 //
 //	loggedOut --AUTH, or the server needs none--> sharing
@@ -43,8 +43,8 @@ func (w *worker) state() state {
 	return holding
 }
 
-// step runs one or more requests from the start of data and returns their length. An error ends the
-// connection.
+// step runs one or more requests from the start of data and returns their length. An error closes
+// the connection.
 func (w *worker) step(data []byte) (n int, err error) {
 	if w.ctx.Err() != nil {
 		return 0, context.Cause(w.ctx)
@@ -177,7 +177,7 @@ func (l *link) observe(r *redis.Request, reply []byte) {
 	case "EXEC":
 		l.watching = l.watching && !ok && !hasCode(reply, "EXECABORT")
 	case "AUTH", "HELLO", "SELECT", "CLIENT|SETNAME", "CLIENT|SETINFO", "DEBUG":
-		l.dirty.Store(true) // a failed HELLO may have had part of its effect
+		l.dirty.Store(true) // even a failed HELLO may have partly taken effect
 	default:
 		l.monitoring = l.monitoring || ok && r.Name == "MONITOR"
 		if _, pubsub := subscriptionKind(r.Name); ok && !pubsub && (!r.Shares && !r.Blocks || ambiguous(r)) {
@@ -186,10 +186,10 @@ func (l *link) observe(r *redis.Request, reply []byte) {
 	}
 }
 
-// reset implements RESET. A client that has logged in itself does not get the dialer's credentials
-// back.
+// reset implements RESET. A client that logged in with its own credentials does not fall back to
+// those of the dialer.
 func (w *worker) reset() error {
-	if w.held != nil { // the subscriptions must have ended by the time of the reply
+	if w.held != nil { // cancel the subscriptions before replying
 		w.held.dirty.Store(true)
 		if w.roundTrip(w.held, single("RESET")) != nil {
 			return errReconnect
@@ -202,7 +202,7 @@ func (w *worker) reset() error {
 	}
 	w.session.protocol, w.session.db = 2, w.dialer.Options.DB
 	w.loggedIn, w.tx, w.labels.name = false, nil, ""
-	w.muted = w.muted && w.replies == repliesOn // a SKIP applies to the RESET
+	w.muted = w.muted && w.replies == repliesOn // CLIENT REPLY SKIP suppresses the reply to RESET; OFF does not
 	w.replies = repliesOn
 	w.answer("+RESET\r\n")
 	return nil

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxSharedTx is the most commands of a transaction on the shared connection. The server counts
-	// its own overhead per command toward client-query-buffer-limit.
+	// maxSharedTx is the maximum number of commands in a transaction on the shared connection. The
+	// server counts its own overhead per command toward client-query-buffer-limit.
 	maxSharedTx = 4096
 
 	multiRequest   = "*1\r\n$5\r\nMULTI\r\n"
@@ -29,16 +29,16 @@ const (
 // that and can follow a failover or redirect.
 type transaction struct {
 	exchange
-	answered  int  // requests, including MULTI, whose reply the client has
-	validated int  // stateless commands that validate has sent and the server has queued
+	answered  int  // number of requests already answered, including MULTI
+	validated int  // number of stateless commands that validate sent and the server accepted
 	doomed    bool // a command was refused, so EXEC must run nothing
 	observed  bool // a result may change the client's state
 	writes    bool
 	crossSlot bool
 }
 
-// queue adds requests to the transaction, up to the one that ends it. Those that arrive together
-// with EXEC get the server's own replies.
+// queue adds the requests in data to the transaction, up to the one that ends it, and returns their
+// length. Requests that arrive together with EXEC get the server's real replies, not emulated ones.
 func (w *worker) queue(data []byte) (n int, err error) {
 	if w.tx == nil {
 		n = len(parse(data).Frame)
@@ -80,7 +80,7 @@ func (w *worker) queue(data []byte) (n int, err error) {
 	return n, nil
 }
 
-// add appends a request to the transaction, or returns why it cannot.
+// add appends a request to the transaction. If it cannot, it returns the text of the error reply.
 func (w *worker) add(r *redis.Request) (refusal string) {
 	tx := w.tx
 	switch limit := w.dialer.maxRequest(); {
@@ -122,8 +122,8 @@ func (w *worker) add(r *redis.Request) (refusal string) {
 	return ""
 }
 
-// allowedInTx excludes commands that do not give exactly one result, and on a cluster those that
-// would leave state on one master.
+// allowedInTx reports whether r can be part of a transaction. It rejects commands that do not give
+// exactly one result, and on a cluster those that would leave state on one master.
 func (w *worker) allowedInTx(r *redis.Request) bool {
 	switch r.Name {
 	case "MONITOR", "CLIENT|REPLY", "SCRIPT|DEBUG", "SYNC", "PSYNC", "REPLCONF":
@@ -137,19 +137,21 @@ func (w *worker) allowedInTx(r *redis.Request) bool {
 	return !w.cluster || r.Shares || r.Blocks
 }
 
-// acknowledge answers queued requests before EXEC.
+// acknowledge answers requests that were added to the transaction, usually with QUEUED, before EXEC
+// has arrived.
 func (w *worker) acknowledge(queued []byte) {
 	for r := range requests(queued) {
 		reply := w.validate(&r)
-		// Whether a nested MULTI or a WATCH aborts the transaction depends on the server, which gets them.
+		// Servers differ in whether a nested MULTI or a WATCH aborts the transaction, so both are
+		// sent and the server decides.
 		w.tx.doomed = w.tx.doomed || reply != replyQueued && r.Name != "MULTI" && r.Name != "WATCH"
 		w.tx.answered++
 		w.answer(reply)
 	}
 }
 
-// validate returns the server's reply to queuing r. If a refusal is likely it asks the server, in a
-// transaction that it discards. Any other refusal is reported by EXEC.
+// validate returns the reply to queuing r in a transaction. If a refusal is likely, it tries r on
+// the server between MULTI and DISCARD. Otherwise it returns QUEUED, and EXEC reports any refusal.
 func (w *worker) validate(r *redis.Request) string {
 	info := command.Table[r.Name]
 	malformed := info != nil && (!info.Accepts(framing.Count(r.Frame)) || info.Flags&command.NoMulti != 0)
@@ -189,8 +191,8 @@ func (w *worker) validate(r *redis.Request) string {
 	return replyQueued
 }
 
-// maxValidated is how many valid commands of a transaction may cost a round trip each. A longer one
-// is a pipeline, whose client reads no reply before EXEC.
+// maxValidated is how many valid commands of a transaction are checked with a round trip each. A
+// longer transaction is assumed to be pipelined, so its client reads no reply before EXEC.
 const maxValidated = 32
 
 // exec runs the transaction.
@@ -211,7 +213,7 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 		}
 		if err == nil && (w.watch.lost || tx.verdict().Then != fdengine.Deliver) {
 			w.backend.client.RefreshTopology()
-			w.answer(pending + w.null("*-1\r\n")) // the keys have moved, which counts as a change
+			w.answer(pending + w.null("*-1\r\n")) // the watched keys have moved: abort as if they had changed
 			w.release(l)
 			return nil
 		}
@@ -246,13 +248,14 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 
 var errNotAtomic = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errors.New("the server refused MULTI and ran the commands one by one")}
 
-// relayTx answers the rest of a transaction and returns the reply to EXEC, or nil if its commands
-// ran outside MULTI. clean reports that the server has ended the transaction.
+// relayTx passes the remaining replies of a transaction to the client. result is the reply to EXEC,
+// or nil if the commands ran outside MULTI. clean reports whether the server has left the MULTI
+// state.
 func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	replies := tx.reply
 	multi := nextReply(&replies)
 	acknowledgements := replies
-	var unreported []byte // the first refusal of a command that the client saw queued
+	var unreported []byte // the first error reply to a command already acknowledged with QUEUED
 	accepted := false
 	for i := 1; i < tx.spec.Frames-1; i++ {
 		reply := nextReply(&replies)
@@ -278,7 +281,7 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	return result, !isError(multi) && (!isError(result) || hasCode(result, "EXECABORT"))
 }
 
-// observeResults passes on the reply to EXEC, and observes each result in it.
+// observeResults passes the reply to EXEC to the client, and calls observe for each result in it.
 func (w *worker) observeResults(tx *transaction, acknowledgements, results []byte, l *link) {
 	header := bytes.IndexByte(results, '\n') + 1
 	w.reply, results = append(w.reply, results[:header]...), results[header:]
@@ -291,7 +294,7 @@ func (w *worker) observeResults(tx *transaction, acknowledgements, results []byt
 	}
 }
 
-// unwatch ends a WATCH whose transaction was not sent.
+// unwatch cancels a WATCH whose transaction was not sent.
 func (w *worker) unwatch() error {
 	l := w.held
 	if w.watch != nil {

@@ -11,14 +11,14 @@ import (
 )
 
 // Usage is a snapshot of all connections of a [Dialer]. The uint64 fields are counters that never
-// decrease; the others describe the present.
+// decrease; the others are gauges.
 type Usage struct {
 	Blocked, Subscribed int // virtual connections in these states
 
-	Commands     uint64 // received from clients
-	ErrorReplies uint64 // given to clients, whether they come from the server or not
-	// Unavailable and Uncertain count the commands on shared connections that an outage has failed:
-	// those that did not run, and those that may have.
+	Commands     uint64 // commands received from clients
+	ErrorReplies uint64 // error replies sent to clients, from the server or generated locally
+	// Unavailable and Uncertain count the commands on shared connections that failed because of an
+	// outage: those that did not run, and those that may have run.
 	Unavailable, Uncertain uint64
 	// Virtual connections that were closed for IdleTimeout, for MaxUnread, for a protocol error, and
 	// because an outage lost their command or their state.
@@ -28,19 +28,19 @@ type Usage struct {
 	Shared, Dedicated, Spare int
 	DialFailures             uint64
 	Disconnects              uint64 // shared connections that failed
-	Retries                  uint64 // after a disconnect or a refusal; a pipeline counts once
-	// Outage is the longest outage for which commands are waiting, and OldestAge the longest time
-	// that a shared connection has owed its next reply.
+	Retries                  uint64 // resends after a disconnect or a refusal; a pipeline counts once
+	// Outage is the longest current outage that has commands waiting. OldestAge is the longest time
+	// that any shared connection has been waiting for its next reply.
 	Outage, OldestAge time.Duration
 }
 
-// counters are those of Usage that virtual connections and dials raise.
+// counters holds the Usage counters that virtual connections and dials increment.
 type counters struct {
 	commands, errorReplies, unavailable, uncertain atomic.Uint64
 	idle, unread, invalid, outage, dialFailures    atomic.Uint64
 }
 
-// countErrors counts the errors among replies, but not those nested in one.
+// countErrors counts the top-level error replies in replies. It ignores errors nested in an array.
 func (c *counters) countErrors(replies []byte) {
 	if !isError(replies) && !bytes.Contains(replies, []byte("\n-")) {
 		return
@@ -112,7 +112,7 @@ func (u *Usage) addCounters(s fdengine.Stats) {
 	u.Retries += s.Replays + s.Refusals
 }
 
-// retire keeps the counters of a backend that has ended.
+// retire adds the counters of a closed backend to the dialer's totals, and unregisters the backend.
 func (b *backend) retire() {
 	d := b.dialer
 	d.retiring.Lock()

@@ -16,30 +16,30 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// WAIT covers the writes of its own connection, and cannot block the shared one. So it runs on a
-// link, after a marker that is replicated later than the client's writes. That holds only if they
-// went to the same server process. A client without writes gets the marker too, since its library
-// may have made them on another connection.
+// WAIT covers only the writes of its own connection, and must not block the shared connection. So
+// it runs on a link, after a marker write that is replicated later than the client's writes. This
+// is valid only if those writes went to the same server process. The marker is sent even for a
+// client without writes, since its library may have made them on another connection.
 
-// maxWriteTargets bounds a writeLog. Each change of session adds to it.
+// maxWriteTargets bounds a writeLog, which can grow with each change of session.
 const maxWriteTargets = 1024
 
 // writeLog lists the servers to which a client has written since a WAIT last confirmed its writes.
 type writeLog []writeTarget
 
 type writeTarget struct {
-	backend    *backend // of the session
+	backend    *backend // the backend of the session that made the writes
 	master     *redis.Client
 	connection uint64   // fdengine.Stats.Sessions at the first write
-	moved      uint64   // fdengine.Stats.Moved, likewise
-	renewals   uint64   // fdengine.Stats.Renewals, likewise
-	failures   uint64   // fdengine.Stats.LeaseErrors, likewise
-	switches   uint64   // serverLog.switches, likewise
-	server     serverID // of the shared connection; zero if there was none, until waitTargets sets it
+	moved      uint64   // fdengine.Stats.Moved at the first write
+	renewals   uint64   // fdengine.Stats.Renewals at the first write
+	failures   uint64   // fdengine.Stats.LeaseErrors at the first write
+	switches   uint64   // serverLog.switches at the first write
+	server     serverID // the shared connection's server; if it was down, zero until waitTargets sets it
 }
 
-// unbroken reports whether an engine with these statistics still has the connection of the writes,
-// or renewals of it that each reached the same server at once.
+// unbroken reports whether an engine with statistics s still has the connection that carried the
+// writes. Renewed connections count too, if each reached the same server at the first attempt.
 func (t *writeTarget) unbroken(s fdengine.Stats) bool {
 	servers := &t.backend.servers
 	return s.Sessions == t.connection ||
@@ -73,14 +73,16 @@ func (w *worker) forgetWrites() {
 	w.writes, w.written, w.strayed = nil, nil, false
 }
 
-// noteServer is called for a link that may carry writes or a WAIT.
+// noteServer records whether l reaches a different server than the shared connection. Call it for a
+// link that may carry writes or a WAIT.
 func (w *worker) noteServer(l *link) {
 	servers := &l.backend.servers
 	shared := servers.ofShared(l.master.Engine().Stats().Addr)
 	w.strayed = w.strayed || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
-// noteWrite is called before a write is sent. One without a key may reach any master.
+// noteWrite adds the target of a write to the writeLog. Call it before the write is sent. A write
+// without a key may reach any master.
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -100,8 +102,8 @@ var errUnconfirmable = &fdengine.CallError{
 	Cause: errors.New("WAIT cannot confirm writes from before a reconnect or failover"),
 }
 
-// waitTargets checks that the client's writes can be confirmed, and returns the masters to ask. On a
-// cluster, everywhere asks also those that are not in the writeLog.
+// waitTargets checks that the client's writes can be confirmed, and returns the masters to send
+// WAIT to. On a cluster, everywhere adds the masters that are not in the writeLog.
 func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	for i := range w.writes {
 		t := &w.writes[i]
@@ -119,8 +121,8 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	if !w.cluster {
 		return writeLog{{backend: w.backend, master: w.backend.client}}, nil
 	}
-	// Targets with equal servers are not merged: masters behind one gateway look alike until waitOn
-	// has a link to each.
+	// Do not merge targets with equal server ids: masters behind one gateway look identical until
+	// waitOn has a link to each.
 	if targets = slices.Clone(w.writes); everywhere {
 		for _, master := range w.backend.client.Masters() {
 			targets.note(w.backend, master)
@@ -139,7 +141,8 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	if len(w.writes) == 0 {
 		w.strayed = false
 	}
-	// Writes that were forgotten may be on any master, and have met only the earlier demand.
+	// Writes that an earlier WAIT removed from the log may be on any master, and were confirmed
+	// only for that WAIT's counts. So different counts must be checked on all masters.
 	wanted := args[1 : len(args)-1]
 	demand := strings.Join(wanted, " ")
 	targets, err := w.waitTargets(len(w.writes) == 0 || w.confirmed != "" && w.confirmed != demand)
@@ -196,8 +199,8 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	return nil
 }
 
-// othersAnswer reports whether the targets that are not in the writeLog answer within the timeout of a
-// WAIT. One that has stopped must not hold up a client that may never have used it.
+// othersAnswer reports whether the targets that are not in the writeLog answer a PING within the
+// WAIT's timeout. A stalled master must not delay a client that may never have written to it.
 func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
 	limit := time.Duration(min(millis, math.MaxInt32)) * time.Millisecond
 	ctx, cancel := context.WithTimeout(w.ctx, max(limit, patience))
@@ -211,7 +214,8 @@ func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
 	})
 }
 
-// confirms reports whether there are acknowledgements, and as many of each kind as were wanted.
+// confirms reports whether each acknowledgement count in got reaches the count in wanted, and at
+// least one is positive.
 func confirms(got []int64, wanted []string) bool {
 	enough := func(got int64, wanted string) bool {
 		n, err := strconv.ParseInt(wanted, 10, 64)
@@ -220,14 +224,15 @@ func confirms(got []int64, wanted []string) bool {
 	return slices.EqualFunc(got, wanted, enough) && slices.ContainsFunc(got, func(n int64) bool { return n > 0 })
 }
 
-// failWait ends the connection after a WAIT that failed, so that a second one cannot confirm the same
-// writes. A library resends a command that gets only a disconnect, and a new connection would not
-// know that the writes may be lost. So the client of a proxy gets an error reply in either mode.
+// failWait closes the connection after a failed WAIT, so that a second WAIT cannot confirm the same
+// writes. A proxy's client first gets an error reply, even without Dialer.ErrorReplies. After a
+// bare disconnect its library would resend the WAIT on a new connection, which would not know that
+// the writes may be lost.
 func (w *worker) failWait(err error) error {
 	select {
 	case <-w.inputEnd:
 		if err != errUnconfirmable {
-			return err // a blocking command ends with the input
+			return err // the end of the input canceled the WAIT, like any blocking command
 		}
 	default:
 	}
@@ -242,10 +247,11 @@ func (w *worker) failWait(err error) error {
 	return connectionError(errUnconfirmable)
 }
 
-// minWaitMillis lets the replicas of further masters acknowledge after the timeout is used up.
+// minWaitMillis is the minimum WAIT timeout for each further master, so that its replicas can still
+// acknowledge when the client's timeout is used up.
 const minWaitMillis = 20
 
-// waitOn sends the marker and then x to one master, and returns the reply.
+// waitOn sends a marker write and then the WAIT in x to one master, and returns the reply.
 func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byte, err error) {
 	l := w.held
 	if l == nil || w.cluster {
@@ -269,7 +275,7 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 			break
 		}
 	}
-	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // it has nothing to cover
+	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // the user may not write, and has no writes to confirm
 	if reply != nil && !isError(reply) || readOnly {
 		if x.blocks = true; w.roundTrip(l, x) != nil {
 			return nil, errReconnect
@@ -282,13 +288,14 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 	return append([]byte("-ERR "+command+" cannot cover writes on a shared connection: "), reply[1:]...), nil
 }
 
-// markers returns commands that are replicated and leave no data, the least visible first.
+// markers returns alternative marker writes, which are replicated but leave no data. Those least
+// visible to other clients come first.
 func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	name := fmt.Sprint("fullduplex:wait:", w.id)
 	if !w.cluster && command == "WAIT" { // messages are not in the AOF, nor in a cluster's replication stream
 		markers = append(markers, single("SPUBLISH", name, ""))
 	}
-	for i := range 1 << 17 { // enough to hit any single slot
+	for i := range 1 << 17 { // enough tries to find a key even for a master with one slot
 		if key := fmt.Sprint(name, ":", i); t.backend.client.MasterOf([]byte(key)) == t.master {
 			x := single("SET", key, "", "PX", "1000")
 			x.request, x.spec.Frames = appendRequest(x.request, "DEL", key), 2
@@ -298,7 +305,8 @@ func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	return markers
 }
 
-// unconfirmed replaces the result of a WAIT that had no marker, as inside a transaction.
+// unconfirmed returns zero acknowledgements in place of the result of a WAIT or WAITAOF that ran
+// without a marker write, as in a transaction. Other results are returned unchanged.
 func unconfirmed(r *redis.Request, result []byte) []byte {
 	switch {
 	case isError(result):

@@ -10,17 +10,17 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Only canceling a command shows whether it has left, and that ends the virtual connection. So a
-// deadline cancels only a step that seems to be waiting for a connection. If that guess is wrong, the
-// client gets the error that it would have got anyway.
+// The only way to learn whether a command has been sent is to cancel it, which closes the virtual
+// connection. So an expired deadline cancels a step only if it seems to be waiting for a
+// connection. If it was sent after all, the client gets the same error as without the cancellation.
 
-// errWithdrawn is the cause with which a deadline ends a connection.
+// errWithdrawn is the cancellation cause when an expired deadline closes a connection.
 var errWithdrawn = &fdengine.CallError{
 	Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: errors.New("withdrawn at the connection's deadline"),
 }
 
-// unsentError ends a connection whose commands a deadline has withdrawn before they left. It wraps
-// nothing, because go-redis removes the outer layer of an error from a new connection.
+// unsentError is the error of a connection whose unsent commands were withdrawn at its deadline. It
+// wraps no error, because go-redis unwraps one layer of an error from a new connection.
 type unsentError struct{ why string }
 
 func (e unsentError) Error() string {
@@ -31,10 +31,11 @@ func (unsentError) Is(target error) bool {
 	return target == fdengine.ErrNotSent || target == fdengine.ErrUnavailable
 }
 
-// Fate is NotSent.
+// Fate returns NotSent.
 func (unsentError) Fate() fdengine.Fate { return fdengine.NotSent }
 
-// unsentTimeout is the unsentError of idempotent commands, whose deadline is always a timeout.
+// unsentTimeout is an unsentError that is also a timeout. It is used for idempotent commands, for
+// which an expired deadline is always reported as a timeout.
 type unsentTimeout struct{ unsentError }
 
 func (unsentTimeout) Timeout() bool   { return true }
@@ -44,8 +45,8 @@ func (e unsentTimeout) Is(target error) bool {
 	return target == os.ErrDeadlineExceeded || e.unsentError.Is(target)
 }
 
-// withdrawLocked ends the connection if its unanswered commands seem not to have left. It returns an
-// unsentError if that proves true, and otherwise nil. It releases the lock meanwhile.
+// withdrawLocked closes the connection if its unanswered commands appear to be unsent. It returns
+// an unsentError if they really were, and otherwise nil. It releases the lock temporarily.
 func (c *Conn) withdrawLocked(idempotent bool) error {
 	if c.mu.identity.blocked || c.partlyRan.Load() {
 		return nil
@@ -69,7 +70,7 @@ func (c *Conn) withdrawLocked(idempotent bool) error {
 	return c.mu.outErr
 }
 
-// obstacle describes what keeps the step from being sent; "" if nothing seems to.
+// obstacle returns why the step cannot be sent, or "" if no reason is apparent.
 func (w *waiting) obstacle() string {
 	why := "no connection to the server yet"
 	if w.opening != nil {
@@ -104,7 +105,8 @@ func (w *worker) withdrawn(err error) bool {
 	return fdengine.FateOf(err) == fdengine.NotSent && context.Cause(w.ctx) == errWithdrawn
 }
 
-// setsUpSession reports whether requests begin as a library begins a new connection.
+// setsUpSession reports whether the first request is HELLO, AUTH or SELECT, with which libraries
+// set up a new connection.
 func setsUpSession(requests []byte) bool {
 	if len(requests) == 0 {
 		return false

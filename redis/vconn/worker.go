@@ -26,27 +26,27 @@ type worker struct {
 
 	session  session
 	loggedIn bool
-	backend  *backend // of session; nil until it is needed
+	backend  *backend // the backend of session; nil until it is needed
 	cluster  bool
 	labels   labels
 	replies  replyMode
 	tx       *transaction
-	held     *link  // carries state that the server keeps for this client
-	watch    *watch // on a cluster, where WATCH has a link of its own
+	held     *link  // the link with this client's server-side state; nil if there is none
+	watch    *watch // the separate link for WATCH; used only on a cluster
 	scripts  usedScripts
 
 	writes    writeLog
-	strayed   bool       // a link has led to another server than the shared connection
-	written   []*backend // of earlier sessions in writes
-	confirmed string     // the counts that were asked of the last WAIT that emptied writes
+	strayed   bool       // a link reached a different server than the shared connection
+	written   []*backend // backends of earlier sessions that writes still refers to
+	confirmed string     // the count arguments of the last WAIT that confirmed and cleared writes
 
-	reply     []byte   // of the current step
-	pushes    []byte   // arrived between the replies of the current step, and follow them
+	reply     []byte   // the replies of the current step
+	pushes    []byte   // pushes received between the current step's replies; delivered after them
 	muted     bool     // the current step's reply is dropped
 	x         exchange // reused for each group
 	groupSize int
 	pausedAt  int    // 1 + bytes that the client had read when pace last waited
-	command   string // the last one, for CLIENT LIST
+	command   string // name of the last command, for CLIENT LIST
 }
 
 func (w *worker) run() {
@@ -68,7 +68,8 @@ func (w *worker) run() {
 	}
 }
 
-// serve returns the error that Read reports after the last reply.
+// serve runs requests until the connection closes. It returns the error that Read reports after the
+// last reply.
 func (w *worker) serve() error {
 	for {
 		batch, err := w.next()
@@ -116,8 +117,9 @@ func blocksForLong(data []byte) bool {
 	return r.Blocks || r.Name == "WAIT" || r.Name == "WAITAOF"
 }
 
-// dropAnswered frees the first at bytes of a batch, unless most of it is still to run. They matter
-// only to unsafeToRetry, so one short request stands in for them.
+// dropAnswered frees the first at bytes of a batch, which are answered, unless most of the batch is
+// still to run. Only unsafeToRetry still needs those bytes, so one short request replaces them. It
+// returns the new batch and offset.
 func (w *worker) dropAnswered(batch []byte, at int) ([]byte, int) {
 	if 2*at < len(batch) {
 		return batch, at
@@ -175,8 +177,8 @@ func (w *worker) next() ([]byte, error) {
 	}
 }
 
-// idle waits for one event. Messages for a client that is behind stay at the server, which limits
-// them.
+// idle waits for new work or a frame from a link. If the client is behind with reading, it does not
+// read the link, so that messages stay in the server's bounded output buffer.
 func (w *worker) idle(behind bool) error {
 	w.groupSize = min(w.groupSize, firstGroup)
 	if behind || w.held == nil && w.watch == nil {
@@ -220,8 +222,9 @@ func (w *worker) commit(batchDone bool) (behind bool) {
 	return w.behindLocked()
 }
 
-// pace waits while the client is behind and reading. One that reads nothing for a second may want
-// to write everything first, and may do so up to MaxUnread.
+// pace applies backpressure: it waits while the client is behind but still reading. A client that
+// reads nothing for a second may be writing its whole pipeline first, so its replies are buffered
+// up to MaxUnread.
 func (w *worker) pace() {
 	for w.dialer.MaxUnread > 0 && w.ctx.Err() == nil {
 		read, behind := w.progress()
@@ -243,13 +246,13 @@ func (w *worker) pace() {
 func (w *worker) progress() (read int, behind bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mu.waiting.since = time.Now() // the wait is for the client
+	w.mu.waiting.since = time.Now() // time spent waiting for the client is not a server stall
 	return w.mu.read, w.behindLocked()
 }
 
 func (w *worker) answer(reply string) { w.reply = append(w.reply, reply...) }
 
-// pass is answer for a reply of the server, which may be large.
+// pass appends a server reply, which may be large, to the replies of the current step.
 func (w *worker) pass(reply []byte) {
 	if len(w.reply) == 0 {
 		w.reply = framing.Grow(w.reply, len(reply))
@@ -266,7 +269,7 @@ func (w *worker) connect() (err error) {
 	return err
 }
 
-// open returns the backend of a session once it has a client.
+// open acquires the backend of a session and waits until its client is ready.
 func (w *worker) open(s session) (*backend, error) {
 	b := w.dialer.acquire(s)
 	w.mu.Lock()
@@ -301,6 +304,6 @@ func (w *worker) disconnect() {
 	w.backend = nil
 }
 
-// masterOf returns the client of the server that has a key. For nil it is any server, which may not
-// answer: see masterFor.
+// masterOf returns the client for the master that owns key. For a nil key it returns any master,
+// even an unresponsive one: see masterFor.
 func (w *worker) masterOf(key []byte) *redis.Client { return w.backend.client.MasterOf(key) }

@@ -18,18 +18,18 @@ type Batch struct {
 
 	queue       *Queue
 	done        chan struct{} // closed when result is set
-	unconfirmed atomic.Int32  // leading jobs known to be appended while the batch is still being sent
+	unconfirmed atomic.Int32  // number of leading jobs known to be appended while Send is still running
 
-	// The queue's lock guards these until the batch is sealed. Then its worker owns them.
+	// The queue's lock guards these fields until the batch is sealed. Then its worker owns them.
 	*buffer
-	size      int   // what the jobs count against the limits, including withdrawn ones
+	size      int   // sum of Size over the jobs, including withdrawn ones
 	live      int   // jobs that were not withdrawn
 	callbacks int   // jobs with a callback
 	withdrawn []int // positions in jobs, ascending
 	pinned    bool  // the buffer must not be reused
 	result    Result
 
-	// The queue's lock guards these.
+	// The queue's lock always guards these fields.
 	stage   stage
 	waiters int // callers that wait for the result in Ticket.Wait, or are about to
 }
@@ -49,14 +49,14 @@ type buffer struct {
 }
 
 type job struct {
-	end, words int // offset in body; number of bulk strings
+	end, words int // end offset in body; number of bulk strings
 	done       Callback
 }
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-// Size returns what a job counts against the limits. It exceeds the job's encoded size by
-// more than 16 bytes.
+// Size returns the number of bytes that a job counts against the limits. It exceeds the job's
+// encoded size by more than 16 bytes.
 func Size(words []string) int {
 	const perJob, perWord = int(unsafe.Sizeof(job{})), len("$1234567890\r\n\r\n")
 	size := perJob
@@ -93,8 +93,8 @@ type Content struct {
 	Jobs, Words int
 }
 
-// Seal fixes the jobs of the batch, which from now on may be executed. It reports false if there is
-// nothing to send, because all jobs were withdrawn or the queue was closed.
+// Seal closes the batch to changes; from now on its jobs may be executed. It reports false if there
+// is nothing to send, because all jobs were withdrawn or the queue was closed.
 func (b *Batch) Seal() (Content, bool) {
 	if !b.queue.seal(b) {
 		return Content{}, false
@@ -125,7 +125,7 @@ func (b *Batch) Widths() iter.Seq[int] {
 	}
 }
 
-// position returns where job i is among the jobs that were not withdrawn.
+// position returns the index of job i among the jobs that were not withdrawn.
 func (b *Batch) position(i int) (at int, withdrawn bool) {
 	if b.withdrawn == nil {
 		return i, false
@@ -134,13 +134,14 @@ func (b *Batch) position(i int) (at int, withdrawn bool) {
 	return i - before, withdrawn
 }
 
-// Pin leaves the batch's Content to the garbage collector, because it may still be read.
+// Pin prevents reuse of the memory of the batch's Content, for when it may still be read after Send
+// returns.
 func (b *Batch) Pin() { b.pinned = true }
 
 // SetUnconfirmed records how many leading jobs are appended and await their confirmation.
 func (b *Batch) SetUnconfirmed(n int) { b.unconfirmed.Store(int32(n)) }
 
-// recycle gives up the buffer of a batch that is no longer needed.
+// recycle returns the buffer of a finished batch to the pool, unless it is pinned or too large.
 func (b *Batch) recycle(maxBytes int) {
 	if !b.pinned && cap(b.body) <= 3*maxBytes {
 		clear(b.jobs)
@@ -153,11 +154,11 @@ func (b *Batch) recycle(maxBytes int) {
 // Result is the outcome of a batch's jobs.
 type Result struct {
 	Added       int      // how many leading jobs were appended
-	IDs         []string // of those, if they have ids
-	Unconfirmed error    // of those; nil if they succeeded
-	Err         error    // of all others
+	IDs         []string // ids of the appended jobs, if they have ids
+	Unconfirmed error    // error of the appended jobs; nil if they succeeded
+	Err         error    // error of the jobs that were not appended
 
-	RoundTrip time.Duration // of a batch that succeeded on its first send; else 0
+	RoundTrip time.Duration // set only if the batch succeeded on its first send
 }
 
 // outcome returns the id and the error of job i of a finished batch.
@@ -178,14 +179,14 @@ type Ticket struct {
 	index int
 }
 
-// Status is how far a job had got when [Ticket.Wait] returned.
+// Status is the state of a job when [Ticket.Wait] returned.
 type Status uint8
 
 const (
-	Sealed      Status = iota // its batch goes on, and may append it
-	Unconfirmed               // likewise, and it was appended without a confirmation so far
-	Withdrawn                 // it will never be sent
-	Finished                  // it has an outcome
+	Sealed      Status = iota // the job's batch is being sent, and the job may be appended
+	Unconfirmed               // the job was appended, but its batch still awaits confirmation
+	Withdrawn                 // the job will never be sent
+	Finished                  // the job has an outcome
 )
 
 // Wait waits for the job's outcome. If ctx is done first, it withdraws the job if it still can. Call

@@ -6,9 +6,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Drain rejects new jobs, and waits for the accepted ones and their callbacks. If ctx is done first,
-// it closes the queue. The report counts the jobs that ended meanwhile; those that are cut off count
-// by the fate that they have then. In a callback, Drain returns fdengine.ErrReentrant without waiting.
+// Drain rejects new jobs, and waits for the accepted ones and their callbacks. If ctx is done
+// first, it closes the queue. The report counts the jobs that finished during the call. Unfinished
+// jobs count as MaybeExecuted if their batch is sealed, and otherwise as NotSent. In a callback,
+// Drain returns fdengine.ErrReentrant without waiting.
 func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
 	q.mu.Lock()
 	before := q.mu.report
@@ -33,7 +34,7 @@ func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
 	}, err
 }
 
-// Stop rejects new jobs, and lets the accepted ones go on.
+// Stop rejects new jobs. Accepted jobs are still sent.
 func (q *Queue) Stop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -67,7 +68,8 @@ func (q *Queue) stopLocked() {
 	q.endIfDrainedLocked()
 }
 
-// endIfDrainedLocked ends a stopped queue that has no jobs left.
+// endIfDrainedLocked cancels a stopped queue that has no jobs left, and closes done once its
+// goroutines have exited.
 func (q *Queue) endIfDrainedLocked() {
 	if !q.mu.stopped || q.mu.ended || q.jobsLocked() > 0 {
 		return

@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// Callers that a finished batch has woken usually add their next job at once. A batch has a fixed
-// cost on the server, so a new one waits for those callers. They are runnable, and each is counted
-// off before it returns to user code, so the wait needs no timer.
+// Callers woken by a finished batch usually add their next job at once. A batch has a fixed cost on
+// the server, so a new batch waits for those callers. The wait needs no timer: the callers are
+// runnable, and each decrements Queue.woken before it returns to user code.
 
-// maxGather is the age of a batch from which the next Add ends its wait. Callers that compute for
-// long would otherwise move in lockstep, and leave the CPU idle during each round trip.
+// maxGather is the age at which a batch stops waiting for woken callers; the next Add checks it.
+// Without it, callers that compute for long would move in lockstep and leave the CPU idle during
+// each round trip.
 const maxGather = 200 * time.Microsecond
 
 // Gather lets runnable callers add their jobs to b. Call it just before Seal.
@@ -37,7 +38,7 @@ func (q *Queue) expectsJobsLocked(b *Batch) bool {
 	return q.woken.Load() > 0 && q.mu.open == b && time.Since(b.Created) < maxGather
 }
 
-// checkGatherLocked ends the wait of the gathering batch if that is no longer useful.
+// checkGatherLocked wakes the batch that is waiting in Gather if it expects no more jobs.
 func (q *Queue) checkGatherLocked() {
 	if b := q.mu.gathering; b != nil && !q.expectsJobsLocked(b) {
 		q.mu.gathering = nil
@@ -45,7 +46,7 @@ func (q *Queue) checkGatherLocked() {
 	}
 }
 
-// resumed counts off a woken caller.
+// resumed records that a woken caller is returning from Ticket.Wait.
 func (q *Queue) resumed() {
 	if q.woken.Add(-1) == 0 {
 		q.mu.Lock()

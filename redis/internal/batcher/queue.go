@@ -15,31 +15,33 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Limits bound a [Queue]. Bytes are counted by [Size]. A job over a limit in bytes is alone in its
-// batch, or in the queue.
+// Limits bound a [Queue]. Bytes are counted by [Size]. A job larger than BatchBytes gets a batch of
+// its own, and one larger than Bytes is accepted only into an empty queue.
 type Limits struct {
-	Workers    int // batches being sent
+	Workers    int // number of batches that can be sent concurrently
 	MaxWorkers int // if above Workers, the queue adds workers up to this number while that helps
 	BatchJobs  int
 	BatchBytes int
-	Bytes      int // of all unfinished jobs
+	Bytes      int // limit on the total size of unfinished jobs
 }
 
-// Sender is the user of a [Queue]. Wake, Rest, Count and Fatal run under the queue's lock.
+// Sender sends the batches of a [Queue] and receives its events. Wake, Rest, Count and Fatal run
+// under the queue's lock.
 type Sender interface {
 	// Send seals and sends b, or fails it unsealed. Batches are passed in the order of acceptance.
-	// worker is below the most workers, and identifies one call at a time. ctx ends with Close.
+	// worker is an index below the maximum number of workers, and no two concurrent calls share it.
+	// Close cancels ctx.
 	Send(ctx context.Context, worker int, b *Batch) Result
-	// Prepare makes an added worker ready for Send, and reports whether it is.
+	// Prepare makes an added worker ready for Send, and reports whether it succeeded.
 	Prepare(ctx context.Context, worker int) bool
-	// Wake is called before an idle queue accepts a job, and may refuse it.
+	// Wake is called before an idle queue accepts a job. Returning false rejects the job.
 	Wake() bool
 	// Rest is called when the queue is idle again.
 	Rest()
-	// Count reports finished jobs, before their callers learn of it.
+	// Count receives the counts of finished jobs, before their callers are notified.
 	Count(Tally)
-	// Fatal reports whether the result of a batch that has jobs must close the queue. That happens
-	// before the worker takes another batch.
+	// Fatal reports whether the result of a non-empty batch must close the queue. If so, the queue
+	// closes before the worker takes another batch.
 	Fatal(Result) bool
 	// Panicked reports a panic or Goexit in Send or a callback.
 	Panicked(error)
@@ -56,13 +58,13 @@ type Queue struct {
 	limits Limits
 	sender Sender
 
-	ctx     context.Context // of Send; canceled under mu
+	ctx     context.Context // passed to Send; canceled under mu
 	cancel  context.CancelFunc
 	stopped chan struct{} // closed when no more jobs are accepted
-	done    chan struct{} // closed when, after that, the last goroutine has ended
+	done    chan struct{} // closed when the queue is stopped and its last goroutine has exited
 
-	turn chan struct{} // holds a value while a blocked caller is first in line
-	room chan struct{} // wakes that caller
+	turn chan struct{} // held by the first of the blocked callers, which keeps them in FIFO order
+	room chan struct{} // wakes the first blocked caller when room is freed
 
 	woken atomic.Int32 // callers whose batch has finished, and that are still in Ticket.Wait
 
@@ -70,20 +72,20 @@ type Queue struct {
 
 	mu struct {
 		sync.Mutex
-		open    *Batch   // takes new jobs; nil: none
-		waiting []*Batch // for a worker, oldest first
+		open    *Batch   // the batch that takes new jobs; nil: none
+		waiting []*Batch // batches waiting for a worker, oldest first
 		free    []int    // workers that are not running; the last one starts next
-		due     []*Batch // finished, with callbacks left to run
+		due     []*Batch // finished batches with callbacks left to run
 		scale   scale
 
 		gathering *Batch        // the open batch, while it waits in Gather; else nil
-		gathered  chan struct{} // closed to end that wait
+		gathered  chan struct{} // closed to wake the batch in Gather
 
-		jobs       [finished + 1]int // by the stage of their batch, until their callbacks have run
+		jobs       [finished + 1]int // job counts by batch stage; a job counts until its callback has run
 		bytes      int
 		blocked    int // callers waiting for room
 		goroutines int
-		dispatch   bool // one of them runs callbacks
+		dispatch   bool // a goroutine is running callbacks
 		stopped    bool
 		ended      bool // done is closed
 		report     fdengine.Report
@@ -133,7 +135,8 @@ func (q *Queue) fitsLocked(size int) bool {
 	return q.mu.bytes == 0 || q.mu.bytes+size <= q.limits.Bytes
 }
 
-// awaitRoomLocked waits until it is the caller's turn and size bytes fit. It releases the lock meanwhile.
+// awaitRoomLocked waits until the caller is the first blocked caller and size bytes fit. It
+// releases the lock while it waits.
 func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 	q.mu.blocked++
 	q.mu.Unlock()
@@ -160,7 +163,7 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 		}
 	}
 	q.mu.blocked--
-	if err == fdengine.ErrReentrant && q.fitsLocked(size) { // a callback may pass the line
+	if err == fdengine.ErrReentrant && q.fitsLocked(size) { // a callback may overtake blocked callers
 		return nil
 	}
 	return err
@@ -235,7 +238,7 @@ func (q *Queue) withdraw(b *Batch, i int) Status {
 	return Withdrawn
 }
 
-// releaseLocked frees the room of a finished batch.
+// releaseLocked removes a finished batch from the queue's counts and wakes a blocked caller.
 func (q *Queue) releaseLocked(b *Batch) {
 	q.mu.jobs[finished] -= b.live
 	q.mu.bytes -= b.size
@@ -255,7 +258,7 @@ func (q *Queue) countLocked(t Tally) {
 	q.sender.Count(t)
 }
 
-// Load returns the number of unfinished jobs and what they count against Limits.Bytes.
+// Load returns the number of unfinished jobs and their size as counted against Limits.Bytes.
 func (q *Queue) Load() (jobs, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -14,22 +14,23 @@ import (
 // its excess over the shortest recent one. Only successful batches are measured, so no worker is added
 // while the server does not answer.
 
-// scaleWindow is how long a shortest round trip stays valid, at least. Each window starts with the fewest
-// workers, so that their own load does not pass for a slower link.
+// scaleWindow is the minimum time for which a shortest round trip stays valid. Each window starts
+// with the minimum number of workers, so that their own load is not mistaken for a slower link.
 const scaleWindow = 5 * time.Second
 
 // scale is how many workers the queue has and wants. The queue's lock guards it.
 type scale struct {
 	wanted    int
 	ready     int   // workers that are free or sending
-	preparing int   // workers that are about to be
-	spare     []int // workers that were let go; the last one returns first
+	preparing int   // workers that are still in Sender.Prepare
+	spare     []int // indexes of removed workers; the last one is reused first
 
-	began            time.Time     // of the current window
-	shortest, before time.Duration // round trip in the current window, and in the one before; 0: none
+	began            time.Time     // start of the current window
+	shortest, before time.Duration // shortest round trip in the current and the previous window; 0: none
 }
 
-// measure records a round trip, and returns its excess over the shortest and that shortest one.
+// measure records a round trip. It returns the shortest recent round trip, and by how much this one
+// exceeds it.
 func (s *scale) measure(roundTrip time.Duration, now time.Time, fewest int) (excess, shortest time.Duration) {
 	if now.Sub(s.began) > scaleWindow {
 		s.began, s.before, s.shortest, s.wanted = now, s.shortest, roundTrip, fewest
@@ -46,7 +47,7 @@ func (q *Queue) Measure(roundTrip time.Duration) {
 	q.mu.scale.measure(roundTrip, time.Now(), q.limits.Workers)
 }
 
-// scaleLocked adjusts the workers after a batch that succeeded in the given time.
+// scaleLocked adjusts the number of workers after a batch that succeeded with the given round trip.
 func (q *Queue) scaleLocked(roundTrip time.Duration) {
 	s, now := &q.mu.scale, time.Now()
 	switch excess, shortest := s.measure(roundTrip, now, q.limits.Workers); {
@@ -90,8 +91,8 @@ func (q *Queue) prepare(worker int) {
 	q.work(worker, first)
 }
 
-// nextLocked returns the next batch of a worker. If it returns nil, the worker is free or was let go, and
-// its goroutine must end.
+// nextLocked returns the next batch for a worker. If it returns nil, the worker is now free or
+// removed, and its goroutine must exit.
 func (q *Queue) nextLocked(worker int) *Batch {
 	if s := &q.mu.scale; s.ready > s.wanted {
 		s.ready, s.spare = s.ready-1, append(s.spare, worker)

@@ -20,7 +20,7 @@ func (q *Queue) work(worker int, b *Batch) {
 	}
 }
 
-// abort is finish for a batch whose Send did not return.
+// abort fails a batch whose Send panicked or called Goexit, and returns the worker's next batch.
 func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
 	q.sender.Panicked(cause)
 	b.Pin()
@@ -87,7 +87,8 @@ func shift(list *[]*Batch) (first *Batch) {
 	return first
 }
 
-// dispatch runs the callbacks of b, starting with job i, and then those of the other due batches.
+// dispatch runs the callbacks of b, starting with job i, and then those of the other finished
+// batches.
 func (q *Queue) dispatch(b *Batch, i int) {
 	q.dispatcher.Store(goroutine.ID())
 	exited := func(p *panics.Error) {
@@ -112,7 +113,8 @@ func (q *Queue) dispatch(b *Batch, i int) {
 	}
 }
 
-// dispatched releases b, whose callbacks have run, and returns the next due batch.
+// dispatched releases b, whose callbacks have run, and returns the next batch with callbacks to
+// run.
 func (q *Queue) dispatched(b *Batch) (next *Batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -131,7 +133,7 @@ func (q *Queue) inCallback() bool {
 	return id != 0 && id == goroutine.ID()
 }
 
-// exitLocked records the end of one of the queue's goroutines.
+// exitLocked records that one of the queue's goroutines is exiting.
 func (q *Queue) exitLocked() {
 	if q.mu.goroutines--; q.mu.goroutines == 0 {
 		q.sender.Rest()

@@ -16,36 +16,36 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Cache holds replies by request. All come from one tracking connection, whose reader alone adds
-// them. It is safe for concurrent use. Stats, Lookup, Current, Track and Written accept a nil
-// Cache.
+// Cache holds replies by request. All replies come from one tracking connection, and only its
+// reader adds them. A Cache is safe for concurrent use. Stats, Lookup, Current, Track and Written
+// accept a nil Cache.
 type Cache struct {
-	limit        int                       // bytes
+	limit        int                       // maximum size in bytes
 	conn         atomic.Pointer[pool.Conn] // the tracking connection, or nil
 	hits, misses atomic.Uint64
-	writes       [stripes]atomic.Uint64 // of this client, by stripeOf their keys
-	opaque       atomic.Uint64          // writes of this client whose keys are not all known
-	synced       atomic.Uint64          // how many of those have had their invalidations delivered
+	writes       [stripes]atomic.Uint64 // counts of this client's writes, indexed by stripeOf(key)
+	opaque       atomic.Uint64          // count of this client's writes whose keys are not all known
+	synced       atomic.Uint64          // count of opaque writes whose invalidations have been delivered
 	mu           struct {
 		sync.RWMutex
-		replies map[string]*Reply // by arguments
+		replies map[string]*Reply // keyed by the encoded arguments
 		keys    map[string]*cachedKey
 		bytes   int
-		fetches map[string]*Fetch // by arguments
+		fetches map[string]*Fetch // reads in flight, keyed by the encoded arguments
 	}
 }
 
 // cachedKey groups the replies that one invalidation drops.
 type cachedKey struct {
-	requests []string // the encoded arguments of its replies
+	requests []string // the encoded arguments of the key's cached requests
 	bytes    int
-	used     atomic.Bool // since the last eviction pass
+	used     atomic.Bool // the key was used since the last eviction pass
 }
 
 // Reply is a cached reply. It is immutable.
 type Reply struct {
 	Frame string
-	Text  string // the part of frame that Cmd.Text returns, if that is a bulk string; else empty
+	Text  string // the value of Cmd.Text, as a substring of Frame; empty unless the reply is a bulk string
 	until time.Time
 	key   *cachedKey
 }
@@ -84,7 +84,8 @@ type Fetch struct {
 	err      error // valid once done is closed
 }
 
-// Join returns the fetch for a request. The leader must send the read and then call Finish.
+// Join returns the fetch in flight for a request, or starts one. If leader is true, the caller must
+// send the read and then call Finish.
 func (s *Cache) Join(a *command.Args, failFast bool) (f *Fetch, leader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +106,7 @@ func (s *Cache) Finish(f *Fetch, err error) {
 	close(f.done)
 }
 
-// overhead approximates the memory of a reply or key beyond its bytes.
+// overhead approximates the bookkeeping memory of one reply or key, in bytes.
 const overhead = 200
 
 // Keep stores the reply to a read of key, unless this client may have written the key since the
@@ -144,8 +145,8 @@ func (s *Cache) Keep(a *command.Args, key, frame []byte, until time.Time, sent V
 	s.makeRoomLocked()
 }
 
-// makeRoomLocked evicts keys in map order until the rest fits. It spares keys that were used since
-// the last pass, up to 16 in a row.
+// makeRoomLocked evicts keys in map order until the cache is within its limit. It skips keys that
+// were used since the last pass, up to 16 in a row.
 func (s *Cache) makeRoomLocked() {
 	for passed := 0; s.mu.bytes > s.limit; {
 		for key, k := range s.mu.keys {
@@ -234,12 +235,12 @@ func (s *Cache) Stats() Stats {
 	return Stats{Keys: len(s.mu.keys), Bytes: s.mu.bytes, Hits: s.hits.Load(), Misses: s.misses.Load()}
 }
 
-// fetchWait bounds the wait for another caller's read, which cannot finish if the waiter is a
-// callback on the reader.
+// fetchWait bounds the wait for another caller's read. Without it, a callback that waits on the
+// connection's reader goroutine would deadlock.
 const fetchWait = 5 * time.Second
 
-// Await waits for the fetch. Waiters share its failure in an outage, so that none waits for
-// MaxOutage twice.
+// Await waits for the fetch. If it failed because of an outage, Await returns that failure, so that
+// a caller does not wait for MaxOutage a second time.
 func (f *Fetch) Await(ctx context.Context) error {
 	select {
 	case <-f.done:
