@@ -7,12 +7,12 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// The operator's requests need cluster version 3. A RequestID makes one idempotent: a retry gets
-// the first reply and changes nothing. It must be unique to the request; empty = none.
+// These operator requests need cluster version 3. A RequestID makes a request idempotent: a retry
+// gets the first reply and changes nothing. The id is optional, and must be unique to the request.
 type (
 	// RetryOnce is a RETRY with a request id.
 	RetryOnce struct{ ID, RequestID string }
-	// Pause is PAUSE, or RESUME. A paused queue accepts jobs but leases none.
+	// Pause is the PAUSE or RESUME request. A paused queue accepts jobs but leases none.
 	Pause struct {
 		Queue     string
 		Resume    bool
@@ -27,12 +27,13 @@ type (
 	Bulk struct {
 		Filter
 		Cancel      bool
-		After, Last uint64 // Next and Last of the previous step; 0 in the first
+		After, Last uint64 // Next and Last from the previous step's Progress; 0 in the first step
 		RequestID   string
 	}
 )
 
-// Retention is how long ended jobs, and so their ids, are kept: from [Keep] to [MaxKeep].
+// Retention is how long ended jobs, and therefore their ids, are kept. Each duration is between
+// [Keep] and [MaxKeep].
 type Retention struct {
 	Done   time.Duration // done and canceled jobs; default Keep
 	Failed time.Duration // default KeepFailed
@@ -40,14 +41,14 @@ type Retention struct {
 
 // Filter selects the jobs of a bulk operation.
 type Filter struct {
-	Queue string // empty = all queues
-	State State  // empty = failed jobs for a retry, waiting and running ones for a cancel
+	Queue string // empty means all queues
+	State State  // default: failed jobs for a retry, waiting and running jobs for a cancel
 }
 
 // Progress is the reply to a [Bulk] step.
 type Progress struct {
-	Changed int    // jobs in this step
-	Next    uint64 // 0 = this was the last step
+	Changed int    // number of jobs changed in this step
+	Next    uint64 // Bulk.After for the next step; 0 if this was the last step
 	Last    uint64 // jobs with a higher index were submitted after the first step, and are skipped
 }
 

@@ -7,15 +7,15 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// fields reads an array that may have more or fewer fields than this version knows. The first error
-// stays.
+// fields reads a RESP array that may have more or fewer fields than this version knows. Missing
+// fields read as zero. It keeps the first error.
 type fields struct {
 	r    *resp.Reader
 	left int
 	err  error
 }
 
-// open enters the next value.
+// open starts reading the fields of the next value in r, which must be an array.
 func open(r *resp.Reader) fields {
 	n, err := r.Array()
 	return fields{r: r, left: n, err: err}
@@ -23,7 +23,7 @@ func open(r *resp.Reader) fields {
 
 func (f *fields) more() bool { return f.err == nil && f.left > 0 }
 
-// bytes aliases the frame.
+// bytes returns the next field. The result aliases the frame.
 func (f *fields) bytes() (b []byte) {
 	if f.more() {
 		f.left--
@@ -46,7 +46,7 @@ func (f *fields) uint() uint64 { return uint64(f.int()) }
 
 func (f *fields) time() time.Time { return fromMillis(f.int()) }
 
-// duration is bounded by what a Duration holds.
+// duration reads a number of milliseconds, clamped to the range of time.Duration.
 func (f *fields) duration() time.Duration {
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	return time.Duration(max(min(f.int(), most), -most)) * time.Millisecond
@@ -66,7 +66,7 @@ func (f *fields) each(read func(r *resp.Reader) error) {
 	f.err = in.err
 }
 
-// texts reads an array of texts.
+// texts reads an array of strings.
 func (f *fields) texts() (all []string) {
 	f.each(func(r *resp.Reader) error {
 		s, err := r.Text()
@@ -76,7 +76,7 @@ func (f *fields) texts() (all []string) {
 	return all
 }
 
-// close skips what is left.
+// close skips the remaining fields and returns the first error.
 func (f *fields) close() error {
 	for f.more() {
 		f.left--
@@ -85,7 +85,7 @@ func (f *fields) close() error {
 	return f.err
 }
 
-// Millis is a time as the protocol has it; 0 is the zero time.
+// Millis converts t to Unix milliseconds, the protocol's time format. The zero time becomes 0.
 func Millis(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
@@ -100,7 +100,8 @@ func fromMillis(n int64) time.Time {
 	return time.UnixMilli(n)
 }
 
-// nonzeroMillis is for durations whose zero means "none": it never rounds to zero.
+// nonzeroMillis converts d to milliseconds, but never rounds a nonzero duration to 0, which the
+// protocol reads as "none".
 func nonzeroMillis(d time.Duration) int64 { return cmp.Or(d.Milliseconds(), int64(cmp.Compare(d, 0))) }
 
 func appendOption(dst []byte, word, value string) []byte {

@@ -13,14 +13,14 @@ type Job struct {
 	ID       string
 	Queue    string
 	Payload  []byte
-	Priority int           // highest is leased first, then oldest; -1000 to 1000
+	Priority int           // -1000 to 1000; higher priorities are leased first, then older jobs
 	Due      time.Time     // earliest time to run; zero = now
 	Tries    int           // maximum number of runs; 0 = DefaultTries
 	Backoff  time.Duration // delay before the first retry, doubled for each later one; 0 = DefaultBackoff
 	Timeout  time.Duration // a run that takes longer fails; 0 = none. Needs cluster version 3
 }
 
-// Validate returns all faults at once.
+// Validate checks the job's fields and returns all errors, joined.
 func (j *Job) Validate() error {
 	var errs []error
 	bad := func(is bool, format string, args ...any) {
@@ -39,49 +39,50 @@ func (j *Job) Validate() error {
 	return errors.Join(errs...)
 }
 
-// State is what became of a job.
+// State is the stage of a job's life cycle.
 type State string
 
 const (
-	Waiting  State = "waiting" // for its due time, or for a worker
+	Waiting  State = "waiting" // waiting for its due time or for a worker
 	Running  State = "running"
 	Done     State = "done"
 	Failed   State = "failed" // its last permitted run failed
 	Canceled State = "canceled"
 )
 
-// HasEnded reports whether the job will not run again by itself.
+// HasEnded reports whether s is a final state, in which the job does not run again unless it is
+// retried manually.
 func (s State) HasEnded() bool { return s == Done || s == Failed || s == Canceled }
 
 // Record is a stored job with its state, lease and output.
 type Record struct {
-	Job              // Due of a waiting job that failed is when it runs again
+	Job              // for a job that waits for a retry, Due is the time of the retry
 	State  State     //
 	Index  uint64    // sequence number, in submission order; never reused
 	Token  uint64    // fencing token of its lease, while it runs
-	Until  time.Time // when the lease ends, while it runs
-	Runs   int       // number of runs started, except those that were snoozed or handed back
+	Until  time.Time // when the lease expires, while the job runs
+	Runs   int       // number of runs started, excluding those that were snoozed or released
 	Worker string    // the worker that last leased it
 	Output []byte    // result or error output of the last finished run
 
 	// A time is zero if the event has not happened, or happened before cluster version 4.
 	Submitted    time.Time
-	Started      time.Time // of the latest run
+	Started      time.Time // start of the latest run
 	Ended        time.Time
 	FailingSince time.Time // the first failure since the job was submitted or retried manually; zero once it is done
-	// Errors are the last MaxErrors failed runs, oldest first. A list that is not Full has only the
-	// last one; leases, and replies without outputs, have none.
+	// Errors are the last MaxErrors failed runs, oldest first. A List without Full returns only the
+	// last one. Leases, and replies without outputs, contain none.
 	Errors []RunError
 }
 
 // RunError is a run that failed or timed out, or whose lease expired.
 type RunError struct {
-	Run    int // its number, counted from 1 again after a manual retry
+	Run    int // run number, which restarts at 1 after a manual retry
 	At     time.Time
 	Worker string
-	Output []byte // the last ListOutput bytes
-	// Reason is how the run ended, such as "signal: killed". It is empty if the worker gave none, as
-	// when Output already says so, and before cluster version 5.
+	Output []byte // the last ListOutput bytes of the run's output
+	// Reason is how the run ended, such as "signal: killed". It is empty before cluster version 5,
+	// and if the worker gave no reason, for example because Output already explains the failure.
 	Reason string
 }
 
@@ -89,9 +90,9 @@ func (j *Record) hasHistory() bool {
 	return !j.Submitted.IsZero() || !j.Started.IsZero() || !j.Ended.IsZero() || !j.FailingSince.IsZero() || len(j.Errors) > 0
 }
 
-// AppendRecord writes a job of a reply.
+// AppendRecord appends the encoding of one job, as used inside replies.
 func AppendRecord(dst []byte, j *Record) []byte {
-	n := 14 // trailing zeros are omitted, so that snapshots of earlier versions keep their format
+	n := 14 // omit trailing zero fields, so that snapshots of earlier versions keep their format
 	if j.hasHistory() {
 		n = 20
 	} else if j.Timeout != 0 {
@@ -133,7 +134,7 @@ func AppendRecord(dst []byte, j *Record) []byte {
 	return dst
 }
 
-// ReadRecord reads a job of a reply and copies what it keeps.
+// ReadRecord decodes one job written by [AppendRecord]. The result does not alias r's buffer.
 func ReadRecord(r *resp.Reader) (j Record, err error) {
 	f := open(r)
 	j.ID, j.Queue = f.text(), f.text()

@@ -7,7 +7,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Abort is a FAIL after which the job is not retried, whatever tries it has left. It needs cluster
+// Abort is a FAIL after which the job is not retried, even if it has tries left. It needs cluster
 // version 3.
 type Abort struct {
 	ID     string
@@ -19,20 +19,20 @@ func (q Abort) Append(dst []byte) []byte {
 	return resp.AppendBulk(resp.AppendBulkUint(resp.AppendBulkString(begin(dst, 4, "ABORT"), q.ID), q.Token), q.Output)
 }
 
-// LeaseNext is a LEASE with the options of cluster version 3. Without any of them it is encoded,
-// and read back, as its LeaseOnce.
+// LeaseNext is a LEASE with the options of cluster version 3. If none of them is set, it is encoded
+// and decoded as the embedded LeaseOnce.
 type LeaseNext struct {
 	LeaseOnce
 	// Queues are served in addition to Queue. Each job comes from the least recently served queue
 	// that has one ready.
 	Queues []string
-	// Timeout limits each run, unless the job's own is shorter; 0 = none.
+	// Timeout limits each run, unless the job's own timeout is shorter. Zero means no limit.
 	Timeout time.Duration
 	// Grace is how long the worker may take to stop a run that has timed out. It delays the moment
 	// at which the server fails the run by itself.
 	Grace time.Duration
-	// Finish is committed together with the lease, and Wait must then be 0. If it is refused, that is
-	// the reply and nothing is leased.
+	// Finish, if set, reports the result of an earlier run in the same commit as the lease. Wait
+	// must then be 0. If Finish is refused, its refusal is the reply and nothing is leased.
 	Finish *Finish
 }
 
@@ -82,7 +82,8 @@ func (q Finish) appendFields(dst []byte) []byte {
 	return resp.AppendBulk(resp.AppendBulkUint(appendOption(dst, word, q.ID), q.Token), q.Output)
 }
 
-// readLease returns the oldest of the three types that can hold the request.
+// readLease decodes a LEASE as the simplest type that can hold its options: Lease, LeaseOnce,
+// LeaseNext or WithReason.
 func readLease(f *fields) Request {
 	var q LeaseNext
 	var reason *string

@@ -6,9 +6,10 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// The reply to these requests is the [QueueLimits] in force.
+// These requests read or change a queue's limits. The reply is the resulting [QueueLimits].
 type (
-	// GetLimits is LIMITS. Older servers refuse it as Invalid.
+	// GetLimits is the LIMITS request, which reads a queue's limits. Older servers refuse it as
+	// Invalid.
 	GetLimits struct{ Queue string }
 	// SetLimits changes some limits of a queue atomically. A repeat with the same RequestID changes
 	// nothing. It needs cluster version 5.

@@ -6,11 +6,12 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Event is a push. It is a hint, told at most once: GET and LIST know.
+// Event is a push message. It is only a hint, and is delivered at most once. Use GET or LIST for
+// the authoritative state.
 type Event struct {
 	Kind   EventKind
 	Queue  string
-	ID     string // these three of an End only
+	ID     string // ID, State and Output describe the job of an End event
 	State  State
 	Output []byte
 }
@@ -19,11 +20,12 @@ type Event struct {
 type EventKind string
 
 const (
-	Work EventKind = "work" // the queue had nothing for a worker, and now it has
+	Work EventKind = "work" // the queue had no ready job, and now has one
 	End  EventKind = "end"  // the job has ended
 	Gap  EventKind = "gap"  // pushes before this one were dropped
 
-	// Watched follows a [Watch] when the job ends. It has only the ID, and is never dropped.
+	// Watched is sent when a job with a [Watch] ends. The event has only the job's ID, and is never
+	// dropped.
 	Watched EventKind = "watched"
 )
 
@@ -35,7 +37,7 @@ func AppendEvent(dst []byte, e *Event) []byte {
 	return resp.AppendBulk(dst, e.Output)
 }
 
-// ReadEvent reads a push. A kind that this version does not know is to be ignored.
+// ReadEvent decodes a push message. Callers should ignore events of an unknown kind.
 func ReadEvent(frame []byte) (e Event, err error) {
 	r := resp.NewReader(frame)
 	f := open(&r)

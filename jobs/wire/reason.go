@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// MaxReason is the limit of [WithReason.Reason], in bytes.
+// MaxReason is the maximum length of [WithReason.Reason], in bytes.
 const MaxReason = 128
 
 // WithReason is a request that fails a run, and records how the run ended as [RunError.Reason]. It
@@ -25,8 +25,8 @@ func (q WithReason) Append(dst []byte) []byte {
 	return appendOption(dst, "REASON", q.Reason)
 }
 
-// withReason returns q itself if it had no REASON. An empty one needs version 5 like any other, since
-// the request enters the log as it was sent.
+// withReason wraps q in a WithReason, or returns q itself if reason is nil. An empty reason is
+// wrapped too, so that it requires version 5: the request enters the log exactly as it was sent.
 func withReason(q Request, reason *string) Request {
 	if reason == nil {
 		return q

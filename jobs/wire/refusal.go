@@ -14,38 +14,39 @@ import (
 // Word is the error code that starts a [Refusal]. Match it with [errors.Is].
 type Word string
 
-// Not here: the command has not run and may go to the primary, in order. The connection is of no
-// more use.
+// These codes mean that the node does not serve this connection. The command has not run, and may
+// be resent to the primary in its original order. The connection cannot be used again.
 const (
-	Redirect Word = "REDIRECT" // Addr is the primary
-	NoMaster Word = "NOMASTER" // this node knows none
-	NotReady Word = "NOTREADY" // about to be the primary, or no longer of this connection's term
+	Redirect Word = "REDIRECT" // Refusal.Addr is the primary's address
+	NoMaster Word = "NOMASTER" // this node knows of no primary
+	NotReady Word = "NOTREADY" // the node is about to be the primary, or the connection is from an earlier term
 )
 
-// Later: the command has not run and may be sent again here, after Retry.
+// These codes mean that the command has not run, and may be resent on the same connection after
+// Refusal.Retry.
 const (
 	Busy     Word = "BUSY"
 	DiskFull Word = "DISKFULL"
 )
 
-// Uncertain: the command may have run; the node lost its role meanwhile. With the same id or token
-// it may be sent again, on a connection to the primary.
+// Uncertain means that the command may have run, because the node lost its leadership meanwhile.
+// The command may be resent to the primary with the same id or token.
 const Uncertain Word = "UNCERTAIN"
 
-// Answers: the command has changed nothing, and would not if it came again.
+// These codes are final: the command changed nothing, and resending it would not either.
 const (
 	Exists    Word = "EXISTS"   // a job with this id, queue and payload exists at Index
-	Conflict  Word = "CONFLICT" // the id is another job's
+	Conflict  Word = "CONFLICT" // the id belongs to a different job
 	Expired   Word = "EXPIRED"  // the submit is too old to be deduplicated
 	NoJob     Word = "NOJOB"
-	Ended     Word = "ENDED" // or, for RETRY, not failed; for RESCHEDULE, not waiting
+	Ended     Word = "ENDED" // the job has ended, or is in the wrong state for RETRY or RESCHEDULE
 	Stale     Word = "STALE"
 	NotJoined Word = "NOTJOINED"
 	NoAuth    Word = "NOAUTH"
-	Invalid   Word = "INVALID" // Text says what is wrong with the request
+	Invalid   Word = "INVALID" // the request is malformed; Refusal.Text has the details
 )
 
-// Final for this request, which has changed nothing. A later one may succeed.
+// These codes are final for this request, which changed nothing. A later request may succeed.
 const (
 	Full        Word = "FULL"        // a limit is reached; Text names it
 	Unsupported Word = "UNSUPPORTED" // the cluster's version is below the request's [MinVersion]
@@ -53,7 +54,8 @@ const (
 
 func (w Word) Error() string { return string(w) }
 
-// NotHere reports whether the command did not run and belongs on a connection to the primary.
+// NotHere reports whether the command did not run and must be resent on a new connection to the
+// primary.
 func (w Word) NotHere() bool { return w == Redirect || w == NoMaster || w == NotReady }
 
 // Later reports whether the command did not run and may be sent again on the same connection.
@@ -64,12 +66,12 @@ func (w Word) Later() bool { return w == Busy || w == DiskFull }
 //	WORD [term=n] [retry=ms] [index=n] [addr=host:port] [state=name] text
 type Refusal struct {
 	Word  Word
-	Term  uint64        // of the node that refuses; 0 = it does not matter
-	Retry time.Duration // when to come back; 0 = it does not say
+	Term  uint64        // Raft term of the refusing node; 0 if irrelevant
+	Retry time.Duration // suggested delay before a retry; 0 if unspecified
 	Index uint64
 	Addr  string
-	Text  string // of one line
-	State State  // of the job that Exists; empty from a server that predates cluster version 4
+	Text  string // one-line explanation
+	State State  // state of the existing job, with Exists; empty from a server that predates cluster version 4
 }
 
 func (r *Refusal) Error() string { return string(r.append(nil)) }
@@ -77,10 +79,10 @@ func (r *Refusal) Error() string { return string(r.append(nil)) }
 // Is makes errors.Is(err, wire.Stale) true for a refusal with that word.
 func (r *Refusal) Is(target error) bool { return target == r.Word }
 
-// Fate is what fdengine.FateOf says of a refusal that reaches a caller: the server has answered.
+// Fate returns carry.Answered, so fdengine.FateOf reports that the server answered the request.
 func (r *Refusal) Fate() carry.Fate { return carry.Answered }
 
-// Refuse makes a refusal without further fields.
+// Refuse returns a Refusal with the given code and formatted text.
 func Refuse(w Word, format string, args ...any) *Refusal {
 	return &Refusal{Word: w, Text: fmt.Sprintf(format, args...)}
 }
@@ -118,8 +120,8 @@ func AppendError(dst []byte, err error) []byte {
 	return append(r.append(append(dst, '-')), '\r', '\n')
 }
 
-// asRefusal turns an error reply into a *Refusal and leaves other errors as they are. A word that
-// this version does not know is kept: it is an answer.
+// asRefusal converts an error reply to a *Refusal, and returns other errors unchanged. An unknown
+// error code is preserved, and counts as a final reply.
 func asRefusal(err error) error {
 	e, ok := errors.AsType[resp.Error](err)
 	if !ok {

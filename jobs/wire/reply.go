@@ -6,22 +6,23 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// The Read functions of replies take one whole frame. An error reply is returned as a *Refusal.
+// Each Read function below decodes one complete reply frame. An error reply is returned as a
+// *Refusal.
 
-// AppendOK writes the reply that has nothing to say.
+// AppendOK appends the plain OK reply.
 func AppendOK(dst []byte) []byte { return append(dst, "+OK\r\n"...) }
 
-// ReadOK is for replies whose success is all there is to know: OK and PONG.
+// ReadOK reads a reply that carries no data, such as OK or PONG. It returns nil on success.
 func ReadOK(frame []byte) error {
 	r := resp.NewReader(frame)
 	_, err := r.Bytes()
 	return asRefusal(err)
 }
 
-// Welcome answers HELLO.
+// Welcome is the reply to HELLO.
 type Welcome struct {
-	Node string // its address, as clients reach it
-	Term uint64 // of this primary; a higher one is newer
+	Node string // the node's address, as clients reach it
+	Term uint64 // the primary's Raft term; a higher term is newer
 }
 
 // AppendWelcome writes the reply to a Hello.
@@ -37,19 +38,20 @@ func ReadWelcome(frame []byte) (w Welcome, err error) {
 	return w, asRefusal(f.close())
 }
 
-// AppendIndex writes the reply to a Submit that made a job.
+// AppendIndex writes the reply to a Submit that created a job.
 func AppendIndex(dst []byte, index uint64) []byte {
 	return append(strconv.AppendUint(append(dst, ':'), index, 10), '\r', '\n')
 }
 
-// ReadIndex reads the reply to a Submit. A refusal with the word Exists has the index, too.
+// ReadIndex reads the reply to a Submit and returns the new job's index. For a duplicate, the index
+// is in the [Exists] refusal.
 func ReadIndex(frame []byte) (uint64, error) {
 	r := resp.NewReader(frame)
 	n, err := r.Int()
 	return uint64(n), asRefusal(err)
 }
 
-// AppendJob writes the reply to a Get; nil = there is no such job.
+// AppendJob writes the reply to a Get. A nil j means that the job does not exist.
 func AppendJob(dst []byte, j *Record) []byte {
 	if j == nil {
 		return append(dst, "$-1\r\n"...)
@@ -57,7 +59,7 @@ func AppendJob(dst []byte, j *Record) []byte {
 	return AppendRecord(dst, j)
 }
 
-// ReadJob reads the reply to a Get; nil without an error = there is no such job.
+// ReadJob reads the reply to a Get. It returns nil, nil if the job does not exist.
 func ReadJob(frame []byte) (*Record, error) {
 	r := resp.NewReader(frame)
 	if r.Null() {
@@ -93,9 +95,10 @@ func (f *fields) jobs() (jobs []Record) {
 	return jobs
 }
 
-// Page answers List. It may have fewer jobs than asked for, or none, while there are more.
+// Page is the reply to a List. It may hold fewer jobs than requested, or none, even if more pages
+// follow.
 type Page struct {
-	Next uint64 // for the After of the next page; 0 = this was the last
+	Next uint64 // List.After for the next page; 0 on the last page
 	Jobs []Record
 }
 

@@ -8,28 +8,29 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Request is one of the types below. Append appends the whole encoded request to dst and returns
-// the result.
+// Request is implemented by every request type in this package. Append appends the whole encoded
+// request to dst and returns the result.
 type Request interface{ Append(dst []byte) []byte }
 
 type (
-	Hello  struct{ Secret string } // empty = none
+	Hello  struct{ Secret string } // Secret is empty if the server needs none
 	Ping   struct{}
 	Submit struct {
 		Job
-		Since time.Time // when it was first sent, the same in all attempts; zero = EXPIRED is no answer
-		// Replace is a request id with which the job takes the place of an ended one with its ID, if there
-		// is one. The reply is CONFLICT if that job has not ended, and EXISTS only to a retry of this
-		// request. It must be unique among the requests for this job ID. Needs cluster version 4.
+		Since time.Time // time of the first attempt, the same in all retries; if zero, the reply is never EXPIRED
+		// Replace, if set, is a request id that lets the job replace an ended job with the same ID.
+		// The reply is CONFLICT if that job has not ended, and EXISTS only for a retry of this
+		// request. Replace must be unique among the requests for this job ID. It needs cluster
+		// version 4.
 		Replace string
 	}
 	Get  struct{ ID string }
 	List struct {
-		Queue string // empty = all
-		State State  // empty = all
-		After uint64 // the Next of the page before; 0 = the first page
-		Count int    // at most; 0 = 100
-		Full  bool   // with payloads and whole outputs; a page ends when it has some megabytes of them
+		Queue string // empty means all queues
+		State State  // empty means all states
+		After uint64 // Page.Next of the previous page; 0 for the first page
+		Count int    // maximum number of jobs; 0 means 100
+		Full  bool   // include payloads and whole outputs; a page is then cut off at a few megabytes
 
 		// These need cluster version 4.
 		Newest   bool // in reverse order of submission
@@ -39,10 +40,10 @@ type (
 	Retry  struct{ ID string }
 	Lease  struct {
 		Queue  string
-		Worker string // a name for people
-		Count  int    // jobs at most
+		Worker string // human-readable worker name
+		Count  int    // maximum number of jobs
 		For    time.Duration
-		Wait   time.Duration // for the first job; 0 = not at all
+		Wait   time.Duration // how long to wait for the first job; 0 means no wait
 	}
 	// LeaseOnce is a LEASE with options, which a version 1 server refuses as INVALID.
 	LeaseOnce struct {
@@ -50,16 +51,16 @@ type (
 		// ID makes the request idempotent: a retry with the same ID gets the same jobs. It must be
 		// unique to the request; empty = none.
 		ID string
-		// Confirm promises a RENEW before the worker begins a job's last try (Runs == Tries). If
-		// the lease expires without one, the try is not spent.
+		// Confirm promises that the worker sends a RENEW before it begins a job's last try (Runs ==
+		// Tries). If the lease expires without one, the try is not counted.
 		Confirm bool
 	}
 	Renew struct {
 		ID    string
 		Token uint64
-		For   time.Duration // from now on
+		For   time.Duration // new lease duration, measured from now
 	}
-	Finish struct { // DONE or FAIL
+	Finish struct { // Finish is the DONE or FAIL request
 		ID     string
 		Token  uint64
 		Failed bool
@@ -69,18 +70,19 @@ type (
 	Heartbeat struct{}
 	// GetBrief is Get without payload and output; older servers refuse it as Invalid.
 	GetBrief struct{ ID string }
-	// ListNoOutput is List without outputs, also with Full; older servers refuse it as Invalid.
+	// ListNoOutput is like List, but omits outputs even if Full is set. Older servers refuse it as
+	// Invalid.
 	ListNoOutput List
 	// GetStats asks for Stats. Brief omits Queues, Members and Paused; older servers refuse it as Invalid.
 	GetStats struct{ Brief bool }
 )
 
-// Member is who joined.
+// Member describes a client that registers with JOIN.
 type Member struct {
-	Name string   // of two connections with one name, both get events and Stats lists the later one
-	Info string   // for people: role, host, process, version
-	Work []string // queues whose new work it wants to hear of
-	Ends []string // queues whose ends it wants to hear of
+	Name string   // if two connections share a name, both get events, and Stats lists the later one
+	Info string   // human-readable details, such as role, host, process and version
+	Work []string // queues for which the member receives Work events
+	Ends []string // queues for which the member receives End events
 }
 
 func begin(dst []byte, n int, word string) []byte {
@@ -113,7 +115,7 @@ func (q Cancel) Append(dst []byte) []byte {
 }
 func (q Retry) Append(dst []byte) []byte { return resp.AppendBulkString(begin(dst, 2, "RETRY"), q.ID) }
 
-// Append does not look for faults; Validate does.
+// Append encodes the request without validating it; see [Job.Validate].
 func (q Submit) Append(dst []byte) []byte {
 	options := [...]struct {
 		word string
@@ -147,7 +149,8 @@ func (q Submit) Append(dst []byte) []byte {
 func (q List) Append(dst []byte) []byte         { return q.append(dst) }
 func (q ListNoOutput) Append(dst []byte) []byte { return List(q).append(dst, "NOOUTPUT") }
 
-// append sends the flags that older servers refuse only if they are set.
+// append encodes the request with the given extra flags. It omits unset flags, because older
+// servers refuse flags that they do not know.
 func (q List) append(dst []byte, flags ...string) []byte {
 	if q.Newest {
 		flags = append(flags, "NEWEST")
@@ -187,8 +190,9 @@ func (q Join) Append(dst []byte) []byte {
 	return dst
 }
 
-// ReadRequest reads one whole frame. Payloads and outputs alias it, texts do not. Its errors are
-// refusals to answer with; the frame behind can be read.
+// ReadRequest decodes and validates one complete frame. Payloads and outputs alias the frame, and
+// strings are copied. An error is a *Refusal to send as the reply; the following frames can still
+// be read.
 func ReadRequest(frame []byte) (Request, error) { return parse(frame, check) }
 
 // ParseRequest is like [ReadRequest] but does not check the limits. It is for requests that were
@@ -227,7 +231,7 @@ func invalidRequest(command string, err error) error {
 	return Refuse(Invalid, "%s: %v", command, err)
 }
 
-// least are the arguments that a command must have.
+// least maps each command to its minimum number of arguments.
 var least = map[string]int{
 	"HELLO": 1, "SUBMIT": 3, "GET": 1, "CANCEL": 1, "RETRY": 1, "LEASE": 5, "RENEW": 3, "DONE": 3, "FAIL": 3, "JOIN": 2,
 	"ABORT": 3, "PAUSE": 1, "RESUME": 1, "RETAIN": 2, "RETRYALL": 1, "CANCELALL": 1,
@@ -348,14 +352,15 @@ func read(word string, f *fields) (q Request, known bool) {
 	return nil, false
 }
 
-// option is a word and the function that reads its value. Unlike a map, a slice of them stays on
-// the stack.
+// option pairs an option keyword with the function that reads its value. Options are passed as a
+// slice because, unlike a map, it stays on the stack.
 type option struct {
 	word string
 	read func()
 }
 
-// options reads pairs of a word and a value as long as they are known.
+// options reads the remaining fields as keyword and value pairs. An unknown keyword or a missing
+// value is an error.
 func (f *fields) options(known []option) {
 	for f.more() {
 		word := f.bytes()

@@ -9,8 +9,9 @@ import (
 
 // These requests control when jobs run. They need cluster version 4.
 type (
-	// Snooze ends a run without spending a try. The job is ready again after Delay, so zero hands it back.
-	// From cluster version 5 on, after any other Delay it goes behind the ready jobs of its priority.
+	// Snooze ends a run without counting it as a try. The job is ready again after Delay, so a zero
+	// Delay releases it at once. From cluster version 5 on, a nonzero Delay also moves the job
+	// behind the ready jobs of its priority.
 	Snooze struct {
 		ID    string
 		Token uint64
@@ -23,7 +24,7 @@ type (
 		Output []byte
 		Delay  time.Duration
 	}
-	// Reschedule sets the due time of a waiting job; zero = now.
+	// Reschedule sets the due time of a waiting job. A zero Due means now.
 	Reschedule struct {
 		ID        string
 		Due       time.Time
@@ -41,7 +42,7 @@ type (
 
 // QueueLimits restrict the leases from one queue, over all workers. Zero means no limit.
 type QueueLimits struct {
-	Running int     // jobs leased at once
+	Running int     // maximum number of jobs leased at once
 	Rate    float64 // starts per second, from MinRate to MaxRate
 }
 
@@ -96,7 +97,7 @@ func readFinish(f *fields, failed bool) Request {
 }
 
 func (q Limit) check() error {
-	if q.Rate != 0 && !(q.Rate >= MinRate && q.Rate <= MaxRate) { // also NaN
+	if q.Rate != 0 && !(q.Rate >= MinRate && q.Rate <= MaxRate) { // written so that NaN is rejected too
 		return Refuse(Invalid, "rate is %v: want %v to %d starts per second, or 0 for no limit", q.Rate, MinRate, MaxRate)
 	}
 	return cmp.Or(checkQueue(q.Queue), within("running", int64(q.Running), 0, MaxRunning), checkRequestID(q.RequestID))

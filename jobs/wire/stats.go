@@ -6,17 +6,17 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Stats answers GetStats.
+// Stats is the reply to GetStats.
 type Stats struct {
-	Node    string // the primary
+	Node    string // address of the primary
 	Term    uint64
-	Nodes   []string // all of the cluster
-	Queues  []Queue  // by name
-	Members []Joined // by name
-	Last    uint64   // no job has a higher Index yet
+	Nodes   []string // addresses of the cluster's nodes
+	Queues  []Queue  // sorted by name
+	Members []Joined // sorted by name
+	Last    uint64   // upper bound on the Index of every job so far
 
 	// Servers that predate cluster version 3 leave these zero.
-	Version   int      // of the cluster
+	Version   int      // cluster version
 	Paused    []string // sorted names of the paused queues, which are in Queues even when empty
 	Retention Retention
 
@@ -24,25 +24,26 @@ type Stats struct {
 	Unreachable []string
 }
 
-// Queue is a queue now and since the cluster began. Rates are differences of the totals.
+// Queue holds a queue's current job counts and its cumulative totals. To get a rate, subtract the
+// totals of two readings.
 type Queue struct {
 	Name      string
-	Waiting   int // for a worker
-	Delayed   int // for their due time
+	Waiting   int // jobs that are ready for a worker
+	Delayed   int // jobs that wait for their due time
 	Running   int
-	Failed    int // and kept, for somebody to look at
+	Failed    int // failed jobs that are still retained
 	Submitted uint64
 	Done      uint64
-	Failures  uint64    // of single runs
-	Oldest    time.Time // since when the longest-waiting ready job has been ready, whatever its priority
+	Failures  uint64    // total of failed runs, including those that were retried
+	Oldest    time.Time // when the longest-waiting ready job became ready, regardless of priority
 
 	// Servers that predate cluster version 4 leave these zero.
 	Retrying     int         // waiting and delayed jobs that have a failed try
-	FailingSince time.Time   // the earliest Record.FailingSince of those
+	FailingSince time.Time   // the earliest Record.FailingSince among the retrying jobs
 	Limits       QueueLimits // a queue with limits is listed even when empty
 }
 
-// Joined is a member now.
+// Joined describes a currently connected member.
 type Joined struct {
 	Member
 	Addr  string

@@ -7,7 +7,7 @@ type (
 	// Watch is answered like a Get if the job has ended or is unknown. Otherwise the answer is that of
 	// a GetBrief, and the connection gets one [Watched] push when the job ends.
 	Watch struct{ ID string }
-	// Unwatch withdraws the watches of up to MaxCount jobs.
+	// Unwatch cancels the watches on up to MaxCount jobs.
 	Unwatch struct{ IDs []string }
 )
 

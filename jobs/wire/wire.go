@@ -46,31 +46,31 @@ package wire
 
 import "time"
 
-// Protocol is what HELLO names.
+// Protocol is the protocol version that a client sends in HELLO.
 const Protocol = "FD1"
 
 // Limits. Sizes are in bytes.
 const (
-	MaxID      = 128      // of a job's id, the names of queues and of members
-	MaxPayload = 1 << 20  // of a job
-	MaxOutput  = 64 << 10 // of a result or output; a worker sends the end of what is longer
-	MaxInfo    = 1 << 10  // of what a member tells about itself
-	MaxCount   = 1000     // jobs of one LIST or LEASE
-	ListOutput = 1 << 10  // LIST has the last bytes of outputs, and no payloads
+	MaxID      = 128      // length of a job id, queue name or member name
+	MaxPayload = 1 << 20  // size of a job's payload
+	MaxOutput  = 64 << 10 // size of a run's result or output; a worker sends only the end of longer output
+	MaxInfo    = 1 << 10  // length of Member.Info
+	MaxCount   = 1000     // jobs per LIST or LEASE
+	ListOutput = 1 << 10  // LIST returns only this many final bytes of each output, and no payloads
 	MaxTries   = 1000
-	MaxQueues  = 100     // of one LEASE
-	MaxErrors  = 5       // failed runs that a job remembers, each with the last ListOutput bytes of its output
-	MaxWatches = 100_000 // jobs that one connection watches
+	MaxQueues  = 100     // queues per LEASE
+	MaxErrors  = 5       // failed runs kept per job, each with the last ListOutput bytes of its output
+	MaxWatches = 100_000 // watched jobs per connection
 
-	MaxRunning = 1_000_000_000 // of QueueLimits
+	MaxRunning = 1_000_000_000 // upper bound of QueueLimits.Running
 	MinRate    = 0.0001
 	MaxRate    = 1_000_000
 
-	MaxWait       = time.Minute          // of a LEASE for work
-	MaxLease      = 24 * time.Hour       // of a job for a worker
-	MaxBackoff    = time.Hour            // the pause doubles with each run, up to this
-	MaxTimeout    = 30 * 24 * time.Hour  // of a run
-	MaxDelay      = 366 * 24 * time.Hour // of a Snooze or FailAfter
+	MaxWait       = time.Minute          // time that a LEASE may wait for a job
+	MaxLease      = 24 * time.Hour       // duration of a lease
+	MaxBackoff    = time.Hour            // the retry delay doubles with each run, up to this limit
+	MaxTimeout    = 30 * 24 * time.Hour  // timeout of a run
+	MaxDelay      = 366 * 24 * time.Hour // delay of a Snooze or FailAfter
 	MemberTimeout = 15 * time.Second
 
 	Keep       = 15 * time.Minute   // default and minimum retention of ended jobs, and so of their ids
@@ -78,7 +78,7 @@ const (
 	MaxKeep    = 366 * 24 * time.Hour
 )
 
-// What a job has that does not say it.
+// Defaults for a job whose Tries or Backoff is zero.
 const (
 	DefaultTries   = 16
 	DefaultBackoff = time.Second
