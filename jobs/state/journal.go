@@ -17,22 +17,23 @@ import (
 	"runtime"
 )
 
-// Journal is an open state file. One goroutine at a time; Flush and Close block for the disk.
+// Journal is an open state file. It is not safe for concurrent use. Flush and Close block on the
+// disk.
 type Journal struct {
 	path   string
 	f      *os.File
 	past   *Past
-	size   int64 // of what is whole
+	size   int64 // bytes in the file's complete records
 	next   record
-	sent   int64 // as announced, flushed or not
-	broken error // the file cannot be written any more
+	sent   int64 // highest line passed to Sending, flushed or not
+	broken error // set once the file can no longer be written
 }
 
-// ErrBusy: another process has the state file open.
+// ErrBusy means that another process has the state file open.
 var ErrBusy = errors.New("state file is in use by another process")
 
-// Open opens or creates a state file and takes hold of it until Close. The error says when it is in use, damaged,
-// or no state file; then it was not changed.
+// Open opens or creates a state file and locks it until Close. If the file is in use, damaged or
+// not a state file, Open returns an error and leaves it unchanged.
 func Open(path string) (_ *Journal, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -57,16 +58,16 @@ func Open(path string) (_ *Journal, err error) {
 	return &Journal{path: path, f: f, past: past, size: whole, sent: past.Sent}, nil
 }
 
-// Past is what earlier runs left.
+// Past returns the state recorded by earlier runs.
 func (j *Journal) Past() *Past { return j.past }
 
-// Start begins the file of a first run with o, or checks that a later one has the same origin. Nothing may be
-// noted before it.
+// Start writes o as the file's header on a first run, or checks that o matches the header on a
+// resumed run. It must be called before anything is recorded.
 func (j *Journal) Start(o Origin) error {
 	if err := j.past.Matches(j.path, o); err != nil {
 		return err
 	}
-	// What a torn write left is cut off, so that the next line begins where a line begins.
+	// Truncate any torn write, so that the next record starts on a new line.
 	if err := j.f.Truncate(j.size); err != nil {
 		return err
 	}
@@ -83,8 +84,8 @@ func (j *Journal) Start(o Origin) error {
 	return syncDir(filepath.Dir(j.path))
 }
 
-// Sending announces that lines up to this one may be sent; hash is that of the input so far. Lines that were
-// announced before are left as they are.
+// Sending records the intent to send the input up to and including line. hash is the hash of the
+// input up to there. The call has no effect if that line is already covered.
 func (j *Journal) Sending(line int64, hash uint64) {
 	if line > j.sent {
 		j.sent = line
@@ -92,20 +93,21 @@ func (j *Journal) Sending(line int64, hash uint64) {
 	}
 }
 
-// Again announces that a line which was certainly not taken before may be sent again.
+// Again records the intent to resend a line that the target is known not to have accepted.
 func (j *Journal) Again(line int64) { j.next.tried.Add(line, line) }
 
-// Twice announces that a line in doubt is sent again.
+// Twice records the intent to resend a line that is in doubt, which may create a duplicate.
 func (j *Journal) Twice(line int64) { j.next.twice.Add(line, line) }
 
-// Allow announces that a job which may have been taken is sent up to n more times from now on.
+// Allow records that, from now on, a job that the target may have accepted can be resent up to n
+// times.
 func (j *Journal) Allow(n int64) {
 	if n > j.past.Again {
 		j.next.again = n
 	}
 }
 
-// Acked notes that the lines first to last need nothing more.
+// Acked records that the lines first to last are acknowledged and need not be sent again.
 func (j *Journal) Acked(first, last int64) {
 	j.next.acked.Add(first, last)
 	j.next.lost.RemoveRange(first, last)
@@ -114,21 +116,22 @@ func (j *Journal) Acked(first, last int64) {
 // Lost revokes the acknowledgment of the lines first to last, so that the next run finds them in doubt.
 func (j *Journal) Lost(first, last int64) { j.next.lost.Add(first, last) }
 
-// Known notes that an acknowledged line was known to the target already.
+// Known records that the target already had the job of an acknowledged line.
 func (j *Journal) Known(line int64) { j.next.known.Add(line, line) }
 
-// Free notes that a line which was announced is certainly not taken.
+// Free records that the target definitely did not accept a line that was covered by Sending.
 func (j *Journal) Free(line int64) { j.next.free.Add(line, line) }
 
-// Told notes corrupt lines that the user has been told of.
+// Told records that these corrupt lines have been reported to the user.
 func (j *Journal) Told(lines Set) {
 	for _, x := range lines.r {
 		j.next.told.Add(x.First, x.Last)
 	}
 }
 
-// Flush writes and syncs what was announced and noted since the last one. After an error nothing may be sent that
-// was announced since; what was noted is written by the next Flush, if that succeeds.
+// Flush writes and syncs everything recorded since the last Flush. After an error, the caller must
+// not send the lines whose intent is unflushed. The records are kept, and the next Flush tries to
+// write them again.
 func (j *Journal) Flush() error {
 	if j.next.empty() {
 		return nil
@@ -140,7 +143,7 @@ func (j *Journal) Flush() error {
 	return nil
 }
 
-// append writes b behind the whole lines and syncs. A part that was written is cut off again.
+// append writes b after the last complete record and syncs. It truncates a partial write.
 func (j *Journal) append(b []byte) error {
 	if j.broken != nil {
 		return j.broken
@@ -148,7 +151,7 @@ func (j *Journal) append(b []byte) error {
 	_, err := j.f.WriteAt(b, j.size)
 	if err == nil {
 		if err = j.f.Sync(); err != nil {
-			j.broken = err // what is on the disk is not known any more
+			j.broken = err // after a failed sync, the contents on disk are unknown
 			return err
 		}
 		j.size += int64(len(b))
@@ -160,13 +163,13 @@ func (j *Journal) append(b []byte) error {
 	return err
 }
 
-// Close flushes and lets go of the file.
+// Close flushes the journal, then closes and unlocks the file.
 func (j *Journal) Close() error { return errors.Join(j.Flush(), j.f.Close()) }
 
-// syncDir makes the name of a new file last.
+// syncDir syncs a directory, which makes the names of new files in it durable.
 func syncDir(dir string) error {
 	if runtime.GOOS == "windows" {
-		return nil // directories cannot be synced there
+		return nil // Windows cannot sync a directory
 	}
 	d, err := os.Open(dir)
 	if err != nil {

@@ -4,5 +4,5 @@ package state
 
 import "os"
 
-// lock does nothing here: that no two runs use one state file is for the user to see to.
+// lock does nothing on this platform. The user must ensure that two runs do not share a state file.
 func lock(*os.File) error { return nil }

@@ -10,34 +10,35 @@ import (
 	"strings"
 )
 
-// Origin is what a state file is about. Another run may only go on with it when its own is the same.
+// Origin identifies the settings and targets that a state file was created with. A run can resume
+// from the file only if its own Origin matches.
 type Origin struct {
-	Settings map[string]string `json:"settings"` // what decides which job a line is
+	Settings map[string]string `json:"settings"` // the options that determine how a line becomes a job
 	Targets  []Place           `json:"targets"`
 }
 
-// Place is one target.
+// Place identifies one target.
 type Place struct {
-	Name string `json:"name"`           // without a password
-	Mark string `json:"mark,omitempty"` // where it stood when the first run began; the target's own notation
+	Name string `json:"name"`           // the target's name, with any password removed
+	Mark string `json:"mark,omitempty"` // the target's position when the first run began, in its own format
 }
 
-// Past is what earlier runs left. It is not changed once it was read.
+// Past is the state recorded by earlier runs. It does not change after it is loaded.
 type Past struct {
 	Origin Origin
 	Fresh  bool   // there was no earlier run
-	Sent   int64  // no line behind this one was ever sent
-	Hash   uint64 // of the input up to and including line Sent
-	Acked  Set    // taken by the target, and lines that are no jobs
-	Known  Set    // of Acked: the target had them already
-	Free   Set    // of the lines up to Sent: certainly not taken
-	Twice  Set    // of the lines up to Sent: sent again although they were in doubt
-	Told   Set    // corrupt, and the user has been told
-	Again  int64  // how often a run was allowed to send a job again that may have been taken, at most
-	Lost   Set    // acknowledged, then possibly lost by the target, and not acknowledged since
+	Sent   int64  // no line after this one was ever sent
+	Hash   uint64 // hash of the input up to and including line Sent
+	Acked  Set    // lines that the target accepted, and lines that contain no job
+	Known  Set    // the lines in Acked whose job the target already had
+	Free   Set    // lines up to Sent that the target definitely did not accept
+	Twice  Set    // lines up to Sent that were resent while in doubt
+	Told   Set    // corrupt lines that have been reported to the user
+	Again  int64  // highest limit of any run on resending a job that may have been accepted
+	Lost   Set    // lines acknowledged, then possibly lost by the target, and not acknowledged since
 }
 
-// Doubts is how many lines may have been taken; see Doubt.
+// Doubts returns the number of lines in doubt; see [Past.Doubt].
 func (p *Past) Doubts() int64 {
 	settled := p.Acked.Clone()
 	for _, r := range p.Free.r {
@@ -50,10 +51,11 @@ func (p *Past) Doubts() int64 {
 	return n
 }
 
-// Doubt says whether line n may have been taken: it may have been sent, and nothing is known of its end.
+// Doubt reports whether line n is in doubt: it may have been sent, and no outcome is recorded.
 func (p *Past) Doubt(n int64) bool { return n <= p.Sent && !p.Acked.Has(n) && !p.Free.Has(n) }
 
-// Load reads a state file without taking hold of it. A file that does not exist, or is empty, is Fresh.
+// Load reads a state file without locking it. If the file is missing or empty, the result has Fresh
+// set.
 func Load(path string) (*Past, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,8 +68,9 @@ func Load(path string) (*Past, error) {
 	return p, err
 }
 
-// parse returns what the content of a file says, and how much of it is whole lines. A run that sent nothing leaves
-// nothing that another would have to agree with: the file is begun anew.
+// parse decodes the contents of a state file, and also returns the length of its complete records.
+// If the earlier runs sent nothing, it treats the file as empty, so the next run may use other
+// settings.
 func parse(path string, b []byte) (*Past, int64, error) {
 	p, whole, err := parseLines(path, b)
 	if err == nil && p.Sent == 0 {
@@ -100,7 +103,7 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 			}
 		}
 		if errors.Is(err, errChecksum) && number > 1 && rest == "" {
-			return p, whole, nil // written when the power went: its blocks may reach the disk in any order
+			return p, whole, nil // torn by a power loss: blocks may reach the disk in any order
 		}
 		if err != nil {
 			return nil, 0, fmt.Errorf("%s is damaged in line %d: %w", path, number, err)
@@ -135,7 +138,7 @@ func (p *Past) apply(r *record) {
 	for _, x := range r.told.r {
 		p.Told.Add(x.First, x.Last)
 	}
-	for _, x := range r.lost.r { // after acked and known, which may hold the same lines
+	for _, x := range r.lost.r { // must come after acked and known, which may hold the same lines
 		p.Acked.RemoveRange(x.First, x.Last)
 		p.Known.RemoveRange(x.First, x.Last)
 		p.Lost.Add(x.First, x.Last)
@@ -143,7 +146,8 @@ func (p *Past) apply(r *record) {
 	p.Again = max(p.Again, r.again)
 }
 
-// Matches returns what of o differs from the origin of the earlier runs, all at once.
+// Matches returns nil if o matches the origin of the earlier runs. Otherwise the error lists every
+// difference.
 func (p *Past) Matches(path string, o Origin) error {
 	if p.Fresh {
 		return nil
@@ -181,7 +185,7 @@ func names(ps []Place) []string {
 	return out
 }
 
-// Mark is where the target of that name stood when the first run began; empty when that is not known.
+// Mark returns the named target's position when the first run began, or "" if it is unknown.
 func (p *Past) Mark(name string) string {
 	for _, t := range p.Origin.Targets {
 		if t.Name == name {

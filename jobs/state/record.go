@@ -12,30 +12,32 @@ import (
 // magic begins every state file.
 const magic = "jobsub-state 1 "
 
-// A state file is lines of text. The first is magic and the Origin as JSON; each further one is what was flushed at
-// once: fields separated by spaces. All end with " #" and their own checksum in hex.
+// A state file consists of text lines. The first holds magic and the Origin as JSON. Each further
+// line is the record of one Flush, with fields separated by spaces. Every line ends with " #" and
+// its checksum in hex. The fields refer to lines of the input:
 //
-//	s=512 h=90a1..   lines up to 512 may be sent from now on; hash of the input up to there
-//	t=17,19          of earlier lines, these may be sent from now on
-//	a=1-80,83        acknowledged
-//	k=83             of those, the target had them already
-//	l=70-80          acknowledged, here or earlier, and in doubt again because the target lost jobs
-//	f=81-82          certainly not taken
-//	d=17             lines in doubt that are sent again all the same from now on
-//	c=12             no jobs, and the user has been told
-//	r=5              this run, or an earlier one, may send a job so often again that may have been taken
+//	s=512 h=90a1..  lines up to 512 may be sent from now on; h is the hash of the input up to there
+//	t=17,19         earlier lines that were not accepted, and may be resent from now on
+//	a=1-80,83       acknowledged lines
+//	k=83            acknowledged lines whose job the target already had
+//	l=70-80         lines acknowledged here or earlier, but in doubt again because the target lost jobs
+//	f=81-82         lines that the target definitely did not accept
+//	d=17            lines in doubt that may nevertheless be resent from now on
+//	c=12            corrupt lines that have been reported to the user
+//	r=5             this or an earlier run may resend a possibly accepted job up to 5 times
 //
-// A last line whose end is missing or whose checksum is wrong was being written when the process or the machine
-// died, and does not count: what it announced had not begun, and what it acknowledged is in doubt.
+// A final record with no newline or a wrong checksum was torn by a crash, and is ignored. The sends
+// that it announced had not begun, and the lines that it acknowledged are in doubt.
 
-// seal appends checksum and line end.
+// seal appends the checksum of text and a newline.
 func seal(text []byte) []byte {
 	return fmt.Appendf(text, " #%08x\n", crc32.ChecksumIEEE(text))
 }
 
 var errChecksum = errors.New("checksum does not match")
 
-// unseal returns the text of a line without its line end.
+// unseal verifies the checksum of a line, given without its newline, and returns the text before
+// the checksum.
 func unseal(line string) (string, error) {
 	text, sum, ok := cutLast(line, " #")
 	if !ok {
@@ -70,9 +72,9 @@ func decodeOrigin(line string) (o Origin, err error) {
 	return o, json.Unmarshal([]byte(strings.TrimPrefix(text, magic)), &o)
 }
 
-// record is one line behind the first.
+// record is one line of the state file after the header.
 type record struct {
-	sent  int64 // 0: not said
+	sent  int64 // 0 if the record has no s= field
 	hash  uint64
 	tried Set
 	acked Set

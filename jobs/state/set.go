@@ -5,19 +5,20 @@ import (
 	"sort"
 )
 
-// Range is some lines in a row, both ends included.
+// Range is an inclusive range of line numbers.
 type Range struct{ First, Last int64 }
 
-// Set is line numbers, kept as ranges in rising order that neither overlap nor touch. The zero value is empty. It
-// takes memory for each gap, not for each line. One goroutine at a time.
+// Set is a set of line numbers, stored as ascending ranges that neither overlap nor touch. Its
+// memory grows with the number of gaps, not of lines. The zero value is empty. A Set is not safe
+// for concurrent use.
 type Set struct{ r []Range }
 
-// Add puts the lines first to last in; nothing when last is before first.
+// Add adds the lines first to last. It does nothing if last is before first.
 func (s *Set) Add(first, last int64) {
 	if last < first {
 		return
 	}
-	if n := len(s.r); n > 0 && s.r[n-1].Last == first-1 { // the usual case
+	if n := len(s.r); n > 0 && s.r[n-1].Last == first-1 { // fast path: extend the last range
 		s.r[n-1].Last = last
 		return
 	}
@@ -30,7 +31,7 @@ func (s *Set) Add(first, last int64) {
 	s.r = slices.Replace(s.r, from, to, Range{first, last})
 }
 
-// Remove takes line n out.
+// Remove removes line n.
 func (s *Set) Remove(n int64) { s.RemoveRange(n, n) }
 
 // RemoveRange removes the lines first to last. It does nothing if last is before first.
@@ -53,18 +54,18 @@ func (s *Set) RemoveRange(first, last int64) {
 	s.r = slices.Replace(s.r, from, to, rest...)
 }
 
-// Has says whether line n is in.
+// Has reports whether line n is in the set.
 func (s *Set) Has(n int64) bool {
 	i := s.at(n)
 	return i < len(s.r) && s.r[i].First <= n
 }
 
-// at is the index of the first range that ends at line n or behind it.
+// at returns the index of the first range that ends at or after line n.
 func (s *Set) at(n int64) int {
 	return sort.Search(len(s.r), func(i int) bool { return s.r[i].Last >= n })
 }
 
-// Count is how many lines are in.
+// Count returns the number of lines in the set.
 func (s *Set) Count() (n int64) {
 	for _, r := range s.r {
 		n += r.Last - r.First + 1
@@ -72,7 +73,8 @@ func (s *Set) Count() (n int64) {
 	return n
 }
 
-// Watermark is the last line of the unbroken row from line 1 on; 0 when line 1 is not in.
+// Watermark returns the highest n such that the set contains all lines from 1 to n, or 0 if it
+// lacks line 1.
 func (s *Set) Watermark() int64 {
 	if len(s.r) == 0 || s.r[0].First > 1 {
 		return 0
@@ -80,10 +82,11 @@ func (s *Set) Watermark() int64 {
 	return s.r[0].Last
 }
 
-// Ranges are the lines, in rising order. They are the Set's own until it is changed.
+// Ranges returns the set's ranges in ascending order. The Set owns the slice, which is valid until
+// the Set changes.
 func (s *Set) Ranges() []Range { return s.r }
 
-// Clone is a copy that shares nothing.
+// Clone returns a deep copy of the set.
 func (s *Set) Clone() Set { return Set{slices.Clone(s.r)} }
 
 func (s *Set) clear() { s.r = s.r[:0] }
