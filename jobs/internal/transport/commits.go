@@ -14,8 +14,9 @@ const MaxDelay = 5 * time.Second
 const (
 	commitSampleInterval = 50 * time.Millisecond
 
-	// A leader sends appends every few milliseconds. After a longer gap, those that it has given up
-	// on meanwhile may arrive together.
+	// A leader sends appends every few milliseconds. After a gap longer than appendGap, old appends
+	// that the leader has already given up on may arrive in a burst. Appends that arrive within
+	// settlingTime of the gap are therefore dated to its start.
 	appendGap    = time.Second
 	settlingTime = 250 * time.Millisecond
 )
@@ -24,21 +25,22 @@ const (
 type commits struct {
 	sync.Mutex
 	samples          []commitSample
-	arrived          time.Time // the latest append
-	gapStart, gapEnd time.Time // of the latest gap
+	arrived          time.Time // when the latest append arrived
+	gapStart, gapEnd time.Time // bounds of the latest gap longer than appendGap
 }
 
 type commitSample struct {
 	index uint64
-	sent  time.Time // at the earliest
+	sent  time.Time // earliest time at which the leader can have sent it
 }
 
 func (c *commits) expireLocked() {
 	c.samples = slices.DeleteFunc(c.samples, func(s commitSample) bool { return time.Since(s.sent) > MaxDelay })
 }
 
-// noteCommit dates an append by the arrival of the previous one, since a leader has one in flight at
-// a time. Its own arrival proves nothing: it may have waited on a thin link or in a socket.
+// noteCommit samples the commit index in an append. It dates the sample by the arrival of the
+// previous append, since a leader has only one in flight at a time. The append's own arrival time
+// would be too late: it may have been delayed on a slow link or in a socket buffer.
 func (t *Transport) noteCommit(q *raft.AppendEntriesRequest) {
 	if r := t.o.Raft(); r == nil || q.Term < r.CurrentTerm() || q.LeaderCommitIndex == 0 {
 		return

@@ -10,19 +10,21 @@ import (
 // Consumer implements raft.Transport.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox }
 
-// SetHeartbeatHandler declines Raft's fast path, which changes term and role concurrently with the
-// main loop: a deposed leader could then append an entry under its successor's term.
+// SetHeartbeatHandler ignores the handler, which disables Raft's heartbeat fast path. That path
+// changes term and role concurrently with the main loop, so a deposed leader could append an entry
+// under its successor's term.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// heartbeat answers at once when no state has to change, so that a slow disk causes no election.
+// heartbeat answers a heartbeat without waiting for Raft's main loop, unless the term or role must
+// change. That keeps a slow disk from causing an election.
 func (t *Transport) heartbeat(rpc raft.RPC) {
 	r, term := t.o.Raft(), rpc.Command.(*raft.AppendEntriesRequest).Term
 	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != term {
 		t.deliver(rpc)
 		return
 	}
-	// Raft ignores both LastLog and NoRetryBackoff in a success, and never sets the latter in one.
-	// Here it marks LastLog as the work counter.
+	// Send the work counter in LastLog, and set NoRetryBackoff to flag that. Raft ignores both
+	// fields in a successful response, and never sets NoRetryBackoff in one.
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: term, Success: true, NoRetryBackoff: true, LastLog: t.work()}, nil)
 	select {
 	case t.inbox <- unanswered(rpc): // resets the election timer
@@ -30,12 +32,12 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// maxDiskWait is the time after which a disk operation stops the work counter.
+// maxDiskWait is how long a disk operation may take before the work counter stops advancing.
 const maxDiskWait = time.Second
 
-// work returns a counter that changes while this node receives entries, applies them or installs a
-// snapshot. It stands still while the node waits for its link or its disk, even if the leader's
-// retries keep arriving.
+// work returns the work counter, which changes while this node receives entries, applies them or
+// installs a snapshot. The counter does not change while the node waits for the network or its
+// disk, even if the leader's retries keep arriving.
 func (t *Transport) work() uint64 {
 	if t.o.DiskWait() <= maxDiskWait {
 		if t.installing.Load() {
@@ -75,7 +77,8 @@ func (t *Transport) receive() {
 	}
 }
 
-// watchSnapshot sets t.installing from Raft's first read until its reply, except during reads.
+// watchSnapshot wraps a snapshot RPC so that t.installing is true from Raft's first read of the
+// data until its reply, except while a read is in progress.
 func (t *Transport) watchSnapshot(rpc raft.RPC) raft.RPC {
 	replies := make(chan raft.RPCResponse, 1)
 	t.wg.Go(func() {
@@ -89,7 +92,8 @@ func (t *Transport) watchSnapshot(rpc raft.RPC) raft.RPC {
 	return raft.RPC{Command: rpc.Command, Reader: watchedReader{rpc.Reader, t}, RespChan: replies}
 }
 
-// watchedReader is the data of a snapshot. Raft's main loop reads it without a deadline, and can
+// watchedReader reads the data of an incoming snapshot, and closes the incoming connections if a
+// read takes longer than idleTimeout. Raft's main loop reads the data without a deadline, and can
 // neither vote nor append meanwhile.
 type watchedReader struct {
 	io.Reader
@@ -103,15 +107,16 @@ func (r watchedReader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// adjust corrects deviations of the library from the Raft algorithm.
+// adjust rewrites an incoming request to work around the places where hashicorp/raft deviates from
+// the Raft algorithm.
 func (t *Transport) adjust(rpc raft.RPC) {
 	switch q := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		t.noteCommit(q)
-		// Entries after those of this request may be stale, and must not be committed.
+		// Local entries after this request's last one may be stale, and must not be committed.
 		q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastIndex(q))
-		// What the snapshot covers is committed, so it matches the leader's log. The library would
-		// look for it in the local log, and reject the request.
+		// Entries covered by the snapshot are committed, so they match the leader's log. Skip them,
+		// because the library would look for them in the local log and reject the request.
 		if covered := t.o.SnapshotIndex(); q.PrevLogEntry <= covered {
 			q.Entries = q.Entries[min(covered-q.PrevLogEntry, uint64(len(q.Entries))):]
 			q.PrevLogEntry, q.PrevLogTerm = 0, 0
@@ -123,9 +128,11 @@ func (t *Transport) adjust(rpc raft.RPC) {
 	}
 }
 
-// admitCandidate lets the logs decide a vote. The library rejects a candidate that is no voter in
-// the local membership, so a node that missed a promotion could never elect the promoted one, nor
-// be elected by it. The id serves only that check; votes are recorded by address.
+// admitCandidate bypasses the library's membership check on a vote request, so that the logs decide
+// the vote. The library rejects a candidate that is not a voter in the local membership. A node
+// that missed a promotion could then never vote for the promoted node, nor get its vote. The bypass
+// replaces the candidate's id with a known voter's, which is safe because votes are recorded by
+// address.
 func (t *Transport) admitCandidate(h *raft.RPCHeader, last uint64) {
 	if r := t.o.Raft(); r != nil && last != r.LastIndex() {
 		for _, s := range r.GetConfiguration().Configuration().Servers {

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// smallRequest is more bytes than a heartbeat, a vote request or an empty append has.
+// smallRequest is an upper bound on the size, in bytes, of a heartbeat, a vote request or an empty
+// append.
 const smallRequest = 1 << 10
 
 // incoming is an accepted connection, which counts the bytes of requests larger than smallRequest.
@@ -13,7 +14,7 @@ const smallRequest = 1 << 10
 type incoming struct {
 	net.Conn
 	received *atomic.Uint64
-	size     int // of the current request so far
+	size     int // bytes read of the current request
 }
 
 func (c *incoming) Read(b []byte) (int, error) {
@@ -24,7 +25,7 @@ func (c *incoming) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write sends the reply, which ends the request.
+// Write sends a reply and resets the byte count for the next request.
 func (c *incoming) Write(b []byte) (int, error) {
 	c.size = 0
 	return c.Conn.Write(b)

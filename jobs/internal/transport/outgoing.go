@@ -8,24 +8,26 @@ import (
 )
 
 const (
-	// idleTimeout ends an RPC that makes no progress. One that does may take any time.
+	// idleTimeout is how long an RPC may make no progress before it fails. An RPC that makes
+	// progress has no time limit.
 	idleTimeout = 10 * time.Second
-	// maxWriteStall replaces it for a snapshot to a node that reports no progress.
+	// maxWriteStall replaces idleTimeout for writing a snapshot to a node that does not send
+	// progress reports.
 	maxWriteStall = time.Minute
-	// writeChunk is the most that has to leave within one timeout.
+	// writeChunk is the maximum number of bytes that must be written within one timeout.
 	writeChunk = 256 << 10
 )
 
-// outgoing is a dialed connection. It replaces Raft's fixed deadline with one that follows progress.
-// A finished write proves little, as buffers on the way hold megabytes, so the other node's reports
-// count too. One RPC at a time uses it.
+// outgoing is a dialed connection. It replaces Raft's fixed deadline with an idle timeout that
+// progress extends. A completed write proves little, since network buffers hold megabytes, so the
+// other node's progress reports count too. One RPC at a time uses the connection.
 type outgoing struct {
 	net.Conn
-	progress func() Progress // of the node at the other end
-	allowed  time.Duration   // by Raft for the current RPC; hours per gigabyte of a snapshot
+	progress func() Progress // returns the progress of the node at the other end
+	allowed  time.Duration   // Raft's timeout for the current RPC; hours per gigabyte for a snapshot
 
-	// The timer runs during a read or write. It closes the connection, since a TLS write cannot be
-	// resumed after a deadline.
+	// timer runs during a read or write. On expiry it closes the connection. A deadline is not used
+	// because a TLS write cannot be resumed after one.
 	timer   *time.Timer
 	busy    atomic.Bool
 	expired atomic.Bool
@@ -54,8 +56,9 @@ func (c *outgoing) SetDeadline(t time.Time) error {
 	return nil
 }
 
-// within runs one read or write. A node that reports no progress gets the fallback as its timeout,
-// since it is silent while it installs a snapshot.
+// within runs one read or write under idleTimeout. If the other node does not send progress reports
+// and fallback is longer, the timeout is fallback, because such a node is silent while it installs
+// a snapshot.
 func (c *outgoing) within(fallback time.Duration, op func([]byte) (int, error), b []byte) (int, error) {
 	timeout := idleTimeout
 	if fallback > idleTimeout && !c.progress().reports {

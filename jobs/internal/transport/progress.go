@@ -10,28 +10,29 @@ import (
 
 var errLaterTerm = errors.New("the member is in a later term")
 
-// Progress is what a follower has acknowledged in the leader's term.
+// Progress is the replication status of one follower in the leader's current term.
 type Progress struct {
-	Match   uint64    // it has the log up to this index
-	Contact time.Time // when the latest request that it answered was sent
-	Current time.Time // it has every entry that the leader had at this time
-	Err     error     // of the latest request
+	Match   uint64    // the follower has the log up to this index
+	Contact time.Time // send time of the latest request that the follower answered
+	Current time.Time // the follower has every entry that the leader had at this time
+	Err     error     // error of the latest request
 
-	// Current becomes goalTime when Match reaches goal.
+	// goal was the leader's last index at goalTime. When Match reaches goal, Current advances to
+	// goalTime.
 	goal     uint64
 	goalTime time.Time
 
-	// Replication, which has one request at a time in flight.
-	waiting  time.Time // since when no request has succeeded; zero if the latest did
+	// State of replication requests, of which at most one is in flight.
+	waiting  time.Time // start of the first request since the last success; zero if there is none
 	inFlight bool
 	worked   time.Time // when the follower last reported progress on the request in flight
 
-	reports bool   // its heartbeat replies carry a work counter; those of earlier releases do not
-	work    uint64 // the latest value
+	reports bool   // the follower's heartbeat replies carry a work counter, unlike older releases
+	work    uint64 // latest value of the work counter
 }
 
 // Stalled reports whether replication has waited for longer than limit without any progress.
-// Answering heartbeats is no progress.
+// Answering heartbeats does not count as progress.
 func (p Progress) Stalled(limit time.Duration) bool {
 	if !p.reports {
 		limit += idleTimeout
@@ -45,7 +46,8 @@ func (p *Progress) begin() {
 	}
 }
 
-// end discounts the work on a request that has failed.
+// end records that the request in flight has finished. Progress reported during a failed request no
+// longer counts.
 func (p *Progress) end(succeeded bool) {
 	if p.inFlight, p.worked = false, (time.Time{}); succeeded {
 		p.waiting = time.Time{}
@@ -60,7 +62,8 @@ func (p *Progress) report(a *raft.AppendEntriesResponse) {
 	p.reports, p.work = a.NoRetryBackoff, a.LastLog
 }
 
-// answered records a reply in the leader's term. last is the leader's last index.
+// answered records the follower's reply to a request sent at the given time. match is the index
+// that the reply acknowledges, and last is the leader's last index.
 func (p *Progress) answered(sent time.Time, match, last uint64) {
 	if p.Err = nil; sent.After(p.Contact) {
 		p.Contact = sent
@@ -70,7 +73,8 @@ func (p *Progress) answered(sent time.Time, match, last uint64) {
 	}
 }
 
-// Progress returns the zero value for a follower that has not been tried in that term.
+// Progress returns a follower's progress in the given term, or the zero value if no request has
+// been sent to it in that term.
 func (t *Transport) Progress(id raft.ServerID, term uint64) Progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,7 +90,8 @@ func (t *Transport) latestProgress(id raft.ServerID) Progress {
 	return t.mu.followers[id]
 }
 
-// update calls change under the lock, unless Raft has not started or a later term has.
+// update calls change on the follower's Progress with the lock held. It does nothing if Raft has
+// not started, or if a later term has begun.
 func (t *Transport) update(id raft.ServerID, term uint64, change func(*Progress)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,7 +112,7 @@ func (t *Transport) update(id raft.ServerID, term uint64, change func(*Progress)
 
 const pollInterval = 20 * time.Millisecond
 
-// members returns nil unless this node leads in that term.
+// members returns the cluster's members, or nil unless this node is the leader in that term.
 func (t *Transport) members(term uint64) []raft.Server {
 	r := t.o.Raft()
 	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || t.Resigned(term) || t.streams.ctx.Err() != nil {

@@ -7,16 +7,17 @@ import (
 
 var errResigned = errors.New("this node has given up its leadership")
 
-// resignation is the latest term that this node gave up, and until when it asks for no votes.
+// resignation records the latest term that this node gave up, and the time until which it does not
+// request votes.
 type resignation struct {
 	term  uint64
 	until time.Time
 }
 
 // Resign ends this node's leadership in that term without Raft's main loop, which may be blocked on
-// the disk. All further requests of the term fail, heartbeats included, and the followers see their
-// connections close. For the time of abstain the node asks for no votes: it has the longest log, so
-// it could win again.
+// the disk. All further requests in the term fail, including heartbeats, and the connections to the
+// followers are closed. The node then requests no votes for the duration abstain, because it has
+// the longest log and could win again.
 func (t *Transport) Resign(term uint64, abstain time.Duration) {
 	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
 	t.streams.closeDialed()

@@ -13,24 +13,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// target is the key under which Raft pools connections, so that a connection to one node is never
-// reused for another at the same address.
+// target returns the key under which Raft pools connections. It includes the node id, so that a
+// connection to one node is never reused for another at the same address.
 func target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "@" + addr
 }
 
-// streams is a raft.StreamLayer whose connections all close with it.
+// streams is a raft.StreamLayer. Closing it closes all its connections.
 type streams struct {
 	o        Options
 	progress func(raft.ServerID) Progress
-	received atomic.Uint64 // bytes of large requests, on all accepted connections
+	received atomic.Uint64 // bytes received in large requests, over all accepted connections
 	accepted chan net.Conn
 	ctx      context.Context
 	cancel   context.CancelFunc
 	mu       struct {
 		sync.Mutex
 		incoming     map[net.Conn]bool
-		dialed       context.Context // bounds the outgoing connections
+		dialed       context.Context // canceling it closes all outgoing connections
 		cancelDialed context.CancelFunc
 	}
 }
@@ -53,7 +53,8 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-// own closes conn when ctx ends. If it is closed before that, own calls closed.
+// own returns a wrapper of conn, and closes conn when ctx is done. If the wrapper is closed first,
+// it calls closed.
 func own(ctx context.Context, conn net.Conn, closed func()) net.Conn {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return &stream{Conn: conn, closed: func() {

@@ -17,13 +17,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Options of a Transport. All are required.
+// Options configures a Transport. All fields are required.
 type Options struct {
 	Addr          string
 	Raft          func() *raft.Raft // returns nil until Raft has started
 	Dial          func(ctx context.Context, node, addr string) (net.Conn, error)
-	Hangup        func(from string)     // an incoming connection has closed; must not block
-	SnapshotIndex func() uint64         // of this node
+	Hangup        func(from string)     // called when an incoming connection closes; must not block
+	SnapshotIndex func() uint64         // last index covered by this node's snapshot
 	Applied       func() int64          // index of this node's latest applied entry
 	DiskWait      func() time.Duration  // how long this node has been waiting for one disk operation
 	Fill          func(*raft.Log) error // loads the data of an entry that has none
@@ -37,16 +37,16 @@ type Transport struct {
 	streams      *streams
 	inbox        chan raft.RPC
 	commits      commits
-	installing   atomic.Bool   // Raft is working on a snapshot, and not waiting for its data
-	installTicks atomic.Uint64 // heartbeats during that work
-	lastWork     atomic.Uint64 // as last reported
+	installing   atomic.Bool   // Raft is processing a snapshot, and is not waiting for its data
+	installTicks atomic.Uint64 // heartbeats answered while installing was set
+	lastWork     atomic.Uint64 // work counter as last reported to the leader
 	resigned     atomic.Pointer[resignation]
 	wg           sync.WaitGroup
 	mu           struct {
 		sync.Mutex
-		term      uint64 // to which followers belongs
+		term      uint64 // the term that followers describes
 		followers map[raft.ServerID]Progress
-		changed   chan struct{} // closed at the next reply; nil while nobody waits
+		changed   chan struct{} // closed at the next change to followers; nil if there are no waiters
 	}
 }
 
@@ -78,7 +78,8 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// Campaign starts an election now, with the request by which a leader transfers leadership.
+// Campaign starts an election immediately, by delivering a TimeoutNow request as in a leadership
+// transfer.
 func (t *Transport) Campaign() {
 	t.deliver(unanswered(raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}}))
 }
@@ -109,7 +110,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *
 			p.answered(sent, 0, t.o.Raft().LastIndex())
 		}
 		if !heartbeat {
-			p.end(p.Err == nil && (a.Success || a.NoRetryBackoff)) // the latter narrows down where the logs differ
+			p.end(p.Err == nil && (a.Success || a.NoRetryBackoff)) // NoRetryBackoff means a log mismatch, which is progress too
 		} else if p.Err == nil {
 			p.report(a)
 		}
@@ -120,8 +121,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, q *
 	return err
 }
 
-// maxBatch is the data after which a request takes no more entries. It bounds the memory that a
-// request needs, and what is sent again when one fails.
+// maxBatch is the size in bytes at which no more entries are added to a request. It bounds the
+// memory that a request needs, and the data that is resent when one fails.
 const maxBatch = 2 << 20
 
 // fill loads the entries that fit in the request, and drops the rest. Raft continues after the last
@@ -140,7 +141,7 @@ func (t *Transport) fill(q *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// lastIndex is 0 for a heartbeat.
+// lastIndex returns the index of the last entry that q covers, or 0 for a heartbeat.
 func lastIndex(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
 // InstallSnapshot implements raft.Transport.
@@ -161,8 +162,8 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, q
 	return err
 }
 
-// skipDead repeats an idempotent RPC past pooled connections to a process that has since
-// restarted. Each would otherwise cost an election timeout.
+// skipDead retries an idempotent RPC until it gets past any pooled connections to a process that
+// has since restarted. Each such connection would otherwise cost an election timeout.
 func skipDead(rpc func() error) (err error) {
 	for range poolSize + 1 {
 		if err = rpc(); err == nil || os.IsTimeout(err) {
@@ -172,8 +173,9 @@ func skipDead(rpc func() error) (err error) {
 	return err
 }
 
-// RequestVote implements raft.Transport. The voter's two syncs may outlast idleTimeout, so the
-// request is repeated for as long as its round lasts.
+// RequestVote implements raft.Transport. The voter's two disk syncs may take longer than
+// idleTimeout, so a request that times out is retried while this node is still a candidate in that
+// term.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestVoteRequest,
 	a *raft.RequestVoteResponse) error {
 	if t.abstains() {
