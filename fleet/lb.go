@@ -100,8 +100,8 @@ type balancer struct {
 	tries   int
 }
 
-// run returns the exit code. An error means that a tool could not be started, or that its input or
-// output was lost.
+// run tries the pool's models and returns fleet's exit code. An error means that a tool could not
+// be started, or that its input or output was lost.
 func (b *balancer) run() (int, error) {
 	// A signal that is ignored, as under nohup, stays ignored, and the tool inherits that.
 	ends := append(slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGHUP}, signal.Ignored), syscall.SIGTERM, syscall.SIGQUIT)
@@ -146,13 +146,13 @@ func (b *balancer) run() (int, error) {
 	return exitFailed, nil
 }
 
-// stops are why no other model is tried, as it is told. Never written.
+// stops maps each reason for stopping failover to its log text. It is read-only.
 var stops = map[policy.End]string{
 	policy.TerminalFailure: "terminal failure", policy.PolicyOff: "policy off",
 	policy.RecoverableExhausted: "no model left", policy.Interrupted: "user interrupted",
 }
 
-// try makes one attempt.
+// try runs the tool of the given pool member once, and classifies the result.
 func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 	if b.tries++; b.tries > 1 {
 		b.say("trying next model...")
@@ -178,7 +178,7 @@ func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 	return policy.Result{Err: r.Err(), TimedOut: r.TimedOut, Interrupted: r.Interrupted}, reason, nil
 }
 
-// tell tells how an attempt ended, unless it succeeded.
+// tell logs the result of a failed attempt. It logs nothing for a success.
 func (b *balancer) tell(a policy.Attempt) {
 	name := b.models[a.Member].Name
 	switch a.Reason.Kind() {
@@ -193,19 +193,19 @@ func (b *balancer) say(format string, args ...any) {
 	say(b.log, "[lb:"+b.pool+"] ", fmt.Sprintf(format, args...))
 }
 
-// say writes a message, each line with the prefix.
+// say writes message with prefix at the start of each line.
 func say(to io.Writer, prefix string, message any) {
 	for line := range strings.SplitSeq(fmt.Sprint(message), "\n") {
 		fmt.Fprintf(to, "%s%s\n", prefix, line)
 	}
 }
 
-// firstOf is the index of the member whose turn it is: the one after the last that succeeded. When that is not known it
-// is the first, and a file that cannot be read is told.
+// firstOf returns the index of the member to try first: the one after the last member that
+// succeeded, or 0 if that is unknown. It logs a warning if the saved position cannot be read.
 func firstOf(log io.Writer, pool string, members []string) int {
 	file, err := lastFile(pool)
 	if err != nil {
-		return 0 // remember tells it
+		return 0 // saving the position reports this error later
 	}
 	last, err := policy.LoadLast(file)
 	if err != nil {
@@ -225,7 +225,8 @@ func remember(pool, model string) error {
 	return policy.StoreLast(file, model)
 }
 
-// lastFile is where the model of a pool that succeeded last is kept: among what may be lost without harm.
+// lastFile returns the path of the file that records the pool's last successful model. It is in the
+// user's cache directory, since losing it is harmless.
 func lastFile(pool string) (string, error) {
 	dir, err := os.UserCacheDir()
 	return filepath.Join(dir, "fleet", url.PathEscape(pool)+".json"), err

@@ -115,7 +115,8 @@ func poolsCommand(load func() (*config.Config, error)) *cobra.Command {
 	}
 }
 
-// show writes one pool. It is shown whether or not its models can be started: that is for check.
+// show prints one pool's models, starting with the next one to be tried. It does not check whether
+// they can be started; fleet check does that.
 func show(out, errs io.Writer, conf *config.Config, name string) error {
 	members := conf.Pools[name]
 	first := firstOf(errs, name, members)

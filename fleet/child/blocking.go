@@ -32,7 +32,8 @@ func (b blocking) Write(p []byte) (written int, err error) {
 	}
 }
 
-// retry reports whether err only means "not yet". If so, it first waits for the event.
+// retry reports whether an operation that returned err should be retried. If err is EAGAIN, it
+// first waits for the poll event.
 func (b blocking) retry(err error, event int16) bool {
 	if !errors.Is(err, syscall.EAGAIN) {
 		return false

@@ -9,11 +9,12 @@ import (
 	"syscall"
 )
 
-// guard kills a program's process group if this process dies before the program has ended. The
-// program has a session of its own, so a signal to our group misses it, and SIGKILL cannot be
-// forwarded. The guard is a shell in a third session that waits for the end of a pipe from us.
+// guard kills a program's process group if this process dies before the program exits. The program
+// runs in its own session, so a signal to our process group misses it, and SIGKILL cannot be
+// forwarded. The guard is a shell in a third session that waits for EOF on a pipe from this
+// process.
 //
-// A nil guard does nothing. Without /bin/sh, only dieWithParent is left.
+// A nil guard does nothing. Without /bin/sh, dieWithParent is the only protection.
 type guard struct {
 	shell *exec.Cmd
 	pipe  io.WriteCloser
@@ -21,7 +22,7 @@ type guard struct {
 
 const guardScript = `read group && [ "$group" ] && ! read released && kill -s KILL -- "-$group"`
 
-// startGuard returns nil if the shell cannot be started.
+// startGuard starts the guard shell. It returns nil if that fails.
 func startGuard() *guard {
 	shell := exec.Command("/bin/sh", "-c", guardScript, "fleet-guard")
 	shell.Dir, shell.Env, shell.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}
@@ -32,18 +33,18 @@ func startGuard() *guard {
 	return &guard{shell, pipe}
 }
 
-// watch names the process group to kill.
+// watch sends the guard the id of the process group to kill.
 func (g *guard) watch(group int) {
 	if g != nil {
 		_, _ = fmt.Fprintln(g.pipe, group) // fails only if the guard was killed
 	}
 }
 
-// release ends the guard without a kill, so processes that the program left behind keep running.
-// It may be called again.
+// release stops the guard without killing the group, so processes that the program left behind keep
+// running. It is idempotent.
 func (g *guard) release() {
 	if g != nil && g.shell.ProcessState == nil {
 		_, _ = fmt.Fprintln(g.pipe)
-		_ = g.shell.Wait() // its exit status means nothing
+		_ = g.shell.Wait() // the shell's exit status is irrelevant
 	}
 }

@@ -9,14 +9,17 @@ import (
 	"syscall"
 )
 
-// mostKept is how much of what came in through a pipe is kept for the next program, in bytes.
+// mostKept is the maximum number of bytes of piped input that are kept for replay to the next
+// program.
 const mostKept = 64 << 20
 
-// ErrInputGone says that a program cannot have standard input from its beginning any more.
+// ErrInputGone means that standard input is too long to be replayed from the start to another
+// program.
 var ErrInputGone = errors.New("cannot replay more than 64 MiB of piped input: redirect standard input from a file")
 
-// input reads standard input for one program after the other, since a read that has begun cannot be taken back when
-// its program has ended. Each gets all of it from the beginning, or, when nothing is kept, what no other has had.
+// input reads standard input on behalf of successive programs. They share one reader goroutine,
+// because a pending read cannot be canceled when a program exits. If keep is positive, each program
+// gets the input from the start. Otherwise it gets only the bytes that no earlier program received.
 type input struct {
 	from  io.Reader
 	keep  int
@@ -24,9 +27,9 @@ type input struct {
 
 	mu      sync.Mutex
 	changed *sync.Cond
-	buf     []byte // what was read and not dropped
-	dropped int64  // bytes before buf
-	err     error  // that ended it
+	buf     []byte // input that has been read and not yet dropped
+	dropped int64  // number of bytes dropped from the front of buf
+	err     error  // read error that ended the input, usually io.EOF
 }
 
 func newInput(from io.Reader, keep int) *input {
@@ -35,7 +38,7 @@ func newInput(from io.Reader, keep int) *input {
 	return in
 }
 
-// room is how much may wait to be taken.
+// room is the number of bytes that input may buffer beyond those kept for replay.
 const room = 64 << 10
 
 func (in *input) read() {
@@ -56,15 +59,16 @@ func (in *input) read() {
 	}
 }
 
-// feeding is what one program gets.
+// feeding is one program's position in the input.
 type feeding struct {
 	in   *input
-	at   int64 // how much it has had
-	over bool  // it has ended
-	err  error // the read error that next passed on as the end of the input
+	at   int64 // bytes delivered so far, as an offset in the input
+	over bool  // stop has been called
+	err  error // read error that next presented to the program as the end of input
 }
 
-// feed begins to read for another program.
+// feed returns a cursor over the input for a new program, and starts the reader goroutine on first
+// use. It returns ErrInputGone if the start of replayed input has been dropped.
 func (in *input) feed() (*feeding, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -75,7 +79,8 @@ func (in *input) feed() (*feeding, error) {
 	return &feeding{in: in, at: in.dropped}, nil
 }
 
-// next returns what is to be written next; nothing when there will be no more. It blocks until then, or until stop.
+// next returns the next chunk to write to the program, blocking until one is available. It returns
+// an empty chunk at the end of the input, or after stop.
 func (f *feeding) next() []byte {
 	in := f.in
 	in.mu.Lock()
@@ -94,14 +99,14 @@ func (f *feeding) next() []byte {
 	}
 	f.at += int64(len(chunk))
 	if drop := min(int(f.at-in.dropped), len(in.buf)-in.keep); drop > 0 {
-		in.buf = in.buf[drop:] // chunk is not written over: what is appended comes behind it
+		in.buf = in.buf[drop:] // chunk stays valid, since appends only write after it
 		in.dropped += int64(drop)
 		in.changed.Broadcast()
 	}
 	return chunk
 }
 
-// stop ends next.
+// stop unblocks next and makes it return nil from then on.
 func (f *feeding) stop() {
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()

@@ -14,21 +14,21 @@ import (
 	"golang.org/x/term"
 )
 
-// link passes on what goes between the streams and one program.
+// link copies data between this process's standard streams and one program.
 type link struct {
 	s                     *Streams
 	p                     *program
-	stdin, stdout, stderr ends     // those that there are; with keys stdin.ours is stdout.ours
-	fed                   *feeding // into stdin; nil: the program reads by itself
+	stdin, stdout, stderr ends     // unused ends are nil; in interactive mode stdin.ours is stdout.ours
+	fed                   *feeding // source of the program's stdin; nil if the program reads it directly
 	user                  *term.State
 	all                   sync.WaitGroup
 
-	// Each stream's goroutine owns its fields until all is done.
+	// Each stream's goroutine owns that stream's fields below until the goroutines have exited.
 	stdoutTail, stderrTail tail
 	stdoutErr, stderrErr   error // the first failed write
 }
 
-// start starts the program, and the passing on.
+// start starts the program and the goroutines that copy its streams.
 func (l *link) start() (err error) {
 	if l.s.keys {
 		if l.user, err = term.MakeRaw(int(l.s.in.Fd())); err != nil {
@@ -41,7 +41,7 @@ func (l *link) start() (err error) {
 	l.p.guard.watch(l.p.cmd.Process.Pid)
 	for _, e := range []*ends{&l.stdin, &l.stdout, &l.stderr} {
 		if e.its != nil {
-			_ = e.its.Close() // the program has it
+			_ = e.its.Close() // the program has its own copy
 			e.its = nil
 		}
 	}
@@ -53,11 +53,12 @@ func (l *link) start() (err error) {
 	return nil
 }
 
-// end passes on the program's remaining output, and reports any input or output that was lost.
+// end copies the program's remaining output and closes the link. It reports any input or output
+// that was lost.
 func (l *link) end() error {
 	if l.fed != nil {
 		l.fed.stop()
-		_ = l.stdin.ours.SetWriteDeadline(time.Now()) // nobody may read it any more
+		_ = l.stdin.ours.SetWriteDeadline(time.Now()) // unblock a write that the program will never read
 	}
 	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(quiet))
 	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(quiet))
@@ -69,7 +70,7 @@ func (l *link) end() error {
 	return errors.Join(err, l.close())
 }
 
-// lost describes a failure to pass on a stream. It returns nil if err is nil.
+// lost returns an error that describes a failure to copy a stream, or nil if err is nil.
 func lost(action string, err error) error {
 	if err == nil {
 		return nil
@@ -80,11 +81,11 @@ func lost(action string, err error) error {
 	return fmt.Errorf("cannot %s: %w", action, err)
 }
 
-// close closes what is open, and gives the user's terminal back as it was.
+// close closes all open pipes and pseudo-terminals, and restores the mode of the user's terminal.
 func (l *link) close() (err error) {
 	for _, f := range []*os.File{l.stdin.its, l.stdout.its, l.stderr.its, l.stdin.ours, l.stdout.ours, l.stderr.ours} {
 		if f != nil {
-			_ = f.Close() // all was read, and the program is gone; with keys one of them comes twice
+			_ = f.Close() // no data is pending; in interactive mode one file is closed twice
 		}
 	}
 	if l.user != nil {
@@ -94,14 +95,16 @@ func (l *link) close() (err error) {
 }
 
 const (
-	// quiet is how long after the end of a program its output is silent when nothing more of it can come, although
-	// some other program still holds it open.
+	// quiet is how long to wait for more output after the program has exited. EOF may never arrive,
+	// because another process can still hold the stream open.
 	quiet = 100 * time.Millisecond
-	// mostLeft is more than a pipe can hold: what comes after that is not of the program that has ended.
+	// mostLeft is the maximum number of bytes read from a stream after the program has exited. It
+	// exceeds a pipe's capacity, so any further output comes from another process.
 	mostLeft = 1 << 20
 )
 
-// drain gives a stream to write until its end, or until the program has ended and its output is read.
+// drain passes everything that it reads to write. It returns at EOF, or once the program has exited
+// and its remaining output is read.
 func (l *link) drain(from *os.File, write func([]byte)) {
 	buf := make([]byte, 32<<10)
 	for left := 0; left < mostLeft; {
@@ -109,7 +112,7 @@ func (l *link) drain(from *os.File, write func([]byte)) {
 			_ = from.SetReadDeadline(time.Now().Add(quiet))
 		}
 		n, err := from.Read(buf)
-		if errors.Is(err, os.ErrDeadlineExceeded) { // which on a busy machine it is before the first look
+		if errors.Is(err, os.ErrDeadlineExceeded) { // on a busy machine the deadline can pass before the first read
 			n, err = readNow(from, buf)
 		}
 		if n > 0 {
@@ -125,8 +128,8 @@ func (l *link) drain(from *os.File, write func([]byte)) {
 	}
 }
 
-// writeStdout passes on standard output. After a failure it closes the stream, so that the program's
-// next write fails too, as it would without fleet.
+// writeStdout forwards the program's standard output. After a failure it closes the stream, so that
+// the program's next write fails too, as it would without fleet.
 func (l *link) writeStdout(b []byte) {
 	l.stdoutTail.add(b)
 	if l.p.shown.Load() != something {
@@ -137,8 +140,8 @@ func (l *link) writeStdout(b []byte) {
 	}
 }
 
-// writeStderr passes on standard error. After a failure it discards the rest, so that a lost
-// diagnostic does not abort the program's work.
+// writeStderr forwards the program's standard error. After a failure it discards the rest, so that
+// a lost diagnostic does not abort the program's work.
 func (l *link) writeStderr(b []byte) {
 	l.stderrTail.add(b)
 	if l.stderrErr == nil {
@@ -146,13 +149,13 @@ func (l *link) writeStderr(b []byte) {
 	}
 }
 
-// readNow reads what is there, whatever the deadline was.
+// readNow reads the bytes that are available, ignoring f's deadline.
 func readNow(f *os.File, buf []byte) (n int, err error) {
 	err = control(f, func(fd int) (err error) { n, err = unix.Read(fd, buf); return err })
 	return max(n, 0), err
 }
 
-// feed passes input on until its end, or that of the program.
+// feed copies input to the program until the input ends or the program exits.
 func (l *link) feed() {
 	for {
 		b := l.fed.next()
@@ -163,18 +166,18 @@ func (l *link) feed() {
 			l.p.interrupted.Store(true)
 		}
 		if _, err := l.stdin.ours.Write(b); err != nil {
-			break // the program has closed it, or is gone
+			break // the program has closed its stdin or exited
 		}
 	}
 	if !l.s.keys {
-		_ = l.stdin.ours.Close() // the program sees the end
+		_ = l.stdin.ours.Close() // the program sees EOF
 	}
 }
 
-// interrupts says whether the pseudo-terminal makes a signal of one of keys, as it does unless the program has
-// switched that off.
+// interrupts reports whether keys contains a character that the pseudo-terminal turns into SIGINT
+// or SIGQUIT. It returns false if the program has disabled terminal signals.
 func (l *link) interrupts(keys []byte) (yes bool) {
-	_ = control(l.stdin.ours, func(fd int) error { // fails when the program has gone
+	_ = control(l.stdin.ours, func(fd int) error { // fails if the program has exited
 		t, err := unix.IoctlGetTermios(fd, getTermios)
 		yes = err == nil && t.Lflag&unix.ISIG != 0 && bytes.ContainsAny(keys, string([]byte{t.Cc[unix.VINTR], t.Cc[unix.VQUIT]}))
 		return err
@@ -182,10 +185,10 @@ func (l *link) interrupts(keys []byte) (yes bool) {
 	return yes
 }
 
-// resize makes the pseudo-terminals as large as the user's terminal is now.
+// resize sets the pseudo-terminals to the current size of the user's terminal.
 func (l *link) resize() {
 	for _, e := range []ends{l.stdout, l.stderr} {
-		_ = resize(e.ours, l.s.out) // a pipe has no size
+		_ = resize(e.ours, l.s.out) // fails harmlessly for a pipe
 	}
 }
 

@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// StartupTimeout is how long a program may take to show something.
+	// StartupTimeout is how long a program may take to produce its first output.
 	StartupTimeout = 3 * time.Second
-	// killAfter is how long one that is to end may take for that.
+	// killAfter is the delay between SIGTERM and SIGKILL after a startup timeout.
 	killAfter = 500 * time.Millisecond
 )
 
 // Result is how a program ended.
 type Result struct {
-	Code   int    // its exit code; -1: a signal ended it
-	Signal string // that signal, such as SIGKILL; empty: none
-	// TimedOut: it was ended since it had shown nothing in the time it had. What it wrote to standard output later was
-	// dropped, so that it does not stand before that of another program.
+	Code   int    // exit code, or -1 if a signal killed the program
+	Signal string // name of the signal that killed the program, such as SIGKILL, or empty
+	// TimedOut reports that the program was stopped because it produced no output within the
+	// startup timeout. Its later standard output was discarded, so that it does not precede the
+	// next program's.
 	TimedOut bool
-	// Interrupted: SIGINT or SIGTERM ended it, or the user told it to end, by a key or by a signal to this process,
-	// whatever it made of that.
+	// Interrupted reports that SIGINT or SIGTERM killed the program, or that the user interrupted
+	// it with a key or a signal to this process, regardless of how the program reacted.
 	Interrupted bool
 	Stderr      []byte // the last 4,096 bytes that it wrote to standard error
 }
 
-// Err is nil when the exit code is 0.
+// Err returns an error that names the signal or exit code, or nil if the exit code is 0.
 func (r Result) Err() error {
 	switch {
 	case r.Signal != "":
@@ -45,7 +46,7 @@ func (r Result) Err() error {
 	return nil
 }
 
-// program is one that runs.
+// program is a running child process.
 type program struct {
 	cmd         *exec.Cmd
 	guard       *guard
@@ -54,22 +55,23 @@ type program struct {
 	interrupted atomic.Bool
 }
 
-// The first output and the end of the time for it may come in the same instant: whoever changes program.shown from
-// nothing decides.
+// Output states of a program. The first output can race with the startup timeout, so both use
+// CompareAndSwap on the initial value, and the first one wins.
 const (
 	nothing int32 = iota
 	something
 	tooLate
 )
 
-// Run runs c on the streams, which it sets, and returns when c has ended and all that it had written was passed on.
-// Programs that c left behind do not hold that up. startup is how long c may show nothing; 0 = for ever. What comes on
-// signals is passed on to c and its children. They are killed if this process dies first.
+// Run connects c to the streams and runs it. It returns when c has exited and all its output has
+// been forwarded, without waiting for processes that c left behind. startup is how long c may take
+// to produce its first output; 0 means no limit. Signals received on signals are forwarded to c and
+// its children, which are killed if this process dies first.
 //
 // An error means that c could not be started, or that part of its input or output was lost. In the
 // second case c has run.
 func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Signal) (Result, error) {
-	runtime.LockOSThread() // for dieWithParent
+	runtime.LockOSThread() // dieWithParent ties the program to this thread
 	defer runtime.UnlockOSThread()
 	p := &program{cmd: c, guard: startGuard()}
 	defer p.guard.release()
@@ -82,7 +84,7 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = c.Wait() // the state says more
+		_ = c.Wait() // c.ProcessState has the details
 		close(exited)
 	}()
 	timedOut := p.wait(exited, startup, signals, l.resize)
@@ -102,7 +104,8 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 // Stdout returns the last 4,096 bytes that the latest program wrote to standard output.
 func (s *Streams) Stdout() []byte { return []byte(s.stdout) }
 
-// wait returns when the program has ended. timedOut: because it was too late to show something.
+// wait forwards signals and enforces the startup timeout until the program exits. It reports
+// whether that timeout expired.
 func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-chan os.Signal, resize func()) (timedOut bool) {
 	var late, kill <-chan time.Time
 	if startup > 0 {
@@ -112,7 +115,7 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 		select {
 		case <-exited:
 			if timedOut {
-				p.signal(syscall.SIGKILL) // what it left behind must not go on with the work
+				p.signal(syscall.SIGKILL) // its leftover children must not continue the work
 			}
 			return timedOut
 		case <-late:
@@ -133,5 +136,6 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 	}
 }
 
-// signal reaches the program and its children, but for those in a session or group of their own.
-func (p *program) signal(s syscall.Signal) { _ = syscall.Kill(-p.cmd.Process.Pid, s) } // fails when all are gone
+// signal sends s to the program's process group. Children in their own session or group do not get
+// it.
+func (p *program) signal(s syscall.Signal) { _ = syscall.Kill(-p.cmd.Process.Pid, s) } // fails if all have exited

@@ -23,22 +23,24 @@ import (
 // Streams are standard input, output and error. One program uses them at a time.
 type Streams struct {
 	in, out, err *os.File
-	// keys: input and output are both the user's terminal, and a program gets every key as it is pressed. Where only
-	// one of them is, another program has the other end of the pipe, and the keys may be for that one.
+	// keys is set if input and output are both the user's terminal, and the
+	// program gets each key as it is pressed. If only one of them is a terminal, fleet is part of a
+	// pipeline, and the keys may be meant for another command.
 	keys  bool
-	start int64  // of in, when it is a file: where each program begins; else -1
-	input *input // what is read of in; nil: programs read it themselves
+	start int64  // offset at which each program starts reading, if in is seekable; otherwise -1
+	input *input // shared reader of in; nil if programs read it directly
 
-	stdout string // the tail of the latest program's; a slice would make Streams incomparable
+	stdout string // end of the latest program's output; a slice would make Streams incomparable
 }
 
-// NewStreams takes what are usually os.Stdin, os.Stdout and os.Stderr. Nobody else may read in from then on.
+// NewStreams returns Streams for the given files, usually os.Stdin, os.Stdout and os.Stderr. From
+// then on, nothing else may read from in.
 func NewStreams(in, out, err *os.File) *Streams {
 	s := &Streams{in: in, out: out, err: err, start: -1}
 	at, noFile := in.Seek(0, io.SeekCurrent)
 	switch {
 	case isTerminal(in) && inBackground(in):
-		s.input = newInput(strings.NewReader(""), 0) // the keys are for others
+		s.input = newInput(strings.NewReader(""), 0) // keyboard input belongs to the foreground process
 	case isTerminal(in) && isTerminal(out):
 		s.keys, s.input = true, newInput(blocking{in}, 0)
 	case isTerminal(in):
@@ -52,14 +54,14 @@ func NewStreams(in, out, err *os.File) *Streams {
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
-// inBackground says whether the terminal of this process is in the hands of another one now, such as the shell that
-// has started this one with &.
+// inBackground reports whether another process group is in the foreground of tty, as when a shell
+// has started this process with &.
 func inBackground(tty *os.File) bool {
 	group, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
-	return err == nil && group != unix.Getpgrp() // an error: it is not ours
+	return err == nil && group != unix.Getpgrp() // an error means that tty is not our controlling terminal
 }
 
-// ends are the two ends of what leads to a program or from it.
+// ends holds both ends of a pipe or pseudo-terminal: this process's and the program's.
 type ends struct{ ours, its *os.File }
 
 func pipe() (e ends, err error) {
@@ -67,7 +69,8 @@ func pipe() (e ends, err error) {
 	return e, err
 }
 
-// output makes the ends for what a program writes to one of the streams.
+// output creates the pipe, or the pseudo-terminal if to is a terminal, that carries a program's
+// output to that file.
 func (s *Streams) output(to *os.File) (e ends, err error) {
 	if !isTerminal(to) {
 		e.ours, e.its, err = os.Pipe()
@@ -76,19 +79,20 @@ func (s *Streams) output(to *os.File) (e ends, err error) {
 	if e, err = openPTY(); err != nil {
 		return e, err
 	}
-	if !s.keys { // the user's terminal still treats line ends, which must not be done twice
+	if !s.keys { // the user's terminal still translates newlines, which must not happen twice
 		_, err = term.MakeRaw(int(e.its.Fd()))
 	}
 	return e, errors.Join(err, resize(e.ours, to))
 }
 
-// openPTY makes a pseudo-terminal, of which ours has deadlines where the system allows that.
+// openPTY opens a pseudo-terminal. Our end is non-blocking, so that it supports deadlines where the
+// system allows it.
 func openPTY() (e ends, err error) {
 	ours, its, err := pty.Open()
 	if err != nil {
 		return e, err
 	}
-	defer ours.Close() // there is another one
+	defer ours.Close() // the result uses a duplicate of this descriptor
 	fd, err := unix.FcntlInt(ours.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err == nil {
 		err = unix.SetNonblock(fd, true)
@@ -96,8 +100,8 @@ func openPTY() (e ends, err error) {
 	return ends{os.NewFile(uintptr(fd), ours.Name()), its}, err
 }
 
-// resize makes a pseudo-terminal as large as another terminal. It leaves alone whether reads block, which File.Fd does
-// not.
+// resize sets the pseudo-terminal f to the size of the terminal as. It avoids f.Fd, which would
+// switch f to blocking mode.
 func resize(f, as *os.File) error {
 	size, err := unix.IoctlGetWinsize(int(as.Fd()), unix.TIOCGWINSZ)
 	if err != nil {
@@ -116,7 +120,8 @@ func control(f *os.File, do func(fd int) error) error {
 	return errors.Join(closed, err)
 }
 
-// connect gives p its streams.
+// connect creates the pipes or pseudo-terminals for p's standard streams, and attaches them to
+// p.cmd.
 func (s *Streams) connect(p *program) (l *link, err error) {
 	l = &link{s: s, p: p}
 	defer func() {

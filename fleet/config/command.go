@@ -44,8 +44,8 @@ func (m *Model) Command(args []string) *exec.Cmd {
 	return c
 }
 
-// workingDir returns the absolute name of the directory that the tool runs in. Symbolic links stay
-// in the name, as in a shell's PWD, unless ".." would then lead elsewhere.
+// workingDir returns the absolute path of the directory that the tool runs in. Like a shell's PWD,
+// it leaves symbolic links unresolved, unless m.Dir contains "..".
 func (m *Model) workingDir() (string, error) {
 	dir, err := filepath.Abs(m.Dir)
 	if err != nil || !strings.Contains(m.Dir, "..") {
@@ -61,8 +61,9 @@ func (m *Model) workingDir() (string, error) {
 	return filepath.EvalSymlinks(start + string(filepath.Separator) + m.Dir)
 }
 
-// program returns the path of the tool's executable, valid in m.Dir. A bare name is looked up in the
-// model's PATH and then in fleet's. Relative paths, in PATH too, start in m.Dir.
+// program returns the path of the tool's executable, absolute or relative to m.Dir. A bare name is
+// looked up in the model's PATH and then in fleet's. Relative entries of PATH are also relative to
+// m.Dir.
 func (m *Model) program() (string, error) {
 	name := m.Runs.Command
 	if filepath.Base(name) != name {

@@ -21,22 +21,22 @@ import (
 // Config is a configuration file.
 type Config struct {
 	Models map[string]*Model   `toml:"models"`
-	Pools  map[string][]string `toml:"pools"` // names of models
+	Pools  map[string][]string `toml:"pools"` // model names, by pool name
 	Tools  map[string]*Tool    `toml:"tools"`
 }
 
-// Model is one way to get the work done.
+// Model is one member of a pool: a tool with its arguments, environment and working directory.
 type Model struct {
 	Name string            `toml:"-"`
 	Tool string            `toml:"tool"`
-	Args []string          `toml:"args"` // come before those of the command line
+	Args []string          `toml:"args"` // passed before the arguments from fleet's command line
 	Env  map[string]string `toml:"env"`
-	Dir  string            `toml:"dir"` // where the tool runs; empty: where fleet was started
+	Dir  string            `toml:"dir"` // the tool's working directory; empty means fleet's own
 
-	Runs *Tool `toml:"-"` // the tool of that name; nil when there is none
+	Runs *Tool `toml:"-"` // the definition of the tool named by Tool; nil if it is undefined
 }
 
-// Load reads the file and returns all that cannot be understood in it, joined.
+// Load reads and parses a configuration file. The error joins all the problems found.
 func Load(file string) (*Config, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -56,7 +56,8 @@ func Load(file string) (*Config, error) {
 	return c, nil
 }
 
-// resolve gives models their tools and tools their rules.
+// resolve merges in the built-in tools, compiles the failure rules, and links each model to its
+// tool.
 func (c *Config) resolve() error {
 	if c.Tools == nil {
 		c.Tools = map[string]*Tool{}
@@ -83,10 +84,11 @@ func (c *Config) resolve() error {
 	return errors.Join(faults...)
 }
 
-// ErrNoPool is the class of the error for a pool that is not there.
+// ErrNoPool matches the error for a pool that is not defined.
 var ErrNoPool = errors.New("no such pool")
 
-// Pool returns the models of a pool, or everything that stands in the way of trying each, joined.
+// Pool returns the models of a pool. The error joins every problem that would prevent one of them
+// from running.
 func (c *Config) Pool(name string) ([]*Model, error) {
 	members, ok := c.Pools[name]
 	if !ok {
@@ -117,10 +119,10 @@ func (c *Config) Pool(name string) ([]*Model, error) {
 	return models, errors.Join(faults...)
 }
 
-// Names are those of all pools, in their order.
+// Names returns the sorted names of all pools.
 func (c *Config) Names() []string { return slices.Sorted(maps.Keys(c.Pools)) }
 
-// Check says all that is wrong with any pool or model, joined.
+// Check validates every pool and model, and returns all errors, joined.
 func (c *Config) Check() error {
 	var faults []error
 	used := map[string]bool{}

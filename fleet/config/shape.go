@@ -49,8 +49,8 @@ func kindOf(value any) kind {
 type shape struct {
 	kind kind
 	want string            // completes the sentence "want ..."
-	keys map[string]*shape // of a table with fixed keys
-	each *shape            // of an array's elements, or of the values of a table with free keys
+	keys map[string]*shape // shape of each value, for a table with fixed keys
+	each *shape            // shape of all elements of an array, or of a table with arbitrary keys
 }
 
 var (
@@ -85,7 +85,7 @@ var (
 // deviations are the differences between a file and fileShape.
 type deviations struct {
 	mistyped []string          // a message for each value of the wrong kind
-	unknown  map[string]string // for the name of each unknown key, the keys that are valid in its place
+	unknown  map[string]string // maps each unknown key to a list of the keys that are valid there
 }
 
 var bareKey = regexp.MustCompile(`^[\w-]+$`)
@@ -125,7 +125,8 @@ func (d *deviations) compare(path string, value any, s *shape) {
 	}
 }
 
-// explain rewords err, the decoder's error for the given file and its text, for the file's author.
+// explain rewrites err, the TOML decoder's error for the given file and text, in terms that the
+// file's author can act on.
 func explain(file string, text []byte, err error) error {
 	var document map[string]any
 	if syntax := toml.Unmarshal(text, &document); syntax != nil {
@@ -147,7 +148,7 @@ func explain(file string, text []byte, err error) error {
 			faults = append(faults, fmt.Errorf("%s:%d: unknown key %s%s", file, line, strings.Join(e.Key(), "."), want))
 		}
 	} else if len(d.mistyped) <= 1 {
-		file = place(file, err) // the decoder stops at one fault, so only a single one can be located
+		file = place(file, err) // the decoder reports the position of only one error
 	}
 	for _, message := range d.mistyped {
 		faults = append(faults, fmt.Errorf("%s: %s", file, message))
@@ -163,7 +164,8 @@ var (
 	bareValue   = regexp.MustCompile(`[=\[,]\s*$`)
 )
 
-// quotingAdvice returns the key and the fix for a syntax error that comes from a string's quotes, or "".
+// quotingAdvice returns a hint that names the key and the fix if a syntax error comes from missing
+// or wrong quotes. Otherwise it returns "".
 func quotingAdvice(text []byte, syntax error) string {
 	e, ok := errors.AsType[*toml.DecodeError](syntax)
 	if !ok {

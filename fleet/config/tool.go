@@ -10,19 +10,20 @@ import (
 	"github.com/fdengine/fullduplex/cluster/policy"
 )
 
-// Tool is a program, and what its failures mean.
+// Tool is a program, with the rules that classify its failures.
 type Tool struct {
 	Command string `toml:"command"` // default: the name of the tool
-	// Silent says that it may work for long before it shows anything, so that silence is no sign that it does not start.
+	// Silent disables the startup timeout, for a tool that may work for a long time before it
+	// prints anything.
 	Silent   bool   `toml:"silent"`
-	Failures []Rule `toml:"failures"` // the first that fits counts
+	Failures []Rule `toml:"failures"` // the first matching rule applies
 }
 
 // Rule recognises a failure by its exit code and the end of its output. Every condition that is set
 // must hold.
 type Rule struct {
-	Exit   *int   `toml:"exit"`   // nil: any, also the end by a signal
-	Stderr string `toml:"stderr"` // a regular expression of Go; lines end with \n
+	Exit   *int   `toml:"exit"`   // nil matches any exit code, and also death by a signal
+	Stderr string `toml:"stderr"` // Go regular expression; lines of output end with \n
 	Reason string `toml:"reason"`
 	Stdout string `toml:"stdout"` // like Stderr, for standard output
 
@@ -30,7 +31,7 @@ type Rule struct {
 	reason         policy.Reason
 }
 
-// compile returns all that is wrong with the rules, joined.
+// compile compiles the failure rules and returns all errors, joined.
 func (t *Tool) compile() error {
 	var faults []error
 	for i := range t.Failures {
@@ -77,22 +78,23 @@ func (t *Tool) RecogniseOutput(exit int, stdout, stderr []byte) policy.Reason {
 	return policy.Unclassified
 }
 
-// plainLines replaces a terminal's line ends.
+// plainLines converts a terminal's CRLF line endings to LF.
 func plainLines(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")) }
 
-// over returns t with what it leaves open taken from known. Its own rules come first.
+// over merges t with the built-in definition known, and returns the result. t's rules take
+// precedence.
 func (t *Tool) over(known *Tool) *Tool {
 	return &Tool{Command: t.Command, Silent: t.Silent || known.Silent, Failures: slices.Concat(t.Failures, known.Failures)}
 }
 
-// builtin are the tools that need no configuration.
+// builtin returns the tools that need no configuration.
 func builtin() map[string]*Tool {
 	exit := func(code int, stderr string, r policy.Reason) Rule {
 		return Rule{Exit: &code, Stderr: stderr, Reason: r.String()}
 	}
-	// The exit codes are those of curl's manual. A request may be unsafe to repeat, so a failure is
-	// failover-safe only if the server cannot have acted: not a lost connection, nor a timeout of the
-	// whole transfer.
+	// The exit codes come from curl's manual. A request may be unsafe to repeat, so a failure is
+	// failover-safe only if the server cannot have acted on it. That excludes a lost connection and
+	// a timeout of the whole transfer.
 	rules := []Rule{
 		exit(2, "", policy.InvalidCLIUsage),
 		exit(3, "", policy.InvalidRequest),
@@ -100,8 +102,8 @@ func builtin() map[string]*Tool {
 		exit(7, "", policy.UpstreamUnreachable), // cannot connect
 		exit(28, `Connection time|Failed to connect|Resolving timed out`, policy.UpstreamUnreachable),
 	}
-	// An HTTP status is a failure only with --fail. Some versions of curl report it with 56, which
-	// otherwise means a broken transfer, so that rule needs the whole message.
+	// curl fails on an HTTP error status only with --fail. Some versions then exit with 56 instead
+	// of 22. Exit code 56 otherwise means a broken transfer, so its rule matches the whole message.
 	status := func(pattern string, r policy.Reason) {
 		rules = append(rules, exit(22, `error: `+pattern+`\b`, r), exit(56, `\(56\) The requested URL returned error: `+pattern+`\b`, r))
 	}
