@@ -48,32 +48,34 @@ func New(o Options) (*Client, error) {
 	c := &Client{engine: e, pool: p, done: make(chan struct{})}
 	go func() {
 		<-e.Done()
-		_ = p.Close() // reports nothing that a caller could act on
+		_ = p.Close() // the caller could not act on this error
 		<-p.Done()
 		close(c.done)
 	}()
 	return c, nil
 }
 
-// Engine is the engine behind the client, for what the client does not offer.
+// Engine returns the underlying engine, for features that Client does not expose.
 func (c *Client) Engine() *fdengine.Engine { return c.engine }
 
-// Usage is a snapshot of engine and pool.
+// Usage is a snapshot of the engine and pool statistics.
 type Usage struct {
-	Engine fdengine.Stats // zero for a Consumer, which has none
+	Engine fdengine.Stats // zero for a Consumer, which has no engine
 	Pool   pool.Stats
 }
 
-// Usage returns a snapshot; its parts are taken one after the other.
+// Usage returns the engine and pool statistics. The two snapshots are not taken atomically.
 func (c *Client) Usage() Usage { return Usage{Engine: c.engine.Stats(), Pool: c.pool.Stats()} }
 
-// Done is closed when the client has ended and its goroutines and connections are gone.
+// Done returns a channel that is closed when the client is closed and its goroutines and
+// connections are gone.
 func (c *Client) Done() <-chan struct{} { return c.done }
 
-// The methods below are Do with one command each, of which the function of the same name tells more.
-// For many jobs use Submit, DoBatch or a Stream.
+// Each method below builds one command and runs it with Do. See the function of the same name for
+// details. For many jobs, use Submit, DoBatch or a Stream.
 
-// Put stores p and returns its id, which is in p too, with the warning that it is buried.
+// Put stores the job p and returns its id. It also sets p.ID, and p.Buried if the server had to
+// bury the job.
 func (c *Client) Put(ctx context.Context, p *Put) (id uint64, err error) {
 	if err := c.Do(ctx, p); err != nil {
 		return 0, err
@@ -81,13 +83,13 @@ func (c *Client) Put(ctx context.Context, p *Put) (id uint64, err error) {
 	return p.ID, nil
 }
 
-// PutIn is Put into the given tube.
+// PutIn sets p.Tube to tube and calls [Client.Put].
 func (c *Client) PutIn(ctx context.Context, tube string, p *Put) (id uint64, err error) {
 	p.Tube = tube
 	return c.Put(ctx, p)
 }
 
-// ask sends cmd and reads its reply.
+// ask sends cmd and decodes its reply with read.
 func ask[T any](ctx context.Context, c *Client, cmd *Cmd, read func(*Cmd) (T, error)) (T, error) {
 	if err := c.Do(ctx, cmd); err != nil {
 		var none T
@@ -96,7 +98,7 @@ func ask[T any](ctx context.Context, c *Client, cmd *Cmd, read func(*Cmd) (T, er
 	return read(cmd)
 }
 
-// Peeked is a job that was looked at, and not reserved.
+// Peeked is a job returned by a peek command. It is not reserved.
 type Peeked struct {
 	ID   uint64
 	Body []byte
@@ -107,27 +109,28 @@ func peeked(cmd *Cmd) (Peeked, error) {
 	return Peeked{id, bytes.Clone(body)}, err
 }
 
-// Peek shows a job. ErrNotFound when there is none, as for the next three.
+// Peek returns the job with the given id without reserving it. Like the other peek methods, it
+// returns ErrNotFound if there is no such job.
 func (c *Client) Peek(ctx context.Context, id uint64) (Peeked, error) {
 	return ask(ctx, c, Peek(id), peeked)
 }
 
-// PeekReady shows the next ready job of a tube, empty for the client's.
+// PeekReady returns the next ready job of a tube. An empty tube means Options.Tube.
 func (c *Client) PeekReady(ctx context.Context, tube string) (Peeked, error) {
 	return ask(ctx, c, PeekReady(tube), peeked)
 }
 
-// PeekDelayed shows the delayed job of a tube that becomes ready first.
+// PeekDelayed returns the delayed job of a tube that will become ready first.
 func (c *Client) PeekDelayed(ctx context.Context, tube string) (Peeked, error) {
 	return ask(ctx, c, PeekDelayed(tube), peeked)
 }
 
-// PeekBuried shows the next buried job of a tube.
+// PeekBuried returns the next buried job of a tube.
 func (c *Client) PeekBuried(ctx context.Context, tube string) (Peeked, error) {
 	return ask(ctx, c, PeekBuried(tube), peeked)
 }
 
-// Kick makes at most bound jobs of a tube ready, and says how many it were.
+// Kick makes at most bound buried or delayed jobs of a tube ready, and returns their number.
 func (c *Client) Kick(ctx context.Context, tube string, bound int) (int, error) {
 	return ask(ctx, c, Kick(tube, bound), (*Cmd).Count)
 }
@@ -135,27 +138,28 @@ func (c *Client) Kick(ctx context.Context, tube string, bound int) (int, error) 
 // KickJob makes a buried or delayed job ready.
 func (c *Client) KickJob(ctx context.Context, id uint64) error { return c.Do(ctx, KickJob(id)) }
 
-// PauseTube lets no job of a tube be reserved for d, in whole seconds, rounded up.
+// PauseTube prevents the jobs of a tube from being reserved for d, rounded up to whole seconds.
 func (c *Client) PauseTube(ctx context.Context, tube string, d time.Duration) error {
 	return c.Do(ctx, PauseTube(tube, d))
 }
 
-// Stats are the statistics of the server.
+// Stats returns the statistics of the server.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return ask(ctx, c, ServerStats(), (*Cmd).Stats)
 }
 
-// StatsJob are the statistics of a job.
+// StatsJob returns the statistics of a job.
 func (c *Client) StatsJob(ctx context.Context, id uint64) (Stats, error) {
 	return ask(ctx, c, StatsJob(id), (*Cmd).Stats)
 }
 
-// StatsTube are the statistics of a tube. ErrNotFound when nobody uses or watches it and it has no job.
+// StatsTube returns the statistics of a tube. It returns ErrNotFound if the tube has no jobs and no
+// connection uses or watches it.
 func (c *Client) StatsTube(ctx context.Context, tube string) (Stats, error) {
 	return ask(ctx, c, StatsTube(tube), (*Cmd).Stats)
 }
 
-// ListTubes are the tubes that there are.
+// ListTubes returns the names of all existing tubes.
 func (c *Client) ListTubes(ctx context.Context) ([]string, error) {
 	return ask(ctx, c, ListTubes(), (*Cmd).List)
 }

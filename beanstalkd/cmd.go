@@ -11,33 +11,33 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// Cmd is one command other than a put, and the place for its reply. Build it, change its fields if need
-// be, give it to a Client, Stream or Consumer, and read the reply when the call has returned or the
-// completion runs. It may be sent again then. From submit to completion it belongs to the engine; it
-// must not be copied.
+// Cmd holds one command other than a put, and its reply. Build it, adjust its fields if needed, and
+// pass it to a Client, Stream or Consumer. Read the reply once the call has returned or the
+// completion runs; the Cmd may then be sent again. The engine owns it from submission to
+// completion. It must not be copied.
 type Cmd struct {
-	// Class says what may be done with the command when it may have been carried out. A Delete of class
-	// Replay that finds nothing when it is sent again is a success; see Replayed.
+	// Class determines whether the command is retried when it may already have run. A Delete of
+	// class Replay succeeds if its retry finds no job; see Replayed.
 	Class   carry.Class
-	Budget  int           // re-sends that may have been carried out; 0 = the engine's, negative = none
-	Timeout time.Duration // settle within that of the submit, or up to 5 ms later; 0 = none
+	Budget  int           // retries allowed after it may have run; 0 = engine default, negative = none
+	Timeout time.Duration // counted from submission; may expire up to 5 ms late; 0 = none
 
 	verb
 	name    string
-	tube    string // that it names
-	request []byte // without the `use` of its tube
-	bad     error  // of the arguments
+	tube    string // the tube that the command names, if any
+	request []byte // the encoded command, without the preceding `use`
+	bad     error  // set if the arguments are invalid
 	tubes   *tubes
-	encoded int // the length of the last request, with its `use`
+	encoded int // length of the last encoded request, including its `use`
 
 	answered bool
 	err      error
 	number   uint64
-	text     []byte // body or name
+	text     []byte // the reply's body or tube name
 	replayed bool
 }
 
-// Name is the command's name as the protocol spells it.
+// Name returns the command's name in the protocol.
 func (c *Cmd) Name() string { return c.name }
 
 // Spec implements fdengine.Speccer.
@@ -49,7 +49,7 @@ func (c *Cmd) Spec() fdengine.Spec {
 	return s
 }
 
-// use is the tube of the `use` that goes before the command; empty: none.
+// use returns the tube to select with a `use` before the command, or "" if no `use` is needed.
 func (c *Cmd) use() string {
 	if !c.tubed {
 		return ""
@@ -59,7 +59,7 @@ func (c *Cmd) use() string {
 
 var errNoVerb = errors.New("beanstalkd: cannot send a zero Cmd")
 
-// AppendRequest implements fdengine.Command. The reply of an earlier use is forgotten.
+// AppendRequest implements fdengine.Command. It clears the previous reply.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	c.answered, c.err, c.number, c.text, c.replayed = false, nil, 0, c.text[:0], false
 	switch {
@@ -79,8 +79,10 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 // Preamble implements fdengine.Preambler.
 func (c *Cmd) Preamble(request []byte) int { return preamble(request, c.encoded) }
 
-// preamble covers all but the last byte of a command, because `use` affects only its connection. It
-// covers nothing of a request that a type which embeds the command has changed.
+// preamble returns how many leading bytes of request can reach the server without running the
+// command. That is all but the last byte, because `use` affects only its connection. It returns 0
+// if the length is not the encoded one, which means that a type embedding the command changed the
+// request.
 func preamble(request []byte, encoded int) int {
 	if len(request) != encoded {
 		return 0
@@ -104,7 +106,7 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	c.err = a.err(c.name, c.use(), 0)
 	switch {
 	case c.name == "delete" && r.Maybe && a.odd == "" && a.Word == beanstalk.NotFound:
-		c.err, c.replayed = nil, true // the earlier send has done it
+		c.err, c.replayed = nil, true // an earlier send may have deleted the job
 	case c.err != nil:
 	case a.Word == beanstalk.TimedOut, a.Word == beanstalk.DeadlineSoon,
 		a.Word == beanstalk.Buried && c.name == "release":
@@ -113,10 +115,10 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	return c.err
 }
 
-// The methods below read the reply of a completed command. Each returns ErrNoReply when there is
-// none, and the error of the reply when it is one.
+// The methods below read the reply of a completed command. Each returns ErrNoReply if there is no
+// reply, and the server's error for an error reply.
 
-// Err is the error reply, or ErrNoReply; nil when the command was carried out.
+// Err returns the error reply, ErrNoReply if there is no reply, or nil if the command succeeded.
 func (c *Cmd) Err() error {
 	if !c.answered {
 		return ErrNoReply
@@ -124,10 +126,11 @@ func (c *Cmd) Err() error {
 	return c.err
 }
 
-// Replayed says that a Delete found nothing, but an earlier send of it may have deleted the job.
+// Replayed reports whether a retried Delete found no job. An earlier send may have deleted it.
 func (c *Cmd) Replayed() bool { return c.replayed }
 
-// Job is the id and body of a job that was peeked at. The body is valid until the Cmd is sent again.
+// Job returns the id and body from the reply to a peek. The body is valid until the Cmd is sent
+// again.
 func (c *Cmd) Job() (id uint64, body []byte, err error) {
 	if err := c.Err(); err != nil {
 		return 0, nil, err
@@ -135,13 +138,13 @@ func (c *Cmd) Job() (id uint64, body []byte, err error) {
 	return c.number, c.text, nil
 }
 
-// Count is the number of jobs kicked, or of tubes watched.
+// Count returns the number of jobs kicked, or of tubes watched.
 func (c *Cmd) Count() (int, error) { return int(c.number), c.Err() }
 
-// Text is the reply's body or name as it came.
+// Text returns the reply's body or tube name, unparsed.
 func (c *Cmd) Text() (string, error) { return string(c.text), c.Err() }
 
-// Stats is the reply to one of the statistics commands.
+// Stats parses the reply to a statistics command.
 func (c *Cmd) Stats() (Stats, error) {
 	if err := c.Err(); err != nil {
 		return nil, err
@@ -149,7 +152,7 @@ func (c *Cmd) Stats() (Stats, error) {
 	return beanstalk.ParseDict(c.text)
 }
 
-// List is the reply to one of the commands that list tubes.
+// List parses the reply to a command that lists tubes.
 func (c *Cmd) List() ([]string, error) {
 	if err := c.Err(); err != nil {
 		return nil, err
@@ -157,10 +160,10 @@ func (c *Cmd) List() ([]string, error) {
 	return beanstalk.ParseList(c.text)
 }
 
-// Stats are names and values, in the server's order. Values are text; times are seconds.
+// Stats is a list of name-value pairs in the server's order. Values are text; times are in seconds.
 type Stats []beanstalk.Pair
 
-// Text is the value of name; false when there is none.
+// Text returns the value of the named statistic, and whether it exists.
 func (s Stats) Text(name string) (string, bool) {
 	for _, p := range s {
 		if p.Key == name {
@@ -170,7 +173,7 @@ func (s Stats) Text(name string) (string, bool) {
 	return "", false
 }
 
-// Int is the value of name as a number.
+// Int returns the value of the named statistic as an integer.
 func (s Stats) Int(name string) (int64, error) {
 	v, ok := s.Text(name)
 	if !ok {

@@ -10,16 +10,17 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// verb is what the table knows about a command.
+// verb is a command's entry in the command table.
 type verb struct {
 	class carry.Class
 	tubed bool  // acts on the tube in use
-	can   words // it may be answered with
+	can   words // the reply words that are valid for the command
 }
 
-// table has all commands but `put`. Replay means: run twice in a row it leaves the same and
-// gives the same reply as run once. A reserve may be sent again when its connection is lost, since the
-// job went back with it; so may watch and ignore. The table is never written.
+// table describes every command except `put`. It is read-only. The class Replay marks commands that
+// leave the same state and give the same reply whether they run once or twice in a row. A reserve
+// can be retried after a lost connection, because the server has then released the job. Watch and
+// ignore can be retried too.
 var table = map[string]verb{
 	"peek":                 {class: carry.Replay, can: found},
 	"peek-ready":           {class: carry.Replay, can: found, tubed: true},
@@ -57,34 +58,36 @@ func newCmd(name string, numbers ...uint64) *Cmd {
 	return &Cmd{Class: v.class, verb: v, name: name, request: beanstalk.AppendCommand(nil, name, numbers...)}
 }
 
-// inTube makes a command that acts on the tube in use, which is to be that one.
+// inTube returns a command that acts on the connection's current tube, which must be the given one.
 func inTube(name, tube string, numbers ...uint64) *Cmd {
 	c := newCmd(name, numbers...)
 	c.tube = tube
 	return c
 }
 
-// ofTube makes a command that names a tube itself.
+// ofTube returns a command that takes the tube name as an argument.
 func ofTube(name, tube string, numbers ...uint64) *Cmd {
 	c := inTube(name, tube)
 	c.request, c.bad = beanstalk.AppendTubeCommand(nil, name, tube, numbers...)
 	return c
 }
 
-// Peek shows a job; see Cmd.Job. ErrNotFound when there is none of that id.
+// Peek returns a command that reads a job without reserving it; see Cmd.Job. The command fails with
+// ErrNotFound if no job has that id.
 func Peek(id uint64) *Cmd { return newCmd("peek", id) }
 
-// PeekReady shows the next ready job of a tube, empty for the client's.
+// PeekReady returns a command that reads the next ready job of a tube. An empty tube means
+// Options.Tube.
 func PeekReady(tube string) *Cmd { return inTube("peek-ready", tube) }
 
-// PeekDelayed shows the delayed job of a tube that becomes ready first.
+// PeekDelayed returns a command that reads the delayed job of a tube that will become ready first.
 func PeekDelayed(tube string) *Cmd { return inTube("peek-delayed", tube) }
 
-// PeekBuried shows the next buried job of a tube.
+// PeekBuried returns a command that reads the next buried job of a tube.
 func PeekBuried(tube string) *Cmd { return inTube("peek-buried", tube) }
 
-// Kick makes at most bound jobs of a tube ready, buried ones or else delayed ones; see Cmd.Count.
-// NoRetry.
+// Kick returns a command that makes at most bound jobs of a tube ready: buried jobs if there are
+// any, otherwise delayed ones. Cmd.Count returns their number. The command's class is NoRetry.
 func Kick(tube string, bound int) *Cmd {
 	c := inTube("kick", tube, uint64(bound))
 	if bound < 0 || bound > math.MaxInt32 {
@@ -93,11 +96,12 @@ func Kick(tube string, bound int) *Cmd {
 	return c
 }
 
-// KickJob makes a buried or delayed job ready. NoRetry, because a second run does not find it.
+// KickJob returns a command that makes a buried or delayed job ready. Its class is NoRetry, because
+// a second run would not find the job.
 func KickJob(id uint64) *Cmd { return newCmd("kick-job", id) }
 
-// PauseTube lets no job of a tube be reserved for d, in whole seconds, rounded up. NoRetry, because a
-// second run prolongs it.
+// PauseTube returns a command that prevents the jobs of a tube from being reserved for d, rounded
+// up to whole seconds. Its class is NoRetry, because a second run would prolong the pause.
 func PauseTube(tube string, d time.Duration) *Cmd {
 	n, err := seconds("the pause duration", d)
 	c := ofTube("pause-tube", tube, n)
@@ -105,29 +109,33 @@ func PauseTube(tube string, d time.Duration) *Cmd {
 	return c
 }
 
-// ServerStats asks for the statistics of the server; see Cmd.Stats.
+// ServerStats returns a command that reads the statistics of the server; see Cmd.Stats.
 func ServerStats() *Cmd { return newCmd("stats") }
 
-// StatsJob asks for the statistics of a job.
+// StatsJob returns a command that reads the statistics of a job.
 func StatsJob(id uint64) *Cmd { return newCmd("stats-job", id) }
 
-// StatsTube asks for the statistics of a tube.
+// StatsTube returns a command that reads the statistics of a tube.
 func StatsTube(tube string) *Cmd { return ofTube("stats-tube", tube) }
 
-// ListTubes asks which tubes there are; see Cmd.List.
+// ListTubes returns a command that lists all existing tubes; see Cmd.List.
 func ListTubes() *Cmd { return newCmd("list-tubes") }
 
-// ListTubeUsed asks which tube the connection uses; see Cmd.Text.
+// ListTubeUsed returns a command that reads the name of the connection's current tube; see
+// Cmd.Text.
 func ListTubeUsed() *Cmd { return newCmd("list-tube-used") }
 
-// ListTubesWatched asks which tubes the connection watches; see Cmd.List.
+// ListTubesWatched returns a command that lists the tubes that the connection watches; see
+// Cmd.List.
 func ListTubesWatched() *Cmd { return newCmd("list-tubes-watched") }
 
-// Delete removes a job that nobody has reserved. One that a Consumer has reserved is deleted by its
-// Job. NoRetry: a server started again without binlog may have given the id to another job.
+// Delete returns a command that deletes an unreserved job. For a job that a Consumer has reserved,
+// use [Job.Delete]. The command's class is NoRetry, because a server that restarted without a
+// binlog may have reused the id for another job.
 func Delete(id uint64) *Cmd { return newCmd("delete", id) }
 
-// seconds is d in the unit of the protocol, rounded up.
+// seconds converts d to whole seconds, rounded up. If d is out of the protocol's range, it returns
+// an error that refers to the value as what.
 func seconds(what string, d time.Duration) (uint64, error) {
 	n := int64(d / time.Second)
 	if d%time.Second > 0 {

@@ -16,38 +16,38 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// Consumer reserves jobs over a connection of its own and works on them through their Job. One command
-// is under way at a time: a call made while another goroutine's Reserve waits, waits for it too. So give
-// each worker its Consumer, or reserve with a short timeout.
+// Consumer reserves jobs over a dedicated connection, which the methods of each [Job] also use.
+// Only one command is in flight at a time, so a waiting Reserve blocks the calls of other
+// goroutines. Give each worker its own Consumer, or reserve with a short timeout.
 //
-// When the connection dies it is replaced by the next call, with the same tubes watched, and a Reserve
-// under way goes on there. The jobs that were reserved on the old one are lost to this Consumer: the
-// server gives them to whoever reserves next, and their Job says ErrReservationLost; see also Job.Lost.
-// When jobs are handed out three times and do not arrive whole, the reserve ends with a *TornError.
+// If the connection fails, the next call reconnects and watches the same tubes, and a pending
+// Reserve continues on the new connection. The server releases the jobs that were reserved on the
+// old one, and their methods return ErrReservationLost; see also Job.Lost. A reserve fails with a
+// *TornError after receiving an incomplete job body three times.
 //
-// A ctx that ends while the server may still answer cuts the connection, since a job that is handed out
-// there would reach nobody; that loses the reservations held. Use ReserveWithTimeout to stop waiting
-// without that.
+// If ctx is done while a reply is outstanding, the connection is closed, because a job reserved by
+// that reply would reach no caller. This loses all the Consumer's reservations. Use
+// ReserveWithTimeout to stop waiting without losing them.
 //
-// The errors of its methods are those of a Client's.
+// The methods return the same kinds of errors as those of a Client.
 type Consumer struct {
 	pool    *pool.Pool
 	tubes   *tubes
-	silence time.Duration // that a reply may take, or pause for; 0 = for ever
-	outage  time.Duration // that a call goes on dialing for; 0 = for ever
-	ping    time.Duration // that a connection may be idle for; 0 = for ever
+	silence time.Duration // longest wait for a reply, or for more of its bytes; 0 = no limit
+	outage  time.Duration // how long a call keeps redialing; 0 = no limit
+	ping    time.Duration // idle time after which a ping is sent; 0 = no pings
 	backoff pool.Backoff
-	ctx     context.Context // ends when the Consumer is closed
+	ctx     context.Context // canceled when the Consumer is closed
 	close   context.CancelCauseFunc
-	running sync.WaitGroup // what the sessions have started
+	running sync.WaitGroup // counts the goroutines of all sessions
 	done    chan struct{}
 
-	// turn is a lock that is held while a command is in flight. It guards the fields below, and the
-	// reservations of the sessions.
+	// turn is a lock that is held while a command is in flight. It guards session, failures and
+	// timingOut, and the reservations of every session.
 	turn      chan struct{}
-	session   *session  // the last one; nil before the first
-	failures  int       // of dials and connections since the last reply
-	timingOut time.Time // since when reserves have timed out for lack of a connection; zero if not
+	session   *session  // the latest session; nil before the first dial
+	failures  int       // failed dials and connections since the last reply
+	timingOut time.Time // when reserves began to time out for lack of a connection, or zero
 
 	mu struct {
 		sync.Mutex
@@ -89,44 +89,47 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 	return c, nil
 }
 
-// Watch adds a tube to those that jobs are reserved from and returns how many there are.
+// Watch adds a tube to the watch list, from which jobs are reserved. It returns the number of
+// watched tubes.
 func (c *Consumer) Watch(ctx context.Context, tube string) (int, error) {
 	cmd := ofTube("watch", tube)
 	err := c.Do(ctx, cmd)
 	return int(cmd.number), err
 }
 
-// Ignore takes a tube from them and returns how many there are. ErrNotIgnored when it is the last.
+// Ignore removes a tube from the watch list and returns the number of watched tubes. It returns
+// ErrNotIgnored for the last watched tube.
 func (c *Consumer) Ignore(ctx context.Context, tube string) (int, error) {
 	cmd := ofTube("ignore", tube)
 	err := c.Do(ctx, cmd)
 	return int(cmd.number), err
 }
 
-// Watched are the tubes that jobs are reserved from, sorted.
+// Watched returns the names of the watched tubes, sorted.
 func (c *Consumer) Watched() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Sorted(slices.Values(c.mu.watched))
 }
 
-// Do sends a command. One of class Replay may go out on several connections, up to its budget, which is
-// 3 by default.
+// Do sends cmd and waits for its reply. A command of class Replay is retried on a new connection up
+// to cmd.Budget times, 3 by default.
 func (c *Consumer) Do(ctx context.Context, cmd *Cmd) error {
 	_, err := c.do(ctx, cmd, call{})
 	return err
 }
 
-// call is the part of a call that is not in its Cmd.
+// call holds the parameters of a Consumer call that are not part of its Cmd.
 type call struct {
-	held  *reservation  // of the job that the command is for; nil for other commands
-	takes time.Duration // how long the server may wait before it replies, or forever
+	held  *reservation  // reservation of the job that the command acts on; nil for other commands
+	takes time.Duration // how long the server may block before it replies, or the constant forever
 	until time.Time     // when the timeout of a reserve expires; zero if there is none
 }
 
-// do sends cmd when its turn comes, and reads the reply. A command for a job is sent only on the
-// connection that reserved it. Others are resent on a new connection, as far as their class and
-// budget allow. If the command reserved a job, do returns the reservation.
+// do waits until no other command is in flight, sends cmd and reads the reply. A command for a job
+// is sent only on the connection that reserved the job. Other commands are resent on a new
+// connection, as far as their class and budget allow. If the command reserved a job, do returns the
+// reservation.
 func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, error) {
 	if cmd.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -145,7 +148,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 	if err != nil {
 		return fail(err)
 	}
-	if k.held != nil && k.held.superseded.Load() { // need not wait for another goroutine's Reserve
+	if k.held != nil && k.held.superseded.Load() { // fail without waiting for the command lock
 		return fail(errSuperseded)
 	}
 	var expired <-chan time.Time
@@ -157,7 +160,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		defer func() { <-c.turn }()
 	case <-expired:
 		select {
-		case c.turn <- struct{}{}: // the last poll of a reserve starts at its timeout
+		case c.turn <- struct{}{}: // a polling reserve makes its last attempt at the deadline
 			defer func() { <-c.turn }()
 		default:
 			return fail(ErrTimedOut)
@@ -193,7 +196,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		if frame != nil {
 			c.failures, c.timingOut = 0, time.Time{}
 			if s.ctx.Err() != nil && ctx.Err() != nil && strings.HasPrefix(cmd.name, "reserve") {
-				return fail(ctx.Err()) // ctx cut the connection, which released the job
+				return fail(ctx.Err()) // canceling ctx closed the connection, which released the job
 			}
 			reply := fdengine.Reply{Frame: frame, Sends: failed.Sends, Maybe: failed.Sends > 1}
 			err := c.settle(s, cmd, reply)
@@ -218,12 +221,13 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 	}
 }
 
-// maxTorn is how many times a reserve may be handed a job that does not arrive whole. A connection may
-// die in the middle of a body for other reasons, so it is more than one. It need not be the same job:
-// other consumers take such jobs too, and put them back in another order.
+// maxTorn is the number of incomplete job bodies after which a reserve fails. It is more than one,
+// because a connection can also fail in mid-body for unrelated reasons. The count is not per job,
+// because other consumers also reserve damaged jobs and release them in a different order.
 const maxTorn = 3
 
-// settle gives cmd its reply. It remembers what is watched, for the next connection.
+// settle decodes the reply r into cmd, and closes the connection if the verdict requires it. It
+// also records changes to the watch list, for the next connection.
 func (c *Consumer) settle(s *session, cmd *Cmd, r fdengine.Reply) error {
 	verdict := cmd.Verdict(r.Frame, r.Maybe)
 	err := cmd.DecodeReply(r)
@@ -241,7 +245,7 @@ func (c *Consumer) settle(s *session, cmd *Cmd, r fdengine.Reply) error {
 	return err
 }
 
-// ended says why nothing may be sent any more; nil when it may.
+// ended returns an error if ctx is done or the Consumer is closed, and otherwise nil.
 func (c *Consumer) ended(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -252,9 +256,10 @@ func (c *Consumer) ended(ctx context.Context) error {
 // lateDial is how long a dial may continue after the timeout of its reserve.
 const lateDial = time.Second
 
-// connect returns the current session if it is alive, and otherwise a new one. It stops dialing at
-// until, unless that is zero. The first dial of a call always gets its whole DialTimeout, so that
-// short timeouts can work on a slow link; redial reports that the call has lost a connection.
+// connect returns the current session if it is alive, and otherwise dials a new one. It gives up at
+// the deadline until, unless that is zero. The first dial of a call always gets its whole
+// DialTimeout, so that short timeouts work on a slow link. redial is true if the call has already
+// lost a connection.
 func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*session, error) {
 	if c.session != nil && c.session.ctx.Err() == nil {
 		return c.session, nil
@@ -265,11 +270,11 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 		limited, cancel = context.WithTimeout(ctx, c.outage)
 		defer cancel()
 	}
-	var last error // of a dial that failed
+	var last error // the latest dial error
 	for ; ; redial = true {
 		if c.failures > 0 {
 			pause := c.backoff.Pause(c.failures)
-			if c.outage > 0 { // every call gets a dial
+			if c.outage > 0 { // leave time for at least one dial
 				pause = min(pause, c.outage/2)
 			}
 			if !until.IsZero() {
@@ -295,10 +300,10 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 			return c.session, nil
 		}
 		if c.ended(ctx) != nil {
-			continue // that is why the dial failed
+			continue // the next iteration returns the cancellation error
 		}
 		c.failures++
-		if err != context.DeadlineExceeded { // a deadline of ours must not hide why dials fail
+		if err != context.DeadlineExceeded { // our own deadline must not replace the real dial error
 			last = err
 		}
 		if pool.IsPermanent(err) || limited.Err() != nil && ctx.Err() == nil {
@@ -310,11 +315,11 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 	}
 }
 
-// Usage returns a snapshot of the pool; a Consumer has no engine.
+// Usage returns the pool statistics. Usage.Engine is zero, because a Consumer has no engine.
 func (c *Consumer) Usage() Usage { return Usage{Pool: c.pool.Stats()} }
 
-// Close ends the Consumer without waiting. Its connection is closed, so that the server takes back
-// the jobs that are reserved on it.
+// Close closes the Consumer and its connection without waiting. The server then releases the jobs
+// that were reserved on that connection.
 func (c *Consumer) Close() error {
 	c.close(fdengine.ErrClosed)
 	return nil
@@ -323,12 +328,13 @@ func (c *Consumer) Close() error {
 // closeWait is how long Done waits for a connection or DialFunc that does not return.
 const closeWait = 5 * time.Second
 
-// end runs when the Consumer is closed.
+// end runs after Close. It closes the pool, waits up to closeWait for all goroutines to exit, and
+// closes c.done.
 func (c *Consumer) end() {
 	gone := make(chan struct{})
 	go func() {
-		_ = c.pool.Close()   // reports nothing that a caller could act on
-		c.turn <- struct{}{} // for good: no session is opened any more
+		_ = c.pool.Close()   // the caller could not act on this error
+		c.turn <- struct{}{} // never unlocked, so that no new session can be opened
 		c.running.Wait()
 		<-c.pool.Done()
 		close(gone)
@@ -340,6 +346,7 @@ func (c *Consumer) end() {
 	close(c.done)
 }
 
-// Done is closed when the Consumer has ended and its goroutines and connection are gone, or 5 s after
-// Close when code of the user's DialFunc or its connection does not return.
+// Done returns a channel that is closed when the Consumer is closed and its goroutines and
+// connection are gone. If the user's DialFunc or connection hangs, the channel is closed 5 s after
+// Close.
 func (c *Consumer) Done() <-chan struct{} { return c.done }

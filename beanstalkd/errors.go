@@ -10,35 +10,36 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// What a server says instead of doing what it was asked, for errors.Is.
+// Error replies of the server, for use with errors.Is.
 var (
-	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job, tube, or reservation of this connection
+	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job or tube, or the job is not reserved here
 	ErrTimedOut      error = &ServerError{"TIMED_OUT"}     // the timeout of ReserveWithTimeout expired
-	ErrDeadlineSoon  error = &ServerError{"DEADLINE_SOON"} // a job held by this Consumer is about to be taken back
-	ErrNotIgnored    error = &ServerError{"NOT_IGNORED"}   // the last tube that is watched
-	ErrDraining      error = &ServerError{"DRAINING"}      // the server takes no more jobs
-	ErrJobTooBig     error = &ServerError{"JOB_TOO_BIG"}   // also of a Put that was not sent for that reason
+	ErrDeadlineSoon  error = &ServerError{"DEADLINE_SOON"} // the TTR of a reserved job is about to expire
+	ErrNotIgnored    error = &ServerError{"NOT_IGNORED"}   // the last watched tube cannot be ignored
+	ErrDraining      error = &ServerError{"DRAINING"}      // the server accepts no more jobs
+	ErrJobTooBig     error = &ServerError{"JOB_TOO_BIG"}   // also returned for a Put above Options.MaxJobSize
 	ErrOutOfMemory   error = &ServerError{"OUT_OF_MEMORY"}
 	ErrInternalError error = &ServerError{"INTERNAL_ERROR"}
-	// ErrBuried is the error of a Release for which the server had no memory: it has buried the job.
+	// ErrBuried means that the server ran out of memory during a Release and buried the job
+	// instead.
 	ErrBuried error = &ServerError{"BURIED"}
 )
 
-// Classes of errors that are found on this side.
+// Errors that the client detects itself.
 var (
-	// ErrNoReply is what the methods of a Cmd that read its reply return when there is none; the error
-	// of Do or of the completion says why.
+	// ErrNoReply is returned by the reply accessors of a Cmd that has no reply. The error from Do,
+	// or the one passed to the completion, gives the reason.
 	ErrNoReply = errors.New("beanstalkd: command has no reply")
-	// ErrOtherTube is the error of a command for another tube than its Client or Consumer is set up
-	// for; see Options.ManyTubes.
+	// ErrOtherTube means that a command names a tube other than the Options.Tube of its Client or
+	// Consumer; see Options.ManyTubes.
 	ErrOtherTube = errors.New("beanstalkd: client is set up for another tube")
-	// ErrReservationLost is the class of every *LostError.
+	// ErrReservationLost matches every *LostError.
 	ErrReservationLost = errors.New("beanstalkd: reservation lost")
 )
 
-// ServerError is what the server said instead of doing what it was asked. It is an answer.
+// ServerError is an error reply from the server. Its fate is Answered.
 type ServerError struct {
-	Code string // the word, in capitals
+	Code string // the reply word, such as NOT_FOUND
 }
 
 func refused(w beanstalk.Word) *ServerError { return &ServerError{w.String()} }
@@ -51,15 +52,15 @@ func (e *ServerError) Is(target error) bool {
 	return ok && t.Code == e.Code
 }
 
-// Fate is Answered.
+// Fate returns carry.Answered.
 func (e *ServerError) Fate() carry.Fate { return carry.Answered }
 
-// WrongTubeError says that the server refused to use a tube, and carried out the command behind that in
-// the tube that was used before.
+// WrongTubeError means that the server refused a `use`, and then ran the command that followed it
+// in the previously used tube.
 type WrongTubeError struct {
-	Tube string       // the one that was meant
-	ID   uint64       // of the job stored elsewhere; 0 when the command stored none
-	Err  *ServerError // the refusal
+	Tube string       // the intended tube
+	ID   uint64       // id of the job stored in the wrong tube; 0 if no job was stored
+	Err  *ServerError // the error reply to the `use`
 }
 
 func (e *WrongTubeError) Error() string {
@@ -69,29 +70,31 @@ func (e *WrongTubeError) Error() string {
 
 func (e *WrongTubeError) Unwrap() error { return e.Err }
 
-// UnexpectedError says that a reply cannot be one to its command: the connection was out of step, and
-// was cut. The command may have been carried out.
+// UnexpectedError means that a reply is not valid for its command. Requests and replies were out of
+// sync, so the connection was closed. The command may have run.
 type UnexpectedError struct {
 	Command string
-	Reply   string // its first word, or why it could not be read
+	Reply   string // the reply's first word, or why the reply could not be parsed
 }
 
 func (e *UnexpectedError) Error() string {
 	return fmt.Sprintf("beanstalkd: %s was answered with %s", e.Command, e.Reply)
 }
 
-// Fate is MaybeExecuted.
+// Fate returns carry.MaybeExecuted.
 func (e *UnexpectedError) Fate() carry.Fate { return carry.MaybeExecuted }
 
-// TornError says, as the cause of a reserve's error, that jobs were handed out several times and none
-// could be read: what followed the announcement was not a body of that length with a line end, or the
-// connection died before. A beanstalkd that was killed while it wrote a job to its binlog may have such
-// a job. It is in its tube still, and the next Reserve may meet it again: delete it by its ID with
-// Consumer.Do, unless connections break there for another reason.
+// TornError is the cause of a reserve's error when the server delivered a job several times and no
+// body could be read. Each time, either the body had the wrong length or no line ending, or the
+// connection failed in mid-body.
+//
+// A beanstalkd that was killed while writing a job to its binlog may hold such a damaged job. The
+// job stays in its tube, so the next Reserve may get it again. Unless the connections fail for
+// another reason, delete the job by its ID with Consumer.Do.
 type TornError struct {
-	ID    uint64 // of the last of them
-	Times int    // that a job was announced
-	Cause error  // that ended the last connection
+	ID    uint64 // id of the last job that arrived incomplete
+	Times int    // number of incomplete deliveries
+	Cause error  // the error that closed the last connection
 }
 
 func (e *TornError) Error() string {
@@ -100,11 +103,12 @@ func (e *TornError) Error() string {
 
 func (e *TornError) Unwrap() error { return e.Cause }
 
-// LostError says that a job is not this Consumer's any more: the connection that reserved it is gone,
-// or its time to run is over. It matches ErrReservationLost. Its fate is that of the command.
+// LostError means that the Consumer no longer holds a job: the connection that reserved it is gone,
+// or its time to run has expired. It matches ErrReservationLost, and has the fate of the failed
+// command.
 type LostError struct {
 	ID    uint64
-	Cause error // of the command: an *fdengine.CallError, or ErrNotFound
+	Cause error // the command's error: an *fdengine.CallError, or ErrNotFound
 }
 
 func (e *LostError) Error() string {
@@ -120,11 +124,12 @@ func (e *LostError) Is(target error) bool { return target == ErrReservationLost 
 
 func (e *LostError) Unwrap() error { return e.Cause }
 
-// Recognise says what an answer means for other servers, for cluster.NewEquals: one that takes no jobs
-// now, since it drains or has no memory, has stored none.
+// Recognise classifies an error reply for cluster.NewEquals, which decides whether to try another
+// server. A server that is draining or out of memory has not stored the job, and counts as not
+// accepting.
 func Recognise(err error) policy.Reason {
 	switch {
-	case errors.As(err, new(*WrongTubeError)): // it was carried out
+	case errors.As(err, new(*WrongTubeError)): // the command ran, although in the wrong tube
 		return policy.TaskFailed
 	case errors.Is(err, ErrDraining), errors.Is(err, ErrOutOfMemory):
 		return policy.NotAccepting

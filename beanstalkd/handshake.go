@@ -12,13 +12,14 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// errSurplus says that a server said more than it was asked: which reply belongs to which command is
-// not known then.
+// errSurplus means that the server sent more replies than there were commands, so replies can no
+// longer be matched to commands.
 var errSurplus = errors.New("beanstalkd: unsolicited reply from server")
 
-// handshake returns the Handshake of a pool, which sets a session up: which tube is used, which are
-// watched, and list-tube-used as proof that the server serves and that the first was done. All of it
-// goes out at once. watched is asked at each dial; nil leaves the server's.
+// handshake returns the pool's Handshake function, which sets the used tube and the watched tubes.
+// A final list-tube-used verifies that the server responds and that the `use` took effect. All
+// commands are pipelined. watched is called at each dial; if it is nil, the server's default watch
+// list stays.
 func handshake(tube string, watched func() []string) func(context.Context, *pool.Dial) error {
 	return func(ctx context.Context, d *pool.Dial) error {
 		cmds := []*Cmd{ofTube("use", tube)}
@@ -41,7 +42,8 @@ func handshake(tube string, watched func() []string) func(context.Context, *pool
 	}
 }
 
-// setup is the commands of a handshake as one command. Its method check decodes their replies.
+// setup combines the commands of a handshake into one fdengine.Command. Its check method decodes
+// their replies.
 type setup struct {
 	cmds     []*Cmd
 	answered int
@@ -59,7 +61,8 @@ func (s *setup) AppendRequest(dst []byte) (_ []byte, err error) {
 	return dst, nil
 }
 
-// check decodes the next reply. A refusal that a new connection would get too is pool.Permanent.
+// check decodes the next reply. It marks an error reply as pool.Permanent if a new connection would
+// get the same reply.
 func (s *setup) check(frame []byte) error {
 	err := s.cmds[s.answered].DecodeReply(fdengine.Reply{Frame: frame})
 	switch {
@@ -85,7 +88,8 @@ func (s *setup) run(ctx context.Context, conn *pool.Conn) error {
 	return fmt.Errorf("%s: %w", s.cmds[s.answered].name, err)
 }
 
-// receive reads until buf begins with a whole reply of n bytes. It never writes over what buf held.
+// receive reads from r until buf starts with a complete reply, and returns the extended buffer and
+// the reply's length n. It only appends to buf.
 func receive(r io.Reader, scan *beanstalk.Scanner, buf []byte) (all []byte, n int, err error) {
 	for {
 		if n, _, _, err = scan.Next(buf); err != nil || n > 0 {

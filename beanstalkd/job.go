@@ -9,26 +9,29 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Job is a job that a Consumer has reserved. It must be deleted, released or buried within its time to
-// run, which Touch starts anew; else the server takes it back, after an ErrDeadlineSoon sometimes not
-// before the Consumer sends another command. Its methods may be called from any goroutine; they wait for
-// their turn on the Consumer's connection.
+// Job is a job that a Consumer has reserved. It must be deleted, released or buried within its time
+// to run, which Touch restarts. Otherwise the server releases it; after an ErrDeadlineSoon, that
+// may not happen until the Consumer sends another command. The methods may be called from any
+// goroutine, and wait until the Consumer's connection is free.
 //
-// A method returns a *LostError, which matches ErrReservationLost, when the job is not reserved any
-// more. Its fate, by fdengine.FateOf, says what became of the command: NotSent when the connection was
-// gone before; MaybeExecuted when it died meanwhile, so that the job may have been deleted, or may come
-// again. No command for a job ever goes out on another connection than that which reserved it.
-// Once the same Consumer has reserved the job again, only the new Job acts on it. Only [Job.Delete]
-// can succeed after the reservation has ended.
+// If the job is no longer reserved, a method returns a *LostError, which matches
+// ErrReservationLost. fdengine.FateOf then reports NotSent if the connection was already gone. It
+// reports MaybeExecuted if the connection failed during the command, so the job may have been
+// deleted or may be delivered again.
+//
+// Commands for a job are sent only on the connection that reserved it. Once the same Consumer has
+// reserved the job again, only the new Job acts on it. Only [Job.Delete] can succeed after the
+// reservation has ended.
 type Job struct {
 	ID   uint64
-	Body []byte // the caller's
+	Body []byte // owned by the caller
 	c    *Consumer
 	held *reservation
 }
 
-// Lost is closed when the connection that reserved the job is gone: the server gives it to somebody
-// else. It is not closed when the time to run is over, which only the server sees.
+// Lost returns a channel that is closed when the connection that reserved the job is gone, so that
+// the server can give the job to another worker. The channel is not closed when the time to run
+// expires, because only the server sees that.
 func (j *Job) Lost() <-chan struct{} { return j.held.session.ctx.Done() }
 
 // Delete removes the job. Because the work is done, it also succeeds after the time to run, Release
@@ -37,8 +40,9 @@ func (j *Job) Lost() <-chan struct{} { return j.held.session.ctx.Done() }
 // again, or the connection is lost.
 func (j *Job) Delete(ctx context.Context) error { return j.do(ctx, Delete(j.ID)) }
 
-// Release gives the job back with a new priority, to be reserved again after delay, in whole seconds,
-// rounded up. ErrBuried when the server had no memory for that and buried it.
+// Release returns the job to its tube with a new priority. The job becomes ready after delay,
+// rounded up to whole seconds. Release returns ErrBuried if the server ran out of memory and buried
+// the job instead.
 func (j *Job) Release(ctx context.Context, priority uint32, delay time.Duration) error {
 	n, err := seconds("the delay of a release", delay)
 	cmd := newCmd("release", j.ID, uint64(priority), n)
@@ -46,12 +50,12 @@ func (j *Job) Release(ctx context.Context, priority uint32, delay time.Duration)
 	return j.do(ctx, cmd)
 }
 
-// Bury puts the job aside with a new priority, until it is kicked.
+// Bury buries the job with a new priority. The job stays buried until it is kicked.
 func (j *Job) Bury(ctx context.Context, priority uint32) error {
 	return j.do(ctx, newCmd("bury", j.ID, uint64(priority)))
 }
 
-// Touch starts the job's time to run anew.
+// Touch restarts the job's time to run.
 func (j *Job) Touch(ctx context.Context) error { return j.do(ctx, newCmd("touch", j.ID)) }
 
 func (j *Job) do(ctx context.Context, cmd *Cmd) error {

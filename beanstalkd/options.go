@@ -16,29 +16,32 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// DefaultMaxJobSize is the largest job, in bytes, that a server takes unless told otherwise.
+// DefaultMaxJobSize is the largest job, in bytes, that a server accepts by default.
 const DefaultMaxJobSize = 65535
 
-// Options say which server to talk to, and how. Zero fields take the stated default, negative ones mean
-// none where that is stated. Addr is required.
+// Options configures a Client or Consumer. Addr is required. A zero field selects the stated
+// default, and a negative value disables a setting where that is stated.
 type Options struct {
-	Network string // "tcp" (default), "unix"; with a DialFunc anything it understands
+	Network string // "tcp" (default), "unix", or any network that DialFunc supports
 	Addr    string // host:port, or the path of a socket
 
-	// Tube is the tube of commands that name none; default "default". It is used for good, in each session.
+	// Tube is the tube for commands that name none; default "default". Each connection selects it
+	// during the handshake.
 	Tube string
-	// ManyTubes lets a Client's commands name other tubes: each brings a `use` of its own then, in one
-	// piece with it, which costs about half the rate. Without it such a command gets ErrOtherTube.
+	// ManyTubes lets a Client's commands name tubes other than Tube. Each command that acts on a
+	// tube is then sent together with its own `use`, which about halves the throughput. Without
+	// ManyTubes, a command for another tube fails with ErrOtherTube.
 	ManyTubes bool
-	// MaxJobSize is checked before a Put is sent, in bytes; default DefaultMaxJobSize, negative = not
-	// checked. It should be the server's (max-job-size in its statistics).
+	// MaxJobSize is the largest body, in bytes, that a Put may send. The default is
+	// DefaultMaxJobSize, and a negative value disables the check. It should equal max-job-size in
+	// the server's statistics.
 	MaxJobSize int
 
-	TLS         *tls.Config // spoken when set; cloned, an empty ServerName is taken from Addr
+	TLS         *tls.Config // enables TLS; it is cloned, and an empty ServerName is taken from Addr
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
-	MaxAge      time.Duration // renews a connection this old, without failing a command; default none
+	MaxAge      time.Duration // age at which a connection is replaced, failing no command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Engine tunes queue, window, timeouts, budget and hooks. Its Protocol, Leaser, Ping and OnPush must be
@@ -46,7 +49,8 @@ type Options struct {
 	Engine fdengine.Options
 }
 
-// Validate returns all faults at once, each with value and bound. Faults of Engine are among them.
+// Validate returns one joined error for all invalid options, including those in Engine. Each
+// message gives the value and its allowed range.
 func (o Options) Validate() error {
 	faults := refuse("Engine.", o.Engine, func(field string) bool {
 		return !slices.Contains([]string{"Protocol", "Leaser", "Ping", "OnPush"}, field)
@@ -62,7 +66,8 @@ func (o Options) Validate() error {
 	return errors.Join(append(faults, po.Validate(), o.engine((*pool.Pool)(nil)).Validate())...)
 }
 
-// validateConsumer returns the faults that only a Consumer sees.
+// validateConsumer checks the additional restrictions on the options and watched tubes of a
+// Consumer.
 func (o Options) validateConsumer(watched []string) error {
 	faults := refuse("", o, func(field string) bool {
 		return !slices.Contains([]string{"ManyTubes", "MaxJobSize", "MaxAge"}, field)
@@ -78,7 +83,8 @@ func (o Options) validateConsumer(watched []string) error {
 	return errors.Join(faults...)
 }
 
-// refuse returns a fault for each field of options that is set although it would reach nothing.
+// refuse returns an error for each field of the struct options that is set but would have no
+// effect. reaches reports whether a field has an effect.
 func refuse(prefix string, options any, reaches func(field string) bool) (faults []error) {
 	for f, v := range reflect.ValueOf(options).Fields() {
 		if !v.IsZero() && !reaches(f.Name) {
@@ -88,11 +94,11 @@ func refuse(prefix string, options any, reaches func(field string) bool) (faults
 	return faults
 }
 
-// tube is Tube with its default.
+// tube returns o.Tube, or "default" if that is empty.
 func (o Options) tube() string { return cmp.Or(o.Tube, "default") }
 
-// pool makes the options of the pool: one connection in use, one being replaced. See handshake for
-// watched.
+// pool returns the pool options. The pool has room for one connection in use and one being
+// replaced. watched is passed to the handshake.
 func (o Options) pool(watched func() []string) pool.Options {
 	return pool.Options{
 		Network: o.Network, Addr: o.Addr, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
@@ -101,13 +107,13 @@ func (o Options) pool(watched func() []string) pool.Options {
 	}
 }
 
-// tubes is how commands reach their tube.
+// tubes returns the tube selection settings and the job size limit.
 func (o Options) tubes() *tubes {
 	limit := cmp.Or(o.MaxJobSize, DefaultMaxJobSize)
 	return &tubes{own: o.tube(), many: o.ManyTubes, limit: limit, next: o.Engine.Gate}
 }
 
-// engine makes the options of the engine that leases from l.
+// engine returns the options for an engine that leases its connections from l.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo := o.Engine
 	eo.Gate, eo.Protocol, eo.Leaser = o.tubes().gate, newProtocol, l

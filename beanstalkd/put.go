@@ -9,35 +9,35 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// DefaultTTR is the time to run of a Put that names none.
+// DefaultTTR is the time to run of a Put whose TTR is zero.
 const DefaultTTR = time.Minute
 
-// Put is one job to store, and the place for its id. Fill in the upper fields, give it to a Client or
-// Stream, and read the lower ones when the call has returned or the completion runs; then it may be
-// filled in anew. From submit to completion it belongs to the engine; it must not be copied. Body is
-// copied when the Put is submitted and not read after that call.
+// Put holds one job to store, and the result. Set the fields from Body to Timeout and pass it to a
+// Client or Stream. Read ID, Buried, Sends and Maybe once the call has returned or the completion
+// runs; the Put may then be reused. The engine owns it from submission to completion. It must not
+// be copied. Body is copied on submission and is not read after that call.
 type Put struct {
 	Body     []byte
-	Priority uint32        // the smaller the more urgent; below 1,024 counts as urgent in statistics
-	Delay    time.Duration // not to be reserved before that; whole seconds, rounded up
+	Priority uint32        // smaller is more urgent; statistics count values below 1,024 as urgent
+	Delay    time.Duration // time until the job becomes ready, rounded up to whole seconds
 	TTR      time.Duration // time to run, once reserved; whole seconds, rounded up; default DefaultTTR
-	Tube     string        // default Options.Tube; another one only with Options.ManyTubes
-	// Replay vouches that storing the job twice does no harm, because those who work on it see to
-	// that. Without it a Put that may have been stored is never sent again.
+	Tube     string        // default Options.Tube; any other tube requires Options.ManyTubes
+	// Replay declares that storing the job twice is harmless, because its workers handle
+	// duplicates. Without it, a Put that may have been stored is never resent.
 	Replay  bool
-	Budget  int           // with Replay: such sends beyond the first; 0 = the engine's, negative = none
-	Timeout time.Duration // settle within that of the submit, or up to 5 ms later; 0 = none
+	Budget  int           // maximum number of resends with Replay; 0 = engine default, negative = none
+	Timeout time.Duration // counted from submission; may expire up to 5 ms late; 0 = none
 
-	// ID is the job's. Ids are counted from 1 by a server that has no binlog and is started again:
-	// they do not identify a job for ever.
+	// ID is the id that the server assigned to the job. A server without a binlog counts from 1
+	// again after a restart, so ids can be reused.
 	ID uint64
 	// Buried warns that the server stored the job but had no memory to make it ready: it must be kicked.
 	Buried bool
-	Sends  int  // how often it left this process
-	Maybe  bool // an earlier send may have stored it as well
+	Sends  int  // number of times that the request was sent
+	Maybe  bool // an earlier send may also have stored the job
 
 	tubes   *tubes
-	encoded int // the length of the last request
+	encoded int // length of the last encoded request
 }
 
 // Name returns "put", the command's name in the protocol and in metrics.
@@ -55,7 +55,7 @@ func (p *Put) Spec() fdengine.Spec {
 	return s
 }
 
-// AppendRequest implements fdengine.Command. Results of an earlier use are forgotten.
+// AppendRequest implements fdengine.Command. It clears the previous result.
 func (p *Put) AppendRequest(dst []byte) ([]byte, error) {
 	p.ID, p.Buried, p.Sends, p.Maybe = 0, false, 0, false
 	run, err := seconds("Put.TTR", cmp.Or(p.TTR, DefaultTTR))
@@ -84,7 +84,8 @@ func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return a.verdict()
 }
 
-// answer is takeApart, with the number that BURIED has only here.
+// answer parses the reply frames with takeApart. It also checks that a BURIED reply has a job id,
+// which only a put requires.
 func (p *Put) answer(frames []byte) answer {
 	a := takeApart(frames, p.tubes.use(p.Tube), inserted)
 	if a.odd == "" && a.Word == beanstalk.Buried && !a.HasNumber {

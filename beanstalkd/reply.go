@@ -5,14 +5,15 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// protocol frames and judges the replies of one session. It belongs to the reader of that session.
+// protocol implements fdengine.Protocol: it frames and classifies the replies of one session. Only
+// that session's reader uses it.
 type protocol struct{ scan *beanstalk.Scanner }
 
 func newProtocol() fdengine.Protocol {
 	return &protocol{scan: beanstalk.NewScanner(beanstalk.Limits{})}
 }
 
-// Next implements fdengine.Protocol. The server sends nothing unasked.
+// Next implements fdengine.Protocol. The server sends no push messages.
 func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
 	n, need, k, err := p.scan.Next(buf)
 	if k == beanstalk.KindRefusal {
@@ -30,11 +31,12 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return judge(r.Word)
 }
 
-// judge finds the verdict on a word. What is no refusal is delivered. Where nothing was carried out
-// (RanNo) even a NoRetry command may go again, which it does where the server is likely to say yes
-// later. DRAINING is for someone who knows another server; without one it is the answer. After a word
-// that says that the server could not read the request, it may be reading a body as requests: nothing
-// that comes from there can be trusted.
+// judge returns the verdict for a reply word. Replies other than errors are simply delivered.
+//
+// RanNo means that the command did not run, so even a NoRetry command may be retried. OUT_OF_MEMORY
+// is retried on the same server, since it is likely to pass. DRAINING is rerouted if there is a
+// Rerouter, and is otherwise returned to the caller. If the server could not parse a request, it
+// may be reading a job body as commands, so the connection is closed.
 func judge(w beanstalk.Word) fdengine.Verdict {
 	switch w {
 	case beanstalk.Draining:
@@ -51,7 +53,7 @@ func judge(w beanstalk.Word) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// words is a set of them.
+// words is a bit set of reply words.
 type words uint64
 
 func setOf(ws ...beanstalk.Word) (s words) {
@@ -63,19 +65,19 @@ func setOf(ws ...beanstalk.Word) (s words) {
 
 func (s words) has(w beanstalk.Word) bool { return s&(1<<w) != 0 }
 
-// inTrouble is what any command may be answered with. Never written.
+// inTrouble holds the error replies that any command can get. It is read-only.
 var inTrouble = setOf(beanstalk.OutOfMemory, beanstalk.InternalError, beanstalk.BadFormat,
 	beanstalk.UnknownCommand, beanstalk.Draining)
 
 // answer is the reply to a command, and to the `use` before it if there was one.
 type answer struct {
 	beanstalk.Reply
-	use beanstalk.Word // Unknown: there was none
-	odd string         // why it cannot be the reply to its command; empty: it can
+	use beanstalk.Word // reply to the `use`; Unknown if no `use` was sent
+	odd string         // why the reply is not valid for its command; empty if it is valid
 }
 
-// takeApart reads the frames of one command that may be answered with can. tube is that of its `use`,
-// empty without one.
+// takeApart parses the reply frames of one command, whose valid reply words are in can. tube is the
+// argument of the preceding `use`, or empty if none was sent.
 func takeApart(frames []byte, tube string, can words) (a answer) {
 	if tube != "" {
 		r, rest, odd := first(frames, setOf(beanstalk.Using))
@@ -94,7 +96,8 @@ func takeApart(frames []byte, tube string, can words) (a answer) {
 	return a
 }
 
-// first reads one reply. odd says why it is none of can.
+// first parses the first reply in frames. If the reply is malformed, or is neither in can nor a
+// general error, odd describes the problem.
 func first(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string) {
 	r, n, err := beanstalk.Parse(frames)
 	switch {
@@ -106,9 +109,9 @@ func first(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string
 	return r, frames[n:], odd
 }
 
-// verdict judges all frames of a command. A reply of the wrong kind shows that replies and commands are
-// out of step. A refused `use` does not keep the command behind it from being carried out, in whatever
-// tube was used before: then it is never sent again.
+// verdict returns the combined verdict for a command and its `use`. An invalid reply shows that
+// requests and replies are out of sync, so the connection is closed. After a refused `use`, the
+// command can still run in the previous tube; if it did, it is never retried.
 func (a *answer) verdict() fdengine.Verdict {
 	if a.odd != "" {
 		return fdengine.Verdict{Conn: fdengine.Cut}
@@ -128,8 +131,8 @@ func (a *answer) verdict() fdengine.Verdict {
 	return u
 }
 
-// err is the error that the frames are; nil when the command was carried out as it was meant. name is
-// the command's, tube that of its `use`, id the job that was stored.
+// err converts the answer to an error, or returns nil if the command ran as intended. name is the
+// command name, tube the argument of its `use`, and id the id of the stored job.
 func (a *answer) err(name, tube string, id uint64) error {
 	switch {
 	case a.odd != "":

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// forever is the time that a reserve without a timeout takes.
+// forever is the value of call.takes for a reserve without a timeout.
 const forever = -1
 
 // Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
@@ -27,7 +27,7 @@ func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
 // unreachable, the error also matches [fdengine.ErrUnavailable], and after MaxOutage only that.
 func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
 	n, err := seconds("the reserve timeout", d)
-	n = min(n, math.MaxInt32) // the most that a server can read
+	n = min(n, math.MaxInt32) // the largest timeout that the server can parse
 	k := call{takes: time.Duration(n) * time.Second}
 	if n > 0 {
 		if k.until = time.Now().Add(k.takes); c.ping > 0 {
@@ -45,9 +45,10 @@ func (c *Consumer) ReserveJob(ctx context.Context, id uint64) (*Job, error) {
 	return c.reserve(ctx, newCmd("reserve-job", id), call{})
 }
 
-// reserveInSteps waits for a job in reserves of at most PingEvery, because the server does not
-// answer a ping while a reserve waits. It cannot wait for less than a second, so a shorter PingEvery
-// means polling. A zero until means no timeout.
+// reserveInSteps waits for a job by sending a series of reserves, each with a timeout of at most
+// PingEvery. They replace pings, which the server does not answer during a reserve. Timeouts are
+// whole seconds, so a PingEvery below one second results in polling. A zero until means no
+// deadline.
 func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, error) {
 	step := min(c.ping/time.Second, math.MaxInt32)
 	for {
@@ -70,7 +71,7 @@ func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, e
 }
 
 func (c *Consumer) reserve(ctx context.Context, cmd *Cmd, k call) (*Job, error) {
-	cmd.Budget = math.MaxInt // the server takes back a job that it sent on a dead connection
+	cmd.Budget = math.MaxInt // always safe to retry: the server releases jobs of a dead connection
 	held, err := c.do(ctx, cmd, k)
 	if err != nil {
 		return nil, err
@@ -78,9 +79,9 @@ func (c *Consumer) reserve(ctx context.Context, cmd *Cmd, k call) (*Job, error) 
 	return &Job{ID: cmd.number, Body: cmd.text, c: c, held: held}, nil
 }
 
-// timedOut returns the cause for a reserve whose timeout expired without a working connection. It
-// stops matching ErrTimedOut after MaxOutage, so that a loop that ignores timeouts still learns of
-// a lasting outage. The caller holds the turn.
+// timedOut returns the error cause for a reserve whose timeout expired without a working
+// connection. After MaxOutage the error no longer matches ErrTimedOut, so that a loop that ignores
+// timeouts still notices a lasting outage. The caller must hold the command lock.
 func (c *Consumer) timedOut(since time.Time, cause error) error {
 	if c.timingOut.IsZero() {
 		c.timingOut = since

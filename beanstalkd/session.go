@@ -15,26 +15,27 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// session is one connection of a Consumer. It carries one request at a time. Its ctx ends, with the
-// cause, when the connection is cut; the server then takes back the jobs that were reserved on it.
+// session is one connection of a Consumer. It carries one request at a time. Its ctx is canceled,
+// with the cause, when the connection is closed. The server then releases the jobs that were
+// reserved on it.
 type session struct {
 	conn    *pool.Conn
 	ctx     context.Context
 	cut     context.CancelCauseFunc
-	silence time.Duration // how long a reply may pause once it has begun; 0 = for ever
-	asked   atomic.Bool   // a request is out and has no reply yet
-	replies chan []byte   // has room for the one reply, so the reader never waits
-	begun   bool          // part of a reply was read; the reader's
+	silence time.Duration // longest wait for more bytes of a partial reply; 0 = no limit
+	asked   atomic.Bool   // a request is awaiting its reply
+	replies chan []byte   // capacity 1, so that the reader never blocks
+	begun   bool          // part of a reply has been read; used only by the reader
 	due     atomic.Int64  // the read deadline, in nanoseconds after opened
 	opened  time.Time
-	askedAt time.Time // of the last request; it belongs to the caller of exchange
+	askedAt time.Time // time of the last request; used only by the caller of exchange
 
 	reservations
 	traffic chan struct{} // signals a write to keepAlive; nil without pings
 }
 
-// open makes conn the session of c and starts its reader. The reader reads all the time, so that the
-// death of the connection is noticed while a job is worked on; see Job.Lost.
+// open returns a new session for conn and starts its reader. The reader runs continuously, so that
+// a connection failure is noticed even while a worker is busy with a job; see Job.Lost.
 func (c *Consumer) open(conn *pool.Conn) *session {
 	s := &session{conn: conn, silence: c.silence, replies: make(chan []byte, 1), opened: time.Now()}
 	s.askedAt = s.opened
@@ -45,7 +46,7 @@ func (c *Consumer) open(conn *pool.Conn) *session {
 		c.pool.Remove(conn, context.Cause(s.ctx))
 	})
 	c.running.Go(func() {
-		defer s.cut(net.ErrClosed) // for a Read that ends its goroutine
+		defer s.cut(net.ErrClosed) // in case conn.Read calls runtime.Goexit
 		s.cut(panics.Catch("conn.Read", s.read))
 	})
 	if c.ping > 0 {
@@ -55,8 +56,8 @@ func (c *Consumer) open(conn *pool.Conn) *session {
 	return s
 }
 
-// keepAlive pings the server whenever nothing has been sent on s for PingEvery. A ping that fails
-// has cut the connection, like any other command.
+// keepAlive pings the server whenever nothing has been sent on s for PingEvery. It ignores errors,
+// because a failed ping closes the connection like any other failed command.
 func (c *Consumer) keepAlive(s *session) {
 	idle := time.NewTimer(c.ping)
 	defer idle.Stop()
@@ -73,7 +74,7 @@ func (c *Consumer) keepAlive(s *session) {
 
 var errLate = fmt.Errorf("beanstalkd: no reply within Engine.ReadTimeout: %w", context.DeadlineExceeded)
 
-// read passes replies on until the connection ends or is out of step.
+// read sends each reply to s.replies until the connection fails or an unsolicited reply arrives.
 func (s *session) read() error {
 	scan := beanstalk.NewScanner(beanstalk.Limits{})
 	var buf []byte
@@ -99,8 +100,9 @@ func (s *session) read() error {
 	}
 }
 
-// Read implements io.Reader for receive. Here and below the deadlines are set on the user's own
-// connection, without the goroutine that pool.Conn takes for it: all of it is within a border of panics.
+// Read implements io.Reader for receive. Like exchange, it sets deadlines directly on the user's
+// connection, which avoids the goroutine that pool.Conn would start. That is safe because these
+// calls already run under panic recovery.
 func (s *session) Read(b []byte) (int, error) {
 	if s.begun && s.silence > 0 {
 		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.silence)))
@@ -127,15 +129,16 @@ func (s *session) expect(deadline time.Time) time.Time {
 
 var errIdleClosed = errors.New("beanstalkd: the server closed the idle connection or sent an unsolicited reply")
 
-// exchange writes one request and returns its reply, which must begin within silence of the time that
-// the server takes by itself. Without a reply it cuts the connection, since what the server may still
-// hand out there would reach nobody, and returns why. sent says whether the server may have the whole
-// request.
+// exchange writes one request and returns its reply. The server may block for the duration takes,
+// and the reply must begin within the read timeout after that. If no reply arrives, exchange closes
+// the connection, because a job reserved by a late reply would reach no caller, and returns the
+// cause. sent reports whether the server may have received the whole request.
 func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration) (
 	reply []byte, sent bool, why error,
 ) {
 	now := time.Now()
-	// After a pause of the process, the reader may not have seen a close yet.
+	// If the process was paused, the reader may not have noticed yet that the server closed the
+	// connection.
 	if now.Sub(s.askedAt) >= silence.IdleGap && silence.Readable(s.conn) {
 		s.cut(errIdleClosed)
 		return nil, false, context.Cause(s.ctx)
@@ -151,14 +154,14 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 	default:
 	}
 	stop := context.AfterFunc(ctx, func() { s.cut(ctx.Err()) })
-	n := len(req) // where a Write panics nobody knows
+	n := len(req) // if Write panics, assume that everything was sent
 	err := panics.Guard("conn.Write", func(e *panics.Error) { s.cut(e) }, func() (err error) {
-		_ = s.conn.Conn.SetDeadline(deadline) // where there is none, ctx bounds the wait
+		_ = s.conn.Conn.SetDeadline(deadline) // if deadlines are unsupported, ctx bounds the wait
 		n, err = s.conn.Write(req)
 		return err
 	})
 	if !stop() {
-		s.cut(ctx.Err()) // the callback may not have run yet
+		s.cut(ctx.Err()) // the AfterFunc callback may not have run yet
 	}
 	if err != nil {
 		s.cut(err)
@@ -170,7 +173,7 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 	case <-s.ctx.Done():
 	}
 	select {
-	case reply = <-s.replies: // it came at the same moment
+	case reply = <-s.replies: // prefer a reply that raced with the cancellation
 		return reply, true, nil
 	default:
 		s.cut(ctx.Err())

@@ -8,18 +8,20 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// tubes says how the commands of one client reach their tube: it is used for good by the handshake, or
-// by each command for itself. A mix would let commands of the first kind follow those of the second into
-// their tube. A Put or Cmd has it from the gate; nil: none has seen it.
+// tubes holds a client's settings for selecting tubes. Either the handshake selects one tube for
+// the whole connection, or every command sends its own `use`. The modes cannot be mixed, because a
+// command without a `use` would run in the tube of the previous command. The gate stores this
+// pointer in each Put or Cmd; it is nil in a command that has not passed a gate.
 type tubes struct {
 	own   string
 	many  bool
-	limit int // bytes of a job; negative = not checked
+	limit int // maximum job size in bytes; negative = not checked
 	next  func(ctx context.Context, cmd fdengine.Command) error
 }
 
-// gate is the Gate of an engine: it runs on the caller's goroutine before a command is encoded, by
-// whichever way it came.
+// gate implements the engine's Gate: it checks the job size and the tube, and attaches t to the
+// command. It runs on the caller's goroutine before a command is encoded, for every way of
+// submitting.
 func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 	tube := ""
 	switch c := cmd.(type) {
@@ -44,7 +46,8 @@ func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 	return nil
 }
 
-// use is the tube of the `use` that goes before a command that names want; empty: none.
+// use returns the tube to select with a `use` before a command for the tube want, or "" if no `use`
+// is needed.
 func (t *tubes) use(want string) string {
 	switch {
 	case t == nil:
@@ -57,7 +60,7 @@ func (t *tubes) use(want string) string {
 	return want
 }
 
-// appendUse appends a `use` when there is a tube for it.
+// appendUse appends a `use` command to dst, unless tube is empty.
 func appendUse(dst []byte, tube string) ([]byte, error) {
 	if tube == "" {
 		return dst, nil
