@@ -14,46 +14,47 @@ import (
 )
 
 const (
-	linger     = time.Second // for a client that is still here when the term of its connection is over
-	maxFrame   = 16 << 20    // what is longer than wire allows, but not than this, is refused and not cut
-	maxEntry   = 128 << 10   // requests that make one entry of the log
-	maxWaiting = 256         // replies, and pushes, of one connection
+	linger     = time.Second // how long an idle client stays connected after its connection's term has ended
+	maxFrame   = 16 << 20    // a request over the protocol's limits but within this size gets an error, not a disconnect
+	maxEntry   = 128 << 10   // bytes of requests that are batched into one log entry
+	maxWaiting = 256         // most queued replies, and most queued pushes, per connection
 )
 
-// conn is one client. One goroutine reads and hands requests to the node; another one waits for the
-// replies in their order and writes them.
+// conn is a client connection. Its reader goroutine parses requests and passes them to the node.
+// Its writer goroutine waits for the replies and writes them in request order.
 type conn struct {
 	net.Conn
 	s       *Server
 	replies chan reply
 	pushes  chan []byte
 	missed  atomic.Bool   // a push was dropped
-	gone    chan struct{} // closed when nothing more is read
+	gone    chan struct{} // closed when the reader has exited
 
 	order   order
 	watches watches
 
-	replyShare *membudget.Share // of the writer
+	replyShare *membudget.Share // the writer's share of the memory budget for replies
 
-	// of the reader
-	known bool   // it has said the secret
-	run   []byte // requests for the log, one after another, that came together
-	count int    // of them
+	// The reader goroutine owns the following fields.
+	known bool   // the client has authenticated, or no secret is required
+	run   []byte // concatenated write requests that will form the next log entry
+	count int    // number of requests in run
 	batch *node.Batch
 
 	mu struct {
 		sync.Mutex
-		term   uint64 // of the primary that it is served by; never = it was refused
+		term   uint64 // leader term that the connection is bound to; 0 = none yet, never = refused
 		member *wire.Joined
 	}
 }
 
 const never = ^uint64(0)
 
-// reply appends the reply to dst when it is its turn; it waits for it.
+// reply is a queued response. Its append method waits until the response is ready and appends it to
+// dst. The writer calls it in request order.
 type reply interface{ append(dst []byte) []byte }
 
-// said is a reply that is there.
+// said is a reply that is already encoded.
 type said []byte
 
 func (r said) append(dst []byte) []byte { return append(dst, r...) }
@@ -66,8 +67,8 @@ func newConn(s *Server, c net.Conn) *conn {
 	}
 }
 
-// read reads requests until the client has left, or stays silent when it should not. The first byte
-// has been read.
+// read reads and dispatches requests until the client disconnects, times out or sends a malformed
+// frame. first is the connection's first byte, which the caller has consumed.
 func (c *conn) read(first byte) {
 	defer close(c.replies)
 	defer close(c.gone)
@@ -104,7 +105,8 @@ func (c *conn) read(first byte) {
 	}
 }
 
-// expect sets how long the client may be silent.
+// expect sets the read deadline. It is linger if the connection's term has ended,
+// wire.MemberTimeout for a joined client, and none otherwise.
 func (c *conn) expect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,9 +120,9 @@ func (c *conn) expect() {
 	_ = c.SetReadDeadline(until)
 }
 
-// served returns the term that the connection belongs to: that of its HELLO, or of its first
-// request. Who was refused once stays refused, so that no later request runs without the earlier
-// one.
+// served returns the leader term that the connection is bound to. The first request binds it to the
+// current term, and a HELLO (again is true) rebinds it. Until then a refused connection stays
+// refused, so that no request runs after an earlier one was refused.
 func (c *conn) served(again bool) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,14 +135,15 @@ func (c *conn) served(again bool) uint64 {
 	return c.mu.term
 }
 
-// refuse makes the connection stay refused, even if the node resumes serving in the same term.
+// refuse marks the connection as refused. Later requests fail even if the node resumes serving in
+// the same term.
 func (c *conn) refuse() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.term = never
 }
 
-// note calls refuse if err sends the client elsewhere.
+// note marks the connection as refused if err redirects the client to another node.
 func (c *conn) note(err error) {
 	if r, ok := errors.AsType[*wire.Refusal](err); ok && r.Word.NotHere() {
 		c.refuse()
@@ -171,7 +174,7 @@ func (c *conn) write() {
 		c.replyShare.Set(len(out))
 		_, err := to.Write(out)
 		if c.replyShare.Release(); err != nil {
-			_ = c.Close() // the reader ends, too
+			_ = c.Close() // makes the reader exit too
 			c.refuse()
 			for r := range c.replies {
 				if d, ok := r.(deferred); ok {

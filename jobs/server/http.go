@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
 )
 
-// httpIdle is how long an HTTP client may make no progress.
+// httpIdle is how long a write to an HTTP client may block.
 const httpIdle = 10 * time.Minute
 
 func (s *Server) routes() http.Handler {
@@ -64,7 +64,8 @@ func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {
 	}
 }
 
-// backup announces its length, so that any HTTP client notices an interrupted download.
+// backup serves a backup of the leader's state. It sets Content-Length, so that any HTTP client
+// notices an interrupted download.
 func (s *Server) backup(w http.ResponseWriter) {
 	state, err := s.snapshot()
 	if err != nil {
@@ -82,7 +83,8 @@ func (s *Server) backup(w http.ResponseWriter) {
 	_ = state.WriteBackup(w)
 }
 
-// http answers one request, whose first byte has been read, and closes the connection.
+// http serves one HTTP request and closes the connection. first is the request's first byte, which
+// the caller has consumed.
 func (s *Server) http(c net.Conn, first byte) {
 	l := &oneConn{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
 	l.conns <- httpConn{c, io.MultiReader(strings.NewReader(string(first)), c), sync.OnceFunc(func() { close(l.conns) })}
@@ -94,7 +96,8 @@ func (s *Server) http(c net.Conn, first byte) {
 	_ = server.Serve(l)
 }
 
-// oneConn is a listener that yields one connection and closes with it.
+// oneConn is a listener that yields a single connection. Accept fails once that connection is
+// closed.
 type oneConn struct {
 	conns chan net.Conn
 	addr  net.Addr

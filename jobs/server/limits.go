@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// reserve reports whether a submit may enter the log. If not, it has queued the reply, which costs
-// no disk space.
+// reserve reports whether a submit is within the cluster's limits and may enter the log. If not, it
+// queues a refusal, which writes nothing to disk.
 func (c *conn) reserve(q wire.Submit) bool {
 	if c.batch.TryAdmit(c.served(false), q) {
 		return true
@@ -27,7 +27,8 @@ func (c *conn) reserve(q wire.Submit) bool {
 	return false
 }
 
-// rejected is a refusal that holds only if this node is still the leader: a successor may have the job.
+// rejected is the reply to a submit that exceeded a limit. The refusal is sent only after
+// confirming that this node is still the leader, because a newer leader may have the job.
 type rejected struct {
 	node.Reading
 	reason error

@@ -10,9 +10,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// topic is what a member subscribes to.
+// topic identifies a subscription of a joined client: one kind of event in one queue.
 type topic struct {
-	work  bool // or else ends
+	work  bool // true for new work, false for ended jobs
 	queue string
 }
 
@@ -26,7 +26,8 @@ func topicsOf(m *wire.Member) (all []topic) {
 	return all
 }
 
-// join makes the connection a member. Its name need not be unique.
+// join registers the connection as a member and subscribes it to its topics. Member names need not
+// be unique.
 func (c *conn) join(m wire.Member) {
 	s, now := c.s, time.Now()
 	s.mu.Lock()
@@ -44,7 +45,8 @@ func (c *conn) join(m wire.Member) {
 	}
 }
 
-// unjoinLocked needs the server's lock.
+// unjoinLocked removes the connection's membership and subscriptions. The caller must hold the
+// server's lock.
 func (c *conn) unjoinLocked() {
 	s := c.s
 	c.mu.Lock()
@@ -61,7 +63,7 @@ func (c *conn) unjoinLocked() {
 	c.mu.member = nil
 }
 
-// heard reports whether the connection is a member, and notes the time.
+// heard records a heartbeat and reports whether the connection has joined as a member.
 func (c *conn) heard() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +73,8 @@ func (c *conn) heard() bool {
 	return c.mu.member != nil
 }
 
-// members returns the latest member of each name: an earlier one may be a connection that it has lost.
+// members returns the joined clients. If several have the same name it returns only the newest,
+// since the others may be dead connections of the same client.
 func (s *Server) members() (all []wire.Joined) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.mu.members))
@@ -87,8 +90,8 @@ func (s *Server) members() (all []wire.Joined) {
 	return slices.CompactFunc(all, func(a, b wire.Joined) bool { return a.Name == b.Name })
 }
 
-// happened wakes waiting leases and pushes events to their subscribers. The node calls it while it
-// applies an entry, so it never waits for a client.
+// happened wakes waiting leases and pushes events to their subscribers. The node calls it while
+// applying a log entry, so it must never block on a client.
 func (s *Server) happened(events []wire.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

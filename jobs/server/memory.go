@@ -8,28 +8,29 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// The totals for the large buffers of all connections. Waits for them need no deadline: a client that
-// stalls while it holds a share is disconnected.
+// Memory budgets, in bytes, for the large request and reply buffers of all connections. Waiting for
+// a budget needs no deadline, because a client that stalls while holding a share is disconnected.
 const (
 	frameTotal = 48 << 20
 	replyTotal = 48 << 20
-	patience   = 2 * time.Second // below the clients' default read timeout
+	patience   = 2 * time.Second // how long a client with a share may stall; below the clients' default read timeout
 
-	maxLoading = 8 // replies that are being loaded from disk, and have no share yet
+	maxLoading = 8 // most replies loaded from disk at once; they hold no share of the budget yet
 
-	frameSlack = 4 << 10 // for the fields around a payload
+	frameSlack = 4 << 10 // bytes allowed for the fields around a payload
 	fullPage   = 5 << 20 // about the largest reply to a LIST
 )
 
 // inbox is the read buffer of a connection. A frame larger than maxEntry gets a buffer of its own,
 // with a share of frameTotal.
 type inbox struct {
-	buf   []byte // received, and not yet taken
-	small []byte // the usual buffer, while buf is a large one
+	buf   []byte // bytes received but not yet parsed
+	small []byte // the regular buffer, set aside while buf is a large one; else nil
 	share *membudget.Share
 }
 
-// fill reads once, or for a large frame until it has made progress toward need bytes.
+// fill reads more bytes into the buffer. With the regular buffer it reads once. With a large one it
+// reads toward a total of need bytes, and may disconnect a client that stalls.
 func (in *inbox) fill(c *conn, need int) (err error) {
 	n, room := 0, in.buf[len(in.buf):cap(in.buf)]
 	if in.small == nil {
@@ -41,7 +42,8 @@ func (in *inbox) fill(c *conn, need int) (err error) {
 	return err
 }
 
-// advance drops the bytes that were taken, and makes room for a frame of at least need bytes.
+// advance discards the first taken bytes of the buffer, and makes room for a frame of at least need
+// bytes.
 func (in *inbox) advance(taken, need int) {
 	rest, filled := in.buf[taken:], len(in.buf) == cap(in.buf)
 	if in.small != nil && taken > 0 && len(rest) < cap(in.small) {
@@ -56,7 +58,7 @@ func (in *inbox) advance(taken, need int) {
 	case in.small != nil:
 	case need > maxEntry:
 		in.small, size = in.buf, min(need, wire.MaxPayload)+frameSlack
-	case need > size || filled: // each read becomes an entry, so a small buffer would split a burst over several syncs
+	case need > size || filled: // each read becomes a log entry, so a small buffer would split a burst over several syncs
 		size = min(max(need, 2*size), maxEntry)
 	}
 	if size > cap(in.buf) {
@@ -71,14 +73,16 @@ func (c *conn) interrupt() {
 	_ = c.Close()
 }
 
-// awaitRoom waits for the share of the next reply. Only the writer calls it.
+// awaitRoom blocks until size bytes of the reply budget are reserved for this connection. Only the
+// writer calls it.
 func (c *conn) awaitRoom(size int) { _ = c.replyShare.Grow(context.Background(), size, size) }
 
-// append answers a read. If a large reply finds no room, it drops the reply and builds it again
-// once there is, so that a small one never waits.
+// append builds the reply to a read request. If the reply does not fit the memory budget, append
+// discards it, waits for room and builds it again. Building first means that small replies never
+// wait.
 func (r read) append(dst []byte) []byte {
 	if isFullList(r.q) {
-		r.c.awaitRoom(2 * fullPage) // the records and their encoding
+		r.c.awaitRoom(2 * fullPage) // room for both the records and their encoding
 	}
 	reply := r.build(dst)
 	if size := len(reply); !r.c.replyShare.TrySet(size) {

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// metrics writes what Prometheus reads. The queues are those of this node, which may be behind.
+// metrics writes the node's metrics in the Prometheus text format. Queue metrics come from this
+// node's state, which may lag behind the leader's.
 func (s *Server) metrics(to io.Writer) {
 	s.mu.Lock()
 	conns, members := len(s.mu.conns), len(s.mu.members)
@@ -31,7 +32,7 @@ func (s *Server) metrics(to io.Writer) {
 	gauge("jobd_connections", "Open client connections.", conns)
 	gauge("jobd_members", "Connected workers, schedulers and API servers.", members)
 	if slices.ContainsFunc(stalls, func(s node.Stall) bool { return s.Active && s.Cause == "disk" }) {
-		return // the rest needs the state, which a hanging read keeps locked
+		return // the other metrics need the state, which a hung disk read keeps locked
 	}
 	limitMetrics(to, s.node.LimitStatus())
 	var version int
@@ -88,7 +89,8 @@ func stallMetrics(to io.Writer, stalls []node.Stall) {
 	}
 }
 
-// followerMetrics has samples only on the leader.
+// followerMetrics writes the replication metrics of each follower. Only the leader has samples for
+// them.
 func followerMetrics(to io.Writer, followers []node.Follower) {
 	gauge := func(name, help string, value func(node.Follower) int) {
 		fmt.Fprintf(to, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name)

@@ -8,14 +8,16 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// order makes a pipeline behave as if it ran in order. Writes start as soon as they are read, while
-// reads and LEASE are deferred until the earlier replies are ready. So a write waits for the deferred
-// requests that could observe it: a GET of its id, and any LIST, STATS or LEASE.
+// order makes the pipelined requests of one connection behave as if they ran sequentially. Writes
+// start as soon as they are parsed, while reads and LEASE are deferred until the earlier replies
+// are ready. So a write must wait for earlier deferred requests that could observe it: a GET of the
+// same id, and any LIST, STATS or LEASE.
 type order struct {
-	// Owned by the reader. Deferred requests are numbered from 1.
+	// The reader goroutine owns these three fields. deferred counts the deferred requests, which
+	// are numbered from 1.
 	deferred uint64
-	all      uint64      // the latest that observes all jobs
-	byID     [256]uint64 // the latest GET, by hash of its id
+	all      uint64      // number of the latest deferred request that can observe any job
+	byID     [256]uint64 // number of the latest deferred GET, indexed by a hash of the job id
 
 	finished atomic.Uint64
 	wake     chan struct{}
@@ -23,7 +25,7 @@ type order struct {
 
 func (o *order) slot(id string) *uint64 { return &o.byID[uint8(xxhash.Sum64String(id))] }
 
-// deferred is a reply whose request runs in the writer.
+// deferred is the reply to a request that is executed later, by the connection's writer goroutine.
 type deferred struct {
 	reply
 	o *order
@@ -57,7 +59,8 @@ func (d deferred) finish() {
 	}
 }
 
-// await blocks until a write to that job may start. The empty id stands for any job.
+// await blocks until every deferred request that could observe job id has finished. An empty id
+// means any job.
 func (o *order) await(id string) {
 	last := o.deferred
 	if id != "" {
@@ -68,8 +71,9 @@ func (o *order) await(id string) {
 	}
 }
 
-// writes returns the id of the job that a request changes, or "" if it may change many. A LEASE
-// counts only with a completion, since it then never waits.
+// writes reports whether q is a write request, and returns the id of the job that it changes, or ""
+// if it may change many. A LEASE counts as a write only if it also finishes a job, since it then
+// never waits for work.
 func writes(q wire.Request) (id string, ok bool) {
 	switch q := q.(type) {
 	case wire.Submit:

@@ -32,21 +32,21 @@ import (
 
 // Options of a Server. Dir and Addr are required.
 type Options struct {
-	Dir    string // the node's files; an empty or missing one is a new node
-	Addr   string // host:port by which clients and the other nodes reach it; port 0 = any
-	Listen string // where it listens when that is another address; default Addr
-	// Peers are the addresses of all nodes of the cluster, Addr among them, in the same order
-	// everywhere; none = this one alone.
+	Dir    string // data directory; if it is empty or missing, a new node is created
+	Addr   string // host:port at which clients and other nodes reach this node; port 0 = any
+	Listen string // address to listen on; default Addr
+	// Peers lists the addresses of all nodes of the cluster, including Addr. The order must be the
+	// same on every node. An empty list means a single-node cluster.
 	Peers    []string
-	Backup   io.Reader     // what a new cluster starts with; nil = nothing
-	Secret   string        // what clients and nodes must know
-	TLS      *tls.Config   // for clients and between nodes: Certificates, and RootCAs for those of other nodes
-	Failover time.Duration // silence of the primary after which the others elect another one; default 1 s
+	Backup   io.Reader     // backup from which a new cluster is restored; nil = start empty
+	Secret   string        // shared secret with which clients and nodes authenticate
+	TLS      *tls.Config   // for client and peer connections; set Certificates, and RootCAs to verify peers
+	Failover time.Duration // how long the leader may be silent before an election starts; default 1 s
 	Log      *slog.Logger  // default slog.Default()
 	// AllowHosts are further names that HTTP requests may have as their Host when there is no
 	// Secret. Loopback addresses, localhost and the node's own names are always allowed.
 	AllowHosts []string
-	Limits     node.Limits // beyond which new jobs are refused with FULL
+	Limits     node.Limits // new jobs beyond these limits are refused with FULL
 	// RootCAs, if set, replaces TLS.RootCAs for each connection to another node, so that the CAs can
 	// be renewed. To renew this node's certificate, use TLS.GetCertificate.
 	RootCAs func() *x509.CertPool
@@ -60,17 +60,17 @@ type Server struct {
 	handler  http.Handler
 	frames   *membudget.Pool
 	replies  *membudget.Pool
-	loads    chan struct{} // see loading
+	loads    chan struct{} // semaphore that limits concurrent loads of replies from disk
 	wg       sync.WaitGroup
 	mu       struct {
 		sync.Mutex
-		conns       map[net.Conn]*conn // nil while it is not known who it is, and for other nodes
+		conns       map[net.Conn]*conn // all open connections; the value is nil unless the peer is known to be a client
 		members     map[*conn]struct{}
 		subscribers map[topic]map[*conn]struct{}
-		watchers    map[string]map[*conn]struct{} // by job id
-		waiting     map[string]*list.List         // by queue, of *waiter, oldest first
+		watchers    map[string]map[*conn]struct{} // connections that wait for a job to end, by job id
+		waiting     map[string]*list.List         // lists of *waiter by queue name, oldest first
 		leases      map[string]chan struct{}      // by request id; closed when a retry supersedes the waiting LEASE
-		changed     chan struct{}                 // closed when a term ends
+		changed     chan struct{}                 // closed and replaced when a leader term ends
 	}
 }
 
@@ -94,7 +94,8 @@ func Start(o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A cluster that has a member at this address tries it at least once per election timeout.
+	// If an existing cluster has a member at this address, it dials the address at least once per
+	// election timeout. So wait that long before founding a new cluster.
 	foundAfter := min(cmp.Or(o.Failover, time.Second), 2*time.Second)
 	if _, port, _ := net.SplitHostPort(o.Addr); port == "0" {
 		o.Addr, foundAfter = l.Addr().String(), 0
@@ -119,7 +120,8 @@ func Start(o Options) (*Server, error) {
 	return s, nil
 }
 
-// checkListen checks the form of an address. It does not resolve the host, which may fail only for now.
+// checkListen checks the syntax of a listen address. It does not resolve the host, because a DNS
+// failure may be temporary.
 func checkListen(addr string) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err == nil {
@@ -131,7 +133,8 @@ func checkListen(addr string) error {
 	return nil
 }
 
-// mayListen refuses to serve strangers.
+// mayListen returns an error if the server would listen on a non-loopback address without both TLS
+// and a secret.
 func mayListen(o Options) error {
 	if o.TLS != nil && o.Secret != "" {
 		return nil
@@ -160,10 +163,11 @@ func (s *Server) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return peer.Dialer(config)(ctx, addr)
 }
 
-// Addr is where clients reach it.
+// Addr returns the address at which clients reach the server.
 func (s *Server) Addr() string { return s.o.Addr }
 
-// Failed gets an error when the node cannot go on; the Server is to be closed then.
+// Failed returns a channel that receives an error if the node fails permanently. The caller must
+// then close the Server.
 func (s *Server) Failed() <-chan error { return s.node.Failed() }
 
 func (s *Server) accept() {
@@ -172,7 +176,7 @@ func (s *Server) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // too many open files, say
+		if err != nil { // such as too many open files
 			s.o.Log.Error("failed to accept a connection", "err", err)
 			time.Sleep(100 * time.Millisecond)
 			continue
@@ -184,7 +188,8 @@ func (s *Server) accept() {
 	}
 }
 
-// greet serves a connection. The first byte tells who comes: another node, HTTP, or a client.
+// greet serves one connection. Its first byte shows whether the peer is another node, an HTTP
+// client or a jobd client.
 func (s *Server) greet(c net.Conn) {
 	defer s.forget(c)
 	var first [1]byte
@@ -222,7 +227,8 @@ func (s *Server) forget(c net.Conn) {
 	delete(s.mu.conns, c)
 }
 
-// changed lets go who belongs to a term that is over. It is called by the node.
+// changed is called by the node when leadership changes. It wakes waiting leases, and sets a short
+// read deadline on connections that are bound to an ended term.
 func (s *Server) changed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,10 +241,10 @@ func (s *Server) changed() {
 	}
 }
 
-// Close hands the primary's role to another node, if there is one, answers what was accepted and
-// ends within seconds.
+// Close transfers leadership to another node, if there is one, answers the accepted requests and
+// stops the server. It returns within a few seconds.
 func (s *Server) Close() error {
-	err := errors.Join(s.node.Close(), s.listener.Close()) // the successor needs this node's vote
+	err := errors.Join(s.node.Close(), s.listener.Close()) // listener last: the new leader needs this node's vote
 	s.changed()
 	done := make(chan struct{})
 	go func() {

@@ -7,7 +7,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// take begins one request. Those for the log are collected: what came together is one entry.
+// take dispatches one request. Write requests that arrive together are collected into one log
+// entry.
 func (c *conn) take(frame []byte) {
 	q, err := wire.ReadRequest(frame)
 	hello, greets := q.(wire.Hello)
@@ -39,13 +40,13 @@ func (c *conn) take(frame []byte) {
 	c.replies <- c.answer(q)
 }
 
-// admit refuses a request that must not enter the log.
+// admit refuses a request that needs a newer cluster version than the current one.
 func (c *conn) admit(q wire.Request) error {
 	n, need := c.s.node, wire.MinVersion(q)
-	if need < 3 { // a LEASE drops its version 2 options instead
+	if need < 3 { // not refused: a LEASE drops its version 2 options in an older cluster
 		return nil
 	}
-	term := c.served(false) // first: the version is meaningful only within a term
+	term := c.served(false) // read the term first, since the version is valid only within a term
 	version := n.Version()
 	switch {
 	case version >= need:
@@ -58,7 +59,7 @@ func (c *conn) admit(q wire.Request) error {
 		"this request needs cluster version %d, and the cluster has %d: every jobd node must be upgraded and reachable", need, version)
 }
 
-// scans reports whether a request visits many jobs. An entry holds at most one of those.
+// scans reports whether a request visits many jobs. A log entry holds at most one such request.
 func scans(q wire.Request) bool {
 	switch q.(type) {
 	case wire.Bulk, wire.Retain:
@@ -67,12 +68,12 @@ func scans(q wire.Request) bool {
 	return false
 }
 
-// secret compares in constant time.
+// secret reports whether said is the cluster's secret. It compares in constant time.
 func (s *Server) secret(said string) bool {
 	return textfile.SameSecret(said, s.o.Secret)
 }
 
-// flush hands what was collected to the node.
+// flush proposes the collected write requests as one log entry and queues their reply.
 func (c *conn) flush() {
 	if c.count > 0 {
 		pending := c.batch.Apply(c.served(false), c.run)
@@ -84,7 +85,7 @@ func (c *conn) flush() {
 	}
 }
 
-// written are requests of one entry.
+// written is the pending reply to the write requests of one log entry.
 type written struct {
 	node.Pending
 	count int
@@ -101,7 +102,8 @@ func (w written) append(dst []byte) []byte {
 	return append(dst, replies...)
 }
 
-// answer answers what changes nothing in the log, and LEASE, which may have to wait before it does.
+// answer returns the reply to a request that is not batched into the log. That includes LEASE,
+// which may wait for work before it writes its own entry.
 func (c *conn) answer(q wire.Request) reply {
 	if _, ok := q.(wire.Ping); ok {
 		return said("+PONG\r\n")
@@ -137,7 +139,8 @@ func (c *conn) answer(q wire.Request) reply {
 	return c.order.add(q, read{c, reading, term, q})
 }
 
-// read answers from the state when the node is known to be the primary still.
+// read is the reply to a read-only request. It is built from the state once the node has confirmed
+// that it is still the leader.
 type read struct {
 	c *conn
 	node.Reading
@@ -145,7 +148,8 @@ type read struct {
 	q    wire.Request
 }
 
-// build only selects while it holds the state. Loading and encoding come after, and delay no write.
+// build appends the reply to dst. It holds the state's lock only to select records. It loads and
+// encodes them afterwards, so as not to delay writes.
 func (r read) build(dst []byte) []byte {
 	start := len(dst)
 	err := r.DoThen(func(s *queue.State) func() {

@@ -12,7 +12,7 @@ import (
 // waiter is a LEASE that waits for work in some queues.
 type waiter struct {
 	woken  chan struct{}
-	places map[string]*list.Element // in the lists of the queues; guarded by the server's lock
+	places map[string]*list.Element // the waiter's element in each queue's list; guarded by the server's lock
 }
 
 func (s *Server) enterLocked(queues []string) *waiter {
@@ -28,14 +28,14 @@ func (s *Server) enterLocked(queues []string) *waiter {
 	return w
 }
 
-// wakeLocked wakes the oldest waiter of a queue. A waiter that leaves wakes the next one if there is
-// more work, so that a job does not wake a thousand workers.
+// wakeLocked wakes only the oldest waiter of a queue, so that one job does not wake a thousand
+// workers. When that waiter leaves, it wakes the next one if work remains.
 func (s *Server) wakeLocked(name string) {
 	if all := s.mu.waiting[name]; all != nil {
 		w := all.Front().Value.(*waiter)
 		select {
 		case w.woken <- struct{}{}:
-		default: // another of its queues has woken it
+		default: // already woken through another of its queues
 		}
 		s.leaveLocked(name, w)
 	}
@@ -52,7 +52,8 @@ func (s *Server) leaveLocked(name string, w *waiter) {
 	}
 }
 
-// lease answers a LEASE, when there is work or its time is over.
+// lease is the reply to a LEASE. It waits until there is work or the request's wait time has
+// passed.
 type lease struct {
 	c    *conn
 	term uint64
@@ -83,7 +84,7 @@ func (l lease) append(dst []byte) []byte {
 			case <-superseded:
 			case <-l.c.gone:
 			}
-			if isClosed(superseded) || isClosed(l.c.gone) { // even if work came at the same moment
+			if isClosed(superseded) || isClosed(l.c.gone) { // lease nothing, even if work arrived at the same moment
 				got = wire.AppendJobs(nil, nil)
 			}
 		} else if none {
@@ -109,7 +110,9 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// register ends the wait of an earlier LEASE with that id: its client has abandoned that connection.
+// register records a LEASE under its request id. It wakes an earlier LEASE with the same id by
+// closing its superseded channel, since the client has abandoned that connection. done removes the
+// record.
 func (s *Server) register(id string) (superseded chan struct{}, done func()) {
 	if id == "" {
 		return nil, func() {}
@@ -130,7 +133,7 @@ func (s *Server) register(id string) (superseded chan struct{}, done func()) {
 	}
 }
 
-// try returns the reply if it has jobs.
+// try makes one attempt to lease jobs. It returns the encoded reply, or nil if no job is available.
 func (l lease) try() (got []byte, err error) {
 	n := l.c.s.node
 	if n.Term() != l.term {
@@ -145,7 +148,7 @@ func (l lease) try() (got []byte, err error) {
 			return nil, nil
 		}
 	}
-	if n.Version() < 2 { // some member cannot read the options
+	if n.Version() < 2 { // some node is too old to parse the version 2 options
 		l.q.LeaseOnce = wire.LeaseOnce{Lease: l.q.Lease}
 	}
 	got, err = n.Apply(l.term, l.q.Append(nil)).Wait()
@@ -155,8 +158,8 @@ func (l lease) try() (got []byte, err error) {
 	return got, err
 }
 
-// leave wakes the next waiter of each queue that has more work. It holds the state meanwhile, so
-// that no wakeup goes to a waiter that is leaving.
+// leave removes me from its queues and wakes the next waiter of each queue that still has work. It
+// holds the state's lock meanwhile, so that no wakeup goes to the departing waiter.
 func (l lease) leave(me *waiter) {
 	s := l.c.s
 	s.node.View(func(state *queue.State) {

@@ -5,15 +5,17 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// watches are the jobs whose end a connection waits for. The server's lock guards ids and ended.
-// Unlike other pushes, these are never dropped: wire.MaxWatches bounds them.
+// watches holds the jobs whose end a connection waits for. The server's lock guards ids and ended.
+// Unlike other pushes, these notifications are never dropped, since wire.MaxWatches bounds their
+// number.
 type watches struct {
 	ids   map[string]struct{}
-	ended []string      // not pushed yet
-	wake  chan struct{} // for the writer
+	ended []string      // ids of ended jobs whose notification is not yet written
+	wake  chan struct{} // signals the writer that ended is not empty
 }
 
-// watch answers a WATCH. The caller holds the state, so the job cannot end before it is watched.
+// watch handles a WATCH request. The caller holds the state's lock, so the job cannot end before
+// the watch is registered.
 func (c *conn) watch(state *queue.State, id string) (job func() *wire.Record, err error) {
 	brief := state.GetBrief(id)
 	if brief == nil || brief.State.HasEnded() {
@@ -32,7 +34,8 @@ func (c *conn) watch(state *queue.State, id string) (job func() *wire.Record, er
 	return func() *wire.Record { return brief }, nil
 }
 
-// unwatch runs in the writer, and so after the earlier WATCH requests.
+// unwatch is the reply to an UNWATCH. It removes the watches on the writer goroutine, so that it
+// runs after earlier WATCH requests.
 type unwatch struct {
 	c   *conn
 	ids []string
@@ -47,7 +50,7 @@ func (u unwatch) append(dst []byte) []byte {
 	return wire.AppendOK(dst)
 }
 
-// unwatchLocked needs the server's lock.
+// unwatchLocked removes the connection's watch on job id. The caller must hold the server's lock.
 func (c *conn) unwatchLocked(id string) {
 	watchers := c.s.mu.watchers
 	delete(c.watches.ids, id)
@@ -56,7 +59,8 @@ func (c *conn) unwatchLocked(id string) {
 	}
 }
 
-// notifyWatchersLocked follows the end of a job.
+// notifyWatchersLocked queues a notification for each connection that watches job id, which has
+// just ended, and removes those watches.
 func (s *Server) notifyWatchersLocked(id string) {
 	for c := range s.mu.watchers[id] {
 		c.unwatchLocked(id)
@@ -68,7 +72,8 @@ func (s *Server) notifyWatchersLocked(id string) {
 	}
 }
 
-// appendWatched appends the pending pushes.
+// appendWatched appends a push message to dst for each watched job that has ended since the last
+// call.
 func (c *conn) appendWatched(dst []byte) []byte {
 	c.s.mu.Lock()
 	ended := c.watches.ended

@@ -6,17 +6,18 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// maxAckRanges bounds an ackLog to about 6 MiB. It always keeps the newest half of that many ranges.
+// maxAckRanges limits an ackLog to about 6 MiB. A log that reaches this many ranges drops the older
+// half.
 const maxAckRanges = 1 << 18
 
-// ackLog holds the lines of one server's acknowledged jobs, in the order in which it stored them.
-// That is the order of the input. The zero value is empty.
+// ackLog records the input lines of the jobs that one server has acknowledged. The server stores
+// jobs in input order, so the log is in both orders. The zero value is an empty log.
 type ackLog struct {
 	ranges  []ackRange
-	dropped state.Range // spans the ranges that were dropped for room; zero if none was
+	dropped state.Range // covers all ranges dropped because the log was full; zero if none
 }
 
-// ackRange is consecutive lines of one kind.
+// ackRange is a run of consecutive lines whose jobs either all have an id or all have none.
 type ackRange struct {
 	state.Range
 	withID bool
@@ -38,12 +39,16 @@ func (l *ackLog) add(line int64, withID bool) {
 	l.ranges = append(l.ranges, ackRange{state.Range{First: line, Last: line}, withID})
 }
 
-// doubtful returns the lines that a loss puts in doubt. Of the jobs of one kind, the newest since are
-// safe and the lost before those are missing. A failover loses a suffix of all writes, so jobs of the
-// other kind are in doubt back to the last surviving job of this kind.
+// doubtful returns the lines whose jobs may be missing after the server lost data. withID selects
+// the kind of job for which the loss was detected: those with ids or those without. Among jobs of
+// that kind, since counts the newest ones, which are safe, and lost counts the missing ones just
+// before them.
+//
+// A failover loses a suffix of all writes, so jobs of the other kind are in doubt back to the last
+// surviving job of the selected kind.
 func (l *ackLog) doubtful(withID bool, lost, since int64) (lines state.Set) {
 	var found []state.Range // newest first
-	reached := false        // the last surviving job
+	reached := false        // the scan has reached the last surviving job
 	for _, r := range slices.Backward(l.ranges) {
 		if r.withID == withID {
 			safe := min(since, r.Last-r.First+1)

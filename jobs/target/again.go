@@ -2,8 +2,8 @@ package target
 
 import "sync"
 
-// again sends once more what was refused. Completions may not wait for room in the queue, so a goroutine does, for as
-// long as there is something to send.
+// again resends refused commands on a background goroutine, because a completion callback must not
+// block waiting for room in the engine's queue. The goroutine runs only while resends are pending.
 type again struct {
 	wg sync.WaitGroup
 	mu struct {
@@ -23,7 +23,7 @@ func (a *again) add(send func()) {
 	}
 }
 
-// take returns what waits; nil ends the goroutine.
+// take removes and returns the pending sends. If there are none, the goroutine must exit.
 func (a *again) take() []func() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -41,5 +41,5 @@ func (a *again) run() {
 	}
 }
 
-// wait returns when nothing is under way. Nothing may be added meanwhile.
+// wait blocks until all pending sends have run. It must not be called concurrently with add.
 func (a *again) wait() { a.wg.Wait() }

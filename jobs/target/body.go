@@ -8,15 +8,16 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// body is what of a job goes into a list or a tube, which take one string of bytes.
+// body selects how a job is encoded for a Redis list or a beanstalkd tube, which store a single
+// byte string per job.
 type body uint8
 
 const (
-	bodyPayload body = iota // the payload as it is
-	bodyJob                 // id, queue and payload as a JSON object, spelled as in the input
+	bodyPayload body = iota // only the payload, unchanged
+	bodyJob                 // a JSON object with id, queue and payload, as in NDJSON input
 )
 
-// ErrBody refuses a job that cannot be spelled as asked for.
+// ErrBody is the error for a job whose payload is not JSON when the target has body=job.
 var ErrBody error = bodyError{}
 
 type bodyError struct{}
@@ -41,7 +42,7 @@ func (b body) append(dst []byte, job submit.Job) ([]byte, error) {
 func appendText(dst, s []byte) []byte {
 	for _, c := range s {
 		if c < 0x20 || c >= 0x7f || c == '"' || c == '\\' {
-			q, _ := json.Marshal(string(s)) // a string can always be
+			q, _ := json.Marshal(string(s)) // marshaling a string cannot fail
 			return append(dst, q...)
 		}
 	}
@@ -50,7 +51,8 @@ func appendText(dst, s []byte) []byte {
 
 var errNoJob = errors.New("no job")
 
-// show calls found with the parts of a body that was read back. What is no job of ours is shown with empty parts.
+// show decodes a body that was read back and passes its fields to found. If data is not an encoded
+// job, all fields are empty.
 func (b body) show(data []byte, found func(id, queue, payload []byte)) {
 	if b == bodyPayload {
 		found(nil, nil, data)
@@ -63,7 +65,7 @@ func (b body) show(data []byte, found func(id, queue, payload []byte)) {
 	found(id, queue, payload)
 }
 
-// takeApart reads what append wrote.
+// takeApart decodes the JSON object that bodyJob encodes a job as.
 func takeApart(data []byte) (id, queue, payload []byte, err error) {
 	var o struct {
 		ID      *string         `json:"id"`

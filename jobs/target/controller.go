@@ -15,17 +15,17 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// controller is a job controller, whose queues are those of the jobs. One id makes one job there, so a job is sent again
-// until there is an answer. Submit may be called from several goroutines.
+// controller is the target for a jobd cluster. Each job goes to the queue that it names. jobd
+// deduplicates by id, so a job is resent until it gets a reply. Submit is safe for concurrent use.
 type controller struct {
 	name    string
 	client  *jobs.Client
 	options jobs.Options
 	ids     IDs
 	retries retries
-	run     string    // ids of jobs that bring none begin with it
-	mark    string    // "INDEX RUN BEGAN", with the last index before the first run; only INDEX in older states
-	began   time.Time // of the first run; zero if its id prefix is unknown
+	run     string    // prefix of the ids generated for this run
+	mark    string    // "INDEX RUN BEGAN", where INDEX is the last job index before the first run; older state files have only INDEX
+	began   time.Time // start of the first run; zero if that run's id prefix is unknown
 	resumed bool      // run and began come from an earlier run
 	unended *unended
 	replace bool
@@ -47,7 +47,7 @@ func (s *spec) controller(o Options) *controller {
 	return t
 }
 
-// open connects.
+// open connects to the cluster and, in a first run, records the start position in t.mark.
 func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 	if t.client, err = jobs.New(t.options); err != nil {
 		return nil, err
@@ -69,7 +69,8 @@ func (t *controller) Traits(job submit.Job) submit.Traits {
 	return submit.Traits{Once: once, Bare: !once, Resumable: t.resumed, Tracked: true}
 }
 
-// submission is one job. It lives as long as its ticket and is used again with it.
+// submission is the command that submits one job to jobd. It is stored in the job's ticket and
+// reused with it.
 type submission struct {
 	jobs.Submission
 	t      *controller
@@ -100,10 +101,10 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	if !ticket.Traits.Once {
 		s.ID = t.run + strconv.FormatInt(job.Line, 10)
 		if ticket.Resumed {
-			s.Since = t.began // EXPIRED instead of a duplicate if the id may have been forgotten
+			s.Since = t.began // if jobd may have forgotten the id, get EXPIRED instead of a duplicate
 		}
 	} else if t.replace {
-		s.Replace = t.run // a resumed run has the same one, so it replaces no job twice
+		s.Replace = t.run // a resumed run uses the same token, so no job is replaced twice
 	}
 	return t.client.Engine().Submit(ctx, s, s)
 }
@@ -126,7 +127,8 @@ func (t *controller) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// ReadBack implements Target. It uses a connection of its own. Jobs that are done have lost their payload.
+// ReadBack implements Target. It uses a separate connection. Finished jobs are reported without a
+// payload, since jobd has dropped it.
 func (t *controller) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error {
 	_, err := t.list(ctx, func(j *wire.Record) {
 		if strings.HasPrefix(j.ID, t.run) {
@@ -138,8 +140,9 @@ func (t *controller) ReadBack(ctx context.Context, found func(id, queue, payload
 	return err
 }
 
-// list visits the jobs created since the first run began, and returns an upper bound on how many
-// more have ended and expired. Jobs and leases draw their numbers from one counter.
+// list calls visit for each job created since the first run began. It returns an upper bound on how
+// many further jobs have ended and been deleted. The bound is not exact, because jobs and leases
+// are numbered from the same counter.
 func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expired int64, err error) {
 	index, _, _ := strings.Cut(t.mark, " ")
 	after, err := strconv.ParseUint(index, 10, 64)

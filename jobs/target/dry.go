@@ -7,15 +7,16 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// dry stands for a target that is not there: it takes every job and sends none.
+// dry is the target of a dry run. It accepts jobs and counts their payload bytes, but sends
+// nothing.
 type dry struct {
-	Target // not connected: good for Traits and Parts
+	Target // not connected; used only for Traits and Parts
 	body   body
 	bytes  *atomic.Int64
 }
 
-// Plan is a target that would be what the specs name, if it were connected to anything: it takes every job, and adds
-// their payloads up.
+// Plan returns a dry-run version of the target that specs describe. It connects to nothing, accepts
+// jobs without sending them, and adds the size of each payload to payload.
 func Plan(specs []string, o Options) (t submit.Target, parts []Part, payload *atomic.Int64, err error) {
 	parsed, err := check(specs, o)
 	if err != nil {

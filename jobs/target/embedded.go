@@ -12,7 +12,8 @@ import (
 	jobd "github.com/fdengine/fullduplex/jobs/server"
 )
 
-// embedded is a job controller of this process, reached over loopback like any other.
+// embedded is the target for a jobd node that runs in this process. It connects over loopback, like
+// any other client.
 type embedded struct {
 	*controller
 	node *jobd.Server
@@ -38,7 +39,7 @@ func openEmbedded(ctx context.Context, s spec, o Options) (_ *embedded, err erro
 	return e, err
 }
 
-// end ends the server and deletes what it has written.
+// end stops the server and deletes its data directory.
 func (e *embedded) end() (err error) {
 	if e.node != nil {
 		err = e.node.Close()

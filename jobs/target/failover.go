@@ -13,17 +13,19 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// failover is several tubes whose workers do the same. All jobs go to one of them, until it takes none or cannot be
-// reached; then they go to the next, and with them those that it has certainly not taken.
+// failover is a target made of several interchangeable beanstalkd tubes. All jobs go to one tube
+// until it refuses jobs or is unreachable. Later jobs then go to the next tube, as do the jobs that
+// the failed tube certainly did not store.
 type failover struct {
-	spread  // for what concerns all of them
+	spread  // provides the methods that act on all tubes
 	serving atomic.Int32
 	again   again
 }
 
 func newFailover(ts []Target) *failover { return &failover{spread: spread{ts: ts}} }
 
-// begin chooses the first target that could be used at the start. The error says why there is none.
+// begin selects the first tube that was usable when it was opened. If none was, it returns the
+// errors of all tubes.
 func (f *failover) begin() error {
 	var all []error
 	for i, t := range f.ts {
@@ -37,7 +39,7 @@ func (f *failover) begin() error {
 	return errors.Join(all...)
 }
 
-// ReadBack implements Target. A target that was never used has nothing to show.
+// ReadBack implements Target. It skips tubes that were never used.
 func (f *failover) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error {
 	for _, t := range f.ts {
 		if t := t.(*tube); t.mark == "" && t.newest.Load() == 0 {
@@ -50,10 +52,12 @@ func (f *failover) ReadBack(ctx context.Context, found func(id, queue, payload [
 	return nil
 }
 
-// Traits implements submit.Target. What the targets make of a job differs in nothing but the part, which is known later.
+// Traits implements submit.Target. All tubes have the same traits, except for Part, which is set
+// when the job is sent.
 func (f *failover) Traits(job submit.Job) submit.Traits { return f.ts[0].Traits(job) }
 
-// relay is one job on its way. It is kept as the carrier of a ticket, with those of each target in it.
+// relay tracks one job while it is tried on one tube after another. It is stored as the ticket's
+// Carrier, and holds each tube's own carrier in of.
 type relay struct {
 	f         *failover
 	of        []any
@@ -61,7 +65,7 @@ type relay struct {
 	attempted []int
 	done      submit.Done
 	job       submit.Job
-	kept      []byte // what job points into
+	kept      []byte // buffer that holds the bytes of job
 }
 
 // Submit implements submit.Target.
@@ -75,7 +79,7 @@ func (f *failover) Submit(ctx context.Context, job submit.Job, t *submit.Ticket,
 	return r.send(ctx, t)
 }
 
-// send hands the job to the target whose turn it is. Without an error r belongs to that one until Done.
+// send submits the job to tube r.at. If it returns nil, that tube owns r until it calls Done.
 func (r *relay) send(ctx context.Context, t *submit.Ticket) error {
 	t.Carrier, t.Traits.Part = r.of[r.at], r.at
 	err := r.f.ts[r.at].Submit(ctx, r.job, t, r)
@@ -116,7 +120,7 @@ func (r *relay) Done(t *submit.Ticket, err error) {
 	}
 }
 
-// end tells the outcome.
+// end reports the job's final outcome and clears r for reuse.
 func (r *relay) end(t *submit.Ticket, err error) {
 	done := r.done
 	r.done, r.job = nil, submit.Job{}
@@ -126,13 +130,13 @@ func (r *relay) end(t *submit.Ticket, err error) {
 	done.Done(t, err)
 }
 
-// leftError is the error of a job that a server may have taken before it went away. It does not match ErrUnavailable:
-// further jobs have another server.
+// leftError wraps the error of a job that a server may have stored before it became unreachable. It
+// does not match ErrUnavailable, because later jobs can go to another server.
 type leftError struct{ err error }
 
 func (e *leftError) Error() string { return e.err.Error() }
 
-// Fate implements what fdengine.FateOf asks for.
+// Fate returns the fate of the wrapped error, for fdengine.FateOf.
 func (e *leftError) Fate() carry.Fate { return fdengine.FateOf(e.err) }
 
 // Shutdown implements submit.Target.
@@ -142,7 +146,8 @@ func (f *failover) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// keep copies what job points to into b.
+// keep copies the id, queue and payload of job into b. It returns the buffer and a job that points
+// into it.
 func keep(b []byte, job submit.Job) ([]byte, submit.Job) {
 	b = append(append(append(b[:0], job.ID...), job.Queue...), job.Payload...)
 	id, queue := len(job.ID), len(job.ID)+len(job.Queue)

@@ -14,14 +14,18 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// batchScript is script for several jobs. KEYS: the stream or list, the set of ids, the [idCounter].
-// ARGV: the command, the number of its arguments after the key, the batch's number, the counter's TTL
-// in milliseconds, and then each job's id and arguments. The reply begins with the number that the
-// batch first found in the counter, 0 if there was none, and a space. It then has a 1 for each job that
-// was added and a 0 for each known id. If a job is refused, the script stops, and the server's error
-// follows.
+// batchScript adds a batch of jobs, skipping those whose id is already in the set of ids.
 //
-// WAIT covers only the writes of its own connection, so even a repeat writes to the counter.
+// KEYS are the stream or list, the set of ids and the key of the [idCounter]. ARGV holds the
+// command, the number of its arguments after the key, the batch's number, the counter's TTL in
+// milliseconds, and then each job's id and arguments.
+//
+// The reply starts with the counter's value before the batch first ran (0 if the key was missing)
+// and a space. One flag per job follows: 1 if it was added, 0 if its id was known. If a job is
+// refused, the script stops and appends "-" and the server's error.
+//
+// WAIT covers only the writes of its own connection, so even a repeated batch writes to the
+// counter.
 const batchScript = `local width, number, flags = tonumber(ARGV[2]), ARGV[3], {}
 local last, previous = string.match(redis.call('GET', KEYS[3]) or '0 0', '^(%d+) (%d+)$')
 if number - last > 0 then
@@ -43,7 +47,7 @@ for at = 5, #ARGV, width + 1 do
 end
 return previous .. ' ' .. table.concat(flags)`
 
-// resendBudget is so large that a batch is limited by its deadline.
+// resendBudget is high enough that only its deadline limits how often a batch is resent.
 const resendBudget = 1 << 15
 
 // idBatch is the command that adds several jobs with ids, followed by WAIT if replicas must confirm
@@ -55,10 +59,10 @@ type idBatch struct {
 	deadline time.Time
 	eval     redis.Cmd
 
-	flags   string // see batchScript
-	refusal error  // of the jobs after those in flags
+	flags   string // one flag per processed job, from the reply of batchScript
+	refusal error  // error for the jobs that flags does not cover
 	maybe   bool   // an earlier attempt may have run
-	added   []bool // for each job: an answered attempt added it
+	added   []bool // per job: an attempt that got a reply added the job
 }
 
 func (b *idBatch) build(jobs []*orderedJob) {
@@ -103,7 +107,8 @@ func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
 	return resp.AppendBulkString(dst, fmt.Sprint(wait.Milliseconds())), nil
 }
 
-// split returns the replies to EVAL and WAIT. The latter is empty if no replica has to confirm.
+// split returns the replies to EVAL and WAIT. wait is empty if the batch needs no confirmation by
+// replicas.
 func (b *idBatch) split(frames []byte) (eval, wait []byte, err error) {
 	r := resp.NewReader(frames)
 	eval, err = r.Raw()
@@ -169,7 +174,7 @@ func replyText(frame []byte) (string, error) {
 	return c.Text()
 }
 
-// settle gives each job its outcome. err is that of the whole batch.
+// settle reports the outcome of each job. err is the error of the batch as a whole.
 func (b *idBatch) settle(jobs []*orderedJob, err error) {
 	if err == nil {
 		b.counter.acknowledge(len(b.flags))
@@ -187,7 +192,8 @@ func (b *idBatch) settle(jobs []*orderedJob, err error) {
 	}
 }
 
-// isTransient reports whether err is a refusal that the engine retries until its time is up.
+// isTransient reports whether err is a temporary refusal, which the engine retries until the
+// command times out.
 func isTransient(err error) bool {
 	e := refusal(err)
 	return redis.RefusedWhole{}.Verdict(fmt.Appendf(nil, "-%s %s\r\n", e.Code, e.Message), false).Then != fdengine.Deliver

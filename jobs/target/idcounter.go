@@ -10,27 +10,30 @@ import (
 )
 
 const (
-	counterTTL           = 10 * time.Minute // after its last batch
+	counterTTL           = 10 * time.Minute // the counter's key expires this long after the last batch
 	counterDeleteTimeout = time.Second
 )
 
-// idCounter detects the loss of jobs with ids, as a producer's lane does for the others. Its key holds
-// "NUMBER PREVIOUS": the highest batch number, and the number which that batch found there. Numbers
-// count jobs. The key is written together with the jobs, so a failover takes it back as far as them.
+// idCounter detects that the server has lost acknowledged jobs with ids. (For jobs without ids, the
+// Redis producer's lane key does that.) A batch's number is the total of jobs sent up to and
+// including that batch. The counter's key holds "NUMBER PREVIOUS": the highest batch number and the
+// number that it replaced. The key is written atomically with the jobs, so a failover rolls both
+// back to the same point.
 //
-// Except for vanished, its fields belong to the batch in flight.
+// Only the batch in flight may access the fields, except for vanished.
 type idCounter struct {
 	key      string
 	last     int64     // number of the current batch
 	first    int64     // number of the batch before it
 	acked    int64     // number of the last acknowledged job
-	began    time.Time // of the current batch
-	renewed  time.Time // the key's TTL began no earlier than this
-	lost     int64     // how many acknowledged jobs are provably missing, at most
+	began    time.Time // when the current batch was started
+	renewed  time.Time // earliest time at which the key's current TTL may have started
+	lost     int64     // upper bound on the acknowledged jobs lost; 0 unless a loss is proven
 	vanished atomic.Bool
 }
 
-// newIDCounter names the key like a lane of queue, so that it has the same slot and ACL pattern.
+// newIDCounter returns a counter for the stream or list named queue. Its key is named like a
+// producer's lane key, so that it has the same cluster slot and matches the same ACL pattern.
 func newIDCounter(queue string) *idCounter {
 	tag := "{" + queue + "}:"
 	if hasHashTag(queue) {
@@ -39,14 +42,15 @@ func newIDCounter(queue string) *idCounter {
 	return &idCounter{key: queue + ":producer:" + tag + rand.Text()}
 }
 
-// next returns the number of a new batch.
+// next starts a batch of the given number of jobs and returns its batch number.
 func (c *idCounter) next(jobs int) int64 {
 	c.first, c.began = c.last, time.Now()
 	c.last += int64(jobs)
 	return c.last
 }
 
-// observe takes the number that the current batch found. A missing key, 0, proves nothing.
+// observe checks for lost jobs, given the counter value that the current batch found on the server.
+// 0 means that the key was missing, which does not prove a loss.
 func (c *idCounter) observe(previous int64) {
 	if previous > 0 {
 		c.lost = max(c.lost, c.acked-previous)
@@ -55,14 +59,15 @@ func (c *idCounter) observe(previous int64) {
 	}
 }
 
-// acknowledge records that the first jobs of the current batch are reported as stored.
+// acknowledge records that the given number of jobs at the start of the current batch were reported
+// as stored.
 func (c *idCounter) acknowledge(jobs int) {
 	if jobs > 0 {
 		c.acked, c.renewed = c.first+int64(jobs), c.began
 	}
 }
 
-// delete removes the key if it can. Otherwise it expires.
+// delete tries to delete the counter's key. If that fails, the key expires later.
 func (c *idCounter) delete(ctx context.Context, client *redis.Client) {
 	if c.last > 0 && ctx.Err() == nil {
 		_ = client.Do(ctx, redis.Del(c.key).FailFast().WithTimeout(counterDeleteTimeout))

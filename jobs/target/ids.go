@@ -6,16 +6,17 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// IDs says which jobs a Redis server remembers by their id, so that each is added once however often it is sent.
+// IDs selects which jobs a Redis target deduplicates by id. Such a job is added once, however often
+// it is sent.
 type IDs uint8
 
 const (
-	IDsAuto   IDs = iota // those that brought an id; none in the embedded server
-	IDsAlways            // those whose id was made of file name and line too
+	IDsAuto   IDs = iota // jobs with an id in the input; none in the embedded server
+	IDsAlways            // also jobs whose id was generated from the file name and line
 	IDsNever
 )
 
-// ParseIDs reads auto, always or never.
+// ParseIDs parses "auto", "always" or "never".
 func ParseIDs(s string) (IDs, error) {
 	for i, name := range []string{"auto", "always", "never"} {
 		if s == name {
@@ -29,13 +30,15 @@ func (i IDs) remembers(job submit.Job) bool {
 	return i == IDsAlways || i == IDsAuto && job.Own
 }
 
-// retries is Options.Retries.
+// retries is a value of Options.Retries: 0 selects the default, and a negative value disables
+// resending.
 type retries int
 
-// onceRetries is how often a job is sent again by default where that does no harm.
+// onceRetries is the default number of resends for a job that the target deduplicates.
 const onceRetries = 16
 
-// of is how often a job that may have been taken is sent again.
+// of returns how many times a job that may have been stored can be resent. once means that the
+// target deduplicates the job.
 func (r retries) of(once bool) int {
 	if r == 0 && once {
 		return onceRetries

@@ -11,26 +11,28 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Limits of a batch of jobs with ids. A larger job goes alone.
+// Limits of one batch of jobs with ids. A job larger than batchBytes is sent in a batch of its own.
 const (
 	batchJobs  = 1000
 	batchBytes = 1 << 20
 )
 
-// confirmPause separates two attempts to confirm a batch, because WAIT can fail at once.
+// confirmPause is the delay between attempts to have replicas confirm a batch. It prevents a busy
+// loop when WAIT fails immediately.
 const confirmPause = 20 * time.Millisecond
 
 var errSenderClosed = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrClosed}
 
-// idSender sends jobs with ids in batches, one at a time, so that no retry can reorder them. Its
-// WAIT blocks the shared connection of the server's client, which has no other pending work then.
+// idSender sends jobs with ids in batches, one batch at a time, so that retries cannot reorder
+// them. Its WAIT command blocks the client's shared connection, which is harmless because nothing
+// else is pending on it then.
 type idSender struct {
 	q        *ordered
 	counter  *idCounter
 	replicas int
-	timeout  time.Duration // of a batch
+	timeout  time.Duration // time limit for one batch, including retries
 	close    context.CancelFunc
-	wake     chan struct{} // capacity 1
+	wake     chan struct{} // capacity 1; signals a new job or the start of draining
 	done     chan struct{} // closed when every job has settled after drain or close
 
 	mu struct {
@@ -50,7 +52,7 @@ func startIDSender(q *ordered, replicas int, timeout time.Duration) *idSender {
 	return s
 }
 
-// add queues a job, which is settled unless there is an error.
+// add queues a job. If it returns nil, the job's outcome will be reported.
 func (s *idSender) add(j *orderedJob) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +126,7 @@ func (s *idSender) run(ctx context.Context) {
 // and transient refusals.
 func (s *idSender) send(ctx context.Context, b *idBatch) error {
 	b.deadline = time.Now().Add(s.timeout)
-	var unconfirmed error // the last attempt that ran
+	var unconfirmed error // error of the last attempt that ran but was not confirmed
 	for ctx.Err() == nil {
 		err := s.q.t.client.Do(ctx, b)
 		switch {

@@ -9,15 +9,16 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// slice reads one piece of a list. Reading again does no harm.
+// slice is an LRANGE command that reads one page of a list. It is safe to retry.
 type slice struct {
 	patient
 	found   func(element []byte)
 	entries int
-	bytes   int // of the reply
+	bytes   int // size of the reply
 }
 
-// DecodeReply implements fdengine.Command. The frame is walked where it lies: it may be large.
+// DecodeReply implements fdengine.Command. It parses the frame in place, because the frame may be
+// large.
 func (s *slice) DecodeReply(reply fdengine.Reply) error {
 	r := resp.NewReader(reply.Frame)
 	if t := r.Type(); t == resp.TypeError || t == resp.TypeBulkError {
@@ -38,8 +39,9 @@ func (s *slice) DecodeReply(reply fdengine.Reply) error {
 	return nil
 }
 
-// readList calls found for each element behind the mark. Jobs that somebody takes from the list meanwhile or took
-// before are not seen, and move those behind them.
+// readList calls found for each list element after the start position in t.mark. It misses jobs
+// that a consumer has popped, and each such pop also shifts the positions of the remaining
+// elements.
 func (t *server) readList(ctx context.Context, found func(id, queue, payload []byte)) error {
 	at, err := strconv.ParseInt(t.mark, 10, 64)
 	if err != nil {

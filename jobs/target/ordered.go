@@ -16,13 +16,13 @@ import (
 
 var errHalted = errors.New("an earlier job could not be delivered")
 
-// ordered implements Options.Idempotent for one stream or list. Jobs without an id go through a
-// producer with one lane, and jobs with an id through an idSender. To keep the order of submission,
-// a job waits until the pending jobs of the other kind have settled.
+// ordered implements Options.Idempotent for one stream or list. Jobs without an id are sent by a
+// single-lane Redis producer, and jobs with an id by an idSender. To preserve the order of
+// submission, a job waits until the other sender has no pending jobs.
 //
-// A failed batch stops its sender before the next one can be sent: the producer closes itself, and the
-// idSender settles jobs on the goroutine that sends them. A batch that proves the loss of earlier jobs
-// succeeds, and stops both senders.
+// A failed batch stops its sender before the next batch can be sent: the producer closes itself,
+// and the idSender reports outcomes on its sending goroutine. A batch that reveals the loss of
+// earlier jobs succeeds, but stops both senders.
 type ordered struct {
 	t        *server
 	producer producer
@@ -33,17 +33,17 @@ type ordered struct {
 	mu struct {
 		sync.Mutex
 		pending int           // jobs submitted and not settled
-		withIDs bool          // their kind
+		withIDs bool          // whether the pending jobs have ids
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
 
 		acked  ackLog
 		ending laneEnding
-		idLoss *submit.LossError // proved by the idSender
+		idLoss *submit.LossError // loss detected by the idSender, or nil
 	}
 }
 
-// producer is what both kinds of producer have.
+// producer is the set of methods common to redis.ListProducer and redis.StreamProducer.
 type producer interface {
 	Check(context.Context) error
 	Shutdown(context.Context) (fdengine.Report, error)
@@ -52,10 +52,12 @@ type producer interface {
 	Stats() redis.ProducerStats
 }
 
-// openOrdered opens a lane, so that missing rights or replicas are reported before any job is in
-// doubt. Confirming the lane also confirms the jobs that earlier runs left unconfirmed.
+// openOrdered creates an ordered and opens its producer's lane right away, so that missing
+// permissions or replicas are reported before any job is sent. When replicas confirm the lane, they
+// also confirm any jobs that earlier runs left unconfirmed.
 func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
-	// A little longer than the engine waits, so that its error, which has the cause, comes first.
+	// Time out slightly later than the engine, so that the engine's error, which names the cause,
+	// comes first.
 	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage)+time.Second, redis.MaxProducerTimeout)
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
 	q = &ordered{t: t}
@@ -108,7 +110,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	q.leave()
 	if errors.Is(err, fdengine.ErrClosed) {
 		select {
-		case <-q.producer.Done(): // the failure that closed it has been reported
+		case <-q.producer.Done(): // wait until the failure that closed the producer is reported
 		case <-ctx.Done():
 		}
 		return q.failed(err, ticket.Traits.Once)
@@ -116,7 +118,8 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	return err
 }
 
-// enter counts a job as pending, once no job of the other kind is.
+// enter waits until no job of the other kind (with or without an id) is pending, then counts one
+// job as pending. It fails if ctx is done or sending has stopped.
 func (q *ordered) enter(ctx context.Context, withID bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -154,12 +157,13 @@ func (q *ordered) leave() {
 	}
 }
 
-// failed translates the error of a job for package submit. Unless the job was refused for good, it
-// fails the later ones too, which would overtake this one, and returns an error that ends the run.
+// failed converts a job's error for package submit. Unless the job was permanently refused, it also
+// stops sending, so that later jobs cannot overtake this one, and returns an error that stops the
+// run.
 func (q *ordered) failed(err error, withID bool) error {
 	fate := fdengine.FateOf(err)
 	switch {
-	case errors.Is(err, redis.ErrUnconfirmed): // not a refusal: a resumed run must not send it blindly
+	case errors.Is(err, redis.ErrUnconfirmed): // the job may be stored, so a resumed run must not simply resend it
 		err = withFate(err, carry.MaybeExecuted)
 	case errors.Is(err, fdengine.ErrUnavailable), errors.Is(err, fdengine.ErrTimeout):
 	case isTransient(err):
@@ -183,7 +187,7 @@ func (q *ordered) failed(err error, withID bool) error {
 	return err
 }
 
-// withRights names the rights that a job needs, if err is a denial.
+// withRights adds the required permissions to err if it is an ACL denial.
 func (q *ordered) withRights(err error, withID bool) error {
 	if withID {
 		return q.t.toAdd(err, true)
@@ -191,7 +195,7 @@ func (q *ordered) withRights(err error, withID bool) error {
 	return q.t.toProduce(err, 0)
 }
 
-// withFate returns err with another fate.
+// withFate returns err as a CallError with the given fate.
 func withFate(err error, fate carry.Fate) error {
 	e := fdengine.CallError{Cause: err}
 	if call, ok := err.(*fdengine.CallError); ok {
@@ -229,17 +233,18 @@ func (q *ordered) wait() {
 	<-q.ids.done
 }
 
-// orderedJob is a job in an ordered. Like push, it is reused with its ticket.
+// orderedJob is a job submitted through an [ordered]. It is stored in the job's ticket and reused
+// with it.
 type orderedJob struct {
 	q      *ordered
 	ticket *submit.Ticket
 	done   submit.Done
-	pushed func(error)         // settle
-	added  func(string, error) // likewise
+	pushed func(error)         // list producer's callback; calls settle
+	added  func(string, error) // stream producer's callback; calls settle
 
-	body []byte     // of a list
-	job  submit.Job // if it has an id
-	kept []byte     // what job points into
+	body []byte     // encoded element, if the target is a list
+	job  submit.Job // copy of the job; set only if it has an id
+	kept []byte     // buffer that holds the bytes of job
 }
 
 func (j *orderedJob) settle(err error) {
@@ -249,7 +254,7 @@ func (j *orderedJob) settle(err error) {
 		err = q.failed(err, ticket.Traits.Once)
 	}
 	if fdengine.FateOf(err) != carry.NotSent {
-		ticket.Sends = 1 // resends add no copies
+		ticket.Sends = 1 // count one send, since resends are deduplicated
 	}
 	j.ticket, j.done, j.job = nil, nil, submit.Job{}
 	if cap(j.kept)+cap(j.body) > maxKept {

@@ -10,21 +10,23 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// errAfterLoss fails the jobs that follow a proven loss. Its class ends the run.
+// errAfterLoss is the error of jobs that are not sent because the server has lost earlier ones. Its
+// class, ErrClosed, stops the run.
 var errAfterLoss = &fdengine.CallError{
 	Fate: carry.NotSent, Class: fdengine.ErrClosed, Cause: errors.New("the server has lost jobs that it had acknowledged"),
 }
 
-// laneEnding is how the producer's last batch ended. Any but laneSettled stops the producer.
+// laneEnding is the outcome of the producer's last batch. Any value other than laneSettled stops
+// the producer.
 type laneEnding uint8
 
 const (
-	laneSettled     laneEnding = iota // the jobs that it appended were acknowledged
-	laneInDoubt                       // some of them may have been
-	laneUnconfirmed                   // none was
+	laneSettled     laneEnding = iota // every job that the batch appended was acknowledged
+	laneInDoubt                       // some of the appended jobs may have been acknowledged
+	laneUnconfirmed                   // none of the appended jobs was acknowledged
 )
 
-// record notes the outcome of a job, to find the lines of a later loss.
+// record stores the outcome of a job, so that a loss detected later can be mapped to input lines.
 func (q *ordered) record(t *submit.Ticket, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -39,14 +41,15 @@ func (q *ordered) record(t *submit.Ticket, err error) {
 	}
 }
 
-// lostIDs records the loss of the last jobs with ids. Call it before the proving batch is settled.
+// lostIDs records that the server has lost the given number of most recently acknowledged jobs with
+// ids. Call it before settling the batch that revealed the loss.
 func (q *ordered) lostIDs(jobs int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.mu.idLoss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(true, jobs, 0)}
 }
 
-// hasLoss reports whether either sender has proved a loss.
+// hasLoss reports whether the producer or the idSender has detected lost jobs.
 func (q *ordered) hasLoss() bool {
 	if q.producer.Stats().Losses > 0 {
 		return true
@@ -58,7 +61,7 @@ func (q *ordered) hasLoss() bool {
 
 // lossError returns the *submit.LossError of a proven loss, or nil. Call it after wait.
 func (q *ordered) lossError() error {
-	loss, byLane := errors.AsType[*redis.LossError](q.producer.Check(context.Background())) // no I/O once stopped
+	loss, byLane := errors.AsType[*redis.LossError](q.producer.Check(context.Background())) // a stopped producer does no I/O here
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.mu.idLoss != nil {
@@ -78,7 +81,8 @@ func (q *ordered) lossError() error {
 	return &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(false, lost, since)}
 }
 
-// warning returns Part.Warning.
+// warning returns the text for Part.Warning if a tracking key vanished but no loss was proven, and
+// "" otherwise.
 func (q *ordered) warning() string {
 	if q.hasLoss() || q.producer.Stats().LanesLost == 0 && !q.ids.counter.vanished.Load() {
 		return ""

@@ -8,34 +8,37 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// page reads one piece of a stream. Reading again does no harm.
+// page is a command that reads one page of a stream. It is safe to retry.
 type page struct {
 	patient
-	found   func(id, queue, payload []byte) // nil: only last is wanted
+	found   func(id, queue, payload []byte) // called for each entry; nil if only last is needed
 	entries int
-	bytes   int    // of the reply
-	last    string // id of the last entry, unchanged when there is none
+	bytes   int    // size of the reply
+	last    string // id of the last entry read; an empty reply leaves it unchanged
 }
 
-// forward asks for up to count entries behind the entry after.
+// forward sets p to read up to count entries that follow the entry with the id after.
 func (p *page) forward(stream, after string, count int) {
 	p.Reset("XRANGE").Arg(stream).Arg("(" + after).Arg("+").Arg("COUNT").ArgInt(int64(count))
 }
 
-// nextCount is how many entries of the size of the last ones make a page.
+// nextCount returns how many entries to request for the next page, based on the size of the last
+// reply.
 func (p *page) nextCount() int { return pageOf(p.entries, p.bytes) }
 
-// pageOf is how many entries make a page when some had that many bytes.
+// pageOf returns how many entries fill a page of pageBytes, given the entry count and byte size of
+// a sample.
 func pageOf(entries, bytes int) int {
 	return min(max(1, pageBytes/(bytes/max(1, entries)+1)), mostPage)
 }
 
-// newest asks for the last entry.
+// newest sets p to read the last entry of the stream.
 func (p *page) newest(stream string) {
 	p.Reset("XREVRANGE").Arg(stream).Arg("+").Arg("-").Arg("COUNT").ArgInt(1)
 }
 
-// DecodeReply implements fdengine.Command. The frame is walked where it lies: it may be large.
+// DecodeReply implements fdengine.Command. It parses the frame in place, because the frame may be
+// large.
 func (p *page) DecodeReply(reply fdengine.Reply) error {
 	r := resp.NewReader(reply.Frame)
 	if t := r.Type(); t == resp.TypeError || t == resp.TypeBulkError {
@@ -58,8 +61,8 @@ func (p *page) DecodeReply(reply fdengine.Reply) error {
 	return nil
 }
 
-// entry reads one entry, its id and a flat list of names and values, and returns the id. An entry that is no job of ours is shown
-// with empty parts.
+// entry parses one stream entry, passes its job fields to p.found, and returns the entry's id.
+// Missing fields, as in an entry from another producer, are passed as empty.
 func (p *page) entry(r *resp.Reader) (at []byte, err error) {
 	if n, err := r.Array(); err != nil || n != 2 {
 		return nil, errors.Join(fmt.Errorf("stream entry of %d parts", n), err)

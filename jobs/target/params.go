@@ -11,15 +11,16 @@ import (
 	"time"
 )
 
-// redisParams are the parameters of a Redis URL that are the binding's own. Those of redis.ParseURL that would reach
-// nothing here are not among them.
-var redisParams = [...]string{ // never written
+// redisParams lists the URL parameters that are passed on to redis.ParseURL. Parameters that would
+// have no effect in jobsub are left out.
+var redisParams = [...]string{ // read-only
 	"addr", "client_name", "conn_max_lifetime", "db", "dial_timeout", "master_name", "max_retry_backoff", "min_retry_backoff", "protocol",
 	"read_timeout", "sentinel_password", "sentinel_username", "skip_verify", "write_timeout",
 	"max_conn_age", "password", "tls_verify_node_host", "username",
 }
 
-// take returns a parameter and takes it out of the query.
+// take removes a parameter from the query and returns its value. A repeated or empty parameter is
+// an error.
 func (s *spec) take(name string) (value string, ok bool, err error) {
 	values := s.query[name]
 	s.query.Del(name)
@@ -32,7 +33,8 @@ func (s *spec) take(name string) (value string, ok bool, err error) {
 	return strings.Join(values, ""), len(values) == 1, nil
 }
 
-// unknown takes what is none of the known parameters out of the query, and returns a fault for each.
+// unknown removes every parameter that is not in known from the query, and returns an error for
+// each. own names further valid parameters for the error text.
 func (s *spec) unknown(own string, known ...string) (faults []error) {
 	odd := func(c rune) bool { return c != '_' && c != '-' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
 	for _, name := range slices.Sorted(maps.Keys(s.query)) {
@@ -41,7 +43,7 @@ func (s *spec) unknown(own string, known ...string) (faults []error) {
 		}
 		s.query.Del(name)
 		if len(name) > 32 || strings.ContainsFunc(name, odd) {
-			name = "(not shown: malformed name)" // it may be a piece of a password
+			name = "(not shown: malformed name)" // the name may be part of a password
 		} else if s.query.Has("password") || s.query.Has("sentinel_password") {
 			name = "(not shown: it may be part of the password)"
 		}
@@ -110,7 +112,8 @@ func (s *spec) parseBeanstalk() error {
 	return errors.Join(append(faults, s.unknown("body, priority, delay, ttr")...)...)
 }
 
-// seconds reads a duration that the server counts in seconds; parts of one are rounded up.
+// seconds parses the duration parameter name into *into. beanstalkd counts whole seconds, so a
+// fraction is rounded up when the job is sent.
 func (s *spec) seconds(name string, least time.Duration, into *time.Duration) error {
 	value, ok, err := s.take(name)
 	if err != nil || !ok {

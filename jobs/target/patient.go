@@ -5,12 +5,12 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// patient is a command that goes out again while its server says that it cannot serve now (a replica that was the
-// primary, a server that loads its data), for as long as a server may be away. Its script, if it is one, must be fit for
-// redis.RefusedWhole.
+// patient is a Redis command that is retried while the server is temporarily unable to serve, as
+// when it was demoted to a replica or is loading its data. Retries stop at the outage limit. If the
+// command is a script, it must meet the requirements of redis.RefusedWhole.
 type patient struct {
 	redis.Cmd
-	refused bool // by the last answer: when that is the outcome, the server could not serve for too long
+	refused bool // the last reply was a temporary refusal; at completion, this means that retries timed out
 }
 
 // Spec implements fdengine.Speccer.

@@ -12,16 +12,19 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// ErrNoMark: a target cannot be read back, since nothing tells where the jobs of the run begin.
+// ErrNoMark means that a target cannot be read back, because the position at which the run's jobs
+// begin is unknown.
 var ErrNoMark = errors.New("no start position was recorded (the first run had no --verify, or no read permission)")
 
-// peekAtOnce is how many jobs are looked at in one go.
+// peekAtOnce is the number of peek commands sent in one batch.
 const peekAtOnce = 512
 
-// ReadBack implements Target. A beanstalkd has no way to list a tube, but its ids rise: each between the mark and
-// now is looked at. Jobs that somebody has deleted are not seen; those of other tubes that were put meanwhile are.
-// It uses a connection of its own. A server that drains does not say where now is: there it ends behind the last job
-// of this run where many ids in a row have none.
+// ReadBack implements Target. beanstalkd cannot list a tube, but its job ids increase, so ReadBack
+// peeks at every id between the start mark and a new end mark. It misses deleted jobs, and includes
+// jobs put into other tubes in that time. It uses a separate connection.
+//
+// A draining server refuses the end mark. ReadBack then stops once it is past this run's last job
+// and has seen a long run of unused ids.
 func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) (err error) {
 	from, err := strconv.ParseUint(t.mark, 10, 64)
 	if err != nil {
@@ -39,7 +42,7 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 		return err
 	}
 	defer func() { err = errors.Join(err, end(c)) }()
-	last := max(from, t.newest.Load()) // job that was seen
+	last := max(from, t.newest.Load()) // approximate id of the last job known to exist
 	for next := from + 1; next < to && (!draining || next < last+manyIDs); next += peekAtOnce {
 		err := t.peek(ctx, c, next, min(next+peekAtOnce, to), func(id, queue, payload []byte) {
 			last = max(last, next)
@@ -52,24 +55,26 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 	return nil
 }
 
-// manyIDs are more than belong to jobs in flight, unless the window was made larger.
+// manyIDs is the number of consecutive unused ids after which the read-back of a draining server
+// stops. It exceeds the number of jobs in flight with the default window.
 const manyIDs = 8192
 
-// peek looks at the jobs from one id up to before another.
+// peek calls found for each job whose id is in the range [from, to).
 func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, found func(id, queue, payload []byte)) error {
 	var cmds []fdengine.Command
 	for id := from; id < to; id++ {
 		cmds = append(cmds, beanstalkd.Peek(id))
 	}
 	errs := make([]error, len(cmds))
-	_ = c.DoBatch(ctx, cmds, errs) // its error is one of errs
+	_ = c.DoBatch(ctx, cmds, errs) // the returned error is also in errs
 	for i, err := range errs {
 		switch {
 		case errors.Is(err, beanstalkd.ErrNotFound):
 			continue
 		case torn(err) && len(cmds) > 1:
-			// A torn job cuts the connection. Where there are two, their neighbours have spent their budgets as well:
-			// only one that fails alone is torn.
+			// Reading a truncated job breaks the connection. With two of them in a batch, intact
+			// jobs exhaust their retry budgets too. So peek at this job alone to see whether it is
+			// truncated.
 			id := from + uint64(i)
 			if err := t.peek(ctx, c, id, id+1, found); err != nil {
 				return err
@@ -90,9 +95,9 @@ func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, 
 	return nil
 }
 
-// torn says that the server answered with a job whose body does not end as it must. A beanstalkd that was killed
-// while it wrote a job to its binlog has such a one afterwards: it was never answered for, and its body is zeros. It
-// is shown as a job of nobody.
+// torn reports whether err means that the server returned a job whose body lacks its terminator.
+// beanstalkd has such a job after it was killed while writing the job to its binlog. The job was
+// never acknowledged and its body is all zeros. The read-back reports it with empty fields.
 func torn(err error) bool {
 	var pe *beanstalk.ProtocolError
 	return errors.Is(err, fdengine.ErrBudget) && errors.As(err, &pe)

@@ -11,28 +11,29 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// maxKept is the largest buffer, in bytes, that a push keeps for its next job.
+// maxKept is the capacity, in bytes, of the largest buffer that a reused command keeps for its next
+// job.
 const maxKept = 16 << 10
 
-// push is the command that adds one job to a stream or a list. It lives as long as its ticket and is used again
-// with it, so that a job costs no allocation.
+// push is the command that adds one job to a stream or a list. It is stored in the job's ticket and
+// reused with it, so that a job costs no allocation.
 type push struct {
 	patient
 	t      *server
 	ticket *submit.Ticket
 	done   submit.Done
 
-	once  bool   // by the script
-	whole bool   // the script's text went with it
-	keys  bool   // the script's keys were declared
-	maybe bool   // an earlier command of this job may have run
-	sends int    // of earlier commands of this job
-	body  []byte // of a list
+	once  bool   // the job is added by the deduplicating script
+	whole bool   // the command is EVAL with the script's text, not EVALSHA
+	keys  bool   // the command passes the script's keys in KEYS
+	maybe bool   // an earlier command for this job may have run
+	sends int    // number of sends by earlier commands for this job
+	body  []byte // encoded element, if the target is a list
 	job   submit.Job
-	kept  []byte // what job points into: the script may have to be sent again with its text
+	kept  []byte // holds the bytes of job, in case the script must be resent with EVAL
 }
 
-// build makes it the command of one job. Its bytes are read once more when it is submitted.
+// build prepares p to add job. The job's bytes must stay valid until p has been submitted.
 func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
 	p.t, p.ticket, p.done = t, ticket, done
 	p.once, p.maybe, p.sends = ticket.Traits.Once, false, 0
@@ -44,9 +45,10 @@ func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done subm
 	return p.spell(job, !t.loaded.Load())
 }
 
-// spell writes the command, by the script with its text or its digest when the id is to be remembered. Adding a
-// job is not idempotent by itself: only who asked for retries, and so accepts that a job may be added twice, gets
-// any. With the script it is, whatever was asked for.
+// spell builds the Redis command for job. A job that is deduplicated by id uses the script, with
+// EVAL if whole is set and EVALSHA otherwise. The script is idempotent, so it is retried by
+// default. A plain XADD or RPUSH is not, so it is retried only if the user asked for retries and
+// thereby accepted duplicates.
 func (p *push) spell(job submit.Job, whole bool) (err error) {
 	t := p.t
 	verb := t.verb()
@@ -79,10 +81,10 @@ func (p *push) spell(job submit.Job, whole bool) (err error) {
 	return nil
 }
 
-// Key is what decides where in a cluster the command goes, also when no keys are declared.
+// Key returns the key that routes the command in a cluster, even if the script declares no keys.
 func (p *push) Key() (key []byte, ok bool) { return p.t.slotKey, true }
 
-// known is the script's answer when it added nothing.
+// known is the script's reply when the id already existed and nothing was added.
 const known = ":0\r\n"
 
 // DecodeReply implements fdengine.Command.
@@ -126,8 +128,8 @@ func (p *push) complete(err error) {
 	done.Done(t, err)
 }
 
-// refusedForTooLong makes of the last refusal what it is: the server was there and did not serve. Every send that was
-// answered was refused, so nothing ran, unless another send had no answer.
+// refusedForTooLong converts the last temporary refusal of a command whose retries timed out to
+// ErrUnavailable. Every reply was a refusal, so the fate is NotSent unless some send got no reply.
 func (p *push) refusedForTooLong(err error) error {
 	e := &fdengine.CallError{Fate: carry.NotSent, Sends: p.ticket.Sends, Class: fdengine.ErrUnavailable, Cause: err}
 	if p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted {
@@ -136,8 +138,9 @@ func (p *push) refusedForTooLong(err error) error {
 	return e
 }
 
-// respelled says that the command goes out once more, with the script's text: the server does not have the script (any
-// more: it was started again, or another one took over), or the user may not read the keys. Nothing ran.
+// respelled resends the job with EVAL if err shows that the script did not run, and reports whether
+// it did so. That happens if the server lacks the script, as after a restart or failover, or if the
+// user may not read the declared keys.
 func (p *push) respelled(err error) bool {
 	if err == nil {
 		return false
@@ -153,10 +156,10 @@ func (p *push) respelled(err error) bool {
 	p.sends = p.ticket.Sends
 	p.maybe = p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted
 	if err := p.spell(p.job, true); err != nil {
-		return false // cannot be: the same job was spelled before
+		return false // unreachable: the same job was encoded before
 	}
 	p.t.again.add(func() {
-		// Room comes, or the client is closed: both end the wait.
+		// Submit blocks only until the queue has room or the client is closed.
 		if err := p.t.client.Submit(context.Background(), p, completions{}); err != nil {
 			p.complete(err)
 		}
@@ -164,7 +167,7 @@ func (p *push) respelled(err error) bool {
 	return true
 }
 
-// rest lets go of what is others' from Done on, and of large buffers.
+// rest drops the references that p must not hold once Done is called, and frees large buffers.
 func (p *push) rest() {
 	p.ticket, p.done, p.job = nil, nil, submit.Job{}
 	if cap(p.kept) > maxKept {
@@ -175,7 +178,8 @@ func (p *push) rest() {
 	}
 }
 
-// sends is how often a command without an answer left this process.
+// sends returns how many times the command that failed with err was sent, or 0 if err is not a
+// CallError.
 func sends(err error) int {
 	var ce *fdengine.CallError
 	if errors.As(err, &ce) {

@@ -11,21 +11,21 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// DeniedError says which right a user lacks.
+// DeniedError reports the Redis ACL permissions that a user lacks.
 type DeniedError struct {
 	User  string
-	Needs string // commands and keys
-	Cause error  // the server's answer
+	Needs string // the required commands and keys
+	Cause error  // the server's error reply
 }
 
 func (e *DeniedError) Error() string {
 	return fmt.Sprintf("user %s needs permission to %s: %v", e.User, e.Needs, e.Cause)
 }
 
-// Unwrap returns the server's answer.
+// Unwrap returns the server's error reply.
 func (e *DeniedError) Unwrap() error { return e.Cause }
 
-// refusal is the server's refusal in err; the zero value when there is none.
+// refusal returns the Redis error reply in err, or the zero value if there is none.
 func refusal(err error) redis.ServerError {
 	var se *redis.ServerError
 	if errors.As(err, &se) {
@@ -34,16 +34,18 @@ func refusal(err error) redis.ServerError {
 	return redis.ServerError{}
 }
 
-// inScript is how a NOPERM about a command in a script begins. Older servers give it no code.
+// inScript is the prefix of a NOPERM message about a command inside a script. Older servers report
+// that denial without the NOPERM code.
 const inScript = "ACL failure in script"
 
-// denied says that the user has not the right to a command or a key.
+// denied reports whether err is an ACL denial of a command or a key.
 func denied(err error) bool {
 	se := refusal(err)
 	return se.Code == "NOPERM" || strings.HasPrefix(se.Message, "The user executing the script can't")
 }
 
-// toAdd makes of a denial the error that names what a job needs to be added.
+// toAdd converts an ACL denial to a DeniedError that lists the permissions needed to add a job.
+// Other errors are returned unchanged.
 func (t *server) toAdd(err error, once bool) error {
 	verb := t.verb()
 	if once {
@@ -53,7 +55,8 @@ func (t *server) toAdd(err error, once bool) error {
 	return t.lacks(err, fmt.Sprintf("%s with the key %s", verb, t.key))
 }
 
-// toProduce is toAdd for a producer.
+// toProduce converts an ACL denial to a DeniedError that lists the permissions that an idempotent
+// producer needs. Other errors are returned unchanged.
 func (t *server) toProduce(err error, replicas int) error {
 	if !denied(err) {
 		return err
@@ -65,7 +68,8 @@ func (t *server) toProduce(err error, replicas int) error {
 	return &DeniedError{User: cmp.Or(t.options.Username, "default"), Needs: needs, Cause: err}
 }
 
-// toRead is toAdd for a read-back. Other errors stay as they are.
+// toRead converts an ACL denial to a DeniedError that lists the permissions needed to read jobs
+// back. Other errors are returned unchanged.
 func (t *server) toRead(err error) error {
 	if t.list {
 		return t.lacks(err, "LLEN and LRANGE with the key "+t.key)

@@ -13,23 +13,24 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// server is a stream or a list of a Redis server, of the primary that Sentinels name, or of a cluster, where it is on
-// one of the masters. Submit may be called from several goroutines.
+// server is the target for a Redis stream or list. The key may be on a single server, on a primary
+// found through Sentinel, or on one master of a cluster. Submit is safe for concurrent use.
 type server struct {
 	name    string
-	client  *redis.Client // for jobs
-	reader  *redis.Client // for all else, also after Shutdown: it knows the nodes, and the one of the URL may be dead then
+	client  *redis.Client // submits the jobs
+	reader  *redis.Client // runs all other commands; outlives Shutdown, since the URL's node may be down by then
 	options redis.Options
 	key     string
-	slotKey []byte // key
-	idsKey  string // the set of ids
+	slotKey []byte // key as bytes, for cluster routing
+	idsKey  string // key of the set of ids
 	list    bool
-	body    body // of a list
+	body    body // how a job is encoded as a list element
 	ids     IDs
 	retries retries
-	mark    string      // stream: the last entry when the first run began; list: its length
-	loaded  atomic.Bool // the server has the script
-	// writeOnly: the user may not read the keys, as far as is known. A user who may not run scripts either is asked twice.
+	mark    string      // the stream's last entry id, or the list's length, when the first run began
+	loaded  atomic.Bool // the server has cached the script, so EVALSHA can be used
+	// writeOnly is set once a NOPERM reply suggests that the user may not read the keys. If the
+	// user may not run scripts at all, the job is tried twice before it fails.
 	writeOnly atomic.Bool
 	again     again
 	ordered   *ordered // nil without Options.Idempotent
@@ -45,7 +46,7 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 	}
 	mark, err := t.look(ctx, o.Verify)
 	if fdengine.FateOf(err) == carry.Answered && denied(err) && !o.Verify {
-		err = nil // who submits needs no mark, and producers often may do nothing but write
+		err = nil // submitting needs no start position, and producers often have write-only permissions
 	}
 	if err != nil {
 		return nil, errors.Join(connectError(t.name, t.toRead(err)), t.Close())
@@ -61,7 +62,7 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 	return t, nil
 }
 
-// connect makes the clients for what the URL leads to.
+// connect opens both clients, for a single server, Sentinel or a cluster.
 func (t *server) connect(ctx context.Context) (err error) {
 	if t.reader, err = redis.Open(ctx, t.options); err != nil {
 		return err
@@ -75,8 +76,8 @@ func (t *server) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// idsInSlot is the set of ids in a cluster, where it must be in the slot of the stream or list: one without a {hash tag}
-// is the tag of the set.
+// idsInSlot returns the key of the id set in a cluster, where the set must be in the same slot as
+// the stream or list. If key has no {hash tag}, key itself becomes the set's hash tag.
 func idsInSlot(key string) string {
 	if hasHashTag(key) {
 		return key + ":ids"
@@ -89,8 +90,9 @@ func hasHashTag(key string) bool {
 	return strings.IndexByte(rest, '}') > 0
 }
 
-// look asks where the stream or list stands. Verify says that it will be read: who may ask for the length of a list need
-// not have the right to that.
+// look returns the current end position: the stream's last entry id or the list's length. If verify
+// is set, it also checks that the list can be read, because permission for LLEN does not imply
+// permission for LRANGE.
 func (t *server) look(ctx context.Context, verify bool) (mark string, err error) {
 	if t.list {
 		n := new(patient)
@@ -114,7 +116,7 @@ func (t *server) look(ctx context.Context, verify bool) (mark string, err error)
 	return p.last, nil
 }
 
-// verb is the command that adds a job.
+// verb returns the name of the Redis command that adds a job.
 func (t *server) verb() string {
 	if t.list {
 		return "RPUSH"
@@ -122,7 +124,8 @@ func (t *server) verb() string {
 	return "XADD"
 }
 
-// appendJob appends the arguments of verb that follow the key. body is the element of a list.
+// appendJob appends to c the arguments of XADD or RPUSH that follow the key. body is the encoded
+// element, and is used only for a list.
 func (t *server) appendJob(c *redis.Cmd, job submit.Job, body []byte) {
 	if t.list {
 		c.ArgBytes(body)
@@ -200,7 +203,7 @@ func (t *server) Close() error {
 	return errors.Join(end(t.client), end(t.reader))
 }
 
-// end closes c and waits until its goroutines are gone.
+// end closes c and waits until its goroutines have exited.
 func end(c interface {
 	Close() error
 	Done() <-chan struct{}

@@ -15,13 +15,13 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// spec is a target as the user wrote it, taken apart.
+// spec is a parsed target URL.
 type spec struct {
 	scheme string // embedded, jobd, redis or beanstalk
 	nodes  jobs.Options
 	url    url.URL
-	query  url.Values // what is left of the query is the binding's
-	key    string     // stream, list or tube
+	query  url.Values // parameters not yet consumed; the rest goes to the Redis client
+	key    string     // name of the stream, list or tube
 	list   bool
 	body   body
 
@@ -32,7 +32,8 @@ type spec struct {
 // hostList matches a URL with a comma in its host, which url.Parse may reject.
 var hostList = regexp.MustCompile(`^\w+://([^/?#]*@)?[^/?#@]*,[^/?#@]*([/?#]|$)`)
 
-// parseSpec returns all faults that it finds, joined. fit says that what it returns can be checked further.
+// parseSpec parses a target URL and joins all errors that it finds. fit reports whether s is
+// complete enough for further checks, even if err is not nil.
 func parseSpec(text string) (s spec, fit bool, err error) {
 	s.scheme, _, _ = strings.Cut(text, ":")
 	switch s.scheme {
@@ -54,12 +55,12 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 	}
 	u, err := url.Parse(text)
 	if err != nil {
-		// The parser's own words quote the text, and with it a password.
+		// Do not wrap err: it quotes the URL, which may contain a password.
 		return s, false, errors.New("cannot be parsed as a URL; a / # ? or @ in a password must be percent-encoded, and a port is a number")
 	}
 	s.url = *u
 	if s.query, err = url.ParseQuery(u.RawQuery); err != nil {
-		return s, false, errors.New("the query string cannot be parsed") // its words may be a password's
+		return s, false, errors.New("the query string cannot be parsed") // err may quote a password
 	}
 	if strings.HasPrefix(s.scheme, "redis") {
 		s.scheme, err = "redis", s.parseRedis()
@@ -69,17 +70,18 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 	return s, true, err
 }
 
-// shown is what of a spec can be shown: neither user and password nor parameters.
+// shown returns a target URL in parentheses for an error message, without credentials and
+// parameters. It returns "" if the URL cannot be shown safely.
 func shown(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || strings.Contains(u.Path, "@") || strings.Contains(u.RawQuery, "@") {
 		return ""
 	}
-	return " (" + u.Scheme + "://" + u.Host + u.EscapedPath() + ")" // no line end or control character of a name
+	return " (" + u.Scheme + "://" + u.Host + u.EscapedPath() + ")" // escaping hides newlines and control characters
 }
 
-// name is what the target is called, without user and password, and without the further addresses, so that these may
-// change between two runs.
+// name returns the target's canonical name. It omits credentials and additional Redis addresses, so
+// that those may change between runs.
 func (s *spec) name() string {
 	switch {
 	case s.scheme == "embedded":
@@ -131,19 +133,19 @@ func (s *spec) addr(port string) string {
 	return net.JoinHostPort(s.url.Hostname(), port)
 }
 
-// check makes the binding look at what is its own.
+// check validates the options that are passed on to the Redis or beanstalkd client.
 func (s *spec) check(o Options) error {
 	switch s.scheme {
 	case "redis":
 		_, err := s.server(o)
 		return err
 	case "jobd":
-		return nil // it was made by its binding
+		return nil // jobs.ParseURL has already validated the options
 	}
 	return s.tubeOptions(o).Validate()
 }
 
-// server is the Redis target, not yet connected.
+// server returns the Redis target for s, not yet connected.
 func (s *spec) server(o Options) (*server, error) {
 	ro, err := redis.ParseURL(s.url.String())
 	if err != nil {

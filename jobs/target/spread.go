@@ -11,14 +11,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// spread is several targets that share the jobs: the same job always goes to the same one, whatever order they are given
-// in, and when one is added or taken away only its own jobs move.
+// spread shards jobs over several targets by hash. A job always goes to the same target, regardless
+// of the order of the targets. When a target is added or removed, only the jobs of that target
+// move.
 type spread struct {
 	ts     []Target
-	shards *cluster.Shards[int] // of ts, by their names
+	shards *cluster.Shards[int] // maps a key to an index in ts, by hashing with the targets' names
 	ids    IDs
 	legacy bool     // see Options.LegacyHash
-	seeds  []uint64 // of the legacy hash, one for each target
+	seeds  []uint64 // one seed per target, for the legacy hash
 }
 
 func newSpread(ts []Target, o Options) *spread {
@@ -28,11 +29,12 @@ func newSpread(ts []Target, o Options) *spread {
 		names[t.Parts()[0].Name] = i
 		seeds = append(seeds, xxhash.Sum64String(t.Parts()[0].Name))
 	}
-	shards, _ := cluster.NewShards(names) // there are some
+	shards, _ := cluster.NewShards(names) // cannot fail: names is not empty
 	return &spread{ts: ts, shards: shards, ids: o.IDs, legacy: o.LegacyHash, seeds: seeds}
 }
 
-// choose returns the index of a job's target: by its id, or by its payload when it brought none and none is remembered.
+// choose returns the index of a job's target. It hashes the id if the id came from the input or
+// IDsAlways is set, and otherwise the payload.
 func (s *spread) choose(job submit.Job) int {
 	if s.legacy {
 		return s.chooseLegacy(job)
@@ -51,8 +53,8 @@ func (s *spread) Traits(job submit.Job) submit.Traits {
 	return t
 }
 
-// carriers keeps the carrier of each target for one ticket, so that none is thrown away when the ticket goes to
-// another target next time.
+// carriers holds one Ticket.Carrier value per target, so that each target's command object is
+// reused even if the ticket goes to another target in between.
 type carriers struct {
 	of   []any
 	part int
@@ -134,7 +136,7 @@ func (s *spread) Engine() fdengine.Stats {
 // Close implements Target.
 func (s *spread) Close() error { return s.each(Target.Close) }
 
-// each calls f for all at once, since each may take its time, and returns all errors.
+// each calls f for all targets concurrently, since each call may block, and joins the errors.
 func (s *spread) each(f func(Target) error) error {
 	errs := make(chan error, len(s.ts))
 	for _, t := range s.ts {

@@ -5,15 +5,16 @@ import (
 	"fmt"
 )
 
-// A read-back asks for pages of about pageBytes: large, since a server may walk the stream from its start to find
-// the first entry of each, but bounded, whatever the size of a job.
+// A read-back requests pages of about pageBytes. Pages are large because a server may scan the
+// stream from its start for each page. Sizing them in bytes bounds memory whatever the size of a
+// job. The other two constants count entries.
 const (
 	firstPage = 1_000
 	mostPage  = 200_000
 	pageBytes = 16 << 20
 )
 
-// readStream calls found for each entry behind the mark.
+// readStream calls found for each stream entry after the start position in t.mark.
 func (t *server) readStream(ctx context.Context, found func(id, queue, payload []byte)) error {
 	p := page{last: t.mark, found: found}
 	for count := firstPage; ; count = p.nextCount() {

@@ -22,39 +22,44 @@ import (
 // Target is a submit.Target that can also be read back.
 type Target interface {
 	submit.Target
-	// ReadBack calls found for each job that the server holds and that was not there when the first run began, in
-	// the server's order. The slices are valid during the call; id and queue are empty where only payloads arrive
-	// (submit.Traits.Bare). It does not tell whose jobs they are. Call it after Shutdown.
+	// ReadBack calls found, in the server's order, for each job that was added since the first run
+	// began and is still on the server. That may include jobs from other producers. The slices are
+	// valid only during the call of found. id and queue are empty if the target stores only
+	// payloads (submit.Traits.Bare). Call ReadBack after Shutdown.
 	ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error
-	// Parts are the targets it consists of, by submit.Traits.Part; itself, when it is one.
+	// Parts describes the individual targets, indexed by submit.Traits.Part. A single target has
+	// one part.
 	Parts() []Part
-	// Engine is the state of the connections below, added up.
+	// Engine returns the sum of the engine statistics of the target's connections.
 	Engine() fdengine.Stats
-	// Close frees everything, an embedded server included. Shutdown comes first when jobs were submitted.
+	// Close releases all resources, including an embedded server. If jobs were submitted, call
+	// Shutdown first.
 	Close() error
 }
 
-// Part names one target.
+// Part describes one of the individual targets of a run.
 type Part struct {
-	Name    string // what decides which jobs it gets; without user and password
-	Mark    string // where it stood when the first run began; empty: not known
-	Warning string // something that the user should know, after the run; usually empty
+	Name    string // canonical URL without credentials; determines which jobs the target gets
+	Mark    string // the target's end position when the first run began; empty if unknown
+	Warning string // message to show the user after the run; usually empty
 }
 
 // Options configure Open.
 type Options struct {
-	// Retries is how often a job that may have been taken is sent again; default: 16 times where that leaves one
-	// (submit.Traits.Once), and never elsewhere; negative = never.
+	// Retries is how many times a job that may have been stored is resent. The default is 16 for
+	// jobs that the target deduplicates (submit.Traits.Once), and 0 for others. A negative value
+	// disables resending.
 	Retries   int
 	IDs       IDs
-	MaxOutage time.Duration // how long a job waits for a usable connection; 0 = the library's default, negative = for ever
-	Wait      bool          // there may be a Wait, see Waiter
-	Verify    bool          // there will be a ReadBack: a user who may not read is refused at once
-	ReadBack  bool          // there may be a ReadBack: a beanstalkd needs a word with the server before the first job for that
-	// Failover says that the targets, which must be tubes, have the same workers: jobs go to the first, and to the next
-	// where that one takes none.
+	MaxOutage time.Duration // how long a job waits for a usable connection; 0 = the library's default, negative = forever
+	Wait      bool          // track submitted jobs so that Waiter.Wait can be called
+	Verify    bool          // ReadBack will be called, so Open fails if the user may not read
+	ReadBack  bool          // ReadBack may be called, so Open records a start position in beanstalkd
+	// Failover treats the targets, which must be tubes, as interchangeable. Jobs go to the first
+	// one, and to the next when that one fails to accept them.
 	Failover bool
-	// Mark is where an earlier run found a target of that name (Part.Mark); empty, or a nil func: there was none.
+	// Mark returns the Part.Mark that an earlier run recorded for the named target, or "" if there
+	// is none. Mark may be nil.
 	Mark func(name string) string
 	// LegacyHash spreads jobs over several targets as the first version of jobsub did, which is needed to
 	// resume its runs. See DetectHash.
@@ -99,16 +104,17 @@ func (o Options) markOf(name string) string {
 	return o.Mark(name)
 }
 
-// Open connects to what the specs name; several targets share the jobs by hash of their ids.
+// Open connects to the targets that specs describe. With several targets, jobs are sharded by a
+// hash of their ids.
 //
-//	embedded:                                  a job controller inside this process, gone with it
+//	embedded:                                  a jobd node in this process; its jobs are temporary
 //	redis://[user:password@]host:port[/db][?stream=NAME | list=NAME]   (default: stream "jobs")
 //	beanstalk://host:port/TUBE
-//	jobd://host:port,host:port,host:port                               all nodes of a job controller, see jobs.ParseURL
+//	jobd://host:port,host:port,host:port       all nodes of a jobd cluster, see jobs.ParseURL
 //
-// Lists and tubes take body=payload (default) or body=job; tubes also priority, delay and ttr. Open returns after
-// one answered round trip to each, or with the first error, within ctx. It waits for each as long as a job would,
-// Options.MaxOutage.
+// Lists and tubes take body=payload (default) or body=job. Tubes also take priority, delay and ttr.
+// Open returns after one successful round trip to each target, at the first error, or when ctx is
+// done. It waits up to Options.MaxOutage for each target.
 func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	parsed, err := check(specs, o)
 	if err != nil {
@@ -138,7 +144,7 @@ func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	return newSpread(ts, o), nil
 }
 
-// Check says what is wrong with the specs or the options, without connecting to anything.
+// Check validates specs and the options without connecting to anything.
 func Check(specs []string, o Options) error {
 	_, err := check(specs, o)
 	return err
@@ -189,7 +195,8 @@ func errNotRedis(scheme string) error {
 	return errors.New("--idempotent and --replicas are for Redis targets: " + why)
 }
 
-// alike says why targets cannot stand in for one another. The ids that a Redis server remembers are known to no other.
+// alike returns an error unless the targets can replace each other in a failover. Redis targets
+// cannot, because each server deduplicates only the ids that it has stored itself.
 func alike(all []spec) error {
 	for _, s := range all {
 		if s.scheme != "beanstalk" || s.body != all[0].body {
@@ -199,7 +206,7 @@ func alike(all []spec) error {
 	return nil
 }
 
-// faultsOf takes apart what errors.Join has put together.
+// faultsOf flattens the errors joined by errors.Join into a list.
 func faultsOf(err error) []error {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
@@ -212,7 +219,8 @@ func faultsOf(err error) []error {
 	return all
 }
 
-// NeedJSON says whether one of the specs wants jobs as JSON objects, which plain lines are not; see ErrBody.
+// NeedJSON reports whether any of the specs has body=job, which requires JSON payloads; see
+// ErrBody.
 func NeedJSON(specs []string) bool {
 	for _, text := range specs {
 		if s, fit, err := parseSpec(text); fit && err == nil && s.body == bodyJob {
@@ -232,7 +240,7 @@ func CanSchedule(specs []string) bool {
 	return true
 }
 
-// Redact returns spec with its passwords hidden, for showing.
+// Redact returns spec with its passwords masked, for display.
 func Redact(spec string) string {
 	u, err := url.Parse(spec)
 	if err != nil {

@@ -13,18 +13,18 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// tube is a tube of a beanstalkd. Submit may be called from several goroutines. The server remembers no ids: a job
-// that may have been stored is sent again only when Options.Retries say so.
+// tube is the target for a beanstalkd tube. beanstalkd does not deduplicate, so a job that may have
+// been stored is resent only if Options.Retries is positive. Submit is safe for concurrent use.
 type tube struct {
 	name    string
 	spec    spec
 	client  *beanstalkd.Client
 	options beanstalkd.Options
 	retries int
-	mark    string // the id of a job that was put, and deleted, before the first run
+	mark    string // id of a marker job that was put and deleted before the first run
 	buried  atomic.Int64
-	newest  atomic.Uint64 // id of the last job that was stored, 0 = none was
-	absent  error         // with failover: why it could not be used at the start
+	newest  atomic.Uint64 // highest id of a job that this run stored; 0 = none
+	absent  error         // with Options.Failover: why the tube was unusable when opened, or nil
 }
 
 func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
@@ -41,7 +41,8 @@ func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
 	return t, err
 }
 
-// look asks the server how large a job may be, and puts a mark when there is to be one.
+// look queries the server's maximum job size. If mark is set, it also records the start position in
+// t.mark.
 func (t *tube) look(ctx context.Context, mark bool) (err error) {
 	c, err := beanstalkd.New(t.options)
 	if err != nil {
@@ -63,7 +64,8 @@ func (t *tube) look(ctx context.Context, mark bool) (err error) {
 	return nil
 }
 
-// put is one job. It lives as long as its ticket and is used again with it, so that a job costs no allocation.
+// put is the command that stores one job in a tube. It is stored in the job's ticket and reused
+// with it, so that a job costs no allocation.
 type put struct {
 	beanstalkd.Put
 	t      *tube
@@ -101,7 +103,7 @@ func (p *put) Complete(_ fdengine.Command, err error) {
 	if err != nil {
 		t.Sends = max(t.Sends, sends(err))
 	} else {
-		p.t.newest.Store(max(p.t.newest.Load(), p.ID)) // completions come one at a time
+		p.t.newest.Store(max(p.t.newest.Load(), p.ID)) // no race: completions run one at a time
 		if p.Buried {
 			p.t.buried.Add(1)
 		}
@@ -137,15 +139,17 @@ func (t *tube) Engine() fdengine.Stats { return t.client.Usage().Engine }
 // Close implements Target.
 func (t *tube) Close() error { return end(t.client) }
 
-// maxJob is the largest limit of a server that is taken over; a job beyond it is the server's to refuse.
+// maxJob is the largest max-job-size, in bytes, that the client adopts from a server. A larger
+// limit is ignored.
 const maxJob = 64 << 20
 
 const (
-	markTube  = "jobsub-mark" // of jobs that are there for a moment, for the sake of their id
-	markDelay = time.Hour     // so that nobody gets one
+	markTube  = "jobsub-mark" // tube for marker jobs, which exist briefly to obtain an id
+	markDelay = time.Hour     // keeps workers from reserving a marker job
 )
 
-// putMark puts a job that nobody gets and deletes it: jobs put before it have lower ids, those put later higher ones.
+// putMark puts a marker job that no worker can reserve, deletes it and returns its id. Earlier jobs
+// have lower ids, and later jobs have higher ones.
 func (t *tube) putMark(ctx context.Context) (id uint64, err error) {
 	o := t.options
 	o.Tube = markTube

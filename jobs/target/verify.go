@@ -44,10 +44,10 @@ func (t *controller) verify(ctx context.Context, l *submit.Ledger) error {
 	return err
 }
 
-var generatedID = regexp.MustCompile(`^([A-Z2-7]{26,}-)([0-9]+)$`) // never written
+var generatedID = regexp.MustCompile(`^([A-Z2-7]{26,}-)([0-9]+)$`) // read-only
 
-// lineOf returns the line for which this run, or one that it resumes, generated the id. If the
-// state has no prefix, any generated id may be that of an earlier run.
+// lineOf returns the input line encoded in an id that this run, or a run that it resumes,
+// generated. If the state file recorded no id prefix, it accepts a generated id with any prefix.
 func (t *controller) lineOf(id string) (line int64, ok bool) {
 	m := generatedID.FindStringSubmatch(id)
 	if m == nil || m[1] != t.run && !t.began.IsZero() {

@@ -22,18 +22,20 @@ import (
 // Ends counts the jobs of a run that have ended.
 type Ends struct{ Done, Failed, Canceled int }
 
-// Waiter is a Target that can tell when its jobs have ended. That of a jobd:// is one.
+// Waiter is a Target that can wait for its jobs to end. The target for a jobd:// URL implements it.
 type Waiter interface {
-	// Wait returns when all jobs that were submitted since Open with Options.Wait have ended. Call it after Shutdown.
+	// Wait blocks until all jobs submitted since Open have ended. It requires Options.Wait. Call it
+	// after Shutdown.
 	Wait(ctx context.Context) (Ends, error)
 }
 
-// CanWait says whether the target of the specs is a Waiter.
+// CanWait reports whether the target that specs describe is a Waiter.
 func CanWait(specs []string) bool {
 	return len(specs) == 1 && (strings.HasPrefix(specs[0], "jobd:") || strings.HasPrefix(specs[0], "jobds:"))
 }
 
-// unended are the indexes of jobs that have not ended, as far as is known. A nil one keeps none.
+// unended is the set of indexes of submitted jobs that are not known to have ended. Adding to a nil
+// *unended does nothing.
 type unended struct {
 	mu  sync.Mutex
 	all map[uint64]struct{}
@@ -72,7 +74,7 @@ func WaitAlso(ctx context.Context, t Target, earlier iter.Seq2[submit.Job, error
 	return len(ids), errors.Join(err, unidentified)
 }
 
-// lookups is how many requests of a wait are in flight.
+// lookups is the maximum number of concurrent requests while waiting for jobs.
 const lookups = 64
 
 // inParallel calls f for 0 to n-1, until one call fails.
@@ -93,7 +95,8 @@ func inParallel(n int, f func(i int) error) error {
 	return cmp.Or(errs...)
 }
 
-// watch moves the jobs that exist from ids to t.unended.
+// watch looks up each of ids on the server. It adds the jobs that exist to t.unended and removes
+// them from ids.
 func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error) {
 	if len(ids) == 0 {
 		return nil
@@ -121,13 +124,13 @@ func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error)
 }
 
 const (
-	fullPassInterval = time.Minute // far below the shortest retention, after which a result is gone
-	lastPassTimeout  = time.Second // for the counts of an interrupted wait
-	maxBatch         = 1 << 15     // jobs
+	fullPassInterval = time.Minute // far below the shortest retention, so no result expires unseen
+	lastPassTimeout  = time.Second // limits the final poll, which updates the counts of an interrupted wait
+	maxBatch         = 1 << 15     // most jobs polled in one batch
 )
 
-// Wait implements Waiter. It cannot return before the oldest open job has ended, so it mostly polls
-// that one alone, and its cost is linear in the jobs of the run.
+// Wait implements Waiter. It cannot return before the oldest unfinished job has ended, so it
+// usually polls only that job. Its total cost is therefore linear in the number of jobs.
 func (t *controller) Wait(ctx context.Context) (_ Ends, err error) {
 	c, err := jobs.New(t.options)
 	if err != nil {
@@ -166,8 +169,8 @@ type waiting struct {
 	ends   Ends
 }
 
-// pass looks at the open jobs in batches that double in size. Unless it is full, it stops after
-// the first batch with an unfinished job.
+// pass polls the unfinished jobs in batches that double in size. Unless full is set, it stops after
+// the first batch that contains an unfinished job.
 func (w *waiting) pass(ctx context.Context, full bool) error {
 	for from, size := 0, 1; from < len(w.open) && (full || from == 0); size = min(2*size, maxBatch) {
 		batch := w.open[from:min(from+size, len(w.open))]
@@ -178,7 +181,7 @@ func (w *waiting) pass(ctx context.Context, full bool) error {
 		var left []uint64
 		for i, state := range states {
 			switch state {
-			case "": // it has ended long ago
+			case "": // the job ended and its record has expired
 			case wire.Done:
 				w.ends.Done++
 			case wire.Failed:
@@ -197,10 +200,10 @@ func (w *waiting) pass(ctx context.Context, full bool) error {
 	return nil
 }
 
-// states returns the state of each job, or "" if the server no longer has it. One page covers jobs
-// whose indexes are close, so that it lists few jobs of others.
+// states returns the state of each job, or "" if the server no longer has it. It groups nearby
+// indexes into one LIST request, so that the replies contain few unrelated jobs.
 func (w *waiting) states(ctx context.Context, indexes []uint64) ([]wire.State, error) {
-	const spread = 4 // indexes per job of ours
+	const spread = 4 // a page spans at most this many indexes per requested job
 	starts := []int{0}
 	for i, index := range indexes {
 		if start := starts[len(starts)-1]; index-indexes[start] >= uint64(min(spread*(i-start+1), wire.MaxCount)) {
