@@ -17,10 +17,10 @@ import (
 // leaderWait is how long an administrative command waits for a leader.
 const leaderWait = 15 * time.Second
 
-// admin reaches a running cluster for the administrative commands.
+// admin is the client through which administrative commands reach a running cluster.
 type admin struct {
 	client peer.Client
-	addrs  []string // given, and learned since
+	addrs  []string // addresses from --to, plus leaders discovered later
 }
 
 func newAdmin(to string, s std) (*admin, error) {
@@ -29,10 +29,11 @@ func newAdmin(to string, s std) (*admin, error) {
 	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs}, err
 }
 
-// permanent is an error that an election does not cure.
+// permanent wraps an error that a new leader would not fix, so that untilLeader does not retry.
 type permanent struct{ error }
 
-// untilLeader repeats an idempotent step across elections.
+// untilLeader retries step for up to wait, so that it outlasts an election. It stops early on
+// success or a permanent error. step must be idempotent.
 func untilLeader(ctx context.Context, wait time.Duration, step func() error) error {
 	for end := time.Now().Add(wait); ; time.Sleep(200 * time.Millisecond) {
 		err := step()
@@ -46,7 +47,8 @@ func untilLeader(ctx context.Context, wait time.Duration, step func() error) err
 	}
 }
 
-// survey returns the nodes' answers, and the address of the leader among them or "".
+// survey queries all known nodes. It returns their answers by address, and the leader's address, or
+// "" if no leader answered.
 func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leader string, err error) {
 	if answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second); len(answers) == 0 {
 		if errors.Is(err, io.EOF) {
@@ -68,8 +70,8 @@ func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leade
 	return answers, leader, nil
 }
 
-// members returns the leader's view if possible. Without a leader it returns another node's view
-// together with an error.
+// members returns the cluster's membership as the leader sees it. Without a leader it returns
+// another node's view together with an error.
 func (a *admin) members(ctx context.Context) (view peer.View, err error) {
 	answers, leader, err := a.survey(ctx)
 	if err != nil {

@@ -68,7 +68,7 @@ progress get 5 s to finish. Renewed certificate, key and CA files apply to new c
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		context.AfterFunc(ctx, stop) // a second signal ends the process at once
+		context.AfterFunc(ctx, stop) // a second signal kills the process immediately
 		limitMemory()
 		f.hasToken = fs.Changed("token-file")
 		return serveAPI(ctx, o, &f, s)
@@ -80,7 +80,7 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	hangups := catchHangups()
 	outliveLogReader()
 	f.tls.logger = slog.New(slog.NewTextHandler(s.err, nil))
-	var routes struct{ http.Handler } // set last: the client joins the cluster as soon as it exists
+	var routes struct{ http.Handler } // set only after listening, since creating the client joins the cluster
 	srv, err := f.server(&routes)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 		return err
 	}
 	defer l.Close()
-	o.FailFast, o.MaxOutage = true, 5*time.Second // the latter for a server that is there and busy
+	o.FailFast, o.MaxOutage = true, 5*time.Second // MaxOutage applies to a server that is reachable but busy
 	o.Member = jobs.NewMember("api")
 	client, err := jobs.New(o)
 	if err != nil {
@@ -124,7 +124,8 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	return nil
 }
 
-// server returns a server for h with the configured guards, or all errors in the flags.
+// server returns an HTTP server for h with the token check, Host check and TLS that the flags
+// select. It joins all errors in the flags.
 func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
 	errs := []error{hostguard.Validate(f.allowHosts)}
 	if f.hasToken {

@@ -12,9 +12,10 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
-const minAPIToken = 16 // bytes
+const minAPIToken = 16 // minimum length of the API token, in bytes
 
-// readAPIToken ignores a byte order mark and surrounding white space.
+// readAPIToken reads and validates the token in file. It ignores a byte order mark and surrounding
+// white space.
 func readAPIToken(file string) (string, error) {
 	b, err := textfile.Read(file)
 	if err != nil {
@@ -47,8 +48,9 @@ func requireAPIToken(token string, next http.Handler) http.Handler {
 	})
 }
 
-// presentedToken also accepts a Basic password, because browsers prompt for one. Browsers attach it
-// to requests from other sites as well; package api rejects those that would change anything.
+// presentedToken returns the request's Bearer token, or its Basic password, which browsers can
+// prompt for. Browsers also attach that password to cross-site requests, so package api rejects
+// cross-site requests that would change anything.
 func presentedToken(r *http.Request) string {
 	scheme, credentials, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	credentials = strings.TrimSpace(credentials) // RFC 9110 allows several spaces

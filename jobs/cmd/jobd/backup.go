@@ -75,7 +75,7 @@ func replaceFile(name string, write func(io.Writer) error) error {
 	}
 	f, err := os.CreateTemp(dir, filepath.Base(name)+".*.partial")
 	if path, ok := errors.AsType[*os.PathError](err); ok {
-		err = path.Err // without the temporary name
+		err = path.Err // keep the temporary file's name out of the message
 	}
 	if err != nil {
 		return fmt.Errorf("cannot create %s: %w", name, err)
@@ -90,7 +90,7 @@ func replaceFile(name string, write func(io.Writer) error) error {
 	return store.SyncDir(dir)
 }
 
-// backup downloads the leader's state and verifies it on the way.
+// backup downloads the leader's state into to, and verifies it while streaming.
 func (a *admin) backup(ctx context.Context, to io.Writer) (node.Summary, error) {
 	var body io.ReadCloser
 	err := untilLeader(ctx, leaderWait, func() (err error) {
@@ -127,7 +127,7 @@ func (a *admin) requestBackup(ctx context.Context) (io.ReadCloser, error) {
 		request.Header.Set("Authorization", "Bearer "+secret)
 	}
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		conn, err := a.client.Dial(ctx, addr) // with TLS for jobds://
+		conn, err := a.client.Dial(ctx, addr) // uses TLS for a jobds:// URL
 		return idleConn{conn}, err
 	}}
 	reply, err := transport.RoundTrip(request)

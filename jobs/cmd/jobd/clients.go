@@ -10,12 +10,12 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// to adds the option that names the nodes, for commands that are clients.
+// to adds the --to flag, the URL of the cluster's nodes, to a client command.
 func to(c *cobra.Command) *string {
 	return c.Flags().String("to", jobs.Local, "`URL` of all nodes: jobd://HOST:PORT,HOST:PORT,... (jobds:// for TLS), optionally with ?secret-file=FILE&tls-ca=FILE")
 }
 
-// connection makes client options of it. Outages are told on s.err.
+// connection parses the value of --to into client options. The client logs outages to s.err.
 func connection(to string, s std) (jobs.Options, error) {
 	o, err := jobs.ParseURL(to)
 	if err != nil {

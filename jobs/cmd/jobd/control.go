@@ -14,8 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 )
 
-// controlCommands returns the commands that manage jobs and queues. Each needs a subcommand, so
-// that its name alone, as in "jobd queue", remains a valid data directory.
+// controlCommands returns the commands that manage jobs and queues. It omits a command if args is
+// only that command's name, so that "jobd queue" still starts a node in the directory "queue".
 func controlCommands(args []string, s std) []*cobra.Command {
 	return slices.DeleteFunc([]*cobra.Command{
 		commandGroup("job", "Submit, inspect, reschedule, retry and cancel jobs",
@@ -60,7 +60,8 @@ func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
 
 var errNoSuchJob = errors.New("no such job; its retention may have passed (see jobd retention get)")
 
-// forEachArg applies change to every argument, even after an error, and prints the successes.
+// forEachArg returns an action that applies change to every argument, even after an error. It
+// prints each success, prefixed with the verb in past.
 func forEachArg(s std, past string, change func(*jobs.Client, context.Context, string) error) clientAction {
 	return func(ctx context.Context, client *jobs.Client, args []string) error {
 		var errs []error

@@ -20,16 +20,16 @@ const maxCrontab = 64 << 20
 type entry struct {
 	cronTime
 	queue   string
-	payload []byte // shared by all its jobs
+	payload []byte // shared by all jobs of this entry
 
-	hash       uint64   // of the line in canonical form: the entry's identity
-	legacyHash uint64   // of the line as written; see claimLegacyID
-	warnings   []string // about the lines since the previous entry, and after the last one
+	hash       uint64   // hash of the line in canonical form; identifies the entry
+	legacyHash uint64   // hash of the line as written; see claimLegacyID
+	warnings   []string // for the lines since the previous entry; the last entry also gets those for later lines
 }
 
-var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // never written
+var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // read-only
 
-// readCrontab returns all entries, or all errors.
+// readCrontab parses a crontab. Its error joins the errors of all invalid lines.
 func readCrontab(r io.Reader) (all []entry, err error) {
 	content, err := io.ReadAll(io.LimitReader(textfile.NewReader(r), maxCrontab+1))
 	switch {
@@ -47,7 +47,7 @@ func readCrontab(r io.Reader) (all []entry, err error) {
 		zone string
 	}
 	seen := map[identity]int{}
-	zone, unusedZone := time.Local, 0 // the line of a CRON_TZ that no entry has followed yet
+	zone, unusedZone := time.Local, 0 // unusedZone is the line of a CRON_TZ with no entry after it yet
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(content)), "\n") {
 		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
 		warn := func(format string, args ...any) {
@@ -101,7 +101,7 @@ func readEntry(line string, zone *time.Location) (e entry, err error) {
 		n = 1
 	}
 	rest := line
-	words := make([]string, n+1) // the last one is the queue
+	words := make([]string, n+1) // the time fields, then the queue
 	for i := range words {
 		end := strings.IndexAny(rest+" ", " \t")
 		words[i], rest = rest[:end], strings.TrimLeft(rest[end:], " \t")
@@ -123,7 +123,8 @@ func cronID(at time.Time, hash uint64) string {
 	return fmt.Sprintf("cron-%s-%016x", at.UTC().Format("20060102T1504Z"), hash)
 }
 
-// job returns the run due at the given time. Every scheduler derives the same id for it.
+// job returns the job for the entry's run at the given time. Every scheduler derives the same id
+// for it.
 func (e *entry) job(at time.Time) wire.Job {
 	return wire.Job{ID: cronID(at, e.hash), Queue: e.queue, Payload: e.payload, Due: at}
 }

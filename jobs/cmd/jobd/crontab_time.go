@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// maxShift separates daylight-saving changes from corrections of a zone, as in cron(8).
+	// maxShift bounds a daylight-saving change. As in cron(8), a shift of this size or more is
+	// treated as a correction of the time zone.
 	maxShift = 3 * time.Hour
 	// starBit marks an unrestricted field of a cron.SpecSchedule.
 	starBit = 1 << 63
@@ -24,14 +25,14 @@ const (
 type cronTime struct {
 	spec *cron.SpecSchedule
 	zone *time.Location
-	// fixed means that neither minute nor hour starts with *. Only such entries are adjusted for
-	// daylight saving; the others follow the wall clock.
+	// fixed is set if neither the minute nor the hour field starts with *. Only such entries are
+	// adjusted for daylight saving; the others follow the wall clock.
 	fixed bool
 	// dayStep means that both day fields are restricted, and one of them is a step such as */2.
 	dayStep bool
 }
 
-// Never written.
+// These variables are read-only.
 var (
 	cronToken    = regexp.MustCompile(`[a-z]+|[0-9]+`)
 	weekdayRange = regexp.MustCompile(`^([0-7])-([07])(?:/([1-9][0-9]?))?$`)
@@ -41,8 +42,8 @@ var (
 	}
 )
 
-// canonicalTime rewrites time fields with numbers for names, no leading zeros and 0 for Sunday.
-// Job ids depend on the result, so it must never change.
+// canonicalTime normalizes time fields in place: it replaces month and day names by numbers, drops
+// leading zeros and writes Sunday as 0. Job ids depend on the result, so it must never change.
 func canonicalTime(fields []string) {
 	for i := range fields {
 		fields[i] = cronToken.ReplaceAllStringFunc(strings.ToLower(fields[i]), func(token string) string {
@@ -79,7 +80,7 @@ func sundayAsZero(field string) string {
 	return strings.Join(days, ",")
 }
 
-// parseCronTime parses five canonical fields or one descriptor.
+// parseCronTime parses five canonical time fields, or one descriptor such as @daily.
 func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	if len(fields) == 5 && fields[4] != "" {
 		if _, err := cron.ParseStandard("* * * * " + fields[4]); err != nil {
@@ -90,7 +91,8 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	if err != nil {
 		return cronTime{}, err
 	}
-	// Only "@every DURATION" has another type, and a descriptor is a single word here.
+	// The type assertion is safe: only "@every DURATION" yields another type, and a descriptor is a
+	// single word here.
 	c := cronTime{spec: parsed.(*cron.SpecSchedule), zone: zone, fixed: fields[0] != "@hourly"}
 	if c.spec.Next(time.Now()).IsZero() {
 		return c, errors.New("there is no such day in the given months")
@@ -98,7 +100,7 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	if len(fields) == 5 {
 		star := func(i int) bool { return strings.IndexAny(fields[i], "*?") == 0 }
 		c.fixed = !star(0) && !star(1)
-		if star(2) || star(4) { // the library does not count */2 as a star
+		if star(2) || star(4) { // unlike Vixie cron, the library does not treat */2 as unrestricted
 			c.dayStep = (c.spec.Dom|c.spec.Dow)&starBit == 0
 			c.spec.Dom |= starBit
 		}
@@ -106,8 +108,9 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	return c, nil
 }
 
-// runsAt reports whether the entry runs at t, a whole minute. A fixed time that a daylight-saving
-// change skips runs at the change; one that is repeated runs the first time only.
+// runsAt reports whether the entry runs at t, which must be a whole minute. If a daylight-saving
+// change skips an entry's fixed time, the entry runs at the moment of the change. If the change
+// repeats that time, it runs only the first time.
 func (c cronTime) runsAt(t time.Time) bool {
 	offset := c.offset(t)
 	wall := t.UTC().Add(offset)

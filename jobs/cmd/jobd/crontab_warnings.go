@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// Never written.
+// These variables are read-only.
 var (
 	// timeField matches a day of the week, a year or a time of day, in the syntax of cron or Quartz.
 	timeField = regexp.MustCompile(`^(?i)(?:[*?]|\d+L?|sun|mon|tue|wed|thu|fri|sat)(?:[-,/#:](?:\d+|sun|mon|tue|wed|thu|fri|sat))*$`)

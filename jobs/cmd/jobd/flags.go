@@ -33,7 +33,7 @@ type flags struct {
 	restore               string
 	failover              time.Duration
 	limits                limitFlags
-	tls                   tlsFiles // set by options
+	tls                   tlsFiles // set by the options method
 }
 
 func (f *flags) add(c *cobra.Command) {
@@ -54,7 +54,8 @@ func (f *flags) add(c *cobra.Command) {
 	f.limits.add(c)
 }
 
-// options reads the files that flags name. All faults are told at once. done closes what it opened.
+// options converts the flags to server options and reads the files that they name. It joins all
+// errors. done closes the backup file of --restore.
 func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, incurable.Mark(fmt.Errorf(format, args...))) }

@@ -57,7 +57,8 @@ func jobSubmitCommand(s std) *cobra.Command {
 	})
 }
 
-// describeExisting continues the message about a duplicate. An older server reports no state.
+// describeExisting returns the end of the message about a duplicate submit, which gives the
+// existing job's state. It returns "" for an older server that reports no state.
 func describeExisting(state jobs.State) string {
 	switch {
 	case state == "":
@@ -94,7 +95,8 @@ A running job stops when its worker next renews the lease.`,
 	return withSelection(s, c, &f, "canceled", (*jobs.Client).Cancel, (*jobs.Client).CancelAll)
 }
 
-// withSelection makes c change the jobs that its arguments name, or else those that match f.
+// withSelection makes c act on a selection of jobs. It calls one for each job id in the arguments,
+// or many for the filter f if --queue or --all is given. past is the verb to print on success.
 func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
 	one func(*jobs.Client, context.Context, string) error, many func(*jobs.Client, context.Context, jobs.Filter) (int, error),
 ) *cobra.Command {

@@ -40,7 +40,8 @@ func jobRescheduleCommand(s std) *cobra.Command {
 	}))
 }
 
-// dueFlags adds --due and --delay. The result returns the time that they name, or zero.
+// dueFlags adds --due and --delay to c. The returned function gives the due time that they specify,
+// or the zero time if neither is set.
 func dueFlags(c *cobra.Command) func() time.Time {
 	var due time.Time
 	var delay time.Duration

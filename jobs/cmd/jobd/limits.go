@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/node"
 )
 
-// limitFlags are the flags beyond which a node refuses new jobs.
+// limitFlags are the flags that set the limits beyond which a node refuses new jobs.
 type limitFlags struct{ node.Limits }
 
 func (l *limitFlags) all() []limitFlag {
@@ -77,8 +77,8 @@ func parseCount(text string) (int64, error) {
 	return n, nil
 }
 
-// limitMemory makes the garbage collector respect a container's or a service's memory limit, and
-// keep a large heap tight. Go's environment variables take precedence.
+// limitMemory makes the garbage collector respect the memory limit of a container or service, and
+// collect more often when the heap is large. GOMEMLIMIT and GOGC take precedence if they are set.
 func limitMemory() {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memlimit.Budget())

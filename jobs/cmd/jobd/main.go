@@ -21,5 +21,5 @@ const (
 
 func main() { os.Exit(run(os.Args[1:], std{os.Stdout, os.Stderr})) }
 
-// std is where a command writes.
+// std holds a command's standard output and error streams.
 type std struct{ out, err io.Writer }

@@ -96,7 +96,8 @@ only with an empty directory. Afterwards, update --peers and --id on the other n
 	return c
 }
 
-// remove resolves the address to an id once, so that a retry cannot remove a replacement.
+// remove removes the member at addr from the cluster. It resolves addr to a node id only once, so
+// that a retry cannot remove a new node at the same address.
 func (a *admin) remove(ctx context.Context, addr string) error {
 	normal, _ := cluster.ParseAddrs([]string{addr}, defaultPort)
 	id := ""

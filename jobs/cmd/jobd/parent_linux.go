@@ -5,5 +5,5 @@ import (
 	"syscall"
 )
 
-// endWithParent makes the kernel end the node when this process is killed.
+// endWithParent makes the kernel send SIGTERM to cmd's process when this process dies.
 func endWithParent(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} }

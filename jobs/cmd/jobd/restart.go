@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
-// noRestartCode finds --no-restart-exit-code in args, even after a flag that stops the usual parsing.
+// noRestartCode returns the value of --no-restart-exit-code in args, or exitFailed. It finds the
+// flag even after an invalid flag, at which normal parsing stops.
 func noRestartCode(args []string) int {
 	c := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	c.InitDefaultHelpFlag()
@@ -24,8 +25,9 @@ func noRestartCode(args []string) int {
 	return int(*code)
 }
 
-// markBadFile marks an error about the file of a flag as incurable, unless it comes from the file
-// system: a missing or unreadable file may yet be provided, and a full disk may get room.
+// markBadFile marks an error about a file named by a flag as incurable, meaning that a restart will
+// not help. File system errors other than EISDIR stay unmarked, because a missing file, a
+// permission or a full disk may be fixed before the restart.
 func markBadFile(err error) error {
 	_, path := errors.AsType[*fs.PathError](err)
 	_, system := errors.AsType[syscall.Errno](err)
@@ -35,8 +37,8 @@ func markBadFile(err error) error {
 	return incurable.Mark(err)
 }
 
-// lacksPEM reports whether name is a directory, or a file with contents but without that PEM label.
-// An empty file may be in the middle of a renewal.
+// lacksPEM reports whether name is a directory, or a non-empty file without the given PEM label. An
+// empty file does not count, because a certificate renewal may be rewriting it.
 func lacksPEM(name, label string) bool {
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() {

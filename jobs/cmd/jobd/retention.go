@@ -48,13 +48,13 @@ func printRetention(ctx context.Context, client *jobs.Client, s std) error {
 	if err != nil {
 		return err
 	}
-	r := stats.Retention // zero from an older server
+	r := stats.Retention // zero if the server is too old to report it
 	_, err = fmt.Fprintf(s.out, "done:    %v\nfailed:  %v\n",
 		retentionValue(cmp.Or(r.Done, wire.Keep)), retentionValue(cmp.Or(r.Failed, wire.KeepFailed)))
 	return err
 }
 
-// retentionValue is a durationValue within the limits of retention.
+// retentionValue is a duration flag that accepts only valid retention periods.
 type retentionValue time.Duration
 
 func (retentionValue) Type() string     { return "duration" }

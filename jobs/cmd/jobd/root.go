@@ -52,7 +52,8 @@ func run(args []string, s std) int {
 	return exitDone
 }
 
-// namesDirectory reports whether args start a node, whose DIR may have a subcommand's name.
+// namesDirectory reports whether args start a node, even if the DIR argument has the name of a
+// subcommand. That is so if DIR comes with node flags or already holds a node's data.
 func namesDirectory(args []string) bool {
 	c := &cobra.Command{}
 	new(flags).add(c)

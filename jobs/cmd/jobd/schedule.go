@@ -93,7 +93,7 @@ SIGINT and SIGTERM stop the scheduler. SIGHUP is logged and otherwise ignored.`,
 	return c
 }
 
-// schedule submits jobs until ctx ends. It waits for a primary as long as there is none.
+// schedule submits the runs of the entries until ctx is done. It waits indefinitely for a leader.
 func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 	o.MaxOutage = -1
 	o.Member = jobs.NewMember("scheduler")
@@ -102,7 +102,7 @@ func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 		return err
 	}
 	defer client.Close()
-	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // what is under way would wait for a primary
+	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // abort pending submits, which would wait for a leader forever
 	tick := time.NewTicker(reach / 4)
 	defer tick.Stop()
 	sched := scheduler{std: s, client: client, entries: all}
@@ -121,23 +121,24 @@ func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 	}
 }
 
-// scheduler submits the runs of a crontab. One goroutine owns it.
+// scheduler submits the runs of a crontab. It is not safe for concurrent use.
 type scheduler struct {
 	std
 	client  *jobs.Client
 	entries []entry
 	covered coverage
-	refused []cronRun // by a cluster at one of its limits; retried for maxCatchUp
+	refused []cronRun // runs that the cluster refused with FULL; retried for up to maxCatchUp
 }
 
 // cronRun is one run of an entry.
 type cronRun struct {
 	wire.Job
 	legacyID string
-	refused  time.Time // of the latest attempt that was answered with FULL; zero = none
+	refused  time.Time // time of the latest attempt that was refused with FULL; zero = none
 }
 
-// submitDue submits the runs up to reach after now that it has not submitted before.
+// submitDue submits all runs due by now+reach that have not been submitted yet, and retries refused
+// ones.
 func (s *scheduler) submitDue(ctx context.Context, now time.Time) error {
 	periods, tooOld := s.covered.advance(now)
 	if !tooOld.empty() {
@@ -162,7 +163,7 @@ func (s *scheduler) submitDue(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// runsInFlight bounds a batch, and with it the number of concurrent claims.
+// runsInFlight is the maximum number of runs in a batch, and so of concurrent claimLegacyID calls.
 const runsInFlight = 256
 
 // submitBatch submits runs in order and reports the outcomes.
@@ -209,8 +210,9 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 	return nil
 }
 
-// submission sets Since to the earliest time at which any scheduler could have created the run.
-// FULL proves that none had, so a refused run does not expire while it is being retried.
+// submission returns the command that submits j. Its Since is the earliest time at which any
+// scheduler could have created the run. A FULL refusal proves that the run did not exist yet and
+// moves Since forward, so a refused run does not expire while it is being retried.
 func (r cronRun) submission(j wire.Job) *jobs.Submission {
 	return &jobs.Submission{Job: j, Since: cmp.Or(r.refused, r.Due.Add(-reach))}
 }

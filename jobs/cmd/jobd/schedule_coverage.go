@@ -13,15 +13,15 @@ type period struct{ from, to time.Time }
 
 func (p period) empty() bool { return !p.from.Before(p.to) }
 
-// coverage holds the periods whose runs a scheduler has submitted, sorted and disjoint. There is
-// one, unless the clock has jumped. A single high-water mark would stop all scheduling after the
-// clock had briefly been far ahead.
+// coverage holds the periods whose runs a scheduler has submitted, sorted and disjoint. It has a
+// single period unless the clock has jumped. A simple high-water mark would not do: it would stop
+// all scheduling after the clock had briefly been far ahead.
 type coverage []period
 
-// advance returns the periods to submit at now and records them as covered. tooOld is the time that
-// was missed beyond maxCatchUp, usually none.
+// advance returns the periods whose runs must be submitted at now, and records them as covered.
+// tooOld is the missed period that is older than maxCatchUp; it is usually empty.
 func (c *coverage) advance(now time.Time) (submit []period, tooOld period) {
-	now = now.Round(0) // comparing monotonic readings would hide clock steps and suspends
+	now = now.Round(0) // strip the monotonic reading, which would hide clock steps and suspends
 	window := period{c.resumeAt(now.Add(-reach)), now.Add(reach)}
 	if limit := now.Add(-maxCatchUp); window.from.Before(limit) {
 		tooOld, window.from = period{window.from, limit}, limit
@@ -39,7 +39,7 @@ func (c coverage) resumeAt(t time.Time) time.Time {
 	return t
 }
 
-// add covers window and returns the parts of it that were not covered before.
+// add marks window as covered and returns the parts of it that were not covered before.
 func (c *coverage) add(window period) (gaps []period) {
 	for _, p := range *c {
 		if p.to.After(window.from) && p.from.Before(window.to) {

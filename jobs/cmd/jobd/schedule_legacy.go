@@ -11,12 +11,13 @@ import (
 // markerQueue holds canceled jobs whose only purpose is to occupy an id.
 const markerQueue = "jobd.cron"
 
-// claimLegacyID prevents a duplicate of a run from the first release's scheduler, which hashes the
-// line as written. For a line that is not in canonical form, both versions race for that id: the old
-// one with the job itself, this one with a marker. A lookup would miss an old scheduler that comes second.
+// claimLegacyID prevents a scheduler of the first release from duplicating run r. That release
+// derives the id from the line as written, so its id differs if the line is not in canonical form.
+// Both schedulers race for this legacy id: the old one submits the job, and this one submits a
+// canceled marker job. A mere lookup would miss an old scheduler that submits later.
 //
-// It returns wire.Conflict if the run exists. If the old scheduler won, the canonical id gets the
-// marker, which stops schedulers whose copy of the line is formatted differently.
+// It returns wire.Conflict if the run exists. If the old scheduler won, it puts the marker on the
+// canonical id, which stops schedulers whose copy of the line is formatted differently.
 func (s *scheduler) claimLegacyID(ctx context.Context, r cronRun) error {
 	if r.legacyID == r.ID {
 		return nil
@@ -32,7 +33,7 @@ func (s *scheduler) claimLegacyID(ctx context.Context, r cronRun) error {
 	if errors.Is(err, wire.Conflict) {
 		return errors.Join(err, mark(r.ID))
 	}
-	if errors.Is(err, wire.Full) { // which proves nothing about the canonical id
+	if errors.Is(err, wire.Full) { // the run may still exist under its canonical id
 		if j, err := s.client.Get(ctx, r.ID); err != nil || j != nil {
 			return cmp.Or(err, error(wire.Conflict))
 		}

@@ -15,7 +15,7 @@ import (
 
 const stopTimeout = 30 * time.Second
 
-// serve runs one node until it is told to end, or cannot go on.
+// serve runs one node until it gets SIGINT or SIGTERM, or fails.
 func serve(ctx context.Context, f *flags, s std) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -46,13 +46,13 @@ func serve(ctx context.Context, f *flags, s std) error {
 			f.tls.reload()
 		}
 	}
-	stop() // a second signal ends the process at once
+	stop() // a second signal kills the process immediately
 	closed := make(chan error, 1)
 	go func() { closed <- node.Close() }()
 	select {
 	case closeErr := <-closed:
 		return errors.Join(err, closeErr)
-	case <-time.After(stopTimeout): // everything acknowledged is on disk already
+	case <-time.After(stopTimeout): // exiting is safe: everything acknowledged is already on disk
 		return errors.Join(err, fmt.Errorf("shutdown took more than %v: check the disk", stopTimeout))
 	}
 }

@@ -6,11 +6,12 @@ import (
 	"syscall"
 )
 
-// outliveLogReader makes a write to a closed standard output or error fail instead of ending the
-// process. Unlike signal.Ignore, it is not inherited by child processes.
+// outliveLogReader catches SIGPIPE, so that a write to a closed standard output or error fails
+// instead of killing the process. It avoids signal.Ignore, which child processes would inherit.
 func outliveLogReader() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
-// catchHangups keeps SIGHUP from ending the process, for good: one may come during a shutdown too.
+// catchHangups returns a channel that receives SIGHUP, so that the signal does not kill the
+// process. The handler is never removed, because SIGHUP may also arrive during shutdown.
 func catchHangups() <-chan os.Signal {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)

@@ -43,7 +43,8 @@ var guesses = []struct{ command, words string }{
 	{"systemctl restart jobd", "restart"},
 }
 
-// guessCommand returns the command that word probably stands for, or "". A path stands for none.
+// guessCommand returns the command that the user probably meant by word. It returns "" if nothing
+// matches or word is a path.
 func guessCommand(word string) string {
 	if word != filepath.Base(word) {
 		return ""
@@ -62,8 +63,9 @@ func guessCommand(word string) string {
 	return ""
 }
 
-// announce warns of a new cluster without peers, and of a directory that looks like a command.
-// Any word is a valid directory, so neither can be an error.
+// announce prints a warning if the node is about to found a new cluster without peers, or if its
+// directory looks like a mistyped command. Any word is a valid directory name, so neither case can
+// be an error.
 func (f *flags) announce(to io.Writer) {
 	_, err := os.Stat(filepath.Join(f.dir, "snapshots"))
 	founds := len(f.peers) == 0 && f.restore == "" && f.nodes <= 0 && !isNodeDir(f.dir) && err != nil
@@ -82,7 +84,8 @@ func (f *flags) announce(to io.Writer) {
 	}
 }
 
-// usageError adds a guess to an error in the command line of a node.
+// usageError marks a command-line error as incurable. For the root command, it also suggests the
+// command that the user probably meant.
 func usageError(c *cobra.Command, err error) error {
 	if guess := guessCommand(c.Flags().Arg(0)); err != nil && guess != "" && !c.HasParent() {
 		err = fmt.Errorf("%w\n%q is not a command; try \"%s\"", err, c.Flags().Arg(0), guess)

@@ -16,18 +16,20 @@ import (
 // tlsFiles are the files of --tls-cert, --tls-key and --tls-ca. The zero value has none.
 type tlsFiles struct {
 	pair   *certs.Files[tls.Certificate]
-	ca     *certs.Files[x509.CertPool] // nil = the system's
+	ca     *certs.Files[x509.CertPool] // nil = use the system's root CAs
 	logger *slog.Logger
 }
 
-// open loads the files, of which ca may be empty, and returns a configuration that follows the pair.
+// open loads the files and returns a TLS configuration that picks up a renewed certificate and key.
+// ca may be empty.
 func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 	t.pair, err = certs.OpenPair(cert, key)
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && missing.Path == "" {
 		err = errors.New("both flags are required for TLS")
 	}
 	if err != nil {
-		// A key that does not match is not incurable: a renewal replaces one file after the other.
+		// Do not mark a mismatched key as incurable, since a renewal replaces the two files one
+		// after the other.
 		if cert == "" || key == "" || lacksPEM(cert, "CERTIFICATE") || lacksPEM(key, "PRIVATE KEY") {
 			err = incurable.Mark(err)
 		}
@@ -46,7 +48,7 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 	}, nil
 }
 
-// roots returns the current CAs, or nil for the system's.
+// roots returns the current CA pool, or nil to use the system's root CAs.
 func (t *tlsFiles) roots() *x509.CertPool {
 	if t.ca == nil {
 		return nil
@@ -54,7 +56,8 @@ func (t *tlsFiles) roots() *x509.CertPool {
 	return t.ca.Current(t.log)
 }
 
-// reload looks at the files without waiting for a handshake, so that the log shows the result.
+// reload handles SIGHUP. It rereads changed certificate files now instead of at the next handshake,
+// and logs the certificate in use.
 func (t *tlsFiles) reload() {
 	if t.pair == nil {
 		t.logger.Info("ignoring SIGHUP: there is no certificate to reload")

@@ -20,13 +20,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 )
 
-// exitNoRestart is the --no-restart-exit-code of the nodes: EX_CONFIG of sysexits.h.
+// exitNoRestart is the --no-restart-exit-code of the nodes that --nodes starts. Its value is
+// EX_CONFIG of sysexits.h.
 const exitNoRestart = 78
 
-// tryOut runs a cluster here, each node in a process of its own, and starts again what is killed.
+// tryOut runs a local test cluster with one process per node, and restarts nodes that exit.
 func tryOut(ctx context.Context, f *flags, s std) error {
 	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // the nodes would outlive their terminal
+	if !signal.Ignored(syscall.SIGHUP) { // stop on SIGHUP too, or the nodes would outlive the terminal
 		signals = append(signals, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, signals...)

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	stopGrace   = 10 * time.Second // from SIGTERM to SIGKILL when a job is stopped
-	abortGrace  = 2 * time.Second  // the same when the worker aborts
+	stopGrace   = 10 * time.Second // time from SIGTERM to SIGKILL when a job is stopped
+	abortGrace  = 2 * time.Second  // time from SIGTERM to SIGKILL when the worker aborts
 	abortReport = time.Second      // further time to report the aborted runs to the server
 )
 
@@ -86,7 +86,7 @@ still run that long after the first signal are stopped, and their jobs are hande
 		if queue.count > 1 || strings.Contains(queue.last, ",") {
 			fmt.Fprintf(s.err, "jobd: --queue selects the one queue %q; use --queues to serve several\n", queue.last)
 		}
-		w.Info = filepath.Base(args[0]) // the arguments may hold secrets
+		w.Info = filepath.Base(args[0]) // only the program's name, since the arguments may hold secrets
 		w.Grace = 2 * stopGrace         // a timed-out run keeps its slot until its process group is gone
 		return runWorker(c.Context(), w, args, &codes, s)
 	}
@@ -145,15 +145,15 @@ func runWorker(ctx context.Context, w jobs.Worker, args []string, codes *exitCod
 	time.AfterFunc(abortGrace, func() { close(kill) })
 	select {
 	case <-done:
-	case <-time.After(abortGrace + abortReport): // without a primary, reporting never ends
+	case <-time.After(abortGrace + abortReport): // without a leader, reporting the results would block forever
 	}
 	signal.Stop(signals)
 	reraise(sig)
 	return errWorkerAborted
 }
 
-// reraise ends this process by sig, so that a shell or supervisor sees the cause. It returns if the
-// signal is ignored or cannot be sent.
+// reraise kills this process with sig, so that a shell or supervisor sees the cause. It returns if
+// the signal is ignored or cannot be sent.
 func reraise(sig os.Signal) {
 	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(sig) == nil {
 		time.Sleep(250 * time.Millisecond) // delivery is asynchronous

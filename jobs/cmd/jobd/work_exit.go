@@ -18,7 +18,7 @@ import (
 // exitCodes are the exit codes of a job's command that have a special meaning.
 type exitCodes struct {
 	noRetry, snooze, retryAfter []int
-	delay                       time.Duration // unless the command prints its own
+	delay                       time.Duration // value of --delay; used unless the command's output specifies a delay
 }
 
 func (e *exitCodes) add(c *cobra.Command) {
@@ -55,14 +55,15 @@ func (e *exitCodes) validate(c *cobra.Command) error {
 	return nil
 }
 
-// interpret turns the result of a command into that of a handler, and describes it for the log.
+// interpret maps a command's result to the error that the job handler returns, and to a summary for
+// the log.
 func (e *exitCodes) interpret(j *jobs.Record, output []byte, err error) (summary string, _ error) {
 	code := 0
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		code = exit.ExitCode()
 	}
 	failed := fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
-	switch { // ", ended" keeps the duration that follows from reading as part of the summary
+	switch { // the caller appends "after DURATION"; ", ended" separates that from the summary
 	case err == nil:
 		return "done", nil
 	case errors.Is(err, jobs.ErrStopped):
@@ -81,7 +82,8 @@ func (e *exitCodes) interpret(j *jobs.Record, output []byte, err error) (summary
 	return failed, err
 }
 
-// delayOf returns the delay in the last line of output, or else the flag's, with a note if that line is invalid.
+// delayOf returns the delay from a last output line of the form delay=DURATION, or else the value
+// of --delay. If that line has an invalid duration, note explains why it was ignored.
 func (e *exitCodes) delayOf(output []byte) (_ time.Duration, note string) {
 	output = bytes.TrimSpace(output)
 	value, found := strings.CutPrefix(string(output[bytes.LastIndexByte(output, '\n')+1:]), "delay=")

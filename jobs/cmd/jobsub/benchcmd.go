@@ -12,14 +12,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// benchWork is one run of bench.
+// benchWork holds the options of one run of the bench command.
 type benchWork struct {
 	std
 	flags
 	jobs   int64
 	during time.Duration
 	size   int
-	own    bool // the jobs bring ids
+	own    bool // --with-ids: the generated jobs have ids
 }
 
 func benchCommand(s std, code *int) *cobra.Command {
@@ -48,14 +48,14 @@ func benchCommand(s std, code *int) *cobra.Command {
 
 // measured is what bench prints with --json. Durations are in nanoseconds.
 type measured struct {
-	Jobs      int64         `json:"jobs"` // answered
-	Open      int64         `json:"open"` // refused, not sent, maybe
+	Jobs      int64         `json:"jobs"` // jobs that the server acknowledged
+	Open      int64         `json:"open"` // jobs that were refused, not sent or maybe submitted
 	Elapsed   time.Duration `json:"elapsed_ns"`
-	Rate      float64       `json:"rate"` // per second
+	Rate      float64       `json:"rate"` // answered jobs per second
 	P50       time.Duration `json:"p50_ns"`
 	P99       time.Duration `json:"p99_ns"`
 	Max       time.Duration `json:"max_ns"`
-	CPUPerJob time.Duration `json:"cpu_per_job_ns"` // -1: this system does not tell
+	CPUPerJob time.Duration `json:"cpu_per_job_ns"` // -1 if the system does not report CPU time
 	PerWrite  float64       `json:"jobs_per_write"`
 	Size      int           `json:"size_bytes"`
 	Targets   []string      `json:"targets"`

@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// cpuTime is not known here.
+// cpuTime reports that CPU time is not available on this platform.
 func cpuTime() (time.Duration, bool) { return 0, false }

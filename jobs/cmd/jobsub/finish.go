@@ -12,18 +12,18 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// ending is how a run ended.
+// ending is the result of a run, from which the summary and the exit code are derived.
 type ending struct {
 	account     submit.Account
-	err         error // of the run
-	began       bool  // the run came to reading jobs
+	err         error // error that stopped the run, or nil
+	began       bool  // setup succeeded and the run started to read jobs
 	interrupted bool
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
 	parts       []target.Part
-	accounts    []submit.Account // of parts; those without a job may be missing
+	accounts    []submit.Account // indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
-	ends        target.Ends // with --wait
+	ends        target.Ends // final states of the jobs; set only with --wait
 }
 
 // provedLoss reports whether a target has provably lost acknowledged jobs.
@@ -72,7 +72,7 @@ func (e *ending) perTarget() []part {
 	return ps
 }
 
-// finish tells what there is to tell, the account last, and returns the exit code.
+// finish prints the run's messages and then the account line, and returns the exit code.
 func (w *work) finish(e ending) int {
 	if e.verdict != nil {
 		e.account.Lost, e.account.Duplicated = &e.verdict.Lost, &e.verdict.Duplicated
@@ -88,12 +88,12 @@ func (w *work) finish(e ending) int {
 	if err := errors.Join(e.err, e.verifyErr); err != nil {
 		s.Error = err.Error()
 	}
-	_ = text.WriteJSON(w.out, s) // the sink remembers
+	_ = text.WriteJSON(w.out, s) // w.out records a write error, and run reports it
 	fmt.Fprintln(w.err, e.account)
 	return code
 }
 
-// exitCode is 130 after an interruption, 0 when all went well, else 1.
+// exitCode returns 130 after an interruption, 0 on success, and 1 otherwise.
 func (w *work) exitCode(e ending) int {
 	a := e.account
 	switch {
@@ -111,7 +111,8 @@ func (w *work) exitCode(e ending) int {
 	return exitDone
 }
 
-// wrong is how many corrupt lines make the run a failure: those that no earlier run has told.
+// wrong returns the number of corrupt lines that count as a failure: those that no earlier run has
+// reported, or none with --skip-corrupt.
 func (w *work) wrong(a submit.Account) int64 {
 	if w.skipCorrupt {
 		return 0
@@ -119,7 +120,7 @@ func (w *work) wrong(a submit.Account) int64 {
 	return a.Corrupt - a.Told
 }
 
-// tell writes the lines before the account, each only when there is something to say.
+// tell prints the errors, warnings and advice that precede the account line.
 func (w *work) tell(e ending) {
 	a := e.account
 	if e.err != nil {
@@ -175,12 +176,12 @@ func (w *work) tell(e ending) {
 	}
 }
 
-// outcomes are the fates of jobs that were not taken, as they are told. Never written.
+// outcomes maps the fate of a failed job to its wording in messages. It is read-only.
 var outcomes = map[string]string{
 	carry.Answered.String(): "refused", carry.NotSent.String(): "not sent", carry.MaybeExecuted.String(): "maybe submitted",
 }
 
-// tellNext says how to go on with a run that left something open.
+// tellNext prints advice on how to continue a run that did not submit all jobs.
 func (w *work) tellNext(e ending, open bool) {
 	a := e.account
 	switch {
@@ -229,7 +230,7 @@ func (w *work) tellVerdict(v *submit.Verdict) {
 	}
 }
 
-// say tells the user something, each line with the name of the program.
+// say prints a message to standard error, prefixing each line with the program's name.
 func (s std) say(format string, args ...any) {
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
 		fmt.Fprintf(s.err, "jobsub: %s\n", text.Terminal(line))

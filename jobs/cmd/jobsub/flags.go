@@ -26,13 +26,14 @@ type flags struct {
 	failover bool
 	json     bool
 	quiet    bool
-	bad      []error // of values that could not be read
+	bad      []error // errors for flag values that could not be parsed
 
 	idempotent bool
 	replicas   int
 }
 
-// add defines them; bench has its targets as arguments, and no report.
+// add defines the shared flags on c. The bench command takes its targets as arguments, and has no
+// --to, --report or --ids.
 func (f *flags) add(c *cobra.Command, bench bool) {
 	fs := c.Flags()
 	if !bench {
@@ -51,21 +52,22 @@ func (f *flags) add(c *cobra.Command, bench bool) {
 	f.soften(c, "rate", "window", "retries", "max-outage", "drain")
 }
 
-// value is what a flag has.
+// value is the interface of a flag's value, the same as pflag.Value.
 type value interface {
 	String() string
 	Set(string) error
 	Type() string
 }
 
-// soft is a value that keeps what it cannot read as a fault, to be told with all others.
+// soft wraps a flag's value. It collects parse errors instead of failing, so that all invalid flags
+// are reported together.
 type soft struct {
 	value
 	name string
 	bad  *[]error
 }
 
-// Set never fails.
+// Set parses text. It appends a parse error to s.bad and always returns nil.
 func (s soft) Set(text string) error {
 	if s.value.Set(text) != nil {
 		want := map[string]string{"duration": "a duration such as 30s or 500ms", "float64": "a number"}[s.Type()]
@@ -77,7 +79,7 @@ func (s soft) Set(text string) error {
 	return nil
 }
 
-// soften makes flags keep what they cannot read.
+// soften makes the named flags collect their parse errors in f.bad instead of stopping the command.
 func (f *flags) soften(c *cobra.Command, names ...string) {
 	for _, name := range names {
 		flag := c.Flags().Lookup(name)
@@ -85,8 +87,8 @@ func (f *flags) soften(c *cobra.Command, names ...string) {
 	}
 }
 
-// faults says what is wrong with the options that all commands share and with the targets, all at once, and returns
-// how to open these.
+// faults validates the shared flags and the targets. It returns the options for target.Open and all
+// errors that it found.
 func (f *flags) faults(c *cobra.Command) (o target.Options, faults []error) {
 	faults = slices.Clone(f.bad)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
@@ -112,7 +114,7 @@ func (f *flags) faults(c *cobra.Command) (o target.Options, faults []error) {
 		o.Retries = 0
 	}
 	if c.Flags().Changed("retries") && f.retries == 0 {
-		o.Retries = -1 // said, and not only left out
+		o.Retries = -1 // an explicit 0 disables retries; in Options, 0 selects the default
 	}
 	if f.noRetry {
 		o.Retries = -1
@@ -145,7 +147,7 @@ func (f *flags) submitOptions() submit.Options {
 	return o
 }
 
-// shown are the targets, for showing.
+// shown returns the target URLs with their passwords masked.
 func (f *flags) shown() []string {
 	s := slices.Clone(f.to)
 	for i := range s {

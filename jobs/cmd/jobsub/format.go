@@ -5,12 +5,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// resolveFormat reconciles --format with a state file when either says "auto".
+// resolveFormat reconciles --format with the format in a state file when either is "auto".
 //
-// New state files store the detected format. One that stores "auto" was written when that was the
-// default, so it also resumes without --format, and its jobs were spread by the legacy hash.
+// New state files store the detected format. A file that stores "auto" comes from a version in
+// which that was the default. Its run can therefore be resumed without --format, and its jobs were
+// sharded by the legacy hash.
 func (w *work) resolveFormat(past *state.Past) error {
-	if past.Origin.Settings["format"] == "ndjson" && !w.formatGiven { // whatever the file is named
+	if past.Origin.Settings["format"] == "ndjson" && !w.formatGiven { // the state file overrides the input's extension
 		w.options.Format, w.settings["format"] = submit.FormatNDJSON, "ndjson"
 	}
 	legacy := past.Origin.Settings["format"] == "auto"

@@ -9,16 +9,17 @@ import (
 	"time"
 )
 
-// minPayload has room for the number of a job.
+// minPayload is the smallest --size, in bytes. It leaves room for the job's number in the payload.
 const minPayload = 40
 
-// generator is an input of made-up jobs. One goroutine.
+// generator is an io.Reader that produces synthetic jobs, one per line. It is not safe for
+// concurrent use.
 type generator struct {
 	left int64
 	n    int64
-	end  time.Time // zero: none
+	end  time.Time // when to stop generating; zero = no time limit
 	own  bool
-	run  string // makes the ids those of this run
+	run  string // makes the ids unique to this run
 	size int
 	buf  bytes.Buffer
 }
@@ -27,7 +28,7 @@ func newGenerator(jobs int64, size int, own bool) *generator {
 	return &generator{left: jobs, size: size, own: own, run: strconv.FormatInt(time.Now().UnixNano(), 36)}
 }
 
-// until makes the jobs end at a time, whatever their number.
+// until makes g generate jobs until the time end, instead of a fixed number of them.
 func (g *generator) until(end time.Time) { g.left, g.end = math.MaxInt64, end }
 
 // Read implements io.Reader.
@@ -47,7 +48,7 @@ func (g *generator) Read(p []byte) (int, error) {
 	return g.buf.Read(p)
 }
 
-// line writes one job of exactly size bytes.
+// line appends one job to the buffer. Its payload has exactly g.size bytes.
 func (g *generator) line() {
 	g.n++
 	if g.own {

@@ -60,7 +60,8 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 		bad("--delimiter, --header-line, --id-column, --queue-column and --encoding need --format csv or tsv")
 	}
 	o.Input.Table, o.Input.Raw = f.table, f.raw
-	// The checksum of the input covers the delimiter and the header line.
+	// The delimiter and the header line need no entry in settings, because the input's checksum
+	// covers them.
 	if f.raw {
 		w.settings["raw"] = "true"
 	}
@@ -72,7 +73,7 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 	return faults
 }
 
-// reopen reads the input file from its start.
+// reopen opens the input file again and returns its decoded contents.
 func (w *work) reopen() (io.ReadCloser, error) {
 	f, err := os.Open(w.input)
 	if err != nil {
@@ -81,8 +82,8 @@ func (w *work) reopen() (io.ReadCloser, error) {
 	return submit.Decode(f), nil
 }
 
-// formatByName returns the format to use without --format. A file that starts like NDJSON is NDJSON
-// whatever its extension.
+// formatByName returns the format to use without --format, based on the file's extension. A file
+// that starts like NDJSON is NDJSON whatever its extension.
 func (w *work) formatByName() string {
 	ext := filepath.Ext(strings.TrimSuffix(strings.ToLower(w.input), ".gz"))
 	if ext != ".csv" && ext != ".tsv" && ext != ".json" || !isFile(w.input) {
@@ -90,7 +91,7 @@ func (w *work) formatByName() string {
 	}
 	in, err := w.reopen()
 	if err != nil {
-		return "ndjson" // the run reports it
+		return "ndjson" // the run reports this error later
 	}
 	defer in.Close()
 	head, _ := bufio.NewReaderSize(in, 64<<10).Peek(64 << 10)

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// openState opens the state file, if there is to be one, and compares the input with it.
+// openState opens the state file of --resume and checks that the input matches it. Without --resume
+// it returns nil.
 func (w *work) openState() (*state.Journal, error) {
 	if w.resume == "" {
 		return nil, nil
@@ -28,7 +29,7 @@ func (w *work) openState() (*state.Journal, error) {
 	return j, nil
 }
 
-// checkInput compares the input with what earlier runs have seen of it.
+// checkInput verifies that the input begins with the lines that earlier runs processed.
 func (w *work) checkInput(past *state.Past) error {
 	f, err := w.reopen()
 	if err != nil {
@@ -56,7 +57,8 @@ func (w *work) origin(parts []target.Part) state.Origin {
 	return o
 }
 
-// begin starts the journal, if there is one, and looks for the jobs in doubt that the target can show.
+// begin starts the journal, if there is one. It then looks in the target for jobs that earlier runs
+// left in doubt, so that r skips those that arrived.
 func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *submit.Run) error {
 	if j == nil {
 		return nil

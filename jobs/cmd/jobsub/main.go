@@ -25,7 +25,7 @@ const (
 
 func main() { os.Exit(run(os.Args[1:], std{os.Stdin, os.Stdout, os.Stderr})) }
 
-// std is where a command reads and writes.
+// std holds a command's standard input, output and error streams.
 type std struct {
 	in       io.Reader
 	out, err io.Writer

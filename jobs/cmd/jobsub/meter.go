@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// meter is a target that measures how long each job of another takes, from Submit to Done.
+// meter wraps a target and measures the latency of each job, from Submit to Done.
 type meter struct {
 	submit.Target
 	taken histogram
@@ -17,10 +17,10 @@ type meter struct {
 
 func newMeter(t submit.Target) *meter { return &meter{Target: t} }
 
-// stamp is what a meter remembers of one ticket.
+// stamp is the meter's state for one ticket. It is stored as the ticket's Carrier.
 type stamp struct {
 	m    *meter
-	own  any // the target's carrier
+	own  any // the wrapped target's Ticket.Carrier
 	at   time.Time
 	done submit.Done
 }
@@ -48,10 +48,10 @@ func (s *stamp) Done(t *submit.Ticket, err error) {
 	done.Done(t, err)
 }
 
-// histogram counts durations in classes of about 3 % width. Any number of goroutines.
+// histogram counts durations in buckets that are about 3% wide. It is safe for concurrent use.
 type histogram struct{ n [64 << steps]atomic.Int64 }
 
-const steps = 5 // classes per doubling, as a power of 2
+const steps = 5 // log2 of the number of buckets per power of two
 
 func (h *histogram) add(d time.Duration) { h.n[class(uint64(max(0, d)))].Add(1) }
 
@@ -63,7 +63,7 @@ func class(v uint64) int {
 	return (e+1)<<steps + int(v>>e) - 1<<steps
 }
 
-// top is the largest duration of a class.
+// top returns the largest duration that falls into bucket c.
 func top(c int) time.Duration {
 	if c < 1<<steps {
 		return time.Duration(c)
@@ -72,7 +72,8 @@ func top(c int) time.Duration {
 	return time.Duration((uint64(c&(1<<steps-1)+1<<steps)+1)<<e - 1)
 }
 
-// quantile is what a share q of the durations does not exceed, to the width of a class; 0 without any.
+// quantile returns the q-quantile of the durations, rounded up to the end of its bucket. It returns
+// 0 if the histogram is empty.
 func (h *histogram) quantile(q float64) time.Duration {
 	var all int64
 	for i := range h.n {

@@ -14,14 +14,14 @@ import (
 // planned is what a dry run prints with --json.
 type planned struct {
 	DryRun  bool          `json:"dry_run"`
-	Jobs    int64         `json:"jobs"`     // would be sent
-	Once    int64         `json:"once"`     // of them: protected by their ids
-	InDoubt int64         `json:"in_doubt"` // would be listed as maybe
+	Jobs    int64         `json:"jobs"`     // jobs that would be sent
+	Once    int64         `json:"once"`     // those of Jobs that the target would deduplicate by id
+	InDoubt int64         `json:"in_doubt"` // jobs that would be reported as maybe submitted
 	Earlier int64         `json:"earlier"`
 	Corrupt int64         `json:"corrupt"`
-	Told    int64         `json:"corrupt_told"` // of Corrupt: by earlier runs
+	Told    int64         `json:"corrupt_told"` // Corrupt lines that earlier runs already reported
 	Lines   int64         `json:"lines"`
-	Payload int64         `json:"payload_bytes"` // of Jobs
+	Payload int64         `json:"payload_bytes"` // total payload size of Jobs
 	Targets []plannedPart `json:"targets"`
 	Error   string        `json:"error,omitempty"`
 	Exit    int           `json:"exit"`
@@ -33,8 +33,9 @@ type plannedPart struct {
 	Once int64  `json:"once"`
 }
 
-// plan reads and checks everything and says what would be sent. Nothing is connected to or written.
-// wrong is what was found to be wrong before.
+// plan performs a dry run: it validates the input, prints what would be sent, and returns the exit
+// code. It opens no connection and writes no file. If wrong, the error from parsing the command
+// line, is not nil, plan only reports it.
 func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	p, err := w.planOf(ctx, wrong)
 	p.DryRun = true
@@ -43,7 +44,7 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 		w.say("%v", err)
 	}
 	if w.json {
-		_ = text.WriteJSON(w.out, p) // the sink remembers
+		_ = text.WriteJSON(w.out, p) // w.out records a write error, and run reports it
 		return p.Exit
 	}
 	for _, t := range p.Targets {

@@ -57,21 +57,22 @@ func (p *progress) stop() {
 	p.wg.Wait()
 }
 
-// view reads the state of a run.
+// view renders the progress of a run from its counters.
 type view struct {
 	r           *submit.Run
 	in          *counted
-	bytes, jobs int64 // in all; 0 = unknown
+	bytes, jobs int64 // total size of the input; 0 = unknown
 }
 
-// done returns how much of how much is through, 0 of 0 when the end is unknown.
+// done returns the progress n and the total, in jobs if their number is known and otherwise in
+// bytes. Both are 0 if the total is unknown.
 func (v view) done(a submit.Account) (n, of int64) {
 	settled := a.Accepted - a.Unsettled()
 	switch {
 	case v.jobs > 0:
 		return settled, v.jobs
 	case v.bytes > 0 && a.Accepted > 0:
-		// What was read, less the share of it that is not settled.
+		// Scale the bytes read by the fraction of accepted jobs that have an outcome.
 		return int64(float64(v.in.n.Load()) * float64(settled) / float64(a.Accepted)), v.bytes
 	}
 	return 0, v.bytes
@@ -92,7 +93,7 @@ func (v view) line() string {
 func (v view) newBar(f *os.File) *progressbar.ProgressBar {
 	of := max(v.jobs, v.bytes)
 	if of == 0 {
-		of = -1 // a spinner
+		of = -1 // an unknown total makes the bar a spinner
 	}
 	return progressbar.NewOptions64(of,
 		progressbar.OptionSetWriter(f),
@@ -111,7 +112,7 @@ func (v view) draw(b *progressbar.ProgressBar) {
 	}
 	b.Describe(text)
 	n, _ := v.done(a)
-	_ = b.Set64(n) // a bar that cannot be drawn is no reason to stop
+	_ = b.Set64(n) // a drawing error must not stop the run
 }
 
 // counted counts the bytes read through it.
@@ -126,7 +127,7 @@ func (c *counted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the reader below when it can be closed, which ends a Read that waits.
+// Close closes the underlying reader if it is a Closer, which interrupts a blocked Read.
 func (c *counted) Close() error {
 	if cl, ok := c.r.(io.Closer); ok {
 		return cl.Close()

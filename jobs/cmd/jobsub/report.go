@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// lateFile is the report. It is created when the target has answered, so that a run that never begins leaves the
-// report of the run before; without a name it swallows what is written.
+// lateFile is the file of --report. It is created only after the target has been opened, so that a
+// run that fails to start keeps the previous report. If name is empty, writes are discarded.
 type lateFile struct {
 	name string
 	f    *os.File
@@ -35,8 +35,8 @@ func (l *lateFile) Close() error {
 	return l.f.Close()
 }
 
-// reportApart refuses a report that would be written over the input or the state file. A state file that was not
-// there before can only be recognized once it is open, by whatever name.
+// reportApart returns an error if the report would overwrite the input or the state file. A new
+// state file is detected only once it exists, so call reportApart again after opening it.
 func (w *work) reportApart() error {
 	for _, name := range []string{w.input, w.resume} {
 		if sameFile(w.report, name) {
@@ -46,7 +46,7 @@ func (w *work) reportApart() error {
 	return nil
 }
 
-// sameFile says whether two names are of one file that is there.
+// sameFile reports whether a and b name the same existing file.
 func sameFile(a, b string) bool {
 	if a == "" || b == "" {
 		return false

@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// interruptible returns a context that the first SIGINT or SIGTERM ends, after first was called. The second one
-// ends the process at once, after last was called. stop puts the signals back to what they were.
+// interruptible returns a context that is canceled by a signal. The first SIGINT or SIGTERM calls
+// first and cancels ctx. The second calls last and exits the process. stop restores the previous
+// signal handling.
 func interruptible(parent context.Context, first, last func()) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)

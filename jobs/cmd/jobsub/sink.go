@@ -2,7 +2,7 @@ package main
 
 import "io"
 
-// sink is an output that remembers its first failure, so that nobody who writes to it has to look.
+// sink is a writer that records its first error, so that callers need not check each write.
 type sink struct {
 	w   io.Writer
 	err error

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// submitFlags are the options of submit alone.
+// submitFlags are the options that only the submit command has.
 type submitFlags struct {
 	format   string
 	maybe    string
@@ -68,7 +68,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	return c
 }
 
-// prepare fills w in from the command line and opens the input. It returns all faults at once.
+// prepare configures w from the command line and opens the input. It returns all errors joined.
 func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err error) {
 	to, faults := w.faults(c)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
@@ -126,7 +126,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 		w.settings["replace"] = "true"
 	}
 	if w.ids == "always" {
-		w.settings["name"] = name // the ids are made of it
+		w.settings["name"] = name // generated ids contain the file's name
 	}
 	err = errors.Join(append(faults, f.input.apply(w)...)...)
 	if err == nil && len(args) == 0 && isDevice(w.in) {
@@ -135,7 +135,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	return err
 }
 
-// isDevice says whether in is a terminal or the like, and neither a file nor a pipe.
+// isDevice reports whether in is a character device, such as a terminal.
 func isDevice(in io.Reader) bool {
 	f, ok := in.(*os.File)
 	if !ok {
@@ -145,7 +145,7 @@ func isDevice(in io.Reader) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// resumable says what stands in the way of --resume.
+// resumable returns an error for each option or input that is incompatible with --resume.
 func (w *work) resumable(c *cobra.Command) (faults []error) {
 	if w.input == "" || !isFile(w.input) {
 		faults = append(faults, errors.New("--resume needs a FILE: a pipe cannot be reread"))
@@ -164,7 +164,8 @@ func (w *work) resumable(c *cobra.Command) (faults []error) {
 	return faults
 }
 
-// open returns the input, a name for it, and its size, 0 when that is unknown. With an error the input is empty.
+// open opens the input that args name, and returns its base name and size. The size is 0 if
+// unknown. On error, in is an empty reader.
 func open(stdin io.Reader, args []string) (in io.Reader, name string, size int64, err error) {
 	if len(args) == 0 || args[0] == "-" {
 		return stdin, "stdin", 0, nil
@@ -187,7 +188,8 @@ func open(stdin io.Reader, args []string) (in io.Reader, name string, size int64
 	return file, filepath.Base(args[0]), size, nil
 }
 
-// isFile says whether name can be read again and again. What is not there is said by open.
+// isFile reports whether name can be reread, unlike a pipe or device. It also returns true for a
+// missing file or a directory, which open reports later.
 func isFile(name string) bool {
 	info, err := os.Stat(name)
 	return err != nil || info.Mode().IsRegular() || info.IsDir()

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// readBackTimeout bounds a read-back.
+// readBackTimeout limits how long reading the jobs back from the target may take.
 const readBackTimeout = 10 * time.Minute
 
 // work is one run of submit or demo, from opening the target to the account line.
@@ -24,37 +24,39 @@ type work struct {
 	target   target.Options
 	options  submit.Options
 	in       io.Reader
-	bytes    int64 // of in; 0 = unknown
-	jobs     int64 // in in; 0 = unknown
+	bytes    int64 // size of the input; 0 = unknown
+	jobs     int64 // number of jobs in the input; 0 = unknown
 	verify   bool
 	wait     bool
-	exact    bool              // the stream must hold our jobs and nothing else
-	resume   string            // the state file; empty: none
-	input    string            // of the input, when it is a file
-	settings map[string]string // what a state file must agree with
+	exact    bool              // verification fails if the target also holds jobs from other sources
+	resume   string            // path of the state file; empty = none
+	input    string            // path of the input file; empty for standard input
+	settings map[string]string // options that must match those recorded in the state file
 
 	formatGiven bool          // --format is on the command line
-	skipCorrupt bool          // corrupt lines are no failure
-	corrupted   map[error]int // corrupt lines by reason
+	skipCorrupt bool          // corrupt lines do not affect the exit code
+	corrupted   map[error]int // number of corrupt lines, by innermost error
 }
 
-// hopeless says that no further job will fare better.
+// hopeless reports whether all later jobs would fail with err too, so that the run should stop.
 func hopeless(err error) bool {
 	return errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed) || errors.Is(err, fdengine.ErrBroken) ||
 		errors.Is(err, target.ErrBody) || errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, redis.ErrUnconfirmed)
 }
 
-// do runs it, unless something was wrong with it before, tells how it ended, and returns the exit code.
+// do performs the run, prints its result and returns the exit code. If wrong, the error from
+// parsing the command line, is not nil, do only reports it.
 func (w *work) do(parent context.Context, wrong error) int {
 	end := w.attempt(parent, wrong)
 	return w.finish(end)
 }
 
-// attempt runs it. When it returns everything is closed.
+// attempt performs the run and returns its result. It closes the input, journal, report and target
+// before it returns.
 func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	in := &counted{r: w.in}
 	closed := func(c io.Closer) { end.err = errors.Join(end.err, c.Close()) }
-	defer in.Close() // what was read is read
+	defer in.Close() // an error from closing the input does not matter
 	if wrong != nil {
 		end.err = wrong
 		return end
@@ -99,7 +101,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	running.Store(r)
 	t, err := target.Open(ctx, w.to, w.target)
 	if err != nil && ctx.Err() != nil {
-		// Interrupted before the target had answered: nothing was accepted, and the account says so.
+		// Interrupted while connecting. No job was accepted, so the account is all zeros.
 		return ending{err: submit.ErrInterrupted, interrupted: true}
 	}
 	if err != nil {
@@ -130,10 +132,10 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	return end
 }
 
-// mostTold is how many corrupt lines are told that have the same reason.
+// mostTold is the maximum number of corrupt lines that are printed for the same reason.
 const mostTold = 10
 
-// corrupt tells a corrupt line.
+// corrupt prints the error of a corrupt line, up to mostTold times per reason.
 func (w *work) corrupt(line int64, err error) {
 	reason := err
 	for next := err; next != nil; next = errors.Unwrap(next) {
@@ -151,7 +153,7 @@ func (w *work) corrupt(line int64, err error) {
 	}
 }
 
-// verify reads back what the servers have and compares.
+// verify reads the jobs back from the target and compares them with the ledger.
 func verify(ctx context.Context, to target.Target, l *submit.Ledger) (*submit.Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
 	defer cancel()
