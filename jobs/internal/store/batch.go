@@ -31,7 +31,7 @@ func (s *Store) LoadAll(refs []queue.Ref) ([][]byte, error) {
 	}
 	slices.SortFunc(stored, func(a, b int) int { return compareRefs(refs[a], refs[b]) })
 	err := s.scan(spanOf(refs[stored[0]]).from().key(), headKey, func(it *pebble.Iterator) (err error) {
-		var c chunk // at which the iterator stands
+		var c chunk // the chunk at the iterator's current position
 		key := make([]byte, 0, addressSize)
 		for _, i := range stored {
 			p := spanOf(refs[i])

@@ -11,18 +11,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// These keys sort after all chunks, next to the newest entries.
+// The keys of the head and manifest records. They sort after all chunks, next to the newest log
+// entries.
 var (
 	headKey     = []byte("head")
 	manifestKey = []byte("manifest")
 )
 
-// head is written with every commit. Its sums expose an older manifest or overwritten entries that
-// have reappeared because a file is lost.
+// head is a record that is written with every commit. Its sums detect an older manifest, or
+// overwritten log entries, that have reappeared because a database file was lost.
 type head struct {
 	Commit      uint64
 	Log         bounds
-	TermSum     uint64 // over the entries
+	TermSum     uint64 // sum of the terms of all entries in Log
 	ManifestSum uint64
 }
 
@@ -30,11 +31,12 @@ type head struct {
 type writer struct {
 	sync.Mutex
 	head      head
-	mark      vfs.File // nil until the label is committed
+	mark      vfs.File // the open mark file; nil until the label is committed
 	markDirty bool
 }
 
-// commitLocked writes a batch and the head that describes the result.
+// commitLocked commits the batch that fill builds, together with h as the new head. After a synced
+// commit it also advances the mark file.
 func (s *Store) commitLocked(h head, o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
 	h.Commit++
 	err := s.write(o, size, func(b *pebble.Batch) {
@@ -48,7 +50,8 @@ func (s *Store) commitLocked(h head, o *pebble.WriteOptions, size int, fill func
 	return s.advanceMarkLocked()
 }
 
-// update lets f change a copy of the manifest and narrow the log, and commits both with one sync.
+// update calls f to change a copy of the manifest and to shrink the log's bounds, and commits both
+// with one sync.
 func (s *Store) update(f func(*manifest, *bounds)) error {
 	s.writer.Lock()
 	defer s.writer.Unlock()
@@ -74,13 +77,13 @@ func (s *Store) updateLocked(f func(*manifest, *bounds)) error {
 	return nil
 }
 
-// Pebble cannot tell a damaged end of its write-ahead log from a torn write, and silently drops it.
-// The mark tells them apart: it is written after each sync, so the database must reach it. The mark
-// itself is synced lazily. A stale one is merely a weaker check, and it lies within one sector, so a
-// power cut does not tear it.
+// The mark file holds the number of the latest synced commit, which the database must contain at
+// startup. It is needed because Pebble cannot distinguish a damaged end of its write-ahead log from
+// a torn write, and silently drops both. The mark itself is synced lazily, since a stale mark only
+// weakens the check. It fits in one sector, so a power cut cannot tear it.
 const (
 	markFile    = "log"
-	newMarkFile = "log.new" // takes precedence; a migration needs the old log until the label is committed
+	newMarkFile = "log.new" // read in preference to markFile, which a migration still needs as the old log
 	markSize    = 8 + sumSize
 )
 
@@ -112,7 +115,7 @@ func (s *Store) openMark() (err error) {
 	if s.writer.mark, err = s.o.FS.OpenReadWrite(s.path(markFile), vfs.WriteCategoryUnspecified); err != nil {
 		return err
 	}
-	return s.advanceMarkLocked() // opening the database has synced all that it recovered
+	return s.advanceMarkLocked() // opening the database has synced every recovered commit
 }
 
 func (s *Store) advanceMarkLocked() error {
@@ -126,8 +129,8 @@ func (s *Store) advanceMarkLocked() error {
 	return nil
 }
 
-// SyncMark makes damage to the commits so far detectable even after a power cut. It must not run
-// concurrently with Close. An error fails the Store.
+// SyncMark syncs the mark file, so that damage to the commits so far is detectable even after a
+// power cut. It must not run concurrently with Close. An error fails the Store.
 func (s *Store) SyncMark() {
 	s.writer.Lock()
 	dirty := s.writer.markDirty

@@ -13,15 +13,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// Format is the newest directory format. Later formats have the files of format 3, but their entries
-// and snapshot may be of the cluster version with the same number.
+// Format is the newest directory format. Formats after 3 use the same files as format 3, but their
+// entries and snapshot may be of the cluster version with the same number.
 const Format = 5
 
 const firstPebbleFormat = 3
 
 const (
 	nodeFile      = "node"
-	creatingFile  = "node.new" // without nodeFile, it marks the other files as an unfinished creation
+	creatingFile  = "node.new" // if nodeFile is absent, this file means that creation is unfinished
 	migratingFile = "node.tmp"
 )
 
@@ -33,7 +33,7 @@ type label struct {
 	Node    string `json:"node"`
 }
 
-// readLabel returns the zero value if there is no such file.
+// readLabel reads and validates nodeFile. It returns the zero label if the file does not exist.
 func (s *Store) readLabel() (l label, err error) {
 	b, err := s.readFile(nodeFile)
 	if errors.Is(err, os.ErrNotExist) {
@@ -54,7 +54,8 @@ func (s *Store) readLabel() (l label, err error) {
 	return l, nil
 }
 
-// commitLabel makes the directory a node of the newest format, by way of a temporary file.
+// commitLabel writes the mark file and then the label, which commits the directory as a node of the
+// newest format. The label is written to the named temporary file and renamed.
 func (s *Store) commitLabel(temporary string) error {
 	if err := s.writeNewMark(); err != nil {
 		return err
@@ -76,10 +77,10 @@ func (s *Store) writeLabel(temporary string) error {
 type Seed struct {
 	Addr        string
 	Index, Term uint64
-	State       *queue.State // on this Store
+	State       *queue.State // must use this Store as its storage
 }
 
-// beginCreation gives an Empty directory a new database.
+// beginCreation creates a new database in an Empty directory, unless it has already done so.
 func (s *Store) beginCreation() error {
 	if s.creating {
 		return nil
@@ -116,8 +117,8 @@ func (s *Store) Stage(backup io.Reader) (*queue.State, error) {
 	return state, s.update(func(m *manifest, _ *bounds) { m.Imported = lineage })
 }
 
-// Create makes an Empty directory a node: a founder with a seed, or a joiner without one. After a
-// crash the directory is complete or Empty.
+// Create initializes an Empty directory as a node. With a seed the node founds a cluster, and
+// without one it will join one. After a crash the directory is either complete or Empty.
 func (s *Store) Create(id Identity, seed *Seed) (err error) {
 	defer func() {
 		if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrWrite) {
@@ -135,7 +136,8 @@ func (s *Store) Create(id Identity, seed *Seed) (err error) {
 	if err != nil {
 		return err
 	}
-	// The directory itself may be new. Its parent may be unreadable or on a read-only file system.
+	// Sync the parent, since the directory itself may be new. Ignore errors: the parent may be
+	// unreadable or on a read-only file system.
 	_ = s.syncDir("..")
 	s.creating = false
 	if err := s.commitLabel(creatingFile); err != nil {

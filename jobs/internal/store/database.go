@@ -15,7 +15,7 @@ const (
 	databaseDir  = "pebble"
 	lockTimeout  = time.Second
 	memTableSize = 8 << 20
-	batchBytes   = 1 << 20 // after which a batch is committed
+	batchBytes   = 1 << 20 // a batch is committed once it has this many bytes
 )
 
 var errClosed = errors.New("the directory is closed")
@@ -41,8 +41,9 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 			BlobFileRewriteBegin: s.beginRewrite, BlobFileRewriteEnd: s.endRewrite,
 		},
 	}
-	// Only the head makes a flushed table overlap an older one, so one level below L0 is enough. The
-	// size of a table includes the values that it refers to, and each table costs a sync.
+	// Only the head key makes a flushed table overlap an older one, so one level below L0 is
+	// enough. Target file sizes are large because a table's size includes the values that it refers
+	// to, and each table costs a sync.
 	o.L0CompactionThreshold, o.LBaseMaxBytes = 16, 1<<50
 	o.TargetFileSizes[0], o.TargetFileSizes[1] = 4*memTableSize, 64<<20
 	o.Levels[0].BlockSize = 32 << 10
@@ -52,14 +53,15 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		p := pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 64, MaxBlobReferenceDepth: 1 << 20, TargetGarbageRatio: 0.25}
 		if s.Err() != nil {
-			p.TargetGarbageRatio = 1 // no rewrites: Pebble would retry a failed one without a pause
+			p.TargetGarbageRatio = 1 // disable rewrites: Pebble would retry a failed one in a tight loop
 		}
 		return p
 	}
 	return o
 }
 
-// backgroundError gets failed reads: Pebble never sees a failed write.
+// backgroundError fails the Store after an error in Pebble's background work. It treats the error
+// as damage, since failStopFS hides failed writes from Pebble and only failed reads remain.
 func (s *Store) backgroundError(err error) {
 	if !errors.Is(err, pebble.ErrCancelledCompaction) && !errors.Is(err, pebble.ErrClosed) {
 		_ = s.fail(damagedLog(err))
@@ -98,7 +100,7 @@ func (s *Store) closeDatabase() (err error) {
 	return err
 }
 
-// catch turns the panics with which Pebble answers some kinds of damage into errors.
+// catch calls f and converts a panic into an error. Pebble panics on some kinds of damage.
 func catch(f func() error) error {
 	err := panics.Catch("pebble", f)
 	if p, ok := errors.AsType[*panics.Error](err); ok {
@@ -107,7 +109,7 @@ func catch(f func() error) error {
 	return err
 }
 
-// use runs f on the open database. An error of f fails the Store.
+// use runs f on the open database. An error from f fails the Store.
 func (s *Store) use(f func(*pebble.DB) error) error {
 	s.db.RLock()
 	defer s.db.RUnlock()
@@ -121,7 +123,8 @@ func (s *Store) use(f func(*pebble.DB) error) error {
 	return s.Err()
 }
 
-// write commits one batch. Adding to a batch without an index cannot fail.
+// write commits one batch that fill builds. fill may ignore errors, because adding to an unindexed
+// batch cannot fail.
 func (s *Store) write(o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
 	defer s.pending.begin()()
 	return s.use(func(db *pebble.DB) error {

@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockDir waits briefly, because a process that was just killed may still hold the lock.
+// lockDir takes an exclusive lock on dir. It retries for lockTimeout, because a process that was
+// just killed may still hold the lock.
 func lockDir(dir string) (io.Closer, error) {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -14,16 +14,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// failStopFS is the file system that Pebble sees. Depending on the file, Pebble answers a failed
-// write by exiting, panicking or retrying for ever. So the error goes to the Store instead, and from
-// then on all changes are discarded: the directory stays as after a crash, and Pebble can be closed.
-// Whoever writes to Pebble must check Store.Err afterward.
+// failStopFS is the file system that Pebble sees. Depending on the file, Pebble reacts to a failed
+// write by exiting, panicking or retrying forever. So failStopFS reports the error to the Store
+// instead, and discards all later changes. The directory then looks as it would after a crash, and
+// Pebble can be closed. Callers must check Store.Err after every write to Pebble.
 type failStopFS struct {
 	vfs.FS
 	s *Store
 }
 
-// change runs f unless the Store has failed. It always returns nil.
+// change runs f unless the Store has failed. An error from f fails the Store and is hidden from
+// Pebble: change always returns nil.
 func (fs failStopFS) change(f func() error) error {
 	if fs.s.Err() == nil {
 		if err := f(); err != nil {
@@ -37,12 +38,12 @@ func (fs failStopFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	if !strings.HasSuffix(name, ".blob") {
 		return fs.FS.Open(name, opts...)
 	}
-	// Pebble panics, possibly in the background, when it finds a blob file missing or its footer
-	// damaged. It handles any other error.
+	// Check the blob file first. Pebble panics, possibly in the background, if the file is missing
+	// or its footer is damaged, but it handles any other error.
 	if err := checkBlobFile(fs.FS, name); err != nil {
 		return nil, errors.New(fs.s.fail(damaged(name, err)).Error())
 	}
-	f, err := fs.FS.Open(name) // opts disable readahead, but payloads are mostly read in order
+	f, err := fs.FS.Open(name) // drop opts: they disable readahead, but payloads are mostly read in order
 	if err != nil {
 		return nil, err
 	}
@@ -77,15 +78,17 @@ func (fs failStopFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 		}
 	}
 	if strings.HasPrefix(filepath.Base(name), markerPrefix) {
-		// Pebble creates a manifest, creates the marker that names it and removes the old marker, and
-		// only then syncs the directory. A file system may persist those changes in any order.
+		// Sync the directory before and after creating a marker. Pebble creates a manifest, creates
+		// the marker that names it, removes the old marker, and only then syncs. A file system may
+		// persist those changes in any order.
 		fs.syncDatabaseDir()
 		defer fs.syncDatabaseDir()
 	}
 	return fs.create(name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
 }
 
-// markerPrefix begins the empty files whose names hold Pebble's current manifest and format.
+// markerPrefix is the name prefix of Pebble's marker files. They are empty, and their names record
+// the current manifest and format.
 const markerPrefix = "marker."
 
 func (fs failStopFS) syncDatabaseDir() {
@@ -139,8 +142,8 @@ func (fs failStopFS) Lock(name string) (io.Closer, error) {
 type failStopFile struct {
 	vfs.File
 	fs      failStopFS
-	watched string // the path of a file that stays open for long
-	output  string // the path of a flush's or compaction's result, which is in use only after Close
+	watched string // path, if this is a long-lived file to check for removal before each write
+	output  string // path, if this is flush or compaction output, which Pebble uses only after Close
 	written int64
 }
 
@@ -174,7 +177,7 @@ func (f *failStopFile) Preallocate(_, _ int64) error { return nil }
 func (f *failStopFile) Close() error {
 	err := f.File.Close()
 	if f.output != "" && diskFull(f.fs.s.Err()) {
-		_ = f.fs.FS.Remove(f.output) // the next start needs the space before Pebble cleans up
+		_ = f.fs.FS.Remove(f.output) // the next start needs the space before Pebble can clean up
 	}
 	return f.fs.change(func() error { return err })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The names in this file are relative to the directory.
+// The functions in this file take file names relative to the Store's directory.
 
 func (s *Store) exists(name string) bool {
 	_, err := s.o.FS.Stat(s.path(name))
@@ -70,15 +70,16 @@ func (s *Store) remove(names ...string) (err error) {
 	return err
 }
 
-// exhausted reports a temporary shortage, which says nothing about stored data.
+// exhausted reports whether err is a temporary shortage of disk space or file descriptors, which
+// does not indicate damage.
 func exhausted(err error) bool { return diskFull(err) || outOfDescriptors(err) }
 
 func outOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// checkSize fails if an open file has been removed or truncated. Writes to it would succeed and be
-// lost.
+// checkSize returns an error if the open file at path has been removed, or truncated below size.
+// Writes to such a file would succeed but be lost.
 func checkSize(fs vfs.FS, path string, size int64) error {
 	info, err := fs.Stat(path)
 	if err == nil && info.Size() < size {

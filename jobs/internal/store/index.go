@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// cacheBytes bounds the data of the newest entries that stays in memory.
+// cacheBytes bounds the in-memory cache of the newest entries' data.
 const cacheBytes = 16 << 20
 
-// bounds are the log indexes [First, End), or zero.
+// bounds is the range of log indexes [First, End). It is zero for an empty log.
 type bounds struct{ First, End uint64 }
 
 // entry describes an entry of the log.
@@ -26,8 +26,8 @@ type entryIndex struct {
 	sync.RWMutex
 	first   uint64
 	entries []entry
-	evicted int // leading entries that certainly have no data
-	cached  int // bytes
+	evicted int // number of leading entries whose data is known to be evicted
+	cached  int // total bytes of cached data
 }
 
 func (x *entryIndex) bounds() bounds {
@@ -82,11 +82,12 @@ func (x *entryIndex) narrow(to bounds) {
 	}
 }
 
-// EntryOverhead is what an entry counts beside its data, in limits on the size of the log.
+// EntryOverhead is the number of bytes that each entry counts toward log size limits, in addition
+// to its data.
 const EntryOverhead = 512
 
-// TrailingFrom returns the lowest index from which the entries up to the snapshot fit in that many
-// bytes.
+// TrailingFrom returns the lowest log index such that the entries from there up to the snapshot's
+// index fit in the given number of bytes.
 func (s *Store) TrailingFrom(bytes int64) uint64 {
 	for index := s.SnapshotIndex(); ; index-- {
 		e, ok := s.log.get(index)

@@ -32,7 +32,7 @@ type legacy struct {
 		Identity
 		Entries     int               `json:"entries"`
 		Snapshot    string            `json:"snapshot"`
-		SnapshotSum uint64            `json:"snapshot_sum"` // of its meta.json
+		SnapshotSum uint64            `json:"snapshot_sum"` // checksum of the snapshot's meta.json
 		Values      map[string][]byte `json:"values"`
 	}
 	meta struct {
@@ -41,8 +41,8 @@ type legacy struct {
 	}
 }
 
-// readLegacy locks the log against older programs while f runs. It turns panics, and faults in the
-// memory-mapped file, into errors.
+// readLegacy opens a legacy directory and calls f, holding the lock that keeps older programs out
+// of the log. It converts panics, and faults in the memory-mapped file, into errors.
 func readLegacy(dir string, f func(*legacy) error) error {
 	name := filepath.Join(dir, "log")
 	if file, err := os.Stat(name); err != nil {
@@ -63,7 +63,7 @@ func readLegacy(dir string, f func(*legacy) error) error {
 				return f(&legacy{dir: dir, entries: tx.Bucket([]byte("logs")), values: tx.Bucket([]byte("conf"))})
 			})
 		}
-		return errors.Join(err, db.Close()) // not after a panic: bbolt may still hold its locks
+		return errors.Join(err, db.Close()) // not deferred: after a panic, bbolt may still hold its locks
 	})
 	if p, ok := errors.AsType[*panics.Error](err); ok {
 		return damagedLog(fmt.Errorf("%v", p.Value))
@@ -100,14 +100,15 @@ func (d *legacy) describe(l label) (err error) {
 	return damaged("snapshot "+d.manifest.Snapshot, d.readMeta())
 }
 
-// describeFormat1 ignores a stored manifest, because a format 1 program may have run since.
+// describeFormat1 derives the manifest from the files of a format 1 directory. It ignores any
+// stored manifest, because a format 1 program may have run since it was written.
 func (d *legacy) describeFormat1(l label) error {
 	all, err := os.ReadDir(filepath.Join(d.dir, snapshotDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	var newest raft.SnapshotMeta
-	for _, e := range all { // by name, so that damage to the newest is not mistaken for its absence
+	for _, e := range all { // use only the names, so that a damaged newest snapshot is not skipped
 		named := raft.SnapshotMeta{ID: e.Name()}
 		_, err := fmt.Sscanf(named.ID, "%d-%d-", &named.Term, &named.Index)
 		if err == nil && !strings.HasSuffix(named.ID, ".tmp") && compareMeta(named, newest) >= 0 {
@@ -153,8 +154,8 @@ func (d *legacy) readState(f func(io.Reader) error) error {
 	return f(io.NewSectionReader(file, 0, size))
 }
 
-// eachEntry passes f the entries after the snapshot. It checks all entries, their number, and that
-// there is no gap.
+// eachEntry calls f for each entry after the snapshot. It verifies all entries, including earlier
+// ones, and checks their count and that there is no gap.
 func (d *legacy) eachEntry(f func(*raft.Log) error) error {
 	msgpack := new(codec.MsgpackHandle)
 	msgpack.TimeNotBuiltin = true
@@ -171,7 +172,7 @@ func (d *legacy) eachEntry(f func(*raft.Log) error) error {
 		if count++; index < next {
 			return nil
 		}
-		next, l.Data = next+1, bytes.Clone(l.Data) // it may point into the mapping
+		next, l.Data = next+1, bytes.Clone(l.Data) // the data may point into the memory-mapped file
 		return f(l)
 	})
 	if err == nil && count != d.manifest.Entries {

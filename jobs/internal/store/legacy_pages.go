@@ -22,9 +22,9 @@ const (
 
 var native = binary.NativeEndian
 
-// verifyPages checks the structure of a bbolt file before bbolt walks it. On a damaged meta page
-// bbolt silently drops the last transaction, which was acknowledged. On other damage it panics or
-// loops in a goroutine of its own, also in Tx.Check.
+// verifyPages checks the structure of a bbolt file before bbolt walks it. If a meta page is
+// damaged, bbolt silently drops the last transaction, although it was acknowledged. Other damage
+// makes bbolt panic or loop in its own goroutine, even in Tx.Check.
 func verifyPages(name string, pageSize int) error {
 	f, err := os.Open(name)
 	if err != nil {
@@ -91,7 +91,7 @@ func (w pageWalk) elements(id uint64, page, low, high []byte) error {
 	if kind != leafPage && (kind != branchPage || count == 0) || headerSize+count*elementSize > len(page) {
 		return malformed(id)
 	}
-	for i := count - 1; i >= 0; i-- { // backward, so that each key bounds the one before
+	for i := count - 1; i >= 0; i-- { // go backward, so that each key is the upper bound for the previous one
 		e := page[headerSize+i*elementSize:]
 		field := func(n int) uint64 { return uint64(native.Uint32(e[4*n:])) }
 		offset, keySize, valueSize := field(0), field(1), uint64(0)
@@ -102,7 +102,8 @@ func (w pageWalk) elements(id uint64, page, low, high []byte) error {
 			return malformed(id)
 		}
 		key, value := e[offset:][:keySize], e[offset+keySize:][:valueSize]
-		// bbolt finds a page in its parent by its first key.
+		// A page's first key must equal its key in the parent, because bbolt looks it up by that
+		// key.
 		if i == 0 && low != nil && !bytes.Equal(key, low) || high != nil && bytes.Compare(key, high) >= 0 {
 			return malformed(id)
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// The segment of an entry is term:8 size:4 type:1 data.
+// entryHeaderSize is the size of the header before a stored entry's data: term (8 bytes), data size
+// (4) and type (1).
 const entryHeaderSize = 13
 
 func appendEntryHeader(b []byte, l *raft.Log) []byte {
@@ -52,13 +53,15 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 	return s.Fill(l)
 }
 
-// Describe is GetLog without the data of a command, which [Store.Fill] adds. Raft reads entries in
-// batches that it bounds only in number.
+// Describe is like GetLog, but omits the data of a command entry, which [Store.Fill] can load
+// later. That saves memory, because Raft limits its batches by the number of entries and not by
+// size.
 func (s *Store) Describe(index uint64, l *raft.Log) error {
 	e, ok := s.log.get(index)
 	if !ok && index == s.SnapshotIndex()+1 {
-		// Raft caches the log's last index, also when a snapshot has discarded the log, and appends
-		// below it only after a conflict. Term 0 conflicts with any entry, and Fill refuses it.
+		// Return a placeholder. Raft keeps its cached last index even after a snapshot has
+		// discarded the log, and appends below that index only after a conflict. Term 0 conflicts
+		// with every entry, and Fill rejects it.
 		*l = raft.Log{Index: index, Type: raft.LogCommand}
 		return s.Err()
 	}
@@ -71,7 +74,7 @@ func (s *Store) Describe(index uint64, l *raft.Log) error {
 	return s.Fill(l)
 }
 
-// Fill loads the data of an entry unless it has some. The data is read-only. The error is
+// Fill loads l.Data if it is nil. The caller must not modify the data. The error is
 // raft.ErrLogNotFound if the entry has been overwritten or reclaimed.
 func (s *Store) Fill(l *raft.Log) error {
 	if l.Data != nil {
@@ -102,8 +105,8 @@ func missingEntry(index uint64) error { return fmt.Errorf("entry %d is missing",
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. It retains the data. Entries that the snapshot covers are
-// skipped: jobs may refer to the stored ones.
+// StoreLogs implements raft.LogStore. It retains the entries' data. It skips entries that the
+// snapshot covers, because jobs may refer to the copies already stored.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	done := s.pending.begin()
 	defer func() { done() }()
@@ -138,7 +141,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		}
 		if rest = rest[n:]; len(rest) > 0 {
 			done()
-			done = s.pending.begin() // each batch is progress
+			done = s.pending.begin() // restart the stall timer after each batch
 		}
 	}
 	for _, l := range logs {

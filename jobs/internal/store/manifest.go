@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Identity is a node's place in its cluster.
+// Identity identifies a node and its cluster, and records how far the node is with joining.
 type Identity struct {
 	Cluster  string `json:"cluster"`
 	Node     string `json:"node"`
 	Origin   string `json:"origin,omitempty"`   // digest of the backup that the cluster was restored from
 	Founders int    `json:"founders,omitempty"` // intended size of a cluster that is still forming
-	Admitted bool   `json:"admitted,omitempty"` // the cluster has listed this node at some time
+	Admitted bool   `json:"admitted,omitempty"` // this node is, or once was, a member of the cluster
 }
 
 // manifest describes, together with the head, everything that the directory must contain.
@@ -43,7 +43,8 @@ func hasSum(b []byte) bool {
 	return n > 0 && xxhash.Sum64(b[:n]) == binary.BigEndian.Uint64(b[n:])
 }
 
-// Identity is zero while the Store is Empty. It may be called at any time.
+// Identity returns the node's identity, which is zero while the Store is Empty. It may be called at
+// any time.
 func (s *Store) Identity() Identity { return s.manifest.Load().Identity }
 
 // UpdateIdentity changes the identity durably.
@@ -51,8 +52,8 @@ func (s *Store) UpdateIdentity(change func(*Identity)) error {
 	return s.update(func(m *manifest, _ *bounds) { change(&m.Identity) })
 }
 
-// The keys under which Raft stores its term and its vote. It does not export them, so tests pin
-// these names.
+// The keys under which Raft stores its term and its vote. Raft does not export them, so tests check
+// these names against it.
 const (
 	termKey          = "CurrentTerm"
 	voteTermKey      = "LastVoteTerm"
@@ -76,8 +77,9 @@ func (s *Store) Set(key, value []byte) error {
 // Get implements raft.StableStore.
 func (s *Store) Get(key []byte) ([]byte, error) { return s.manifest.Load().Values[string(key)], nil }
 
-// SetUint64 implements raft.StableStore. A vote's term takes effect only with the candidate, which
-// Raft sets next. A crash between two commits would leave a vote for the previous candidate.
+// SetUint64 implements raft.StableStore. It buffers a vote's term until Raft sets the candidate,
+// and Set then commits both. With two separate commits, a crash could leave the new term with the
+// previous candidate.
 func (s *Store) SetUint64(key []byte, n uint64) error {
 	if string(key) == voteTermKey {
 		s.voteTerm.Store(n)

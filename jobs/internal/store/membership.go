@@ -7,7 +7,8 @@ import (
 )
 
 // WasMember reports whether the snapshot or the log has a committed membership that lists the node.
-// The log is known to be committed up to commit, and up to any membership that has a successor.
+// A membership entry counts as committed if its index is at most commit, or if a later membership
+// entry follows it.
 func (s *Store) WasMember(id raft.ServerID, commit uint64) bool {
 	lists := func(c raft.Configuration) bool {
 		return slices.ContainsFunc(c.Servers, func(m raft.Server) bool { return m.ID == id })

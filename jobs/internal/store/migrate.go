@@ -9,16 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// migrate copies a directory of format 1 or 2 into files that older programs ignore, and then
-// replaces the label. Until that rename the old files are untouched, and an interrupted migration
-// starts over. A read-only Store makes its copy in a temporary directory.
+// migrate converts a directory of format 1 or 2. It copies the data into files that older programs
+// ignore, and then replaces the label with a rename. Until then the old files are untouched, and an
+// interrupted migration starts over. A read-only Store makes its copy in a temporary directory.
 func (s *Store) migrate(l label) error {
 	return readLegacy(s.o.Dir, func(old *legacy) (err error) {
 		if err := old.describe(l); err != nil {
 			return err
 		}
 		if m := old.manifest; m.Entries == 0 && m.Snapshot == "" && decodeUint(m.Values[termKey]) <= 1 {
-			return nil // it never got any history, so it may as well join as a new node
+			return nil // the node has no history, so treat the directory as empty
 		}
 		if s.o.ReadOnly {
 			if s.scratch, err = os.MkdirTemp("", "jobd-"); err != nil {
@@ -73,7 +73,7 @@ func (s *Store) copyLegacy(old *legacy) error {
 	return s.update(func(m *manifest, _ *bounds) { m.Identity, m.Values = old.manifest.Identity, old.manifest.Values })
 }
 
-// relabel migrates a directory of format 3 or later, whose other files stay as they are.
+// relabel upgrades a directory of format 3 or later to the newest format. Only the label changes.
 func (s *Store) relabel() error {
 	if err := s.remove(migratingFile); err != nil {
 		return err

@@ -10,13 +10,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// liveSpan is a span with the amount of it that is in use.
+// liveSpan is a span of chunks, with the number and total size of the values in it that are still
+// in use.
 type liveSpan struct {
 	span
 	values, bytes uint32
 }
 
-// allowance is the space that the span may occupy without waste.
+// allowance returns the bytes that the span may occupy before the excess counts as waste.
 func (p liveSpan) allowance() int64 { return int64(p.bytes) + valueOverhead*int64(p.values) }
 
 // liveSpans returns the chunks that a snapshot refers to, sorted and disjoint.
@@ -41,7 +42,8 @@ func appendSpan(all []liveSpan, p liveSpan) []liveSpan {
 	return append(all, p)
 }
 
-// pins lists the readers of earlier states, each by the first entry that it cannot refer to.
+// pins tracks the readers of earlier states. For each reader, ends holds the first log index that
+// it cannot refer to.
 type pins struct {
 	sync.Mutex
 	ends []uint64
@@ -61,7 +63,7 @@ func (s *Store) Pin() (release func()) {
 	}
 }
 
-// end returns the first entry that no reader refers to, or 0 if there is no reader.
+// end returns the first log index that no reader can refer to, or 0 if there are no readers.
 func (p *pins) end() uint64 {
 	p.Lock()
 	defer p.Unlock()
@@ -71,14 +73,15 @@ func (p *pins) end() uint64 {
 	return slices.Max(p.ends)
 }
 
-// holds counts the short readers that began since the latest collection.
+// holds counts the Hold calls that began since Reclaim last waited for them.
 type holds struct {
 	sync.Mutex
 	readers *sync.WaitGroup // nil if there were none
 }
 
-// Hold is [Store.Pin] for a short read: a collection waits for it, where it would give way to a pin.
-// Overlapping reads therefore cannot keep space from being reclaimed. Hold never waits.
+// Hold is like [Store.Pin], for a short read. Reclaim waits for a hold to be released, whereas it
+// skips pinned data. So overlapping reads cannot keep space from being reclaimed. Hold itself never
+// waits.
 func (s *Store) Hold() (release func()) {
 	h := &s.holds
 	h.Lock()
@@ -90,7 +93,7 @@ func (s *Store) Hold() (release func()) {
 	return h.readers.Done
 }
 
-// wait returns when the readers that began before it have finished.
+// wait blocks until the holds that began before the call are released.
 func (h *holds) wait() {
 	h.Lock()
 	earlier := h.readers
@@ -101,16 +104,16 @@ func (h *holds) wait() {
 	}
 }
 
-// horizon is the input of a collection.
+// horizon holds the values that determine what Reclaim may delete.
 type horizon struct {
 	snapshot string
 	index    uint64 // the log needs no earlier entry
-	pinned   uint64 // unless 0, the entries before it and all imports are in use
+	pinned   uint64 // if nonzero, all imports and the entries before this index are pinned
 }
 
-// Reclaim deletes the chunks that neither the snapshot nor the log needs, and returns their disk
-// space. The current state needs no others, since it results from those two. Reclaim spares all that
-// is older than a pin, and does nothing if nothing has changed.
+// Reclaim deletes the chunks that neither the snapshot nor the log needs, and frees their disk
+// space. The current state is built from those two, so it needs no other chunks. Reclaim keeps
+// everything that a pin covers, and does nothing if nothing has changed since the last call.
 func (s *Store) Reclaim() error {
 	s.snapshot.Lock()
 	m, live, previous := s.manifest.Load(), s.snapshot.live, s.snapshot.reclaimed
@@ -136,7 +139,7 @@ func (s *Store) Reclaim() error {
 	if err := s.sweep(entryBase, entryBase+h.index, live); err != nil || previous != (horizon{}) {
 		return err
 	}
-	return s.compact(address{}, address{entryBase + h.index, 0}) // a crash may have interrupted a sweep
+	return s.compact(address{}, address{entryBase + h.index, 0}) // on the first call, finish any sweep that a crash interrupted
 }
 
 // sweep deletes the chunks of the segments [first, end) that are not live.
@@ -176,7 +179,8 @@ func (s *Store) sweep(first, end uint64, live []liveSpan) error {
 	return s.compact(dead[0].from, dead[len(dead)-1].to)
 }
 
-// compact applies deletions now. An idle database would keep their space.
+// compact compacts a key range to free the space of deleted chunks now. An idle database would keep
+// that space.
 func (s *Store) compact(from, to address) error {
 	return s.use(func(db *pebble.DB) error { return db.Compact(context.Background(), from.key(), to.key(), false) })
 }

@@ -13,25 +13,27 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// One surviving value keeps its whole chunk. Repacking copies such values into new segments, which
-// are like imported ones. The state then adopts the new locations and the new lineage, and after
-// its next snapshot the old chunks are garbage. If the process ends earlier, the copies are.
+// A single live value keeps its whole chunk on disk. Repacking copies such values into new
+// segments, which are numbered like imported ones. The state then adopts the new locations and the
+// new lineage, and after its next snapshot the old chunks are garbage. If the process exits before
+// that snapshot, the copies are garbage instead.
 
 const (
-	valueOverhead = 256     // bytes of a request beside its value, which do not count as waste
+	valueOverhead = 256     // request bytes allowed around each value before they count as waste
 	maxMoves      = 1 << 19 // values per repack, which bounds its memory
-	loadBatch     = 4096    // values
+	loadBatch     = 4096    // values loaded at a time during a repack
 )
 
 // imports serializes the writers of new segments: a repack, or a snapshot being received.
 type imports struct {
 	sync.Mutex
-	wanted  atomic.Int32 // by a snapshot, for which a repack ends early
-	checked horizon      // at the latest search for waste
+	wanted  atomic.Int32 // number of incoming snapshots waiting for the lock; a repack then stops early
+	checked horizon      // horizon at which Repack last looked for waste
 	unsaved atomic.Pointer[unsavedSegments]
 }
 
-// unsavedSegments are in use by the state, although the snapshot with that id has no reference to them.
+// unsavedSegments describes the repacked segments from first on. The state uses them, although the
+// snapshot with the given id does not refer to them.
 type unsavedSegments struct {
 	snapshot string
 	first    uint64
@@ -43,7 +45,8 @@ func (i *imports) lock() {
 	i.Lock()
 }
 
-// end returns the first imported segment that the manifest's snapshot cannot account for.
+// end returns the upper bound of the imported segments that Reclaim may sweep. Segments from there
+// on may be in use even though m's snapshot does not refer to them.
 func (i *imports) end(m *manifest) uint64 {
 	if u := i.unsaved.Load(); u != nil && u.snapshot == m.Snapshot.ID {
 		return u.first
@@ -51,11 +54,11 @@ func (i *imports) end(m *manifest) uint64 {
 	return uint64(m.Imported) + 1
 }
 
-// Moves are the results of a repack. They apply to a state of the lineage From, which has the
-// lineage To once it has adopted all of them.
+// Moves maps the old locations of repacked values to the new ones. It applies to a state of lineage
+// From. Once all moves are applied, the state has lineage To.
 type Moves struct {
 	From, To Lineage
-	all      []move // by from
+	all      []move // sorted by old location
 }
 
 type move struct{ from, to queue.Ref }
@@ -83,7 +86,7 @@ func (s *Store) Repack(ctx context.Context, limit int64) (*Moves, error) {
 	}
 	s.imports.checked = h
 	sparse, waste, err := s.sparseSpans(live, entryBase+h.index, limit)
-	if err != nil || waste < max(s.memTable/4, m.Snapshot.Size) { // it costs another snapshot
+	if err != nil || waste < max(s.memTable/4, m.Snapshot.Size) { // the gain must outweigh the snapshot that a repack requires
 		return nil, err
 	}
 	_, c, err := snapshots{s}.read(m.Snapshot.ID)
@@ -102,8 +105,8 @@ func (s *Store) Repack(ctx context.Context, limit int64) (*Moves, error) {
 	return moves, nil
 }
 
-// sparseSpans returns live spans before the segment end of which over a fifth is waste, and the
-// total of that waste. It reads no values.
+// sparseSpans returns the live spans below the segment end that are more than one fifth waste, and
+// the total of that waste. It stops once their live bytes reach limit, and reads no values.
 func (s *Store) sparseSpans(live []liveSpan, end uint64, limit int64) (sparse []span, waste int64, err error) {
 	err = s.scan(nil, address{end, 0}.key(), func(it *pebble.Iterator) error {
 		ok, values := it.First(), 0
@@ -127,7 +130,8 @@ func (s *Store) sparseSpans(live []liveSpan, end uint64, limit int64) (sparse []
 	return sparse, waste, err
 }
 
-// refsWithin keeps the order of the jobs, in which the values are most likely to be read and freed.
+// refsWithin returns the locations of the snapshot's values that lie in spans. They are in job
+// order, which is the likely order of reading and freeing them.
 func refsWithin(c *queue.Snapshot, spans []span) (refs []queue.Ref) {
 	for r := range c.Refs() {
 		at := spanOf(r).from()
@@ -139,8 +143,8 @@ func refsWithin(c *queue.Snapshot, spans []span) (refs []queue.Ref) {
 	return refs
 }
 
-// copyValues writes segments after moves.To without a sync. It stops early if the disk is low or a
-// snapshot arrives.
+// copyValues copies the values at refs into new segments after moves.To, without a sync, and
+// records each move. It stops early if disk space is low or a snapshot arrives.
 func (s *Store) copyValues(ctx context.Context, refs []queue.Ref, moves *Moves) error {
 	for len(refs) > 0 && s.imports.wanted.Load() == 0 && s.checkSpace("the payloads", 4*max(s.memTable, batchBytes)) == nil {
 		n, size := 0, 0

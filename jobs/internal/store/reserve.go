@@ -11,7 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// WorkingSpace is enough to flush the write buffers and to rewrite a file of payloads.
+// WorkingSpace is the disk space, in bytes, needed to flush the write buffers and rewrite one file
+// of payloads.
 const WorkingSpace = 4 * memTableSize
 
 const (
@@ -19,18 +20,19 @@ const (
 	pieceFormat = "RESERVE.%d"
 )
 
-// reserve is disk space that is allocated to empty files, because freeing space takes writes too. A
-// write that finds the disk full deletes one piece and is retried, so a program that is filling the
-// disk cannot take the rest. Pieces hold no data, and may be lost or deleted at any time.
+// reserve is disk space preallocated in empty files (pieces), because freeing space on a full disk
+// takes writes too. A write that finds the disk full deletes one piece and is retried. Releasing
+// one piece at a time keeps another program that is filling the disk from taking the rest. Pieces
+// hold no data, and may be lost or deleted at any time.
 type reserve struct {
 	sync.Mutex
-	fs      vfs.FS       // unlike Options.FS, it does not draw on the reserve
+	fs      vfs.FS       // the underlying file system; unlike Options.FS, it never releases pieces
 	held    atomic.Int64 // pieces 1 to held are allocated; more may remain from an earlier run
-	adopted bool         // those have been counted
+	adopted bool         // pieces left by an earlier run have been added to held
 }
 
-// memTableFor scales the write buffers to a small disk. Several times their size stays allocated in
-// write-ahead files.
+// memTableFor returns the size of a write buffer, scaled down for a small disk. Write-ahead files
+// occupy several times that size.
 func memTableFor(fs vfs.FS, dir string) int64 {
 	if disk, err := fs.GetDiskUsage(dir); err == nil && disk.TotalBytes > 0 {
 		return int64(min(max(disk.TotalBytes/64, minMemTable), memTableSize))
@@ -45,7 +47,8 @@ func (s *Store) piecePath(n int64) string { return s.path(databaseDir, fmt.Sprin
 // Reserved returns the bytes that [Store.Reserve] has set aside.
 func (s *Store) Reserved() int64 { return s.reserve.held.Load() * s.pieceSize() }
 
-// Reserve sets aside about that many bytes for a full disk, as far as there is room. It needs Linux.
+// Reserve adjusts the space set aside for a full disk to about the given number of bytes, as far as
+// there is room. It does nothing except on Linux.
 func (s *Store) Reserve(bytes int64) {
 	r, want := &s.reserve, bytes/s.pieceSize()
 	r.Lock()
@@ -53,7 +56,7 @@ func (s *Store) Reserve(bytes int64) {
 	if runtime.GOOS != "linux" || s.Err() != nil {
 		return
 	}
-	if !r.adopted { // a copied directory has the files without their space
+	if !r.adopted { // reallocate old pieces: in a copied directory they have no space
 		for last := s.lastPiece(); r.held.Load() < last && s.allocateLocked(); {
 		}
 		r.adopted = true
@@ -101,8 +104,8 @@ func (s *Store) releaseLocked() bool {
 	return last > 0 && s.reserve.fs.Remove(s.piecePath(last)) == nil
 }
 
-// checkSpace fails unless that many bytes are free or reserved. A large write that ran into the end
-// of the disk would make a concurrent append fail too, which stops the node.
+// checkSpace returns an error unless the given number of bytes is free or reserved. Call it before
+// a large write: filling the disk would make a concurrent append fail too, which stops the node.
 func (s *Store) checkSpace(what string, bytes int64) error {
 	if disk, err := s.o.FS.GetDiskUsage(s.o.Dir); err == nil && disk.TotalBytes > 0 && disk.AvailBytes+uint64(s.Reserved()) < uint64(bytes) {
 		return fmt.Errorf("storing %s in %s: %w", what, s.o.Dir, syscall.ENOSPC)

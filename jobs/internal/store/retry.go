@@ -17,12 +17,13 @@ type retryFS struct {
 func (fs retryFS) withSpace(f func() error) error {
 	err := f()
 	for more := true; more && diskFull(err); err = f() {
-		more = fs.s.release() // if not, a concurrent write may just have released the last piece
+		more = fs.s.release() // retry even if none was left: a concurrent write may have released it
 	}
 	return err
 }
 
-// awaitDescriptor outlasts a burst of connections that has used up the file descriptors.
+// awaitDescriptor retries open for up to a minute while the process is out of file descriptors, as
+// during a burst of connections.
 func awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		if f, err := open(); !outOfDescriptors(err) || time.Now().After(end) {

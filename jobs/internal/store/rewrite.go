@@ -17,16 +17,17 @@ import (
 )
 
 // Pebble 2.1 panics on its own goroutine if a read or a checksum fails while it rewrites a blob
-// file. The only error that it handles there is a failure to create the output. So that is when the
-// Store loads and verifies the input, which Pebble then reads from memory. It rewrites one file at a
-// time, and a file is at most as large as a write buffer.
+// file. The only error that it handles there is a failure to create the output. So when Pebble
+// creates the output, the Store loads and verifies the input, which Pebble then reads from memory.
+// Memory use is bounded: Pebble rewrites one file at a time, and a file is at most as large as a
+// write buffer.
 
-// rewriteOutput is the category with which Pebble creates the output.
+// rewriteOutput is the write category with which Pebble creates the output of a blob file rewrite.
 const rewriteOutput vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
 
 // rewriteInput is the blob file that is being rewritten.
 type rewriteInput struct {
-	name    string // without the directory
+	name    string // base name of the file
 	content atomic.Pointer[bytes.Reader]
 }
 
@@ -34,28 +35,31 @@ func (s *Store) beginRewrite(i pebble.BlobFileRewriteInfo) {
 	s.rewrite.Store(&rewriteInput{name: fmt.Sprintf("%s.blob", i.Input.DiskFileNum)})
 }
 
-// endRewrite gets the errors that Pebble does not report as background errors.
+// endRewrite is called when a blob file rewrite finishes. It handles the rewrite's error, which
+// Pebble does not report as a background error.
 func (s *Store) endRewrite(i pebble.BlobFileRewriteInfo) {
 	if s.rewrite.Store(nil); i.Err != nil {
 		s.backgroundError(i.Err)
 	}
 }
 
-// loadRewriteInput fails the Store if the file is damaged.
+// loadRewriteInput reads the blob file that is being rewritten into memory and verifies it. It
+// fails the Store if the file is damaged.
 func (s *Store) loadRewriteInput() error {
 	input := s.rewrite.Load()
 	content, err := s.readBlobFile(input.name)
 	if err == nil {
 		err = catch(func() error { return verifyBlocks(content) })
 	}
-	if err != nil { // without the cause's class, to which Pebble would react
+	if err != nil { // return only the text, since Pebble would react to the wrapped cause
 		return errors.New(s.fail(damaged(s.path(databaseDir, input.name), err)).Error())
 	}
 	input.content.Store(bytes.NewReader(content))
 	return nil
 }
 
-// readBlobFile reads as Pebble does, so that a stall is noticed.
+// readBlobFile reads a whole blob file. It uses ReadAt, which timedFS records, so that a stall is
+// noticed.
 func (s *Store) readBlobFile(name string) ([]byte, error) {
 	f, err := s.o.FS.Open(s.path(databaseDir, name))
 	if err != nil {
@@ -71,8 +75,9 @@ func (s *Store) readBlobFile(name string) ([]byte, error) {
 	return content, err
 }
 
-// verifyBlocks checks all checksums of a blob file. Pebble does not export the decoder of the index
-// block, which is a header of 4 bytes and two columns. The second has the offsets of the blocks.
+// verifyBlocks checks all checksums of a blob file. It decodes the index block itself, because
+// Pebble does not export that decoder. The block is a 4-byte header and two columns, of which the
+// second holds the offsets of the value blocks.
 func verifyBlocks(content []byte) error {
 	ctx := context.Background()
 	readable, err := sstable.NewSimpleReadable(vfs.NewMemFile(content))
@@ -102,7 +107,8 @@ func verifyBlocks(content []byte) error {
 	return nil
 }
 
-// blobFile is read from memory while it is being rewritten.
+// blobFile is an open blob file. While Pebble rewrites it, reads are served from the verified copy
+// in memory.
 type blobFile struct {
 	vfs.File
 	s    *Store

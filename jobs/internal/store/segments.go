@@ -12,11 +12,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// A segment is a log entry, or payloads and outputs from an imported snapshot or a repack. It is
-// stored in chunks, so that one job can be read, or outlive its neighbors, without the rest.
+// A segment holds either one log entry, or payloads and outputs from an imported snapshot or a
+// repack. Segments are stored in chunks, so that one job's data can be read or kept without the
+// rest of the segment.
 const (
 	chunkSize = 4 << 10
-	entryBase = 1 << 40 // plus its index is the segment of an entry; imports count from 1
+	entryBase = 1 << 40 // a log entry's segment is entryBase plus its index; imports count from 1
 )
 
 // address is the key of a chunk.
@@ -56,7 +57,8 @@ func spanOf(r queue.Ref) span {
 func (p span) from() address { return address{p.segment, p.first} }
 func (p span) to() address   { return address{p.segment, p.end} }
 
-// putSegment stores a short prefix followed by data.
+// putSegment adds a segment to the batch, split into chunks. Its content is prefix, which must fit
+// in one chunk, followed by data.
 func putSegment(b *pebble.Batch, segment uint64, prefix, data []byte) {
 	for at := (address{segment, 0}); len(prefix)+len(data) > 0; at = at.next() {
 		op := b.SetDeferred(addressSize, min(chunkSize, len(prefix)+len(data)))
@@ -90,7 +92,7 @@ type chunk struct {
 // readAhead is how many chunks Load reads when jobs are read in the order in which they are stored.
 const readAhead = 8
 
-// end is the address after a chunk, or after several that were joined.
+// end returns the address after c, whose data may span several chunks.
 func (c chunk) end() address {
 	return address{c.segment, c.chunk + uint32(len(c.data)+chunkSize-1)/chunkSize}
 }
@@ -101,8 +103,9 @@ func (c chunk) part(r queue.Ref) []byte {
 	return c.data[min(max(from, 0), len(c.data)):min(max(from+int(r.Size), 0), len(c.data))]
 }
 
-// lastRead holds the chunks that Load has read ahead. Its two buffers alternate, because every
-// collection that new ones would cause has to mark the whole backlog.
+// lastRead caches the chunks that Load has read ahead. It reuses two buffers in alternation,
+// because allocating new ones would trigger garbage collections, and each of those has to mark
+// every job.
 type lastRead struct {
 	sync.Mutex
 	chunk chunk
@@ -116,7 +119,7 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	}
 	p, want := spanOf(r), len(dst)+int(r.Size)
 	dst = slices.Grow(dst, int(r.Size))
-	tail := chunk{address: address{p.segment, p.end - 1}} // from the last chunk of r on, for the next job
+	tail := chunk{address: address{p.segment, p.end - 1}} // cache from r's last chunk on, for the next job
 	last := &s.lastRead
 	last.Lock()
 	if c := &last.chunk; c.data != nil && c.compare(p.from()) <= 0 && p.from().compare(c.end()) <= 0 {

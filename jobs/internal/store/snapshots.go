@@ -22,20 +22,23 @@ const (
 
 var errSuperseded = errors.New("a newer snapshot exists")
 
-// Lineage is the last imported segment. It grows with each import, and so identifies the snapshot
-// from which a state descends. Two states of different lineages locate the same payload differently.
+// Lineage is the number of the last imported segment. It grows with each import, so it identifies
+// the snapshot from which a state descends. States of different lineages may store the same payload
+// at different locations.
 type Lineage uint64
 
-// snapshotState belongs to the snapshot in the manifest. Its lock is held while that is replaced.
+// snapshotState is the in-memory data about the snapshot that the manifest names. Its lock is held
+// while that snapshot is replaced.
 type snapshotState struct {
 	sync.Mutex
 	live      []liveSpan
-	state     *queue.State // until TakeState
+	state     *queue.State // the snapshot's state; nil after TakeState
 	reclaimed horizon
 }
 
-// TakeState returns the state of the snapshot that was loaded by Open, seeded or received, or nil if
-// it has been taken. Any earlier state must be out of use, apart from its pinned snapshots.
+// TakeState hands over the state of the snapshot that Open loaded, or that was seeded or received
+// since. It returns nil if that state has already been taken. The caller must have stopped using
+// any earlier state, except through pinned snapshots.
 func (s *Store) TakeState() (*queue.State, Lineage) {
 	s.snapshot.Lock()
 	defer s.snapshot.Unlock()
@@ -61,7 +64,8 @@ func compareMeta(a, b raft.SnapshotMeta) int {
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
 }
 
-// Save completes a sink of this Store with a snapshot of the local state. It writes no payloads.
+// Save stores a snapshot of the local state and closes the sink, which must come from this Store.
+// It writes only references to payloads.
 func (s *Store) Save(to raft.SnapshotSink, c *queue.Snapshot, lineage Lineage) error {
 	k := to.(*sink)
 	k.closed = true
@@ -86,8 +90,8 @@ func (s *Store) install(meta raft.SnapshotMeta, state *queue.State, also func(*m
 	return err
 }
 
-// saveLocked writes a snapshot, and records it in one commit with also. That commit syncs the
-// imported payloads too.
+// saveLocked writes a snapshot file and records it in the manifest. The changes made by also go
+// into the same commit, which syncs the imported payloads too.
 func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(*manifest, *bounds)) error {
 	old, name, sum := s.Snapshot(), filepath.Join(snapshotDir, meta.ID), xxhash.New()
 	if err := s.Err(); err != nil || compareMeta(meta, old) < 0 {
@@ -104,8 +108,9 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 	}
 	err = s.update(func(m *manifest, log *bounds) {
 		m.Snapshot, m.SnapshotSum = meta, sum.Sum64()
-		// A log that contradicts the snapshot is from a lost term, also beyond the snapshot. Raft
-		// would keep it, vote by it and adopt its membership changes at the next start.
+		// A log that contradicts the snapshot comes from a superseded term, so drop it entirely,
+		// including entries after the snapshot. Raft would otherwise keep it, use it in elections,
+		// and adopt its membership changes at the next start.
 		if last, ok := s.log.get(meta.Index); !ok {
 			log.First = max(log.First, meta.Index+1)
 		} else if last.term != meta.Term {
@@ -117,7 +122,7 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 		return err
 	}
 	if s.snapshot.live = liveSpans(c); old.ID != "" {
-		_ = s.o.FS.Remove(s.path(snapshotDir, old.ID)) // or else at the next Open
+		_ = s.o.FS.Remove(s.path(snapshotDir, old.ID)) // if this fails, the next Open removes it
 	}
 	return nil
 }
@@ -129,7 +134,8 @@ func (c counter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// readSnapshot fails the Store if the manifest's snapshot is unreadable.
+// readSnapshot reads and verifies the snapshot that m names. Any error other than a resource
+// shortage fails the Store.
 func (s *Store) readSnapshot(m *manifest) (c *queue.Snapshot, err error) {
 	b, err := s.readFile(snapshotDir, m.Snapshot.ID)
 	if err == nil && xxhash.Sum64(b) != m.SnapshotSum {

@@ -39,10 +39,12 @@ func (o *operations) begin() (done func()) {
 	}
 }
 
-// syncInterval bounds the data of one sync, so that the time it takes says something about the disk.
+// syncInterval is the number of bytes written between syncs. It keeps each sync short, so that a
+// slow one indicates a disk problem.
 const syncInterval = 8 << 20
 
-// writeInSteps is writeFile for a file of any size. Each write counts as an operation of its own.
+// writeInSteps is like writeFile, for a file of any size. It times each write as a separate
+// operation, so that a large file does not look like a stall.
 func (s *Store) writeInSteps(name string, write func(io.Writer) error) error {
 	w := &stepWriter{pending: &s.pending, done: s.pending.begin()}
 	defer func() { w.done() }()
@@ -55,7 +57,7 @@ func (s *Store) writeInSteps(name string, write func(io.Writer) error) error {
 type stepWriter struct {
 	file     vfs.File
 	pending  *operations
-	done     func() // of the current step
+	done     func() // ends the timing of the current step
 	unsynced int
 }
 
@@ -72,8 +74,8 @@ func (w *stepWriter) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// timedFS records Pebble's reads of its tables and blob files. Writes are recorded where the Store
-// waits for them, since a long sync in the background holds up nothing.
+// timedFS times Pebble's reads of its tables and blob files, for stall detection. Writes are timed
+// where the Store waits for them, since a long sync in the background blocks nothing.
 type timedFS struct {
 	vfs.FS
 	pending *operations

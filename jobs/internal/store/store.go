@@ -1,16 +1,16 @@
-// Package store is a node's directory: its identity, Raft log, payloads and snapshot. It implements
-// Raft's storage interfaces on Pebble, and adds what that lacks: missing data is noticed, and the
-// first failed write is the last.
+// Package store manages a node's directory: its identity, Raft log, payloads and snapshot. It
+// implements Raft's storage interfaces on Pebble, and adds two guarantees: missing data is
+// detected, and nothing is written after a failed write.
 //
 //	node        the format version and node id; its presence commits the directory's creation
 //	pebble/     the log entries, imported payloads, and a manifest that is updated atomically with them
 //	log         the number of the latest synced commit, which pebble/ must contain
 //	snapshots/  the snapshot that the manifest names
 //
-// A payload is stored once, inside the entry that submitted it, and the snapshot refers to it there.
-// Truncating the log deletes nothing: [Store.Reclaim] deletes what neither the log nor the snapshot
-// needs. [Store.Repack] copies the payloads that keep much else from being deleted.
-// A snapshot that leaves the node is expanded with its payloads on the fly.
+// A payload is stored once, inside the entry that submitted it, and the snapshot refers to it
+// there. Truncating the log deletes nothing: [Store.Reclaim] deletes the data that neither the log
+// nor the snapshot needs. [Store.Repack] moves live payloads out of chunks that are mostly garbage.
+// When a snapshot is sent to another node, its payloads are inserted on the fly.
 //
 // Formats 1 and 2 kept the log in bbolt and payloads in the snapshot. Open migrates them, and
 // relabels formats 3 and 4.
@@ -51,7 +51,7 @@ func damaged(what string, cause error) error {
 
 func damagedLog(cause error) error { return damaged("the log is damaged", cause) }
 
-// Options of a Store.
+// Options configures a Store.
 type Options struct {
 	Dir       string
 	ReadOnly  bool        // verify and read, but change nothing
@@ -64,17 +64,17 @@ type Store struct {
 	o        Options
 	lock     io.Closer
 	scratch  string // a temporary directory to remove at Close
-	creating bool   // the files belong to an unfinished creation
+	creating bool   // creation of the directory has begun and is not committed yet
 	opened   atomic.Bool
 	manifest atomic.Pointer[manifest] // as last committed; immutable
 	failure  atomic.Pointer[error]
 	memTable int64 // the size of a write buffer
 	lastRead lastRead
 	rewrite  atomic.Pointer[rewriteInput]
-	voteTerm atomic.Uint64 // of a vote whose candidate is not set yet
+	voteTerm atomic.Uint64 // term of a vote, buffered until Raft sets its candidate
 	pending  operations
 
-	// The locks, in their order.
+	// The fields below have locks, and are listed in lock order.
 	imports  imports
 	snapshot snapshotState
 	writer   writer
@@ -130,7 +130,8 @@ func (s *Store) open() error {
 	return s.prepareWrites()
 }
 
-// prepareWrites completes or removes what a crash has interrupted.
+// prepareWrites makes the directory ready for writing. It completes or cleans up any operation that
+// a crash interrupted.
 func (s *Store) prepareWrites() error {
 	// A killed process may have left the label renamed but not durable.
 	if err := s.syncDir(); err != nil {
@@ -144,8 +145,9 @@ func (s *Store) path(elem ...string) string { return filepath.Join(s.o.Dir, file
 // Empty reports whether the directory holds no node yet.
 func (s *Store) Empty() bool { return s.Identity().Node == "" }
 
-// fail makes err the result of all later operations. After a failed sync the kernel may have
-// dropped the pages, so a second attempt could succeed without the data.
+// fail records err as the result of all later operations, unless the Store has already failed.
+// Failures are permanent because the kernel may drop the pages after a failed sync, so a retry
+// could succeed without the data.
 func (s *Store) fail(err error) error {
 	if s.failure.CompareAndSwap(nil, &err) && s.opened.Load() && s.o.OnFailure != nil {
 		s.o.OnFailure(err)
@@ -172,7 +174,8 @@ func (s *Store) Err() error {
 func (s *Store) Close() error {
 	err := errors.Join(s.closeMark(), s.closeDatabase())
 	s.failure.CompareAndSwap(nil, &errClosed)
-	// Some file systems report a full disk only at a sync. The next start needs the reserve then.
+	// Release the reserve if the disk is full, because the next start needs that space. Some file
+	// systems report a full disk only at a sync, which is never retried.
 	for diskFull(s.Err()) && s.release() {
 	}
 	if s.creating {

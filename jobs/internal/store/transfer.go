@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
-// Snapshots returns the snapshot store. What Raft reads from and writes to it is the portable format
-// of package queue, with payloads. It lists only the snapshot in the manifest, because the log may
+// Snapshots returns the raft.SnapshotStore. Raft reads and writes it in package queue's portable
+// format, which includes payloads. It lists only the snapshot in the manifest, because the log may
 // no longer reach back to an older one.
 func (s *Store) Snapshots() raft.SnapshotStore { return snapshots{s} }
 
@@ -27,7 +27,7 @@ func (f snapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func (f snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	unpin := sync.OnceFunc(f.s.Pin()) // covers the snapshot with this id, which exists already
+	unpin := sync.OnceFunc(f.s.Pin()) // the pin covers this snapshot, since it already exists
 	meta, c, err := f.read(id)
 	if err == nil {
 		meta.Size, err = c.Size()
@@ -72,12 +72,13 @@ func (f snapshots) Create(_ raft.SnapshotVersion, index, term uint64, members ra
 	return &sink{s: f.s, meta: newMeta(index, term, members, membersIndex)}, f.s.Err()
 }
 
-// sink is a snapshot being received, unless it is passed to Save. Raft receives one at a time.
+// sink is a raft.SnapshotSink. It receives a snapshot from the leader, unless it is passed to Save
+// for a local snapshot. Raft receives one snapshot at a time.
 type sink struct {
 	s      *Store
 	meta   raft.SnapshotMeta
 	closed bool
-	pipe   *io.PipeWriter // to the importing goroutine; nil before the first Write
+	pipe   *io.PipeWriter // feeds the importing goroutine; nil before the first Write
 
 	// Results of the import.
 	wg      sync.WaitGroup
@@ -90,7 +91,7 @@ func (k *sink) ID() string { return k.meta.ID }
 
 func (k *sink) Write(b []byte) (int, error) {
 	if k.pipe == nil {
-		k.s.imports.lock() // until finish
+		k.s.imports.lock() // unlocked by finish
 		var r *io.PipeReader
 		r, k.pipe = io.Pipe()
 		k.wg.Go(func() {

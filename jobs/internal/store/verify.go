@@ -14,8 +14,8 @@ import (
 
 var errOtherNode = fmt.Errorf(`%w: the file "node" and the log name different nodes`, ErrDamaged)
 
-// verify reads all that the node needs without changing the directory. It loads the manifest, the
-// index of the log and the state of the snapshot.
+// verify reads and checks all the data that the node needs, without changing the directory. It
+// loads the manifest, the log's index and the snapshot's state.
 func (s *Store) verify(l label) error {
 	mark, err := s.readMark()
 	if err != nil {
@@ -33,7 +33,7 @@ func (s *Store) verify(l label) error {
 	case m.Node != l.Node:
 		return errOtherNode
 	case h.Log.End == 0 && m.Snapshot.ID == "" && decodeUint(m.Values[termKey]) <= 1:
-		return nil // it never got any history, so it may as well join as a new node
+		return nil // the node has no history, so treat the directory as empty
 	}
 	s.writer.head = h
 	s.manifest.Store(m)
