@@ -31,7 +31,7 @@ type LeaseNext struct {
 	// Grace is how long the worker may take to stop a run that has timed out. It delays the moment
 	// at which the server fails the run by itself.
 	Grace time.Duration
-	// Finish, if set, reports the result of an earlier run in the same commit as the lease. Wait
+	// Finish optionally reports the result of an earlier run, in the same commit as the lease. Wait
 	// must then be 0. If Finish is refused, its refusal is the reply and nothing is leased.
 	Finish *Finish
 }

@@ -18,8 +18,8 @@ type (
 	Submit struct {
 		Job
 		Since time.Time // time of the first attempt, the same in all retries; if zero, the reply is never EXPIRED
-		// Replace, if set, is a request id that lets the job replace an ended job with the same ID.
-		// The reply is CONFLICT if that job has not ended, and EXISTS only for a retry of this
+		// Replace is an optional request id that lets the job replace an ended job with the same
+		// ID. The reply is CONFLICT if that job has not ended, and EXISTS only for a retry of this
 		// request. Replace must be unique among the requests for this job ID. It needs cluster
 		// version 4.
 		Replace string

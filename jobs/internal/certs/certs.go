@@ -1,5 +1,6 @@
-// Package certs follows TLS certificates, keys and CAs in PEM files as they are renewed. The files
-// are read again for each handshake, which costs far less than the handshake and needs no goroutine.
+// Package certs loads TLS certificates, keys and CAs from PEM files, and reloads them when they are
+// renewed. The files are read again for each handshake, which costs far less than the handshake and
+// needs no goroutine.
 package certs
 
 import (
@@ -22,7 +23,8 @@ import (
 // Log receives a message when files were reloaded, or were changed and cannot be used.
 type Log func(level slog.Level, msg string, args ...any)
 
-// Files is the latest usable value of some PEM files. It is safe for concurrent use.
+// Files holds the latest usable value parsed from a set of PEM files. It is safe for concurrent
+// use.
 type Files[T any] struct {
 	names []string
 	parse func(contents [][]byte, previous *T) (*T, error)
@@ -30,7 +32,7 @@ type Files[T any] struct {
 
 	mu struct {
 		sync.Mutex          // held while the files are read; Current never waits for it
-		contents   [][]byte // from which value was parsed
+		contents   [][]byte // the file contents from which value was parsed
 		failure    string   // the error last logged
 	}
 }
@@ -51,7 +53,8 @@ func OpenCA(file string) (*Files[x509.CertPool], error) {
 	}, file)
 }
 
-// parsePair does not give up a valid certificate for one that clients would reject.
+// parsePair parses a certificate chain and its key. It refuses to replace a currently valid
+// certificate with one that is expired or not yet valid.
 func parsePair(contents [][]byte, previous *tls.Certificate) (*tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(contents[0], contents[1])
 	if err != nil {
@@ -63,7 +66,8 @@ func parsePair(contents [][]byte, previous *tls.Certificate) (*tls.Certificate, 
 	return &pair, nil
 }
 
-// inDate accepts nil, which GODEBUG=x509keypairleaf=0 causes.
+// inDate reports whether c is within its validity period. A nil c, which GODEBUG=x509keypairleaf=0
+// causes, counts as valid.
 func inDate(c *x509.Certificate) bool {
 	now := time.Now()
 	return c == nil || !now.Before(c.NotBefore) && !now.After(c.NotAfter)
@@ -86,7 +90,8 @@ func open[T any](parse func([][]byte, *T) (*T, error), names ...string) (*Files[
 	return f, nil
 }
 
-// isStream reports a pipe or device, which can be read only once.
+// isStream reports whether name is not a regular file, such as a pipe or device, which can be read
+// only once.
 func isStream(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && !info.Mode().IsRegular()
@@ -143,8 +148,8 @@ func (f *Files[T]) reloadLocked() (changed bool, err error) {
 	return true, nil
 }
 
-// isTruncated reports an unfinished last block. The parsers would skip it, and accept a part of a
-// chain or bundle.
+// isTruncated reports whether PEM data ends in an unfinished block. The parsers would skip that
+// block, and accept an incomplete chain or bundle.
 func isTruncated(rest []byte) bool {
 	for {
 		var block *pem.Block

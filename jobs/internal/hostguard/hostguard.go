@@ -1,8 +1,8 @@
 // Package hostguard protects an unauthenticated loopback HTTP listener from DNS rebinding.
 //
 // A web page whose domain is made to resolve to 127.0.0.1 counts as same-origin with the listener,
-// so the browser's own checks pass. Only the Host header, which still carries that domain, gives
-// such a request away.
+// so the browser's own checks pass. Only the Host header, which still carries that domain,
+// identifies such a request.
 package hostguard
 
 import (
@@ -45,7 +45,8 @@ func Validate(allowed []string) error {
 	return errors.Join(errs...)
 }
 
-// authority captures either a bracketed IPv6 address or a dotted name.
+// authority matches a host with an optional port. It captures either a bracketed IPv6 address or a
+// dotted name.
 var authority = regexp.MustCompile(`^(?:\[(.+)\]|([\w-]+(?:\.[\w-]+)*)\.?)(?::\d*)?$`)
 
 // canonical returns the form in which hosts are compared, or "" and false for a malformed host.

@@ -1,4 +1,4 @@
-// Package incurable marks the failures of a node that a restart does not cure.
+// Package incurable marks node failures that a restart cannot fix.
 package incurable
 
 import "errors"
@@ -7,7 +7,8 @@ type marked struct{ error }
 
 func (m marked) Unwrap() error { return m.error }
 
-// Mark returns an error with the same text and causes, for which [Is] holds. Mark(nil) is nil.
+// Mark wraps err, without changing its text, so that [Is] returns true for it. Mark(nil) returns
+// nil.
 func Mark(err error) error {
 	if err == nil {
 		return nil

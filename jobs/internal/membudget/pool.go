@@ -12,11 +12,11 @@ import (
 // Small is the size up to which a buffer needs no share, so that small requests never wait.
 const Small = 128 << 10
 
-// Pool is a total of bytes. It is safe for concurrent use.
+// Pool is a budget of bytes that concurrent requests share. It is safe for concurrent use.
 //
-// Unlike a semaphore, it lets a share grow as data arrives, so a slow client holds only about what it
-// has sent. That cannot deadlock, because a share grows only while the pool could also grant the rest
-// of its peak (the banker's algorithm).
+// Unlike a semaphore, it lets a share grow as data arrives, so a slow client holds only about as
+// much as it has sent. That cannot deadlock, because a share grows only while the pool could also
+// grant the rest of its declared peak (the banker's algorithm).
 type Pool struct {
 	total    int
 	patience time.Duration
@@ -25,7 +25,7 @@ type Pool struct {
 		free      int       // negative while the pool is overdrawn
 		waiters   []*waiter // oldest first
 		overdrawn context.Context
-		signal    context.CancelFunc // ends overdrawn
+		signal    context.CancelFunc // cancels overdrawn
 	}
 }
 
@@ -36,8 +36,8 @@ type waiter struct {
 	granted    chan struct{}
 }
 
-// New returns a pool of total bytes. While any share waits, a transfer of another share that makes
-// no progress for the duration of patience is interrupted.
+// New returns a pool of total bytes. While any share is waiting to grow, a transfer that holds
+// another share is interrupted if it makes no progress for the duration patience.
 func New(total int, patience time.Duration) *Pool {
 	p := &Pool{total: total, patience: patience}
 	p.mu.free = total
@@ -48,8 +48,8 @@ func New(total int, patience time.Duration) *Pool {
 // Total returns the size of the pool, which is also the most that one share can hold.
 func (p *Pool) Total() int { return p.total }
 
-// Overdrawn returns a context that ends when [Share.Set] has taken the pool to more than one and a
-// half times its total. A call after the pool has recovered returns a new context.
+// Overdrawn returns a context that is canceled when [Share.Set] takes the pool's usage above one
+// and a half times its total. After the pool has recovered, Overdrawn returns a new context.
 func (p *Pool) Overdrawn() context.Context {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,9 +68,9 @@ func (p *Pool) NewShare() *Share { return &Share{pool: p} }
 // Held returns the size of the share.
 func (s *Share) Held() int { return s.held }
 
-// Grow waits until the share has size bytes, or ctx ends. peak is the most that the share will grow
-// to before it is released. Both are capped at the pool's total. Empty shares are served in order.
-// After an error the share is unchanged.
+// Grow waits until the share has size bytes, or ctx is done. peak is the largest size that the
+// share will reach before it is released. Both are capped at the pool's total. Shares that hold
+// nothing yet are served in arrival order. After an error the share is unchanged.
 func (s *Share) Grow(ctx context.Context, size, peak int) error {
 	if size <= max(Small, s.held) {
 		return nil
@@ -89,7 +89,7 @@ func (s *Share) Grow(ctx context.Context, size, peak int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.Index(p.mu.waiters, w)
-	if i < 0 { // granted as well
+	if i < 0 { // the request was granted just as ctx was done
 		return nil
 	}
 	p.mu.waiters = slices.Delete(p.mu.waiters, i, i+1)
@@ -97,7 +97,8 @@ func (s *Share) Grow(ctx context.Context, size, peak int) error {
 	return ctx.Err()
 }
 
-// TrySet is [Share.Set], except that it reports false if growing to that size would have to wait.
+// TrySet is like [Share.Set], but does nothing and returns false if growing to that size would have
+// to wait.
 func (s *Share) TrySet(size int) bool { return s.resize(size, false) }
 
 // Set resizes the share for memory that is already allocated. It never waits, and may overdraw the pool.
@@ -129,8 +130,8 @@ func (s *Share) resize(size int, force bool) bool {
 	return true
 }
 
-// grantLocked serves the waiters that fit. One that already holds bytes may overtake the others,
-// because they may be waiting for those bytes.
+// grantLocked grants the waiting requests that fit. A share that already holds bytes may overtake
+// the others, because they may be waiting for it to release those bytes.
 func (p *Pool) grantLocked() {
 	blocked := false
 	p.mu.waiters = slices.DeleteFunc(p.mu.waiters, func(w *waiter) bool {

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// Block is the number of bytes that counts as progress of a transfer.
+// Block is the number of bytes that a transfer must move to count as making progress.
 const Block = 64 << 10
 
 // ErrStalled is the error of a transfer that was interrupted to free its share.
 var ErrStalled = errors.New("the transfer stalled while other requests waited for memory")
 
-// Read reads into buf until it has the smaller of want and [Block] bytes, or r fails. want must be
-// within 1 to len(buf). If the transfer stalls, another goroutine calls interrupt, which must make r return.
+// Read reads into buf until it has at least min(want, [Block]) bytes, or r fails. want must be
+// between 1 and len(buf). If the transfer stalls, another goroutine calls interrupt, which must
+// unblock r.
 func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int, err error) {
 	err = s.watch(interrupt, func() (err error) {
 		for n < min(want, Block) && err == nil {
@@ -27,8 +28,8 @@ func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int
 	return n, err
 }
 
-// Writer returns a writer to w. If a transfer stalls, another goroutine calls interrupt, which must
-// make w return.
+// Writer wraps w to detect stalls. If a write stalls, another goroutine calls interrupt, which must
+// unblock w.
 func (s *Share) Writer(w io.Writer, interrupt func()) io.Writer { return writer{s, w, interrupt} }
 
 type writer struct {
@@ -52,8 +53,8 @@ func (w writer) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// watch runs one step of a transfer. It leaves a slow client alone unless another share is waiting,
-// and never calls interrupt after it has returned.
+// watch runs one step of a transfer, and calls interrupt if the step stalls while another share is
+// waiting. It never calls interrupt after it has returned.
 func (s *Share) watch(interrupt func(), step func() error) error {
 	if s.held == 0 {
 		return step()

@@ -8,8 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// Go lets the heap double between collections. A large heap of long-lived records does not need that
-// much room, while a small one would be collected too often with less.
+// By default, Go lets the heap double between collections. A large heap of long-lived records does
+// not need that much room, so it may grow by only minPercent. A small heap may grow by up to
+// headroom bytes, so that it is not collected too often.
 const (
 	headroom   = 64 << 20
 	minPercent = 40
@@ -26,8 +27,8 @@ var (
 	transient atomic.Int64
 )
 
-// Transient declares that a large allocation will soon be garbage. Until release is called, it earns
-// the heap no further room.
+// Transient declares that a large allocation will soon be garbage. Until release is called, those
+// bytes do not increase the heap growth allowed between collections.
 func Transient(bytes int64) (release func()) {
 	transient.Add(bytes)
 	return sync.OnceFunc(func() { transient.Add(-bytes) })

@@ -22,7 +22,7 @@ const Timeout = 15 * time.Second
 type Client struct {
 	Dial          func(ctx context.Context, addr string) (net.Conn, error)
 	Secret        string
-	Cluster, Addr string // of the sending node, if any
+	Cluster, Addr string // the sending node's cluster id and address; empty if it has none
 }
 
 // Dialer returns a Client.Dial that uses TLS unless config is nil.
@@ -85,7 +85,7 @@ func (c Client) Call(ctx context.Context, addr string, verb Verb, args ...string
 	return err
 }
 
-// Who asks a node about itself.
+// Who requests the Info of the node at addr.
 func (c Client) Who(ctx context.Context, addr string) (Info, error) {
 	reply, err := c.request(ctx, addr, c.encode(Who, c.Addr))
 	if err != nil {
@@ -94,7 +94,8 @@ func (c Client) Who(ctx context.Context, addr string) (Info, error) {
 	return readInfo(reply)
 }
 
-// Survey asks all addresses at once. The error names those that did not answer in time.
+// Survey sends WHO to all addresses concurrently and returns the answers by address. The error
+// names the addresses that did not answer in time.
 func (c Client) Survey(ctx context.Context, addrs []string, timeout time.Duration) (map[string]Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -108,7 +109,7 @@ func (c Client) Survey(ctx context.Context, addrs []string, timeout time.Duratio
 	answers := map[string]Info{}
 	for i, addr := range addrs {
 		if op, ok := errors.AsType[*net.OpError](errs[i]); ok {
-			errs[i] = op.Err // without the addresses
+			errs[i] = op.Err // drop the OpError's own addresses from the message
 		}
 		if errs[i] != nil {
 			errs[i] = fmt.Errorf("%s: %w", addr, errs[i])
@@ -132,14 +133,15 @@ func (c Client) Members(ctx context.Context, addr string) (v View, err error) {
 	return v, err
 }
 
-// ConfirmLeader makes a node of any version prove that it has a quorum, by reading from it.
+// ConfirmLeader checks that the node at addr is a leader with a quorum. It sends a client read,
+// which works with nodes of every version.
 func (c Client) ConfirmLeader(ctx context.Context, addr string) error {
 	_, err := c.request(ctx, addr, wire.Hello{Secret: c.Secret}.Append(nil), wire.Get{}.Append(nil))
 	return err
 }
 
-// DialRaft opens a connection for Raft's protocol, and fails unless that node answers at addr.
-// Raft itself would count the vote of any process there.
+// DialRaft opens a connection for Raft's protocol, and fails unless the node at addr has the given
+// id. Raft itself would count the vote of any process at that address.
 func (c Client) DialRaft(ctx context.Context, node, addr string) (net.Conn, error) {
 	conn, reply, err := c.exchange(ctx, addr, c.encode(Log, c.Addr, node))
 	if err != nil {

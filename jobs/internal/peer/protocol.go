@@ -24,7 +24,7 @@ import (
 // First is the first byte of a request. No client's request begins with it.
 const First = byte(resp.TypePush)
 
-// Removed refuses an ADD from a node that was a member and no longer is.
+// Removed is the error code for an ADD from a node that has been removed from the cluster.
 const Removed wire.Word = "REMOVED"
 
 // Verb names a request.
@@ -63,7 +63,8 @@ func ReadRequest(from io.Reader) (q Request, err error) {
 	return q, err
 }
 
-// readFrame reads the rest of one frame. The other side sends nothing more until it is answered.
+// readFrame reads one frame, whose first bytes may be given in begun. It cannot read past the
+// frame, because the other side sends nothing more until it gets a reply.
 func readFrame(from io.Reader, begun ...byte) ([]byte, error) {
 	s := resp.NewScanner(resp.Limits{})
 	for buf := append(make([]byte, 0, 16<<10), begun...); len(buf) < cap(buf); {
@@ -79,7 +80,7 @@ func readFrame(from io.Reader, begun ...byte) ([]byte, error) {
 	return nil, errors.New("the message exceeds 16 KiB")
 }
 
-// Info answers WHO. Cluster is empty while the node has none.
+// Info is the reply to WHO. Cluster is empty until the node belongs to one.
 type Info struct {
 	Cluster, Node, Leader string
 	Applied               int64 // index of the latest applied entry
@@ -88,17 +89,17 @@ type Info struct {
 
 // Details are the part of Info that version 1 does not send.
 type Details struct {
-	Version  int    `json:"version"`            // the newest that the node supports
-	Last     uint64 `json:"last,omitempty"`     // index of its last log entry
-	Origin   string `json:"origin,omitempty"`   // digest of the backup that it restored or will restore
-	Founders int    `json:"founders,omitempty"` // intended size of its cluster, while that is forming
-	Unfit    bool   `json:"unfit,omitempty"`    // to lead: it is stopping, or its disk is full or stalled
-	Stalled  bool   `json:"stalled,omitempty"`  // its disk does not answer
+	Version  int    `json:"version"`            // newest cluster version that the node supports
+	Last     uint64 `json:"last,omitempty"`     // index of the node's last log entry
+	Origin   string `json:"origin,omitempty"`   // digest of the backup that the node restored or will restore
+	Founders int    `json:"founders,omitempty"` // intended size of the cluster, while it is still forming
+	Unfit    bool   `json:"unfit,omitempty"`    // the node should not lead: it is stopping, or its disk is full or stalled
+	Stalled  bool   `json:"stalled,omitempty"`  // the node's disk is not responding
 
 	Capacity *Capacity `json:"capacity,omitempty"` // nil before version 3
 }
 
-// Capacity is a node's limits, negative if it has none, and its free disk space in bytes.
+// Capacity holds a node's limits and its free disk space in bytes. A negative limit means no limit.
 type Capacity struct {
 	MaxJobs    int64 `json:"max_jobs"`
 	MaxRecords int64 `json:"max_records"`
@@ -139,19 +140,20 @@ func readInfo(frame []byte) (i Info, err error) {
 	return i, err
 }
 
-// View answers MEMBERS: the membership as one node sees it.
+// View is the reply to MEMBERS: the membership as one node sees it.
 type View struct {
 	From    string   `json:"from"`
-	Leader  string   `json:"leader"` // empty = none known
+	Leader  string   `json:"leader"` // empty if no leader is known
 	Members []Member `json:"members"`
 }
 
-// MissingAdvice is for a cluster whose majority does not answer, which may well pass.
+// MissingAdvice is the advice shown when a majority of the cluster does not answer, which may be
+// temporary.
 const MissingAdvice = "Start the missing members with their directories. If they are running, check the network, " +
 	"and their secret and TLS flags. No job is lost while those directories exist; if they are gone, " +
 	"see the operations manual on a lost quorum"
 
-// Advice says what to do about a View without a leader.
+// Advice returns advice for the operator of a cluster whose View has no leader.
 func (v View) Advice() string {
 	voters, up := 0, 0
 	for _, m := range v.Members {
@@ -180,8 +182,8 @@ type Member struct {
 	ID      string `json:"id"`
 	Role    Role   `json:"role"`
 	State   State  `json:"state"`
-	Lag     uint64 `json:"lag"`     // log entries that it is not known to have
-	Version int    `json:"version"` // 0 = unknown
+	Lag     uint64 `json:"lag"`     // number of log entries that the member is not known to have
+	Version int    `json:"version"` // newest cluster version that the member supports; 0 if unknown
 }
 
 // Role is a member's part in elections.

@@ -33,7 +33,7 @@ kill -s KILL -- "-$group"`
 func start(cmd *exec.Cmd, grace time.Duration) (release func(), err error) {
 	cmd.SysProcAttr = leaderAttr()
 	watchdog := exec.Command("/bin/sh", "-c", watchdogScript, "watchdog", fmt.Sprint(int(math.Ceil(grace.Seconds()))))
-	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // survives signals to either group
+	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // its own group, so signals to ours or the command's miss it
 	input, err := watchdog.StdinPipe()
 	if err == nil {
 		err = watchdog.Start()
@@ -61,7 +61,8 @@ func terminate(leader *os.Process) {
 	_ = syscall.Kill(-leader.Pid, syscall.SIGCONT) // a suspended process cannot handle SIGTERM
 }
 
-// alive and kill also address the leader directly, in case it has moved to another group.
+// alive reports whether any process in the group is still running. Like kill, it also addresses the
+// leader directly, in case the leader has moved to another group.
 func alive(leader *os.Process) bool {
 	return leader.Signal(syscall.Signal(0)) == nil || syscall.Kill(-leader.Pid, 0) == nil && !onlyZombies(leader.Pid)
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// These apply when background processes still hold the pipes after the command has exited.
+// These timeouts apply when background processes still hold the pipes after the command has exited.
 const (
-	flushWait = 500 * time.Millisecond // their output is collected, for filters such as tee
-	linger    = 10 * time.Second       // the pipes stay open, so short tasks end without SIGPIPE
+	flushWait = 500 * time.Millisecond // how long output is still collected, for filters such as tee
+	linger    = 10 * time.Second       // how long the pipes stay open, so that short tasks avoid SIGPIPE
 )
 
 // pipes feeds a command's input and collects its output. With the pipes of os/exec, Wait would also

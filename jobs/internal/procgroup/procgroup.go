@@ -15,19 +15,19 @@ import (
 // Command describes one run. Args is required.
 type Command struct {
 	Args      []string
-	Env       []string // nil = that of this process
+	Env       []string // nil means this process's environment
 	Stdin     []byte
-	MaxOutput int             // how many bytes to keep of the end of stdout and stderr combined
-	Grace     time.Duration   // between SIGTERM and SIGKILL
+	MaxOutput int             // number of final bytes to keep of stdout and stderr combined
+	Grace     time.Duration   // delay between SIGTERM and SIGKILL
 	Kill      <-chan struct{} // closing it ends the grace period early; optional
 }
 
-// Run returns the command's output and its exit status as an error. Background processes of a
-// command that exits by itself keep running and do not affect the result.
+// Run runs the command, and returns its output and its exit status as an error. If the command
+// exits by itself, its background processes keep running and do not affect the result.
 //
-// If ctx ends first, Run stops the whole group and returns an error that wraps the cause, whatever
-// the exit status. If this process dies first, a watchdog stops the group; that needs /bin/sh. It is
-// armed just after the command starts, and before the command gets its input.
+// If ctx is done first, Run stops the whole group and returns an error that wraps the cause,
+// whatever the exit status. If this process dies first, a watchdog stops the group. The watchdog
+// needs /bin/sh, and is armed just after the command starts, before the command gets its input.
 func (c Command) Run(ctx context.Context) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("not started: %w", context.Cause(ctx))
@@ -46,7 +46,7 @@ func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the command
 	defer runtime.UnlockOSThread()
 	release, err := start(cmd, c.Grace)
-	go p.feed(c.Stdin) // only now does the watchdog know the group
+	go p.feed(c.Stdin) // send the input only after the watchdog knows the group
 	if err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 	return fmt.Errorf("stopped: %w", context.Cause(ctx))
 }
 
-// stop returns when the group is empty or has been killed. It polls because a process can wait only
-// for its own children.
+// stop sends SIGTERM to the group, and SIGKILL once the group has exited or the grace period is
+// over. It polls because a process can wait only for its own children.
 func (c Command) stop(leader *os.Process) {
 	terminate(leader)
 	defer kill(leader) // also covers a process that was forked while alive scanned the group

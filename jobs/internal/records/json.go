@@ -16,13 +16,14 @@ var (
 type array struct {
 	scanner
 	n         int64
-	inside    bool // of a top-level array
+	inside    bool // the reader is inside a top-level array
 	needComma bool
 	compact   bytes.Buffer
 }
 
-// NewJSON reads a sequence of JSON values and unwraps those that are arrays. A syntax error ends the
-// input, because the start of the next element is unknown after one.
+// NewJSON returns a Reader for a sequence of JSON values. Each element of a top-level array is a
+// record of its own. A syntax error ends the input, because the start of the next element is then
+// unknown.
 func NewJSON(r io.Reader, limit int) Reader { return &array{scanner: newScanner(r, limit)} }
 
 func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\r' || c == '\t' }

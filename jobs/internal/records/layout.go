@@ -17,17 +17,17 @@ const (
 	sampleBytes = 1 << 20
 )
 
-// Never written.
+// These patterns are read-only.
 var (
 	sepLine = regexp.MustCompile(`^"?(?i:sep)=([\t[:punct:]])["\t,;\r\n]`)
 	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
 )
 
-// sampleRow is a row that has a value.
+// sampleRow is a non-empty row in the sample used for layout detection.
 type sampleRow struct {
 	line     int64
 	values   []string // trimmed, without the blank ones at the end
-	split    bool     // well-formed, with at least one delimiter
+	split    bool     // the row is well-formed and has at least one delimiter
 	afterGap bool     // an empty row precedes it
 }
 
@@ -39,13 +39,16 @@ func (r sampleRow) isComment() bool {
 	return len(r.values) > 0 && strings.HasPrefix(r.values[0], "# ")
 }
 
-// isFence recognizes the start of a Markdown code block, whose end would pass for a row of one column.
+// isFence reports whether the row opens a Markdown code block, whose closing fence would be
+// mistaken for a one-column row.
 func (r sampleRow) isFence() bool { return len(r.values) > 0 && strings.HasPrefix(r.values[0], "```") }
 
-// isGenerated recognizes the names of columns that have none in the header.
+// isGenerated reports whether column is a generated name, as given to columns that have none in the
+// header.
 func isGenerated(column string) bool { return strings.HasPrefix(column, "column_") }
 
-// detectLayout fills in Delimiter and HeaderLine, and returns a reader that starts over.
+// detectLayout fills in Delimiter and HeaderLine from a sample of in. It returns a reader of the
+// whole input, including the sample.
 func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
 	if o.Delimiter != 0 && o.HeaderLine != 0 {
 		return in, nil
@@ -132,8 +135,8 @@ func count[T any](all []T, f func(T) bool) (n int) {
 
 func isSplit(r sampleRow) bool { return r.split }
 
-// score counts the rows that a delimiter splits. It is 0 for a character that only occurs in
-// some values of a single column.
+// score rates a candidate delimiter by the number of sample rows that it splits. It returns 0 if
+// the character appears to be part of some values in a single column.
 func score(sample []sampleRow) int {
 	n, first := count(sample, isSplit), slices.IndexFunc(sample, isSplit)
 	if first > 0 && (n < 2 || 4*n < 3*(len(sample)-first)) {
@@ -142,8 +145,8 @@ func score(sample []sampleRow) int {
 	return n
 }
 
-// findHeader skips title rows. If the result may be a title or data, doubt says why. column is a name
-// that the header must have, or empty.
+// findHeader returns the header row, skipping any title rows. If the result could also be a title
+// or data, doubt explains why. column is a name that the header must contain, or empty.
 func findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
 	if score(sample) == 0 {
 		return findSingleHeader(sample, column)
@@ -154,7 +157,8 @@ func findHeader(sample []sampleRow, column string) (header sampleRow, doubt stri
 	header, below := sample[0], sample[1:]
 	wider := func(r sampleRow) bool { return len(r.values) > len(header.values) }
 	if 2*count(below, wider) > len(below) {
-		// Rows such as "Exported:,today" are a title only if an empty row sets them off.
+		// Rows such as "Exported:,today" count as a title only if an empty row separates them from
+		// the table.
 		i := slices.IndexFunc(below, wider)
 		if !below[i].afterGap {
 			return header, "most rows below it have more fields"
@@ -169,8 +173,9 @@ func findHeader(sample []sampleRow, column string) (header sampleRow, doubt stri
 	return header, doubtOfValues(header)
 }
 
-// findSingleHeader is findHeader for one column, where a title looks like any other row. An empty
-// row near the top may set off a title, unless the column's name or its values show otherwise.
+// findSingleHeader is findHeader for a one-column table, where a title looks like any other row. An
+// empty row near the top may separate a title from the header, unless the column's name or values
+// show otherwise.
 func findSingleHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
 	isNamed := func(r sampleRow) bool { return r.has(column) }
 	if i := slices.IndexFunc(sample, isNamed); i > 0 && count(sample[:i], sampleRow.isComment) == i {
@@ -204,7 +209,7 @@ func doubtOfValues(header sampleRow) string {
 	return ""
 }
 
-// isTitle recognizes a comment, or a single value above a wider table.
+// isTitle reports whether row is a comment, or a single value above a wider table.
 func isTitle(row sampleRow, below []sampleRow) bool {
 	if len(row.values) > 0 && strings.HasPrefix(row.values[0], "# ") {
 		// "# id,name" and "# of items,price" are headers if data follows them.
@@ -216,7 +221,8 @@ func isTitle(row sampleRow, below []sampleRow) bool {
 	return filled(row) <= 1 && slices.ContainsFunc(below, func(r sampleRow) bool { return filled(r) > min(len(row.values), 2) })
 }
 
-// namesData reports whether row has only text, above a column that has only data.
+// namesData reports whether row looks like a header: it contains no data values, and at least one
+// of its columns has only data values in the rows below.
 func namesData(row sampleRow, below []sampleRow) bool {
 	if len(below) == 0 || slices.ContainsFunc(row.values, isData) {
 		return false
@@ -229,7 +235,7 @@ func namesData(row sampleRow, below []sampleRow) bool {
 	return false
 }
 
-// isData recognizes values that are unlikely column names: numbers, dates, URLs and mail addresses.
+// isData reports whether v is unlikely to be a column name: a number, date, URL or email address.
 func isData(v string) bool {
 	at := strings.IndexByte(v, '@')
 	return numeric.MatchString(v) || strings.Contains(v, "://") || at > 0 && strings.Contains(v[at:], ".")

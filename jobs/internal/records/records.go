@@ -10,15 +10,15 @@ import (
 	"io"
 )
 
-// ErrTooLong is the class of Record.Err for a record over the limit.
+// ErrTooLong matches Record.Err for a record that exceeds the size limit.
 var ErrTooLong = errors.New("line too long")
 
 // Record is one row or element. Its slices are valid until the next one is read.
 type Record struct {
-	Number    int64  // first line of a row, or position of an element, from 1
+	Number    int64  // 1-based: the line on which a row starts, or the position of an element
 	Sum       uint64 // checksum of the input up to and including this record
 	Data      []byte
-	ID, Queue []byte // see TableOptions
+	ID, Queue []byte // values of TableOptions.IDColumn and QueueColumn
 	Err       error  // the record is unusable, but the next one can be read
 }
 
@@ -35,8 +35,8 @@ type scanner struct {
 	in   *bufio.Reader
 	max  int
 	buf  []byte
-	size int    // of the record, including what buf had no room for
-	sum  uint64 // FNV-1a; state files store it, so what goes into it must not change
+	size int    // size of the record, including bytes that did not fit in buf
+	sum  uint64 // FNV-1a checksum; state files store it, so its input must never change
 }
 
 func newScanner(r io.Reader, limit int) scanner {

@@ -16,24 +16,24 @@ var (
 type rows struct {
 	scanner
 	delimiter byte
-	lines     int64 // line ends consumed
+	lines     int64 // number of line endings consumed
 	afterCR   bool
 
 	// The current row.
 	line   int64
 	fields [][]byte
 	err    error
-	spans  []span // its quoted fields with a line break, up to the size limit
+	spans  []span // the row's multi-line quoted fields, up to the size limit
 }
 
 // span describes a quoted field of several lines.
 type span struct {
-	first, last int64 // its lines
-	breaks      int   // line ends, without those of empty lines
+	first, last int64 // numbers of the field's first and last line
+	breaks      int   // line breaks in the field, not counting empty lines
 	delimiters  int
 }
 
-// readByte returns every line end as LF.
+// readByte returns the next byte, converting CR and CRLF to LF.
 func (r *rows) readByte() (byte, error) {
 	c, err := r.in.ReadByte()
 	if r.afterCR && c == '\n' {
@@ -54,7 +54,7 @@ func (r *rows) skipTo(line int64) (err error) {
 	return err
 }
 
-// next reads the next row that has a value.
+// next reads the next row, skipping rows whose fields are all blank.
 func (r *rows) next() error {
 	for {
 		r.reset()
@@ -135,7 +135,7 @@ func (r *rows) scanField() (more bool, err error) {
 				state = closed
 			}
 		case r.lines > firstLine:
-			return false, errUnclosed // the field may have swallowed rows
+			return false, errUnclosed // a stray quote may have joined several rows into this field
 		default:
 			if state != leading && r.delimiter != '\t' { // many TSV writers never quote
 				r.err = errQuote
@@ -145,7 +145,8 @@ func (r *rows) scanField() (more bool, err error) {
 	}
 }
 
-// unquote takes a quoted field without its closing quote.
+// unquote returns the content of a quoted field. field must include the opening quote but not the
+// closing one.
 func unquote(field []byte) []byte {
 	field = field[bytes.IndexByte(field, '"')+1:]
 	if bytes.IndexByte(field, '"') < 0 {

@@ -21,33 +21,33 @@ var (
 
 // TableOptions describe a table.
 type TableOptions struct {
-	Delimiter   byte         // 0 = detect
-	PreferTab   bool         // a single column is not split at commas
-	HeaderLine  int64        // 0 = detect
+	Delimiter   byte         // 0 means detect it
+	PreferTab   bool         // choose tab if no delimiter is detected, so one column is not split at commas
+	HeaderLine  int64        // 1-based line of the header; 0 means detect it
 	IDColumn    string       // supplies Record.ID
 	QueueColumn string       // supplies Record.Queue
 	Windows1252 bool         // the text is Windows-1252 instead of UTF-8
-	Limit       int          // bytes of a row
+	Limit       int          // maximum size of a row in bytes
 	Notice      func(string) // receives warnings about skipped and doubtful rows
 }
 
 type table struct {
 	rows
 	o         TableOptions
-	header    [][]byte // trimmed; may be empty
-	keys      [][]byte // "name":
-	named     int      // columns up to the last one with a name
-	id, queue int      // column, or -1
+	header    [][]byte // trimmed column names, some of which may be empty
+	keys      [][]byte // JSON prefix of each column, such as "name":
+	named     int      // number of columns up to the last named one
+	id, queue int      // indexes of the id and queue columns, or -1
 	padded    bool     // the header has a space after each delimiter
 	repeated  bool     // a repeated header was reported
 	begun     bool     // a row was returned
 	totaled   bool     // a row of totals was reported
-	strays    int      // suspicious quoted fields seen
+	strays    int      // number of suspicious quoted fields seen
 	out       []byte
 }
 
-// NewTable reads up to the header, or returns io.EOF for an empty input. Each later row becomes an
-// object of strings, keyed by column name.
+// NewTable returns a Reader that converts each row to a JSON object of strings, keyed by column
+// name. It reads the header immediately, and returns io.EOF for an empty input.
 func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	given := o.HeaderLine != 0
 	in, err := o.detectLayout(in)
@@ -127,7 +127,8 @@ func similarName(a, b string) bool {
 	return letters(a) != "" && strings.EqualFold(letters(a), letters(b))
 }
 
-// columnName also drops the BOM that concatenated files have before each header.
+// columnName trims a header field. It also drops the BOM that concatenated files have before each
+// header.
 func columnName(field []byte) []byte {
 	return bytes.TrimSpace(bytes.TrimPrefix(field, []byte("\ufeff")))
 }
@@ -156,10 +157,10 @@ func (t *table) Next() (Record, error) {
 	}
 }
 
-var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // never written
+var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // read-only
 
-// warnIfNotData reports rows that spreadsheets put around their data. They may be real jobs, so
-// they are not skipped.
+// warnIfNotData warns about rows of units or totals, which spreadsheets put around their data. They
+// may be real jobs, so they are not skipped.
 func (t *table) warnIfNotData() {
 	switch first := bytes.TrimSpace(t.fields[0]); {
 	case !t.begun && len(first) == 0:
@@ -229,7 +230,7 @@ func (t *table) convert(r *Record) error {
 }
 
 // windows1252 holds the characters 0x80 to 0x9f. The others equal their code points.
-var windows1252 = []rune("€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ") // never written
+var windows1252 = []rune("€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ") // read-only
 
 // decode converts the current row to UTF-8, or returns why it is unusable.
 func (t *table) decode() error {
@@ -252,8 +253,8 @@ func (t *table) decode() error {
 	return nil
 }
 
-// appendString appends valid UTF-8 as a JSON string. The spelling must not change: jobd refuses an
-// id that is submitted again with another payload.
+// appendString appends valid UTF-8 as a JSON string. The encoding must never change, because jobd
+// refuses an id that is submitted again with a different payload.
 func appendString(dst, s []byte) []byte {
 	dst = append(dst, '"')
 	for _, c := range s {

@@ -32,8 +32,8 @@ func Terminal(s string) string {
 // Label returns s as a quoted label value of the Prometheus text format.
 //
 // The format requires UTF-8 and has escapes only for backslash, quote and newline. Any other
-// character that [Terminal] escapes is spelled out in the value as \xNN per byte. So is a backslash
-// followed by x, which keeps the values of distinct strings distinct.
+// character that [Terminal] escapes is written as \xNN per byte. A backslash followed by x is
+// written that way too, so that different strings never get the same label.
 func Label(s string) string {
 	var b strings.Builder
 	for s != "" {
@@ -94,7 +94,7 @@ func first(s string) (char string, safe bool) {
 	return s[:n], isSafe(r, n)
 }
 
-// isSafe takes the results of decoding one character.
+// isSafe reports whether a rune decoded from size bytes is valid UTF-8 and safe to print.
 func isSafe(r rune, size int) bool {
 	invalid := r == utf8.RuneError && size == 1
 	return !invalid && !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// Secret returns the text of a secret that was read from a file and trimmed without being decoded.
-// One without a BOM, or that is not text, is returned unchanged.
+// Secret decodes a secret that was read from a file as raw bytes and trimmed. If raw has no BOM or
+// is not valid text, it is returned unchanged.
 func Secret(raw string) string {
 	encoded := raw
 	if strings.HasPrefix(raw, "\xfe\xff") && len(raw)%2 == 1 {
-		encoded += "\n" // trimming took half of the last character
+		encoded += "\n" // restore the half of a UTF-16 newline that trimming removed
 	}
 	decoded, err := io.ReadAll(NewReader(strings.NewReader(encoded)))
 	text := strings.TrimSpace(string(decoded))
@@ -21,8 +21,8 @@ func Secret(raw string) string {
 	return text
 }
 
-// SameSecret compares two secrets in constant time, whatever the encodings of their files. The
-// receiver decodes, because older nodes require senders to include the BOM.
+// SameSecret compares two secrets in constant time, regardless of the encodings of their files.
+// Decoding happens on the receiving side, because older nodes require senders to include the BOM.
 func SameSecret(a, b string) bool {
 	return subtle.ConstantTimeCompare([]byte(Secret(a)), []byte(Secret(b))) == 1
 }

@@ -15,7 +15,8 @@ var (
 	errRange  = errors.New("no such date, time or offset: want RFC 3339, such as 2030-01-31T08:00:00Z")
 )
 
-// spelling has the groups date, hour and minute, seconds, zone, offset hours and offset minutes.
+// spelling matches the accepted time formats. Its groups are: date, hour and minute, seconds, zone,
+// offset hours, and offset minutes.
 var spelling = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:[.,]\d+)?)? ?(Z|UTC|GMT|([-+]\d\d)(?::?(\d\d))?)?)?$`)
 
 // Parse accepts RFC 3339, and the unambiguous spellings of databases and scripts: a space for the T
