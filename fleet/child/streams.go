@@ -23,9 +23,9 @@ import (
 // Streams are standard input, output and error. One program uses them at a time.
 type Streams struct {
 	in, out, err *os.File
-	// keys is set if input and output are both the user's terminal, and the
-	// program gets each key as it is pressed. If only one of them is a terminal, fleet is part of a
-	// pipeline, and the keys may be meant for another command.
+	// keys is set if input and output are both the user's terminal. The program then gets each key
+	// as it is pressed. If only one of them is a terminal, fleet is part of a pipeline, and the
+	// keys may be meant for another command.
 	keys  bool
 	start int64  // offset at which each program starts reading, if in is seekable; otherwise -1
 	input *input // shared reader of in; nil if programs read it directly

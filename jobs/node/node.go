@@ -182,7 +182,7 @@ func (n *Node) start() error {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // turn off Raft's own compaction; see Node.compact
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // Node.compact compacts instead
 	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}
