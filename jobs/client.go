@@ -48,14 +48,16 @@ func New(o Options) (*Client, error) {
 	return c, nil
 }
 
-// run makes a member heard of, which also connects it again when its primary has died, and cleans up in the end.
+// run is the client's background goroutine. If the client is a member, run sends heartbeats, which
+// also reconnect it after a failover. When the engine has stopped, run closes the pool and the
+// leader lookup.
 func (c *Client) run() {
 	defer close(c.done)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(c.tendWaits)
 	for open := c.o.Member != nil; open; {
-		_ = c.engine.Ping(context.Background()) // ends with the engine at the latest
+		_ = c.engine.Ping(context.Background()) // returns at the latest when the engine closes
 		select {
 		case <-time.After(beat):
 		case <-c.engine.Done():
@@ -69,7 +71,8 @@ func (c *Client) run() {
 	<-c.masters.Done()
 }
 
-// do sends one request. When ctx ends first it returns at once; FateOf the error says whether it may have run.
+// do sends one request and decodes its reply with read. If ctx is done first, it returns
+// immediately, and fdengine.FateOf the error reports whether the request may have run.
 func do[T any](ctx context.Context, c *Client, q wire.Request, read func([]byte) (T, error)) (T, error) {
 	cmd := &command[T]{request: q, read: read, failFast: c.o.FailFast}
 	err := c.engine.Do(ctx, cmd)
@@ -131,7 +134,7 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 // BriefGet is [Client.Get] without Payload and Output. Only an older server still sends them.
 func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 	j, err := do(ctx, c, wire.GetBrief{ID: id}, wire.ReadJob)
-	if errors.Is(err, ErrInvalid) { // an older server
+	if errors.Is(err, ErrInvalid) { // an older server lacks the brief request
 		if j, err = c.Get(ctx, id); j != nil {
 			j.Payload, j.Output = nil, nil
 		}
@@ -149,7 +152,7 @@ func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 func (c *Client) ListNoOutput(ctx context.Context, q Query) (Page, error) {
 	return fillPage(q, func(q Query) (Page, error) {
 		p, err := do(ctx, c, wire.ListNoOutput(q), wire.ReadPage)
-		if errors.Is(err, ErrInvalid) { // an older server
+		if errors.Is(err, ErrInvalid) { // an older server lacks this request
 			p, err = do(ctx, c, q, wire.ReadPage)
 			for i := range p.Jobs {
 				p.Jobs[i].Output = nil
@@ -178,7 +181,7 @@ func fillPage(q Query, request func(Query) (Page, error)) (page Page, err error)
 	}
 }
 
-// All yields the jobs of all pages. An error is the last thing it yields.
+// All yields all jobs that match q, fetching pages as needed. It stops after yielding an error.
 func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for {
@@ -199,7 +202,7 @@ func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
 	}
 }
 
-// Stats returns queues, members and nodes as they are now.
+// Stats returns the current state of the cluster's queues, members and nodes.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return do(ctx, c, wire.GetStats{}, wire.ReadStats)
 }
@@ -207,7 +210,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 // BriefStats is [Client.Stats] without Queues, Members and Paused, so its cost is constant.
 func (c *Client) BriefStats(ctx context.Context) (Stats, error) {
 	s, err := do(ctx, c, wire.GetStats{Brief: true}, wire.ReadStats)
-	if errors.Is(err, ErrInvalid) { // an older server
+	if errors.Is(err, ErrInvalid) { // an older server lacks the brief request
 		s, err = c.Stats(ctx)
 		s.Queues, s.Members, s.Paused = nil, nil, nil
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// command is one request and what its reply says.
+// command is the fdengine.Command for one request. It stores the decoded reply.
 type command[T any] struct {
 	request  wire.Request
 	read     func(frame []byte) (T, error)
 	failFast bool
 	noRetry  bool // the request is not idempotent
 	reply    T
-	maybeRan bool // a send before the answered one may have run
+	maybeRan bool // an earlier send, which got no reply, may have run
 }
 
 func readOK(frame []byte) (struct{}, error) { return struct{}{}, wire.ReadOK(frame) }
@@ -38,7 +38,8 @@ func (c *command[T]) DecodeReply(r fdengine.Reply) (err error) {
 	return asUnsupported(c.request, err)
 }
 
-// asUnsupported translates the INVALID with which an older server refuses a valid, newer request.
+// asUnsupported converts an INVALID refusal to UNSUPPORTED if the request is valid but too new for
+// the server. Other errors are returned unchanged.
 func asUnsupported(q wire.Request, err error) error {
 	if !errors.Is(err, wire.Invalid) || wire.MinVersion(q) == 1 {
 		return err
@@ -52,14 +53,16 @@ func asUnsupported(q wire.Request, err error) error {
 // Submission is a submitted job and its result. It is also a command for [Client.Engine].
 type Submission struct {
 	wire.Job
-	// Since is the time of the first attempt; zero = now. Persist it if you retry after a restart: the answer is then
-	// wire.Expired instead of a second job if the id may have been forgotten.
+	// Since is the time of the first attempt to submit the job; zero = now. Persist it if you retry
+	// after a restart. If the server may have forgotten the id by then, it replies wire.Expired
+	// instead of creating a second job.
 	Since time.Time
 	// Replace, if set, is the request id of a [Client.Replace]. Jobs with different IDs may share one.
 	Replace string
 
-	// State is that of the job at the time of the reply. If Known is set, the job may have ended and
-	// then will not run again. It is empty for a Known job if the server predates cluster version 4.
+	// State is the job's state at the time of the reply. If Known is set, the job may have ended
+	// and then will not run again. State is empty for a Known job if the server predates cluster
+	// version 4.
 	State State
 	Index uint64 // the job's sequence number, in submission order
 	Known bool   // the id existed when the last send arrived

@@ -34,7 +34,7 @@ func (c *Client) Cancel(ctx context.Context, id string) error {
 	if err := c.ok(ctx, wire.CancelOnce{ID: id, RequestID: c.idFor("cancel", id)}); !errors.Is(err, ErrUnsupported) {
 		return err
 	}
-	return c.ok(ctx, wire.Cancel{ID: id}) // idempotent where no job can be replaced
+	return c.ok(ctx, wire.Cancel{ID: id}) // fallback for older clusters; idempotent, since they cannot replace jobs
 }
 
 // Reschedule sets when a waiting job runs; the zero time or a past one means now. Errors:
@@ -66,20 +66,21 @@ func (c *Client) Resume(ctx context.Context, queue string) error {
 	return c.ok(ctx, wire.Pause{Queue: queue, Resume: true, RequestID: c.idFor("resume", queue)})
 }
 
-// SetRetention sets how long the cluster keeps ended jobs, including those that it has now. A zero
-// field leaves that setting unchanged. [Client.Stats] reports the current values.
+// SetRetention sets how long the cluster keeps ended jobs, including those that have already ended.
+// A zero field leaves that setting unchanged. [Client.Stats] reports the current values.
 func (c *Client) SetRetention(ctx context.Context, r Retention) error {
 	return c.ok(ctx, wire.Retain{Retention: r, RequestID: c.idFor("retain")})
 }
 
-// RetryAll retries the failed jobs that match f and returns their number. It works in steps and
-// visits each job once, skipping those submitted after it began. After an error, the number counts
-// the acknowledged steps.
+// RetryAll retries the failed jobs that match f and returns how many it retried. It sends a series
+// of requests that visit each job once, and skips jobs submitted after it began. After an error,
+// the count covers only the requests that were acknowledged.
 func (c *Client) RetryAll(ctx context.Context, f Filter) (int, error) {
 	return c.bulk(ctx, wire.Bulk{Filter: f})
 }
 
-// CancelAll cancels the jobs that match f, in steps like [Client.RetryAll].
+// CancelAll cancels the jobs that match f and returns how many it canceled. Like [Client.RetryAll],
+// it sends a series of requests.
 func (c *Client) CancelAll(ctx context.Context, f Filter) (int, error) {
 	return c.bulk(ctx, wire.Bulk{Filter: f, Cancel: true})
 }

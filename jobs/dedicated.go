@@ -1,8 +1,8 @@
 package jobs
 
-// Dedicated returns a new Client with the options of c, except that it does not join. Use it for a
-// lease that waits, which would delay every other request of c. Closing
-// it withdraws that lease request. The caller must close it.
+// Dedicated returns a new Client with its own connection and the options of c, except that it does
+// not join as a member. Use it for a lease request that waits for work, which would delay every
+// other request of c. Closing the new Client withdraws that request. The caller must close it.
 func (c *Client) Dedicated() (*Client, error) {
 	o := c.o
 	o.Member, o.OnEvent, o.wait = nil, nil, idle

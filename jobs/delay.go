@@ -23,7 +23,8 @@ func RetryAfter(d time.Duration, err error) error {
 	return &delayError{err, d, false}
 }
 
-// delayError is a handler's choice of when its job runs again.
+// delayError is the error that [Snooze] and [RetryAfter] return. It carries the delay before the
+// job's next run.
 type delayError struct {
 	error
 	delay  time.Duration

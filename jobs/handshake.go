@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// handshake succeeds only at the primary. Who joins does so before anything is sent again.
+// handshake authenticates a new connection, and succeeds only on the leader. If Member is set, it
+// also joins, before any request is resent on the connection.
 func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 	requests := greeting{wire.Hello{Secret: o.Secret}}
 	if o.Member != nil {
@@ -38,7 +39,8 @@ func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 	return nil
 }
 
-// refused says what a refusal in the handshake means.
+// refused classifies a handshake error for the pool: the peer is not jobd, the node is not ready to
+// serve, or the failure is permanent.
 func refused(err error) error {
 	r, ok := errors.AsType[*wire.Refusal](err)
 	switch {
@@ -54,7 +56,7 @@ func refused(err error) error {
 	return fmt.Errorf("%w: %w", pool.ErrForeign, err)
 }
 
-// greeting is the requests of a handshake as one command.
+// greeting is a command that sends all requests of a handshake together.
 type greeting []wire.Request
 
 func (g greeting) Spec() fdengine.Spec            { return fdengine.Spec{Frames: len(g)} }
@@ -67,7 +69,8 @@ func (g greeting) AppendRequest(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// exchange sends g and returns the replies. Events stay in c.Unread, for the engine.
+// exchange sends g and returns the replies. Events that arrive meanwhile are left in c.Unread, for
+// the engine to deliver.
 func (g greeting) exchange(ctx context.Context, c *pool.Conn) (replies [][]byte, err error) {
 	var events []byte
 	_, err = fdengine.Exchange(ctx, c, g, fdengine.ExchangeOptions{
@@ -82,7 +85,7 @@ func (g greeting) exchange(ctx context.Context, c *pool.Conn) (replies [][]byte,
 	return replies, err
 }
 
-// ask asks one node who is the primary.
+// ask queries the node at addr for its role: whether it is the leader, or else which node is.
 func (o *Options) ask(ctx context.Context, addr string) (cluster.Role, error) {
 	alone := *o
 	alone.Member, alone.waits = nil, nil

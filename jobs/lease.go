@@ -10,21 +10,22 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Lease returns jobs to work on. It is retried under a request id, so a lost reply spends no try. It
-// waits in steps of a second, each of which holds back the Client's other requests: see [Client.Dedicated].
-// If ctx ends first, jobs may have been leased; each then loses a try when its lease expires.
+// Lease leases jobs for a worker. Its retries carry a request id, so a lost reply does not cost a
+// job one of its tries. It waits for work in steps of a second, and each step blocks the Client's
+// other requests; see [Client.Dedicated]. If ctx is done first, jobs may have been leased anyway.
+// Each of those loses a try when its lease expires.
 func (c *Client) Lease(ctx context.Context, q Lease) ([]Record, error) {
 	return c.LeaseWith(ctx, q, LeaseOptions{})
 }
 
 // LeaseOptions extend a [Lease]. Queues and Timeout need cluster version 3.
 type LeaseOptions struct {
-	Queues  []string      // served in turn with Lease.Queue
-	Timeout time.Duration // of each run, unless the job's own is shorter; 0 = none
+	Queues  []string      // further queues, served round-robin with Lease.Queue
+	Timeout time.Duration // limit for each run, unless the job's own timeout is shorter; 0 = none
 	// RequestID lets the caller repeat the call and get the same jobs; empty = a random one.
 	RequestID string
-	// Confirm promises a call of [Client.Confirm] before a job's last try (Runs == Tries) begins. If
-	// the lease expires without one, the try is not spent.
+	// Confirm means that the caller will call [Client.Confirm] before it starts a job's last try
+	// (Runs == Tries). If the lease expires without that call, the try is not spent.
 	Confirm bool
 }
 
@@ -33,15 +34,15 @@ func (c *Client) LeaseWith(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 	if o.RequestID == "" {
 		o.RequestID = rand.Text()
 	}
-	if q.Wait > wire.MaxWait { // for the server to refuse
+	if q.Wait > wire.MaxWait { // send the invalid wait unchanged, so that the server refuses it
 		return c.leaseOnce(ctx, q, o)
 	}
-	// One long wait could not be told from a dead connection.
+	// Wait in short steps, because one long wait would look like a dead connection.
 	for end, left := time.Now().Add(q.Wait), q.Wait; ; {
 		q.Wait = min(left, c.o.leaseStep())
 		began := time.Now()
 		leased, err := c.leaseOnce(ctx, q, o)
-		superseded := time.Since(began) < q.Wait*9/10 // by another call with the same request id
+		superseded := time.Since(began) < q.Wait*9/10 // an early reply means that another call reused the request id
 		if err != nil || len(leased) > 0 || q.Wait == left || superseded || !time.Now().Before(end) {
 			return leased, err
 		}
@@ -58,7 +59,8 @@ func (c *Client) leaseOnce(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 	if err := c.engine.Do(ctx, first); !errors.Is(err, ErrUnsupported) {
 		return first.reply, err
 	}
-	// A version 1 leader does not know the options. Its predecessor may have run the first request.
+	// A version 1 leader does not support the options, so send a plain LEASE. The first request may
+	// still have run on a previous leader, which the error's fate must reflect.
 	leased, err := do(ctx, c, q, wire.ReadJobs)
 	if e, ok := errors.AsType[*fdengine.CallError](err); ok && first.maybeRan {
 		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause}
@@ -81,7 +83,7 @@ func (c *Client) Fail(ctx context.Context, j *Record, output []byte) error {
 	return c.ok(ctx, wire.Finish{ID: j.ID, Token: j.Token, Failed: true, Output: output})
 }
 
-// Abort fails a job whatever tries it has left. Errors: [ErrStale], [ErrUnsupported].
+// Abort fails a job permanently, even if it has tries left. Errors: [ErrStale], [ErrUnsupported].
 func (c *Client) Abort(ctx context.Context, j *Record, output []byte) error {
 	return c.ok(ctx, wire.Abort{ID: j.ID, Token: j.Token, Output: output})
 }
@@ -101,13 +103,15 @@ func (c *Client) Snooze(ctx context.Context, j *Record, delay time.Duration) err
 // Release hands a job back for another worker, without spending a try. It is a [Client.Snooze] of zero.
 func (c *Client) Release(ctx context.Context, j *Record) error { return c.Snooze(ctx, j, 0) }
 
-// Confirm is the [Client.Renew] that precedes a job's last try; see [LeaseOptions]. Call it before the
-// job starts, and do not start the job after [ErrStale]: Confirm has then handed it back if it could.
+// Confirm renews the lease before a job's last try, and thereby spends that try; see
+// [LeaseOptions]. Call it before starting the job. If it returns [ErrStale], do not start the job:
+// Confirm has already tried to release it.
 func (c *Client) Confirm(ctx context.Context, j *Record, d time.Duration) error {
 	err := c.Renew(ctx, j, d)
 	if errors.Is(err, ErrStale) {
-		// An earlier send may have spent the try, with the lease expiring before the retry found the
-		// queue at its limit. In every other case the server refuses this too.
+		// An earlier send of the renewal may have spent the try. The lease may then have expired,
+		// and the resend been refused because the queue was at its limit. Release restores the try
+		// in that case, and the server refuses it in all others.
 		_ = c.Release(ctx, j)
 	}
 	return err

@@ -17,7 +17,7 @@ func (c *Client) Limits(ctx context.Context, queue string) (QueueLimits, error) 
 	if _, invalid := wire.ReadRequest(q.Append(nil)); invalid != nil {
 		return l, invalid
 	}
-	stats, err := c.Stats(ctx) // an older server
+	stats, err := c.Stats(ctx) // an older server reports limits only in its statistics
 	for _, other := range stats.Queues {
 		if other.Name == queue {
 			l = other.Limits
@@ -32,13 +32,14 @@ func (c *Client) SetLimits(ctx context.Context, queue string, l QueueLimits) err
 	return c.ok(ctx, wire.Limit{Queue: queue, QueueLimits: l, RequestID: c.idFor("limit", queue)})
 }
 
-// ChangeLimits sets some limits of a queue atomically, and returns those in force afterward. They
-// differ from the change if a reused request id made the call a repeat; see [Client.WithRequestID].
+// ChangeLimits atomically sets those limits of a queue that change specifies, and returns the
+// limits now in force. These may differ from change if the call repeats an earlier request id; see
+// [Client.WithRequestID].
 //
-// At cluster version 4 the call reads a limit that it is to keep and writes it back, so it may undo
-// a concurrent change of that limit.
+// At cluster version 4 the call is not atomic. It reads an unspecified limit and writes it back, so
+// it may undo a concurrent change of that limit.
 func (c *Client) ChangeLimits(ctx context.Context, queue string, change LimitsChange) (QueueLimits, error) {
-	id := c.idFor("limit", queue) // that of SetLimits, so that a repeat is recognized across an upgrade
+	id := c.idFor("limit", queue) // same id as SetLimits uses, so a repeat is recognized across an upgrade
 	l, err := do(ctx, c, wire.SetLimits{Queue: queue, LimitsChange: change, RequestID: id}, wire.ReadLimits)
 	if !errors.Is(err, ErrUnsupported) {
 		return l, err

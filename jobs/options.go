@@ -37,21 +37,21 @@ type Options struct {
 	OnEvent func(wire.Event)
 	Logger  *pool.Logger // logs outages and panics; nil = silent
 
-	// Budget is how often a request that may have run is sent again, after a lost connection or an
+	// Budget is how many times a request that may have run is resent, after a lost connection or an
 	// UNCERTAIN reply; default 100, negative = never. Attempts that find no leader do not count:
 	// MaxOutage limits those.
 	Budget int
-	// BackoffMin and BackoffMax bound the pause after a failed attempt, which doubles from one to the
-	// other and has full jitter; default 10 ms and 500 ms.
+	// BackoffMin and BackoffMax bound the pause after a failed attempt. The pause starts at
+	// BackoffMin, doubles up to BackoffMax, and has full jitter; default 10 ms and 500 ms.
 	BackoffMin, BackoffMax time.Duration
 	// ReadTimeout is how long a reply, or the next 16 KiB of it, may take before the connection
 	// counts as lost; default 3 s, negative = no limit.
 	ReadTimeout time.Duration
 
-	wait  time.Duration // for which the server may hold an answer back
-	waits *waits        // of the Client that has these options
+	wait  time.Duration // how long the server may delay a reply; added to the read timeout
+	waits *waits        // the pending Wait calls of the Client that owns these options
 
-	// Set by ParseURL: the file tls-ca, and the pool that it put into TLS.
+	// ParseURL sets ca to the tls-ca file, and parsedCA to the pool that it stored in TLS.RootCAs.
 	ca       *certs.Files[x509.CertPool]
 	parsedCA *x509.CertPool
 }
@@ -74,11 +74,11 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// beat is how often a member is heard of at least.
+// beat is the interval between a member's heartbeats.
 const beat = wire.MemberTimeout / 3
 
-// budget is how often a command that may have run is sent again. An id makes one job, a request id one lease,
-// and a token ends one lease.
+// budget is the default of Options.Budget. Resending is safe, because the server deduplicates
+// submits by job id, leases by request id and completions by lease token.
 const budget = 100
 
 func (o *Options) engine(p *pool.Pool) fdengine.Options {
@@ -96,10 +96,11 @@ func (o *Options) readTimeout() time.Duration {
 		return o.ReadTimeout
 	}
 	timeout := cmp.Or(o.ReadTimeout, 3*time.Second)
-	return max(timeout, timeout+o.wait) // the sum may overflow
+	return max(timeout, timeout+o.wait) // max guards against overflow of the sum
 }
 
-// leaseStep is the longest wait of one LEASE. It leaves the reply time to arrive.
+// leaseStep returns how long one LEASE request may wait for work. The result is short enough for
+// the reply to arrive within the read timeout.
 func (o *Options) leaseStep() time.Duration {
 	if o.wait > 0 || o.ReadTimeout <= 0 {
 		return idle
@@ -135,7 +136,8 @@ func (o *Options) pool(find func(context.Context, bool) (string, error)) pool.Op
 	return pool.Options{Find: find, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
 }
 
-// renewedTLS returns TLS with the current content of the URL's tls-ca, or nil to use TLS as it is.
+// renewedTLS returns a copy of o.TLS with the current certificates from the URL's tls-ca file. It
+// returns nil if o.TLS should be used unchanged.
 func (o *Options) renewedTLS(string) *tls.Config {
 	if o.ca == nil || o.TLS.RootCAs != o.parsedCA {
 		return nil

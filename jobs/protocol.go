@@ -8,7 +8,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// protocol frames and judges the replies of one session.
+// protocol implements fdengine.Protocol for jobd. It splits one session's input into replies and
+// classifies error replies.
 type protocol struct{ scanner *resp.Scanner }
 
 func newProtocol() fdengine.Protocol { return protocol{resp.NewScanner(resp.Limits{})} }
@@ -33,7 +34,8 @@ func (p protocol) Verdict(frame []byte, _ bool) fdengine.Verdict {
 	return v
 }
 
-// judge says what an error reply means. answer: it is what the command wanted to know.
+// judge returns the engine's verdict on an error reply. answer is true if the error is the
+// command's final result, which needs neither a retry nor a new connection.
 func judge(frame []byte) (v fdengine.Verdict, answer bool) {
 	r, _ := errors.AsType[*wire.Refusal](wire.ReadOK(frame))
 	switch {
@@ -45,7 +47,7 @@ func judge(frame []byte) (v fdengine.Verdict, answer bool) {
 	case r.Word == wire.Uncertain:
 		return fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire, Err: r}, false
 	case r.Word == wire.NotJoined:
-		return fdengine.Verdict{Conn: fdengine.Retire, Err: r}, false // the next connection joins
+		return fdengine.Verdict{Conn: fdengine.Retire, Err: r}, false // the handshake of a new connection joins again
 	}
 	return fdengine.Verdict{}, true
 }

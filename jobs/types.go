@@ -61,14 +61,15 @@ var (
 	ErrFull        error = wire.Full        // a limit on jobs, bytes or free disk is reached
 	ErrNotFound    error = wire.NoJob       // no job has this id
 	ErrEnded       error = wire.Ended       // the job's state does not allow the Cancel, Retry or Reschedule
-	ErrStale       error = wire.Stale       // the lease is lost
+	ErrStale       error = wire.Stale       // the caller no longer holds the job's lease
 	ErrAuth        error = wire.NoAuth      // the secret is wrong
 	ErrInvalid     error = wire.Invalid     // the server rejected an argument
 	ErrUnsupported error = wire.Unsupported // some node must be upgraded first
 )
 
 var (
-	// ErrDoNotRetry, returned or wrapped by a [Worker]'s handler, fails the job whatever tries it has left.
+	// ErrDoNotRetry, returned or wrapped by a [Worker]'s handler, fails the job permanently, even
+	// if it has tries left.
 	ErrDoNotRetry = errors.New("do not retry")
 	// ErrTimeout is the [context.Cause] of a handler's context when the run timeout has passed.
 	ErrTimeout = errors.New("run timed out")

@@ -55,8 +55,9 @@ func ParseURL(text string) (o Options, err error) {
 	return o, errors.Join(append(errs, o.Validate())...)
 }
 
-// ReadSecret reads the secret that nodes and clients share, of at least 16 characters. A byte order
-// mark stays in the result: nodes ignore it, except those of release 20726d2, which require it.
+// ReadSecret reads the secret that nodes and clients share from file. The secret must have at least
+// 16 characters. A byte order mark stays in the result, because nodes of release 20726d2 require
+// it; later nodes ignore it.
 func ReadSecret(file string) (string, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -36,7 +36,7 @@ func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
 		case <-w.wake:
 		case err := <-w.failed:
 			return nil, err
-		case <-c.engine.Done(): // the next request returns the reason
+		case <-c.engine.Done(): // the next request fails with the reason for the shutdown
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -51,13 +51,13 @@ func (c *Client) withoutFailFast() *Client {
 
 // waiter is one call of Wait.
 type waiter struct {
-	wake   chan struct{} // the job may have ended, or the server may have lost the watch
+	wake   chan struct{} // signals that the job may have ended, or that the server may have lost the watch
 	failed chan error
 }
 
-// waits are the calls of Wait on one Client.
+// waits tracks the pending calls of Wait on one Client.
 type waits struct {
-	begun chan struct{} // wakes tendWaits
+	begun chan struct{} // signals tendWaits that a Wait has begun
 	mu    struct {
 		sync.Mutex
 		byID      map[string]map[*waiter]struct{}
@@ -71,7 +71,7 @@ func newWaits() *waits {
 	return ws
 }
 
-// offer sends unless the channel is full.
+// offer sends value on c without blocking. It drops the value if c is full.
 func offer[T any](c chan<- T, value T) {
 	select {
 	case c <- value:
@@ -133,10 +133,11 @@ func (ws *waits) takeAbandoned() (ids []string, waiting bool) {
 	return ids, len(ws.mu.byID) > 0
 }
 
-// tendWaits sends one request a second while calls wait, however many they are. That makes the
-// engine replace a lost connection or leader, and the new connection's Gap renews the watches.
+// tendWaits runs until the engine closes, and removes abandoned watches. While any Wait is pending,
+// it also sends one request per second, so that the engine notices a lost connection or leader and
+// reconnects. The new connection's Gap event then makes each Wait watch its job again.
 func (c *Client) tendWaits() {
-	ws, ctx := c.o.waits, context.Background() // requests end with the engine at the latest
+	ws, ctx := c.o.waits, context.Background() // requests return at the latest when the engine closes
 	for next := (<-chan time.Time)(nil); ; {
 		select {
 		case <-c.engine.Done():
@@ -151,8 +152,8 @@ func (c *Client) tendWaits() {
 		}
 		abandoned, waiting := ws.takeAbandoned()
 		for ids := range slices.Chunk(abandoned, wire.MaxCount) {
-			_ = c.ok(ctx, wire.Unwatch{IDs: ids}) // a lost connection has no watches
-			ws.wake(ids...)                       // a call that began meanwhile may have lost its watch
+			_ = c.ok(ctx, wire.Unwatch{IDs: ids}) // a failure is harmless, since watches die with their connection
+			ws.wake(ids...)                       // a Wait that began meanwhile may have lost its watch
 		}
 		if !waiting {
 			continue

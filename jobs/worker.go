@@ -21,11 +21,16 @@ import (
 type Worker struct {
 	Options Options // Member, MaxOutage, FailFast and Budget are ignored
 	Queue   string
-	// Handle works on one job. The last wire.MaxOutput bytes of its output, or else its error, are stored with the
-	// job. An error beside an output is stored as the run's [wire.RunError.Reason]. Options.Logger gets the stack of a panic.
-	// After an error or a panic the job is retried with backoff, until it has no tries left or the error matches
-	// [ErrDoNotRetry]. ctx ends when the job is canceled, its lease is lost, the run times out or StopTimeout
-	// has passed; it has the values of Run's context. Return [Snooze] or [RetryAfter] to choose when the job runs again.
+	// Handle runs one job. The last wire.MaxOutput bytes of its output are stored with the job, or
+	// its error if there is no output. If it returns both, the error is stored as the run's
+	// [wire.RunError.Reason]. The stack of a panic goes to Options.Logger.
+	//
+	// After an error or a panic the job is retried with backoff, until it has no tries left or the
+	// error matches [ErrDoNotRetry]. Return [Snooze] or [RetryAfter] to choose when the job runs
+	// again.
+	//
+	// ctx has the values of Run's context. It is canceled when the job is canceled, its lease is
+	// lost, the run times out or StopTimeout has passed.
 	Handle func(ctx context.Context, j *Record) (output []byte, err error)
 
 	Name     string        // shown in Stats; default host name and process id
@@ -33,16 +38,19 @@ type Worker struct {
 	Parallel int           // maximum concurrent jobs; default 1
 	Lease    time.Duration // lease duration, renewed while Handle runs; default 30 s
 
-	// Queues are served in turn, together with Queue. Priorities apply within a queue.
+	// Queues are served round-robin, together with Queue. Priorities apply within a queue.
 	Queues []string
-	// Timeout fails a run that takes longer, as does the job's own Timeout; 0 = none.
+	// Timeout fails a run that takes longer; 0 = none. The job's own Timeout applies if it is
+	// shorter.
 	Timeout time.Duration
-	// Grace is how long Handle has to return after either timeout; default 500 ms. The worker then reports the run
-	// and abandons the call, which no longer counts toward Parallel or delays the return of Run.
+	// Grace is how long Handle has to return after a run timeout or StopTimeout; default 500 ms.
+	// The worker then reports the run and abandons the call, which no longer counts toward Parallel
+	// or delays the return of Run.
 	Grace time.Duration
-	// StopTimeout is how long handlers may continue after Run's context has ended; 0 = until they return. They are
-	// then canceled with [ErrStopped]. Unless one still succeeds or chooses its job's fate with [ErrDoNotRetry],
-	// [Snooze] or [RetryAfter], its job is handed back without spending a try.
+	// StopTimeout is how long handlers may continue after Run's context is done; 0 = until they
+	// return. They are then canceled with [ErrStopped], and their jobs are handed back without
+	// spending a try. That does not apply to a handler that still succeeds, or returns
+	// [ErrDoNotRetry], [Snooze] or [RetryAfter].
 	StopTimeout time.Duration
 }
 
@@ -50,11 +58,11 @@ const (
 	idle     = time.Second     // how long a LEASE waits for work
 	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for hand-backs
 
-	defaultGrace = 500 * time.Millisecond // fits in the second that the server allows after any timeout
+	defaultGrace = 500 * time.Millisecond // within the extra second that the server allows after a run timeout
 
-	// For clusters below version 3.
-	probeInterval = 10 * time.Second       // between attempts to use the newer requests
-	pollWait      = 100 * time.Millisecond // replaces idle when several queues are polled
+	// These two constants apply to clusters below version 3.
+	probeInterval = 10 * time.Second       // time between attempts to use the newer requests
+	pollWait      = 100 * time.Millisecond // how long a LEASE waits when several queues are polled in turn
 )
 
 func (w Worker) withDefaults() Worker {
@@ -70,7 +78,7 @@ func (w Worker) withDefaults() Worker {
 	return w
 }
 
-// validate returns all faults at once, of a Worker with defaults.
+// validate returns one error that lists every invalid field. The defaults must already be applied.
 func (w Worker) validate() error {
 	var errs []error
 	bad := func(is bool, format string, args ...any) {
@@ -91,10 +99,12 @@ func (w Worker) validate() error {
 	return errors.Join(errs...)
 }
 
-// Run works until ctx ends. It then completes the LEASE in flight, runs and reports every job that it holds, and
-// returns nil. It waits for a leader as long as there is none. An error is permanent: an option, or a wrong secret.
+// Run leases and runs jobs until ctx is done. It then completes the LEASE in flight, runs and
+// reports every job that it holds, and returns nil. It waits indefinitely for a leader. An error is
+// permanent, such as an invalid option or a wrong secret.
 //
-// With a StopTimeout, Run returns at most StopTimeout, Grace and 5 s after ctx ends, even without a leader.
+// With a StopTimeout, Run returns at most StopTimeout + Grace + 5 s after ctx is done, even without
+// a leader.
 func (w Worker) Run(ctx context.Context) (err error) {
 	w = w.withDefaults()
 	if err := w.validate(); err != nil {
@@ -117,7 +127,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		r.overdue, r.reporting = overdue.Done(), reporting
 	}
 	var wg sync.WaitGroup
-	defer wg.Wait() // after leases has closed, so that no further job comes
+	defer wg.Wait() // runs after leases is closed, so no further job can arrive
 	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, idle
 	leases, err := New(w.Options)
 	if err != nil {
@@ -162,7 +172,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 }
 
-// outlive returns a context that ends d after ctx does.
+// outlive returns a context that is canceled d after ctx is done.
 func outlive(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, cancel) })
@@ -172,17 +182,18 @@ func outlive(ctx context.Context, d time.Duration) (context.Context, context.Can
 	}
 }
 
-// runner is a running Worker. Idle slots share one waiting LEASE on leases. A busy slot gets its next
-// job with each completion on results, where no request waits.
+// runner is the state of a running Worker. It uses two clients. On leases, one LEASE waits for work
+// on behalf of all idle slots. On results, where no request waits for work, a busy slot reports its
+// job and leases the next one in the same request.
 type runner struct {
 	Worker
 	leases, results *Client
-	values          context.Context           // Run's, but never canceled
+	values          context.Context           // has the values of Run's context, but is never canceled
 	overdue         <-chan struct{}           // closed when StopTimeout has passed; nil without one
-	reporting       context.Context           // ends when a stopping worker gives up on the cluster
+	reporting       context.Context           // canceled when a stopping worker gives up reporting results
 	refused         atomic.Pointer[time.Time] // when the cluster last refused a version 3 request
-	refusedReason   atomic.Pointer[time.Time] // when it last refused the reason of a failure
-	turn            int                       // the queue polled last; owned by Run
+	refusedReason   atomic.Pointer[time.Time] // when the cluster last refused a request with a failure reason
+	turn            int                       // index of the queue polled last; owned by Run
 }
 
 // leaseNext sends a version 3 LEASE, unless the cluster has recently refused one.
@@ -215,7 +226,8 @@ func (r *runner) request(queue, count int, wait time.Duration) Lease {
 	return Lease{Queue: r.Queues[queue], Worker: r.Name, Count: count, For: r.Lease, Wait: wait}
 }
 
-// await leases up to count jobs, and waits a while if there are none.
+// await leases up to count jobs. If none is ready, it waits up to about a second and may return
+// none.
 func (r *runner) await(ctx context.Context, count int) ([]Record, error) {
 	if len(r.Queues) > 1 || r.Grace > defaultGrace {
 		if got, err := r.leaseNext(ctx, r.leases, count, idle, nil); !errors.Is(err, ErrUnsupported) {

@@ -19,16 +19,17 @@ import (
 type outcome struct {
 	output   []byte
 	err      error
-	timedOut bool // output ends with the timeout
+	timedOut bool // the run timed out, and output ends with the timeout's message
 }
 
-// reason returns how a failed run ended, or "" if its output already ends with that. A long error
-// loses its middle, since wrapping puts the operation first and the cause last.
+// reason returns the error text to store for a failed run. It returns "" if the run did not fail or
+// its output already ends with that text. A long text is shortened in the middle, since a wrapped
+// error has the operation first and the cause last.
 func (o outcome) reason() string {
 	if e, ok := errors.AsType[*delayError](o.err); o.err == nil || ok && e.snooze && !errors.Is(o.err, ErrDoNotRetry) {
 		return ""
 	}
-	reason := fmt.Sprint(o.err) // Error may panic, as on a nil pointer
+	reason := fmt.Sprint(o.err) // Sprint survives a panic in Error, as on a nil pointer
 	if bytes.HasSuffix(o.output, []byte(reason[max(0, len(reason)-wire.MaxOutput):])) || o.timedOut {
 		return ""
 	}
@@ -41,13 +42,15 @@ func (o outcome) reason() string {
 // errHandBack is the outcome of a run that StopTimeout has interrupted.
 var errHandBack = &delayError{error: ErrStopped, snooze: true}
 
-// work runs and reports one job. Until chaining ends, it returns the next job if one is ready.
+// work runs one job and reports its outcome. Unless chaining is done, it also leases and returns
+// the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
-	// A last try counts only once it is confirmed, so that a lost lease cannot fail a job that never ran.
+	// The server counts a job's last try only once it is confirmed, so that a lost lease cannot
+	// fail a job that never ran.
 	if j.Runs >= j.Tries && !r.isOverdue() && errors.Is(r.results.Confirm(r.reporting, j, r.Lease), ErrStale) {
 		return nil
 	}
-	if r.isOverdue() { // the job has not run, so it must not fail where hand-backs are unsupported
+	if r.isOverdue() { // release directly: on an older cluster, report would fail a job that never ran
 		if err := r.results.Release(r.reporting, j); err != nil {
 			r.Options.Logger.Log(slog.LevelWarn, "failed to hand back a job that has not run; its lease will expire", "job", j.ID, "reason", err)
 		}
@@ -79,7 +82,8 @@ func (r *runner) isOverdue() bool {
 	}
 }
 
-// report commits the outcome, together with a lease if chain is set and the cluster supports it.
+// report sends the outcome of a run to the cluster. If chain is set and the cluster supports it,
+// the same request leases the next job.
 func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 	ctx := r.reporting
 	if reason := o.reason(); reason != "" {
@@ -110,7 +114,7 @@ func (r *runner) report(j *Record, o outcome, chain bool) ([]Record, error) {
 	return nil, r.results.ok(ctx, finish)
 }
 
-// reportWithReason is report for a failed run, in a cluster of version 5 or later.
+// reportWithReason reports a failed run together with its reason, which needs cluster version 5.
 func (r *runner) reportWithReason(j *Record, o outcome, chain bool, reason string) ([]Record, error) {
 	finish := wire.Finish{ID: j.ID, Token: j.Token, Failed: true, Output: o.output}
 	q := wire.WithReason{Request: finish, Reason: reason}
@@ -125,7 +129,8 @@ func (r *runner) reportWithReason(j *Record, o outcome, chain bool, reason strin
 	return nil, r.results.ok(r.reporting, q)
 }
 
-// run calls the handler and renews the lease meanwhile. A short job starts no goroutine for that.
+// run calls the handler and renews the lease while it runs. Renewal starts from a timer, so a short
+// job needs no extra goroutine.
 func (r *runner) run(j *Record) outcome {
 	ctx, cancel := context.WithCancelCause(r.values)
 	stopped := make(chan struct{})
@@ -144,7 +149,8 @@ func (r *runner) run(j *Record) outcome {
 	return r.handle(ctx, j)
 }
 
-// renew keeps the lease until it is lost or ctx ends.
+// renew renews the lease of j periodically. It returns ErrStale when the lease is lost, or nil when
+// ctx is done.
 func (r *runner) renew(ctx context.Context, j *Record) error {
 	tick := time.NewTicker(r.Lease / 3)
 	defer tick.Stop()
@@ -168,8 +174,8 @@ func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	return o
 }
 
-// handleWithin enforces the run's timeout, unless limit is 0, and the worker's StopTimeout. It takes
-// a copy of the job, because the handler may outlive the call.
+// handleWithin calls the handler, and enforces the run timeout limit (0 = none) and the worker's
+// StopTimeout. It takes a copy of the job, because an abandoned handler may outlive the call.
 func (r *runner) handleWithin(ctx context.Context, j Record, limit time.Duration) (o outcome) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

@@ -20,18 +20,20 @@ import (
 //go:embed openapi.json
 var description []byte
 
-// service has handlers as methods.
+// service holds the jobd client and the memory budgets that the HTTP handlers share.
 type service struct {
 	*jobs.Client
 	memory  memory
-	uploads func() (*jobs.Client, error) // see uploadClient
+	uploads func() (*jobs.Client, error) // returns the separate client for large submits; see uploadClient
 }
 
-// New returns the handler of all requests. With Options.FailFast, c lets it say at once that there is no primary.
-// Lease requests and large submits use further connections, which close after c has closed at the latest.
+// New returns the HTTP handler of the API and the web page. If c has Options.FailFast, requests
+// fail immediately while there is no leader. Lease requests and large submits use additional
+// connections, which are closed at the latest after c is closed.
 //
-// Request bodies and responses above 128 KiB wait for a share of fixed totals, which docs/JOBD-LIMITS.md lists.
-// A body that arrives over HTTP/2 never waits, so only a server of HTTP/1 bounds their memory.
+// Request bodies and responses above 128 KiB wait for a share of fixed memory budgets, which
+// docs/JOBD-LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies
+// is bounded only with HTTP/1.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, h := range routes(c, newMemory()) {
@@ -42,7 +44,7 @@ func New(c *jobs.Client) http.Handler {
 	mux.Handle("GET /connection", statuspage.Handler(func() map[string]any {
 		return map[string]any{"jobd": struct{ Engine fdengine.Stats }{c.Engine().Stats()}}
 	}))
-	return http.NewCrossOriginProtection().Handler(mux) // pages of others must not submit for who looks at them
+	return http.NewCrossOriginProtection().Handler(mux) // prevent cross-site request forgery
 }
 
 // routes returns the routes of openapi.json by their patterns.
@@ -74,7 +76,8 @@ func routes(c *jobs.Client, m memory) map[string]route {
 			handler: func(r *http.Request) (int, any, error) { return http.StatusOK, health{"ok"}, ready(r.Context(), c) }, lenient: true,
 		},
 	}
-	// Each route of a job or a queue has two forms, with the name in the path or in the query.
+	// Each route for a job or a queue is registered twice: with the id or name in the path, and
+	// with it in the query.
 	twice := func(noun, name string) func(method, suffix string, rt route) {
 		return func(method, suffix string, rt route) {
 			rt.params = append([]string{name}, rt.params...)
@@ -111,11 +114,12 @@ func routes(c *jobs.Client, m memory) map[string]route {
 	return all
 }
 
-// readyTimeout is how long a readiness check waits for the primary.
+// readyTimeout is how long a readiness check waits for the leader.
 const readyTimeout = 2 * time.Second
 
-// ready looks up an arbitrary id, which is cheap and which only a primary answers. The error omits
-// the cause and its addresses, because health checks are served without authentication.
+// ready checks that a leader is reachable. It looks up an arbitrary job id, which is cheap and
+// which only a leader answers. The error omits the cause and its addresses, because health checks
+// are served without authentication.
 func ready(ctx context.Context, c *jobs.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

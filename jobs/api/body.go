@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	envelope = 64 << 10                       // room for the fields beside the payload
+	envelope = 64 << 10                       // bytes allowed in a body for the fields other than the payload
 	maxBody  = wire.MaxPayload*4/3 + envelope // fits the largest payload in base64
 )
 
@@ -45,14 +45,15 @@ func trimJSON(body []byte) []byte {
 	return bytes.Trim(bytes.TrimPrefix(body, []byte("\ufeff")), " \t\r\n")
 }
 
-// decodeObject takes valid JSON. It refuses unknown fields, and those with two different values.
-// As in package json, the letter case of a name does not matter.
+// decodeObject decodes object, which must be valid JSON, into a struct. Query parameters supply
+// further fields. It refuses unknown fields, and fields given twice with different values. As in
+// package json, field names are case-insensitive.
 func decodeObject[T any](object []byte, query url.Values) (v T, err error) {
 	if object[0] != '{' {
 		return v, bad(fmt.Errorf("JSON body: got %s, want an object", jsonKind(object)))
 	}
 	target, fields := reflect.ValueOf(&v).Elem(), fieldsOf(reflect.TypeFor[T]())
-	var given uint64 // a bit for each field
+	var given uint64 // bit set of the fields assigned so far
 	set := func(f field, fill func(reflect.Value) error) error {
 		into := target.FieldByIndex(f.index)
 		if given&f.bit == 0 {
@@ -84,14 +85,14 @@ func decodeObject[T any](object []byte, query url.Values) (v T, err error) {
 	return v, nil
 }
 
-// field is a field of a request's struct.
+// field describes one JSON field of a request struct.
 type field struct {
 	name  string
 	index []int
 	bit   uint64
 }
 
-var fieldCache sync.Map // reflect.Type to the result of fieldsOf
+var fieldCache sync.Map // caches fieldsOf by reflect.Type
 
 func fieldsOf(t reflect.Type) map[string]field {
 	if cached, ok := fieldCache.Load(t); ok {
@@ -109,7 +110,7 @@ func fieldsOf(t reflect.Type) map[string]field {
 
 func (f field) fromJSON(into reflect.Value, value []byte) error {
 	if isKey := f.name == "id" || f.name == "queue" || f.name == "queues" || f.name == "request_id"; isKey && !isUnicode(value) {
-		return fmt.Errorf("%s is not valid UTF-8", f.name) // two different keys would become one
+		return fmt.Errorf("%s is not valid UTF-8", f.name) // decoding could make two different keys equal
 	}
 	switch t := into.Type(); {
 	case t == reflect.TypeFor[json.RawMessage]():
@@ -132,7 +133,8 @@ func (f field) fromJSON(into reflect.Value, value []byte) error {
 	return nil
 }
 
-// unescapedSign matches a time whose offset lost its + in a query.
+// unescapedSign matches a time whose zone offset has a space in place of +, as happens when + is
+// not escaped in a query.
 var unescapedSign = regexp.MustCompile(`(:[\d.,]+ ?) (\d\d(?::?\d\d)?)$`)
 
 func (f field) fromQuery(into reflect.Value, value string) error {
@@ -175,7 +177,7 @@ func isUnicode(value []byte) bool {
 	return true
 }
 
-// explain restates a decoding error without Go's type names.
+// explain rewrites a JSON decoding error of field f for the client, without Go's type names.
 func (f field) explain(err error) error {
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("%s: got %.40s, want %s", f.name, e.Value, jsonType(e.Type))
@@ -186,7 +188,7 @@ func (f field) explain(err error) error {
 	return nil
 }
 
-// jsonKind names the type of a valid value.
+// jsonKind returns the name of a valid JSON value's type, such as "array".
 func jsonKind(value []byte) string {
 	switch value[0] {
 	case '{':
@@ -203,7 +205,7 @@ func jsonKind(value []byte) string {
 	return "number"
 }
 
-// jsonType names the JSON form of a field.
+// jsonType describes the JSON value that a field of type t accepts, for error messages.
 func jsonType(t reflect.Type) string {
 	switch kind := t.Kind(); {
 	case kind == reflect.Pointer:

@@ -17,7 +17,8 @@ func (s service) idempotent(r *http.Request) *jobs.Client {
 	return s.WithRequestID(param(r, "request_id"))
 }
 
-// onName applies change to the job or queue that a parameter names.
+// onName returns a handler that applies change to the job or queue given by the parameter called
+// name.
 func (s service) onName(name string, change func(*jobs.Client, context.Context, string) error) handler {
 	return func(r *http.Request) (int, any, error) {
 		return http.StatusNoContent, nil, change(s.idempotent(r), r.Context(), param(r, name))
@@ -53,7 +54,7 @@ type changed struct {
 	Count int `json:"count"`
 }
 
-// inBulk applies change to the jobs that the query selects.
+// inBulk returns a handler that applies change to the jobs that the query selects.
 func (s service) inBulk(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) handler {
 	return func(r *http.Request) (int, any, error) {
 		query := r.URL.Query()
@@ -74,7 +75,8 @@ type retention struct {
 	Failed millis `json:"failed_ms"`
 }
 
-// fromRetention fills in the fixed values of a server that reports none.
+// fromRetention converts r to its JSON form. An older server reports zeros, which are replaced by
+// its fixed retention periods.
 func fromRetention(r jobs.Retention) retention {
 	return retention{toMillis(cmp.Or(r.Done, wire.Keep)), toMillis(cmp.Or(r.Failed, wire.KeepFailed))}
 }
@@ -95,7 +97,8 @@ func (s service) setRetention(r *http.Request) (int, any, error) {
 	return s.retention(r)
 }
 
-// limits has both fields in a response. In a request, nil keeps the current value.
+// limits is the JSON form of a queue's limits. A response sets both fields. In a request, nil keeps
+// the current value.
 type limits struct {
 	Running *int     `json:"max_running"`
 	Rate    *float64 `json:"max_rate"`

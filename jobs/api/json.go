@@ -6,8 +6,8 @@ import (
 	"iter"
 )
 
-// The functions of this file split JSON that [json.Valid] has accepted. Package json hides repeated
-// fields and invalid UTF-8, and its tokenizer is too slow for a batch.
+// The functions in this file split JSON that [json.Valid] has accepted. They replace package json,
+// which hides repeated fields and invalid UTF-8, and whose tokenizer is too slow for a batch.
 
 // members yields the names and values of an object.
 func members(object []byte) iter.Seq2[string, []byte] {
@@ -32,7 +32,8 @@ func elements(array []byte) iter.Seq[[]byte] {
 
 func isSeparator(c byte) bool { return c <= ' ' || c == ',' || c == ':' }
 
-// nextValue cuts off the next name or value inside an object or array. It is empty at their end.
+// nextValue splits off the next name or value from b, the remainder of a JSON object or array.
+// value is empty at the closing bracket.
 func nextValue(b []byte) (value, rest []byte) {
 	for isSeparator(b[0]) {
 		b = b[1:]
@@ -55,12 +56,13 @@ func nextValue(b []byte) (value, rest []byte) {
 	}
 }
 
-// unquote returns the content of a string. Without escapes, invalid UTF-8 is left as it is.
+// unquote decodes a valid JSON string. If the string has no escapes, invalid UTF-8 in it is
+// preserved.
 func unquote(quoted []byte) string {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return string(quoted[1 : len(quoted)-1])
 	}
 	var s string
-	_ = json.Unmarshal(quoted, &s) // it is valid
+	_ = json.Unmarshal(quoted, &s) // cannot fail: the JSON was validated
 	return s
 }

@@ -12,26 +12,27 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// The totals of one API server. A request that needs two shares takes that of its body first.
+// The memory budgets of one API server, in bytes. A request that needs shares of two budgets
+// acquires the share for its body first.
 const (
 	bodyTotal  = 48 << 20 // request bodies
-	replyTotal = 32 << 20 // jobs, lists, statistics and the results of batches
-	leaseTotal = 48 << 20 // leased jobs; apart from replyTotal, so that no reader delays a worker
+	replyTotal = 32 << 20 // responses with jobs, lists, statistics or batch results
+	leaseTotal = 48 << 20 // responses with leased jobs; separate, so that readers cannot delay workers
 
-	patience = 5 * time.Second // with a stalled client, while other requests wait
+	patience = 5 * time.Second // how long a client may stall while other requests wait for its memory
 
-	itemSize   = 512     // counted for a job besides its payload and outputs, and for a queue or member
-	leaseLimit = 4 << 20 // a node adds no further job to a lease of this size
+	itemSize   = 512     // bytes charged per job (besides payload and outputs), queue or member
+	leaseLimit = 4 << 20 // a node stops adding jobs to a lease reply at this many bytes
 )
 
-// memory holds the pools of one API server.
+// memory holds the memory budgets of one API server.
 type memory struct{ bodies, replies, leases *membudget.Pool }
 
 func newMemory() memory {
 	return memory{membudget.New(bodyTotal, patience), membudget.New(replyTotal, patience), membudget.New(leaseTotal, patience)}
 }
 
-// sizeOf returns the bytes that jobs count for.
+// sizeOf returns how many bytes the jobs are charged against a memory budget.
 func sizeOf(all ...jobs.Record) (size int) {
 	for i := range all {
 		size += itemSize + len(all[i].Payload) + len(all[i].Output)
@@ -42,26 +43,28 @@ func sizeOf(all ...jobs.Record) (size int) {
 	return size
 }
 
-// largestLease bounds sizeOf for a lease of up to count jobs.
+// largestLease returns an upper bound on sizeOf for a lease of up to count jobs.
 func largestLease(count int) int {
 	const job = wire.MaxPayload + wire.MaxOutput
 	count = min(max(count, 1), wire.MaxCount)
 	return min(count*job, leaseLimit+job) + count*itemSize
 }
 
-// held is an answer whose share is released once it is written.
+// held is a response body that holds a share of a memory budget. The share is released once the
+// body is written.
 type held struct {
 	share *membudget.Share
 	write func(io.Writer) error
 }
 
-// encoded returns an answer that is encoded as a whole.
+// encoded returns a response that holds share and encodes answer as JSON in one piece.
 func encoded(share *membudget.Share, answer any) held {
 	return held{share, func(w io.Writer) error { return text.WriteJSON(w, answer) }}
 }
 
-// fetch returns the result of a read with a share of its size. A small result never waits. If a large
-// one finds no room, fetch drops it and reads again once there is.
+// fetch calls read, which returns a result and its size, and reserves that size in pool. A small
+// result never waits. If a large one does not fit, fetch discards it, waits for room and calls read
+// again.
 func fetch[T any](ctx context.Context, pool *membudget.Pool, read func() (T, int, error)) (none T, _ *membudget.Share, _ error) {
 	share := pool.NewShare()
 	result, size, err := read()
@@ -79,8 +82,9 @@ func fetch[T any](ctx context.Context, pool *membudget.Pool, read func() (T, int
 	return result, share, nil
 }
 
-// uploadClient returns a function that opens a second connection on first use. It carries the jobs
-// of large bodies, so that renewals do not queue behind them, and closes after shared has.
+// uploadClient returns a function that creates a second client on first use. That client submits
+// the jobs of large request bodies, so that lease renewals do not queue behind them. It is closed
+// after shared is closed.
 func uploadClient(shared *jobs.Client) func() (*jobs.Client, error) {
 	return sync.OnceValues(func() (*jobs.Client, error) {
 		c, err := shared.Dedicated()

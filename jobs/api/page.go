@@ -8,7 +8,7 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// pageFile concatenates files of the directory page.
+// pageFile concatenates the named files of the embedded directory "page".
 func pageFile(names ...string) (content []byte) {
 	for _, name := range names {
 		part, err := pageFiles.ReadFile("page/" + name)

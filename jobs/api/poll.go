@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	maxPolls    = 1000             // concurrent lease requests
-	pollStep    = time.Second      // the wait of one LEASE; a longer one would delay failure detection
-	idleTimeout = 30 * time.Second // of a connection between lease requests
+	maxPolls    = 1000             // maximum concurrent lease requests
+	pollStep    = time.Second      // how long one LEASE waits for work; longer would delay failure detection
+	idleTimeout = 30 * time.Second // how long an unused lease connection stays open
 )
 
 var (
@@ -38,17 +38,17 @@ func draining(ctx context.Context) <-chan struct{} {
 	return drain
 }
 
-// leaser runs each lease request on a dedicated connection: a waiting LEASE blocks its connection,
-// and only closing that withdraws it.
+// leaser runs each lease request on a dedicated connection, because a waiting LEASE blocks its
+// connection and can be withdrawn only by closing it.
 type leaser struct {
 	shared *jobs.Client
 	memory *membudget.Pool
-	idle   chan *jobs.Client // unbuffered; see park
+	idle   chan *jobs.Client // unbuffered; park sends unused clients here for reuse
 	gates  pollGates
 	sizes  leaseSizes
 	mu     struct {
 		sync.Mutex
-		polls map[string]*context.CancelCauseFunc // by request id
+		polls map[string]*context.CancelCauseFunc // cancel functions of the active lease requests, by request id
 	}
 }
 
@@ -60,7 +60,8 @@ func newLeaser(c *jobs.Client, memory *membudget.Pool) *leaser {
 	return l
 }
 
-// begin admits a request and cancels an earlier one with its id, which the client has abandoned.
+// begin registers a lease request, or refuses it at maxPolls. It cancels an earlier request with
+// the same id, which the client must have abandoned. Call end when the request is finished.
 func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end func(), _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,8 +82,9 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 	}, nil
 }
 
-// lease waits up to q.Wait for jobs. It first waits until share covers the expected reply, so that no
-// lease runs out while its jobs wait for memory. It does not wait if recent replies were small.
+// lease waits up to q.Wait for jobs. Before leasing, it grows share to the expected size of the
+// reply, so that no lease expires while its jobs wait for memory. If recent replies were small, it
+// does not wait for memory.
 func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
@@ -92,11 +94,11 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	o.Confirm = true
 	queues, deadline := fmt.Sprintf("%q%q", q.Queue, o.Queues), time.Now().Add(q.Wait)
 	for size := l.sizes.of(queues).reservation(q.Count); ; size = largestLease(q.Count) {
-		share.Release() // shares that grow while they are held could wait for each other
+		share.Release() // requests that held a share while waiting for more could deadlock
 		if err = share.Grow(ctx, size, size); err == nil {
 			leased, err = l.attempt(ctx, share, queues, q, o, deadline)
 		}
-		if !errors.Is(err, errOverdrawn) { // the request id recovers any jobs of the interrupted attempt
+		if !errors.Is(err, errOverdrawn) { // otherwise retry; the same request id recovers jobs already leased
 			break
 		}
 	}
@@ -106,9 +108,9 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	return leased, err
 }
 
-// attempt leases the jobs that are ready, or else gives up the share and waits for some. If requests
-// have received far more than there is memory for, those whose share may be too small fail with
-// errOverdrawn.
+// attempt leases the jobs that are ready. If there are none, it releases share and waits for jobs
+// until the deadline. It fails with errOverdrawn if lease replies have far exceeded the memory
+// budget and this request's share may be too small for its reply.
 func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues string, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
 	overdrawn := l.memory.Overdrawn()
 	unreserved, cancel := context.WithCancelCause(ctx)
@@ -137,7 +139,8 @@ func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues str
 	return leased, err
 }
 
-// onConnection polls until the deadline or the end of waiting, and confirms the jobs.
+// onConnection polls for jobs on a dedicated connection until the deadline passes or waiting is
+// done. It then sets share to the size of the leased jobs and confirms those on their last try.
 func (l *leaser) onConnection(ctx, waiting context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
 	var c *jobs.Client
 	select {
@@ -159,7 +162,8 @@ func (l *leaser) onConnection(ctx, waiting context.Context, share *membudget.Sha
 	return leased, nil
 }
 
-// park offers c to the next request, and closes it if none comes.
+// park offers c to the next lease request. It closes c if none takes it within idleTimeout, or if
+// the shared client closes.
 func (l *leaser) park(c *jobs.Client) {
 	select {
 	case l.idle <- c:
@@ -174,7 +178,7 @@ func (l *leaser) park(c *jobs.Client) {
 func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
 	for {
 		q.Wait = max(0, min(time.Until(deadline), pollStep))
-		next := time.After(q.Wait) // paces two API servers whose requests supersede each other
+		next := time.After(q.Wait) // avoids a busy loop if requests on two API servers supersede each other
 		leased, err := c.LeaseWith(ctx, q, o)
 		if err != nil {
 			return nil, err
@@ -195,8 +199,9 @@ func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions
 	}
 }
 
-// confirm spends the last try of jobs only now, so that a client that left while the lease was
-// being committed does not fail them. It omits jobs whose lease is already lost.
+// confirm confirms the leased jobs that are on their last try, and returns the jobs whose lease is
+// still held. A last try is spent only here, so a job does not fail because the HTTP client
+// disconnected while the lease was being committed.
 func confirm(ctx context.Context, c *jobs.Client, leased []jobs.Record, d time.Duration) (held []jobs.Record, _ error) {
 	errs := make([]error, len(leased))
 	var wg sync.WaitGroup

@@ -6,11 +6,13 @@ import (
 	"time"
 )
 
-// pollsAtLeader is how many lease requests for the same queues wait at the leader. Their replies
-// have no share yet, so this bounds what arrives at once when many large jobs become ready.
+// pollsAtLeader is the most lease requests for the same queues that wait at the leader. No memory
+// is reserved for their replies, so this limit bounds how much data arrives at once when many large
+// jobs become ready.
 const pollsAtLeader = 4
 
-// pollGates makes further requests for the same queues wait in this process, in order.
+// pollGates limits the lease requests that wait at the leader to pollsAtLeader per set of queues.
+// Further requests wait in this process, in order.
 type pollGates struct {
 	mu struct {
 		sync.Mutex
@@ -20,10 +22,11 @@ type pollGates struct {
 
 type pollGate struct {
 	slots chan struct{}
-	users int // guarded by the lock of pollGates
+	users int // requests that hold or await a slot; guarded by the lock of pollGates
 }
 
-// pass calls poll once it has a slot. It returns without that at the deadline, or when ctx ends or drains.
+// pass waits for a free slot in the gate of queues, and calls poll while holding it. It returns
+// without calling poll if the deadline passes, ctx is done or the server starts draining.
 func (gs *pollGates) pass(ctx context.Context, queues string, deadline time.Time, poll func()) {
 	g := gs.count(queues, 1)
 	defer gs.count(queues, -1)
@@ -37,7 +40,8 @@ func (gs *pollGates) pass(ctx context.Context, queues string, deadline time.Time
 	}
 }
 
-// count changes the users of a gate, which exists only while it has some.
+// count adds change to the user count of the gate for queues, and returns the gate. A gate is
+// created for its first user and deleted after its last.
 func (gs *pollGates) count(queues string, change int) *pollGate {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()

@@ -69,15 +69,15 @@ func (s service) list(r *http.Request) (int, any, error) {
 func (s service) stats(r *http.Request) (int, any, error) {
 	answer, share, err := fetch(r.Context(), s.memory.replies, func() (stats, int, error) {
 		all, err := s.Stats(r.Context())
-		return fromStats(&all), 2 * itemSize * (len(all.Queues) + len(all.Members)), err // with their JSON
+		return fromStats(&all), 2 * itemSize * (len(all.Queues) + len(all.Members)), err // doubled to include the JSON encoding
 	})
 	return http.StatusOK, encoded(share, answer), err
 }
 
 const (
-	defaultWait = 30_000                 // milliseconds
-	maxWaits    = 10_000                 // concurrent requests
-	outagePause = 100 * time.Millisecond // between attempts to wait while there is no leader
+	defaultWait = 30_000                 // default of wait_ms
+	maxWaits    = 10_000                 // maximum concurrent wait requests
+	outagePause = 100 * time.Millisecond // pause before retrying a wait while there is no leader
 )
 
 // waiter serves the long polls for the end of a job. They share the client's connection.
@@ -86,7 +86,8 @@ type waiter struct {
 	active atomic.Int64
 }
 
-// serve answers 200 with a job that has ended, and 202 with one that has not when the time is up.
+// serve waits up to wait_ms for the job to end. It responds with the job, and with status 200 if
+// the job has ended or 202 if it has not.
 func (w *waiter) serve(r *http.Request) (int, any, error) {
 	ms, err := numberParam(r, "wait_ms", defaultWait)
 	if err := cmp.Or(err, millis(ms).check("wait_ms", wire.MaxWait)); err != nil {
@@ -104,8 +105,8 @@ func (w *waiter) serve(r *http.Request) (int, any, error) {
 	return http.StatusAccepted, answer, err
 }
 
-// wait returns the job when it ends, d has passed or the server drains. It outlasts outages,
-// whatever the client's options say.
+// wait returns the job once it has ended, d has passed or the server is draining. It keeps waiting
+// through outages, regardless of the client's MaxOutage and FailFast.
 func (w *waiter) wait(ctx context.Context, id string, d time.Duration) (*jobs.Record, error) {
 	polling, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// bad marks an error as the client's.
+// bad marks err as caused by the request, so that it is reported with status 400.
 func bad(err error) error { return badRequest{err} }
 
 type badRequest struct{ error }
@@ -19,7 +19,8 @@ func (e badRequest) Unwrap() []error { return []error{e.error, wire.Invalid} }
 
 func errTwice(name string) error { return fmt.Errorf("%s is given twice, with different values", name) }
 
-// param reads a value from the path or else the query. A path cannot carry names such as "..".
+// param returns a parameter from the path, or else from the query. The query form exists because a
+// path cannot carry names such as "..".
 func param(r *http.Request, name string) string {
 	return cmp.Or(r.PathValue(name), r.URL.Query().Get(name))
 }
@@ -38,7 +39,8 @@ func numberParam(r *http.Request, name string, absent uint64) (uint64, error) {
 	return n, nil
 }
 
-// switchParam reports whether a parameter has the value on. Its default is off.
+// switchParam parses a parameter that must equal either off or on, and reports whether it equals
+// on. A missing parameter counts as off.
 func switchParam(r *http.Request, name, off, on string) (bool, error) {
 	value := cmp.Or(param(r, name), off)
 	if value != off && value != on {
@@ -47,12 +49,13 @@ func switchParam(r *http.Request, name, off, on string) (bool, error) {
 	return value == on, nil
 }
 
-// millis is a duration in JSON.
+// millis is a duration in milliseconds, as used in JSON.
 type millis int64
 
 func toMillis(d time.Duration) millis { return millis(d.Milliseconds()) }
 
-// check must precede duration, which can overflow.
+// check returns an error unless m is between 0 and most. Call it before duration, which can
+// overflow.
 func (m millis) check(field string, most time.Duration) error {
 	if m < 0 || m > toMillis(most) {
 		return bad(fmt.Errorf("%s is %d: want 0 to %d", field, m, toMillis(most)))
@@ -62,7 +65,8 @@ func (m millis) check(field string, most time.Duration) error {
 
 func (m millis) duration() time.Duration { return time.Duration(m) * time.Millisecond }
 
-// either returns the bytes of a field that has a plain and a base64 form.
+// either returns the bytes of a field that may be given in plain or base64 form. Giving both is an
+// error.
 func either(field string, plain, decoded []byte) ([]byte, error) {
 	switch {
 	case decoded == nil:

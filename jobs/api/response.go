@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// handler returns the status and the value to send as JSON, or a [held] one; nil = no body.
+// handler serves one route. It returns the HTTP status and the response body: a value to encode as
+// JSON, a [held] response, or nil for no body.
 type handler func(r *http.Request) (status int, answer any, err error)
 
 func respond(w http.ResponseWriter, status int, answer any, err error) {

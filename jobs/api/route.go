@@ -16,14 +16,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 )
 
-// route is a handler with the input that it accepts. No other input is dropped silently: it is
-// refused, or named in a warning header if the request makes sense without it.
+// route is a handler together with the input that it accepts. Unexpected input is never dropped
+// silently. It is refused, or reported in a warning header if the request makes sense without it.
 type route struct {
 	handler
-	params  []string // from the path or the query
-	lacks   []string // names that a client might expect to have an effect here
-	body    int64    // limit of the JSON body that the handler decodes; 0 = it takes none
-	lenient bool     // released servers ignored unknown input here, so such requests must still succeed
+	params  []string // accepted path or query parameters
+	lacks   []string // unsupported names that a client might expect to work; refused even if lenient
+	body    int64    // size limit of the JSON body, in bytes; 0 = the route takes no body
+	lenient bool     // unknown input only gets a warning, because earlier releases ignored it
 	bulk    bool     // like lenient, but only for the fields of a body
 
 	bodies *membudget.Pool
@@ -32,10 +32,10 @@ type route struct {
 const (
 	warningHeader = "Jobd-Warning"
 	maxWarnings   = 8
-	maxStrayBody  = 4 << 10 // the part of an unexpected body that is examined
+	maxStrayBody  = 4 << 10 // bytes of an unexpected body that are examined
 )
 
-// synonyms maps the names that other APIs use to ours. Never written.
+// synonyms maps parameter names that other APIs use to the names in this API. It is read-only.
 var synonyms = map[string]string{
 	"status": "state", "size": "count", "per_page": "count", "page_size": "count",
 	"offset": "after", "page": "after", "cursor": "after", "next": "after", "sort": "order", "newest": "order",
@@ -43,7 +43,8 @@ var synonyms = map[string]string{
 	"run_at": "due", "delay": "due", "delay_ms": "due", "error": "output", "result": "output",
 }
 
-// defaults are parameters of other APIs with the values that ask for what we do anyway. Never written.
+// defaults lists name=value parameters of other APIs that request what this API does anyway, so
+// they are safe to ignore. It is read-only.
 var defaults = strings.Fields(`page=0 page=1 offset=0 cursor=0 next=0 order=asc sort=asc sort=oldest newest=false
 	delay=0 delay_ms=0 timeout=0 backoff=0 wait=0 wait=false wait_ms=0 replace=false all=false`)
 
@@ -53,12 +54,14 @@ const (
 	bodyField      = "body field"
 )
 
-// ignoredHeaders would change the meaning of a request if they were supported. Never written.
+// ignoredHeaders lists headers that would change the meaning of a request if they were supported,
+// so they cause a warning. It is read-only.
 var ignoredHeaders = []string{
 	"Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Content-Range", "X-Http-Method-Override",
 }
 
-// ServeHTTP passes the request on with a query that holds each of the route's parameters at most once.
+// ServeHTTP validates the request's input and calls the handler. The handler sees a normalized
+// query, with each of the route's parameters at most once.
 func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	in := input{route: rt, request: r, values: url.Values{}}
 	err := in.read()
@@ -76,7 +79,8 @@ func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, status, answer, err)
 }
 
-// call holds the body's share while the handler runs, but not while the response is written.
+// call reads the request body and runs the handler. It holds the body's share of the memory budget
+// while the handler runs, and releases it before the response is written.
 func (rt route) call(w http.ResponseWriter, r *http.Request) (status int, answer any, err error) {
 	if rt.body > 0 {
 		share, unread := rt.bodies.NewShare(), r.Body
@@ -120,7 +124,8 @@ func (in *input) read() error {
 	return nil
 }
 
-// readPairs differs from [url.ParseQuery] in that it knows which parameter is malformed.
+// readPairs adds the parameters in a URL-encoded string. It parses them one by one, so that unlike
+// [url.ParseQuery] it can name a malformed parameter.
 func (in *input) readPairs(kind, encoded string) error {
 	for pair := range strings.SplitSeq(encoded, "&") {
 		parsed, err := url.ParseQuery(pair)
@@ -141,7 +146,8 @@ func (in *input) readPairs(kind, encoded string) error {
 	return nil
 }
 
-// readStrayBody takes parameters from the body, JSON or a form, of a route that expects none.
+// readStrayBody handles a body sent to a route that expects none. It takes parameters from a JSON
+// object or a form.
 func (in *input) readStrayBody() error {
 	body, err := io.ReadAll(io.LimitReader(in.request.Body, maxStrayBody))
 	switch body = trimJSON(body); {
@@ -150,7 +156,7 @@ func (in *input) readStrayBody() error {
 	case !in.tolerates(bodyField):
 		return errors.New("unexpected body: this route takes only query parameters")
 	case body[0] == '{' && json.Valid(body):
-	case in.bulk && (body[0] == '{' || body[0] == '['): // probably a selection of jobs
+	case in.bulk && (body[0] == '{' || body[0] == '['): // probably selects jobs; ignoring it would affect too many
 		return fmt.Errorf("unexpected body: want an object of at most %d bytes, or none", maxStrayBody)
 	default:
 		return in.readPairs(bodyField, string(body))
@@ -172,7 +178,8 @@ func (in *input) readStrayBody() error {
 	return nil
 }
 
-// isEmptyBody recognizes the forms in which HTTP libraries send no data.
+// isEmptyBody reports whether body is one of the placeholders that HTTP libraries send for no data,
+// such as {} or null.
 func isEmptyBody(body []byte) bool {
 	return slices.Contains([]string{"", "{}", "[]", `""`, "null"}, string(bytes.Join(bytes.Fields(body), nil)))
 }

@@ -17,14 +17,15 @@ import (
 // pieceSize is how much of a payload or output is encoded at a time.
 const pieceSize = 16 << 10
 
-// jobWriter writes the JSON of jobs piece by piece. Escapes and base64 can make that seven times the
-// size of the jobs, and package json would hold several copies of it.
+// jobWriter streams the JSON encoding of jobs in small pieces. With escapes and base64 the encoding
+// can be seven times the size of the jobs, and package json would hold several copies of it in
+// memory.
 type jobWriter struct {
-	*bufio.Writer // keeps the first error
+	*bufio.Writer // records the first write error, which Flush returns
 	scratch       []byte
 }
 
-// streamed returns an answer for jobs that have a share.
+// streamed returns a response that holds share and whose JSON is streamed by write.
 func streamed(share *membudget.Share, write func(*jobWriter)) held {
 	return held{share, func(to io.Writer) error {
 		w := jobWriter{Writer: bufio.NewWriterSize(to, membudget.Block)}
@@ -36,7 +37,7 @@ func streamed(share *membudget.Share, write func(*jobWriter)) held {
 
 func (w *jobWriter) literal(s string) { _, _ = w.WriteString(s) }
 
-// encode returns JSON that is valid until the next call.
+// encode returns the JSON encoding of v. The result is valid until the next call.
 func (w *jobWriter) encode(v any) []byte {
 	b, _ := json.Marshal(v) // it cannot fail for the types of this package
 	w.scratch = text.AppendSafeJSON(w.scratch[:0], b)
@@ -55,21 +56,23 @@ func (w *jobWriter) array(all []jobs.Record, element func(*jobs.Record)) {
 	w.literal("]")
 }
 
-// page writes a [jobPage]. Its jobs have no payloads, and short outputs.
+// page writes p in the format of [jobPage]. Listed jobs have no payloads and only short outputs, so
+// each is encoded in one piece.
 func (w *jobWriter) page(p jobs.Page) {
 	fmt.Fprintf(w, `{"next":%d,"jobs":`, p.Next)
 	w.array(p.Jobs, func(j *jobs.Record) { _, _ = w.Write(w.encode(fromRecord(j))) })
 	w.literal("}")
 }
 
-// leases writes [leasedJobs].
+// leases writes the jobs in the format of [leasedJobs].
 func (w *jobWriter) leases(all []jobs.Record) {
 	w.literal(`{"jobs":`)
 	w.array(all, func(j *jobs.Record) { w.detail(j, fmt.Sprintf(`,"token":"%d"`, j.Token)) })
 	w.literal("}")
 }
 
-// detail writes a [detail], followed by further fields.
+// detail writes j in the format of [detail]. further is raw JSON with additional fields, starting
+// with a comma, or "".
 func (w *jobWriter) detail(j *jobs.Record, further string) {
 	brief := *j
 	brief.Payload, brief.Output = nil, nil
@@ -121,7 +124,8 @@ func (w *jobWriter) binary(b []byte) {
 	w.literal(`"`)
 }
 
-// eachPiece splits b without splitting a valid character.
+// eachPiece calls use for consecutive pieces of b of at most pieceSize bytes. It never splits a
+// valid UTF-8 character.
 func eachPiece(b []byte, use func([]byte)) {
 	for len(b) > pieceSize {
 		end := pieceSize

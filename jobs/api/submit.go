@@ -17,7 +17,7 @@ import (
 
 // The limits of a batch.
 const (
-	maxBatch     = 10_000 // jobs
+	maxBatch     = 10_000 // maximum jobs per batch
 	maxBatchBody = 16 << 20
 )
 
@@ -36,13 +36,13 @@ type made struct {
 	State wire.State `json:"state,omitempty"` // an older server reports none for a duplicate
 }
 
-// toJob validates the fields that only HTTP has.
+// toJob converts q to a wire.Job, and validates the fields that are specific to the HTTP API.
 func (q *submission) toJob() (wire.Job, error) {
 	payload, both := either("payload", q.Payload, q.Binary)
 	err := cmp.Or(both, q.Backoff.check("backoff_ms", wire.MaxBackoff), q.Timeout.check("timeout_ms", wire.MaxTimeout))
 	switch most := wire.MaxPayload + envelope; {
 	case err != nil:
-	case len(payload) > most: // only base64 may fill maxBody
+	case len(payload) > most: // maxBody is larger only to allow for base64
 		err = &http.MaxBytesError{Limit: int64(most)}
 	case q.Replace && (q.ID == "" || q.RequestID == ""):
 		err = bad(errors.New("replace needs the job's id, and a request_id in the body that is new for each replacement"))
@@ -106,14 +106,15 @@ type batchResult struct {
 }
 
 func (b *batchResults) fail(i int, id string, err error) {
-	if len(id) > itemSize { // invalid, and more than the share of the results allows for
+	if len(id) > itemSize { // such an id is invalid, and echoing it would exceed the reserved memory
 		id = ""
 	}
 	b.Results[i] = batchResult{Status: statusOf(err), ID: id, Error: err.Error()}
 	b.Failed++
 }
 
-// submitter returns the client for the jobs of a request.
+// submitter returns the client that submits the jobs of r: the upload client if the body is large,
+// and otherwise the shared one.
 func (s service) submitter(r *http.Request) (*jobs.Client, error) {
 	if len(bodyOf(r)) > membudget.Small {
 		return s.uploads()
@@ -148,19 +149,19 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	// A known outage fails the batch as a whole. Once it is under way, its jobs wait for a new leader.
-	// The check costs a round trip, so a connected client skips it.
+	// Fail the whole batch during a known outage. Once the batch has started, its jobs wait for a
+	// new leader instead. The check costs a round trip, so skip it while the client is connected.
 	if engine := s.Engine().Stats(); engine.Addr == "" || engine.Outage > 0 {
 		if _, err := s.BriefGet(r.Context(), "batch"); err != nil {
 			return 0, nil, err
 		}
 	}
-	share := s.memory.replies.NewShare() // a short body can have many results
+	share := s.memory.replies.NewShare() // the results can be much larger than the request body
 	if err := share.Grow(r.Context(), count*itemSize, count*itemSize); err != nil {
 		return 0, nil, err
 	}
 	answer := batchResults{Results: make([]batchResult, count)}
-	var positions []int // of the jobs in flight
+	var positions []int // indexes in the batch of the jobs in flight, in order
 	valid := func(yield func(*jobs.Submission) bool) {
 		i := -1
 		for object := range elements(array) {

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// job is what is submitted.
+// job is the JSON form of a submitted job.
 type job struct {
 	ID       string          `json:"id,omitempty"`
 	Queue    string          `json:"queue,omitempty"`
@@ -25,7 +25,7 @@ type job struct {
 	Timeout  millis          `json:"timeout_ms"`
 }
 
-// record is a job as the controller has it.
+// record is the JSON form of a stored job, with its state and history.
 type record struct {
 	job
 	URLID  string     `json:"url_id"` // percent-encoded, so exact even if the id is not UTF-8
@@ -50,7 +50,8 @@ type runError struct {
 	Reason string    `json:"reason,omitempty"`
 }
 
-// detail adds the exact bytes, which JSON values and strings cannot always carry.
+// detail is a record plus the payload and output in base64, because JSON values and strings cannot
+// carry arbitrary bytes.
 type detail struct {
 	record
 	PayloadBase64 string `json:"payload_base64"`
@@ -72,7 +73,7 @@ type jobPage struct {
 func fromRecord(j *wire.Record) record {
 	payload := json.RawMessage(j.Payload)
 	if len(payload) > 0 && !json.Valid(payload) {
-		payload, _ = json.Marshal(string(j.Payload)) // a string can always be
+		payload, _ = json.Marshal(string(j.Payload)) // marshaling a string cannot fail
 	}
 	var failures []runError
 	for _, e := range j.Errors {
@@ -99,7 +100,7 @@ func clampDate(t time.Time) time.Time {
 		return first
 	case t.After(last):
 		return last
-	case t.Year() > last.Year(): // only in its own time zone
+	case t.Year() > last.Year(): // the year has five digits only in t's own time zone
 		return t.UTC()
 	}
 	return t
@@ -165,8 +166,9 @@ func fromStats(s *wire.Stats) stats {
 	return all
 }
 
-// fromMember keeps only the first word of Info. Older versions of jobd work put their whole command
-// line there, which may hold secrets, and they cannot be told from other members.
+// fromMember converts a member to its JSON form, keeping only the first word of Info. Older
+// versions of jobd work put their whole command line there, which may hold secrets, and they cannot
+// be distinguished from other members.
 func fromMember(m wire.Joined) worker {
 	w := worker{Name: m.Name, Role: "worker", Addr: m.Addr, Since: clampDate(m.Since)}
 	w.Info, _, _ = strings.Cut(m.Info, " ")

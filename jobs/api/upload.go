@@ -16,14 +16,14 @@ type loadedBody struct {
 
 func bodyOf(r *http.Request) []byte { return r.Body.(loadedBody).data }
 
-// readBody returns a body of up to limit bytes. Its buffer, and the share with it, grows with the
-// bytes received. It consumes the whole body, because only then does net/http watch for the client
-// to disconnect.
+// readBody reads a request body of up to limit bytes. It grows its buffer and share as bytes
+// arrive. It consumes the whole body, because only then does net/http watch for the client to
+// disconnect.
 func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membudget.Share) ([]byte, error) {
-	from, peak := http.MaxBytesReader(w, r.Body, limit), int(limit)+1 // the further byte finds the end
+	from, peak := http.MaxBytesReader(w, r.Body, limit), int(limit)+1 // one extra byte to detect the end of the body
 	size := 4 << 10
 	if r.ContentLength > limit {
-		_, err := io.Copy(io.Discard, from) // a client that is still sending would miss the response
+		_, err := io.Copy(io.Discard, from) // drain the body, or a client that is still sending would miss the response
 		return nil, err
 	} else if r.ContentLength > 0 {
 		peak, size = int(r.ContentLength)+1, 2*membudget.Small
@@ -35,7 +35,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 			size = peak
 		}
 		began := time.Now()
-		if r.ProtoMajor > 1 { // an unread body would fill the flow-control window of the other streams
+		if r.ProtoMajor > 1 { // do not wait: an unread body would block the other HTTP/2 streams
 			share.Set(size - 1)
 		} else if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
 			return nil, err
@@ -70,7 +70,8 @@ func newDeadlines(w http.ResponseWriter, r *http.Request) *deadlines {
 	return &deadlines{http.NewResponseController(w), server, time.Now()}
 }
 
-// extend keeps a wait for memory from counting against the server's timeouts.
+// extend moves the connection's read and write deadlines later by waited, so that time spent
+// waiting for memory does not count against the server's timeouts.
 func (d *deadlines) extend(waited time.Duration) {
 	if d.start = d.start.Add(waited); d.server == nil {
 		return

@@ -30,7 +30,7 @@ type leaseRequest struct {
 
 type leasedJob struct {
 	detail
-	Token uint64 `json:"token,string"` // a JavaScript number holds only 53 bits
+	Token uint64 `json:"token,string"` // sent as a string, because a JavaScript number holds only 53 bits
 }
 
 type leasedJobs struct {
@@ -53,7 +53,8 @@ func (l *leaser) serve(r *http.Request) (int, any, error) {
 	if len(queues) == 0 || len(queues) > wire.MaxQueues {
 		return 0, nil, bad(fmt.Errorf("queues has %d names: want 1 to %d", len(queues), wire.MaxQueues))
 	}
-	// The cluster has one namespace of request ids. Scoping keeps apart workers that count from 1.
+	// Request ids are global in the cluster. Hash in the worker and queues, so that ids from
+	// workers that each count from 1 do not collide.
 	id := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", q.Worker, queues, cmp.Or(q.RequestID, rand.Text())))
 	share := l.memory.NewShare()
 	leased, err := l.lease(r.Context(), share, jobs.Lease{
@@ -114,7 +115,8 @@ func (s service) renew(r *http.Request) (int, any, error) {
 	return http.StatusNoContent, nil, s.Renew(r.Context(), j, cmp.Or(q.Lease, defaultLease).duration())
 }
 
-// read returns the job and as much of the end of its output as the server stores.
+// read returns the leased job that the request names, and its output, truncated to the last
+// wire.MaxOutput bytes.
 func (q result) read(r *http.Request) (*jobs.Record, []byte, error) {
 	j, invalid := q.job(r)
 	output, err := either("output", []byte(q.Output), q.Binary)
