@@ -137,8 +137,8 @@ type cronRun struct {
 	refused  time.Time // time of the latest attempt that was refused with FULL; zero = none
 }
 
-// submitDue submits all runs due by now+reach that have not been submitted yet, and retries refused
-// ones.
+// submitDue submits all runs that are due up to a minute after now and have not been submitted yet.
+// It also retries refused runs.
 func (s *scheduler) submitDue(ctx context.Context, now time.Time) error {
 	periods, tooOld := s.covered.advance(now)
 	if !tooOld.empty() {
