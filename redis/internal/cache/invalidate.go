@@ -6,11 +6,13 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// Read your own writes. The server sends an invalidation after the reply to the write, or on another
-// connection, so the writer could read the cache first. The client therefore invalidates locally
-// before it returns the reply. A script or an unknown command may also write keys that it does not
-// name: after one, a cache hit first waits for a round trip on the tracking connection, whose reply
-// follows all invalidations.
+// This file lets a client read its own writes. The server sends an invalidation after the reply to
+// the write, or on another connection, so the writer could read a stale cache entry first. The
+// client therefore invalidates locally before it returns the reply.
+//
+// A script or an unknown command may also write keys that it does not name. After such an opaque
+// write, a cache hit first waits for a round trip on the tracking connection, whose reply follows
+// all invalidations.
 
 // stripes is the number of write counters that keys are hashed to.
 const stripes = 1024
@@ -52,7 +54,7 @@ func (s *Cache) drop(key []byte) {
 	}
 }
 
-// dropAll is drop for every key.
+// dropAll removes all keys, and prevents reads in flight from caching old values.
 func (s *Cache) dropAll() {
 	for i := range s.writes {
 		s.writes[i].Add(1)
@@ -62,10 +64,12 @@ func (s *Cache) dropAll() {
 	s.clearLocked()
 }
 
-// Current reports whether the invalidations of all opaque writes have arrived.
+// Current reports whether the invalidations for all opaque writes, whose keys are not all known,
+// have arrived.
 func (s *Cache) Current() bool { return s != nil && s.opaque.Load() <= s.synced.Load() }
 
-// MarkSynced records a reply to a request that was sent after n opaque writes.
+// MarkSynced records that the invalidations for the first n opaque writes have arrived. Call it on
+// the reply to a request that was sent after those writes.
 func (s *Cache) MarkSynced(n uint64) {
 	for old := s.synced.Load(); old < n && !s.synced.CompareAndSwap(old, n); {
 		old = s.synced.Load()
@@ -74,8 +78,8 @@ func (s *Cache) MarkSynced(n uint64) {
 
 // Version is a snapshot of the write counters, taken before a read is sent.
 type Version struct {
-	writes uint64 // of the stripe of the read's key
-	Opaque uint64 // see Cache.Opaque
+	writes uint64 // write count of the stripe of the read's key
+	Opaque uint64 // count of writes with unknown keys; see Cache.Opaque
 }
 
 // Version returns the counters for a read of key.

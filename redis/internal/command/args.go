@@ -11,7 +11,8 @@ import (
 )
 
 // Args holds the name and arguments of a command. They are encoded as they are added, so that
-// submitting copies one buffer. Large ones are kept by reference until then.
+// submitting copies one buffer. Large arguments are kept by reference until the command is
+// submitted.
 type Args struct {
 	Enc   []byte
 	Extra *Extra // usually nil
@@ -21,7 +22,7 @@ type Args struct {
 
 // Extra holds the fields that few commands need, which keeps Args small.
 type Extra struct {
-	Payloads []Payload // in order; Enc has only their headers
+	Payloads []Payload // in argument order; Enc holds only their headers
 	Invalid  error     // why the command cannot be sent
 }
 
@@ -70,17 +71,17 @@ const LargeFrom = 16 << 10
 func (a *Args) AddPayload(size int, l Payload) {
 	at := len(a.Enc)
 	a.Enc = append(resp.AppendArrayHeader(a.Enc, size), '\r', '\n')
-	a.Enc[at] = '$' // the two headers differ only in their type
+	a.Enc[at] = '$' // a bulk header differs from an array header only in this byte
 	more := a.EnsureExtra()
 	more.Payloads = slices.Grow(more.Payloads, 1)[:len(more.Payloads)+1]
-	last := &more.Payloads[len(more.Payloads)-1] // copying l whole would stall on its recent stores
+	last := &more.Payloads[len(more.Payloads)-1] // copying l as a whole would stall the CPU on recent stores
 	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
 }
 
-// AppendTo appends the request.
+// AppendTo appends the encoded request to dst.
 func (a *Args) AppendTo(dst []byte) []byte { return a.AppendWith(dst, a.Payloads()) }
 
-// AppendWith appends the request with only the given payloads.
+// AppendWith is like AppendTo, but inserts only the payloads in large.
 func (a *Args) AppendWith(dst []byte, large []Payload) []byte {
 	dst = resp.AppendArrayHeader(dst, int(a.N))
 	from := 0
@@ -101,7 +102,7 @@ func (a *Args) At(at int) []byte {
 // argCursor remembers a position in Args, so that reading them in ascending order takes linear time.
 type argCursor struct{ index, pos, large int }
 
-// seek is like Args.At.
+// seek returns the argument at an index, like Args.At, and moves the cursor to it.
 func (c *argCursor) seek(a *Args, at int) []byte {
 	if at < c.index {
 		*c = argCursor{}
@@ -121,7 +122,7 @@ func (c *argCursor) seek(a *Args, at int) []byte {
 	}
 }
 
-// AppendUpper appends text in capitals. It returns nil if text exceeds the capacity of dst or
+// AppendUpper appends text in upper case. It returns nil if text exceeds the capacity of dst or
 // contains '|', which separates a subcommand in the table.
 func AppendUpper(dst, text []byte) []byte {
 	if len(dst)+len(text) > cap(dst) || bytes.IndexByte(text, '|') >= 0 {
@@ -150,7 +151,8 @@ func (a *Args) All() iter.Seq[[]byte] {
 	}
 }
 
-// Replace returns a copy of a with other values at some indexes. It shares only the bytes of payloads.
+// Replace returns a copy of a in which the argument at each index in values is replaced. The copy
+// shares only the bytes of payloads with a.
 func (a *Args) Replace(values map[int]string) Args {
 	out := Args{Enc: make([]byte, 0, len(a.Enc)+32*len(values)), N: a.N, Named: a.Named}
 	if a.Extra != nil {

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	maxCatalog = 1024 // names in a catalog
-	MaxName    = 128  // bytes of a name that is looked up
+	maxCatalog = 1024 // maximum number of names in a catalog
+	MaxName    = 128  // maximum length of a name that is looked up, in bytes
 
-	DescribedFor = time.Minute // until a description, or a denial, is refreshed
-	missingFor   = time.Second // until a missing command is looked up again: a module may be loaded
+	DescribedFor = time.Minute // how long a description, or a denied lookup, is cached
+	missingFor   = time.Second // how long a missing command is cached; short, as a module may be loaded
 )
 
 // Catalog caches the server's descriptions of commands that the table lacks. The zero value is
@@ -25,15 +25,15 @@ type Catalog struct {
 	byName atomic.Pointer[map[string]*Description]
 }
 
-// Description is the result of one lookup.
+// Description is the cached result of looking up one command with COMMAND INFO.
 type Description struct {
-	Entry   *Entry            // nil: there is none
+	Entry   *Entry            // nil: the server gave no description
 	Subs    map[string]*Entry // by the name of the subcommand
 	Expires time.Time
 	Pending atomic.Bool // a background lookup is under way
 }
 
-// Get returns the description of a name in capitals, or nil.
+// Get returns the description for an upper-case command name, or nil.
 func (c *Catalog) Get(name []byte) *Description {
 	if m := c.byName.Load(); m != nil {
 		return (*m)[string(name)]
@@ -41,8 +41,9 @@ func (c *Catalog) Get(name []byte) *Description {
 	return nil
 }
 
-// Put stores d, unless that would replace another description than old. A full catalog drops the
-// names that are not commands first, so that misspelled ones do not evict the others.
+// Put stores d and reports true, unless name already has a description other than old. A full
+// catalog first evicts the names that are not commands, so that misspelled names do not evict real
+// ones.
 func (c *Catalog) Put(name string, old, d *Description) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +76,8 @@ func NewDescription(infos []Info) *Description {
 	return d
 }
 
-// learnedEntry uses the table for a renamed command, which servers report under its original name.
+// learnedEntry returns the entry for a command that the server described. Servers report a renamed
+// command under its original name, so such a command gets a copy of the built-in entry.
 func learnedEntry(info *Info) *Entry {
 	builtin := Entries[info.Name]
 	if builtin == nil {
@@ -94,7 +96,7 @@ func learnedEntry(info *Info) *Entry {
 	return &e
 }
 
-// EntryFor returns the entry for these arguments, or the cautious one if d has none.
+// EntryFor returns the entry for these arguments. If d has none, it falls back to [Lookup].
 func (d *Description) EntryFor(a *Args) *Entry {
 	e := d.Entry
 	if e != nil && (e.Container || len(d.Subs) > 0) && a.Count() > 1 {

@@ -8,7 +8,7 @@ package command
 
 // Info describes a command or subcommand.
 type Info struct {
-	Name     string // in capitals; a subcommand is written CLIENT|ID
+	Name     string // in upper case; a subcommand is written CLIENT|ID
 	Arity    int    // argument count including the name; negative: at least that many
 	Flags    Flags
 	Keys     []KeySpec
@@ -24,7 +24,7 @@ type Flags uint8
 
 // The flags that matter to a client.
 const (
-	Write    Flags = 1 << iota // may modify data; scripts do not have it
+	Write    Flags = 1 << iota // may modify data; not set for scripts
 	ReadOnly                   // reads data and modifies none
 	Blocking                   // may block the connection
 	NoMulti                    // is rejected inside MULTI
@@ -33,7 +33,7 @@ const (
 )
 
 // Table holds the commands of current servers by name. It must not be modified. Where servers
-// disagree it has the looser arity and the flags that they share.
+// disagree, it has the looser arity and only the flags that all of them report.
 var Table = func() map[string]*Info {
 	t := make(map[string]*Info, len(generated))
 	for i := range generated {

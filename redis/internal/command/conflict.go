@@ -22,7 +22,7 @@ const (
 	breaks
 )
 
-// conflicts describes how each conflict would affect other callers, and the alternative.
+// conflicts holds, for each Conflict, its effect on other callers and what to use instead.
 var conflicts = [...]struct{ why, instead string }{
 	Blocks:       {"would block all other callers", "use Client.Blocking, or a connection from Client.Lend"},
 	subscribes:   {"makes the server push unsolicited messages", "use Client.Subscribe, PSubscribe or SSubscribe"},
@@ -40,11 +40,11 @@ type HoldForm uint8
 
 const (
 	NoHold         HoldForm = iota
-	holdLast                // the last one, in seconds with fractions
-	holdFirst               // the first one, in seconds with fractions
-	HoldLastMillis          // the last one, in milliseconds
+	holdLast                // the last argument, in fractional seconds
+	holdFirst               // the first argument, in fractional seconds
+	HoldLastMillis          // the last argument, in milliseconds
 	holdOption              // the value of the BLOCK option, in milliseconds
-	holdUnknown             // not known: the wait is unlimited
+	holdUnknown             // position unknown; the wait is assumed to be unlimited
 )
 
 // HoldTime returns how long the server may delay its reply, or -1 for no limit. It returns 0 for a

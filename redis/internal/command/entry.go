@@ -8,37 +8,37 @@ import (
 
 // Entry describes a command or subcommand. Entries are shared and immutable.
 type Entry struct {
-	Word      string // in capitals, NAME or NAME|SUB
+	Word      string // NAME or NAME|SUB, in upper case
 	Class     carry.Class
 	Conflict  Conflict
 	Hold      HoldForm // where a blocking command has its timeout
-	Known     bool     // it is in the built-in table
-	Script    bool     // its reply may come from a user's script
-	Container bool     // it is a container: look up NAME|SUB
-	Writes    bool     // it may modify data
-	Cacheable bool     // Client.Cached may keep its reply
-	Replica   bool     // see replicaServes
+	Known     bool     // the command is in the built-in table
+	Script    bool     // the reply may come from a user's script
+	Container bool     // the command has subcommands: look up NAME|SUB
+	Writes    bool     // the command may modify data
+	Cacheable bool     // Client.Cached may cache the reply
+	Replica   bool     // a replica may serve the command; see replicaServes
 	Rescue    Rescue
-	HasOlder  bool // see Older
-	Plain     bool // it is built in and shares a connection, and has no older form, rescue or cursor
+	HasOlder  bool // an equivalent exists for older servers; see Older
+	Plain     bool // built in, can share a connection, and has no older form, Rescue or cursor
 	Key       KeyRule
 	specs     []KeySpec
 
-	// In a cluster:
+	// The next three fields apply only in a cluster.
 	routing
-	Keyspace  bool // see spansKeyspace
+	Keyspace  bool // a fan-out could miss keys that are migrating; see spansKeyspace
 	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
 
 	variant *Entry // replaces this entry for certain options; see With
-	usual   int32  // a number of arguments that never selects the variant, or 0
-	option  string // selects the variant of a module's command
+	usual   int32  // an argument count that never selects variant, or 0
+	option  string // for a module's command, the option that selects variant
 }
 
-// MaxWord bounds the names in the table.
+// MaxWord is the maximum length of a name in the table.
 const MaxWord = 40
 
-// The cautious entries for commands without a description: NoRetry writes whose first argument is
-// assumed to be the key.
+// Conservative entries for commands without a description. They are NoRetry writes, and their first
+// argument is assumed to be the key.
 var (
 	unknownEntry    = &Entry{Writes: true, Key: firstArg, specs: []KeySpec{{Index: 1, Step: 1}}}
 	unknownSubEntry = &Entry{Writes: true, Key: bySpecs, specs: []KeySpec{{Index: 2, Step: 1}}}
@@ -107,7 +107,7 @@ func buildTable() map[string]*Entry {
 				e.Class = carry.Replay
 			}
 		}
-		if e.Conflict != Shares { // it concerns one connection, regardless of its tips
+		if e.Conflict != Shares { // it affects one connection, whatever its routing tips say
 			e.Scope = OneMaster
 		}
 		if e.Conflict == subscribes {
@@ -159,8 +159,8 @@ func (e *Entry) choose(a *Args) *Entry {
 	return e
 }
 
-// Lookup finds a command in the table without allocating. The name is empty for an unknown command,
-// and that of the container for an unknown subcommand.
+// Lookup finds a command in the table without allocating, and returns its entry and name. The name
+// is empty for an unknown command. For an unknown subcommand it is the container's name.
 func Lookup(a *Args) (*Entry, string) {
 	if a.Count() == 0 {
 		return unknownEntry, ""

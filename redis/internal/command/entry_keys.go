@@ -5,7 +5,7 @@ type KeyRule uint8
 
 const (
 	NoKey    KeyRule = iota
-	firstArg         // argument 1
+	firstArg         // the first key is argument 1
 	bySpecs          // evaluate the key specs
 )
 
@@ -34,7 +34,8 @@ func (e *Entry) FirstKey(a *Args) (key []byte, ok bool) {
 	return key, ok
 }
 
-// EachKey yields the keys, and with notKeys the other arguments that select a slot.
+// EachKey yields the keys. If notKeys is set, it also yields other arguments that select a slot,
+// such as shard channels.
 func (e *Entry) EachKey(a *Args, notKeys bool, yield func([]byte) bool) {
 	e.eachKey(a, notKeys, func(_ int, key []byte) bool { return yield(key) })
 }
@@ -49,10 +50,10 @@ func (e *Entry) RewriteKeys(a *Args, f func(key string) string) Args {
 	return a.Replace(keys)
 }
 
-// eachKey is EachKey with the index of each key.
+// eachKey is like EachKey, but also yields the index of each key.
 func (e *Entry) eachKey(a *Args, notKeys bool, yield func(int, []byte) bool) {
 	// Key specs cannot locate the destination of SORT, and can mistake an option's value for a
-	// keyword. Servers parse the options of these commands too.
+	// keyword. So parse the options of these commands, as servers do.
 	specs := e.specs
 	switch e.Word {
 	case "SORT":
@@ -79,7 +80,7 @@ func (e *Entry) eachKey(a *Args, notKeys bool, yield func(int, []byte) bool) {
 	}
 }
 
-// sortDestination is the position after the last STORE option of a SORT, or 0.
+// sortDestination returns the index of the argument after the last STORE option of a SORT, or 0.
 func sortDestination(a *Args) (at int) {
 	var c argCursor
 	for i := 2; i < a.Count()-1; i++ {
@@ -94,8 +95,9 @@ func sortDestination(a *Args) (at int) {
 	return at
 }
 
-// afterOption is the position after an option of XREAD, XREADGROUP or MIGRATE, or 0. It skips the values
-// of other options: a group or password may have the name of an option.
+// afterOption returns the index of the argument after an option of XREAD, XREADGROUP or MIGRATE, or
+// 0. It skips the values of other options, since a group name or password may equal an option's
+// name.
 func afterOption(a *Args, from int, option string) int {
 	var c argCursor
 	for i := from; i < a.Count(); i++ {
@@ -108,7 +110,7 @@ func afterOption(a *Args, from int, option string) int {
 			i++
 		case IsWord(word, "GROUP"), IsWord(word, "AUTH2"):
 			i += 2
-		} // others, such as NOACK or those of a newer server, are taken to have no value
+		} // other options, such as NOACK or unknown ones, are assumed to have no value
 	}
 	return 0
 }

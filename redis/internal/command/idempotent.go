@@ -11,12 +11,13 @@ import (
 // running it once. That holds for commands with the readonly flag, for HELP subcommands and for the
 // two lists below, but not for statefulReads. Everything else is NoRetry.
 
-// idempotentWrites replace the whole value that they name. DEL, SADD, HSET and EXPIRE are absent:
-// their second reply differs, or they act on whatever value exists by then. A retried write can
-// still overwrite what another client wrote in between.
+// idempotentWrites lists the writes that replace the whole value that they name. DEL, SADD, HSET
+// and EXPIRE are excluded: their second reply differs, or they act on whatever value exists by
+// then. A retried write can still overwrite what another client wrote in between.
 const idempotentWrites = `SET SETEX PSETEX MSET HMSET SCRIPT|LOAD`
 
-// introspection reads server state. It lacks the readonly flag, which covers only the keyspace.
+// introspection lists the commands that only read server state. They lack the readonly flag, which
+// covers only the keyspace.
 const introspection = `
 	SCRIPT|EXISTS SCRIPT|SHOW CLUSTER|MYSHARDID CLUSTER|SLOT-STATS FUNCTION|LIST FUNCTION|DUMP
 	FUNCTION|STATS PING ECHO TIME LASTSAVE ROLE INFO COMMAND COMMAND|COUNT COMMAND|DOCS
@@ -30,9 +31,9 @@ const introspection = `
 	SLOWLOG|LEN PUBSUB|CHANNELS PUBSUB|NUMPAT PUBSUB|NUMSUB PUBSUB|SHARDCHANNELS
 	PUBSUB|SHARDNUMSUB COMMANDLOG|GET COMMANDLOG|LEN HOTKEYS|GET CLUSTER|GETSLOTMIGRATIONS`
 
-// statefulReads are commands of modules that can have the readonly flag, which only means that they
-// write no key, although they change state. The coordinator of RediSearch gives it to the writes
-// that it forwards, and RedisGears to commands that run user code.
+// statefulReads lists module commands that change state although they may have the readonly flag,
+// which only means that they write no key. The RediSearch coordinator sets the flag on writes that
+// it forwards, and RedisGears on commands that run user code.
 var statefulReads = strings.Fields(`
 	FT.ADD FT.DEL FT.CREATE FT._CREATEIFNX FT.ALTER FT._ALTERIFNX FT.DROP FT._DROPIFX FT.DROPINDEX
 	FT._DROPINDEXIFX FT.DELETE FT.ALIASADD FT._ALIASADDIFNX FT.ALIASDEL FT._ALIASDELIFX FT.ALIASUPDATE
@@ -42,17 +43,18 @@ var statefulReads = strings.Fields(`
 	RG.ABORTEXECUTION RG.DROPEXECUTION RG.UNREGISTER RG.PAUSEREGISTRATIONS RG.UNPAUSEREGISTRATIONS
 	RG.CLEARREGISTRATIONSSTATS RG.CONFIGSET RG.CLUSTERSET RG.REFRESHCLUSTER TFCALL TFCALLASYNC TFUNCTION`)
 
-// statefulOptions make a module's read change state: they open a cursor, or set or clear something.
+// statefulOptions maps a module's read command to the option that makes it change state, by opening
+// a cursor or by setting or clearing something.
 var statefulOptions = map[string]string{
 	"FT.AGGREGATE": "WITHCURSOR", "FT.HYBRID": "WITHCURSOR", "FT.PROFILE": "WITHCURSOR",
 	"FT.CONFIG": "SET", "GRAPH.CONFIG": "SET", "GRAPH.SLOWLOG": "RESET",
 }
 
-// classifyModuleRead corrects the entry of a read-only command that is not in Table. A command that
-// is named after a cursor, such as FT.CURSOR, keeps its position on the server: if READ were
-// replayed, it would skip the rows of the lost reply.
+// classifyModuleRead makes a read-only module command NoRetry if it changes state. That includes
+// any command with CURSOR in its name, which keeps its position on the server: a replayed FT.CURSOR
+// READ would skip the rows of the lost reply.
 func (e *Entry) classifyModuleRead() {
-	name, _, _ := strings.Cut(strings.TrimPrefix(e.Word, "_"), "|") // _FT is the form for one shard
+	name, _, _ := strings.Cut(strings.TrimPrefix(e.Word, "_"), "|") // _FT.* is the single-shard form of FT.*
 	if strings.Contains(e.Word, "CURSOR") || slices.Contains(statefulReads, name) {
 		e.Class = carry.NoRetry
 	} else if e.option = statefulOptions[name]; e.option != "" {
@@ -71,8 +73,9 @@ func hasWord(a *Args, word string) bool {
 	return false
 }
 
-// cacheableReads read one key, and their reply changes only when that key does. Tips cannot decide
-// this: Valkey 9.1 does not mark HTTL as nondeterministic.
+// cacheableReads lists the commands that read one key, and whose reply changes only when that key
+// does. The list cannot be derived from command tips: Valkey 9.1 does not mark HTTL as
+// nondeterministic.
 const cacheableReads = `
 	GET GETRANGE SUBSTR STRLEN GETBIT BITCOUNT BITPOS BITFIELD_RO HGET HMGET HGETALL HKEYS
 	HVALS HLEN HEXISTS HSTRLEN LRANGE LINDEX LLEN LPOS SMEMBERS SISMEMBER SMISMEMBER SCARD
@@ -101,7 +104,7 @@ func AnswersOld(a *Args) bool {
 		case IsWord(word, "GET"):
 			return true
 		case IsWord(word, "NX"), IsWord(word, "XX"), IsWord(word, "KEEPTTL"):
-		default: // all others have a value
+		default: // all other options take a value
 			i++
 		}
 	}

@@ -7,17 +7,19 @@ import (
 
 // KeySpec locates one run of keys among the arguments of a command, whose name is argument 0.
 type KeySpec struct {
-	// The run starts at Index. With a Keyword it starts after that word, which is searched from
-	// Index on, or backwards from the end if Index is negative.
+	// The run starts at argument Index. If Keyword is set, it starts after that word instead. The
+	// search for the word begins at Index, and goes backwards from the end if Index is negative.
 	Index   int
 	Keyword string
 
-	// If Counted, the number of keys is at offset Count from the start, and the first key at First.
+	// If Counted is set, the argument at offset Count from the start of the run holds the number of
+	// keys, and the first key is at offset First.
 	Counted      bool
 	Count, First int
 
-	// Otherwise the last key is at offset Last, or counted from the end if that is negative. A
-	// Limit of n > 1 means that only 1/n of the remaining arguments are keys.
+	// If Counted is not set, the last key is at offset Last from the start of the run. A negative
+	// Last counts from the last argument. A Limit of n > 1 means that only 1/n of the remaining
+	// arguments are keys.
 	Last, Limit int
 
 	Step   int  // distance between keys, at least 1
@@ -49,7 +51,8 @@ func (s *KeySpec) Range(argc int, arg func(int) []byte) (first, last int) {
 	return first, min(last, argc-1)
 }
 
-// start reads arguments in ascending order only, since callers decode them sequentially.
+// start returns the index at which the run of keys starts, or 0 if Keyword is not found. It reads
+// arguments in ascending order only, since callers decode them sequentially.
 func (s *KeySpec) start(argc int, arg func(int) []byte) (at int) {
 	if s.Keyword == "" {
 		return s.Index

@@ -9,10 +9,10 @@ import (
 )
 
 // A read is idempotent only while its data is unchanged. In the pipeline GET k; SET k 0, a GET that
-// is sent again after the SET has run returns the new value. Such an exposed read is therefore not
-// replayed after a lost connection. Package inorder handles refusals.
+// is resent after the SET has run returns the new value. Such a read is called exposed, and is not
+// replayed after a lost connection. Package inorder handles resends after refusals.
 
-// footprint is the state that a command reads or changes.
+// footprint is the kind of state that a command reads or changes.
 type footprint uint8
 
 const (
@@ -48,17 +48,18 @@ func (e *Entry) footprint() footprint {
 type Footprints struct {
 	sharded bool
 	byName  map[uint64]use // by the hash of a key or container command
-	data    use            // of all commands that touch a key
-	unknown use            // of those with anyKeys
+	data    use            // strongest access by any command that touches a key
+	unknown use            // strongest access by commands whose footprint is anyKeys
 }
 
-// NewFootprints returns an empty collection. sharded limits each command to the keys that it names,
-// as a cluster requires. Otherwise a script or an unknown command may touch any key.
+// NewFootprints returns an empty collection. If sharded is set, each command is assumed to touch
+// only the keys that it names, as a cluster requires. Otherwise a script or an unknown command may
+// touch any key.
 func NewFootprints(sharded bool) Footprints {
 	return Footprints{sharded: sharded, byName: map[uint64]use{}}
 }
 
-// use is the strongest access to some state.
+// use is a level of access to some state, ordered from weakest to strongest.
 type use uint8
 
 const (
@@ -110,8 +111,8 @@ func (s *Footprints) Add(e *Entry, a *Args) {
 	eachName(e, a, f, func(name uint64) { s.byName[name] = max(s.byName[name], u) })
 }
 
-// Exposes takes the commands of a pipeline from the last to the first. It reports whether a command is
-// a read that a later one may affect.
+// Exposes reports whether a command is a read that a later command of its pipeline may affect. Call
+// it for each command of the pipeline, from last to first.
 func (s *Footprints) Exposes(e *Entry, a *Args) bool {
 	if e.IsRead() {
 		return s.Conflicts(e, a)

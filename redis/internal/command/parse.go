@@ -136,7 +136,8 @@ func (p *parser) text(raw []byte) string {
 	return s
 }
 
-// number is bounded so that arithmetic on positions does not overflow.
+// number decodes an integer. It accepts only the int16 range, so that arithmetic on positions
+// cannot overflow.
 func (p *parser) number(raw []byte) int {
 	r := resp.NewReader(raw)
 	n, err := r.Int()

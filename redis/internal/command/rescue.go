@@ -6,8 +6,8 @@ type Rescue uint8
 
 const (
 	NoRescue    Rescue = iota
-	Administers        // it inspects or reconfigures one particular server
-	Interrupts         // it concerns the running script, so it must not queue behind that
+	Administers        // the command inspects or reconfigures one particular server
+	Interrupts         // the command targets the running script, so it must not queue behind it
 )
 
 var rescues = map[Rescue]string{

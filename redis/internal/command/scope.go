@@ -6,13 +6,13 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/fanout"
 )
 
-// Scope is the set of cluster nodes that a command without a key concerns.
+// Scope is the set of cluster nodes on which a command without a key must run.
 type Scope uint8
 
 const (
 	OneMaster  Scope = iota // any master
 	EachMaster              // several nodes whose replies cannot be merged: the caller must pick one
-	InTurn                  // the master that its cursor names
+	InTurn                  // the master that the command's cursor names, as for SCAN
 	AllShards               // all masters
 	AllCaches               // all masters, and the replicas that are reachable
 	AllNodes                // all masters and replicas
@@ -24,7 +24,8 @@ type routing struct {
 	Merge fanout.Merge
 }
 
-// routingOverrides covers commands whose tips are missing, "special", or unsuitable for one reply.
+// routingOverrides sets the routing of commands whose tips are missing or "special", or would not
+// produce a single usable reply.
 var routingOverrides = map[string]routing{
 	"PING": {}, "INFO": {}, // callers expect one server's reply
 	"SCAN":      {Scope: InTurn},
@@ -65,7 +66,7 @@ func routingOf(info *Info) routing {
 	case mergeable && info.Request == "all_nodes":
 		return routing{AllNodes, merge}
 	case info.Request == "special" && Table[info.Name] == nil:
-		return routing{} // a module's own rule, such as a cursor that stays with its index
+		return routing{} // a module-defined policy, such as a cursor routed with its index
 	}
 	return routing{Scope: EachMaster}
 }

@@ -15,19 +15,19 @@ import (
 
 // Config describes the connections to one server. It is copied freely; the copies share Peer.
 type Config struct {
-	Pool      pool.Options             // without Handshake, Size and TLSFor, which PoolOptions sets
+	Pool      pool.Options             // Handshake, Size and TLSFor are set later, by PoolOptions
 	TLSName   string                   // the host of a URL with several servers; see TLSFor
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
 
-	// Verify are further steps of the handshake that hold only for the server that Pool.Find returns.
+	// Verify holds extra handshake steps that apply only to the server that Pool.Find returns.
 	Verify []Step
 	// Inspector, if not nil, sees the error replies on every Conn from Wrap.
 	Inspector Inspector
 
 	ReadTimeout, WriteTimeout time.Duration // negative: none
-	MaxOutage                 time.Duration // positive
-	MaxReply                  int           // bytes
+	MaxOutage                 time.Duration // must be positive
+	MaxReply                  int           // size limit of a reply, in bytes
 	Limits                    resp.Limits
 	Backoff                   pool.Backoff
 }
@@ -51,8 +51,8 @@ func (c Config) At(addr string) Config {
 	return c
 }
 
-// PoolOptions returns the options of a pool for one connection and its replacement. Each handshake
-// also runs questions.
+// PoolOptions returns the options of a pool for one connection and its replacement. The steps in
+// questions are added to each handshake.
 func (c Config) PoolOptions(questions ...Step) pool.Options {
 	h, o := c.Handshake, c.Pool
 	h.Peer, h.Steps = cmp.Or(h.Peer, new(Peer)), slices.Concat(questions, h.Steps, c.Verify)
@@ -67,7 +67,8 @@ func (c *Config) Wrap(conn *pool.Conn) *Conn {
 	return w
 }
 
-// Ask opens a temporary connection to addr and runs steps, which store their result in *to.
+// Ask opens a temporary connection to addr, and runs the steps that questions returns as part of
+// the handshake. It returns the result that those steps stored in *to.
 func Ask[T any](ctx context.Context, c Config, addr string, questions func(to *T) []Step) (answer T, err error) {
 	to := new(T)
 	p, err := pool.New(c.At(addr).PoolOptions(questions(to)...))
@@ -77,13 +78,13 @@ func Ask[T any](ctx context.Context, c Config, addr string, questions func(to *T
 	defer p.Close()
 	conn, err := p.Lease(ctx)
 	if err != nil {
-		return answer, err // a dial that was given up may still write to it
+		return answer, err // not *to: an abandoned dial may still write to it
 	}
 	p.Remove(conn, nil)
 	return *to, nil
 }
 
-// Sleep waits for d and reports whether ctx is still live.
+// Sleep waits for d or until ctx is done. It reports false if ctx is done.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

@@ -20,15 +20,15 @@ import (
 // goroutine at a time.
 type Conn struct {
 	Net     net.Conn
-	lease   *pool.Conn // of conn
+	lease   *pool.Conn // the pooled connection behind Net
 	scan    *resp.Scanner
 	Unread  []byte       // received and not consumed
-	Limit   int          // of the bytes of one frame
-	secret  string       // never to appear in an error; empty: none
-	Pushed  func([]byte) // gets the pushes between replies; may be nil
+	Limit   int          // size limit of one frame, in bytes
+	secret  string       // redacted from all errors; empty: none
+	Pushed  func([]byte) // receives push frames that arrive between replies; may be nil
 	watcher Watcher
 	types   Types
-	refusal *failure.Reply // the last reply in Exchange, if it was an error; without secret
+	refusal *failure.Reply // the last reply in Exchange if it was an error, with secret redacted
 }
 
 // NewConn returns a Conn for a handshake. Its errors never quote secret.
@@ -37,7 +37,8 @@ func NewConn(conn net.Conn, secret string) *Conn {
 	return &Conn{Net: conn, lease: lease, scan: resp.NewScanner(resp.Limits{}), Limit: 1 << 20, secret: secret}
 }
 
-// Next implements fdengine.Protocol. It reports no refusals, because the callers judge the replies.
+// Next implements fdengine.Protocol. It never marks a frame as a refusal, because callers check the
+// replies themselves.
 func (w *Conn) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
 	n, need, k, err := w.scan.Next(buf)
 	if n > 0 && err == nil {
@@ -69,18 +70,18 @@ func (r *Request) Preamble([]byte) int { return r.PreambleLen }
 // AppendRequest implements fdengine.Command.
 func (r *Request) AppendRequest(dst []byte) ([]byte, error) {
 	if len(dst) == 0 {
-		return r.Encoded, nil // spares the copy of a large value
+		return r.Encoded, nil // avoids copying a large value
 	}
 	return append(dst, r.Encoded...), nil
 }
 
 // DecodeReply implements fdengine.Command.
 func (r *Request) DecodeReply(reply fdengine.Reply) error {
-	r.Reply = reply.Frame // Exchange does not reuse it
+	r.Reply = reply.Frame // safe to keep: Exchange does not reuse the buffer
 	return nil
 }
 
-// RoundTrip is fdengine.Exchange on this connection. The caller interrupts it by closing that.
+// RoundTrip runs fdengine.Exchange on this connection. To interrupt it, close the connection.
 func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate, error) {
 	o.Protocol, o.OnPush, o.MaxFrame = w, w.Pushed, w.Limit
 	w.lease.Unread = w.Unread
@@ -92,9 +93,9 @@ func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate,
 	return fate, err
 }
 
-// Exchange sends all steps at once and checks their replies in order. The first error ends it at
-// once, without waiting for the rest; except ErrNoHello and errAuthFirst, which are returned when
-// all replies are read.
+// Exchange sends all steps at once and checks their replies in order. It returns at the first
+// error, without reading the remaining replies. The exceptions are ErrNoHello and errAuthFirst,
+// which are returned after all replies are read.
 func (w *Conn) Exchange(steps []Step) error {
 	if len(steps) == 0 {
 		return nil
@@ -125,7 +126,7 @@ func (w *Conn) Exchange(steps []Step) error {
 	}
 	_, err := w.RoundTrip(&r, fdengine.ExchangeOptions{OnFrame: onFrame})
 	if answered == 0 && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) {
-		// The server may have closed the connection before the write, and left its reason.
+		// The server may have sent an error reply and closed the connection before the write.
 		if frame, kind, _ := w.Frame(); kind == resp.Refusal && onFrame(frame) != nil {
 			return failed
 		}
@@ -138,8 +139,9 @@ func (w *Conn) Exchange(steps []Step) error {
 	case answered == 0 && errors.As(err, new(*resp.ProtocolError)):
 		return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
 	case w.refusal != nil:
-		// Neither error is wrapped. A proxy may refuse one command and then disconnect, so the refusal
-		// need not be about this client, and a server that has replied has no TLS mismatch.
+		// Wrap neither error, so that neither is misdiagnosed. A proxy may refuse one command and
+		// then disconnect, so the refusal need not be about this client. And since the server has
+		// replied, err is not a TLS mismatch.
 		return fmt.Errorf("%s was not answered (%v) after the error reply: %v", steps[answered].Name, err, w.types.ServerError(w.refusal))
 	}
 	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)
@@ -160,7 +162,7 @@ func (w *Conn) Frame() ([]byte, resp.Kind, error) {
 		case need > w.Limit:
 			return nil, 0, fmt.Errorf("%w: at least %d bytes, the limit is %d", fdengine.ErrTooLarge, need, w.Limit)
 		}
-		// What was handed out lies before w.buf or in an older array: it is not written to.
+		// Frames already returned lie before w.Unread or in an older array, so they stay intact.
 		w.Unread = slices.Grow(w.Unread, 4096)
 		n, err = w.Net.Read(w.Unread[len(w.Unread):cap(w.Unread)])
 		w.Unread = w.Unread[:len(w.Unread)+n]
@@ -170,10 +172,11 @@ func (w *Conn) Frame() ([]byte, resp.Kind, error) {
 	}
 }
 
-// Quiet is pool.Conn.Quiet.
+// Quiet calls pool.Conn.Quiet on the underlying connection.
 func (w *Conn) Quiet() bool { return w.lease.Quiet() }
 
-// Write sends b, each piece within timeout, or without a limit if that is negative.
+// Write sends b in pieces of 256 KiB, and applies timeout to each piece. A negative timeout means
+// no limit.
 func (w *Conn) Write(b []byte, timeout time.Duration) (n int, err error) {
 	const piece = 256 << 10
 	for n < len(b) && err == nil {
@@ -194,11 +197,12 @@ func Deadline(t time.Time, d time.Duration) time.Time {
 	return t.Add(d)
 }
 
-// ErrSurplus means that replies can no longer be paired with their commands.
+// ErrSurplus reports a reply without a request, after which replies can no longer be paired with
+// their commands.
 var ErrSurplus = errors.New("redis: unsolicited reply from server")
 
-// Pushes returns the data after the last reply. It must be pushes, of which the last may be
-// incomplete.
+// Pushes returns the data received after the last reply. That data must consist of push frames, of
+// which the last may be incomplete; anything else is an error.
 func (w *Conn) Pushes() ([]byte, error) {
 	for left := w.Unread; len(left) > 0; {
 		n, _, kind, err := w.scan.Next(left)

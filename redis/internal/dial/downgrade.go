@@ -12,20 +12,26 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A downgraded connection lacks part of the handshake: RESP3, its name or fencing. Either the
-// server refused those commands, a fence could have hit another client (traits.unfenced), or the
-// server seems to be a proxy that disconnects at them (traits.bare). A bad network looks the same as
-// such a proxy, so that guess is checked for as long as it is used.
+// A downgraded connection lacks part of the handshake: RESP3, its name or fencing. There are three
+// causes:
+//
+//   - The server refused those commands.
+//   - A fence could have killed another client (traits.unfenced).
+//   - The server seems to be a proxy that disconnects on those commands, so it gets a bare
+//     handshake with only the required ones (traits.bare).
+//
+// A bad network looks the same as such a proxy, so that guess is rechecked for as long as it is
+// used.
 
 const (
-	// A server that has answered CLIENT ID is taken for a proxy only after it has disconnected at
-	// this many handshakes in a row, over at least this time.
+	// A server that has answered CLIENT ID is treated as a limited proxy only after it has
+	// disconnected during provenHangUps consecutive handshakes that span at least provenFor.
 	provenHangUps, provenFor = 4, 3 * time.Second
 
-	confirmations  = 2           // checks before the first bare connection is used
-	confirmTimeout = time.Second // for all of them: some proxies ignore unknown commands
+	confirmations  = 2           // full handshakes to try before the first bare connection is used
+	confirmTimeout = time.Second // limit for all those tries; some proxies ignore unknown commands
 
-	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second // between later checks
+	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second // backoff range of RecheckBare
 )
 
 // Stats has the fields of redis.HandshakeStats.
@@ -43,7 +49,7 @@ func (p *Peer) Stats() Stats {
 	return s
 }
 
-// missing lists the commands that a connection set up with t has to do without.
+// missing lists the handshake commands that a connection with these traits lacks.
 func (t *traits) missing() string {
 	if t.bare {
 		return "HELLO, CLIENT"
@@ -57,7 +63,8 @@ func (t *traits) missing() string {
 	return strings.Join(names, ", ")
 }
 
-// report counts a successful handshake with addr, and logs a change in what is missing.
+// report records a successful handshake with addr. It counts a downgrade, and logs when the set of
+// missing commands changes.
 func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
 	if missing != "" || known.unfenced {
@@ -89,8 +96,8 @@ func (p *Peer) logUnfenced(addr string) {
 	}
 }
 
-// afterBreak returns the traits that follow a handshake that broke off. hungUp means that the
-// server had first answered the commands that every proxy knows.
+// afterBreak returns the peer's traits after a handshake that got no complete answer. hungUp means
+// that the server had first answered the commands that every proxy supports.
 func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	next := traits{doubt: true, killDenied: known.killDenied}
 	if !hungUp || p.probe == nil {
@@ -104,7 +111,8 @@ func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	return next
 }
 
-// confirm checks a new guess that the server is a limited proxy, and withdraws it if it is wrong.
+// confirm tests a new guess that the server is a limited proxy by trying the full handshake. If
+// that succeeds, it resets known.
 func (p *Peer) confirm(ctx context.Context, known *traits) {
 	limit := confirmTimeout
 	if end, ok := ctx.Deadline(); ok {
@@ -119,20 +127,21 @@ func (p *Peer) confirm(ctx context.Context, known *traits) {
 		}
 	}
 	if limit < confirmTimeout && ctx.Err() != nil {
-		return // one caller's deadline ended the probes, which proves nothing
+		return // the caller's deadline cut the probes short, so they prove nothing
 	}
 	known.confirmed = true
 	p.proven.Store(false)
 }
 
-// AllowBare lets the handshakes of c fall back to the bare one. addr returns the address of the server.
-// Call it before the first dial, and run RecheckBare afterwards.
+// AllowBare lets the handshakes of c fall back to a bare handshake, which has only the required
+// commands. addr returns the address of the server. Call it before the first dial, and run
+// RecheckBare afterwards.
 func (c Config) AllowBare(addr func() string) {
 	if len(c.Handshake.Steps) > 0 {
-		return // these need the full handshake
+		return // custom steps need the full handshake
 	}
 	p := c.Handshake.Peer
-	c.Pool.Logger = nil // a failure here is no outage
+	c.Pool.Logger = nil // a failed probe must not be logged as an outage
 	p.bareInUse = make(chan struct{}, 1)
 	p.probe = func(ctx context.Context) bool {
 		full := c
@@ -168,7 +177,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 			}
 		}
 		select {
-		case <-p.bareInUse: // about a connection that is replaced below
+		case <-p.bareInUse: // drop a stale signal: that connection is replaced below
 		default:
 		}
 		p.proven.Store(true)
@@ -176,7 +185,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 		restored = time.Now()
 		dedicated.Expire(restored) // Evict would interrupt loans and subscriptions
 		shared.Evict(restored)
-		if c.Pool.OnConnect != nil { // Evict misses a connection that is still in that hook
+		if c.Pool.OnConnect != nil { // evict again later, to catch a connection still in that hook
 			sweep = time.After(cmp.Or(c.Pool.DialTimeout, recheckMax))
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Session has the fields of redis.Session, so their pointers convert.
+// Session has the same fields as redis.Session, so pointers to them are convertible.
 type Session struct {
 	ID           int64
 	Addr, Server string
@@ -37,7 +37,8 @@ type Handshake struct {
 	// LoginOnly omits the standard steps after authentication, which a server that is not serving refuses.
 	LoginOnly bool
 
-	// CheckMember, if not nil, rejects a server outside the cluster. id is its reply to CLUSTER MYID, or "".
+	// CheckMember, if not nil, rejects a server outside the cluster. id is the server's reply to
+	// CLUSTER MYID, or "".
 	CheckMember func(w *Conn, id string) error
 
 	Steps []Step // sent after the standard ones
@@ -49,9 +50,9 @@ type Step struct {
 	Args     []any
 	Optional bool                 // the server may lack or deny it
 	Read     func([]byte) error   // checks a successful reply; may be nil
-	Denied   func(*failure.Reply) // gets a refusal; if nil, later handshakes omit a refused step
-	login    bool                 // a HELLO with credentials
-	authed   bool                 // a HELLO after a successful AUTH
+	Denied   func(*failure.Reply) // receives an error reply; if nil, later handshakes omit a refused step
+	login    bool                 // the step is a HELLO with credentials
+	authed   bool                 // the step is a HELLO after a successful AUTH
 	refused  bool                 // set if the server refused it
 }
 
@@ -61,11 +62,12 @@ var ErrNoHello = errors.New("redis: HELLO not supported")
 // errAuthFirst means that the server accepts no HELLO before AUTH.
 var errAuthFirst = errors.New("redis: AUTH must precede HELLO")
 
-// errNoTracking prevents tracking over RESP2, where the server would send no invalidations.
+// errNoTracking fails a handshake that needs tracking on a RESP2-only server, which would send no
+// invalidations.
 var errNoTracking = pool.Permanent(errors.New("redis: client-side caching (CacheBytes in Options) needs RESP3, but the server does not support HELLO 3"))
 
-// Run implements pool.Options.Handshake. An error that another dial cannot cure is pool.Permanent.
-// No error contains the password.
+// Run implements pool.Options.Handshake. An error that another dial cannot fix is marked
+// pool.Permanent. No error contains the password.
 func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	if h.Peer == nil {
 		h.Peer = new(Peer)
@@ -86,13 +88,13 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 		h.Peer.proven.Store(true)
 	}
 	if err != nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), pool.ErrDialTimeout) {
-		return err // the caller gave up, which says nothing about the server
+		return err // the caller canceled, so nothing was learned about the server
 	}
 	switch {
 	case err == nil:
 		h.Peer.report(d.Conn.Addr(), &known)
 	case h.Types.ReplyOf(err) != nil, errors.Is(err, cluster.ErrClusterNotReady):
-		known.refused = refused // a server in trouble may refuse anything
+		known.refused = refused // discard new refusals: a failing server may refuse anything
 	default:
 		known = h.Peer.afterBreak(known, served)
 	}
@@ -101,8 +103,9 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	return err
 }
 
-// shake runs the handshake. After an unanswered one it first sends the required commands one by
-// one, and served reports whether those were answered. A bare peer gets no others.
+// shake runs the handshake. If the last handshake was unanswered or the peer is bare, it first
+// sends the required commands one by one. A bare peer gets only those. After a failure, served
+// reports whether they were answered.
 func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.doubt || known.bare {
 		for _, s := range append(append(login(d), h.database()...), ping()) {
@@ -138,7 +141,7 @@ func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err
 	return false, err
 }
 
-// all runs the full handshake, with HELLO or else its fallback.
+// all runs the full handshake with HELLO, and falls back to RESP2 if the server lacks HELLO.
 func (h Handshake) all(w *Conn, d *pool.Dial, known *traits) error {
 	err := ErrNoHello
 	if h.Protocol != 2 && !slices.Contains(known.refused, "HELLO") {
@@ -167,7 +170,7 @@ func (h Handshake) all(w *Conn, d *pool.Dial, known *traits) error {
 	return err
 }
 
-// hello is HELLO 3 with user and name.
+// hello returns the HELLO 3 step, with the credentials and the client name.
 func (h Handshake) hello(d *pool.Dial) Step {
 	args := []any{3}
 	if d.Username != "" || d.Password != "" {
@@ -238,15 +241,15 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 	return append(append(steps, h.multi(d), Step{Name: "EXEC", Optional: true, Denied: func(*failure.Reply) {}}, ping()), h.Steps...)
 }
 
-// multi starts an empty transaction, which EXEC must end. A server that denies MULTI would run the
-// commands of a transaction one by one.
+// multi returns a step that checks MULTI by starting an empty transaction; EXEC must follow. A
+// server that denies MULTI would run the commands of a transaction one by one.
 func (h Handshake) multi(d *pool.Dial) Step {
 	return Step{Name: "MULTI", Optional: true, Denied: func(refused *failure.Reply) {
 		d.Conn.NotAtomic = h.Types.NotAtomic(refused)
 	}}
 }
 
-// ping proves that the server is serving. A denied PING proves it too.
+// ping returns a step that checks that the server is serving. A PING denied by the ACL passes too.
 func ping() Step {
 	return Step{Name: "PING", Optional: true, Read: func(reply []byte) error {
 		r := resp.NewReader(reply)
@@ -257,17 +260,19 @@ func ping() Step {
 	}}
 }
 
-// identifiable reports whether s can be told from other clients. An id is not enough, because the
-// next dial may reach a restarted or different server, which has given that id to another client.
-// It takes an address with a port: all clients of a Unix socket have its path and port 0.
+// identifiable reports whether s can be distinguished from other clients. An id is not enough,
+// because the next dial may reach a restarted or different server, which has given that id to
+// another client. An address with a port is required: all clients of a Unix socket have the same
+// path and port 0.
 func (s *Session) identifiable() bool {
 	i := strings.LastIndexByte(s.Addr, ':')
 	port, err := strconv.ParseUint(s.Addr[i+1:], 10, 16)
 	return i >= 0 && err == nil && port != 0
 }
 
-// fence kills an earlier connection, which must be identifiable, so that the server runs none of its
-// pending commands. A refusal is tolerated, although it leaves late execution possible.
+// fence returns a step that kills an earlier connection, so that the server runs none of its
+// pending commands. old must be identifiable. A refusal is tolerated, although those commands may
+// then still run late.
 func fence(old *Session, known *traits) Step {
 	return Step{
 		Name: "CLIENT KILL", Args: []any{"ID", old.ID, "ADDR", old.Addr}, Optional: true,
@@ -276,8 +281,9 @@ func fence(old *Session, known *traits) Step {
 	}
 }
 
-// check judges the reply to a step. refused is its error reply, or nil. An optional step tolerates
-// any refusal except one that means that the server is not serving.
+// check returns an error if the reply to a step fails the handshake. refused is the parsed error
+// reply, or nil. An optional step tolerates any refusal except one that means that the server is
+// not serving.
 func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	if refused == nil {
 		if s.Read != nil {
@@ -291,7 +297,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
 	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
-		s.refused = true // a server that knows HELLO uses those words, and then AUTH had no effect
+		s.refused = true // "HELLO must be called" would mean that AUTH failed, not HELLO
 		return ErrNoHello
 	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
 		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.Args[0], types.ServerError(refused)))
@@ -317,7 +323,8 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	return Refused(types, s.Name, refused)
 }
 
-// Refused turns the refusal of a command into the error of a dial, or returns nil if there is none.
+// Refused converts the error reply to the command named what into a dial error. It returns nil if
+// refused is nil.
 func Refused(types Types, what string, refused *failure.Reply) error {
 	if refused == nil {
 		return nil

@@ -11,9 +11,9 @@ import (
 )
 
 // Peer holds what earlier handshakes learned about the server, which may be a proxy that
-// disconnects at commands that it lacks. All dials of a client share it. The zero value is ready.
+// disconnects on unsupported commands. All dials of a client share it. The zero value is ready.
 type Peer struct {
-	rotates bool // user and password are asked for at each dial; constant
+	rotates bool // credentials are fetched anew for each dial; constant
 	known   atomic.Pointer[traits]
 
 	logger     *pool.Logger
@@ -24,27 +24,29 @@ type Peer struct {
 	unfenced       atomic.Bool // traits.unfenced of the last successful handshake
 	unfencedLogged atomic.Pointer[time.Time]
 
-	// Both are set before the first dial, or never: then the handshake is never bare.
+	// AllowBare sets probe and bareInUse before the first dial. If they are nil, the handshake is
+	// never bare.
 	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
 	bareInUse chan struct{}              // wakes RecheckBare
 }
 
 // traits is what is known about a peer. It is immutable once stored.
 type traits struct {
-	refused   []string  // optional steps that are omitted
+	refused   []string  // optional steps that the server refused, and that are now omitted
 	doubt     bool      // the last handshake ended without an answer
-	bare      bool      // it disconnects at optional commands, so it gets only the required ones
+	bare      bool      // the peer disconnects on optional commands, so it gets only the required ones
 	unwelcome time.Time // start of a series of permanent refusals, or zero
 
-	refusedAt   time.Time // when the first of refused was added
+	refusedAt   time.Time // when the first entry of refused was added
 	killDenied  bool      // the last CLIENT KILL was not permitted
 	unfenced    bool      // the last handshake skipped the fence of a session that may be alive
-	hangUps     int       // consecutive handshakes that broke off after the basic commands
-	firstHangUp time.Time // of those
-	confirmed   bool      // peer.confirm has checked bare
+	hangUps     int       // consecutive handshakes that were disconnected after the required commands
+	firstHangUp time.Time // time of the first disconnect counted in hangUps
+	confirmed   bool      // Peer.confirm has verified that the peer needs a bare handshake
 }
 
-// RefusalsLast is how long a refused step is left out. Rights change, and servers are upgraded.
+// RefusalsLast is how long a refused step is omitted from handshakes. It is then tried again,
+// because permissions change and servers are upgraded.
 const RefusalsLast = time.Minute
 
 func (p *Peer) load() traits {
@@ -57,8 +59,8 @@ func (p *Peer) load() traits {
 // rotation is how long rotated credentials may lag behind the server.
 const rotation = 2 * time.Second
 
-// believe returns the error of a handshake. If credentials rotate, a permanent refusal is reported
-// as temporary at first.
+// believe returns the error to report for a handshake. If credentials rotate, it reports permanent
+// refusals as temporary for a grace period, since new credentials may be about to arrive.
 func (p *Peer) believe(err error, known *traits) error {
 	switch {
 	case !p.rotates:
@@ -88,7 +90,8 @@ func (t *traits) exchange(w *Conn, steps []Step) error {
 	return err
 }
 
-// NewPeer returns a Peer that logs downgrades. rotates means that each dial asks for credentials.
+// NewPeer returns a Peer that logs downgrades. rotates means that credentials are fetched anew for
+// each dial.
 func NewPeer(rotates bool, logger *pool.Logger) *Peer { return &Peer{rotates: rotates, logger: logger} }
 
 // Bare reports whether the server gets only the required commands of the handshake.

@@ -18,7 +18,8 @@ type Watcher struct {
 	queued    bool // the last reply was QUEUED, so the next may be that of EXEC
 }
 
-// Observe is called with each whole frame.
+// Observe passes any error replies in a frame to the Inspector. Call it for each whole frame, in
+// order.
 func (w *Watcher) Observe(frame []byte, kind resp.Kind) {
 	if kind == resp.Push {
 		return

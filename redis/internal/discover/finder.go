@@ -1,5 +1,5 @@
 // Package discover asks Redis servers and Sentinels for roles, modes and slots, on connections of
-// its own. It reports what they answer; package cluster and the client decide what follows.
+// its own. It only reports their answers; package cluster and the client act on them.
 package discover
 
 import (
@@ -12,7 +12,7 @@ import (
 // Finder locates the primary. Each dial calls Find, and Refresh requests a check in the background.
 type Finder interface {
 	Find(ctx context.Context, failed bool) (addr string, err error)
-	Refresh() // is a reason to ask
+	Refresh() // requests a background check
 	Close()
 	Done() <-chan struct{}
 }
@@ -24,7 +24,8 @@ func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) Finder
 	return cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: roleAsker(c), Moved: moved})
 }
 
-// NewSentinels is like NewPrimaries for the Sentinels at addrs. c is for the servers that they name.
+// NewSentinels returns a Finder that asks the Sentinels at addrs. c configures connections to the
+// servers that they name, and moved is as for NewPrimaries.
 func NewSentinels(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
 	return s.finder(addrs, roleAsker(c), moved)
 }

@@ -11,25 +11,26 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// SetGroup makes the clients of a *redis.Options members of g. Package redis provides it, since the
-// option is not exported.
+// SetGroup makes the clients created from options, a *redis.Options, members of g. Package redis
+// sets this variable, since the option is not exported.
 var SetGroup func(options any, g *Group)
 
-// Group is the Sentinel discovery that the clients of one master share. It keeps the Sentinels, the
-// master and the epoch that it has learned while clients come and go. The members' settings for the
-// Sentinels must be equal; their logins at the master may differ.
+// Group is the Sentinel discovery that the clients of one master share. The Sentinels, master and
+// epoch that it has learned outlive any single client. All members must have the same Sentinel
+// settings; their logins at the master may differ.
 type Group struct {
-	// DialFunc connects to the Sentinels, in place of any one member's.
+	// DialFunc connects to the Sentinels. It replaces the members' own dial functions.
 	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	mu struct {
 		sync.Mutex
 		finder  Finder    // nil before the first Join
-		members []*member // those that have called Find, oldest first
+		members []*member // members that have called Find, oldest first
 	}
 }
 
-// Join is NewSentinels for a member of g. A nil Group gives the client a discovery of its own.
+// Join is like NewSentinels, but shares the discovery with the other members of g. With a nil Group
+// the client gets its own discovery.
 func (g *Group) Join(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
 	if g == nil {
 		return NewSentinels(c, s, addrs, moved)
@@ -43,7 +44,7 @@ func (g *Group) Join(c dial.Config, s Sentinels, addrs []string, moved func(addr
 	return &member{Finder: g.mu.finder, group: g, dial: c, moved: moved, done: make(chan struct{})}
 }
 
-// Close ends the discovery and waits for its goroutines. No client may join afterwards.
+// Close stops the discovery and waits for its goroutines. No client may join afterwards.
 func (g *Group) Close() {
 	g.mu.Lock()
 	finder := g.mu.finder
@@ -68,7 +69,7 @@ func (g *Group) moved(addr string) {
 
 var errNoMember = errors.New("redis: no client has a login with which to ask for the role")
 
-// role asks a server with the login of each member in turn, until one is not refused.
+// role asks a server for its role with each member's login in turn, until one is not refused.
 func (g *Group) role(ctx context.Context, addr string) (role cluster.Role, err error) {
 	err = errNoMember
 	for _, m := range g.members() {
@@ -90,7 +91,8 @@ type member struct {
 	done   chan struct{}
 }
 
-// Find also subscribes the member to failovers. At Join its client is not ready for them yet.
+// Find implements Finder. The first call also subscribes the member to failovers, which its client
+// cannot handle yet when it calls Join.
 func (m *member) Find(ctx context.Context, failed bool) (string, error) {
 	m.enlist.Do(func() {
 		m.group.mu.Lock()

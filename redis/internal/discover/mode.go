@@ -11,13 +11,14 @@ import (
 
 // Mode is the result of asking a server what kind it is.
 type Mode struct {
-	Addr string // of the server; empty: none answered
+	Addr string // address of the server that answered; empty: none did
 	Mode string // standalone, cluster or sentinel; empty if the server does not report it
 	Err  error  // the last failure, if none answered
 }
 
-// Modes asks addrs concurrently and returns the most frequent answer; at a tie, cluster. Without
-// a majority it waits for grace after the first answer, so a halted server delays it only briefly.
+// Modes asks addrs concurrently and returns the most frequent answer; in a tie, cluster wins.
+// Without a majority it waits at most grace after the first answer, so a stalled server delays it
+// only briefly.
 func Modes(ctx context.Context, c dial.Config, addrs []string, grace time.Duration) (best Mode) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -48,24 +49,26 @@ func Modes(ctx context.Context, c dial.Config, addrs []string, grace time.Durati
 	return best
 }
 
-// askMode asks addr, and retries until it answers, refuses permanently or ctx ends.
+// askMode asks addr for its mode. It retries until the server answers or refuses permanently, or
+// ctx is done.
 func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 	var pause time.Duration
-	c.Handshake.DB = 0 // a Sentinel and most clusters have no other
+	c.Handshake.DB = 0 // Sentinels and most clusters have only database 0
 	for failures := 1; !pool.IsPermanent(a.Err) && dial.Sleep(ctx, pause); failures++ {
 		mode, err := dial.Ask(ctx, c, addr, func(mode *string) []dial.Step {
 			return []dial.Step{HelloQuery(func(reply []byte) {
-				*mode, _ = readMode(resp.NewReader(reply)) // a proxy may say anything
+				*mode, _ = readMode(resp.NewReader(reply)) // ignore a malformed reply, as from a proxy
 			})}
 		})
 		if err == nil {
 			return Mode{Addr: addr, Mode: mode}
 		}
-		// Ignore an error that only reports that time is up. The pool may notice that before ctx does.
+		// Do not overwrite a real error with a timeout. The pool may notice the deadline before ctx
+		// does.
 		if ctx.Err() == nil && err != context.DeadlineExceeded {
 			a.Err = err
 		}
-		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" { // the client may be for SCRIPT KILL
+		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" { // the user may be connecting to send SCRIPT KILL
 			c.Handshake.LoginOnly, c.Handshake.Name, c.Handshake.Peer = true, "", new(dial.Peer)
 		}
 		pause = c.Backoff.Pause(failures)

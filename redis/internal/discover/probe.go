@@ -21,8 +21,8 @@ type Probe struct {
 	Shards func() int // returns the number of known shards; nil outside a cluster
 
 	addr  string
-	pool  *pool.Pool // to addr; nil before the first check
-	epoch string     // of the cluster at the last check
+	pool  *pool.Pool // connects to addr; nil before the first check
+	epoch string     // the cluster's epoch at the last check
 }
 
 // Close closes the connection. A later Check opens a new one.
@@ -34,7 +34,8 @@ func (p *Probe) Close() {
 	}
 }
 
-// Check reports whether the server confirms the known topology. A denied command confirms nothing.
+// Check reports whether the server at addr confirms that it is a primary and, in a cluster, that
+// the topology is unchanged. It reports false if a command is denied.
 func (p *Probe) Check(ctx context.Context, addr string) bool {
 	if addr != p.addr {
 		next, err := pool.New(p.Dial.At(addr).PoolOptions())

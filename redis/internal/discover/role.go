@@ -14,8 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Role asks a server for its role and lineage. ROLE and INFO are in the ACL category @dangerous,
-// so HELLO, which every user may send, is the fallback.
+// Role asks a server for its role and lineage (its run and replication ids). ROLE and INFO are in
+// the ACL category @dangerous, so it falls back to HELLO, which every user may send.
 func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error) {
 	role, err := dial.Ask(ctx, c, addr, func(role *cluster.Role) []dial.Step {
 		return []dial.Step{{Name: "ROLE", Read: func(reply []byte) (err error) {
@@ -43,7 +43,7 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 	return cluster.Role{Primary: word == "master"}, nil
 }
 
-// HelloQuery is a HELLO that only asks for the server's properties. It may be refused.
+// HelloQuery returns an optional HELLO step that only reads the server's properties.
 func HelloQuery(read func(reply []byte)) dial.Step {
 	return dial.Step{Name: "HELLO", Optional: true, Denied: func(*failure.Reply) {}, Read: func(reply []byte) error {
 		read(reply)
@@ -80,8 +80,8 @@ func readRole(r resp.Reader) (role cluster.Role, err error) {
 	return role, nil
 }
 
-// PrimaryOnly is a handshake step that rejects a replica. A server that denies ROLE passes; if it
-// is a replica, it refuses writes.
+// PrimaryOnly returns a handshake step that rejects a replica. A server that denies ROLE is
+// accepted; if it is a replica, it will refuse writes.
 func PrimaryOnly() dial.Step {
 	return dial.Step{Name: "ROLE", Optional: true, Read: func(reply []byte) error {
 		r := resp.NewReader(reply)
@@ -107,7 +107,8 @@ func HelloRole(reply []byte) string {
 	return ""
 }
 
-// OnlineReplicas returns the announced addresses in a primary's INFO, which Sentinels use too.
+// OnlineReplicas returns the addresses of the online replicas among the first limit in a primary's
+// INFO reply. These are the announced addresses, which Sentinels use too.
 func OnlineReplicas(info []byte, limit int) (addrs []string) {
 	for i := range limit {
 		fields := map[string]string{}

@@ -26,11 +26,12 @@ type Sentinels struct {
 }
 
 const (
-	sentinelPing    = time.Second     // of silence on the subscription, before a PING
-	sentinelSilence = 3 * time.Second // before the subscription is replaced
+	sentinelPing    = time.Second     // idle time on the subscription before a PING is sent
+	sentinelSilence = 3 * time.Second // idle time before the subscription is replaced
 )
 
-// listen waits until a Sentinel announces a failover or stops answering, for cluster.Sentinel.
+// listen implements cluster.SentinelOptions.Listen. It waits until a Sentinel announces a failover
+// or stops answering.
 func (o Sentinels) listen(ctx context.Context, addr string) error {
 	p, err := pool.New(o.Dial.At(addr).PoolOptions())
 	if err != nil {
@@ -58,14 +59,14 @@ func (o Sentinels) listen(ctx context.Context, addr string) error {
 	if _, err := c.Write(req); err != nil {
 		return err
 	}
-	ping := time.AfterFunc(sentinelPing, func() { // if the write fails, so does the read
+	ping := time.AfterFunc(sentinelPing, func() { // ignore write errors: the read will fail too
 		_ = panics.Catch("conn.Write", func() error { _, err := c.Write([]byte("*1\r\n$4\r\nPING\r\n")); return err })
 	})
 	defer ping.Stop()
 	s, subscribed := o.Dial.Wrap(c), false
 	for {
 		frame, _, err := s.Frame()
-		silent.Reset(sentinelSilence) // a denied PING is a sign of life too
+		silent.Reset(sentinelSilence) // any reply, even a denied PING, shows that the Sentinel is alive
 		ping.Reset(sentinelPing)
 		refused, p := failure.Parse(frame), dial.Elements(frame)
 		switch {
@@ -78,12 +79,12 @@ func (o Sentinels) listen(ctx context.Context, addr string) error {
 		case string(p[0]) == "subscribe":
 			subscribed = true
 		case string(p[0]) == "message" && slices.Contains(strings.Fields(string(p[2])), o.MasterName):
-			return nil // others are about other masters
+			return nil // a failover of our master; messages about other masters are ignored
 		}
 	}
 }
 
-// ask asks a Sentinel for the master, for cluster.Sentinel. Only
+// ask implements cluster.SentinelOptions.Ask: it asks a Sentinel for the master. Only
 // GET-MASTER-ADDR-BY-NAME is required; the other commands add the epoch and the other Sentinels.
 func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error) {
 	m, err := dial.Ask(ctx, o.Dial, addr, func(m *cluster.Master) []dial.Step {
@@ -95,10 +96,11 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 			m.Down = strings.Contains(fields["flags"], "o_down")
 			return err
 		}}, {Name: "SENTINEL GET-MASTER-ADDR-BY-NAME", Args: []any{o.MasterName}, Read: func(reply []byte) error {
-			// Until a failover has ended the reply above has the new epoch and the old address, this one the new address.
+			// During a failover, SENTINEL MASTER returns the new epoch with the old address. This
+			// reply already has the new address.
 			r := resp.NewReader(reply)
 			if n, err := r.Array(); errors.Is(err, resp.ErrNull) {
-				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"})) // as SENTINEL MASTER replies
+				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"})) // the same error that SENTINEL MASTER returns
 			} else if err != nil || n != 2 {
 				return err
 			}
@@ -126,7 +128,8 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 	return m, err
 }
 
-// Replicas returns the replicas of the master, as announced, from the first Sentinel that lists any.
+// Replicas returns the announced addresses of the master's replicas, from the first Sentinel that
+// lists any.
 func (o Sentinels) Replicas(ctx context.Context, sentinels []string) (replicas []string) {
 	addrs, _ := cluster.ParseAddrs(sentinels, 26379)
 	ctx, cancel := context.WithCancel(ctx)
@@ -166,7 +169,7 @@ func readAddrs(reply []byte) (addrs []string, err error) {
 	return addrs, err
 }
 
-// stringMap reads a map of text. A null value is empty.
+// stringMap reads a map of strings. It omits null values.
 func stringMap(r *resp.Reader) (map[string]string, error) {
 	n, err := r.Map()
 	fields := map[string]string{}

@@ -49,7 +49,7 @@ func ReadSlots(r resp.Reader) (rows []cluster.Shard, err error) {
 	return rows, err
 }
 
-// readNode reads host, port and id. No host means that of the server that was asked.
+// readNode reads a node's host, port and id. An empty host stands for the server that was asked.
 func readNode(r *resp.Reader) (node cluster.Node, err error) {
 	fields, err := r.Array()
 	if err != nil {
@@ -68,7 +68,7 @@ func readNode(r *resp.Reader) (node cluster.Node, err error) {
 		if i == 2 {
 			node.ID, err = r.Text()
 		} else {
-			_, err = r.Raw() // such as further names
+			_, err = r.Raw() // skip further fields, such as hostnames
 		}
 	}
 	return node, err
@@ -77,8 +77,8 @@ func readNode(r *resp.Reader) (node cluster.Node, err error) {
 var errOtherCluster = fmt.Errorf("%w: the server at this address is not a node of this cluster", cluster.ErrClusterNotReady)
 
 // CheckMember fails a handshake with a server outside the cluster, which may have been given a dead
-// node's address. id is its reply to CLUSTER MYID, or "". A node that is not in the slot map costs
-// one more round trip.
+// node's address. id is the server's reply to CLUSTER MYID, or "". Checking a node that is not in
+// the slot map costs one more round trip.
 func CheckMember(w *dial.Conn, known cluster.Topology, id string) error {
 	if known.HasNode(id) {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Until limits ctx by the deadline of a call, unless that is zero.
+// Until returns ctx limited by a call's deadline. A zero deadline adds no limit.
 func Until(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); deadline.IsZero() || ok && !end.After(deadline) {
 		return ctx, func() {}
@@ -20,7 +20,7 @@ func Until(ctx context.Context, deadline time.Time) (context.Context, context.Ca
 	return context.WithDeadlineCause(ctx, deadline, fdengine.ErrTimeout)
 }
 
-// Timed gives err the class ErrTimeout if the limit of Until caused it.
+// Timed sets the class of err to ErrTimeout if the deadline added by [Until] caused it.
 func Timed(ctx context.Context, err error) error {
 	e, ok := err.(*fdengine.CallError)
 	if !ok || e.Class != nil || context.Cause(ctx) != fdengine.ErrTimeout || !errors.Is(e.Cause, context.DeadlineExceeded) {
@@ -54,7 +54,7 @@ func Unavailable(e *fdengine.CallError, why error) error {
 	return e
 }
 
-// Interrupted returns the error of an unsent command whose ctx ended while it tried to get around an
+// Interrupted returns the error of an unsent command whose ctx was done while it waited out an
 // outage. It keeps the cause of that outage, such as a refused password.
 func Interrupted(ctx context.Context, outage error) error {
 	return Unavailable(Canceled(ctx, carry.NotSent), WithFate(ctx, carry.NotSent, outage).Cause)

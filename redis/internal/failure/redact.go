@@ -11,8 +11,9 @@ var standardCodes = strings.Fields(`ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSS
 	INVALIDOBJ IOERR LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGOODSLAVE NOGROUP NOMASTERLINK NOPERM NOPROTO NOQUORUM
 	NOREPLICAS NOSCRIPT NOTBUSY OOM READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE`)
 
-// fixedAuthError reports whether frame is an authentication error that quotes nothing. Masking a
-// part of such a well-known text would reveal the password.
+// fixedAuthError reports whether frame is a standard authentication error that does not echo the
+// request. Such a text must not be redacted: the masked part of a well-known text would reveal the
+// password.
 func fixedAuthError(frame []byte) bool {
 	switch strings.TrimRight(string(frame[1:]), ".\r\n") {
 	case "WRONGPASS invalid username-password pair or user is disabled", "WRONGPASS invalid username-password pair",
@@ -28,12 +29,13 @@ func insideWord(text string, i int) bool {
 	return i > 0 && i < len(text) && letter(text[i-1]) && letter(text[i])
 }
 
-// Redact masks secret and long pieces of it in text: servers truncate what they quote, and replace
-// line ends with spaces. It keeps at most 4 KiB of text, to bound the search.
+// Redact masks secret in text. It also masks long substrings of secret, because servers truncate
+// the arguments that they echo and replace line ends with spaces. It keeps at most 4 KiB of text,
+// to bound the search.
 func Redact(text, secret string) string {
 	text = text[:min(len(text), 4096)]
 	secret = strings.NewReplacer("\r", " ", "\n", " ").Replace(secret)
-	least := min(8, len(secret)) // so many bytes in a row are a quotation
+	least := min(8, len(secret)) // shortest substring of secret that is masked
 	var b strings.Builder
 	for whole := text; len(text) > 0; {
 		n := 0
@@ -53,12 +55,13 @@ func Redact(text, secret string) string {
 	return b.String()
 }
 
-// ParseRedacted is Parse without any quotation of secret, which may be empty.
+// ParseRedacted is like [Parse], but masks secret in the result. secret may be empty.
 func ParseRedacted(frame []byte, secret string) *Reply {
 	e := Parse(frame)
 	if e != nil && secret != "" && !fixedAuthError(frame) {
 		e.Message = Redact(e.Message, secret)
-		// A known code quotes nothing, even if a short password happens to be part of it.
+		// A known code never echoes the password, even if a short password happens to be part of
+		// it.
 		if !Permanent(&Reply{Code: e.Code}) && !slices.ContainsFunc(Refusals, func(r refusal) bool { return r.Code == e.Code }) {
 			e.Code = Redact(e.Code, secret)
 		}
@@ -74,7 +77,7 @@ func SafeCode(code string) string {
 	return "_OTHER"
 }
 
-// Reword returns an error that wraps cause and has another text.
+// Reword returns an error with the given text that wraps cause.
 func Reword(cause error, text string) error { return &redactedError{cause, text} }
 
 type redactedError struct {

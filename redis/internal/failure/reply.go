@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Reply is an error reply. It has the fields of redis.ServerError, so their pointers convert.
+// Reply is an error reply. It has the same fields as redis.ServerError, so pointers to them are
+// convertible.
 type Reply struct{ Code, Message string }
 
 // Split separates the code of an error reply from its message.
@@ -34,20 +35,20 @@ func Parse(frame []byte) *Reply {
 
 // refusal is one row of Refusals.
 type refusal struct {
-	Code    string           // exact
+	Code    string           // must match exactly
 	Text    string           // prefix of the message, in any letter case; empty: any
 	Verdict fdengine.Verdict // Judge fills in Hint
 }
 
 // Refusals lists the error replies that need a retry, a redirect or a new connection. The first
 // matching row applies. Any other error is delivered to the caller, and the connection is kept.
-// That includes MISCONF and OOM, which last until someone repairs the server.
+// That includes MISCONF and OOM, which persist until an operator repairs the server.
 var Refusals = []refusal{
 	{Code: "LOADING", Verdict: notHere},
 	{Code: "MASTERDOWN", Verdict: notHere},
 	{Code: "READONLY", Text: "Can not run script", Verdict: fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
 	{Code: "READONLY", Verdict: notHere},
-	{Code: "ERR", Text: "READONLY", Verdict: notHere}, // as some proxies word it
+	{Code: "ERR", Text: "READONLY", Verdict: notHere}, // the wording of some proxies
 	{Code: "BUSY", Verdict: Later},
 	{Code: "TRYAGAIN", Verdict: Later},
 	{Code: "CLUSTERDOWN", Verdict: Later},
@@ -74,11 +75,12 @@ var (
 // AskingRequest precedes a command that follows an ASK redirect.
 const AskingRequest = "*1\r\n$6\r\nASKING\r\n"
 
-// MaxClients comes instead of the first reply when the server accepts no more connections.
+// MaxClients is the error message that a server sends instead of the first reply when it accepts no
+// more connections.
 const MaxClients = "max number of clients reached"
 
-// Judge returns the verdict on an error reply, which may be nil. The verdict's Err is left to the
-// caller, to be made from cause. host completes a redirect that names only a port.
+// Judge returns the verdict on the error reply e, which may be nil. It does not set the verdict's
+// Err; the caller builds that from cause. host completes a redirect that names only a port.
 func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
 	if e == nil {
 		return fdengine.Verdict{}, nil
@@ -94,14 +96,14 @@ func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
 				v.Hint.Prefix, v.Hint.Frames = []byte(AskingRequest), 1
 			}
 		}
-		// A command inside a script or function was refused: what that did before has taken effect.
-		// Servers since 7.0 add the place to the error.
+		// The refused command was inside a script or function, whose earlier commands have taken
+		// effect. Servers since 7.0 add the script location to the error.
 		if v.Then != fdengine.Deliver && (strings.Contains(e.Message, " script: ") || strings.Contains(e.Message, "@user_")) {
 			v.Ran = fdengine.RanMaybe
 		}
 		return v, e
 	}
-	// Older servers wrap such a refusal in an ERR.
+	// Servers before 7.0 wrap a refusal inside a script in an ERR reply.
 	if _, in, ok := strings.Cut(e.Message, ": -"); ok && e.Code == "ERR" && HasPrefixFold(e.Message, "Error running script") {
 		if v, inner := Judge(Split(resp.Error(in)), host); v.Then == fdengine.RetryHere {
 			v.Ran = fdengine.RanMaybe
@@ -111,14 +113,14 @@ func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
 	return fdengine.Verdict{}, nil
 }
 
-// HasPrefixFold is strings.HasPrefix in any letter case.
+// HasPrefixFold is a case-insensitive strings.HasPrefix.
 func HasPrefixFold(s, prefix string) bool {
 	return len(s) >= len(prefix) && strings.EqualFold(s[:len(prefix)], prefix)
 }
 
-// RedirectAddr reads host:port from the last word of a redirect. The port follows the last colon,
-// so bare IPv6 addresses work; an empty host means the host that answered, which may be unknown
-// here. The result is empty when the message names no usable address.
+// RedirectAddr reads host:port from the last word of a redirect, or returns "" if there is no
+// usable address. The port follows the last colon, so bare IPv6 addresses work. If the redirect has
+// no host, the parameter host is used: that of the server that answered, or "" if unknown.
 func RedirectAddr(message, host string) string {
 	word := message[strings.LastIndexByte(message, ' ')+1:]
 	i := strings.LastIndexByte(word, ':')
@@ -143,14 +145,14 @@ func UnknownCommand(message string) bool {
 	return strings.Contains(message, "unknown") || strings.Contains(message, "support") || strings.Contains(message, "not allowed")
 }
 
-// Advice explain authentication errors, by reply code.
+// Advice maps the codes of authentication errors to hints for the user.
 var Advice = map[string]string{
 	"NOAUTH":    "the server wants a password, set Password in Options or in the URL",
 	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
 }
 
-// ProtectedMode reports whether e is how a server turns away a connection from another host. Proxies
-// use the same code to deny single commands.
+// ProtectedMode reports whether e is the reply with which a server in protected mode rejects a
+// connection from another host. Proxies use the same code, DENIED, to deny single commands.
 func ProtectedMode(e *Reply) bool {
 	return e.Code == "DENIED" && strings.Contains(e.Message, "protected mode")
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Merge is a way to make one reply of many.
+// Merge is a rule for combining the replies of several nodes into one.
 type Merge uint8
 
 // Sum, Min and Max apply to an integer, or to each integer of an array or map.
 const (
-	Same   Merge = iota // every node must succeed; the first reply stands for all
+	Same   Merge = iota // every node must succeed; the first reply is returned
 	Any                 // one node must succeed
 	Concat              // the elements of all replies
 	Union               // the distinct elements of all replies
@@ -65,7 +65,7 @@ func (m Merge) concat(replies [][]byte) ([]byte, error) {
 	var all [][]byte
 	for _, reply := range replies {
 		values, err := elements(reply)
-		if err != nil { // equal scalars, such as OK, are one reply
+		if err != nil { // identical scalar replies, such as OK, merge into one
 			if slices.ContainsFunc(replies, func(other []byte) bool { return !bytes.Equal(other, reply) }) {
 				return nil, errMismatch
 			}
@@ -80,7 +80,8 @@ func (m Merge) concat(replies [][]byte) ([]byte, error) {
 	return append(appendHeader(nil, replies[0], len(all)), bytes.Join(all, nil)...), nil
 }
 
-// combine appends the aggregate of two values of the same shape. Anything but integers must be equal.
+// combine appends the sum, minimum or maximum of two values of the same shape. Their non-integer
+// parts must be equal.
 func (m Merge) combine(dst, a, b []byte) ([]byte, error) {
 	if ra, rb := resp.NewReader(a), resp.NewReader(b); ra.Type() == ':' {
 		x, errA := ra.Int()
@@ -110,7 +111,8 @@ func (m Merge) combine(dst, a, b []byte) ([]byte, error) {
 	return dst, err
 }
 
-// appendHeader starts an aggregate of n values with the type of like.
+// appendHeader appends the header of an aggregate of n values, with the same RESP type as the reply
+// like.
 func appendHeader(dst, like []byte, n int) []byte {
 	r := resp.NewReader(like)
 	if r.Type() == resp.TypeMap {

@@ -16,7 +16,7 @@ type Node struct {
 	Slots     [][2]int
 	Master    bool
 	Failed    bool // a majority of masters cannot reach it
-	Migrating bool // it imports or exports a slot; only the node itself reports that
+	Migrating bool // the node imports or exports a slot; set only in its report about itself
 }
 
 // View is the cluster as one node sees it. Self is authoritative; the rest is gossip and may lag.
@@ -63,8 +63,9 @@ func ParseView(text string) (v View, err error) {
 	return v, nil
 }
 
-// Coverage examines the slots that distinct nodes claim for themselves. complete means that they
-// claim as many as any view has assigned; settled that none is claimed twice or is migrating.
+// Coverage checks the slots that each node claims in its own view. The views must come from
+// distinct nodes. complete reports that the claims cover as many slots as any view has assigned.
+// settled reports that no slot is claimed twice or is migrating.
 func Coverage(views []View) (complete, settled bool) {
 	var claims [][2]int
 	assigned, settled := 0, true

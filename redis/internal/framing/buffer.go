@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// A connection keeps only small buffers. It takes larger ones from pools that all connections share,
-// and returns them after each use, so an idle connection costs the same whatever it once moved.
+// A connection keeps only small buffers. It takes larger ones from pools that all connections
+// share, and returns them after each use. So the memory of an idle connection does not depend on
+// its past traffic.
 const (
 	ownSize = 1 << 10 // the largest buffer that Release leaves to its owner
 
@@ -16,7 +17,7 @@ const (
 )
 
 var (
-	pooled [chunkLog + 1]sync.Pool // of *[]byte, by the log2 of the capacity
+	pooled [chunkLog + 1]sync.Pool // pools of *[]byte, indexed by log2 of the capacity
 	boxes  sync.Pool               // empty *[]byte, so that Release does not allocate
 )
 
@@ -38,8 +39,8 @@ func Grow(b []byte, n int) []byte {
 	return append(grown, b...)
 }
 
-// Release ends the use of the bytes in b, to which no reference may remain. It returns an empty
-// buffer for the owner's next use: b if it is small, and otherwise nil.
+// Release returns b to the shared pools unless it is small. No reference to its bytes may remain.
+// The result is an empty buffer for the owner's next use: b[:0] if b is small, and otherwise nil.
 func Release(b []byte) []byte {
 	if cap(b) <= ownSize {
 		return b[:0]
@@ -56,7 +57,7 @@ func Release(b []byte) []byte {
 	return nil
 }
 
-// extend appends data to b, and releases b if it is outgrown.
+// extend appends data to b, and releases b if a larger buffer replaces it.
 func extend(b, data []byte) []byte {
 	if len(b)+len(data) <= cap(b) {
 		return append(b, data...)

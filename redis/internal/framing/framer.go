@@ -18,7 +18,7 @@ const (
 	maxLoginBulk = 16 << 10
 )
 
-// Clients match these texts, so they are the server's.
+// These texts are the same as the server's, because clients match on them.
 var (
 	errCount      = errors.New("invalid multibulk length")
 	errLength     = errors.New("invalid bulk length")
@@ -27,15 +27,16 @@ var (
 	errLoginBulk  = errors.New("unauthenticated bulk length")
 )
 
-// Framer finds the requests of one stream. Its cost is linear in the stream, however that is split.
+// Framer splits one byte stream into requests. Its cost is linear in the length of the stream,
+// however the stream is divided among calls of Feed.
 type Framer struct {
-	Limit    int    // bytes of one request
-	Requests uint64 // found so far
+	Limit    int    // size limit of one request, in bytes
+	Requests uint64 // number of requests found so far
 
 	pending []byte // the incomplete request
-	pos     int    // bytes of it that are validated
-	left    int    // arguments after pos
-	visited int    // headers read, for the test of linearity
+	pos     int    // number of validated bytes in pending
+	left    int    // number of arguments still expected after pos
+	visited int    // number of headers read; lets a test check that the cost is linear
 }
 
 // Pending returns the incomplete request, valid until the next Feed.
@@ -86,15 +87,15 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	case cap(f.pending) > ownSize:
 		used := f.pending
 		f.pending = extend(nil, data[at:])
-		Release(used) // which ignores one so large that out may have adopted it
+		Release(used) // safe: Release ignores a buffer large enough for out to have adopted it
 	default:
 		f.pending = extend(f.pending[:0], data[at:])
 	}
 	return err
 }
 
-// array returns the length of the array at the start of data, or 0 if it is incomplete. A server
-// ignores an empty one.
+// array returns the length in bytes of the array at the start of data, or 0 if it is incomplete.
+// empty reports an array without elements, which a server ignores.
 func (f *Framer) array(data []byte) (n int, empty bool, err error) {
 	if f.pos == 0 {
 		count, end, ok := number(data, 1)
@@ -168,8 +169,8 @@ func Count(request []byte) int {
 	return n
 }
 
-// CheckLoginLimits returns the protocol error that a server gives for a request, complete or
-// pending, if the client has not logged in.
+// CheckLoginLimits returns the protocol error, if any, that a server would give for a request from
+// a client that has not logged in. The request may be incomplete.
 func CheckLoginLimits(request []byte) error {
 	if len(request) == 0 || request[0] != '*' {
 		return nil

@@ -20,8 +20,8 @@ var (
 	errInlineSize = errors.New("too big inline request")
 )
 
-// inline converts the line at the start of data to an array and returns its length, or 0 if it is
-// incomplete.
+// inline converts the inline request at the start of data to an array and appends it to out. It
+// returns the length of the line, or 0 if it is incomplete.
 func (f *Framer) inline(data []byte, out *Queue) (n int, err error) {
 	end := bytes.IndexByte(data[f.pos:], '\n')
 	if end < 0 {
@@ -49,7 +49,8 @@ func (f *Framer) inline(data []byte, out *Queue) (n int, err error) {
 	return end + 1, nil
 }
 
-// split finds the words of a line. Those in quotes may have spaces, and escapes as in C where the quotes are double.
+// split splits an inline request into words. A quoted word may contain spaces, and a double-quoted
+// one also C-style escapes.
 func split(line []byte) (words [][]byte, err error) {
 	const spaces = " \t\r\n\v\f"
 	for {
@@ -82,7 +83,8 @@ func split(line []byte) (words [][]byte, err error) {
 	}
 }
 
-// escape is what a backslash means with the n bytes behind it.
+// escape decodes the escape sequence in s, which follows a backslash. It returns the byte and the
+// length of the sequence.
 func escape(s []byte) (b byte, n int) {
 	if s[0] == 'x' && len(s) > 2 {
 		if code, err := strconv.ParseUint(string(s[1:3]), 16, 8); err == nil {

@@ -5,8 +5,8 @@ package framing
 type Queue struct {
 	chunks [][]byte
 	size   int
-	spare  []byte // empty and small
-	grown  bool   // chunks has had several elements, so its array may be large
+	spare  []byte // a small empty buffer for the next Append
+	grown  bool   // chunks has had several elements, so its backing array may be large
 }
 
 // Len returns the number of queued bytes.
@@ -30,7 +30,7 @@ func (q *Queue) Append(b []byte) {
 	}
 }
 
-// Adopt queues b itself, which must not be empty.
+// Adopt queues b without copying it, and takes ownership. b must not be empty.
 func (q *Queue) Adopt(b []byte) {
 	q.chunks = append(q.chunks, b)
 	q.size += len(b)

@@ -18,20 +18,21 @@ import (
 	"time"
 )
 
-// Rounds overlap only while WAITs return quickly. Those WAITs get a short timeout, so that the rounds in
-// flight are answered soon if a replica fails.
+// Rounds overlap only while WAITs return quickly. Overlapping WAITs get a short timeout, so that
+// the rounds in flight are answered soon if a replica fails.
 const (
-	// negligible is a delay of the link or of a WAIT that is mostly computing.
+	// negligible is the limit below which a round trip or a WAIT is mostly CPU time, not waiting.
 	negligible = time.Millisecond
-	// localDepth keeps client, primary and replica busy at once. maxDepth is for a slow link.
+	// localDepth is the number of overlapping rounds that keeps client, primary and replica all
+	// busy. maxDepth is the limit on a slow link.
 	localDepth, maxDepth = 2, 16
 
-	quickWait = 100 * time.Millisecond // added to the round trip
+	quickWait = 100 * time.Millisecond // timeout of an overlapping WAIT, on top of the round trip
 	// serverTick is how late an idle server may notice that a WAIT has timed out.
 	serverTick = 100 * time.Millisecond
 )
 
-// ErrDisconnected is the result of a write whose connection ended before a WAIT covered it.
+// ErrDisconnected is the result of a write whose connection closed before a WAIT covered it.
 var ErrDisconnected = errors.New("the connection ended before the confirmation")
 
 // Group schedules the WAITs of one connection and its successors. It is safe for concurrent use.
@@ -40,25 +41,25 @@ type Group struct {
 
 	mu struct {
 		sync.Mutex
-		members int           // turns of the open round that have not ended
-		wanted  time.Duration // the timeout for that round's WAIT; 0 while it has no write
+		members int           // number of Turns in the open round that have not ended
+		wanted  time.Duration // timeout for the open round's WAIT; 0 while the round has no write
 		held    int           // callers of Join that wait for the next round
-		opened  chan struct{} // closed to admit them
+		opened  chan struct{} // closed to admit the held callers to the next round
 
 		waits   int           // WAITs that were sent and have not ended
-		timeout time.Duration // of the last one
-		written []*Write      // answered on this connection since the last WAIT was
+		timeout time.Duration // timeout of the last WAIT sent
+		written []*Write      // writes answered on this connection since the last WAIT's reply
 
 		depth     int           // how many WAITs may be outstanding
 		link      time.Duration // the shortest round trip of a write on this connection; 0: unknown
-		changedAt time.Time     // when the connection last did
-		repliedAt time.Time     // of the last write
+		changedAt time.Time     // when the connection last closed or opened
+		repliedAt time.Time     // when the last write was answered
 		shortfall error         // why the last WAIT did not confirm; nil if it did
 	}
 }
 
-// NewGroup returns a Group that calls send for each WAIT. send must queue it behind the writes so far,
-// and see to it that [Group.Ended] is called once.
+// NewGroup returns a Group that calls send for each WAIT. send must queue the WAIT behind all
+// writes so far, and ensure that [Group.Ended] is called once for it.
 func NewGroup(send func(timeout time.Duration)) *Group {
 	g := &Group{send: send}
 	g.mu.depth = 1
@@ -67,13 +68,13 @@ func NewGroup(send func(timeout time.Duration)) *Group {
 
 // Turn is the right to queue one write. It belongs to one goroutine.
 type Turn struct {
-	// Delay is how long the WAITs ahead of the write, and the link, may hold up its reply.
+	// Delay is the longest time by which earlier WAITs and the network may delay the write's reply.
 	Delay time.Duration
-	group *Group // nil once it has ended
+	group *Group // nil after End
 }
 
-// Join waits for a turn, which must be ended promptly. At the deadline it returns why the last WAIT
-// failed, or context.DeadlineExceeded.
+// Join waits for a Turn, which the caller must end promptly. At the deadline it returns the error
+// of the last WAIT if that failed, and otherwise context.DeadlineExceeded.
 func (g *Group) Join(ctx context.Context, deadline time.Time) (Turn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -85,7 +86,7 @@ func (g *Group) Join(ctx context.Context, deadline time.Time) (Turn, error) {
 	return Turn{group: g, Delay: time.Duration(g.mu.waits+1) * (quickWait + g.mu.link + serverTick)}, nil
 }
 
-// holdLocked waits until the caller is a member of a round. It releases the lock meanwhile.
+// holdLocked waits until the caller is admitted to a round. It releases the lock while it waits.
 func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
 	if g.mu.held++; g.mu.opened == nil {
 		g.mu.opened = make(chan struct{})
@@ -105,8 +106,8 @@ func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
 	return cmp.Or(ctx.Err(), g.mu.shortfall, context.DeadlineExceeded)
 }
 
-// End ends the turn, unless it has ended. wait is the timeout that its write wants for the WAIT, or 0
-// if it has queued none.
+// End ends the turn; further calls do nothing. wait is the WAIT timeout that the turn's write
+// needs, or 0 if no write was queued.
 func (t *Turn) End(wait time.Duration) {
 	if g := t.group; g != nil {
 		t.group = nil
@@ -155,20 +156,21 @@ type Write struct {
 	result chan error // capacity 1
 }
 
-// Written records the reply to a write that was queued at the given time. wait is as for [Turn.End],
-// and must be positive. Call it on the goroutine that reads the replies.
+// Written records the reply to a write that was queued at time sent. wait is the WAIT timeout that
+// the write needs, and must be positive. Call it on the goroutine that reads the replies.
 func (g *Group) Written(sent time.Time, wait time.Duration) *Write {
 	w, now := &Write{g, wait, make(chan error, 1)}, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.written, g.mu.repliedAt = append(g.mu.written, w), now
-	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // else it includes a dial, or an outage
+	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // otherwise took includes a dial or an outage
 		g.mu.link = min(took, cmp.Or(g.mu.link, took))
 	}
 	return w
 }
 
-// Await returns the result of the WAIT that covers w. Its other errors are those of [Group.Join].
+// Await returns the result of the WAIT that covers w. If ctx is done or the deadline passes first,
+// it returns the same errors as [Group.Join].
 func (w *Write) Await(ctx context.Context, deadline time.Time) error {
 	g := w.group
 	g.advance(func() {})
@@ -214,7 +216,8 @@ func depthFor(link, blocked time.Duration) int {
 	return max(depth, int(min(link/max(blocked, 1), maxDepth)))
 }
 
-// Ended records the end of a WAIT, after [Group.Answered] if it had a reply.
+// Ended records that a WAIT has completed or failed. If the WAIT got a reply, call [Group.Answered]
+// first.
 func (g *Group) Ended(answered bool) {
 	g.advance(func() {
 		if g.mu.waits--; !answered {
@@ -223,7 +226,8 @@ func (g *Group) Ended(answered bool) {
 	})
 }
 
-// Reset records that the connection has ended, or that the next one begins.
+// Reset records that the connection has closed or a new one has opened. Unconfirmed writes fail
+// with ErrDisconnected.
 func (g *Group) Reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package hedge starts a second attempt for the calls that are slow. All calls share one timer, and
-// one that ends in time costs no goroutine or allocation.
+// Package hedge starts a second attempt for slow calls. All calls share one timer, and a call that
+// finishes in time costs no goroutine or allocation.
 package hedge
 
 import (
@@ -12,19 +12,19 @@ type Call struct {
 	// Start makes the second attempt, on a goroutine of its own.
 	Start func(a *Attempt)
 
-	// The Timer's lock guards the rest.
+	// The Timer's lock guards the fields below.
 	due        time.Time
 	prev, next *Call
-	attempt    *Attempt // nil until it is due
+	attempt    *Attempt // nil until the second attempt starts
 }
 
 // Attempt is a second attempt that has started.
 type Attempt struct {
-	Returned chan struct{} // closed by Timer.Stop: the first attempt has ended
+	Returned chan struct{} // closed by Timer.Stop when the first attempt has finished
 	Done     chan struct{} // closed when Call.Start has returned
 }
 
-// tick is the least time between two passes over the calls.
+// tick is the minimum time between two scans of the pending calls.
 const tick = 2 * time.Millisecond
 
 // Timer watches pending calls. The zero value is ready for use by any number of goroutines.
@@ -33,7 +33,7 @@ type Timer struct {
 		sync.Mutex
 		head  *Call
 		timer *time.Timer
-		at    time.Time // when it fires; zero if it is stopped
+		at    time.Time // when timer fires; zero if it is stopped
 	}
 }
 
@@ -48,8 +48,8 @@ func (t *Timer) Watch(c *Call, due time.Time) {
 	t.fireByLocked(due)
 }
 
-// Stop ends a Watch. It returns the second attempt if that has started, and otherwise nil. c must
-// not be reused before the attempt is done.
+// Stop cancels a Watch. It returns the second attempt if that has started, and otherwise nil. c
+// must not be reused before the attempt is done.
 func (t *Timer) Stop(c *Call) *Attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()

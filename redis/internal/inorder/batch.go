@@ -1,9 +1,10 @@
 // Package inorder runs a pipeline so that its commands on one key take effect in order.
 //
-// A server can refuse one command and run the next, so a plain retry would run it too late. The engine
-// therefore halts a pipeline at its first refusal and returns the commands that have no outcome yet.
-// Package retry decides whether each may be resent. This package fails those that a later command has
-// overtaken, and resends the others in order. Nothing is compared or allocated until a command fails.
+// A server can refuse one command and run the next, so a plain retry would run the refused command
+// too late. The engine therefore pauses a pipeline at its first refusal and returns the commands
+// that have no outcome yet. Package retry decides whether each may be resent. This package fails
+// those that a later command has overtaken, and resends the others in order. Nothing is compared or
+// allocated until a command fails.
 package inorder
 
 import (
@@ -22,7 +23,8 @@ var ErrOvertaken = errors.New("redis: a later command of the pipeline on the sam
 
 // Source is what a Batch needs from the client. i is the index of a command.
 type Source interface {
-	// Describe returns a nil entry for a command that cannot be sent.
+	// Describe returns a command's table entry and arguments. The entry is nil if the command
+	// cannot be sent.
 	Describe(i int) (*command.Entry, *command.Args)
 	// Home returns the engine that serves a command now.
 	Home(i int) *fdengine.Engine
@@ -34,19 +36,19 @@ type Source interface {
 	Fail(i int, err error)
 }
 
-// Batch is one pipeline. Set the exported fields, call Add for each command, and then Do, which
-// leaves it empty. It belongs to one goroutine.
+// Batch is one pipeline. Set the exported fields, call Add for each command, and then call Do,
+// which leaves the Batch empty. It belongs to one goroutine.
 type Batch struct {
 	Source  Source
-	Engine  *fdengine.Engine // gets the first attempt
-	Sharded bool             // see command.NewFootprints
+	Engine  *fdengine.Engine // the engine for the first attempt
+	Sharded bool             // commands touch only the keys that they name; see command.NewFootprints
 	// Records has one entry for each command if they have been sent before, and is otherwise nil.
 	Records []retry.Record
 
 	cmds       []fdengine.Command
 	noReplay   []bool // empty, or one for each command
 	states     []attempt.State
-	errs       []error // for a caller that passes none
+	errs       []error // used if the caller of Do passes nil for errs
 	submission attempt.Pipeline
 }
 
@@ -59,8 +61,8 @@ func (b *Batch) NoReplay(i int) {
 	b.noReplay[i] = true
 }
 
-// Do is like [fdengine.Engine.DoBatch] for the given call, whose clock it starts. errs must be nil or as
-// long as the batch.
+// Do runs the pipeline like [fdengine.Engine.DoBatch]. call is the retry record of the whole
+// pipeline; Do starts its clock. errs must be nil or as long as the batch.
 func (b *Batch) Do(ctx context.Context, call *retry.Record, errs []error) (err error) {
 	if errs == nil {
 		b.errs = append(b.errs, make([]error, len(b.cmds))...)
@@ -72,7 +74,8 @@ func (b *Batch) Do(ctx context.Context, call *retry.Record, errs []error) (err e
 		b.states = append(b.states, b.Records[i].Submission())
 	}
 	failed := false
-	// The engine takes a part at a time, and each part has its outcomes before the next is submitted.
+	// The engine may accept only a part of the batch at a time. Each part gets its outcomes before
+	// the next is submitted.
 	for p, from := &b.submission, 0; from < len(b.cmds); from += p.Submitted {
 		*p = attempt.Pipeline{Context: ctx, State: call.Submission()}
 		if len(b.noReplay) > 0 {
@@ -96,12 +99,13 @@ func (b *Batch) Do(ctx context.Context, call *retry.Record, errs []error) (err e
 	return err
 }
 
-// Final reports whether errs, the results of the submission p, are the outcomes of its commands.
+// Final reports whether errs, the results of the submission p, are final and need no recovery.
 func Final(p *attempt.Pipeline, errs []error) bool {
 	return p.Release == nil && !slices.ContainsFunc(errs, hasNoReply)
 }
 
-// Recover is Do for commands that have been submitted as p, with results in errs that are not final.
+// Recover resends or fails the commands of a submission p whose results, errs, are not [Final]. It
+// stores the final outcomes in errs.
 func (b *Batch) Recover(ctx context.Context, call *retry.Record, p *attempt.Pipeline, errs []error) {
 	call.Start()
 	b.settle(ctx, call, p, 0, errs)

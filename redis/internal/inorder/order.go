@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// footprints is a set of members.
+// footprints records the state that a set of pipeline commands reads or changes.
 type footprints struct {
 	source Source
 	set    command.Footprints
@@ -26,7 +26,7 @@ func (s *footprints) add(m *member) {
 	}
 }
 
-// conflicts reports whether the order of m and a member of the set matters.
+// conflicts reports whether the order of m and any command in the set matters.
 func (s *footprints) conflicts(m *member) bool {
 	e, args := s.source.Describe(m.index)
 	return e != nil && s.set.Conflicts(e, args)
@@ -38,7 +38,7 @@ func (r *recovery) repeatable(m *member) bool {
 	return e != nil && e.IsRead() && m.record.Class == fdengine.Replay
 }
 
-// mayHaveRun reports whether the last send of m was neither unsent nor refused.
+// mayHaveRun reports whether m's last attempt may have run: it was sent and not refused.
 func (r *recovery) mayHaveRun(m *member) bool {
 	if m.pending {
 		return m.lost
@@ -46,19 +46,19 @@ func (r *recovery) mayHaveRun(m *member) bool {
 	return fdengine.FateOf(m.err) != fdengine.NotSent && !r.Source.Refused(m.err)
 }
 
-// survivesReplay reports whether the refused m may be resent ahead of the replay of a later write. That
-// is so in a failover, if m is an idempotent write: its reply does not depend on that write, and the
-// replay restores the order.
+// survivesReplay reports whether the refused command m may be resent although a later, conflicting
+// write has run and will be replayed. That holds during a failover if m is an idempotent write: its
+// reply does not depend on the later write, and the replay restores the order.
 func (r *recovery) survivesReplay(m *member) bool {
 	return errors.Is(m.err, fdengine.ErrUnavailable) && m.record.Class == fdengine.Replay && !r.repeatable(m)
 }
 
 var errMissedWrite = errors.New("redis: the read ran ahead of an earlier write of its pipeline")
 
-// review fails the refused members that a later one has overtaken, and makes the reads pending that
-// ran ahead of a pending write.
+// review checks the order after a round. It fails the refused commands that a later command has
+// overtaken, and schedules a resend of the reads that ran ahead of a pending write.
 func (r *recovery) review() {
-	ran, finished := r.footprints(), r.footprints() // the latter without those that will be replayed
+	ran, finished := r.footprints(), r.footprints() // finished omits the commands that will be replayed
 	tooLate := map[*member]bool{}                   // the reads that can no longer be repeated
 	for i := len(r.members) - 1; i >= 0; i-- {
 		switch m := &r.members[i]; {
@@ -107,11 +107,11 @@ func (r *recovery) overtaken(m *member, cause error) {
 	r.decide(m, retry.Final(&fdengine.CallError{Fate: fdengine.NotSent, Sends: m.record.Sends, Class: ErrOvertaken, Cause: cause}))
 }
 
-// plan returns the pending members that may be sent now, in order, and sets their engines. No two that
-// conflict go to different engines.
+// plan returns the pending members that may be sent now, in order, and sets their engines. Two
+// conflicting members never go to different engines.
 //
-// A member that waits for the backoff holds up those that depend on it. When the backoff ends it goes
-// without them: its success shows that the rest is worth sending.
+// A member that waits for the backoff blocks the members that depend on it. When the backoff ends
+// it is sent without them, as a probe of whether they are worth sending.
 func (r *recovery) plan() (members []*member) {
 	due := !time.Now().Before(r.due)
 	if due {
@@ -135,7 +135,7 @@ func (r *recovery) plan() (members []*member) {
 			blocking.add(m)
 		}
 		if blocked {
-			m.decision.Action = retry.Resend // it waits for those ahead of it instead
+			m.decision.Action = retry.Resend // wait for the earlier members, not for the backoff
 		}
 		if blocked || waits && !due {
 			continue

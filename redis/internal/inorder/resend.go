@@ -14,28 +14,28 @@ import (
 
 type returned = attempt.Returned[*fdengine.Engine]
 
-// member is a command of a part that is being recovered.
+// member is the state of one pipeline command during a recovery.
 type member struct {
 	index  int
 	record retry.Record
-	engine *fdengine.Engine // of its last send
-	err    error            // of its last send, or its outcome
+	engine *fdengine.Engine // the engine of the last send
+	err    error            // the error of the last send, or the final outcome
 
-	pending  bool             // it has no outcome yet
-	decision retry.Decision   // why it is pending
-	to       *fdengine.Engine // the target of record.Prefix and of a redirect; nil: its home
-	refused  bool             // its last send was refused
-	lost     bool             // its last send had no reply, and may have run
+	pending  bool             // the command has no final outcome yet
+	decision retry.Decision   // the retry decision that made it pending
+	to       *fdengine.Engine // the redirect target, to which record.Prefix applies; nil: Source.Home
+	refused  bool             // the last send was refused
+	lost     bool             // the last send got no reply and may have run
 }
 
-// recovery is one part of a Batch from its first failure on. It proceeds in rounds: it resends what
-// may go now, and waits for all outcomes.
+// recovery retries one submitted part of a Batch after its first failure. It works in rounds: each
+// resends the commands that may be sent now, and waits for all their results.
 type recovery struct {
 	*Batch
 	ctx     context.Context
-	call    retry.Record // a copy, so that the caller's can stay on its stack
+	call    retry.Record // a copy, so that the caller's record does not escape to the heap
 	members []member
-	due     time.Time // when the backoff that the waiting members share ends; may be zero
+	due     time.Time // end of the backoff shared by the waiting members; may be zero
 }
 
 // settle turns errs, the results of the part p that starts at index from, into final outcomes.
@@ -56,7 +56,7 @@ func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipel
 		r.review()
 		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
 			r.call.Sleep(ctx, r.due)
-			r.due = time.Now() // a cancel or Close ends the pause, and then fails the resend
+			r.due = time.Now() // a cancel or Close cuts the pause short; the resend then fails
 			sent = r.plan()
 		}
 		r.send(sent)
@@ -80,7 +80,8 @@ func (r *recovery) recordOf(i int) retry.Record {
 	return record
 }
 
-// outcomeOf describes the last send of m, and takes over what the engine knows of it.
+// outcomeOf returns the outcome of m's last send, and copies the engine's retry state for the
+// command into m.
 func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	ret, ok := m.err.(*returned)
 	m.refused, m.lost, m.record.Gated = ok && ret.Refused, ok && !ret.Refused && ret.Sent == carry.Whole, true
@@ -104,7 +105,8 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	return o
 }
 
-// decide makes m pending, or gives it its outcome. One outage bounds the whole call.
+// decide applies the retry policy to outcome o: m either stays pending or gets its final outcome.
+// All members share GaveUp, so that the whole call waits out only one outage.
 func (r *recovery) decide(m *member, o retry.Outcome) {
 	m.record.GaveUp = r.call.GaveUp
 	m.decision = m.record.Apply(r.ctx, o)
@@ -125,7 +127,7 @@ func (r *recovery) finish(m *member, err error) {
 	if m.record.Held != nil {
 		m.record.Held.Settle(err)
 	}
-	// It may still have the reply to an earlier send.
+	// The command may still hold the reply to an earlier send, which must be replaced.
 	if (m.record.Sends > 0 || m.record.Discarded) && fdengine.FateOf(err) != fdengine.Answered {
 		r.Source.Fail(m.index, err)
 	}

@@ -1,13 +1,14 @@
 package lane
 
-// Outcome is what one attempt to send a batch has shown. The zero value is the cautious answer.
+// Outcome is the result of one attempt to send a batch. The zero value is the most conservative
+// one.
 type Outcome uint8
 
 const (
-	// Unknown means that the batch may have run and a resend cannot tell, as after an error that the
-	// script does not expect.
+	// Unknown means that the batch may have run and a resend cannot determine whether it did, for
+	// example after an error that the script does not expect.
 	Unknown Outcome = iota
-	// NoReply means that the batch may have run, and a resend will tell.
+	// NoReply means that the batch may have run, and a resend will determine whether it did.
 	NoReply
 	// Unavailable means that the attempt had no effect, because no server could take it.
 	Unavailable
@@ -19,7 +20,8 @@ const (
 	Gone
 	// Applied means that the reply holds the batch's [Result], and needs no further confirmation.
 	Applied
-	// Short means that the reply holds the batch's Result, but too few confirmations.
+	// Short means that the reply holds the batch's Result, but WAIT reported too few
+	// acknowledgements.
 	Short
 	// Unconfirmable means that the reply holds the batch's Result, and the server refuses to confirm it.
 	Unconfirmable
@@ -32,18 +34,18 @@ func (o Outcome) HasResult() bool { return o >= Applied }
 type Attempt struct {
 	Outcome Outcome
 	Maybe   bool // one of the sends before the last may have run
-	Fast    bool // it was in the fast form
-	Wait    bool // the producer waits out the outage that it has met
+	Fast    bool // the attempt used the fast form; see Request
+	Wait    bool // the producer should wait out the current outage
 	Last    bool // no attempt may follow: the deadline has passed, or the producer is closed
 }
 
 // State is what a batch remembers between attempts. The zero value is a batch that was never sent.
 type State struct {
-	// Maybe is set once an attempt has run or may have, and is never cleared. A job that fails is then
-	// MaybeExecuted, whatever the last attempt says about it.
+	// Maybe is set once an attempt has or may have run, and is never cleared. A job that fails is
+	// then MaybeExecuted, whatever the outcome of the last attempt.
 	Maybe bool
-	// Unconfirmed is set while the last reply that says anything about the batch is a Result without
-	// its confirmation.
+	// Unconfirmed is set while the latest informative reply for the batch is a Result that was not
+	// confirmed.
 	Unconfirmed bool
 }
 
@@ -74,11 +76,11 @@ func Decide(s State, a Attempt) (Next, State) {
 	case Misrouted:
 		next = Resend
 	case Unavailable:
-		if s.Maybe || a.Wait { // only a resend can remove the doubt
+		if s.Maybe || a.Wait { // with Maybe set, only a resend can show whether the batch ran
 			next = Resend
 		}
 	case Refused:
-		if s.Unconfirmed = false; a.Fast { // the script form needs fewer rights
+		if s.Unconfirmed = false; a.Fast { // the script form needs fewer ACL permissions
 			next = Resend
 		}
 	case Gone:

@@ -26,8 +26,8 @@ const (
 
 	// Initial is the value of a new lane.
 	Initial = "0 0"
-	// Probe is the number of an empty batch that checks a new lane. The server takes it for a repeat,
-	// which needs the same rights and confirmation as the resend of a real batch.
+	// Probe is the number of an empty batch that checks a new lane. The server treats it as a
+	// repeat, so it needs the same permissions and confirmation as the resend of a real batch.
 	Probe = 0
 )
 
@@ -38,13 +38,13 @@ type Lane struct {
 	InDoubt bool // the last batch ended without a certain result
 
 	renewed time.Time // the key's TTL began no earlier than this
-	last    uint64    // the highest number given out
-	acked   uint64    // of the last batch with a job that was reported as added; 0: none
+	last    uint64    // the highest batch number assigned so far
+	acked   uint64    // number of the last batch with a job reported as added; 0: none
 }
 
-// New returns a lane for the queue at key, which the caller creates at now or later. random must be
-// unique. The name starts with key, for ACL patterns, and is in the same cluster slot unless
-// [SharesSlot] is false.
+// New returns a lane for the queue at key. The caller must create the lane's key no earlier than
+// now. random must be unique. The lane's name starts with key, so that ACL key patterns cover it,
+// and is in the same cluster slot unless [SharesSlot] is false.
 func New(key, random string, now time.Time) Lane {
 	tag := "{" + key + "}:"
 	if hasTag(key) {
@@ -64,15 +64,16 @@ func hasTag(key string) bool {
 // Usable reports whether the lane was created and has at least half of its TTL left.
 func (l *Lane) Usable(now time.Time) bool { return l.Name != "" && now.Sub(l.renewed) < TTL/2 }
 
-// Next returns the number for a new batch of so many jobs. Numbers count jobs, so the difference of
-// two is the number of jobs that were sent between them.
+// Next returns the number for a new batch with the given job count. Numbers advance by that count,
+// so the difference between two numbers is the number of jobs sent between them.
 func (l *Lane) Next(jobs int) uint64 {
 	l.last += uint64(max(jobs, 1))
 	return l.last
 }
 
-// Applied records the result of a batch that was sent at the given time. If the result proves that the
-// server has lost acknowledged jobs, it returns how many at most, and does so once per loss.
+// Applied records the result of a batch that was sent at the given time. If the result proves that
+// the server has lost acknowledged jobs, it returns an upper bound on their number. Each loss is
+// reported once.
 func (l *Lane) Applied(r Result, sent time.Time) (lost int) {
 	l.renewed = sent
 	if r.Previous < l.acked {

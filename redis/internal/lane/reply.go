@@ -10,8 +10,8 @@ type Result struct {
 	Repeat   bool     // an earlier send had run, and this is its stored result
 	Previous uint64   // the number that the lane held before the batch
 	Added    int      // how many of the leading jobs were appended
-	IDs      []string // of the appended stream entries
-	Err      string   // the error reply that stopped the others
+	IDs      []string // ids of the appended stream entries
+	Err      string   // the error reply that stopped the remaining jobs
 }
 
 // Parse reads a script's reply to r. The outcome is Applied if there is a result.
@@ -22,7 +22,7 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		return Gone, Result{}
 	case r.Fast && status == "undone":
 		return Refused, Result{}
-	case r.Fast && status == "stale": // a proxy has sent it twice
+	case r.Fast && status == "stale": // a proxy sent the request twice
 		return NoReply, Result{}
 	case status != "ran" && status != "again":
 		return Unknown, Result{}

@@ -12,22 +12,22 @@ import (
 const (
 	MaxJobs  = 1000
 	MaxBytes = 1 << 20
-	MaxWords = 7000 // fields and values of one stream entry
+	MaxWords = 7000 // maximum number of fields and values in one stream entry
 )
 
 // Verb is the command that appends a producer's jobs.
 type Verb string
 
-// The verbs.
+// The commands that a producer can append with.
 const (
 	RPush Verb = "RPUSH"
 	LPush Verb = "LPUSH"
 	XAdd  Verb = "XADD"
 )
 
-// Request is one attempt to send a batch, without the encoded jobs, which go between its head and
-// its tail. A list job is one bulk string. A stream job is the arguments of XADD after the key and
-// First.
+// Request is one attempt to send a batch. It does not hold the encoded jobs, which go between its
+// head and its tail. A list job is one bulk string. A stream job is the arguments of XADD after the
+// key and First.
 //
 // The script form is one EVAL. The fast form, for lists, keeps the jobs out of Lua:
 //
@@ -37,24 +37,25 @@ const (
 //	EVAL checkScript
 //	EXEC
 //
-// The first LTRIM changes nothing. It makes the server discard the transaction if the script would
-// lack the right to take the jobs back.
+// The LTRIM changes nothing. It makes the server discard the transaction if the script would lack
+// the permission to undo the push with LTRIM.
 type Request struct {
 	Key    string
 	Verb   Verb
 	Lane   string
 	Number uint64
 	Jobs   int
-	Words  int // bulk strings of all jobs
+	Words  int // total number of bulk strings in all jobs
 	Fast   bool
 
-	// For a stream:
+	// First and Layout apply only to streams.
 	First  string // the argument of XADD that follows the key
-	Layout string // see [Layout]
+	Layout string // the number of words of each job; see [Layout]
 }
 
-// Layout describes stream jobs by the number of words that each has, as runs: "2x100 4x1". That costs
-// the server less than a count in each job. It takes at most 8 bytes per job.
+// Layout run-length encodes the number of words in each stream job: "2x100 4x1" is 100 jobs of 2
+// words and then one of 4. That is cheaper for the server than a count in each job. It takes at
+// most 8 bytes per job.
 func Layout(widths iter.Seq[int]) string {
 	var runs []byte
 	last, count := 0, 0
@@ -86,7 +87,7 @@ func (r *Request) Frames() int {
 	return 1
 }
 
-// AppendHead appends what precedes the jobs.
+// AppendHead appends the part of the request that precedes the jobs.
 func (r *Request) AppendHead(dst []byte) []byte {
 	if r.Fast {
 		dst = appendCommand(appendCommand(dst, 0, "MULTI"), 0, "LTRIM", r.Key, "0", "-1")
@@ -98,7 +99,7 @@ func (r *Request) AppendHead(dst []byte) []byte {
 	return resp.AppendBulkString(r.appendEval(dst, pushScript, 1+r.Words), string(r.Verb))
 }
 
-// AppendTail appends what follows the jobs.
+// AppendTail appends the part of the request that follows the jobs.
 func (r *Request) AppendTail(dst []byte) []byte {
 	if !r.Fast {
 		return dst
@@ -111,13 +112,15 @@ func (r *Request) AppendTail(dst []byte) []byte {
 	return appendCommand(dst, 0, "EXEC")
 }
 
-// appendEval starts an EVAL that has more arguments after those that all scripts take.
+// appendEval appends an EVAL with the arguments that all scripts take. more is the number of
+// arguments that the caller will append after them.
 func (r *Request) appendEval(dst []byte, script string, more int) []byte {
 	dst = appendCommand(dst, 2+more, "EVAL", script, "2", r.Key, r.Lane)
 	return resp.AppendBulkInt(resp.AppendBulkUint(dst, r.Number), TTL.Milliseconds())
 }
 
-// appendCommand starts a command that has more arguments after words.
+// appendCommand appends a command that starts with words. more is the number of arguments that the
+// caller will append after them.
 func appendCommand(dst []byte, more int, words ...string) []byte {
 	dst = resp.AppendArrayHeader(dst, len(words)+more)
 	for _, w := range words {

@@ -1,20 +1,21 @@
 package lane
 
-// The scripts have no shebang, which Redis 6.2 rejects and which would make later servers refuse even
+// The scripts have no shebang: Redis 6.2 rejects it, and with one, later servers would refuse even
 // a repeat at maxmemory. KEYS are the queue and the lane, in that order because a sharding proxy
 // routes by the first. ARGV starts with the batch's number and the lane's TTL in milliseconds.
 //
-// A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS is the number that the batch found there. RESULT
-// has a word for each append that succeeded, then "-" and the error if one failed. A script replies
-// "gone", "stale", "ran PREVIOUS RESULT" or "again PREVIOUS RESULT".
+// A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS is the number that the lane held before the
+// batch. RESULT has a word for each append that succeeded, then "-" and the error if one failed. A
+// script replies "gone", "stale", "ran PREVIOUS RESULT" or "again PREVIOUS RESULT".
 
-// refusalMark follows the text of an error that a script got before it changed anything, and precedes
-// the name of the refused command.
+// refusalMark marks an error that a script got before it changed anything. It separates the error
+// text from the name of the refused command.
 const refusalMark = " -- producer: "
 
-// begin ends the script unless the batch is new, and then records its number. That is the first
-// write, so a server that takes no writes refuses it and no job is appended without it. A repeat
-// renews the lane: WAIT on a new connection would succeed at once if the script wrote nothing.
+// begin is the common start of the append scripts. It returns early unless the batch is new, and
+// otherwise records the batch's number. That is the script's first write, so a server that refuses
+// writes fails here, and no job is appended without its number. A repeat renews the lane's TTL,
+// because WAIT on a new connection would succeed at once if the script wrote nothing.
 const begin = `redis.replicate_commands()
 local key, lane, number, ttl = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local function refusal(name, r)
@@ -32,7 +33,7 @@ local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. last ..
 if refused then return refused end
 `
 
-// finish stores and returns the result.
+// finish is the common end of the append scripts. It stores the result in the lane and returns it.
 const finish = `redis.pcall('SET', lane, number .. ' ' .. last .. ' ' .. result, 'PX', ttl)
 return 'ran ' .. last .. ' ' .. result`
 
@@ -59,9 +60,10 @@ add()
 local result = table.concat(ids, ' ')
 ` + finish
 
-// checkScript is the end of the fast form. It follows a plain push in a transaction, and takes the jobs
-// back unless it has recorded the batch as new. LLEN fails if the push did, on a key of another type.
-// The rest of ARGV is the range of the list without the jobs. "undone" means that a command failed.
+// checkScript is the last command of the fast form, and follows a plain push in a transaction. It
+// undoes the push unless it has recorded the batch as new. Its LLEN fails if the push failed on a
+// key of another type. The rest of ARGV is the range of the list without the jobs. The reply
+// "undone" means that a command failed.
 const checkScript = `redis.replicate_commands()
 local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
 local result

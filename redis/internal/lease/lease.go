@@ -23,16 +23,16 @@ import (
 // Options describe the primary that a Pool lends connections to.
 type Options struct {
 	Conns          *pool.Pool // nil for the Pool of a whole cluster, which only tracks subscriptions
-	Blocking, Lent int        // how many loans of each Kind may be out
+	Blocking, Lent int        // maximum number of concurrent loans of each Kind
 	Backoff        pool.Backoff
 
-	Dialed   func(error)            // gets the result of each attempt to take a connection
+	Dialed   func(error)            // called with the result of each attempt to get a connection
 	Refresh  func()                 // requests a check of the topology, without blocking
 	NewProbe func() *discover.Probe // nil if the primary has a fixed address
 	Shard    Shard                  // nil outside a cluster
 }
 
-// Shard is the place of a primary in its cluster.
+// Shard reports the state of a primary within its cluster.
 type Shard interface {
 	OwnsSlots() bool
 	ClusterClosing() bool
@@ -50,22 +50,22 @@ const (
 // Pool lends the dedicated connections of one client. It is safe for concurrent use.
 type Pool struct {
 	Options
-	Open  context.Context    // done when nothing more is lent; subscriptions end with it
+	Open  context.Context    // done when the pool stops lending; also cancels the subscriptions
 	Alive context.Context    // done when all connections are being closed
-	Kill  context.CancelFunc // ends Alive
+	Kill  context.CancelFunc // cancels Alive
 
 	monitor        leaseMonitor
-	blocking, lent chan struct{}              // hold one value for each loan
+	blocking, lent chan struct{}              // semaphores that hold one value per loan
 	outage         atomic.Pointer[dialOutage] // nil: the last dial succeeded
 	reached        atomic.Bool                // some dial has succeeded
 
-	shut  context.CancelFunc // ends Open; called under mu
-	users sync.WaitGroup     // loans and goroutines; raised under mu while Open is live
-	idle  chan struct{}      // closed when Open is done and no command runs
+	shut  context.CancelFunc // cancels Open; called under mu
+	users sync.WaitGroup     // loans and goroutines; incremented under mu, before Open is done
+	idle  chan struct{}      // closed when Open is done and no command is running
 	mu    struct {
 		sync.Mutex
-		running int    // commands
-		ended   [3]int // those that ended during a shutdown, by fate
+		running int    // number of running commands
+		ended   [3]int // commands that finished during a shutdown, counted by fate
 	}
 }
 
@@ -81,7 +81,7 @@ func New(o Options) *Pool {
 // Hold keeps Wait from returning until Release is called. It reports false if the pool is closed.
 func (l *Pool) Hold() bool { return l.enter(func() { l.users.Add(1) }) }
 
-// Release ends a Hold.
+// Release undoes a Hold.
 func (l *Pool) Release() { l.users.Done() }
 
 // Go runs f on a goroutine that Wait waits for. It reports false if the pool is closed.
@@ -115,7 +115,8 @@ type Loan struct {
 	release   func() bool // reports false if Kill has ended the loan
 }
 
-// Return ends the loan. The connection is kept if it is reusable, and otherwise closed because of why.
+// Return ends the loan. A reusable connection goes back to the pool. Any other is closed, with why
+// as the reason.
 func (loan *Loan) Return(reusable bool, why error) {
 	loan.unmonitor()
 	if l := loan.from; loan.release() {
@@ -157,12 +158,13 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 	return conn, err
 }
 
-// dial retries until end, or with once not at all. The function that it returns stops monitoring the connection.
+// dial gets a monitored connection. It retries until end, or makes a single attempt if once is set.
+// The returned function stops the monitoring.
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	var trace *dialtrace.Trace
-	if !l.reached.Load() { // a TLS mismatch shows from the start
+	if !l.reached.Load() { // trace only until the first success, which rules out a TLS mismatch
 		limited, trace = dialtrace.With(limited)
 	}
 	var last error
@@ -183,7 +185,7 @@ func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, 
 			return nil, nil, interrupted()
 		case !errors.Is(err, context.DeadlineExceeded):
 			last = err
-		case expired(ctx): // a dial may notice that before ctx does; it is no outage
+		case expired(ctx): // the dial saw ctx's deadline before ctx did; this is not an outage
 			<-ctx.Done()
 			return nil, nil, interrupted()
 		}
@@ -213,8 +215,8 @@ func (l *Pool) Pause(ctx context.Context, failures int, moves <-chan struct{}) {
 	}
 }
 
-// Finish records a command's outcome for the report of a Shutdown in progress. On a cluster that
-// starts before the leases of each master close.
+// Finish records the outcome of a command counted by Begin, for the report of a Shutdown in
+// progress. On a cluster, the Shutdown starts before each master's Pool is closed.
 func (l *Pool) Finish(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -228,8 +230,8 @@ func (l *Pool) Finish(err error) {
 	}
 }
 
-// Close stops new loans and commands, and ends the subscriptions. It reports whether the pool was
-// open.
+// Close rejects new loans and commands, and cancels the subscriptions. It reports whether the pool
+// was open.
 func (l *Pool) Close() (first bool) {
 	l.mu.Lock()
 	if first = l.Open.Err() == nil; first && l.mu.running == 0 {
@@ -238,7 +240,7 @@ func (l *Pool) Close() (first bool) {
 	l.shut()
 	l.mu.Unlock()
 	if l.Conns != nil { // nil for a whole cluster
-		_ = l.Conns.Close() // reports nothing that a caller could act on, and ends dials
+		_ = l.Conns.Close() // cancels dials; its error is not actionable
 	}
 	return first
 }
@@ -262,9 +264,10 @@ func (l *Pool) Drain(ctx context.Context, r *fdengine.Report) (err error) {
 	return err
 }
 
-// Take waits for a free place of the given kind, and dials until the call's outage has lasted
-// MaxOutage. It starts that outage if there is none, and leaves out of it the time spent waiting while
-// the server was reachable. ctx must include the deadline of the call.
+// Take waits until the limit for kind allows another loan, and then dials. It retries the dial
+// until the call's outage has lasted MaxOutage, and sets call.Since if that is zero. Time spent
+// waiting for the limit while the server was reachable does not count toward the outage. ctx must
+// include the deadline of the call.
 func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan, err error) {
 	places := l.lent
 	if kind == Blocking {
@@ -273,7 +276,7 @@ func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan,
 	if ctx.Err() != nil {
 		return Loan{}, failure.Canceled(ctx, carry.NotSent)
 	}
-	if l.Conns.Dialing(ctx) { // its connection would need another one, and so on
+	if l.Conns.Dialing(ctx) { // called from this pool's own dial, which would recurse forever
 		return Loan{}, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
 	if !l.Hold() {

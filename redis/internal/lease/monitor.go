@@ -17,15 +17,17 @@ const (
 	// SweepEvery is the interval at which connections are checked against the topology.
 	SweepEvery      = 250 * time.Millisecond
 	leaseProbeEvery = time.Second
-	// moveGrace lets a demoted master answer its blocked commands. Its refusal proves that they did
-	// not run, so they can be retried.
+	// moveGrace is how long a connection to a demoted master stays open, so that the master can
+	// answer its blocked commands. Its refusal proves that they did not run, so they can be
+	// retried.
 	moveGrace = time.Second
 )
 
-// leaseMonitor makes dedicated connections of one master follow the role. A blocked or subscribed
-// connection is silent whether its server is healthy, halted or demoted, so the monitor probes the
-// server on another connection and requests a topology refresh when in doubt. It closes connections
-// only after the topology has changed. Its goroutine runs while dedicated connections are in use.
+// leaseMonitor closes dedicated connections whose server is no longer the master. A blocked or
+// subscribed connection is silent whether its server is healthy, stalled or demoted, so the monitor
+// probes the server on another connection and requests a topology refresh when in doubt. It closes
+// connections only after the topology has changed. Its goroutine runs while dedicated connections
+// are in use.
 type leaseMonitor struct {
 	leases *Pool
 	owned  atomic.Bool // the shard has been seen to own slots
@@ -80,8 +82,8 @@ func (m *leaseMonitor) retired() bool {
 	return l.Shard != nil && l.Open.Err() != nil && !l.Shard.ClusterClosing()
 }
 
-// departed reports whether the shard has lost its last slot since the previous call. That precedes
-// retired by as long as the shared connection takes to drain.
+// departed reports whether the shard has lost its last slot since the previous call. It detects
+// this earlier than retired, which becomes true only after the shared connection has drained.
 func (m *leaseMonitor) departed() bool {
 	owns := m.leases.Shard != nil && m.leases.Shard.OwnsSlots()
 	return m.owned.Swap(owns) && !owns

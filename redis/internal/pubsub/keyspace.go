@@ -17,18 +17,18 @@ var (
 	errShardLeft   = errors.New("redis: a shard left the cluster")
 )
 
-// keyspaceFeeds collects the keyspace notifications of a cluster for one Subscription. Each shard has a
-// feed: an internal Subscription on that shard's client, which shares the parent's inbox. Feeds deliver
-// only notifications and the parent only other messages, so a pattern that matches both yields no
-// duplicates. Lock order: keyspaceFeeds.mu, then Subscription.mu.
+// keyspaceFeeds collects the keyspace notifications of a cluster for one Subscription, the parent.
+// Each shard has a feed: an internal Subscription on that shard's client, which delivers to the
+// parent's sink. Feeds deliver only notifications and the parent only other messages, so a pattern
+// that matches both yields no duplicates. Lock order: keyspaceFeeds.mu, then Subscription.mu.
 type keyspaceFeeds struct {
 	parent  *Subscription
-	running sync.WaitGroup // raised under mu, while the parent's ctx is live
+	running sync.WaitGroup // incremented under mu, before the parent's ctx is done
 	mu      struct {
 		sync.Mutex
-		topics map[topic]*int // how many calls have subscribed to each, or are trying to
+		topics map[topic]*int // number of completed or pending subscribe calls for each topic
 		feeds  map[*Host]*Subscription
-		since  time.Time // of the first subscription; zero: none yet
+		since  time.Time // time of the first subscription; zero: none yet
 	}
 }
 
@@ -38,8 +38,8 @@ func newKeyspaceFeeds(parent *Subscription) *keyspaceFeeds {
 	return k
 }
 
-// splitKeyspace returns the names that need every master, and those that need any one. A pattern can be
-// in both.
+// splitKeyspace splits names into those to subscribe to on every master (local) and those for which
+// any one master is enough (broadcast). A pattern can be in both.
 func splitKeyspace(form string, names []string) (local, broadcast []string) {
 	if form == "s" {
 		return nil, names
@@ -86,7 +86,7 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	for feed, requests := range pending {
 		if err == nil {
 			if err = feed.await(ctx, requests); feed.ctx.Err() != nil {
-				err = s.closed() // nil if only the feed was dropped
+				err = s.closed() // nil if only this feed was closed, not the parent
 			}
 		}
 	}
@@ -110,7 +110,8 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	return err
 }
 
-// loadTopology refreshes the slot map before the first feeds start. Afterwards their monitors do.
+// loadTopology refreshes the slot map before the first feeds start. After that, the feeds'
+// connection monitors keep it current.
 func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	k.mu.Lock()
 	started := len(k.mu.feeds) > 0
@@ -121,7 +122,8 @@ func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	return k.parent.host.Cluster.Reload(ctx) // a shard that is found later is reported as a gap
 }
 
-// reconcileLocked keeps one feed for each shard while there are topics, or some are about to be added.
+// reconcileLocked starts and stops feeds so that each shard has one. There are no feeds without
+// topics, unless adding is set because topics are about to be added.
 func (k *keyspaceFeeds) reconcileLocked(adding bool) {
 	if k.parent.ctx.Err() != nil {
 		return
@@ -162,8 +164,9 @@ func (k *keyspaceFeeds) followShards() {
 	}
 }
 
-// startLocked starts a feed, which restores the current topics as it would after a reconnect. A new
-// shard serves imported keys before it owns a slot, so the start of its gap is unknown.
+// startLocked starts a feed, which subscribes to the current topics as it would after a reconnect.
+// A new shard serves imported keys before it owns a slot, so its missed notifications are reported
+// as starting at the first subscription.
 func (k *keyspaceFeeds) startLocked(master *Host) {
 	feed := New(k.parent.ctx, master, k.parent.sink)
 	for t := range k.mu.topics {
@@ -183,7 +186,7 @@ func (k *keyspaceFeeds) startLocked(master *Host) {
 	})
 }
 
-// wait returns when all feeds have stopped. The parent's ctx must have ended.
+// wait returns when all feeds have stopped. The parent's ctx must be done.
 func (k *keyspaceFeeds) wait() {
 	k.mu.Lock()
 	clear(k.mu.feeds)
