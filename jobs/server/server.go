@@ -50,6 +50,8 @@ type Options struct {
 	// RootCAs, if set, replaces TLS.RootCAs for each connection to another node, so that the CAs can
 	// be renewed. To renew this node's certificate, use TLS.GetCertificate.
 	RootCAs func() *x509.CertPool
+	// WrapListener, if set, wraps the TCP listener, below TLS. jobsub demo uses it to cut connections.
+	WrapListener func(net.Listener) net.Listener
 }
 
 // Server is a running node with its clients.
@@ -99,6 +101,9 @@ func Start(o Options) (*Server, error) {
 	foundAfter := min(cmp.Or(o.Failover, time.Second), 2*time.Second)
 	if _, port, _ := net.SplitHostPort(o.Addr); port == "0" {
 		o.Addr, foundAfter = l.Addr().String(), 0
+	}
+	if o.WrapListener != nil {
+		l = o.WrapListener(l)
 	}
 	if o.TLS != nil {
 		l = tls.NewListener(l, o.TLS)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 
@@ -30,7 +29,9 @@ func openEmbedded(ctx context.Context, s spec, o Options) (_ *embedded, err erro
 	if e.dir, err = os.MkdirTemp("", "jobsub"); err != nil {
 		return nil, err
 	}
-	e.node, err = jobd.Start(jobd.Options{Dir: e.dir, Addr: "127.0.0.1:0", Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	e.node, err = jobd.Start(jobd.Options{
+		Dir: e.dir, Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler), WrapListener: o.WrapListener,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"time"
 
@@ -73,6 +74,9 @@ type Options struct {
 
 	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.
 	Replace bool
+
+	// WrapListener, if set, wraps the listener of an embedded server. Other targets ignore it.
+	WrapListener func(net.Listener) net.Listener
 }
 
 func (o Options) idempotent() bool { return o.Idempotent || o.Replicas > 0 }

@@ -22,8 +22,8 @@ import (
 func demoCommand(s std, code *int) *cobra.Command {
 	f := flags{to: []string{"embedded:"}, ids: "auto"}
 	var (
-		jobs int
-		root string
+		jobs, cuts int
+		root       string
 	)
 	c := &cobra.Command{
 		Use:   "demo",
@@ -32,7 +32,10 @@ func demoCommand(s std, code *int) *cobra.Command {
 
 Each file below GOROOT becomes a job with its path, size and hash; the list is repeated under new ids until
 there are enough jobs. They go to a server inside this process unless --to names another. Afterwards every job
-is read back, and id, queue and payload are compared. Without a Go installation, the only file is jobsub itself.`,
+is read back, and id, queue and payload are compared. Without a Go installation, the only file is jobsub itself.
+
+With --cuts, the embedded server drops the connection in mid-run, after it has stored jobs and before it has
+acknowledged them. The engine replays those commands. The demo fails if it replayed none.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			w := &work{std: s, flags: f, in: strings.NewReader("")}
@@ -41,12 +44,12 @@ is read back, and id, queue and payload are compared. Without a Go installation,
 				faults = append(faults, fmt.Errorf("--jobs is %d: want at least 1", jobs))
 			}
 			files, source, err := demoFiles(c.Context(), root)
-			faults = append(faults, err)
+			w.exact = len(f.to) == 1 && f.to[0] == "embedded:"
+			faults = append(faults, err, checkCuts(cuts, w.exact))
 			if err := errors.Join(faults...); err != nil {
 				*code = w.do(c.Context(), err)
 				return nil
 			}
-			w.exact = len(f.to) == 1 && f.to[0] == "embedded:"
 			where := strings.Join(f.shown(), " ")
 			if w.exact {
 				where = "a server inside this process"
@@ -55,15 +58,23 @@ is read back, and id, queue and payload are compared. Without a Go installation,
 			w.target, w.options = to, f.submitOptions()
 			w.options.Format = submit.FormatNDJSON
 			in, out := io.Pipe()
-			go func() { _ = out.CloseWithError(writeJobs(out, files, jobs)) }() // ends when the reader closes in
+			go func() { _ = out.CloseWithError(writeJobs(out, files, jobs)) }() // returns when the run closes in
 			w.in, w.jobs, w.verify = in, int64(jobs), true
-			*code = w.do(c.Context(), nil)
+			if cuts > 0 {
+				w.target.WrapListener = spreadCuts(cuts, jobs, files)
+			}
+			end := w.attempt(c.Context(), nil)
+			if cuts > 0 {
+				explainCuts(&end)
+			}
+			*code = w.finish(end)
 			return nil
 		},
 	}
 	f.add(c, false)
 	c.Flags().IntVar(&jobs, "jobs", 100_000, "number of jobs")
-	f.soften(c, "jobs")
+	c.Flags().IntVar(&cuts, "cuts", 0, "cut the connection to the embedded server up to `N` times in mid-run (at most 10)")
+	f.soften(c, "jobs", "cuts")
 	c.Flags().StringVar(&root, "root", "", "generate jobs from the files under `DIR` instead of GOROOT")
 	return c
 }
@@ -88,7 +99,7 @@ func demoFiles(ctx context.Context, root string) (files []fileInfo, dir string, 
 	return files, root, err
 }
 
-// goroot asks the go command where it lives.
+// goroot returns the root of the Go installation, as reported by the go command.
 func goroot(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -115,7 +126,7 @@ func survey(root string) ([]fileInfo, error) {
 	for _, top := range tops {
 		start, err := filepath.EvalSymlinks(filepath.Join(root, top.Name()))
 		if err != nil {
-			continue // a dangling link is no file
+			continue // skip a dangling symbolic link
 		}
 		err = filepath.WalkDir(start, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || !d.Type().IsRegular() {
@@ -147,7 +158,7 @@ func hashFile(path string) (sum uint64, size int64, err error) {
 	return d.Sum64(), size, err
 }
 
-// writeJobs writes n jobs as NDJSON, walking files again and again.
+// writeJobs writes n jobs as NDJSON, cycling through files.
 func writeJobs(out io.Writer, files []fileInfo, n int) error {
 	payloads := make([][]byte, len(files))
 	for i := range files {

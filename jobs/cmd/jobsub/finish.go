@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -23,7 +24,9 @@ type ending struct {
 	parts       []target.Part
 	accounts    []submit.Account // indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
-	ends        target.Ends // final states of the jobs; set only with --wait
+	ends        target.Ends    // final states of the jobs; set only with --wait
+	engine      fdengine.Stats // the counters of the target's connections after the last job
+	notes       []string       // further lines to print before the account
 }
 
 // provedLoss reports whether a target has provably lost acknowledged jobs.
@@ -173,6 +176,9 @@ func (w *work) tell(e ending) {
 	}
 	if e.verdict != nil {
 		w.tellVerdict(e.verdict)
+	}
+	for _, note := range e.notes {
+		w.say("%s", note)
 	}
 }
 
