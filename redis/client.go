@@ -42,20 +42,22 @@ func New(o Options) (*Client, error) {
 //
 //   - The keys of one command, Tx, Watch or Stream must be in one slot, which a common {hash tag}
 //     ensures. So must the sharded channels of a Subscription.
-//   - Outside a transaction, the methods MGet, Del, Unlink and Exists take keys of any slots, and are
-//     then not atomic: see [ErrIncomplete].
-//   - With Do or DoBatch, commands such as DBSIZE, KEYS, FLUSHALL and SCRIPT LOAD run on every master
-//     and return one reply. A SCAN with Do visits all masters.
-//   - A Stream breaks when its slot moves, and on CLUSTERDOWN. All shards reply CLUSTERDOWN while one
-//     lacks a master, unless cluster-require-full-coverage is off. Later commands may have run already,
-//     so the refused one cannot be retried in order: call Stream.Reset.
+//   - Outside a transaction, the methods MGet, Del, Unlink and Exists take keys of any slots, and
+//     are then not atomic: see [ErrIncomplete].
+//   - With Do or DoBatch, commands such as DBSIZE, KEYS, FLUSHALL and SCRIPT LOAD run on every
+//     master and return one reply. A SCAN with Do visits all masters.
+//   - A Stream breaks when its slot moves, and on CLUSTERDOWN. All shards reply CLUSTERDOWN while
+//     one lacks a master, unless cluster-require-full-coverage is off. Later commands may have run
+//     already, so the refused one cannot be retried in order: call Stream.Reset.
 //   - Lend gets its connection with the first command, which selects the master.
 //   - Watch of a missing or migrated key waits for its slot's migration to end, up to MaxOutage.
-//   - A command that waits in Blocking continues on the new master once its slot has moved entirely.
+//   - A command that waits in Blocking continues on the new master once its slot has moved
+//     entirely.
 //
-// Replicas are read from only with Options.ReplicaReads. The user needs the right to CLUSTER SLOTS,
-// and to MULTI and EXEC for scripts to follow a slot that has moved: else the redirect is their answer.
-// A DB other than 0 needs Valkey 9 with cluster-databases; on other servers commands fail at once.
+// Reads go to replicas only with Options.ReplicaReads. The ACL user needs permission for CLUSTER
+// SLOTS. It also needs MULTI and EXEC for scripts to follow a slot that has moved; otherwise they
+// return the redirect as an error. A DB other than 0 needs Valkey 9 with cluster-databases; on
+// other servers commands fail at once.
 func NewCluster(o Options) (*Client, error) {
 	if o.Addr != "" && len(o.Addrs) == 0 {
 		o.Addrs, o.Addr = []string{o.Addr}, ""
@@ -111,7 +113,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	case answer.Mode != "cluster":
 		return New(o)
 	}
-	if o.DB != 0 { // only some clusters have other databases
+	if o.DB != 0 { // not every cluster supports databases other than 0
 		if _, err := discover.Slots(limited, o.dialConfig(), answer.Addr); pool.IsPermanent(err) {
 			return nil, failure.NotSent(fdengine.ErrUnavailable, err)
 		}
@@ -119,7 +121,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	return NewCluster(o)
 }
 
-// view returns a handle on c with the given hooks, which may be nil.
+// view returns a new Client that shares c and uses the given hooks, which may be nil.
 func (c *core) view(h *hooks) *Client {
 	v := &Client{core: c, hooks: h}
 	v.shared = v
@@ -209,8 +211,9 @@ func (c *Client) Engine() *fdengine.Engine {
 }
 
 // Masters returns a Client for each master of a cluster, for commands such as CLIENT LIST; for one
-// server it returns c. The clients belong to c: do not close them, and call Masters again later,
-// since shards come and go. They have c's interceptors, and a master keeps the same pointer.
+// server it returns c. The clients belong to c, so do not close them. Call Masters again for each
+// use, since shards can be added and removed. The clients have c's interceptors, and the same
+// master always yields the same pointer.
 func (c *Client) Masters() []*Client {
 	nodes := c.backend.primaries()
 	masters := make([]*Client, len(nodes))
@@ -242,7 +245,7 @@ func (c *Client) MasterAt(addr string) *Client {
 	return nil
 }
 
-// handleOf returns the Client through which c's user reaches n.
+// handleOf returns the Client to give to c's user for node n. It has c's interceptors.
 func (c *Client) handleOf(n *node) *Client {
 	switch {
 	case n == c.node:
@@ -260,8 +263,8 @@ func (c *Client) RefreshTopology() {
 	c.backend.refresh()
 }
 
-// Stats returns a snapshot, whose parts are not taken atomically. In a cluster it is the sum over all
-// masters.
+// Stats returns a snapshot of the client's statistics, whose parts are not read atomically. In a
+// cluster it is the sum over all masters.
 func (c *Client) Stats() Stats {
 	return c.backend.stats()
 }
@@ -314,9 +317,10 @@ func (d cached) Do(ctx context.Context, cmd fdengine.Command) error {
 	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchCached(ctx, &call, cmd, d.ttl) })
 }
 
-// Resolve updates a request that the built-in table lacks with the server's description of it. It
-// waits for COMMAND INFO the first time it sees a name, and costs nothing for a known command. If
-// the server gives no description, r keeps its cautious defaults. An error has the fate NotSent.
+// Resolve updates r with the server's description of its command, if the built-in command table
+// lacks it. It waits for COMMAND INFO the first time it sees a name, and costs nothing for a known
+// command. If the server gives no description, r keeps its conservative defaults. An error has the
+// fate NotSent.
 func (c *Client) Resolve(ctx context.Context, r *Request) error {
 	if r.entry == nil || r.entry.Known {
 		return nil

@@ -13,7 +13,8 @@ import (
 // reconnectWait is the default timeout of a fired command that waits during an outage.
 const reconnectWait = time.Second
 
-// FireStats counts the commands of [Client.Fire]. When none is pending, Calls is the sum of the others.
+// FireStats counts the commands of [Client.Fire]. When no command is pending, Calls is the sum of
+// the other fields.
 type FireStats struct {
 	Calls     uint64
 	Succeeded uint64
@@ -22,7 +23,7 @@ type FireStats struct {
 	Maybe     uint64 // lost after they were sent
 }
 
-// fireState is what a client keeps for Fire.
+// fireState holds a client's counters and reconnect state for Fire.
 type fireState struct {
 	calls, succeeded, failed, dropped, maybe atomic.Uint64
 
@@ -32,7 +33,7 @@ type fireState struct {
 func (s *fireState) stats() FireStats {
 	return FireStats{
 		Succeeded: s.succeeded.Load(), Failed: s.failed.Load(), Dropped: s.dropped.Load(), Maybe: s.maybe.Load(),
-		Calls: s.calls.Load(), // last, so that it is never below the sum
+		Calls: s.calls.Load(), // loaded last, so that it is never below the sum of the other counters
 	}
 }
 
@@ -40,13 +41,13 @@ func (s *fireState) stats() FireStats {
 type firedCmd struct {
 	cmd     Cmd
 	counts  *fireState
-	waiting *atomic.Bool // the fireState.waiting that it holds, or nil
+	waiting *atomic.Bool // the fireState.waiting flag that this command set and must clear, or nil
 }
 
 var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
 
-// load copies cmd and only reads it, so goroutines may fire the same one. Large arguments are
-// shared: they are encoded before TrySubmit returns.
+// load copies cmd into f without modifying it, so several goroutines may fire the same Cmd. Large
+// arguments are not copied, because they are encoded before TrySubmit returns.
 func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.looked = cmd.args, false
@@ -56,8 +57,9 @@ func (f *firedCmd) load(cmd *Cmd) {
 	f.cmd.inheritSettings(cmd)
 }
 
-// limitWait makes the command fail fast, unless it is the first to wait for a reconnect, or follows
-// that one while the last failed dial is too old to prove an outage.
+// limitWait decides whether the command fails fast or waits briefly for a reconnect. The first
+// command in an outage waits. While it does, later commands also wait if the last failed dial is
+// too old to prove that the server is still down. All other commands fail fast.
 func (f *firedCmd) limitWait(c *node) {
 	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
 	waiting := &c.fires.waiting
@@ -118,7 +120,7 @@ func (c *Client) Fire(cmd *Cmd) error {
 	return err
 }
 
-// fire submits a copy of cmd in f.
+// fire copies cmd into f and submits the copy.
 func (c *Client) fire(f *firedCmd, cmd *Cmd) error {
 	if cmd == nil {
 		return failure.NotSent(nil, errNoName)

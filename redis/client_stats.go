@@ -10,8 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// stats adds up the statistics of all masters. Shards that have left keep contributing their
-// counters, so that no sum falls.
+// stats adds up the statistics of all masters. The counters of removed shards stay in the sum, so
+// that no counter decreases.
 func (r *router) stats() (sum Stats) {
 	sum.Fire, sum.Handshake = r.fires.stats(), HandshakeStats(r.dial.Handshake.Peer.Stats())
 	r.mu.Lock()
@@ -24,7 +24,7 @@ func (r *router) stats() (sum Stats) {
 			delete(open, c)
 		}
 	}
-	for c := range open { // draining, or without slots
+	for c := range open { // the remaining nodes are draining or have no slots
 		sum.addCounters(c.stats())
 	}
 	sum.Producers = r.producers.stats()
@@ -32,14 +32,14 @@ func (r *router) stats() (sum Stats) {
 	return sum
 }
 
-// addCounters adds the counters of one to s, and none of its gauges.
+// addCounters adds the counters of the snapshot one to s. It ignores the gauges.
 func (s *Stats) addCounters(one Stats) {
 	v := reflect.ValueOf(&one).Elem()
 	clearGauges(v)
 	add(reflect.ValueOf(s).Elem(), v)
 }
 
-// clearGauges zeroes everything but the counters, which are uint64 or maps of it.
+// clearGauges zeroes all fields of v except the counters, which are uint64 values or maps of them.
 func clearGauges(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -52,7 +52,8 @@ func clearGauges(v reflect.Value) {
 	}
 }
 
-// add adds the numbers of a snapshot. Of an age the greater one counts, of texts all that differ.
+// add merges the snapshot one into to, field by field. Counts are summed, durations take the
+// maximum, and distinct strings are joined with commas.
 func add(to, one reflect.Value) {
 	switch to.Kind() {
 	case reflect.Struct:
@@ -86,25 +87,25 @@ func add(to, one reflect.Value) {
 	}
 }
 
-// Stats is a snapshot of a client.
+// Stats is a snapshot of a client's counters and gauges.
 type Stats struct {
-	Engine fdengine.Stats // of the shared connection
-	Pool   pool.Stats     // likewise
-	Lent   pool.Stats     // of all others: of Blocking, Lend, Watch and Subscribe
-	Cache  CacheStats     // of Cached
+	Engine fdengine.Stats // the engine of the shared connection
+	Pool   pool.Stats     // the pool of the shared connection
+	Lent   pool.Stats     // the pool of dedicated connections: Blocking, Lend, Watch, Subscribe
+	Cache  CacheStats     // the client-side cache
 
 	Fire      FireStats
 	Producers ProducerStats // the sum over the client's producers
 	Replicas  ReplicaStats
-	Handshake HandshakeStats // zero for the Masters of a cluster, which counts them together
+	Handshake HandshakeStats // in a cluster, set for the whole client and zero for each of its Masters
 }
 
 // HandshakeStats describes connections that lack RESP3, a name or fencing, because the server or a
 // proxy refuses HELLO or CLIENT, or because a failed connection has no address of its own, as on a
 // Unix socket. Options.Engine.Logger reports which commands are missing.
 type HandshakeStats struct {
-	Downgraded int    // 1 if the last handshake was downgraded, else 0
-	Downgrades uint64 // downgraded handshakes
+	Downgraded int    // 1 if the last handshake lacked one of these features, else 0
+	Downgrades uint64 // total number of such handshakes
 }
 
 func (n *node) stats() Stats {

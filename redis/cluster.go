@@ -20,25 +20,25 @@ type router struct {
 	core
 
 	refresher *cluster.Refresher
-	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last answer of each seed; the keys are fixed
-	shards    atomic.Pointer[shards]                       // written by the refresher's goroutine alone
+	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last slot map from each seed address; the keys are fixed
+	shards    atomic.Pointer[shards]                       // written only by the refresher's goroutine
 	closing   atomic.Bool                                  // new calls are rejected
 	stopped   chan struct{}                                // closed when all nodes are done
 
-	targets struct { // locked before mu, and while shards is replaced
+	targets struct { // lock order: before mu; also held while shards is replaced
 		sync.Mutex
 		byAddr map[string]redirectTarget
 	}
 	mu struct {
 		sync.Mutex
-		open    map[*node]struct{} // includes those of shards that have left, until they are done
-		retired Stats              // the counters of the nodes that are done
-		closed  bool               // no further node is started
+		open    map[*node]struct{} // running nodes, including those of removed shards that are still draining
+		retired Stats              // summed counters of the nodes that have finished closing
+		closed  bool               // no more nodes may be started
 	}
-	ended sync.WaitGroup // waits for the nodes
+	ended sync.WaitGroup // counts the running nodes and the expireTargets goroutine
 }
 
-// hookOf marks the ctx of each Options.OnConnect in a cluster.
+// hookOf is the context key that marks a ctx passed to Options.OnConnect by this router.
 type hookOf struct{ *router }
 
 // dialing reports whether ctx belongs to the OnConnect of any shard. Waiting there for another
@@ -48,7 +48,7 @@ func (r *router) dialing(ctx context.Context) bool { return r != nil && ctx.Valu
 // shards is a slot map with the node of each shard. It is immutable.
 type shards struct {
 	cluster.Topology
-	nodes    []*node // by shard of the Topology; a single node until there is a slot map
+	nodes    []*node // indexed by shard; a single node until the first slot map arrives
 	byAddr   map[string]*node
 	fallback int // the shard for commands without a known owner; its master redirects them
 }
@@ -78,8 +78,8 @@ func newRouter(o Options) *router {
 	return r
 }
 
-// addNode starts the node of a shard, or of the redirect target at an address. It returns nil if
-// the router is closed.
+// addNode starts a node for a shard, or for a redirect target if the address target is not empty.
+// It returns nil if the router is closed.
 func (r *router) addNode(target string) *node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +92,7 @@ func (r *router) addNode(target string) *node {
 		return r.find(ctx, n, target, failed)
 	}})
 	if err != nil {
-		panic(err) // NewCluster has validated them
+		panic(err) // unreachable: NewCluster has validated the options
 	}
 	r.mu.open[c] = struct{}{}
 	r.ended.Go(func() {
@@ -105,9 +105,9 @@ func (r *router) addNode(target string) *node {
 	return c
 }
 
-// find returns the address for c to dial. The node of a shard that has left gets any master, which
-// redirects its commands. After a lost connection it returns the known address at once and
-// refreshes in the background; after a failed dial it waits for the refresh.
+// find returns the address that node c should dial. If c's shard was removed, that is any master,
+// which will redirect c's commands. After a lost connection, find returns the known address at once
+// and refreshes the slot map in the background. After a failed dial, it waits for the refresh.
 func (r *router) find(ctx context.Context, c *node, target string, failed bool) (string, error) {
 	if failed {
 		r.refresher.Refresh("")
@@ -142,7 +142,7 @@ func (s *shards) master(i int) string {
 	return ""
 }
 
-// changed applies a new topology. Commands queued for a shard stay with its client.
+// changed applies a new topology. Commands that are queued for a shard stay with that shard's node.
 func (r *router) changed(old, next cluster.Topology) {
 	was := r.shards.Load()
 	s, targets := r.replaceShards(old, next)
@@ -166,14 +166,14 @@ func (r *router) changed(old, next cluster.Topology) {
 	}
 	for _, c := range was.nodes {
 		if !slices.Contains(s.nodes, c) {
-			follow(c, s.fallback) // any master redirects its commands
+			follow(c, s.fallback) // the shard was removed; any master can redirect its commands
 			go c.retire()
 		}
 	}
 }
 
-// replaceShards gives each shard of next a client and publishes the result, which is nil if the
-// router is closed. It also returns the remaining redirect targets.
+// replaceShards assigns a node to each shard of next, and publishes and returns the result. It
+// returns nil if the router is closed. It also returns the remaining redirect targets.
 func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]redirectTarget) {
 	fallback := r.likelyUp(next, old.Covered() == 0)
 	r.targets.Lock()
@@ -205,7 +205,7 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 	return s, maps.Clone(r.targets.byAddr)
 }
 
-// each calls f concurrently for all nodes that are not done, and waits for the calls.
+// each calls f concurrently for every running node, and waits for the calls.
 func (r *router) each(f func(c *node)) {
 	r.mu.Lock()
 	open := slices.Collect(maps.Keys(r.mu.open))
@@ -217,8 +217,8 @@ func (r *router) each(f func(c *node)) {
 	all.Wait()
 }
 
-// drain waits until all nodes are idle before it shuts any down, because a command that one refuses
-// may be redirected to another.
+// drain shuts the router down gracefully. It waits until all nodes are idle before it shuts any
+// down, because a command may be redirected from one node to another.
 func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) {
 	r.closing.Store(true)
 	var mu sync.Mutex
@@ -243,7 +243,7 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	}
 	r.each(func(c *node) {
 		c.leases.Close()
-		_, cut := c.engine.Shutdown(ctx) // its own report misses the commands drained above
+		_, cut := c.engine.Shutdown(ctx) // Shutdown's report would omit the commands flushed above
 		one := c.reportSince(before[c])
 		cut = errors.Join(cut, c.leases.Drain(ctx, &one))
 		mu.Lock()
@@ -299,7 +299,7 @@ func (r *router) HostOf(channel []byte) *pubsub.Host { return &r.primaryOf(chann
 
 // Reload implements pubsub.Cluster.
 func (r *router) Reload(ctx context.Context) error {
-	_, _ = r.refresher.Wait(ctx) // an older slot map will do
+	_, _ = r.refresher.Wait(ctx) // if the refresh fails, the previous slot map is used
 	call := r.begin(nil)
 	return r.awaitTopology(ctx, &call)
 }

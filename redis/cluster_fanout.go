@@ -24,15 +24,15 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// ErrIncomplete means that a command for several slots or nodes of a cluster cannot be shown to have
-// reached them all. The fate is NotSent if it ran nowhere, and MaybeExecuted otherwise.
+// ErrIncomplete means that a command for several slots or nodes of a cluster may not have run on
+// all of them. The fate is NotSent if it ran nowhere, and MaybeExecuted otherwise.
 var ErrIncomplete = errors.New("redis: command did not complete on every slot or node")
 
 var errUnsettled = fmt.Errorf("%w: slots are migrating or the topology is changing", ErrIncomplete)
 
 const (
-	settleWait  = 5 * time.Second // for a changing topology, unless MaxOutage is shorter
-	replicaWait = 2 * time.Second // for a replica that is optional
+	settleWait  = 5 * time.Second // longest wait for a stable topology; MaxOutage applies if it is shorter
+	replicaWait = 2 * time.Second // dial timeout for a replica whose reply is not required
 )
 
 // fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
@@ -46,15 +46,15 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { // Close must cut the temporary connections too
+	go func() { // closing the client must also close the temporary connections
 		select {
 		case <-r.refresher.Done():
 			cancel(fdengine.ErrClosed)
 		case <-ctx.Done():
 		}
 	}()
-	// Giving up on a changing topology is no outage for the rest of a pipeline, so this is a copy. An
-	// attempt asks every node, so the backoff grows in full.
+	// Use a copy of the record, so that giving up on a changing topology does not count as an
+	// outage for the rest of a pipeline. Each attempt queries every node, so use the full backoff.
 	settling := *call
 	settling.Class, settling.MaxOutage, settling.Doublings = cmd.Class(), min(settleWait, call.MaxOutage), retry.FullBackoff
 	for {
@@ -82,13 +82,13 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 	}
 }
 
-// broadcast is one attempt of fanOut.
+// broadcast holds the state of one attempt to run a command on several nodes of a cluster.
 type broadcast struct {
 	router  *router
 	cmd     *Cmd
-	call    *retry.Record // only read while the nodes are asked; its deadline is in the context
+	call    *retry.Record // read-only while the nodes are queried; the context carries its deadline
 	members []*member
-	seen    map[string]bool // node IDs
+	seen    map[string]bool // IDs of the nodes found so far
 }
 
 func eachMember(members []*member, f func(*member)) {
@@ -107,7 +107,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if e.Rescue == command.Interrupts && r.shards.Load().Covered() == 0 {
-		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // busy seeds give no slot map
+		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // seeds that are busy with a script return no slot map
 			one := b.copyOfCmd()
 			if err := r.options.gate(ctx, one); err != nil {
 				return nil, err
@@ -136,7 +136,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	}()
 	targets := b.members
-	surveyed := e.Merge != fanout.Any // the node that SCRIPT KILL is meant for answers nothing else
+	surveyed := e.Merge != fanout.Any // skip for SCRIPT KILL, whose busy node answers no other command
 	if surveyed {
 		if err := b.survey(ctx, s); err != nil {
 			return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -162,23 +162,24 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 	return b.outcome(ctx, targets)
 }
 
-// copyOfCmd returns the command for one node.
+// copyOfCmd returns a copy of the command to send to one node.
 func (b *broadcast) copyOfCmd() *Cmd {
 	c := b.cmd
 	return &Cmd{args: c.args, entry: c.entry, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: b.call.FailsFast()}
 }
 
-// concerns reports whether a node of some view has to be contacted.
+// concerns reports whether n, a node listed by another node, must be contacted for this command.
 func (b *broadcast) concerns(n fanout.Node) bool {
 	e := b.cmd.entry
-	if n.Failed && len(n.Slots) == 0 { // it serves no slot, but could return without a change
+	if n.Failed && len(n.Slots) == 0 { // a failed node without slots could rejoin having missed the command
 		return e.Scope == command.AllNodes && e.Class != carry.Replay
 	}
 	return n.Master || e.Scope != command.AllShards
 }
 
-// survey adds the nodes that the masters in the slot map know of, and checks that the members hold
-// all slots. An unreachable node that holds none stays a member, with its error.
+// survey queries the masters in the slot map, and adds the other nodes that they know of to
+// b.members. It then checks that the members cover all slots. An unreachable node without slots
+// stays a member, with its error.
 func (b *broadcast) survey(ctx context.Context, s *shards) error {
 	eachMember(b.members, func(m *member) { m.view, m.err = m.askView(ctx, b) })
 	b.seen = map[string]bool{}
@@ -189,7 +190,7 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 			return errUnsettled
 		case m.err != nil:
 			return m.err
-		case !b.seen[m.view.Self.ID]: // the client of a shard that left connects to another master
+		case !b.seen[m.view.Self.ID]: // skip duplicates: a removed shard's node connects to another master
 			b.seen[m.view.Self.ID], known = true, append(known, m)
 		}
 	}
@@ -211,7 +212,8 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 	return nil
 }
 
-// contactPeers connects to the nodes in the views of from that are not members yet.
+// contactPeers connects to the nodes that the members in from know of and that are not members yet.
+// It returns them as new members.
 func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards) (peers []*member) {
 	var all sync.WaitGroup
 	for _, via := range from {
@@ -242,7 +244,8 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 	return peers
 }
 
-// verify checks that the survey still holds for m after all nodes ran the command.
+// verify runs after the command has run on all nodes. It checks that m's view of the cluster has
+// not changed since the survey.
 func (b *broadcast) verify(ctx context.Context, m *member) error {
 	now, err := m.askView(ctx, b)
 	if err != nil {
@@ -296,19 +299,19 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 type member struct {
 	id, addr string
 	dial     dial.Config
-	shared   *node // nil: use direct
+	shared   *node // the node with the shared connection; if nil, direct is used
 	direct   *dial.Conn
 	release  func() // closes direct
 
 	view  fanout.View
 	reply []byte
-	err   error // of the first step that failed, with the fate of the caller's command on this node
+	err   error // the first error; its fate is that of the caller's command on this node
 }
 
-// connect makes one attempt to open the temporary connection, which is cut when ctx ends.
+// connect makes one attempt to open the temporary connection, which is closed when ctx is done.
 func (m *member) connect(ctx context.Context) error {
 	c := m.dial.At(m.addr)
-	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil) // a dead node must not change how others are greeted
+	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil) // a dead node must not downgrade the handshake with other nodes
 	p, err := pool.New(c.PoolOptions())
 	if err != nil {
 		return err
@@ -349,13 +352,14 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
 }
 
-// askView asks the node for its view on behalf of b. CLUSTER SLOTS can replace CLUSTER NODES only
-// for finding masters: it omits new and failed replicas.
+// askView queries m for its view of the cluster with CLUSTER NODES. If that is refused, it falls
+// back to CLUSTER SLOTS, unless b's command is for all nodes: CLUSTER SLOTS omits new and failed
+// replicas.
 func (m *member) askView(ctx context.Context, b *broadcast) (v fanout.View, err error) {
 	query := Build("CLUSTER").Arg("NODES")
 	query.fast = b.call.FailsFast()
 	if err = m.do(ctx, query); err == nil {
-		text, _ := query.Text() // ParseView rejects an empty text
+		text, _ := query.Text() // on error the text is empty, which ParseView rejects
 		if v, err = fanout.ParseView(text); err == nil {
 			return v, nil
 		}
@@ -386,8 +390,8 @@ func (m *member) askView(ctx context.Context, b *broadcast) (v fanout.View, err 
 	return v, err
 }
 
-// addrOf is the address to dial for a node in m's view. The slot map takes precedence, because it
-// has the endpoint type that the cluster prefers.
+// addrOf returns the address to dial for a node in m's view. The slot map takes precedence, because
+// it has the endpoint type that the cluster prefers.
 func (m *member) addrOf(n fanout.Node, s *shards) string {
 	for _, shard := range s.Shards() {
 		for _, known := range shard.Nodes {

@@ -12,10 +12,11 @@ import (
 )
 
 // Valkey 9.1 runs MSETEX on any node without checking the slots of its keys, so a misrouted write
-// is acknowledged and lost. An EXISTS of the same keys, the guard, draws the MOVED, ASK or CROSSSLOT
-// that the server omits.
+// is acknowledged and lost. The client therefore adds a guard: an EXISTS of the same keys, which
+// triggers the MOVED, ASK or CROSSSLOT reply that the server omits.
 
-// slotGuard returns the guard for a Cmd or Tx, or nil if it needs none.
+// slotGuard returns an EXISTS of those keys in a Cmd or Tx whose slots the server does not check,
+// or nil if there are none.
 func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 	var cmds []*Cmd
 	switch v := cmd.(type) {
@@ -38,7 +39,7 @@ func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 	return guard
 }
 
-// guardedCmd runs a Cmd or Tx in one transaction with its guard, which comes last.
+// guardedCmd runs a Cmd or Tx in one transaction with its slot guard, an EXISTS that comes last.
 type guardedCmd struct {
 	Tx
 	wrapper
@@ -60,7 +61,7 @@ func newGuardedCmd(cmd fdengine.Command, guard *Cmd) *guardedCmd {
 // Spec implements fdengine.Speccer.
 func (g *guardedCmd) Spec() fdengine.Spec { return g.spec }
 
-// DecodeReply implements fdengine.Command. The caller sees no trace of the guard.
+// DecodeReply implements fdengine.Command. It hides the guard's reply and index from the caller.
 func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 	err := g.Tx.DecodeReply(r)
 	if e, ok := errors.AsType[*TxError](err); ok {
@@ -75,8 +76,9 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// checkPinned checks a command that goes to master as it is, in a Stream or on a dedicated
-// connection. Its guard has to be sent ahead of it. A nil router accepts everything.
+// checkPinned checks that master can serve a command that will be sent unwrapped, in a Stream or on
+// a dedicated connection. If the command needs a slot guard, checkPinned sends the guard first. A
+// nil router accepts every command.
 func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *node, cmd fdengine.Command) error {
 	if r == nil {
 		return nil
@@ -91,7 +93,7 @@ func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *no
 	ctx, cancel := call.Bound(ctx)
 	defer cancel()
 	guard.fast = call.FailsFast()
-	s := master.engine.Stream() // which follows no redirect
+	s := master.engine.Stream() // a Stream does not follow redirects
 	defer s.Close()
 	if err := s.Do(ctx, guard); err != nil {
 		r.Learn(err)

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// maxTargets limits the nodes outside the slot map that have a client. Beyond it a redirected
-	// command is retried until the slot map has its node.
+	// maxTargets limits the number of redirect targets, which are nodes outside the slot map. At
+	// the limit, a redirected command is retried until the slot map includes its node.
 	maxTargets = 256
-	// targetIdle is how long an unused client of such a node is kept.
+	// targetIdle is how long an unused redirect target is kept open.
 	targetIdle = 30 * time.Second
 )
 
@@ -25,9 +25,9 @@ const (
 // is importing its first slot.
 type redirectTarget struct {
 	node    *node
-	named   time.Time // by the last redirect
-	probing bool      // reach is running
-	reached bool      // the node has answered once
+	named   time.Time // when a redirect last named this node
+	probing bool      // a probe of the node is in progress
+	reached bool      // the node has answered at least once
 }
 
 // nodeAt implements Client.MasterAt. It does not block.
@@ -36,8 +36,9 @@ func (r *router) nodeAt(announced string) *node {
 	return c
 }
 
-// target is nodeAt, and also reports whether the node is in the slot map or has answered. Queued
-// commands are not handed to any other: a script can make up a redirect.
+// target returns the node for an announced address, and creates a redirect target if needed. exists
+// reports whether the node is in the slot map or has answered a probe. Queued commands may be
+// rerouted only to such a node, because a script can fake a redirect.
 func (r *router) target(announced string) (_ *node, exists bool) {
 	addr := cluster.Announced(announced, "", r.options.Map)
 	s := r.shards.Load()
@@ -68,7 +69,7 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 	return t.node, t.reached
 }
 
-// reach checks that a redirect target answers.
+// reach probes the redirect target at addr, and records whether it answered.
 func (r *router) reach(ctx context.Context, addr string) {
 	_, err := discover.Slots(ctx, r.dial, addr)
 	if err != nil {
@@ -90,8 +91,8 @@ func (r *router) Reroute(h fdengine.Hint) *fdengine.Engine {
 	return nil
 }
 
-// redirect returns the client that a redirect leads to, or nil if there is none yet. MOVED changes
-// the slot map; ASK does not.
+// redirect returns the node that a redirect leads to, or nil if that node is not known to exist
+// yet. MOVED also triggers a refresh of the slot map; ASK does not.
 func (r *router) redirect(h fdengine.Hint) *node {
 	if len(h.Prefix) == 0 {
 		r.refresher.Refresh(cluster.Announced(h.Addr, "", r.options.Map))
@@ -102,13 +103,14 @@ func (r *router) redirect(h fdengine.Hint) *node {
 	return nil
 }
 
-// Learn refreshes the slot map after a dedicated connection failed, perhaps with a redirect.
+// Learn triggers a slot map refresh after the error err on a dedicated connection. If err is a
+// redirect, the refresher is given its address.
 func (r *router) Learn(err error) {
 	e, _ := errors.AsType[*ServerError](err)
 	r.refresher.Refresh(cluster.Announced(judge(e, "").Hint.Addr, "", r.options.Map))
 }
 
-// expireTargets closes the clients of redirect targets that are no longer in use, until the
+// expireTargets periodically closes the redirect targets that are no longer in use, until the
 // router is closed.
 func (r *router) expireTargets() {
 	for {
@@ -129,7 +131,8 @@ func (r *router) expireTargets() {
 	}
 }
 
-// retire closes the client of a node that serves no slots, after its commands were redirected.
+// retire closes a node that no longer serves any slots. It first waits up to 30 s for the node's
+// commands to be redirected.
 func (n *node) retire() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -137,7 +140,8 @@ func (n *node) retire() {
 	_, _ = n.shutdown(ctx)
 }
 
-// askSlots asks one server for the slot map, and maintains seedViews.
+// askSlots asks the server at addr for the slot map. If addr is a seed, it records the result in
+// seedViews.
 func (r *router) askSlots(ctx context.Context, addr string) (cluster.Topology, error) {
 	t, err := discover.Slots(ctx, r.dial, addr)
 	if view := r.seedViews[addr]; view != nil {
@@ -150,8 +154,9 @@ func (r *router) checkMember(conn *dial.Conn, id string) error {
 	return discover.CheckMember(conn, r.shards.Load().Topology, id)
 }
 
-// likelyUp returns the first shard of t whose master is not known to be down or foreign, or else the
-// first with an address. With probe it spends up to a second on asking masters that have not answered.
+// likelyUp returns the index of the first shard of t whose master is not known to be down or in
+// another cluster. If there is none, it returns the first shard with an address. If probe is set,
+// it spends up to a second querying masters that have not answered yet.
 func (r *router) likelyUp(t cluster.Topology, probe bool) int {
 	ctx, cancel := context.WithTimeout(context.Background(), min(time.Second, r.options.outage()/4))
 	defer cancel()

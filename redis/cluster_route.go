@@ -33,7 +33,8 @@ func (r *router) on(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	}
 }
 
-// left reports whether a command failed unsent because the shard with the engine e has left the cluster.
+// left reports whether err means that a command was not sent because the shard with engine e has
+// left the cluster.
 func (r *router) left(e *fdengine.Engine, err error) bool {
 	return errors.Is(err, fdengine.ErrClosed) && fdengine.FateOf(err) == fdengine.NotSent && !r.closing.Load() &&
 		!slices.ContainsFunc(r.primaries(), func(n *node) bool { return n.engine == e })
@@ -54,7 +55,8 @@ func (r *router) nodeFor(cmd fdengine.Command) (*node, error) {
 	return r.nodeIn(r.shards.Load(), cmd)
 }
 
-// nodeIn is nodeFor with a given slot map.
+// nodeIn returns the node that serves cmd according to the slot map s, or an error if no single
+// node can serve it.
 func (r *router) nodeIn(s *shards, cmd fdengine.Command) (*node, error) {
 	if r.closing.Load() {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
@@ -65,7 +67,7 @@ func (r *router) nodeIn(s *shards, cmd fdengine.Command) (*node, error) {
 	return r.home(s, cmd), nil
 }
 
-// home is nodeIn for a command that has passed its checks.
+// home returns the node that serves cmd according to s. cmd must already have passed router.check.
 func (r *router) home(s *shards, cmd fdengine.Command) *node {
 	if k, ok := cmd.(keyed); ok {
 		if key, ok := k.Key(); ok {
@@ -78,7 +80,8 @@ func (r *router) home(s *shards, cmd fdengine.Command) *node {
 	return r.any()
 }
 
-// check returns why a single master cannot serve cmd, or nil. See checkScope for pinned.
+// check returns an error if a single master cannot serve cmd. pinned means that a dedicated
+// connection or Stream has already selected the master.
 func (r *router) check(cmd fdengine.Command, pinned bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -89,7 +92,7 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 		}
 		_, keyed := v.Key()
 		for _, c := range v.cmds {
-			keyed = keyed || c.described().Script // a script without keys
+			keyed = keyed || c.described().Script // a script selects a master even if it has no keys
 		}
 		for _, c := range v.cmds {
 			if err := r.checkScope(c.described(), pinned || keyed); err != nil {
@@ -138,7 +141,7 @@ func (t *Tx) oneSlot() bool {
 
 var errStreamSlots = errors.New("redis: the keys of one Stream are in different slots of the cluster; give them the same {hash tag}")
 
-// awaitTopology waits for the first slot map, for commands that cannot follow a redirect.
+// awaitTopology waits for the first slot map. Commands that cannot follow a redirect need it.
 func (r *router) awaitTopology(ctx context.Context, call *retry.Record) error {
 	if r.hasTopology() {
 		return nil
@@ -151,18 +154,18 @@ func (r *router) awaitTopology(ctx context.Context, call *retry.Record) error {
 
 func (r *router) hasTopology() bool { return r.shards.Load().Covered() > 0 }
 
-// checkScope returns why sending the command to a single master would give a partial result, or
-// nil. pinned means that a key or a dedicated connection has selected that master.
+// checkScope returns an error if sending the command to a single master would give a partial
+// result. pinned means that a key or a dedicated connection has selected that master.
 func (r *router) checkScope(e *command.Entry, pinned bool) error {
 	if e.Scope == command.OneMaster {
 		return nil
 	}
 	if pinned && (e.Word == "SCRIPT|LOAD" || e.Word == "SCRIPT|EXISTS" || strings.HasPrefix(e.Word, "CLIENT|")) {
-		return nil // it serves the commands around it
+		return nil // these only support the other commands on this master
 	}
 	all := r.shards.Load().Shards()
 	single := len(all) == 1 && (e.Scope != command.AllNodes || len(all[0].Nodes) == 1)
-	if single && (pinned || e.Scope != command.InTurn) { // the cursors of Client.Do are not the server's
+	if single && (pinned || e.Scope != command.InTurn) { // Client.Do always uses cluster-wide SCAN cursors
 		return nil
 	}
 	switch e.Scope {
@@ -181,7 +184,8 @@ func (r *router) stream() *fdengine.Stream {
 	})
 }
 
-// streamEngine keeps all commands of a Stream in one slot. slot holds its number plus one, or 0.
+// streamEngine returns the engine for a command of a Stream, and checks that all its commands use
+// one slot. slot holds that slot's number plus one, or 0 before the first key.
 func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error) {
 	call := r.begin(cmd)
 	if err := r.awaitTopology(ctx, &call); err != nil {
@@ -209,7 +213,7 @@ func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *a
 	return c.engine, nil
 }
 
-// do sends cmd to the nodes that it concerns.
+// do routes cmd to the node or nodes that must run it, and waits for the reply.
 func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
 		if c.described().Scope >= command.AllShards {
@@ -231,7 +235,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		}
 	}
 	sent := wrapForCluster(cmd)
-	if m, ok := sent.(*wrappedScript); ok && !m.fast { // without the right to MULTI it cannot follow a redirect
+	if m, ok := sent.(*wrappedScript); ok && !m.fast { // if the ACL denies MULTI, a script cannot follow a redirect
 		if err := r.awaitTopology(ctx, call); errors.Is(err, fdengine.ErrUnavailable) {
 			return err
 		}
@@ -269,16 +273,17 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 	return fdengine.BatchError(errs[:len(cmds)]...)
 }
 
-// pipeline sends each master, or else its replicas, its commands in order, and waits for all.
+// pipeline groups cmds by shard, sends each group in order, and waits for all replies. If replicas
+// is set, the groups go to the shards' replicas instead of their masters.
 func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	type part struct {
 		cmds    []*Cmd
-		indexes []int // in errs
+		indexes []int // position of each command in errs
 		call    retry.Record
 	}
 	call.Start()
 	parts := map[*node]*part{}
-	shards := r.shards.Load() // one map for all, so that the commands on a key stay in one part
+	shards := r.shards.Load() // one slot map for the whole batch, so that a key's commands stay together
 	for i, cmd := range cmds {
 		master, err := r.nodeIn(shards, cmd)
 		if errs[i] = err; err != nil {

@@ -22,9 +22,11 @@ import (
 )
 
 // A cluster's SCAN cursor is a uint64 that any client of the cluster can continue. From the high
-// bits down it holds the position (the master's own cursor times the number of masters, plus the
-// master's index), a hash of the list of masters, which each page checks, and a hash of the
-// cluster's state at the start, which the last page checks.
+// bits down, it holds:
+//
+//   - the position: the master's own cursor times the number of masters, plus the master's index;
+//   - a hash of the list of masters, which is checked on each page;
+//   - a hash of the cluster's state at the start, which is checked on the last page.
 const (
 	layoutBits = 6
 	stateBits  = 16
@@ -33,7 +35,7 @@ const (
 
 var errNoCursor = errors.New("redis: no cursor of this cluster has that value; restart the SCAN from 0")
 
-// scan sends a SCAN to one master after another.
+// scan serves one page of a cluster-wide SCAN, which visits the masters one after another.
 func (r *router) scan(ctx context.Context, call *retry.Record, c *Cmd) error {
 	if r.closing.Load() {
 		return failure.NotSent(fdengine.ErrClosed, nil)
@@ -110,7 +112,8 @@ func (r *router) scanPage(ctx context.Context, call *retry.Record, c *Cmd, curso
 	return 0, keys, err
 }
 
-// scanOrder returns the masters in an order that does not depend on their slots, and its hash.
+// scanOrder returns the masters in an order that does not depend on their slots, and a hash of that
+// order.
 func (s *shards) scanOrder() (masters []*node, layout uint64) {
 	names := map[*node]string{}
 	for i, shard := range s.Shards() {
@@ -162,12 +165,12 @@ func (r *router) scanCheck(ctx context.Context, call *retry.Record) (uint64, err
 
 // masterState is a master's own view of its place in the cluster.
 type masterState struct {
-	identity string // its process, configuration epoch and slots
-	owned    int    // its slots; 0 for a replica
-	assigned int    // the slots of all masters
+	identity string // identifies the server process, its configuration epoch and its slots
+	owned    int    // number of slots that it owns; 0 for a replica
+	assigned int    // number of slots that all masters own together
 }
 
-// masterState asks the server of n, which is one of the clients in s.
+// masterState queries n's server for its state. n must be one of the nodes in s.
 func (n *node) masterState(ctx context.Context, s *shards, fast bool) (state masterState, err error) {
 	query := func(subcommand string) (*Cmd, error) {
 		cmd := Build("CLUSTER").Arg(subcommand).AllowReplay()
@@ -185,7 +188,7 @@ func (n *node) masterState(ctx context.Context, s *shards, fast bool) (state mas
 	if !errors.As(err, new(*ServerError)) {
 		return state, err
 	}
-	// Every user may run CLUSTER SLOTS, but it does not show open migrations.
+	// Fall back to CLUSTER SLOTS, which every user may run but which does not show open migrations.
 	if cmd, err = query("SLOTS"); err != nil {
 		return state, err
 	}
@@ -200,9 +203,9 @@ func (n *node) masterState(ctx context.Context, s *shards, fast bool) (state mas
 	return state, err
 }
 
-// readNodes reads the reply to CLUSTER NODES.
+// readNodes fills s from a CLUSTER NODES reply. It fails if a slot is being migrated.
 func (s *masterState) readNodes(text string) error {
-	const flags, epoch, firstRange = 2, 6, 8 // field numbers
+	const flags, epoch, firstRange = 2, 6, 8 // indexes of the fields in a line
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
 		if len(fields) <= firstRange {
@@ -225,7 +228,8 @@ func (s *masterState) readNodes(text string) error {
 	return nil
 }
 
-// add counts a range of slots.
+// add records the slots from first to last as assigned, and also as owned by this master if own is
+// set.
 func (s *masterState) add(first, last int, own bool) {
 	s.assigned += last - first + 1
 	if own {

@@ -20,14 +20,14 @@ type splitCmd struct {
 	cmd   *Cmd
 	keys  [][]byte
 	parts []*splitPart
-	maybe bool // a part that was divided again may have run before
+	maybe bool // a part may already have run before it was resent key by key
 }
 
-// splitPart is the command for some keys of one slot. Duplicates share a slot and keep their order,
-// so they count as on one server.
+// splitPart is the part of a splitCmd that holds some keys of one slot. Duplicate keys share a slot
+// and keep their order, so they are counted as on a single server.
 type splitPart struct {
 	cmd       Cmd
-	positions []int // of its keys in splitCmd.keys
+	positions []int // indexes of its keys in splitCmd.keys
 	err       error
 }
 
@@ -71,8 +71,9 @@ func (p *splitPart) add(key []byte, position int) {
 	p.cmd.ArgBytes(key).part = len(p.positions) > 1
 }
 
-// divisiblePart is a part with several keys on its way through a cluster. While their slot migrates
-// they may be on two nodes, so it takes TRYAGAIN as its reply instead of waiting for the migration.
+// divisiblePart wraps a multi-key part of a split command for sending. While a slot migrates, its
+// keys may be on two nodes. The wrapper delivers TRYAGAIN instead of waiting for the migration, so
+// that the part can be resent key by key.
 type divisiblePart struct{ *Cmd }
 
 // Verdict implements fdengine.Verdicter.
@@ -84,7 +85,8 @@ func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return judge(e, "")
 }
 
-// divideRefused replaces each part that got TRYAGAIN with one for each key, and adds those to b.
+// divideRefused replaces each part that got TRYAGAIN with one part per key, and adds the new parts
+// to b.
 func (s *splitCmd) divideRefused(ctx context.Context, b *splitBatch) {
 	for _, p := range s.parts {
 		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
@@ -106,7 +108,8 @@ func (s *splitCmd) divideRefused(ctx context.Context, b *splitBatch) {
 	}
 }
 
-// finish gives the command the reply of a single server, or its error.
+// finish merges the parts' results into the reply that a single server would have given, and stores
+// that reply or the error in the original command.
 func (s *splitCmd) finish(ctx context.Context) error {
 	err := s.failure(ctx)
 	if err == nil {
@@ -120,7 +123,8 @@ func (s *splitCmd) finish(ctx context.Context) error {
 	return err
 }
 
-// failure is nil if all parts succeeded. It is one part's own error only if no part can have run.
+// failure returns nil if all parts succeeded. If no part can have run, it returns the first part's
+// error. Otherwise it returns an error that matches ErrIncomplete.
 func (s *splitCmd) failure(ctx context.Context) error {
 	var first error
 	confirmed, maybe := 0, s.maybe
@@ -143,10 +147,11 @@ func (s *splitCmd) failure(ctx context.Context) error {
 
 var errValueCount = errors.New("redis: the reply to MGET does not have one value for each key")
 
-// merge adds up the counts of the parts, or puts their values in the order of the keys.
+// merge builds one reply from the parts: the sum of their counts, or for MGET their values in key
+// order.
 func (s *splitCmd) merge() ([]byte, error) {
 	var sum int64
-	var frames [][]byte // the header and the values
+	var frames [][]byte // for MGET: the array header, then one value per key
 	if s.cmd.entry.Word == "MGET" {
 		frames = make([][]byte, 1+len(s.keys))
 		frames[0] = resp.AppendArrayHeader(nil, len(s.keys))
@@ -179,7 +184,8 @@ func (s *splitCmd) merge() ([]byte, error) {
 	return bytes.Join(frames, nil), nil
 }
 
-// splitPipeline is pipeline for commands of which some may have to be split by slot.
+// splitPipeline is like pipeline, but first splits by slot the commands whose keys span several
+// slots.
 func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	if !slices.ContainsFunc(cmds, (*Cmd).needsSplit) {
 		r.pipeline(ctx, call, cmds, errs, replicas)
@@ -206,24 +212,25 @@ func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*
 	call.GaveUp = b.call.GaveUp
 }
 
-// splitBatch collects whole commands and the parts of split ones that can be sent together.
+// splitBatch collects the unsplit commands and the parts of split commands that can be sent
+// together.
 type splitBatch struct {
 	router    *router
 	call      retry.Record
-	replicas  bool // may serve it
+	replicas  bool // the batch may be sent to replicas
 	cmds      []*Cmd
-	errs      []*error // where the outcome of each of cmds goes
+	errs      []*error // where to store the result of each of cmds
 	splits    []*splitCmd
-	results   []*error        // likewise for splits
-	divisible map[uint16]bool // the slots of parts with several keys, and whether those write
+	results   []*error        // where to store the result of each of splits
+	divisible map[uint16]bool // for each slot with a multi-key part, whether that part writes
 }
 
 func (b *splitBatch) add(cmd *Cmd, err *error) {
 	b.cmds, b.errs = append(b.cmds, cmd), append(b.errs, err)
 }
 
-// conflicts reports whether cmd must wait for the batch: it would overtake a part that is resent
-// key by key, and one of the two writes.
+// conflicts reports whether the batch must be flushed before cmd is added. That is the case if cmd
+// could overtake a part that is resent key by key, and either of them writes.
 func (b *splitBatch) conflicts(cmd *Cmd) bool {
 	for key := range cmd.Keys() {
 		if writes, ok := b.divisible[cluster.Slot(key)]; ok && (writes || cmd.entry.Writes) {
@@ -233,7 +240,8 @@ func (b *splitBatch) conflicts(cmd *Cmd) bool {
 	return false
 }
 
-// flush runs the batch to its end and empties it.
+// flush sends the batch, resends refused parts key by key, stores all results and empties the
+// batch.
 func (b *splitBatch) flush(ctx context.Context) {
 	b.send(ctx)
 	for _, s := range b.splits {

@@ -22,17 +22,17 @@ func wrapForCluster(cmd fdengine.Command) fdengine.Command {
 			m.tx.cmds = m.one[:]
 			return m
 		}
-	case !c.entry.Known: // a module may have to ask other masters, which it cannot between MULTI and EXEC
+	case !c.entry.Known: // not in a transaction, inside which a module cannot query other masters
 		return &unknownCmd{c, wrapper{inner: c}}
 	}
 	return cmd
 }
 
-// wrapper is embedded in the types that stand in for a caller's command, so that the Gate and the
-// completion get that command.
+// wrapper is embedded in the types that wrap a caller's command. It lets the Gate and the
+// completion receive the original command.
 type wrapper struct {
 	inner fdengine.Command
-	done  fdengine.Completion // of inner
+	done  fdengine.Completion // the caller's completion for inner
 }
 
 type wrapped interface{ unwrap() *wrapper }
@@ -42,7 +42,8 @@ func (w *wrapper) unwrap() *wrapper { return w }
 // Complete implements fdengine.Completion.
 func (w *wrapper) Complete(_ fdengine.Command, err error) { w.done.Complete(w.inner, err) }
 
-// wrapAsync is wrapForCluster for Submit. It also returns the completion to submit.
+// wrapAsync is like wrapForCluster, for Submit. It also returns the completion to submit with the
+// wrapped command.
 func wrapAsync(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command, fdengine.Completion) {
 	sent := wrapForCluster(cmd)
 	if w, ok := sent.(wrapped); ok && done != nil {
@@ -51,7 +52,8 @@ func wrapAsync(cmd fdengine.Command, done fdengine.Completion) (fdengine.Command
 	return sent, done
 }
 
-// unwrapping shows a Gate the caller's command inside the client's own wrappers.
+// unwrapping returns a Gate that removes the client's internal wrappers and calls gate with the
+// caller's original command.
 func unwrapping(gate func(context.Context, fdengine.Command) error) func(context.Context, fdengine.Command) error {
 	if gate == nil {
 		return nil
@@ -67,21 +69,22 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 	}
 }
 
-// wrappedScript is a script that a cluster gets between MULTI and EXEC. A redirect then arrives
-// before the script runs, so it cannot be confused with an error that the script returns, after
-// which it must not run again.
+// wrappedScript is a script that is sent to a cluster between MULTI and EXEC. A redirect then
+// arrives before the script runs. It can thus be distinguished from an error that the script
+// returns, after which the script must not run again.
 //
-// If the user lacks MULTI, the script runs by itself. A redirect is then its final reply, unless it
-// may run twice. The same holds for its bare form: at maxmemory, Redis up to 7.0 refuses every
-// command after MULTI, including those that free memory, so the script is resent without it.
+// If the ACL denies MULTI, the script runs by itself. A redirect is then its final reply, unless
+// the script is safe to run twice. The same holds when the script is resent without the transaction
+// after OOM. That is needed because at maxmemory, Redis up to 7.0 refuses every command after
+// MULTI, even one that frees memory.
 type wrappedScript struct {
 	*Cmd
 	wrapper
 	tx  Tx
-	one [1]*Cmd // of tx
+	one [1]*Cmd // backing array of tx.cmds
 
 	full bool // OOM aborted the transaction
-	bare bool // the script is sent without it
+	bare bool // the script is sent without the transaction
 }
 
 // Spec implements fdengine.Speccer.
@@ -105,8 +108,8 @@ func (m *wrappedScript) AppendRequest(dst []byte) ([]byte, error) {
 	return append(out, execRequest...), nil
 }
 
-// Preamble implements fdengine.Preambler. It ends within the script, which runs without EXEC if the
-// ACL denies MULTI.
+// Preamble implements fdengine.Preambler. The preamble ends before the script's last byte, because
+// the script runs without EXEC if the ACL denies MULTI.
 func (m *wrappedScript) Preamble(request []byte) int {
 	if m.bare {
 		return len(request) - 1
@@ -160,8 +163,9 @@ func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	return errorInside(r, m.Cmd.DecodeReply(fdengine.Reply{Frame: results[0], Sends: r.Sends, Maybe: r.Maybe}))
 }
 
-// errorInside gives an error reply from inside a transaction of the client's own the fate that the engine
-// gives a plain one: after a replay, an earlier send may have run.
+// errorInside sets the fate of an error reply from inside a transaction that the client added. As
+// the engine does for a plain error reply, it reports MaybeExecuted if an earlier send may have
+// run.
 func errorInside(r fdengine.Reply, err error) error {
 	if _, refused := err.(*ServerError); refused && r.Maybe {
 		return &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: r.Sends, Cause: err}
@@ -169,8 +173,9 @@ func errorInside(r fdengine.Reply, err error) error {
 	return err
 }
 
-// unknownCmd is a command of a module or a newer server. A redirect is trusted to come from the
-// server; any other refusal may come from the module after it wrote.
+// unknownCmd wraps a command that is not in the built-in table, such as one of a module or a newer
+// server. A redirect is trusted to mean that the command did not run. Any other refusal may come
+// from a module that has already written.
 type unknownCmd struct {
 	*Cmd
 	wrapper
@@ -186,7 +191,7 @@ func (f *unknownCmd) Spec() fdengine.Spec {
 // Verdict implements fdengine.Verdicter.
 func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	v := judge(errorOf(frames), "")
-	if v.Then != fdengine.Reroute { // the module may have produced it
+	if v.Then != fdengine.Reroute { // a module may have returned this error after writing
 		v.Ran, v.Conn = fdengine.RanMaybe, fdengine.Keep
 	}
 	return v

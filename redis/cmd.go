@@ -30,27 +30,28 @@ type Cmd struct {
 	class  carry.Class
 	chosen bool // class was set by WithClass
 	looked bool // entry is valid
-	fast   bool // FailFast was called
-	split  bool // a cluster may split it by slot
-	part   bool // it is a part of a split command, and has several keys
+	fast   bool // set by Cmd.FailFast
+	split  bool // in a cluster, the command may be split by slot
+	part   bool // the command is a multi-key part of a split command
 	budget int16
 
-	// The reader needs only these and args.Extra, so they share the first cache line.
+	// The connection's reader needs only the next two fields and args.Extra, so they share the
+	// first cache line.
 	*answer              // nil until the first submission
-	cached  *cache.Reply // the reply from the client-side cache, which replaces the answer; else nil
+	cached  *cache.Reply // if not nil, a reply from the client-side cache, used instead of answer
 
-	entry   *command.Entry // valid after look
+	entry   *command.Entry // the command table entry; valid once the command has been looked up
 	timeout time.Duration
 	inline  [48]byte
 }
 
-// answer is the reply of a command.
+// answer holds the reply to a command.
 type answer struct {
 	reply    []byte     // the whole frame
 	err      error      // returned instead of the reply: a *ServerError, or the failure of a Tx
 	call     *typedCall // the typed call that owns the command; nil if the user does
 	answered bool
-	copied   bool // the reply of a typed call is in its decoder instead
+	copied   bool // the typed call decoded the reply directly, so reply is not set
 	small    [14]byte
 }
 
@@ -60,7 +61,8 @@ const maxKept = 64 << 10
 // NewCmd makes a command from its name and arguments, of the types that Args accepts.
 func NewCmd(args ...any) *Cmd { return new(Cmd).Args(args...) }
 
-// Build starts a command by its name; the Arg methods add to it without boxing their values.
+// Build starts a command with the given name. The Arg methods add arguments to it without boxing
+// their values.
 func Build(name string) *Cmd { return new(Cmd).Arg(name) }
 
 // Reset clears the arguments, settings and reply, and starts a new command as Build does.
@@ -76,7 +78,8 @@ func (c *Cmd) Reset(name string) *Cmd {
 	return c.Arg(name)
 }
 
-// arg counts one more argument, which the caller encodes.
+// arg increments the argument count and returns the arguments, to which the caller appends the
+// encoding. text is true for a string or []byte; only those can be the command name.
 func (c *Cmd) arg(text bool) *command.Args {
 	a := &c.args
 	if a.Enc == nil {
@@ -88,7 +91,7 @@ func (c *Cmd) arg(text bool) *command.Args {
 	return a
 }
 
-// Arg adds a string.
+// Arg adds a string argument.
 func (c *Cmd) Arg(s string) *Cmd {
 	if a := c.arg(true); len(s) < command.LargeFrom {
 		a.Enc = resp.AppendBulkString(a.Enc, s)
@@ -98,7 +101,7 @@ func (c *Cmd) Arg(s string) *Cmd {
 	return c
 }
 
-// ArgBytes adds bytes. It copies them, unless there are 16 KiB or more.
+// ArgBytes adds a []byte argument. It copies b, unless b is 16 KiB or longer.
 func (c *Cmd) ArgBytes(b []byte) *Cmd {
 	if a := c.arg(true); len(b) < command.LargeFrom {
 		a.Enc = resp.AppendBulk(a.Enc, b)
@@ -108,7 +111,7 @@ func (c *Cmd) ArgBytes(b []byte) *Cmd {
 	return c
 }
 
-// encoded stores the encoded arguments after one was appended.
+// encoded stores enc, the argument buffer after an append, in c and returns c.
 func (c *Cmd) encoded(enc []byte) *Cmd {
 	c.args.Enc = enc
 	return c
@@ -123,8 +126,9 @@ func (c *Cmd) ArgUint(n uint64) *Cmd { return c.encoded(resp.AppendBulkUint(c.ar
 // ArgFloat adds a number in the shortest text that reads back as the same value.
 func (c *Cmd) ArgFloat(f float64) *Cmd { return c.encoded(resp.AppendBulkFloat(c.arg(false).Enc, f)) }
 
-// Args adds strings, []byte, integers, floats, bool and encoding.BinaryMarshaler, which is called
-// here. An argument of another type fails the command when it is submitted.
+// Args adds arguments of the types string, []byte, integer, float, bool and
+// encoding.BinaryMarshaler, which is marshaled at once. An argument of another type fails the
+// command when it is submitted.
 func (c *Cmd) Args(args ...any) *Cmd {
 	for _, a := range args {
 		if err := c.add(a); err != nil {
@@ -143,7 +147,7 @@ func (c *Cmd) add(arg any) (err error) {
 	default:
 		to := c.arg(false)
 		if to.Enc, err = resp.AppendArg(to.Enc, arg); err != nil {
-			to.Enc = resp.AppendBulkString(to.Enc, "") // it is counted, and others are looked for
+			to.Enc = resp.AppendBulkString(to.Enc, "") // placeholder, so that the encoding matches the argument count
 		}
 	}
 	return err
@@ -209,7 +213,7 @@ func (c *Cmd) check() error {
 	return nil
 }
 
-// look finds the command in the table, once.
+// look sets c.entry from the command table, unless it is already up to date.
 func (c *Cmd) look() {
 	if !c.looked {
 		c.entry, _ = command.Lookup(&c.args)
@@ -217,13 +221,13 @@ func (c *Cmd) look() {
 	}
 }
 
-// described returns the entry of the command.
+// described returns the command's entry in the command table, looking it up if needed.
 func (c *Cmd) described() *command.Entry {
 	c.look()
 	return c.entry
 }
 
-// Class returns the retry class: that of WithClass, or else the default for the command.
+// Class returns the retry class set by WithClass, or else the command's default class.
 func (c *Cmd) Class() carry.Class {
 	if c.chosen {
 		return c.class
@@ -232,10 +236,11 @@ func (c *Cmd) Class() carry.Class {
 	return c.entry.Class
 }
 
-// Key returns the first key of the command as the server will see it, and false when it has none.
-// Of a publishing command it is the channel. A command of a module or a newer server is assumed to
-// have its key right after its name or subcommand, until a Client has looked it up to send it. The
-// bytes belong to the command until it is changed; a key of 16 KiB or more is copied.
+// Key returns the first key of the command as the server will see it, or false if it has none. For
+// a publishing command it returns the channel. A command of a module or a newer server is assumed
+// to have its key right after its name or subcommand, until a Client has looked it up to send it.
+// The bytes belong to the command and are valid until it is changed; a key of 16 KiB or more is
+// copied.
 func (c *Cmd) Key() (key []byte, ok bool) {
 	c.look()
 	return c.entry.FirstKey(&c.args)
@@ -256,11 +261,12 @@ func (c *Cmd) Spec() fdengine.Spec {
 	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: c.opaque(), FailFast: c.fast}
 }
 
-// opaque reports whether the command, which has been looked up, is a script or belongs to a module. Those
-// may return LOADING or BUSY themselves after they wrote.
+// opaque reports whether the command is a script or a module command. These may return LOADING or
+// BUSY themselves after they have written. The command must have been looked up.
 func (c *Cmd) opaque() bool { return c.entry.Script || !c.entry.Known }
 
-// limitsOf returns the limits of a command of this package, and the zero Spec for any other.
+// limitsOf returns the retry and timeout settings of a Cmd, Tx or RefusedWhole, and the zero Spec
+// for any other type.
 func limitsOf(cmd fdengine.Command) fdengine.Spec {
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -275,7 +281,8 @@ func limitsOf(cmd fdengine.Command) fdengine.Spec {
 	return fdengine.Spec{}
 }
 
-// loosestSpec returns the limits of a step that all of cmds wait for: none of theirs is looser.
+// loosestSpec returns the limits for a step that all of cmds wait for. It has the longest of their
+// timeouts, and fails fast only if all of them do.
 func loosestSpec(cmds []*Cmd) fdengine.Spec {
 	s, unlimited := fdengine.Spec{FailFast: len(cmds) > 0}, false
 	for _, cmd := range cmds {
@@ -288,8 +295,8 @@ func loosestSpec(cmds []*Cmd) fdengine.Spec {
 	return s
 }
 
-// AppendRequest implements fdengine.Command. A command that must not share the connection gives a
-// *NotSharedError. The reply of an earlier use is forgotten.
+// AppendRequest implements fdengine.Command. It clears the previous reply. It returns a
+// *NotSharedError for a command that must not run on a shared connection.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	c.forget()
 	if err := c.check(); err != nil {
@@ -312,9 +319,9 @@ func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byt
 
 func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
-// forget discards the reply of an earlier use.
+// forget clears the previous reply, and allocates c.answer if needed.
 func (c *Cmd) forget() {
-	if c.cached != nil { // the reader should not write this cache line
+	if c.cached != nil { // test first, so that the reader does not dirty this cache line
 		c.cached = nil
 	}
 	if c.answer == nil {
@@ -353,7 +360,7 @@ func (a *answer) room() []byte {
 // unwritten reports whether the reply is the null of a conditional write that wrote nothing: SET
 // with NX or the like, XADD with NOMKSTREAM, or ZADD with INCR.
 func (c *Cmd) unwritten() bool {
-	switch string(c.reply) { // not copied
+	switch string(c.reply) { // this conversion does not allocate
 	case "$-1\r\n", "_\r\n", "*-1\r\n":
 	default:
 		return false
@@ -373,7 +380,8 @@ func (c *Cmd) fail(err error) {
 	c.answered, c.err = true, err
 }
 
-// String returns the command's name and the number of its arguments, which may be secret.
+// String returns the command's name and the number of its arguments. It omits their values, which
+// may be secret.
 func (c *Cmd) String() string {
 	if c.args.N == 0 {
 		return "redis command without a name"
@@ -383,14 +391,15 @@ func (c *Cmd) String() string {
 	return fmt.Sprintf("%s(%d arguments)", strings.ToValidUTF8(name, "?"), c.args.N-1)
 }
 
-// Format prints String for every verb.
+// Format implements fmt.Formatter. It prints the result of String for every verb.
 func (c *Cmd) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String())) }
 
-// LogValue is String, for slog.
+// LogValue implements slog.LogValuer with the result of String.
 func (c *Cmd) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-// SafeName is the name of the command in spans and metrics: the first word of Name, up to 64 bytes.
-// A whole command line that was passed as the name by mistake thus keeps its arguments private.
+// SafeName returns the command's name for spans and metrics: the first word of Name, up to 64
+// bytes. If a whole command line was passed as the name by mistake, its arguments thus stay
+// private.
 func (c *Cmd) SafeName() string {
 	name := c.Name()
 	name = name[:min(len(name), 64)]
@@ -404,7 +413,8 @@ func (c *Cmd) SafeName() string {
 // bytes belong to the command, as for Key.
 func (c *Cmd) Arguments() iter.Seq[[]byte] { return c.args.All() }
 
-// checkOwn is check for a dedicated connection. state permits commands that change the connection.
+// checkOwn is like check, for a dedicated connection: it allows blocking commands. If state is
+// true, it also allows commands that change the connection's state.
 func (c *Cmd) checkOwn(state bool) error {
 	err := c.check()
 	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
@@ -414,7 +424,8 @@ func (c *Cmd) checkOwn(state bool) error {
 	return err
 }
 
-// ownCmd is a Cmd for a dedicated connection. It skips the check for shared ones.
+// ownCmd wraps a Cmd for a dedicated connection. It skips the check that the command may share a
+// connection.
 type ownCmd struct{ *Cmd }
 
 func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {

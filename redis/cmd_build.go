@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// Text is what values may be; numbers go out as decimal text.
+// Text is the set of types that the command builders accept as values. Numbers are sent as decimal
+// text.
 type Text interface {
 	string | []byte | int | int64 | float64
 }
 
-// put adds a value without boxing.
+// put adds v to c as an argument without boxing it.
 func put[T Text](c *Cmd, v T) *Cmd {
 	switch v := any(v).(type) {
 	case string:
@@ -34,20 +35,20 @@ func putAll[T Text](c *Cmd, vs []T) *Cmd {
 	return c
 }
 
-// Ping answers PONG.
+// Ping builds a PING, whose reply is PONG.
 func Ping() *Cmd { return Build("PING") }
 
-// Echo answers its message.
+// Echo builds an ECHO, whose reply is message.
 func Echo[T Text](message T) *Cmd { return put(Build("ECHO"), message) }
 
-// Get reads a string value; Nil when there is none.
+// Get builds a GET. Reading its reply returns Nil if the key does not exist.
 func Get(key string) *Cmd { return Build("GET").Arg(key) }
 
-// Set stores a value. Options are added with Arg and ArgInt, such as Arg("KEEPTTL"); other options
-// than the expiry make it NoRetry. One that writes nothing, for its NX or XX, ends with Nil.
+// Set builds a SET. Add options with Arg and ArgInt, such as Arg("KEEPTTL"). Any option other than
+// an expiry changes its class to NoRetry. If NX or XX prevents the write, the command returns Nil.
 func Set[T Text](key string, value T) *Cmd { return put(Build("SET").Arg(key), value) }
 
-// SetEX stores a value that expires after ttl, to the millisecond, rounded up.
+// SetEX builds a SET whose key expires after ttl, rounded up to a millisecond.
 func SetEX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	c := Set(key, value).Arg("PX").ArgInt(millis(ttl))
 	if ttl <= 0 {
@@ -57,7 +58,7 @@ func SetEX[T Text](key string, value T, ttl time.Duration) *Cmd {
 }
 
 // SetNX builds a SET with NX, which expires after ttl, or never if ttl is 0. Do returns Nil if the
-// key exists. NoRetry.
+// key exists. Its class is NoRetry.
 //
 // Deprecated: Use [Client.SetNX], which takes [Forever] instead of 0. For a Cmd, add Arg("NX") to
 // [Set] or [SetEX].
@@ -68,27 +69,28 @@ func SetNX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	return SetEX(key, value, ttl).Arg("NX")
 }
 
-// Incr adds one and answers the sum. NoRetry.
+// Incr builds an INCR, whose reply is the new value. Its class is NoRetry.
 func Incr(key string) *Cmd { return Build("INCR").Arg(key) }
 
-// IncrBy adds n and answers the sum. NoRetry.
+// IncrBy builds an INCRBY, whose reply is the new value. Its class is NoRetry.
 func IncrBy(key string, n int64) *Cmd { return Build("INCRBY").Arg(key).ArgInt(n) }
 
-// Del removes keys and answers how many there were. NoRetry: a second run answers another number.
+// Del builds a DEL, whose reply is the number of keys removed. Its class is NoRetry, because a
+// second run would return a different count.
 func Del(keys ...string) *Cmd { return putAll(Build("DEL"), keys) }
 
-// Exists answers how many of the keys exist.
+// Exists builds an EXISTS, whose reply is the number of the given keys that exist.
 func Exists(keys ...string) *Cmd { return putAll(Build("EXISTS"), keys) }
 
-// Expire builds a PEXPIRE with d rounded up to a millisecond. A d of 0 or less deletes the key.
-// NoRetry.
+// Expire builds a PEXPIRE with d rounded up to a millisecond. A d of 0 or less deletes the key. Its
+// class is NoRetry.
 //
 // Deprecated: Use [Client.Expire], which rejects such a duration. For a Cmd, use [NewCmd].
 func Expire(key string, d time.Duration) *Cmd {
 	return Build("PEXPIRE").Arg(key).ArgInt(millis(d))
 }
 
-// millis rounds up.
+// millis converts d to milliseconds, rounded up.
 func millis(d time.Duration) int64 {
 	ms := d.Milliseconds()
 	if d%time.Millisecond > 0 {
@@ -97,57 +99,63 @@ func millis(d time.Duration) int64 {
 	return ms
 }
 
-// LPush puts values before the head of a list and answers its length. NoRetry.
+// LPush builds an LPUSH, which prepends values to a list and returns its length. Its class is
+// NoRetry.
 func LPush[T Text](key string, values ...T) *Cmd { return putAll(Build("LPUSH").Arg(key), values) }
 
-// RPush appends values to a list and answers its length. NoRetry.
+// RPush builds an RPUSH, which appends values to a list and returns its length. Its class is
+// NoRetry.
 func RPush[T Text](key string, values ...T) *Cmd { return putAll(Build("RPUSH").Arg(key), values) }
 
-// HSet sets fields of a hash, given as Cmd.Fields takes them, and answers how many are new.
-// NoRetry, because a second run answers another number.
+// HSet builds an HSET, whose reply is the number of new fields. It accepts the same arguments as
+// Cmd.Fields. Its class is NoRetry, because a second run would return a different count.
 func HSet(key string, fieldsAndValues ...any) *Cmd {
 	return Build("HSET").Arg(key).Fields(fieldsAndValues...)
 }
 
-// HGet reads a field of a hash; Nil when there is none.
+// HGet builds an HGET. Reading its reply returns Nil if the field does not exist.
 func HGet(key, field string) *Cmd { return Build("HGET").Arg(key).Arg(field) }
 
-// HGetAll reads a whole hash; see Cmd.StringMap and Struct.
+// HGetAll builds an HGETALL. Read its reply with Cmd.StringMap or Struct.
 func HGetAll(key string) *Cmd { return Build("HGETALL").Arg(key) }
 
-// SAdd adds members to a set and answers how many are new. NoRetry: a second run answers another.
+// SAdd builds an SADD, whose reply is the number of new members. Its class is NoRetry, because a
+// second run would return a different count.
 func SAdd[T Text](key string, members ...T) *Cmd { return putAll(Build("SADD").Arg(key), members) }
 
-// XAdd appends an entry to a stream under id, "*" to let the server choose it, and answers the id.
-// The entry is given as Cmd.Fields takes it. NoRetry: with a chosen id a second run is refused,
-// with "*" it appends twice.
+// XAdd builds an XADD, which appends an entry to a stream and returns its id. Pass "*" as id to let
+// the server choose it. The entry's fields are given as for Cmd.Fields. The class is NoRetry: a
+// second run is refused with an explicit id, and appends a duplicate with "*".
 func XAdd(stream, id string, fieldsAndValues ...any) *Cmd {
 	return Build("XADD").Arg(stream).Arg(id).Fields(fieldsAndValues...)
 }
 
-// Publish sends a message to the subscribers of a channel and answers how many there are. NoRetry.
+// Publish builds a PUBLISH, whose reply is the number of subscribers that received the message. Its
+// class is NoRetry.
 func Publish[T Text](channel string, message T) *Cmd {
 	return put(Build("PUBLISH").Arg(channel), message)
 }
 
-// XRange reads the entries of a stream from one id to another, both included; "-" is before all ids
-// and "+" behind them. Arg("COUNT").ArgInt(n) limits it. See Cmd.Entries.
+// XRange builds an XRANGE for the entries between two ids, inclusive. "-" and "+" stand for the
+// lowest and highest id. Add Arg("COUNT").ArgInt(n) to limit the number of entries. Read the reply
+// with Cmd.Entries.
 func XRange(stream, from, to string) *Cmd { return Build("XRANGE").Arg(stream).Arg(from).Arg(to) }
 
-// XRevRange is XRange backwards: from is the higher id.
+// XRevRange is like XRange in reverse order, so from is the higher id.
 func XRevRange(stream, from, to string) *Cmd {
 	return Build("XREVRANGE").Arg(stream).Arg(from).Arg(to)
 }
 
-// XRead reads up to count entries of a stream with higher ids than after. With a block above 0 it
-// waits so long for one, to the millisecond, and is a command for Client.Blocking. See
-// Cmd.StreamEntries. For several streams use NewCmd.
+// XRead builds an XREAD for up to count entries whose ids are higher than after. If block is
+// positive, the server waits that long for an entry, in whole milliseconds, and the command must be
+// run with Client.Blocking. Read the reply with Cmd.StreamEntries. For several streams, use NewCmd.
 func XRead(stream, after string, count int, block time.Duration) *Cmd {
 	return Build("XREAD").readFrom(stream, after, count, block)
 }
 
-// XReadGroup is XRead for a consumer of a group. After ">" come entries that no consumer was given
-// yet, after an id those that this one was given and has not acknowledged. NoRetry.
+// XReadGroup is like XRead for a consumer in a group. If after is ">", it reads entries that were
+// never delivered to the group. If after is an id, it reads this consumer's unacknowledged entries
+// after that id. Its class is NoRetry.
 func XReadGroup(group, consumer, stream, after string, count int, block time.Duration) *Cmd {
 	return Build("XREADGROUP").Arg("GROUP").Arg(group).Arg(consumer).readFrom(stream, after, count, block)
 }
@@ -155,24 +163,25 @@ func XReadGroup(group, consumer, stream, after string, count int, block time.Dur
 func (c *Cmd) readFrom(stream, after string, count int, block time.Duration) *Cmd {
 	c.Arg("COUNT").ArgInt(int64(count))
 	if block > 0 {
-		c.Arg("BLOCK").ArgInt(max(block.Milliseconds(), 1)) // 0 is for ever
+		c.Arg("BLOCK").ArgInt(max(block.Milliseconds(), 1)) // BLOCK 0 would wait forever
 	}
 	return c.Arg("STREAMS").Arg(stream).Arg(after)
 }
 
-// XAck ends the work on entries and answers how many of them were pending. NoRetry, because a second
-// run answers another number; it does no harm.
+// XAck builds an XACK, which acknowledges entries and returns how many of them were pending. Its
+// class is NoRetry, because a second run, although harmless, would return a different count.
 func XAck(stream, group string, ids ...string) *Cmd {
 	return putAll(Build("XACK").Arg(stream).Arg(group), ids)
 }
 
-// XClaim transfers to a consumer those of the entries that have been idle for at least the given
-// time, to the millisecond. See Cmd.Entries. NoRetry.
+// XClaim builds an XCLAIM, which transfers the given entries to consumer if they have been idle for
+// at least idle, in whole milliseconds. Read the reply with Cmd.Entries. Its class is NoRetry.
 func XClaim(stream, group, consumer string, idle time.Duration, ids ...string) *Cmd {
 	return putAll(Build("XCLAIM").Arg(stream).Arg(group).Arg(consumer).ArgInt(idle.Milliseconds()), ids)
 }
 
-// XAutoClaim is XClaim for the pending entries from an id on. See Cmd.Claimed. NoRetry.
+// XAutoClaim is like XClaim for the pending entries starting at the id from. Read the reply with
+// Cmd.Claimed. Its class is NoRetry.
 func XAutoClaim(stream, group, consumer string, idle time.Duration, from string) *Cmd {
 	return Build("XAUTOCLAIM").Arg(stream).Arg(group).Arg(consumer).ArgInt(idle.Milliseconds()).Arg(from)
 }

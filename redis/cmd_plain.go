@@ -10,14 +10,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// The first send of most commands needs nothing but their engine. They skip the retry.Record and the
-// dispatcher, and encode themselves without the engine's probes for optional interfaces.
+// This file is the fast path, called a plain send. The first send of most commands needs only an
+// engine, so it skips the retry.Record and the dispatcher. The commands also encode themselves,
+// which saves the engine's checks for optional interfaces.
 
 // cmdEncoder is a Cmd that implements attempt.Encoder. It is a type of its own, so that Cmd exports no
 // further method, and a type that embeds a Cmd does not inherit the shortcut.
 type cmdEncoder Cmd
 
-// encoderOf returns what to submit for cmd. The engine treats both alike.
+// encoderOf returns a *Cmd as a *cmdEncoder, which the engine encodes faster but otherwise treats
+// the same. It returns any other command unchanged.
 func encoderOf(cmd fdengine.Command) fdengine.Command {
 	if c, _ := cmd.(*Cmd); c != nil {
 		return (*cmdEncoder)(c)
@@ -54,11 +56,11 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	return a.AppendWith(dst, large), tail, payload
 }
 
-// valueCall and statusCall are the encoders of a typed call on its plain send. They take the reply
-// themselves, so that the reader touches as little of the call's memory as it can.
+// valueCall and statusCall encode a typed call on the fast path. They also decode the reply
+// themselves, so that the connection's reader touches as little of the call's memory as possible.
 type (
 	valueCall  typedCall
-	statusCall struct{ *valueCall } // its reply matters only if it is an error
+	statusCall struct{ *valueCall } // for calls that ignore their reply unless it is an error
 )
 
 func (v *valueCall) AppendRequest(dst []byte) ([]byte, error) { return v.cmd.AppendRequest(dst) }
@@ -84,7 +86,8 @@ func (statusCall) DecodeReply(r fdengine.Reply) error {
 	return nil
 }
 
-// plainEngine is core.plainEngine in a cluster, for a command that is plain on a single server.
+// plainEngine returns the engine of cmd's shard if cmd can take the fast path in a cluster, and
+// otherwise nil. The caller has already checked the conditions that apply to a single server.
 func (r *router) plainEngine(cmd *Cmd) *fdengine.Engine {
 	e := cmd.entry
 	if e.Scope != command.OneMaster || e.Script || e.Unchecked || cmd.part || cmd.needsSplit() || r.closing.Load() {
@@ -96,7 +99,8 @@ func (r *router) plainEngine(cmd *Cmd) *fdengine.Engine {
 	return r.any().engine
 }
 
-// sendPlain sends cmd to e, the result of plainEngine, and waits for its reply. encoder stands for cmd.
+// sendPlain sends cmd on the fast path to the engine e, as returned by plainEngine, and waits for
+// its reply. encoder is the form of cmd that is submitted.
 func (r *router) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd, encoder fdengine.Command) error {
 	var began time.Time
 	if cmd.timeout > 0 {
@@ -109,7 +113,8 @@ func (r *router) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd, en
 	return err
 }
 
-// resend continues a plain send that failed with err because its shard has left the cluster.
+// resend retries cmd through normal routing, after its fast-path send failed with err because the
+// shard has left the cluster.
 func (r *router) resend(ctx context.Context, began time.Time, cmd *Cmd, err error) error {
 	call := r.begin(cmd)
 	if again, err := call.Next(ctx, retry.NotRun(call.Adopt(began, err), retry.Again)); !again {

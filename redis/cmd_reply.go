@@ -9,13 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// The methods here read the reply of a completed command, any number of times, by one goroutine at
-// a time. Each returns ErrNoReply when there is none, the *ServerError when the reply is one, Nil
-// when it is null, and a *resp.TypeMismatch when it is something else than asked for.
+// The methods in this file read the reply of a completed command. They may be called repeatedly, by
+// one goroutine at a time. Each returns ErrNoReply if there is no reply, the *ServerError for an
+// error reply, Nil for a null, and a *resp.TypeMismatch for a reply of the wrong type.
 
-// Reader reads replies that the other methods do not fit. What it returns is valid until Reset.
+// Reader returns a low-level reader for the reply, for shapes that the other methods do not cover.
+// The data that it returns is valid until Reset.
 func (c *Cmd) Reader() (resp.Reader, error) {
-	if r := c.cached; r != nil { // copied, because it is shared and the caller may modify the result
+	if r := c.cached; r != nil { // copy the cached reply, since the caller may modify the result
 		c.forget()
 		c.answered, c.reply = true, append(c.room(), r.Frame...)
 	}
@@ -28,9 +29,9 @@ func (c *Cmd) Reader() (resp.Reader, error) {
 	return resp.NewReader(c.reply), nil
 }
 
-// As reads the reply with f, which takes one value off a reader: (*resp.Reader).Int, or a function
-// that goes through a reply of many values in the order of the wire. What f returns may alias the
-// reply, which is valid until Reset.
+// As decodes c's reply with f, which consumes one value from a reader. f may be a method such as
+// (*resp.Reader).Int, or a function that reads an aggregate reply in wire order. The result may
+// alias the reply, which is valid until Reset.
 func As[T any](c *Cmd, f func(*resp.Reader) (T, error)) (v T, err error) {
 	r, err := c.Reader()
 	if err == nil {
@@ -39,22 +40,23 @@ func As[T any](c *Cmd, f func(*resp.Reader) (T, error)) (v T, err error) {
 	return v, publicError(err)
 }
 
-// Err is the error reply, or ErrNoReply; nil when there is another reply, also for a null.
+// Err returns the error reply, or ErrNoReply if there is no reply. It returns nil for any other
+// reply, including a null.
 func (c *Cmd) Err() error {
 	_, err := c.Reader()
 	return err
 }
 
-// Int64 is an integer, or text that is one.
+// Int64 returns the reply as an integer. It also parses numeric text.
 func (c *Cmd) Int64() (n int64, err error) {
-	r, err := c.Reader() // As would have to allocate it, here and in the next ones
+	r, err := c.Reader() // the scalar accessors avoid As, whose reader escapes to the heap
 	if err == nil {
 		n, err = r.Int()
 	}
 	return n, publicError(err)
 }
 
-// Float64 is a double or integer, or text that is one.
+// Float64 returns a double or integer reply as a float64. It also parses numeric text.
 func (c *Cmd) Float64() (f float64, err error) {
 	r, err := c.Reader()
 	if err == nil {
@@ -63,7 +65,8 @@ func (c *Cmd) Float64() (f float64, err error) {
 	return f, publicError(err)
 }
 
-// Bool is a boolean, 0 or 1, or OK; false for a conditional write that has written nothing.
+// Bool returns a boolean, 0, 1 or OK reply as a bool. It returns false for a conditional write that
+// wrote nothing.
 func (c *Cmd) Bool() (ok bool, err error) {
 	r, err := c.Reader()
 	if err == nil && !c.unwritten() {
@@ -72,7 +75,7 @@ func (c *Cmd) Bool() (ok bool, err error) {
 	return ok, publicError(err)
 }
 
-// Text is any scalar as a string.
+// Text returns any scalar reply as a string.
 func (c *Cmd) Text() (s string, err error) {
 	if c.cached != nil && c.cached.Text != "" {
 		return c.cached.Text, nil
@@ -84,7 +87,7 @@ func (c *Cmd) Text() (s string, err error) {
 	return s, publicError(err)
 }
 
-// Bytes is any scalar as bytes, valid until Reset.
+// Bytes returns any scalar reply as bytes, which are valid until Reset.
 func (c *Cmd) Bytes() (b []byte, err error) {
 	r, err := c.Reader()
 	if err == nil {
@@ -93,15 +96,16 @@ func (c *Cmd) Bytes() (b []byte, err error) {
 	return b, publicError(err)
 }
 
-// Append appends the bytes of any scalar to dst, which then does not depend on the Cmd. It
-// allocates only when dst must grow. After an error dst is returned as it was.
+// Append appends a copy of any scalar reply to dst. It allocates only if dst must grow. On error,
+// it returns dst unchanged.
 func (c *Cmd) Append(dst []byte) ([]byte, error) {
 	b, err := c.Bytes()
 	return append(dst, b...), err
 }
 
-// SliceOf is an array or set whose elements f reads, such as SliceOf(c, (*resp.Reader).Int). A null
-// element is the zero value. A map gives keys and values in turn.
+// SliceOf decodes an array or set reply, reading each element with f, as in SliceOf(c,
+// (*resp.Reader).Int). A null element becomes the zero value. A map reply yields alternating keys
+// and values.
 func SliceOf[T any](c *Cmd, f func(*resp.Reader) (T, error)) ([]T, error) {
 	return As(c, func(r *resp.Reader) ([]T, error) { return sliceOf(r, (*resp.Reader).Array, f) })
 }
@@ -120,7 +124,7 @@ func sliceOf[T any](r *resp.Reader, enter func(*resp.Reader) (int, error), f fun
 	return out, nil
 }
 
-// orZero reads a value with f; a null is the zero value.
+// orZero reads a value with f, or returns the zero value for a null.
 func orZero[T any](r *resp.Reader, f func(*resp.Reader) (T, error)) (v T, err error) {
 	if r.Null() {
 		return v, nil
@@ -128,20 +132,21 @@ func orZero[T any](r *resp.Reader, f func(*resp.Reader) (T, error)) (v T, err er
 	return f(r)
 }
 
-// Strings is an array or set of scalars; null is empty. A map gives keys and values in turn, and so
-// does an array of pairs, which version 3 has where version 2 answers them in turn.
+// Strings returns an array or set of scalars as strings; a null element becomes "". A map reply
+// yields alternating keys and values. An array of pairs is flattened too, so that RESP3 and RESP2
+// give the same result.
 func (c *Cmd) Strings() ([]string, error) {
 	return As(c, func(r *resp.Reader) ([]string, error) { return sliceOf(r, (*resp.Reader).Flat, (*resp.Reader).Text) })
 }
 
-// Slice is an array or set of anything, as Any describes; a map gives keys and values in turn. Types
-// are as the server sends them: see Map.
+// Slice returns the elements of an array or set reply, each decoded as by Any. A map reply yields
+// alternating keys and values. The Go types depend on the protocol version; see Map.
 func (c *Cmd) Slice() ([]any, error) { return SliceOf(c, anything) }
 
-// MapOf is a map with text as keys, or an array that stands for one, whose values f reads: HGETALL
-// is MapOf(c, (*resp.Reader).Text), and a ZRANGE with scores, which version 3 answers with an array
-// of pairs, MapOf(c, (*resp.Reader).Float). A null value is the zero value; of two equal keys the
-// later one stays.
+// MapOf decodes a map reply with text keys, reading each value with f. It also accepts an array of
+// pairs, or of alternating keys and values. For example, use MapOf(c, (*resp.Reader).Text) for
+// HGETALL, and MapOf(c, (*resp.Reader).Float) for a ZRANGE with scores. A null value becomes the
+// zero value. If a key repeats, its last value wins.
 func MapOf[T any](c *Cmd, f func(*resp.Reader) (T, error)) (map[string]T, error) {
 	return As(c, func(r *resp.Reader) (map[string]T, error) { return mapOf(r, f) })
 }
@@ -164,12 +169,14 @@ func mapOf[T any](r *resp.Reader, f func(*resp.Reader) (T, error)) (map[string]T
 	return out, nil
 }
 
-// StringMap is a map of text, such as HGETALL answers; empty when there is no such hash.
+// StringMap returns a map reply, such as that of HGETALL, as strings. The map is empty if the hash
+// does not exist.
 func (c *Cmd) StringMap() (map[string]string, error) { return MapOf(c, (*resp.Reader).Text) }
 
-// Map is a map, or an array that stands for one as in MapOf, in the server's order. Its values have the
-// type in which the server sends them: a score is a float64 in version 3 of the protocol, which a client
-// speaks where the server can, and text such as "1.5" in version 2. MapOf reads either as what it is asked for.
+// Map returns the pairs of a map reply in the server's order. It accepts the same arrays as MapOf.
+// Values keep the type that the server sent: a score is a float64 in RESP3, which the client uses
+// if the server supports it, and text such as "1.5" in RESP2. Use MapOf to get the same type with
+// both.
 func (c *Cmd) Map() (resp.Map, error) {
 	return As(c, func(r *resp.Reader) (resp.Map, error) {
 		n, err := r.Map()
@@ -189,7 +196,8 @@ func (c *Cmd) Map() (resp.Map, error) {
 	})
 }
 
-// Any is whatever was replied, as resp.Decode describes, but with *ServerErrors; Nil for a null.
+// Any returns a reply of any type, decoded as by resp.Decode, except that nested errors are
+// *ServerError values. It returns Nil for a null.
 func (c *Cmd) Any() (any, error) {
 	return As(c, func(r *resp.Reader) (any, error) {
 		if r.Null() {
@@ -204,7 +212,7 @@ func anything(r *resp.Reader) (any, error) {
 	return ownValue(v), err
 }
 
-// ownValue makes *ServerErrors of the errors inside a decoded value, in place.
+// ownValue replaces each resp.Error inside a decoded value with a *ServerError, in place.
 func ownValue(v any) any {
 	switch v := v.(type) {
 	case resp.Error:
@@ -226,13 +234,13 @@ type Doer interface {
 	Do(ctx context.Context, cmd fdengine.Command) error
 }
 
-// Ask sends cmd, waits, and returns the reply as read reads it, which is a method of Cmd or a
+// Ask sends cmd, waits for the reply and decodes it with read, which is a method of Cmd or a
 // function such as Struct:
 //
 //	name, err := redis.Ask(ctx, c, redis.Get("name"), (*redis.Cmd).Text)
 //
-// The error is that of Do or of read, whose errors have the fate Answered. A null is Nil, except that
-// Bool returns false for a conditional write that wrote nothing.
+// The error comes from Do or from read; errors from read have the fate Answered. A null reply
+// returns Nil, except that Bool returns false for a conditional write that wrote nothing.
 func Ask[T any](ctx context.Context, d Doer, cmd *Cmd, read func(*Cmd) (T, error)) (v T, err error) {
 	if err = d.Do(ctx, cmd); err != nil && !errors.Is(err, Nil) {
 		return v, err
@@ -246,23 +254,24 @@ func Ask[T any](ctx context.Context, d Doer, cmd *Cmd, read func(*Cmd) (T, error
 // StreamEntry is an entry of a stream.
 type StreamEntry struct {
 	ID string
-	// Fields are nil when the entry was deleted, or only ids were asked for (JUSTID). Of two equal
-	// fields the later one stays.
+	// Fields is nil if the entry was deleted, or if only ids were requested (JUSTID). If a field
+	// name repeats, its last value wins.
 	Fields map[string]string
 }
 
-// Entries are the reply of XRANGE, XREVRANGE and XCLAIM. One that was deleted is missing, or the zero
-// value where an old server says null.
+// Entries decodes the reply to XRANGE, XREVRANGE or XCLAIM. A deleted entry is omitted, or is the
+// zero value if an old server returns null for it.
 func (c *Cmd) Entries() ([]StreamEntry, error) { return As(c, streamEntries) }
 
-// StreamEntries are the reply of XREAD and XREADGROUP, by stream; Nil when there are none.
+// StreamEntries decodes the reply to XREAD or XREADGROUP into entries by stream name. It returns
+// Nil if there are no entries.
 func (c *Cmd) StreamEntries() (map[string][]StreamEntry, error) { return MapOf(c, streamEntries) }
 
-// Claimed is the reply of XAUTOCLAIM: the id to go on from, "0-0" at the end, and the entries, as
-// Entries describes.
+// Claimed decodes the reply to XAUTOCLAIM. next is the id at which to continue, or "0-0" at the
+// end. The entries are decoded as by Entries.
 func (c *Cmd) Claimed() (next string, entries []StreamEntry, err error) {
 	entries, err = As(c, func(r *resp.Reader) (entries []StreamEntry, err error) {
-		_, err = r.Array() // a third element has the ids of deleted ones
+		_, err = r.Array() // the third element, the ids of deleted entries, is ignored
 		if err == nil {
 			next, err = r.Text()
 		}
@@ -287,11 +296,11 @@ func streamEntry(r *resp.Reader) (StreamEntry, error) {
 // Deliveries are zero for a new entry, and without that option.
 type StreamDelivery struct {
 	StreamEntry
-	Idle       time.Duration // since the previous delivery
-	Deliveries int64         // before this one
+	Idle       time.Duration // time since the previous delivery
+	Deliveries int64         // number of earlier deliveries
 }
 
-// StreamDeliveries is StreamEntries with the delivery history of each entry.
+// StreamDeliveries is like StreamEntries, but includes the delivery history of each entry.
 func (c *Cmd) StreamDeliveries() (map[string][]StreamDelivery, error) {
 	return MapOf(c, func(r *resp.Reader) ([]StreamDelivery, error) {
 		return sliceOf(r, (*resp.Reader).Array, streamDelivery)
@@ -319,7 +328,7 @@ func streamDelivery(r *resp.Reader) (d StreamDelivery, err error) {
 			d.Idle = time.Duration(millis) * time.Millisecond
 		case i == 3:
 			d.Deliveries, err = r.Int()
-		default: // added by a newer server
+		default: // skip elements that a newer server may add
 			err = r.Skip()
 		}
 	}

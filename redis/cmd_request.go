@@ -12,12 +12,12 @@ import (
 
 // Request describes a command in wire format, for proxies that forward the commands of others.
 type Request struct {
-	Frame  []byte // the request itself
-	Name   string // in capitals, with its subcommand as in CLIENT|ID; empty: it is not in the table
+	Frame  []byte // the encoded request
+	Name   string // upper case, with the subcommand as in CLIENT|ID; empty if unknown
 	Class  carry.Class
-	Opaque bool // user code may have produced its reply; see fdengine.Spec
-	Shares bool // it may share a connection with the commands of others
-	Blocks bool // it may not, for no other reason than that the server may hold its reply
+	Opaque bool // a script or module may produce the reply; see fdengine.Spec
+	Shares bool // the command may run on a shared connection
+	Blocks bool // the command needs a dedicated connection, but only because it may block
 	Spread bool // in a cluster only Client.Do routes it correctly; it may concern several nodes
 	Writes bool // it may modify data: a write, a script that is not read-only, or an unknown command
 
@@ -25,7 +25,7 @@ type Request struct {
 	entry *command.Entry
 }
 
-// Key is what Cmd.Key returns. The bytes are a part of Frame.
+// Key returns the first key of the request, like [Cmd.Key]. The bytes alias Frame.
 func (r *Request) Key() (key []byte, ok bool) {
 	if r.entry == nil {
 		return nil, false
@@ -33,7 +33,7 @@ func (r *Request) Key() (key []byte, ok bool) {
 	return r.entry.FirstKey(&r.args)
 }
 
-// Keys yields what Cmd.Keys does. The bytes are a part of Frame.
+// Keys yields all keys of the request, like [Cmd.Keys]. The bytes alias Frame.
 func (r *Request) Keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if r.entry != nil {
@@ -42,7 +42,7 @@ func (r *Request) Keys() iter.Seq[[]byte] {
 	}
 }
 
-// Cmd makes a command of the request. Frame belongs to it.
+// Cmd converts the request to a Cmd, which takes ownership of Frame.
 func (r *Request) Cmd() *Cmd { return &Cmd{args: r.args} }
 
 // JudgeAll returns the verdict on the replies to n requests that were sent as one command, or with
@@ -62,9 +62,9 @@ func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	return v
 }
 
-// ParseRequest parses the request at the start of buf; the result refers to buf. need is its length. If
-// the request is incomplete, need exceeds len(buf) and is the least length that it can have. It does not
-// allocate.
+// ParseRequest parses the request at the start of buf, without allocating; the result aliases buf.
+// need is the request's length. If the request is incomplete, need exceeds len(buf) and is a lower
+// bound on its length.
 func ParseRequest(buf []byte) (r Request, need int, err error) {
 	a, need, err := command.Split(buf)
 	if err != nil || need > len(buf) {

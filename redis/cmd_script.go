@@ -50,7 +50,7 @@ func (s *Script) RefusedWhole() *Script {
 	return &c
 }
 
-// Digest is the SHA-1 of the source, in hexadecimal.
+// Digest returns the SHA-1 of the source, in hexadecimal.
 func (s *Script) Digest() string { return s.digest }
 
 // EvalSha makes the command that runs the script by its digest. A server that lacks the script replies
@@ -65,7 +65,7 @@ func (s *Script) Eval(keys []string, args ...any) *Cmd { return s.call("EVAL", s
 // Load makes the command that adds the script to the server's cache.
 func (s *Script) Load() *Cmd { return Build("SCRIPT").Arg("LOAD").Arg(s.source) }
 
-// command returns the variant of EVAL or EVALSHA that runs s.
+// command returns name, which is EVAL or EVALSHA, with the suffix _RO if s is read-only.
 func (s *Script) command(name string) string {
 	if s.read {
 		return name + "_RO"
@@ -78,30 +78,31 @@ func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
 	return c.WithClass(s.class)
 }
 
-// unknownScript recognizes NOSCRIPT, which some compatible servers and proxies prefix with ERR.
+// unknownScript reports whether e is NOSCRIPT, which some compatible servers and proxies prefix
+// with ERR.
 func (e *ServerError) unknownScript() bool {
 	word, _, _ := strings.Cut(e.Message, " ")
 	return e.Code == "NOSCRIPT" || e.Code == "ERR" && word == "NOSCRIPT"
 }
 
-// needsSource reports whether an EVALSHA that failed with err did not run, and an EVAL may. known is
-// the SCRIPT EXISTS that went with it in a transaction, if there was one.
+// needsSource reports whether an EVALSHA that failed with err did not run and should be retried as
+// EVAL. known is the SCRIPT EXISTS that was sent in the same transaction, if any.
 func needsSource(err error, known *Cmd) bool {
 	e, ok := errors.AsType[*ServerError](err)
 	if !ok {
 		return false
 	}
-	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted { // the ACL or a full server may still allow a bare EVAL
+	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted { // EVAL outside a transaction may still pass the ACL or maxmemory check
 		return fdengine.FateOf(err) != carry.MaybeExecuted && (e.Code == "NOPERM" || e.Code == "OOM" || e.unknownScript() || e.unknownCommand())
 	}
 	if !e.unknownScript() {
 		return false
 	}
 	exists, _ := SliceOf(known, (*resp.Reader).Bool)
-	return len(exists) != 1 || !exists[0] // otherwise the script itself replied NOSCRIPT
+	return len(exists) != 1 || !exists[0] // if the script exists, NOSCRIPT was its own return value
 }
 
-// vouched wraps cmd in RefusedWhole if s has that mark.
+// vouched wraps cmd in a RefusedWhole if s was made by Script.RefusedWhole.
 func (s *Script) vouched(cmd *Cmd) fdengine.Command {
 	if s.whole {
 		return RefusedWhole{cmd}
@@ -133,7 +134,8 @@ func (r RefusedWhole) Spec() fdengine.Spec {
 	return s
 }
 
-// Verdict implements fdengine.Verdicter by the table of refusals.
+// Verdict implements fdengine.Verdicter. It treats a transient error reply as proof that the script
+// did not run.
 func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frames); e != nil {
 		if v = judge(e, ""); v.Then == fdengine.Deliver {

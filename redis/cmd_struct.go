@@ -10,10 +10,15 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/structs"
 )
 
-// Fields adds names with their values, for HSET, XADD, MSET and the like: one after the other, of
-// the types that Args takes; or all in one map with text as keys, sorted by these, in one slice, or
-// in one struct, as Struct reads it: nil pointers are left out, and zero values whose tag says
-// omitempty. What cannot be sent fails the command when it is submitted, and the error names the
+// Fields adds field-value pairs, for HSET, XADD, MSET and the like. Pass either alternating fields
+// and values, of the types that Args accepts, or one of:
+//
+//   - a map with string keys, which is sent sorted by key;
+//   - a slice of alternating fields and values;
+//   - a struct with tags as described at [Struct]. Nil pointers are omitted, and so are zero values
+//     that are tagged omitempty.
+//
+// A value that cannot be encoded fails the command when it is submitted, and the error names the
 // field.
 func (c *Cmd) Fields(fieldsAndValues ...any) *Cmd {
 	pairs, err := fieldPairs(fieldsAndValues)
@@ -43,7 +48,8 @@ func fieldPairs(fieldsAndValues []any) (pairs []any, err error) {
 	return pairs, err
 }
 
-// pairsOf takes a map, slice or struct apart; anything else is a field without a value.
+// pairsOf flattens a map, slice or struct into alternating fields and values. It returns any other
+// value as a single field without a value.
 func pairsOf(all any) (pairs []any, err error) {
 	v := reflect.Indirect(reflect.ValueOf(all))
 	switch {
@@ -65,7 +71,7 @@ func pairsOf(all any) (pairs []any, err error) {
 	return []any{all}, nil
 }
 
-// Struct reads a hash into a struct by its tags, for Ask:
+// Struct decodes a hash reply into a struct according to its field tags. Use it with Ask:
 //
 //	type user struct {
 //		Name string `redis:"name"`
@@ -78,8 +84,8 @@ func pairsOf(all any) (pairs []any, err error) {
 // and a name before the comma prefixes theirs. Any other tag without a name counts as no tag.
 // docs/REDIS.md lists the stored forms.
 //
-// What has no tag, or is not in the hash, stays zero. An error names the field and its value. A
-// hash without fields does not exist: Nil.
+// Struct fields that have no tag, or are not in the hash, stay zero. An error names the field and
+// its value. Struct returns Nil if the hash is empty, which means that it does not exist.
 func Struct[T any](c *Cmd) (v T, err error) {
 	hash, err := c.StringMap()
 	if err == nil {

@@ -30,8 +30,8 @@ type Tx struct {
 	budget  int
 	timeout time.Duration
 
-	encoded  int  // the length of the last request
-	extended bool // a command that embeds the Tx has added to that request
+	encoded  int  // length of the last encoded request
+	extended bool // a type that embeds the Tx added bytes to the last request
 }
 
 const (
@@ -128,8 +128,8 @@ var ErrTxAborted = errors.New("redis: the transaction was aborted and has change
 
 // TxError reports that a transaction did not run, or that a command in it failed.
 type TxError struct {
-	Index   int  // of the command that was refused or failed; -1: none in particular
-	Aborted bool // nothing took effect; false: the other commands did
+	Index   int  // index of the command that was refused or failed, or -1 if there is no single one
+	Aborted bool // true if nothing took effect; false if the other commands ran
 	Err     error
 }
 
@@ -146,41 +146,43 @@ func (e *TxError) Error() string {
 
 func (e *TxError) Unwrap() error { return e.Err }
 
-// Fate is Answered.
+// Fate returns carry.Answered.
 func (e *TxError) Fate() carry.Fate { return carry.Answered }
 
-// abortedByOOM reports whether err is that of a Tx that a full server discarded, and that never ran.
-// Redis up to 7.0 does that even if the commands would free memory.
+// abortedByOOM reports whether err means that a server at maxmemory discarded a Tx, which therefore
+// never ran. Redis up to 7.0 does that even if the commands would free memory.
 func abortedByOOM(err error) bool {
 	t, ok := errors.AsType[*TxError](err)
 	return ok && t.Aborted && codeOf(t.Err) == "OOM" && fdengine.FateOf(err) == carry.Answered
 }
 
-// Name is MULTI.
+// Name returns "MULTI".
 func (t *Tx) Name() string { return "MULTI" }
 
 // String returns a description with the number of commands.
 func (t *Tx) String() string { return fmt.Sprintf("MULTI(%d commands)", len(t.cmds)) }
 
-// Format prints String for every verb.
+// Format implements fmt.Formatter. It prints the result of String for every verb.
 func (t *Tx) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(t.String())) }
 
-// LogValue is String, for slog.
+// LogValue implements slog.LogValuer with the result of String.
 func (t *Tx) LogValue() slog.Value { return slog.StringValue(t.String()) }
 
-// txReply is the frames of a transaction, taken apart.
+// txReply holds the parsed reply frames of a transaction.
 type txReply struct {
 	queued [][]byte // the replies to the commands before EXEC
 	exec   []byte
-	// cause is the refusal of MULTI, or else of a command, or else of EXEC. It is nil if EXEC ran.
+	// cause is the error reply to MULTI, or else to the first refused command, or else to EXEC. It
+	// is nil if EXEC ran.
 	cause *ServerError
-	index int  // of the first command that was not queued; -1: none, or others ran
+	index int  // index of the first refused command; -1 if there is none or ran is set
 	apart bool // MULTI was denied, so the server handled each command by itself
 	open  bool // EXEC was refused, and the transaction is still open
-	ran   bool // MULTI was refused, and a later command ran by itself
+	ran   bool // MULTI was refused, and a command then ran outside the transaction
 }
 
-// split takes apart the last frames of a reply. A command that embeds the Tx may put others before them.
+// split parses the transaction's replies, which are the last ones in frames. A type that embeds the
+// Tx may have sent other commands first.
 func (t *Tx) split(frames []byte) (x txReply, err error) {
 	all, err := remainingValues(resp.NewReader(frames))
 	if err != nil {
@@ -237,8 +239,9 @@ func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return v
 }
 
-// DecodeReply implements fdengine.Command. Each command gets its reply, or the reason why there is
-// none. The error is a *TxError, or ErrTxAborted when a watched key had changed.
+// DecodeReply implements fdengine.Command. Each command receives its own reply, or the error that
+// aborted the transaction. The returned error is a *TxError, or ErrTxAborted if a watched key had
+// changed.
 func (t *Tx) DecodeReply(r fdengine.Reply) error {
 	x, err := t.split(r.Frame)
 	results := x.queued

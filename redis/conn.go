@@ -35,8 +35,8 @@ type Conn struct {
 	commands
 
 	hooks   *hooks  // nil without a tracer or interceptors
-	unbound *router // set instead of the other fields until a first command selects a shard
-	lender  *router // set if a cluster client lent it, not one of its Masters
+	unbound *router // in a cluster, set until the first command selects a shard and a connection
+	lender  *router // the cluster that lent the Conn; nil if a single node lent it
 	node    *node
 	conn    *pool.Conn
 	stream  *dial.Conn
@@ -44,16 +44,16 @@ type Conn struct {
 
 	lost    error // if set, why the connection is unusable
 	refused error // the refusal that retired the connection, such as READONLY
-	dirty   bool  // its state has changed, so it must not be reused
+	dirty   bool  // the connection's state has changed, so it must not be reused
 	watches bool  // a WATCH may be in effect
-	single  bool  // it belongs to a Watch, and so to one transaction
-	over    bool  // that transaction has been sent
-	wrote   bool  // its holder has sent a write, which WAIT can confirm
+	single  bool  // the Conn belongs to Client.Watch, which allows one transaction
+	over    bool  // the one transaction of Client.Watch has been sent
+	wrote   bool  // the borrower has sent a write, which WAIT can confirm
 	closed  bool
 
 	asking  bool             // the next command follows an ASK redirect
-	refusal fdengine.Verdict // on the last reply if it proves that the command can be retried; else zero
-	target  *node            // of that refusal, if it is a redirect to a known node
+	refusal fdengine.Verdict // verdict on the last reply if it allows a retry; otherwise zero
+	target  *node            // the node that the last reply redirected to, if it is known
 }
 
 // Do sends cmd and waits for its reply, like Client.Do, or for a blocking command like Client.Blocking.
@@ -65,10 +65,10 @@ func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	return c.hooks.newCall(cmd).on(c).run(ctx, &call, func(ctx context.Context) error { return c.do(ctx, &call, cmd) })
 }
 
-// lent reports whether c holds a loan.
+// lent reports whether c has a connection borrowed from the lease pool.
 func (c *Conn) lent() bool { return c.loan.Conn != nil }
 
-// client returns the client that lends the connection.
+// client returns the core of the node or router that lends the connection.
 func (c *Conn) client() *core {
 	if c.unbound != nil {
 		return &c.unbound.core
@@ -76,7 +76,7 @@ func (c *Conn) client() *core {
 	return &c.node.core
 }
 
-// do is Do below the interceptors.
+// do implements Do after the interceptors have run.
 func (c *Conn) do(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	ctx, cancel := call.Bound(ctx)
 	defer cancel()
@@ -133,7 +133,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		c.wrote = true
 		return c.run(ctx, v, 0)
 	}
-	c.dirty, c.wrote = true, true // its effects are unknown
+	c.dirty, c.wrote = true, true // a custom command may have done anything
 	return c.run(ctx, cmd, 0)
 }
 
@@ -146,7 +146,8 @@ func (c *Conn) completed(cmd *Cmd, err error) error {
 	return err
 }
 
-// admit looks up unknown commands, and refuses those that this master alone cannot serve correctly.
+// admit resolves unknown commands in cmd, and returns an error if this connection's master cannot
+// serve cmd correctly by itself.
 func (c *Conn) admit(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c.closed || !c.lent() || c.stale() {
 		return nil
@@ -181,8 +182,8 @@ func (c *Conn) bind(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	})
 }
 
-// connected runs Options.OnConnect, even during a shutdown, whose accepted commands may need the
-// connection.
+// connected runs Options.OnConnect on a new connection. It does so even during a shutdown, because
+// commands that were already accepted may need the connection.
 func (n *node) connected(ctx context.Context, conn *pool.Conn) error {
 	l := &Conn{node: n, conn: conn, stream: n.dial.Wrap(conn)}
 	l.doer, l.stream.Pushed = l, n.pushed
@@ -198,7 +199,7 @@ func (n *node) connected(ctx context.Context, conn *pool.Conn) error {
 	return err
 }
 
-// Close gives the connection back. No command may be running. Repeated calls do nothing.
+// Close returns the connection to the client. No command may be running. Repeated calls do nothing.
 func (c *Conn) Close() {
 	if c.closed || !c.lent() {
 		c.closed = true
@@ -216,12 +217,13 @@ func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 	return c.conn, received
 }
 
-// Reuse lets Close keep the connection. Call it only if every command was answered and none changed
-// the state of the connection.
+// Reuse lets Close return the connection to the pool after a call of NetConn. Call it only if every
+// command was answered and none changed the state of the connection.
 func (c *Conn) Reuse() { c.dirty = false }
 
-// onConnect runs Options.OnConnect. Its error reaches logs and Stats, so the text of an error reply
-// is cut off where the server starts to quote arguments; errors.As still finds the whole reply.
+// onConnect runs Options.OnConnect and redacts its error, which appears in logs and Stats. The text
+// of an error reply is truncated where the server starts to quote arguments; errors.As still finds
+// the whole reply.
 func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
 	err := n.connected(ctx, conn)
 	if e, ok := errors.AsType[*ServerError](err); ok {
@@ -232,9 +234,9 @@ func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
 	return err
 }
 
-// Lend borrows a dedicated connection; Close returns it. At most Options.Lent are out at a time, and
-// callers wait for one in FIFO order. In a cluster that wait and the dial happen with the first
-// command, which selects the master.
+// Lend borrows a dedicated connection; Close returns it. At most Options.Lent connections are
+// borrowed at a time, and further callers wait in FIFO order. In a cluster, the wait and the dial
+// happen with the first command, which selects the master.
 func (c *Client) Lend(ctx context.Context) (*Conn, error) {
 	conn, err := c.lend(ctx)
 	if err == nil {
@@ -311,7 +313,7 @@ func (c *core) watch(ctx context.Context, fn func(tx *Conn) error, keys []string
 	return err
 }
 
-// watching borrows a connection that watches keys.
+// watching borrows a connection and sends WATCH for keys on it.
 func (c *core) watching(ctx context.Context, keys []string) (*Conn, error) {
 	if len(keys) == 0 {
 		return c.lend(ctx)

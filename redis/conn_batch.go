@@ -8,8 +8,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. One that
-// blocks, changes the connection's state or selects its shard runs alone.
+// doBatch runs cmds in order and fills errs. Consecutive commands share one round trip. A command
+// is sent alone if it blocks, changes the connection's state or selects the shard.
 func (c *Conn) doBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
 	call := c.client().begin(nil)
 	return c.hooks.newBatch("PIPELINE", cmds).on(c).runBatch(ctx, &call, errs, func(ctx context.Context) error {
@@ -51,7 +51,8 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	}
 }
 
-// connBatch is several commands as one request on a Conn. The context has their timeout.
+// connBatch combines several commands into one request on a Conn. Their timeout is carried by the
+// context.
 type connBatch struct {
 	cmds    []*Cmd
 	replies [][]byte
@@ -70,7 +71,8 @@ func (b *connBatch) AppendRequest(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// Verdict implements fdengine.Verdicter. Each reply is judged when its command decodes it.
+// Verdict implements fdengine.Verdicter. It always delivers the batch; Conn.decode classifies each
+// reply later.
 func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
 
 // DecodeReply implements fdengine.Command.

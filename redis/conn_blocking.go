@@ -10,9 +10,10 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// unblock makes the server answer the command that blocks conn, and reports whether it did; if not,
-// conn must be cut. Closing it without asking could lose an element that the server pops meanwhile.
-// answered is closed when the reply has arrived or conn has failed.
+// unblock sends CLIENT UNBLOCK for the command that blocks conn, and reports whether that command
+// has finished. If not, the caller must close conn. Closing it right away could lose an element
+// that the server pops at that moment. The caller closes answered when the reply has arrived or
+// conn has failed.
 func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	wait := cmp.Or(n.options.CancelWait, 500*time.Millisecond)
 	session, _ := conn.Session.(*Session)
@@ -21,7 +22,8 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
-	// The id is valid only on the server that issued it, and a failover may have replaced that.
+	// The client id is valid only on the server that issued it, so check that no failover has
+	// happened.
 	if fdengine.FateOf(n.engine.Ping(ctx)) != carry.Answered {
 		return false
 	}
@@ -35,7 +37,8 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 			return true
 		default:
 		}
-		// What waits in the socket may be a close, and a restarted server reuses the id.
+		// Pending data on the socket may be a close by a restarted server, which could have reused
+		// the client id.
 		if conn.Quiet() && n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
 			return false
 		}

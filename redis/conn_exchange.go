@@ -16,8 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// run sends cmd and decodes its reply. The server may delay that by hold, or without limit if hold
-// is negative.
+// run sends cmd and decodes its reply. hold is how long the server may block before it replies; a
+// negative value means no limit.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
 	if c.refusal = (fdengine.Verdict{}); c.closed {
 		return failure.NotSent(fdengine.ErrClosed, nil)
@@ -38,7 +38,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, err)
 	}
 	spec, req := raw.Settings, raw.Encoded
-	own := c.node.policy.Begin(spec) // the record of the call lacks the timeout of a custom command
+	own := c.node.policy.Begin(spec) // the caller's retry.Record lacks the timeout of a custom command
 	ctx, cancel := own.Bound(ctx)
 	defer cancel()
 	if ctx.Err() != nil {
@@ -54,7 +54,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
 	}
 
-	c.lost = errNoReturn // for a decoder that ends the goroutine
+	c.lost = errNoReturn // stays set if a decoder calls runtime.Goexit
 	answered := c.interrupt(ctx, hold)
 	skip, fate, err := c.exchange(&raw, hold)
 	cut := answered()
@@ -62,7 +62,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
 		_ = c.conn.Abort()                                          // the server must not continue the command
-		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply proves nothing about each command
+		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply does not show which commands ran
 			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
 			return e
@@ -74,7 +74,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		c.lost = err
 	}
 	if r := resp.NewReader(raw.Reply); hold != 0 && ctx.Err() != nil && r.Null() {
-		return failure.Canceled(ctx, carry.Answered) // it was unblocked without an element
+		return failure.Canceled(ctx, carry.Answered) // the command was unblocked and got no element
 	}
 	return err
 }
@@ -82,7 +82,8 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 // stale reports whether the connection leads to a former master.
 func (c *Conn) stale() bool { return c.lent() && c.node.leases.Stale(c.conn) }
 
-// settle reads the data that arrived since the last reply, which must be pushes.
+// settle consumes the data that arrived since the last reply. It returns an error for anything but
+// push messages.
 func (c *Conn) settle() error {
 	for len(c.stream.Unread) > 0 || !c.conn.Quiet() {
 		if err := c.conn.SetReadDeadline(dial.Deadline(time.Now(), c.replyTimeout(0))); err != nil {
@@ -112,8 +113,9 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	return timeout
 }
 
-// exchange writes r and reads its reply; fate is that of the error. skip is the length of the
-// reply's first r.Settings.Skip frames, which stay in it for the verdict.
+// exchange writes r and reads its reply; on error, fate is the request's fate. skip is the byte
+// length of the reply's first r.Settings.Skip frames. They are left in the reply, because the
+// verdict needs them.
 func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
 	skipped := r.Settings.Skip
 	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
@@ -134,7 +136,7 @@ func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate car
 	return skip, fate, err
 }
 
-// encodeRequest fills r from cmd.
+// encodeRequest fills r with the settings, encoding and preamble length of cmd.
 func encodeRequest(r *dial.Request, cmd fdengine.Command) (err error) {
 	if s, ok := cmd.(fdengine.Speccer); ok {
 		r.Settings = s.Spec()
@@ -150,9 +152,9 @@ func encodeRequest(r *dial.Request, cmd fdengine.Command) (err error) {
 	return nil
 }
 
-// interrupt arranges for the next command to end when ctx does: by unblocking it if possible, or
-// else by cutting the connection. answered cancels that, and returns the reason if the connection
-// was cut.
+// interrupt arranges for the next command to be interrupted when ctx is done, by unblocking it if
+// possible, or else by closing the connection. Call the returned function after the exchange. It
+// cancels the arrangement, and returns ctx's error if the connection was closed.
 func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func() error) {
 	var cut error
 	reply, gone := make(chan struct{}), make(chan struct{})
@@ -172,7 +174,8 @@ func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func
 	}
 }
 
-// failed makes the error of a command that got no whole reply.
+// failed returns the error for a command that got no complete reply. cut is ctx's error if a
+// cancellation closed the connection.
 func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fdengine.CallError {
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	switch {
@@ -193,7 +196,8 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 	return e
 }
 
-// decode gives cmd its reply, without the first skip bytes.
+// decode passes reply, without its first skip bytes, to cmd. It also records the reply's verdict in
+// c.
 func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	err := panics.Catch("DecodeReply", func() error {
 		host, _, _ := net.SplitHostPort(c.conn.Addr())
@@ -202,12 +206,12 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 			v = j.Verdict(reply, false)
 		}
 		s, ok := cmd.(fdengine.Speccer)
-		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // a script may have produced it
+		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // the error may be a script's own return value
 		if v.Conn != fdengine.Keep && !own {
-			c.dirty, c.refused = true, v.Err // as when the server is no longer the primary
+			c.dirty, c.refused = true, v.Err // for example, the server is no longer the primary
 		}
 		if v.Conn != fdengine.Keep {
-			c.node.backend.refresh() // also resolves a script's ambiguous refusal
+			c.node.backend.refresh() // even if a script may have produced the error
 		}
 		c.target = c.node.redirected(v)
 		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})

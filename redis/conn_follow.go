@@ -16,14 +16,15 @@ import (
 // firstCommand is the command that selects the master of a dedicated connection.
 type firstCommand struct {
 	cmd   fdengine.Command
-	watch bool // it is the WATCH of Client.Watch
+	watch bool // cmd is the WATCH of Client.Watch
 
-	target    *node // of the last redirect
+	target    *node // the node named by the last redirect
 	migrating bool  // the last reply to a WATCH was ASK or TRYAGAIN
 }
 
-// follow runs a command on a dedicated connection to its master, and on success returns the connection
-// for the caller to close. It retries only attempts that provably had no effect.
+// follow runs a command on a dedicated connection to its master, following redirects and failovers.
+// On success it returns the connection, which the caller must close. It retries only attempts that
+// provably had no effect.
 func (c *core) follow(ctx context.Context, call *retry.Record, f firstCommand) (*Conn, error) {
 	ctx, cancel := call.Bound(ctx)
 	defer cancel()
@@ -78,11 +79,11 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 	}
 	o, unsent := retry.NotRun(err, retry.Later), fdengine.FateOf(err) == carry.NotSent
 	switch v := conn.refusal; {
-	case v.Then == fdengine.Reroute && conn.target != nil && !f.migrating: // a transaction's other keys may not have moved
+	case v.Then == fdengine.Reroute && conn.target != nil && !f.migrating: // while migrating, a transaction's other keys may not have moved yet
 		o, f.target = retry.Redirected(err, v.Hint), conn.target
 	case v.Then != fdengine.Deliver, errors.Is(err, ErrMasterChanged) && (f.watch || unsent):
 	case unsent && errors.Is(err, ErrSessionLost) && !f.watch && ctx.Err() == nil:
-		o.Sent = carry.Part // the budget ends the retries of a request that no server accepts in full
+		o.Sent = carry.Part // count it against the budget, in case no server ever accepts the request
 	default:
 		return retry.Final(err)
 	}
@@ -91,13 +92,14 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 	return o
 }
 
-// run is attempt without the classification of its error.
+// run sends the command once on conn, and closes conn if that fails. A script whose transaction was
+// aborted by OOM is resent without one.
 func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) (err error) {
 	cmd := f.cmd
 	if c, ok := cmd.(*Cmd); ok && c.described().Script && conn.node.owner != nil || conn.lender != nil && slotGuard(cmd) != nil {
 		cmd = wrapForCluster(cmd)
 	}
-	err = errNoReturn // a callback may end the goroutine
+	err = errNoReturn // stays set if a callback calls runtime.Goexit
 	defer func() {
 		if conn.asking = false; err != nil {
 			conn.Close()
@@ -145,7 +147,7 @@ func (n *node) refusedAsFormerPrimary(err error) bool {
 // refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.
 func refusedUnrun(cmd fdengine.Command, v fdengine.Verdict) bool {
 	if own, ok := cmd.(ownCmd); ok && own.Spec().Opaque && (own.entry.Script || v.Then != fdengine.Reroute) {
-		return false // user code may have produced the error after it wrote
+		return false // a script or module may have returned the error after writing
 	}
 	return v.Ran == fdengine.RanNo && (v.Then == fdengine.Reroute || v.Then == fdengine.RetryHere)
 }

@@ -20,20 +20,22 @@ var (
 	// not get the requested acknowledgements. It is not rolled back, and a failover may lose it. Its
 	// fate is Answered, or MaybeExecuted if a producer's caller gave up first.
 	ErrUnconfirmed = errors.New("redis: the write ran but is not confirmed")
-	// ErrWaitWithoutWrite refuses a WAIT or WAITAOF on a connection that its holder has not written on.
+	// ErrWaitWithoutWrite is returned for a WAIT or WAITAOF on a Conn whose borrower has not sent a
+	// write on it.
 	ErrWaitWithoutWrite = errors.New("redis: WAIT and WAITAOF cover only the writes of their own connection; " +
 		"use Client.DoAndWait, or send the write first on the same connection from Client.Lend")
 
 	errNotAWrite = errors.New("redis: DoAndWait needs a *Cmd or *Tx that writes")
 )
 
-// WaitOptions are the acknowledgements that DoAndWait waits for. The fsync options use WAITAOF, which
-// needs Redis 7.2 or Valkey, with appendonly enabled.
+// WaitOptions specifies the acknowledgements that DoAndWait waits for. The fsync options use
+// WAITAOF, which needs Redis 7.2 or Valkey, with appendonly enabled.
 type WaitOptions struct {
-	Replicas     int  // how many must acknowledge the write
+	Replicas     int  // number of replicas that must acknowledge the write
 	ReplicaFsync bool // count a replica only once it has synced the write to disk
 	LocalFsync   bool // wait for the master's fsync; implies ReplicaFsync
-	// Timeout limits the wait after the write; default 5 s, negative: none.
+	// Timeout limits the wait after the write. The default is 5 s, and a negative value means no
+	// limit.
 	Timeout time.Duration
 }
 
@@ -45,13 +47,13 @@ func (o WaitOptions) Validate() error {
 	return nil
 }
 
-// Acks are the acknowledgements of a write.
+// Acks reports the acknowledgements that a write received.
 type Acks struct {
 	Replicas   int
-	LocalFsync bool // reported only with an fsync option
+	LocalFsync bool // the master synced the write to disk; set only with an fsync option
 }
 
-// checkWrite validates the command of DoAndWait.
+// checkWrite returns an error unless cmd is a Cmd or Tx that may write, as DoAndWait requires.
 func checkWrite(cmd fdengine.Command) error {
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -85,7 +87,7 @@ func (o WaitOptions) wait(ctx context.Context, call *retry.Record, conn *Conn) (
 	return acks, nil
 }
 
-// command returns the WAIT or WAITAOF that waits for o, for at most millis.
+// command builds the WAIT or WAITAOF for o, with a timeout of millis milliseconds.
 func (o WaitOptions) command(millis int64) *Cmd {
 	cmd := Build("WAIT")
 	if o.LocalFsync {
@@ -127,18 +129,19 @@ func (c *Cmd) mayWrite() bool {
 	return c.args.Named && c.entry.Writes
 }
 
-// canConfirm reports whether cmd, which was sent, may have left something for WAIT to confirm.
+// canConfirm reports whether the completed command cmd may have made a write that WAIT can confirm.
 func (c *Conn) canConfirm(cmd *Cmd) bool {
-	published := cmd.entry.Word == "PUBLISH" && c.node.owner == nil // a cluster does not replicate it
+	published := cmd.entry.Word == "PUBLISH" && c.node.owner == nil // PUBLISH is replicated, except in a cluster
 	return (cmd.mayWrite() || published) && cmd.replied() && (cmd.err == nil || cmd.Spec().Opaque)
 }
 
-// isWait reports whether c, which was checked, is WAIT or WAITAOF.
+// isWait reports whether c is WAIT or WAITAOF. c must have been looked up.
 func (c *Cmd) isWait() bool { return c.entry.Word == "WAIT" || c.entry.Word == "WAITAOF" }
 
-// waitWithoutWrite handles WAIT and WAITAOF before the holder's first write, when the server would count
-// replicas that lack the caller's writes. One that requests acknowledgements is refused. One that
-// requests none is a plain round trip, and reports none.
+// waitWithoutWrite handles a WAIT or WAITAOF that comes before the borrower's first write, when the
+// server would count replicas that lack the caller's writes. If the command requests
+// acknowledgements, it is refused. Otherwise it is sent, and its reply is replaced with zero
+// acknowledgements.
 func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 	for i := 1; i < cmd.args.Count()-1; i++ {
 		if string(cmd.args.At(i)) != "0" {
@@ -191,7 +194,7 @@ func (c *core) doAndWait(ctx context.Context, call *retry.Record, cmd fdengine.C
 		return acks, nil
 	}
 	if e, ok := errors.AsType[*fdengine.CallError](err); ok {
-		err = errors.Join(e.Class, e.Cause) // the fate of WAIT is not that of the write
+		err = errors.Join(e.Class, e.Cause) // drop the fate of WAIT, since the write itself succeeded
 	}
 	return acks, &fdengine.CallError{Fate: carry.Answered, Sends: 1, Class: ErrUnconfirmed, Cause: err}
 }

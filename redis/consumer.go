@@ -18,7 +18,7 @@ import (
 
 // StreamOptions configure a StreamConsumer. Stream, Group and Name are required.
 type StreamOptions struct {
-	Stream string // the key
+	Stream string // the key of the stream
 	Group  string // created if it is missing, starting at the beginning of the stream
 	// Name identifies the consumer in the group, and must be unique among running consumers. One that
 	// restarts under its old name resumes its pending jobs at once; other consumers wait for the TTR.
@@ -31,7 +31,7 @@ type StreamOptions struct {
 	TTR time.Duration
 }
 
-// Validate returns all faults at once.
+// Validate returns one joined error for all invalid options.
 func (o StreamOptions) Validate() error {
 	var faults []error
 	if o.Stream == "" || o.Group == "" || o.Name == "" {
@@ -47,7 +47,7 @@ func (o StreamOptions) Validate() error {
 	return errors.Join(faults...)
 }
 
-// StreamClient is what a StreamConsumer needs of a Client.
+// StreamClient is the subset of Client's methods that a StreamConsumer uses.
 type StreamClient interface {
 	Doer
 	Blocking(ctx context.Context, cmd *Cmd) error
@@ -146,15 +146,17 @@ func transient(err error) bool {
 const closeWait = 5 * time.Second
 
 // Close interrupts Reserve and releases the prefetched entries, which other consumers then get in
-// about a second. An error means that the release failed, and that they get them after the TTR,
-// or it counts prefetched entries that are lost because they were trimmed from the stream.
-// If the reply to a read was lost, Close looks for its entries for up to a second, and any that it
-// misses also wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus
+// about a second. It returns an error if the release failed, in which case they are redelivered
+// after the TTR. It also returns an error, with their number, if prefetched entries are lost
+// because they were trimmed from the stream.
+//
+// If the reply to a read was lost, Close looks for that read's entries for up to a second; any that
+// it misses wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus
 // Options.CancelWait.
 //
 // The consumer is removed from the group once nothing is pending for it, which a script checks
-// atomically. It stays if one of its commands is in doubt, or if the ACL denies EVAL or XGROUP
-// DELCONSUMER. That is not an error.
+// atomically. It stays if the outcome of one of its commands is unknown, or if the ACL denies EVAL
+// or XGROUP DELCONSUMER. That is not an error.
 func (c *StreamConsumer) Close() error {
 	c.close()
 	c.busy <- struct{}{}
@@ -194,8 +196,8 @@ func (j *Job) Ack(ctx context.Context) error { return j.completed(ctx, j.c.group
 // Delete is like Ack, but also removes the entry from the stream, for all groups.
 func (j *Job) Delete(ctx context.Context) error { return j.completed(ctx, j.c.group.delete(ctx, j.ID)) }
 
-// completed records the outcome of Ack or Delete. A consumer that was closed with jobs outstanding
-// leaves the group after the last.
+// completed records the outcome of Ack or Delete. If the consumer was closed with jobs outstanding,
+// it leaves the group once the last of them is completed.
 func (j *Job) completed(ctx context.Context, err error) error {
 	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
 		j.reservation.Complete()
@@ -248,7 +250,7 @@ func (g *streamGroup) Read(ctx context.Context, count int, block time.Duration) 
 		return nil, err
 	}
 	streams, err := cmd.StreamEntries()
-	for _, entries := range streams { // at most one, whose key an interceptor may have rewritten
+	for _, entries := range streams { // at most one stream; an interceptor may have rewritten its key
 		return groupEntries(entries), err
 	}
 	if err == Nil {
@@ -284,7 +286,7 @@ func readPending(r *resp.Reader) (stream.Pending, error) {
 	idle, noIdle := r.Int()
 	deliveries, noCount := r.Int()
 	err := errors.Join(noArray, noID, noConsumer, noIdle, noCount)
-	for ; fields > 4 && err == nil; fields-- { // added by a newer server
+	for ; fields > 4 && err == nil; fields-- { // skip fields that a newer server may add
 		err = r.Skip()
 	}
 	return stream.Pending{ID: id, Consumer: consumer, Idle: time.Duration(idle) * time.Millisecond, Deliveries: int(deliveries)}, err
@@ -337,7 +339,8 @@ func (g *streamGroup) delete(ctx context.Context, id string) error {
 	return err
 }
 
-// removeIfEmpty needs a script because XGROUP DELCONSUMER drops the consumer's pending entries.
+// removeIfEmpty removes a consumer from its group if it has no pending entries. The check must be
+// atomic, because XGROUP DELCONSUMER drops a consumer's pending entries.
 var removeIfEmpty = NewScript(`if #redis.call('XPENDING', KEYS[1], ARGV[1], '-', '+', 1, ARGV[2]) == 0 then
 	redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], ARGV[2])
 end

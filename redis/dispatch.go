@@ -21,23 +21,24 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// A call passes three layers, and its retry.Record goes with it. Client runs the interceptors. This
-// file chooses between a node and the router, and diverts the commands that need another connection.
-// The node sends it. Code below Client holds a *core or *node and never calls a method of Client, so
-// interceptors run once.
+// A call passes through three layers, along with its retry.Record. First, Client runs the
+// interceptors. Then the code in this file chooses between a node and the router, and diverts the
+// commands that need another connection. Finally, a node sends the command. The lower layers hold a
+// *core or *node and never call a method of Client, so interceptors run only once.
 
 // core is the state that a node and a router have in common, shared by all views of a Client. Its
 // fields are set before first use.
 type core struct {
-	// Exactly one of node and router is set, and backend is the same value. The hot paths below test
-	// router instead of using backend, through which their closures would escape to the heap.
+	// Exactly one of node and router is set, and backend holds the same value. The hot paths test
+	// router directly, because a call through the backend interface would make their closures
+	// escape to the heap.
 	node    *node
 	router  *router
 	backend backend
-	sharded bool // it is a cluster, or a shard of one
+	sharded bool // this is a cluster's router, or one of its nodes
 
-	handle    *Client // the view without hooks
-	options   Options // sealed
+	handle    *Client // the Client for this core that has no hooks
+	options   Options // the result of Options.sealed
 	dial      dial.Config
 	host      pubsub.Host
 	leases    *lease.Pool
@@ -49,17 +50,19 @@ type core struct {
 	done      chan struct{}
 }
 
-// backend is what differs between a node and a router, apart from sending commands.
+// backend holds the operations that a node and a router implement differently, apart from sending
+// commands.
 type backend interface {
 	primaries() []*node
-	// primaryOf returns the owner of key, or for nil any primary that answers.
+	// primaryOf returns the node that owns key, or any responsive primary if key is nil.
 	primaryOf(key []byte) *node
 	refresh()
 	stream() *fdengine.Stream
-	// streamEngine selects the engine for a command of a Stream. slot belongs to that Stream.
+	// streamEngine selects the engine for a command of a Stream. slot holds that Stream's hash slot
+	// between calls.
 	streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error)
 	stats() Stats
-	// drain closes the leases and waits for the accepted commands. abort fails them.
+	// drain closes the lease pool and waits for the accepted commands, whereas abort fails them.
 	drain(ctx context.Context) (fdengine.Report, error)
 	abort() error
 }
@@ -72,7 +75,7 @@ func (c *core) init(o Options, b backend) {
 	c.host = pubsub.Host{Dial: &c.dial, Pushed: c.pushed, PingEvery: cmp.Or(o.Engine.PingEvery, defaults.PingEvery), MaxOutage: o.Engine.MaxOutage}
 }
 
-// initLeases completes o and makes the pool of dedicated connections.
+// initLeases fills in the remaining fields of o and creates the pool of dedicated connections.
 func (c *core) initLeases(o lease.Options) {
 	o.Blocking, o.Lent = cmp.Or(c.options.Blocking, 1000), cmp.Or(c.options.Lent, 16)
 	o.Backoff, o.Refresh = c.dial.Backoff, c.backend.refresh
@@ -81,8 +84,8 @@ func (c *core) initLeases(o lease.Options) {
 	c.policy.Closed = c.leases.Alive.Done()
 }
 
-// begin returns the record of a call that sends cmd. It knows the limits of this package's commands
-// only. Those of other types apply to each send.
+// begin returns the retry.Record for a call that sends cmd. The record has the limits of cmd only
+// if that is one of this package's types. The limits of other types apply to each send separately.
 func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(limitsOf(cmd)) }
 
 // dispatch sends one command and waits for its reply.
@@ -99,8 +102,9 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	return c.dispatchRecorded(ctx, cmd)
 }
 
-// plainEngine returns the engine for cmd if there is nothing to look up, replace, divert, wrap or split.
-// Otherwise it returns nil. In a cluster the command must be sent through the router that it returns.
+// plainEngine returns the engine for cmd if cmd can take the fast path, because it needs no lookup,
+// replacement, diversion, wrapping or splitting. Otherwise it returns nil. In a cluster it also
+// returns the router, through which the command must be sent.
 func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	switch e := cmd.described(); {
 	case !e.Plain || c.options.ReplicaReads && e.Replica:
@@ -111,18 +115,21 @@ func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	return c.router.plainEngine(cmd), c.router
 }
 
-// takesEncoded reports whether a pipeline goes to one engine, and nothing on the way looks at its commands.
+// takesEncoded reports whether a pipeline can be sent pre-encoded: it goes to a single engine, and
+// no Gate or routing needs to inspect its commands.
 func (c *core) takesEncoded() bool {
 	return c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
 }
 
-// dispatchRecorded keeps the record, which is large, off the stack of a plain send.
+// dispatchRecorded creates a retry.Record and dispatches cmd with it. It is a separate function to
+// keep the large record off the stack of the fast path.
 func (c *core) dispatchRecorded(ctx context.Context, cmd fdengine.Command) error {
 	call := c.begin(cmd)
 	return c.dispatchCall(ctx, &call, cmd)
 }
 
-// dispatchCall is dispatch for a call that may take several steps.
+// dispatchCall sends cmd as part of the call that is tracked by call, and waits for its reply. It
+// first resolves unknown commands and adapts them to older servers.
 func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
@@ -135,11 +142,12 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 	return sendOrOlder(ctx, call, cmd, func() error { return c.divert(ctx, call, cmd) })
 }
 
-// divert selects the path of a command.
+// divert sends cmd by the path that it needs: a dedicated connection, the cursor check, the router,
+// the rescue path, a replica, or the shared connection.
 func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	v, _ := cmd.(*Cmd)
 	switch {
-	case v != nil && v.entry.Conflict == command.Blocks && v.typed(): // also through a custom Doer
+	case v != nil && v.entry.Conflict == command.Blocks && v.typed(): // a typed blocking call can arrive here through a custom Doer
 		return c.dispatchBlocking(ctx, call, v)
 	case cursorCommand(cmd) != nil:
 		return c.dispatchScan(ctx, call, v)
@@ -160,7 +168,7 @@ func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cm
 	}
 	call.Start()
 	err := c.resolveAll(ctx, call, cmds, true)
-	if err == nil || c.router != nil { // other shards may be available
+	if err == nil || c.router != nil { // in a cluster, go on despite an error: other shards may be available
 		err = c.adapt(ctx, call, cmds, false)
 	}
 	switch {
@@ -174,7 +182,7 @@ func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cm
 	return c.node.sendBatch(ctx, call, nil, cmds, nil, errs)
 }
 
-// failAll gives all commands of a pipeline the same error, and returns it.
+// failAll sets every element of errs to err, and returns err.
 func failAll(errs []error, err error) error {
 	for i := range errs {
 		errs[i] = err
@@ -182,11 +190,11 @@ func failAll(errs []error, err error) error {
 	return err
 }
 
-// dispatchSubmit queues a command, and waits while the queue is full. call is nil unless interceptors
-// have begun the call.
+// dispatchSubmit queues a command, and waits while the queue is full. call is nil unless the
+// interceptors have already created a record.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.router == nil {
-		_ = c.resolve(ctx, nil, cmd, false) // only routing is worth a wait
+		_ = c.resolve(ctx, nil, cmd, false) // do not wait: only a cluster needs the description, for routing
 		if call == nil {
 			return c.node.engine.Submit(ctx, encoderOf(cmd), done)
 		}
@@ -209,15 +217,16 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	if c.router == nil {
 		return c.node.engine.TrySubmit(encoderOf(cmd), done)
 	}
-	call := c.begin(nil) // it never waits, so it needs no limits
+	call := c.begin(nil) // TrySubmit never waits, so the record needs no limits
 	sent, completion := wrapAsync(cmd, done)
 	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(encoderOf(sent), completion) })
 }
 
-// cacheHit answers cmd from the cache of a single server, if that takes no wait.
+// cacheHit tries to answer cmd from the client-side cache without waiting, and reports whether it
+// did. It always reports false in a cluster.
 func (c *core) cacheHit(cmd fdengine.Command) bool {
 	read, ok := cmd.(*Cmd)
-	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache) // it has only cacheable reads
+	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache) // only cacheable reads can be in the cache
 }
 
 // dispatchCached answers a read from the cache of its node, and sends any other command as usual.
@@ -253,9 +262,9 @@ func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cm
 	return err
 }
 
-// dispatchScan sends a command with a cursor.
+// dispatchScan sends a SCAN, HSCAN, SSCAN or ZSCAN.
 func (c *core) dispatchScan(ctx context.Context, call *retry.Record, cmd *Cmd) error {
-	at := 2 // the index of the cursor
+	at := 2 // index of the cursor argument
 	if command.IsWord(cmd.args.At(0), "SCAN") {
 		at = 1
 	}
@@ -271,7 +280,8 @@ func (c *core) dispatchScan(ctx context.Context, call *retry.Record, cmd *Cmd) e
 	return c.continueScan(ctx, call, cmd, at)
 }
 
-// dispatchScript sends cmd, the EVALSHA of s. If the server lacks the script, it turns cmd into an EVAL.
+// dispatchScript sends cmd, the EVALSHA of s. If the server lacks the script, it changes cmd into
+// an EVAL and sends that.
 func (c *core) dispatchScript(ctx context.Context, call *retry.Record, s *Script, cmd *Cmd) error {
 	if !c.dial.Handshake.Peer.Bare() {
 		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
@@ -319,7 +329,8 @@ func (c *core) likelyNode(cmd *Cmd) *node {
 	return c.node
 }
 
-// lend borrows a connection. In a cluster that is put off until the first command selects a shard.
+// lend borrows a dedicated connection. In a cluster, that is deferred until the first command
+// selects a shard.
 func (c *core) lend(ctx context.Context) (*Conn, error) {
 	if c.router == nil {
 		call := c.begin(nil)

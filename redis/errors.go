@@ -19,7 +19,7 @@ var (
 	// ErrNoReply is returned by the reply methods of a Cmd that was not sent, has not completed, or
 	// failed without a reply. The error of Do or of the completion has the reason.
 	ErrNoReply = errors.New("redis: command has no reply")
-	// ErrNotShared is the class of every *NotSharedError.
+	// ErrNotShared matches every *NotSharedError.
 	ErrNotShared = errors.New("redis: command must not share a connection")
 
 	errNoName     = errors.New("redis: a command needs a name, as a string or bytes")
@@ -37,7 +37,7 @@ type ServerError struct {
 	Message string // the rest of the reply
 }
 
-// newServerError splits the text of an error reply.
+// newServerError parses the text of an error reply into its code and message.
 func newServerError(e resp.Error) *ServerError { return (*ServerError)(failure.Split(e)) }
 
 // Error returns the code and message as the server sent them, after the prefix "redis: ".
@@ -48,19 +48,19 @@ func (e *ServerError) Error() string {
 	return "redis: " + e.Code + " " + e.Message
 }
 
-// Fate is Answered.
+// Fate returns carry.Answered.
 func (e *ServerError) Fate() carry.Fate { return carry.Answered }
 
 func (e *ServerError) unknownCommand() bool {
 	return failure.HasPrefixFold(e.Message, "unknown command")
 }
 
-// NotSharedError refuses a command that would block the connection, change its state or change how
-// many replies it gives. Nothing was queued. It matches ErrNotShared.
+// NotSharedError is returned for a command that would block the shared connection, change its state
+// or change how many replies it gives. Nothing was queued. It matches ErrNotShared.
 type NotSharedError struct {
-	Command string // in capitals, with its subcommand or option where that decides
-	Why     string // how it would affect other callers
-	Instead string // the method to use
+	Command string // upper case, including the subcommand or option that causes the conflict
+	Why     string // how the command would affect other callers
+	Instead string // advice on which method to use instead
 }
 
 func (e *NotSharedError) Error() string {
@@ -70,7 +70,7 @@ func (e *NotSharedError) Error() string {
 // Is matches ErrNotShared.
 func (e *NotSharedError) Is(target error) bool { return target == ErrNotShared }
 
-// Fate is NotSent.
+// Fate returns carry.NotSent.
 func (e *NotSharedError) Fate() carry.Fate { return carry.NotSent }
 
 // publicError converts an error of package resp to Nil or a *ServerError.
@@ -102,7 +102,8 @@ func Recognise(err error) policy.Reason {
 	return policy.Unclassified
 }
 
-// refusing lists the codes of a server that currently accepts no commands, or no writes. It is constant.
+// refusing lists the error codes with which a server temporarily refuses all commands, or all
+// writes. It is read-only.
 var refusing = []string{"OOM", "MISCONF", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY", "CLUSTERDOWN"}
 
 // safeCode returns the code of the error reply in err for telemetry, or "" if there is none.

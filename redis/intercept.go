@@ -12,11 +12,11 @@ import (
 )
 
 // Interceptor observes, rewrites or refuses the calls of a client; see [Client.WithInterceptors]. A
-// call is one command, or a whole pipeline, transaction or script. Any field may be nil. The functions
-// must be safe for concurrent use.
+// call is one command, or a whole pipeline, transaction or script. Any field may be nil. The
+// functions must be safe for concurrent use.
 //
-// A panic in one of them reaches its caller after the commands have been restored and the After of
-// each earlier interceptor has run.
+// If one of the functions panics, the commands are restored and the After of each earlier
+// interceptor runs before the panic propagates to the caller.
 type Interceptor struct {
 	// Before runs on the caller's goroutine and returns the context for the rest of the call. An error
 	// refuses the whole call: nothing is sent, and the caller gets that error with the fate NotSent.
@@ -29,22 +29,24 @@ type Interceptor struct {
 	// A producer's key is rewritten once, by its constructor, with a background context.
 	Key func(ctx context.Context, key string) string
 
-	// After runs once with the result, unless the call was refused by Before or did not get that far.
-	// It gets the context that Before returned, and sees the keys that Before saw. For an asynchronous
-	// call it runs just before the completion, on the same goroutine, and must not block.
+	// After runs once with the result, unless this interceptor's Before refused the call or was
+	// never reached. It gets the context that Before returned, and sees the keys that Before saw.
+	// For an asynchronous call it runs just before the completion, on the same goroutine, and must
+	// not block.
 	After func(ctx context.Context, call *Call, err error)
 }
 
-// ErrUnknownKeys means that an [Interceptor] rewrites keys, and the client cannot locate those of a
-// command. The command has a custom type, or the server has not described it. Nothing was sent.
+// ErrUnknownKeys means that an [Interceptor] rewrites keys, but the client cannot locate the keys
+// of a command. Either the command has a custom type, or the server has not described it. Nothing
+// was sent.
 var ErrUnknownKeys = errors.New("redis: cannot rewrite the keys of an unknown command")
 
 var errPanicked = errors.New("redis: the call panicked")
 
 // Call describes a call to an [Interceptor], which must not modify it or keep it after the call.
 type Call struct {
-	// Name is that of the command, such as GET. For several commands it is PIPELINE or MULTI, followed
-	// by their name if they all have the same. It never contains arguments.
+	// Name is the command's name, such as GET. For several commands it is PIPELINE or MULTI,
+	// followed by the commands' name if they all have the same one. It never contains arguments.
 	Name string
 	// Cmds are the commands in order; see [Cmd.Name], [Cmd.Keys] and [Cmd.Arguments]. In After, their
 	// replies can be read too, except for Ping, Watch, subscriptions and producers. Cmds is empty for an
@@ -55,17 +57,18 @@ type Call struct {
 	hooks     *hooks
 	conn      *Conn  // set for a call on a dedicated connection
 	tx        *Tx    // set if the call is a transaction
-	size      int    // CallInfo.BatchSize
+	size      int    // the value for CallInfo.BatchSize
 	key       []byte // the first key after rewriting; nil if there is none
 	opaque    bool   // the command has a custom type
 	async     bool   // the caller may reuse its arguments before the call ends
 	noWait    bool   // the call must not block
-	keysFinal bool   // Key has been applied already
+	keysFinal bool   // the keys have already been rewritten by Interceptor.Key
 	entered   []layer
 }
 
-// Addr returns the address of the server: that of a dedicated connection, or else the primary that
-// owns the first key as far as the client knows. Before discovery it is the first configured address.
+// Addr returns the address of the server for the call. That is the address of its dedicated
+// connection, or else the primary that owns its first key as far as the client knows. Before
+// discovery it is the first configured address.
 func (call *Call) Addr() string {
 	switch {
 	case call.conn == nil:
@@ -77,8 +80,8 @@ func (call *Call) Addr() string {
 }
 
 // WithInterceptors returns a view of c whose calls pass through the interceptors of c and then
-// through these, in order; After runs in the reverse order. Each call does so once, however often it
-// is retried, redirected or split, and also if the cache answers it.
+// through these, in order; After runs in the reverse order. Each call is intercepted once, however
+// often it is retried, redirected or split, and also if the cache answers it.
 //
 // The view shares c's connections, so closing either closes both. Calls on c itself are unaffected.
 // The view's pipelines, Streams, lent connections, subscriptions, producers and Masters inherit the
@@ -91,13 +94,14 @@ func (c *Client) WithInterceptors(interceptors ...Interceptor) *Client {
 	return c.withHooks(t, slices.Concat(c.hooks.interceptors(), interceptors))
 }
 
-// hooks are the tracer and interceptors of a view. Only views changes after construction.
+// hooks holds the tracer and interceptors of a Client view. Only the views field changes after
+// construction.
 type hooks struct {
 	core     *core
 	tracer   Tracer        // may be nil
-	chain    []Interceptor // the tracer's comes first
-	traced   *hooks        // only the tracer; nil if there is none
-	untraced *hooks        // only the user's interceptors; nil if there are none
+	chain    []Interceptor // all interceptors in order, starting with the one for the tracer
+	traced   *hooks        // hooks with only the tracer; nil if there is no tracer
+	untraced *hooks        // hooks with only the user's interceptors; nil if there are none
 
 	views struct {
 		sync.Mutex
@@ -105,7 +109,8 @@ type hooks struct {
 	}
 }
 
-// withHooks returns the view with a tracer and interceptors, either of which may be absent.
+// withHooks returns a Client for c with the given tracer and interceptors, both of which are
+// optional.
 func (c *core) withHooks(t Tracer, interceptors []Interceptor) *Client {
 	if t == nil && len(interceptors) == 0 {
 		return c.handle
@@ -126,7 +131,7 @@ func newHooks(c *core, t Tracer, interceptors []Interceptor) *hooks {
 	return h
 }
 
-// interceptors returns those of the user. h may be nil.
+// interceptors returns the user's interceptors, without the one for the tracer. h may be nil.
 func (h *hooks) interceptors() []Interceptor {
 	if h == nil || h.untraced == nil {
 		return nil
@@ -134,7 +139,8 @@ func (h *hooks) interceptors() []Interceptor {
 	return h.untraced.chain
 }
 
-// viewOf returns the Client of n with the interceptors of h. It is the same one while n lives.
+// viewOf returns a Client for n with the interceptors of h. It returns the same Client until n is
+// closed.
 func (h *hooks) viewOf(n *node) *Client {
 	h.views.Lock()
 	defer h.views.Unlock()
@@ -148,7 +154,7 @@ func (h *hooks) viewOf(n *node) *Client {
 	return h.views.byNode[n]
 }
 
-// rewriteKey applies the interceptors to a key outside a call.
+// rewriteKey applies the Key functions of the interceptors to a key that is not part of a call.
 func (h *hooks) rewriteKey(key string) string {
 	for _, in := range h.chain {
 		if in.Key != nil {
@@ -162,7 +168,8 @@ func (h *hooks) rewriteKey(key string) string {
 func (c *Cmd) members() []*Cmd { return []*Cmd{c} }
 func (t *Tx) members() []*Cmd  { return t.cmds }
 
-// newCall describes one command or transaction. It returns nil if h is nil.
+// newCall returns the Call that describes one command or transaction to the interceptors. It
+// returns nil if h is nil.
 func (h *hooks) newCall(cmd fdengine.Command) *Call {
 	if h == nil {
 		return nil
@@ -182,7 +189,8 @@ func (h *hooks) newCall(cmd fdengine.Command) *Call {
 	return call
 }
 
-// newBatch is newCall for a pipeline or transaction. kind is the start of its name.
+// newBatch returns the Call for a pipeline or transaction, or nil if h is nil. kind is the first
+// word of its name, PIPELINE or MULTI.
 func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
 	if h == nil {
 		return nil

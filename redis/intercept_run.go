@@ -13,13 +13,15 @@ import (
 )
 
 // Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
-// caller's own *Cmd. Each step saves the commands first, and end restores them in the reverse order.
+// caller's own *Cmd. Each step saves the commands first, and Call.end restores them in reverse
+// order.
 
-// layer is a step of a call that end must undo.
+// layer records one interceptor step, which Call.end must undo by restoring the commands or running
+// After.
 type layer struct {
 	ctx   context.Context
 	after func(context.Context, *Call, error) // may be nil
-	saved []savedCmd                          // for each of Call.Cmds, or nil
+	saved []savedCmd                          // the previous state of each of Call.Cmds; nil if the step changed none
 }
 
 type savedCmd struct {
@@ -27,8 +29,9 @@ type savedCmd struct {
 	entry *command.Entry
 }
 
-// run passes a synchronous call through the interceptors, unless call is nil. send must not call
-// methods of Client. r is as for begin.
+// run passes a synchronous call through the interceptors and calls send. If call is nil, it only
+// calls send. send must not call methods of Client. r is the call's retry record, and may be nil;
+// see Call.begin.
 func (call *Call) run(ctx context.Context, r *retry.Record, send func(context.Context) error) error {
 	if call == nil {
 		return send(ctx)
@@ -43,7 +46,8 @@ func (call *Call) run(ctx context.Context, r *retry.Record, send func(context.Co
 	return err
 }
 
-// runBatch is run for a pipeline. If the call is refused, it fills errs with that error.
+// runBatch is like run for a pipeline. If an interceptor refuses the call, it fills errs with that
+// error.
 func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, send func(context.Context) error) error {
 	sent := false
 	err := call.run(ctx, r, func(ctx context.Context) error {
@@ -56,7 +60,8 @@ func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, s
 	return err
 }
 
-// submit is run for an asynchronous call, which ends just before done runs.
+// submit is like run for an asynchronous call. The After functions run just before the completion
+// done.
 func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
 	call.async = true
 	ctx, err := call.begin(ctx, r)
@@ -76,7 +81,7 @@ func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Com
 	return err
 }
 
-// trySubmit is submit for a call that has no context and must not block.
+// trySubmit is like submit for a call that has no context and must not block.
 func (call *Call) trySubmit(done fdengine.Completion, send func(fdengine.Completion) error) error {
 	call.noWait = true
 	return call.submit(context.Background(), nil, done, func(_ context.Context, done fdengine.Completion) error { return send(done) })
@@ -93,9 +98,9 @@ func (c interceptedCompletion) Complete(cmd fdengine.Command, err error) {
 	c.call.end(err)
 }
 
-// begin runs Before and Key of each interceptor. If it succeeds, the caller must call end once.
-// Otherwise, also after a panic, the call has ended. r is the record of the call, which may be nil if
-// it never waits for the description of a command.
+// begin runs Before and Key of each interceptor. If it succeeds, the caller must call end once. If
+// it fails or panics, it has already called end. r is the call's retry record; it may be nil if the
+// call never waits for a command lookup.
 func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context, err error) {
 	err = errPanicked
 	defer func() {
@@ -109,9 +114,9 @@ func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context
 	}
 	chain := call.hooks.chain
 	firstOfUser := len(chain) - len(call.hooks.interceptors())
-	var unresolved error // it fails the call, but only after each interceptor has seen it
+	var unresolved error // a lookup error, returned only after every interceptor has seen the call
 	for i, in := range chain {
-		if i == firstOfUser { // inside the tracer's span
+		if i == firstOfUser { // prepare after the tracer has started, so that its span includes the lookup
 			unresolved = call.prepare(ctx, r)
 		}
 		if in.Before != nil {
@@ -149,8 +154,9 @@ func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
 	return err
 }
 
-// resolve looks up the unknown commands. Without a Key function it waits only where the call would
-// wait without interceptors. With one it has to wait, but not beyond any timeout of the call.
+// resolve looks up the call's unknown commands on the server. If no interceptor has a Key function,
+// it waits for the lookup only where the call would wait without interceptors. Otherwise it has to
+// wait, but not beyond the call's shortest timeout.
 func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	if !slices.ContainsFunc(call.Cmds, unknown) {
 		return nil
@@ -178,8 +184,9 @@ func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	return nil
 }
 
-// save adds a layer that restores the commands. Deriving changes from its result keeps them from
-// being applied twice to a Cmd that is in a pipeline twice.
+// save records the current state of the commands in a new layer, and returns that state. Callers
+// compute their changes from the saved state, so that a Cmd that appears twice in a pipeline is not
+// changed twice.
 func (call *Call) save() []savedCmd {
 	saved := make([]savedCmd, len(call.Cmds))
 	for i, cmd := range call.Cmds {
@@ -205,7 +212,8 @@ func (call *Call) rewrite(f func(key string) string) error {
 	return nil
 }
 
-// end undoes the layers from the last to the first, even if an After panics.
+// end undoes the call's layers in reverse order, restoring the commands and running each After with
+// err. It continues even if an After panics.
 func (call *Call) end(err error) {
 	last := len(call.entered) - 1
 	if last < 0 {

@@ -9,8 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// stream returns a Stream whose commands pass through h. The hook of fdengine.Stream.Trace cannot
-// reject a command, so it leaves a refusal for the function that picks the engine, which runs next.
+// stream returns a Stream whose commands pass through h. The interceptors run in the
+// fdengine.Stream.Trace hook, which cannot reject a command. The hook therefore records a refusal,
+// and the engine selector, which runs next, returns it.
 func (h *hooks) stream() *fdengine.Stream {
 	var refused refusals
 	var slot atomic.Int32
@@ -25,7 +26,7 @@ func (h *hooks) stream() *fdengine.Stream {
 	}
 	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
 		call := h.newCall(cmd)
-		call.async, call.noWait = true, ctx == context.Background() // which is what TrySubmit passes
+		call.async, call.noWait = true, ctx == context.Background() // TrySubmit passes context.Background()
 		record := h.core.begin(cmd)
 		ctx, err := call.begin(ctx, &record)
 		if err != nil {
@@ -39,12 +40,13 @@ func (h *hooks) stream() *fdengine.Stream {
 	return s
 }
 
-// refusals holds the errors of a Stream's refused calls until they end. Custom commands that are not
-// pointers can share an identity, so entries are counted: a concurrent call may then be refused along
-// with another, but a refused one is never sent.
+// refusals holds the errors of a Stream's calls that an interceptor refused, until those calls
+// finish. Custom commands that are not pointers can have the same map key, so entries are
+// reference-counted. A concurrent call may then be refused along with another, but a refused call
+// is never sent.
 type refusals struct {
 	mu    sync.Mutex
-	byCmd map[any]refusal // by identityOf the command
+	byCmd map[any]refusal // keyed by identityOf(cmd)
 }
 
 type refusal struct {
@@ -80,7 +82,7 @@ func (r *refusals) of(cmd fdengine.Command) error {
 	return r.byCmd[id].err
 }
 
-// identityOf returns a map key for a command.
+// identityOf returns a map key for cmd: the command itself, or its type if it is not comparable.
 func identityOf(cmd fdengine.Command) any {
 	if v := reflect.ValueOf(cmd); v.IsValid() && !v.Comparable() {
 		return v.Type()

@@ -21,8 +21,8 @@ type CallResult struct {
 	// Addr is the primary that owns the call's first key when the call ends, as far as the client
 	// knows. Before any primary was discovered it is the first configured address.
 	Addr string
-	Err  error  // its text may quote arguments, because error replies do
-	Code string // of an error reply: a standard code such as WRONGTYPE, or _OTHER; never user data
+	Err  error  // its text may contain arguments, which servers quote in error replies
+	Code string // code of an error reply, such as WRONGTYPE, or _OTHER; never user data
 }
 
 // WithTracer returns a view of c that reports each call to t: one per command, batch, transaction,

@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
 
-// node is the client of one primary: its shared connection, dedicated connections, cache and
-// replicas. It follows the role across failovers.
+// node is the client of one primary: it holds the shared connection, dedicated connections, cache
+// and replicas. After a failover it connects to the new primary.
 type node struct {
 	core
 	owner    *router // nil unless the node is a shard of a cluster
@@ -26,14 +26,15 @@ type node struct {
 	replicas *replicaSet  // nil without Options.ReplicaReads
 	roles    *roleChecker
 	finder   discover.Finder        // nil for a shard, and for a single Addr
-	primary  atomic.Pointer[string] // the address discovered last
+	primary  atomic.Pointer[string] // the primary's most recently discovered address
 }
 
-// nodeSetup is how the node of a shard or replica differs from one that New makes.
+// nodeSetup holds the extra settings for the node of a cluster shard or a replica. New uses the
+// zero value.
 type nodeSetup struct {
 	owner  *router
-	find   func(ctx context.Context, n *node, failed bool) (addr string, err error) // set with owner
-	checks []dial.Step                                                              // further steps of each handshake
+	find   func(ctx context.Context, n *node, failed bool) (addr string, err error) // finds a shard's master
+	checks []dial.Step                                                              // additional steps for each handshake
 }
 
 // newNode starts a node without dialing.
@@ -89,7 +90,8 @@ func (n *node) engineOptions() fdengine.Options {
 	return o
 }
 
-// newProtocol returns the protocol of a connection after its handshake. conn is nil for the shared one.
+// newProtocol returns the protocol for a connection that has completed its handshake. conn is nil
+// for the shared connection.
 func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
 	p := newProtocol(addr, n.dial.Limits)
 	p.answered, p.follows = true, n.options.Engine.Rerouter == nil
@@ -111,7 +113,8 @@ func (n *node) reap() {
 	close(n.done)
 }
 
-// moved records that the primary is now at addr. abort cuts the connections to the old one.
+// moved records that the primary is now at addr. If abort is set, the connections to the old
+// primary are closed at once.
 func (n *node) moved(addr string, abort bool) {
 	n.primary.Store(&addr)
 	n.pool.Moved(addr, abort)
@@ -140,7 +143,7 @@ func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 
 func (n *node) abort() error { return n.engine.Close() }
 
-// reportSince counts the commands that have finished since the snapshot was.
+// reportSince counts, by fate, the commands that have finished since the given snapshot was taken.
 func (n *node) reportSince(was fdengine.Stats) fdengine.Report {
 	now := n.engine.Stats()
 	return fdengine.Report{
@@ -158,16 +161,16 @@ func (n *node) ClusterClosing() bool { return n.owner.closing.Load() }
 // of the server.
 type sharedPool struct {
 	*pool.Pool
-	owner   *router // of a cluster; else nil
+	owner   *router // the cluster's router; nil outside a cluster
 	session atomic.Pointer[Session]
 	conn    atomic.Pointer[pool.Conn] // the connection in use, or nil
 	addr    string                    // the address of that connection; owned by the engine's goroutine
-	cache   *cache.Cache              // nil: there is none
+	cache   *cache.Cache              // the client-side cache, or nil
 
-	renewing  atomic.Bool               // conn has expired, and the dial of the next one has not ended
-	unreached atomic.Bool               // the last dial has failed, for a shared or a dedicated connection
+	renewing  atomic.Bool               // conn reached its maximum age, and its replacement is being dialed
+	unreached atomic.Bool               // the last dial failed, for a shared or a dedicated connection
 	stalled   atomic.Bool               // the server has stopped answering; set by watchSilence
-	failedAt  atomic.Pointer[time.Time] // of the last failed dial; set before unreached
+	failedAt  atomic.Pointer[time.Time] // time of the last failed dial; set before unreached
 }
 
 // Dialing reports whether ctx belongs to a dial that the shared connection may have to wait for.
@@ -175,13 +178,15 @@ func (p *sharedPool) Dialing(ctx context.Context) bool {
 	return p.Pool.Dialing(ctx) || p.owner.dialing(ctx)
 }
 
-// connected reports whether there is a shared connection, or it is only being renewed.
+// connected reports whether there is a shared connection. One that is being replaced because of its
+// age counts as connected.
 func (p *sharedPool) connected() bool {
-	// The second load sees a renewal that ends between the other two.
+	// Load conn again, in case a renewal finished between the first two loads.
 	return p.conn.Load() != nil || p.renewing.Load() || p.conn.Load() != nil
 }
 
-// note records the result of a Lease from either pool.
+// note records whether a dial failed, given the result of a Lease from the shared or the dedicated
+// pool.
 func (p *sharedPool) note(err error) {
 	if err == nil || errors.As(err, new(*pool.DialError)) {
 		if err != nil {

@@ -11,13 +11,14 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// ErrOvertaken fails a command of a pipeline that could no longer take effect in order. The server
-// refused it, as with TRYAGAIN while a slot migrates, and then ran a later command on the same key.
-// Its fate is NotSent, unless an earlier attempt may have run. A read whose reply was discarded for
-// the same reason has the fate MaybeExecuted.
+// ErrOvertaken is returned for a command of a pipeline that could no longer take effect in order.
+// The server refused it, as with TRYAGAIN while a slot migrates, and then ran a later command on
+// the same key. Its fate is NotSent, unless an earlier attempt may have run. A read whose reply was
+// discarded for the same reason has the fate MaybeExecuted.
 var ErrOvertaken = inorder.ErrOvertaken
 
-// exposedReads returns the indexes of the reads that a later command of cmds may affect.
+// exposedReads returns the indexes of the reads whose result a later command of cmds may change.
+// Such reads must not be replayed.
 func exposedReads(cmds []*Cmd) (exposed []int) {
 	first := slices.IndexFunc(cmds, func(c *Cmd) bool { return c != nil && c.described().IsRead() })
 	if first < 0 || !slices.ContainsFunc(cmds[first:], func(c *Cmd) bool { return c != nil && !c.described().IsRead() }) {
@@ -55,8 +56,8 @@ func OverwritesRead(requests []byte) bool {
 	return false
 }
 
-// sendBatch runs cmds on the shared connection of n. r is the router that selected n, or nil. records
-// is as for inorder.Batch.
+// sendBatch runs cmds on the shared connection of n. r is the router that selected n, or nil.
+// records may be nil; see inorder.Batch.Records.
 func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmds []*Cmd, records []retry.Record, errs []error) error {
 	b := n.newBatch(r, cmds)
 	b.Records = records
@@ -68,7 +69,8 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 	return err
 }
 
-// recoverPart gives final outcomes to the commands of p, which n has been sent. cmds are their calls.
+// recoverPart retries or fails the unresolved commands of p, which was already sent to n, so that
+// all outcomes are final. cmds holds the same commands as Cmd values.
 func (n *node) recoverPart(ctx context.Context, call *retry.Record, p *encodedPart, cmds []*Cmd) {
 	b := n.newBatch(nil, cmds)
 	for i := range p.cmds {
@@ -105,7 +107,7 @@ func (b *nodeBatch) release() {
 type nodeBatch struct {
 	inorder.Batch
 	node   *node
-	routed *router // nil unless it selected the node
+	routed *router // the router that selected the node, or nil
 	cmds   []*Cmd
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// cacheable reports whether the reply stays the same until the key changes.
+// cacheable reports whether c is a read whose reply stays the same until its key changes.
 func (c *Cmd) cacheable() bool {
 	if c.check() != nil || !c.entry.Cacheable || c.args.Extra != nil {
 		return false
@@ -21,20 +21,20 @@ func (c *Cmd) cacheable() bool {
 	return ok
 }
 
-// trackedRead is a read whose reply the cache keeps. It runs in a tracked transaction with a PTTL
-// of its key. The connection's reader sees replies and invalidations in the server's order, so the
-// cache always holds the server's latest state.
+// trackedRead is a read whose reply is stored in the client-side cache. It runs in a transaction
+// together with a PTTL of its key, with key tracking enabled. The connection's reader sees replies
+// and invalidations in the server's order, so the cache always holds the server's latest state.
 type trackedRead struct {
 	*Cmd
 	cache   *cache.Cache
 	asked   time.Time
 	ttl     time.Duration
-	version cache.Version // from before the read was sent
+	version cache.Version // the key's cache version before the read was sent
 	expiry  Cmd
 	tx      Tx
 	cluster bool
-	waited  bool // its last refusal was of a kind that the engine waits out
-	again   bool // it did not run: the key is served elsewhere, or the user may not do all of this
+	waited  bool // the last reply was a transient refusal, which the engine retries
+	again   bool // resend without the cache: the read was redirected, or the ACL denied a step
 }
 
 // Spec implements fdengine.Speccer.
@@ -58,7 +58,7 @@ func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)
-	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute { // another connection would have to track it
+	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute { // do not redirect: the tracking belongs to this connection
 		return fdengine.Verdict{}
 	}
 	return v
@@ -96,7 +96,8 @@ func (n *node) answered(request []byte) {
 	}
 }
 
-// invalidated handles the pushes on the shared connection.
+// invalidated handles a push message on the shared connection. It applies an invalidation to the
+// cache, and passes any other message to OnPush.
 func (n *node) invalidated(frame []byte) {
 	r := resp.NewReader(frame)
 	if count, err := r.Array(); err == nil && count == 2 {
@@ -113,17 +114,18 @@ func (n *node) invalidated(frame []byte) {
 // CacheStats is a snapshot of the client-side cache.
 type CacheStats struct {
 	Keys, Bytes  int
-	Hits, Misses uint64 // reads answered from memory, and by the server
+	Hits, Misses uint64 // number of reads answered from the cache, and sent to the server
 }
 
-// fromCache answers read from the cache, once the invalidations of the first count opaque writes have
-// arrived. It reports false for a miss.
+// fromCache answers read from the cache, and reports false for a miss. count is the number of
+// opaque writes, whose keys are unknown, that preceded the read. If their invalidations may not
+// have arrived yet, it first waits for a PING.
 func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, count uint64) (bool, error) {
 	if !n.cache.Synced(count) {
 		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
-		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // NOPERM will do
+		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // any reply suffices, even NOPERM
 			return false, err
 		}
 		n.cache.MarkSynced(count)
@@ -131,7 +133,7 @@ func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, cou
 	return read.answerFrom(n.cache), nil
 }
 
-// answerFrom gives c its cached reply, and reports whether there is one.
+// answerFrom sets c's reply from the cache, and reports whether the cache had one.
 func (c *Cmd) answerFrom(store *cache.Cache) bool {
 	hit := store.Hit(&c.args)
 	if hit != nil {
@@ -141,7 +143,8 @@ func (c *Cmd) answerFrom(store *cache.Cache) bool {
 }
 
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
-// router selected n. If the outcome has a remedy, that is to send the read without the cache.
+// router selected n. If the outcome asks for a retry, the caller must resend the read without the
+// cache.
 func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, ttl time.Duration, routed bool) (o retry.Outcome) {
 	opaque := n.cache.Opaque()
 	if hit, err := n.fromCache(ctx, call, read, opaque); hit || err != nil {

@@ -48,8 +48,8 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	return nil
 }
 
-// continueScan sends a command whose cursor is at the given index. It fails if the page does not come
-// from the server process that issued the cursor.
+// continueScan sends a scan command whose cursor is the argument at index at. It fails if the reply
+// does not come from the server process that issued the cursor.
 func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, at int) error {
 	key, _ := cmd.Key()
 	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
@@ -81,11 +81,12 @@ func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, a
 	return err
 }
 
-// maxCursors is how many recent cursors a client remembers at least, for callers that run their own
-// loop over Do. An unknown cursor is sent unchecked.
+// maxCursors is the minimum number of recent cursors that a client remembers, for callers that
+// write their own scan loop over Do. A cursor that is not remembered is sent without checking the
+// server.
 const maxCursors = 4096
 
-// issuedCursor is a cursor with the hash of its key.
+// issuedCursor identifies a scan cursor by its value and the hash of the scanned key.
 type issuedCursor struct {
 	key   uint64
 	value string
@@ -93,14 +94,14 @@ type issuedCursor struct {
 
 // cursorLog remembers which server process issued which cursor.
 type cursorLog struct {
-	server atomic.Pointer[serverIdentity] // of the shared connection, when last asked
+	server atomic.Pointer[serverIdentity] // the last known server process behind the shared connection
 	mu     struct {
 		sync.Mutex
 		recent, older map[issuedCursor]string
 	}
 }
 
-// serverIdentity names the process behind a connection.
+// serverIdentity identifies the server process behind a connection.
 type serverIdentity struct {
 	conn *pool.Conn
 	id   string
@@ -121,8 +122,9 @@ func (l *cursorLog) record(c issuedCursor, server string) {
 	l.mu.recent[c] = server
 }
 
-// doIdentified sends the read-only cmd and, if needed returns true after the reply, identifies the
-// process that answered. It repeats cmd if its connection is lost in between.
+// doIdentified sends the read-only cmd. If needed returns true after the reply, it also returns the
+// identity of the server process that answered. It resends cmd if the connection is lost before the
+// server is identified.
 func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, needed func() bool) (string, error) {
 	for {
 		sent := &locatedCmd{Cmd: cmd, master: n}
@@ -144,8 +146,9 @@ func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, n
 	}
 }
 
-// identify names the process that answered l, or returns "" if that connection is gone. It costs one
-// INFO for each connection. Where INFO is denied, the connection stands for the process.
+// identify returns the identity of the server process that answered l, or "" if that connection is
+// gone. It sends one INFO per connection. If INFO is denied, the connection itself serves as the
+// identity.
 func (l *locatedCmd) identify(ctx context.Context, call *retry.Record) (server string, err error) {
 	last := &l.master.cursors.server
 	if known := last.Load(); l.conn == nil {
@@ -192,15 +195,15 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return v
 }
 
-// iteration is the position of one scanAll.
+// iteration holds the position of one scanAll loop.
 type iteration struct {
 	cursor string
-	server string // the process that issued the cursor
+	server string // identity of the server process that issued the cursor
 }
 
 type iterationKey struct{}
 
-// readCursor reads the start of a page, up to its elements.
+// readCursor reads the array header and the cursor of a scan reply, and leaves r at the elements.
 func readCursor(r *resp.Reader) (string, error) {
 	if _, err := r.Array(); err != nil {
 		return "", err

@@ -11,25 +11,28 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// protocol frames and judges the replies of one session. It belongs to the reader of that session.
+// protocol implements fdengine.Protocol: it frames and classifies the replies of one session. Only
+// that session's reader uses it.
 type protocol struct {
 	scan     *resp.Scanner
-	host     string // of the server, for redirects that name only a port
+	host     string // the server's host, for redirects that name only a port
 	answered bool   // a reply has been seen
-	follows  bool   // a new connection follows REDIRECT, so no Rerouter is needed
+	follows  bool   // the client handles REDIRECT by reconnecting, without a Rerouter
 	watcher  dial.Watcher
 }
 
-// NewProtocol returns what Options.Protocol of an engine returns, for the server at addr.
+// NewProtocol returns the Redis protocol for one connection to the server at addr. Use it in the
+// Protocol function of fdengine.Options.
 func NewProtocol(addr string) fdengine.Protocol { return newProtocol(addr, resp.Limits{}) }
 
 func newProtocol(addr string, limits resp.Limits) *protocol {
-	host, _, _ := net.SplitHostPort(addr) // empty when it has none
+	host, _, _ := net.SplitHostPort(addr) // host is empty if addr is not host:port
 	return &protocol{scan: resp.NewScanner(limits), host: host}
 }
 
-// Next implements fdengine.Protocol. A server that is full answers the connection, not a command:
-// its message as first reply ends the session and is paired with nothing.
+// Next implements fdengine.Protocol. A server at maxclients sends an error as soon as it accepts
+// the connection. If the first reply is that error, Next fails the session instead of matching the
+// reply to a command.
 func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
 	n, need, k, err := p.scan.Next(buf)
 	switch {
@@ -54,7 +57,7 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	return n, 0, fdengine.KindRefusal, nil
 }
 
-// Verdict implements fdengine.Protocol by the table of refusals.
+// Verdict implements fdengine.Protocol. It classifies an error reply by its code.
 func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	e := errorOf(frame)
 	if e != nil && e.Code == "REDIRECT" && !p.follows {
@@ -63,7 +66,8 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return judge(e, p.host)
 }
 
-// errorOf returns the error that a whole frame is, attributes aside; nil when it is no error.
+// errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for
+// any other reply.
 func errorOf(frame []byte) *ServerError {
 	if len(frame) == 0 || frame[0] == '+' || frame[0] == '$' || frame[0] == ':' { // saves a call for most replies
 		return nil
@@ -71,8 +75,8 @@ func errorOf(frame []byte) *ServerError {
 	return (*ServerError)(failure.Parse(frame))
 }
 
-// judge returns the verdict on an error reply, which may be nil. host completes a redirect that names
-// only a port.
+// judge returns the verdict for the error reply e, which may be nil. host is used for a redirect
+// that names only a port.
 func judge(e *ServerError, host string) fdengine.Verdict {
 	v, cause := failure.Judge((*failure.Reply)(e), host)
 	if v.Conn != fdengine.Keep {
@@ -89,7 +93,8 @@ type Session struct {
 	Server string // the dialed address, followed by the server's own if it reports one
 }
 
-// exportedTypes implements dial.Types.
+// exportedTypes implements dial.Types. It converts between the types of the internal packages and
+// those that this package exports.
 type exportedTypes struct{}
 
 func (exportedTypes) ServerError(e *failure.Reply) error { return (*ServerError)(e) }
@@ -117,7 +122,7 @@ type trackingProtocol struct {
 	limits resp.Limits
 }
 
-// tracking wraps the result of Options.engine's Protocol.
+// tracking wraps a protocol constructor so that it returns a trackingProtocol.
 func (o Options) tracking(plain func() fdengine.Protocol) func() fdengine.Protocol {
 	return func() fdengine.Protocol { return &trackingProtocol{plain().(*protocol), o.limits()} }
 }
@@ -130,7 +135,7 @@ func (p *trackingProtocol) Next(buf []byte) (n, need int, kind fdengine.Kind, er
 		return n, need, kind, err
 	}
 	at, scan := nested.Offset, resp.NewScanner(p.limits)
-	if n, need, _, err = scan.Next(buf[at:]); n == 0 { // the failed scanner reports the same offset again
+	if n, need, _, err = scan.Next(buf[at:]); n == 0 { // incomplete push; the next call fails at the same offset and returns here
 		return 0, at + need, fdengine.KindReply, err
 	}
 	push := bytes.Clone(buf[at : at+n])

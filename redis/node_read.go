@@ -24,7 +24,8 @@ func WithPrimary(ctx context.Context) context.Context {
 	return context.WithValue(ctx, primaryKey{}, true)
 }
 
-// onPrimary is WithPrimary, but free for a client without replica reads.
+// onPrimary is like WithPrimary, but returns ctx unchanged if the client does not read from
+// replicas.
 func (c *core) onPrimary(ctx context.Context) context.Context {
 	if c.options.ReplicaReads {
 		return WithPrimary(ctx)
@@ -35,12 +36,13 @@ func (c *core) onPrimary(ctx context.Context) context.Context {
 // forReplicas reports whether replicas may serve all of cmds.
 func (c *core) forReplicas(ctx context.Context, cmds ...*Cmd) bool {
 	return c.options.ReplicaReads && ctx.Value(primaryKey{}) == nil && !slices.ContainsFunc(cmds, func(cmd *Cmd) bool {
-		// A fallback is a retry.
+		// Falling back to the primary is a retry, so the command must be safe to replay.
 		return cmd == nil || cmd.check() != nil || !cmd.entry.Replica || cmd.Class() != fdengine.Replay || c.sharded && cmd.combinesKeys()
 	})
 }
 
-// doReads is DoBatch with Options.ReplicaReads, outside a cluster.
+// doReads implements DoBatch for a single primary with Options.ReplicaReads. The batch goes to the
+// replicas only if they may serve all of it.
 func (n *node) doReads(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) error {
 	if !n.forReplicas(ctx, cmds...) {
 		return n.sendBatch(ctx, call, n.owner, cmds, nil, errs)
@@ -54,7 +56,7 @@ func (n *node) doReads(ctx context.Context, call *retry.Record, cmds []*Cmd, err
 
 // read tries cmd on a replica, and then if necessary on the primary.
 func (s *replicaSet) read(ctx context.Context, call *retry.Record, cmd *Cmd) error {
-	if cmd.timeout > 0 { // nothing else needs the time
+	if cmd.timeout > 0 { // only a timeout needs the start time
 		call.Start()
 	}
 	s.awaitServer(ctx, call, cmd)
@@ -69,11 +71,12 @@ func (s *replicaSet) read(ctx context.Context, call *retry.Record, cmd *Cmd) err
 	return err
 }
 
-// replicaChunk is how many commands of a batch go to one replica, so that a halted one delays a
-// long batch only once.
+// replicaChunk is how many commands of a batch go to one replica at a time, so that a stalled
+// replica delays a long batch only once.
 const replicaChunk = 4096
 
-// readBatch is read for a batch.
+// readBatch tries cmds on replicas, in chunks, and falls back to the primary where necessary. It
+// fills errs.
 func (s *replicaSet) readBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) {
 	s.awaitServer(ctx, call, cmds...)
 	for len(cmds) > 0 {
@@ -91,8 +94,8 @@ func (s *replicaSet) readBatch(ctx context.Context, call *retry.Record, cmds []*
 	}
 }
 
-// replicaCall is some reads on their way to one replica. If the replica is slow, copies of them go to
-// the primary as well, and the first answer counts.
+// replicaCall holds a group of reads that are sent to one replica. If the replica is slow, the
+// reads are hedged: copies go to the primary as well, and the first answer is used.
 type replicaCall struct {
 	hedge.Call
 	ctx        context.Context
@@ -100,21 +103,22 @@ type replicaCall struct {
 	set        *replicaSet
 	replica    *replica
 	cmds       []*Cmd
-	reads      []replicaRead      // of cmds
-	sent       []fdengine.Command // point to reads
+	reads      []replicaRead      // one wrapper for each of cmds
+	sent       []fdengine.Command // pointers to the elements of reads, as submitted
 	errs       []error
-	records    []retry.Record // of the reads that fall back, by index
+	records    []retry.Record // retry records of the reads that fall back, indexed like cmds
 	submission retry.Context
 
 	sentAt    time.Time
 	answered  atomic.Int32       // how many reads the replica has replied to
-	interrupt context.CancelFunc // ends the wait for a batch; nil for one read
-	served    bool               // the replica's replies are final; set before hedge.Timer.Stop
+	interrupt context.CancelFunc // cancels the wait for a batch; nil for a single read
+	served    bool               // all the replica's replies are final; set before hedge.Timer.Stop
 
-	// What the primary is sent. The second attempt owns these until it is done.
-	copies   []*Cmd // of the last cmds; askPrimary reuses the memory
+	// These fields hold the reads that are sent to the primary. The hedged attempt owns them until
+	// it is done.
+	copies   []*Cmd // copies of the unanswered tail of cmds; askPrimary reuses the slice
 	outcomes []error
-	history  []retry.Record // of copies, for askPrimary
+	history  []retry.Record // the retry record of each of copies, for askPrimary
 }
 
 var replicaCalls = sync.Pool{New: func() any {
@@ -142,7 +146,8 @@ func (c *replicaCall) release() {
 	replicaCalls.Put(c)
 }
 
-// run returns the outcome of each read.
+// run sends the reads to the replica, falls back to the primary where necessary, and returns the
+// outcome of each read.
 func (c *replicaCall) run() []error {
 	s := c.set
 	c.errs = slices.Grow(c.errs, len(c.cmds))[:len(c.cmds)]
@@ -179,8 +184,8 @@ func (c *replicaCall) run() []error {
 	return c.errs
 }
 
-// fallsBack reports whether read i, which the replica has not served, goes to the primary. Otherwise
-// it sets the read's outcome.
+// fallsBack reports whether read i, which the replica has not served, should be sent to the
+// primary. If not, c.errs[i] is the read's final outcome.
 func (c *replicaCall) fallsBack(i int) bool {
 	o := retry.NotRun(c.errs[i], retry.Again)
 	switch err := o.Err; {
@@ -208,13 +213,14 @@ func isReply(err error) bool {
 	return ok
 }
 
-// isFinal reports whether the primary would have nothing to add to a replica's reply.
+// isFinal reports whether a replica's result can be returned without asking the primary.
 func isFinal(err error) bool {
 	refused, ok := err.(*ServerError)
 	return err == nil || ok && refused.Code == "WRONGTYPE"
 }
 
-// askReplica fills errs, and also copies and outcomes if the replica was slow.
+// askReplica sends the reads to the replica and fills c.errs. If the reads were hedged, it also
+// waits for c.copies and c.outcomes.
 func (c *replicaCall) askReplica() {
 	c.sentAt = time.Now()
 	c.reads = slices.Grow(c.reads, len(c.cmds))[:len(c.cmds)]
@@ -228,7 +234,7 @@ func (c *replicaCall) askReplica() {
 		defer c.interrupt()
 	}
 	c.submission.Context, c.submission.Began = ctx, c.call.Began
-	ctx = &c.submission // the call does not count as gated, so that a veto holds for the primary too
+	ctx = &c.submission // not marked as gated, so that the Gate also checks a fallback to the primary
 	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.share(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)
@@ -241,7 +247,8 @@ func (c *replicaCall) askReplica() {
 	}
 }
 
-// share is how long to wait for one server alone. It leaves half of the time to the other.
+// share returns how long to wait for one server before trying the other. That is half of the call's
+// remaining time, and at most replicaTimeout.
 func (c *replicaCall) share(now time.Time) time.Duration {
 	share := replicaTimeout
 	for _, cmd := range c.cmds {
@@ -255,11 +262,12 @@ func (c *replicaCall) share(now time.Time) time.Duration {
 	return share
 }
 
-// askPrimaryToo is the second attempt. It runs while the caller still waits for the replica, and ends
-// that wait once the primary has answered.
+// askPrimaryToo is the hedged attempt: it sends copies of the unanswered reads to the primary while
+// the caller still waits for the replica. Once the primary has answered, it cancels that wait.
 func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
 	engine := c.replica.node.engine
-	// The caller's deadline may have been short, so only the age of the overdue reply counts.
+	// A short deadline of the caller does not prove the replica slow, so judge it by its oldest
+	// pending command.
 	if engine.Stats().OldestAge >= replicaTimeout*9/10 {
 		c.replica.usable.Store(false)
 	}
@@ -288,9 +296,9 @@ func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
 	}
 	var pause time.Duration
 	if slices.ContainsFunc(c.outcomes, func(err error) bool { return fdengine.FateOf(err) != fdengine.Answered }) {
-		pause = replicaTimeout - time.Since(c.sentAt) // the replica may still do better
+		pause = replicaTimeout - time.Since(c.sentAt) // the primary failed, so give the replica its full time
 	}
-	for ; ; pause = 5 * time.Millisecond { // Withdraw misses a read that is not queued yet
+	for ; ; pause = 5 * time.Millisecond { // repeat, because Withdraw misses a read that is not queued yet
 		select {
 		case <-a.Returned:
 			return
@@ -304,7 +312,7 @@ func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
 	}
 }
 
-// adopt gives read i the outcome of its copy.
+// adopt gives read i the outcome of its copy, which was sent to the primary.
 func (c *replicaCall) adopt(i int, copied *Cmd, err error) {
 	if cmd := c.cmds[i]; copied.replied() && fdengine.FateOf(err) == fdengine.Answered {
 		err = cmd.DecodeReply(fdengine.Reply{Frame: copied.reply, Sends: 1})
@@ -329,8 +337,9 @@ func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexe
 	return c.outcomes
 }
 
-// confirmBriefly is askPrimary for a primary that may have died since the last check. If it does not
-// answer, the replica's empty replies stand. It returns the indexes that still need the primary.
+// confirmBriefly is like askPrimary with a short timeout, for a primary that may have died since
+// the last check. If the primary does not answer, the replica's empty replies are accepted, unless
+// a slot may be migrating. It returns the indexes of the reads that still need the primary.
 func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
 	defer cancel()
@@ -354,11 +363,12 @@ func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	return rest
 }
 
-// replicaRead is a single attempt: it waits for no reconnect and takes any refusal as its reply.
+// replicaRead wraps a read for a single attempt on a replica. It does not wait for a reconnect, and
+// no error reply is retried.
 type replicaRead struct {
 	*Cmd
 	of    *replicaCall
-	empty []byte // the reply that the primary must confirm; kept only with Options.ReplicaMaxStale
+	empty []byte // the replica's empty reply, pending confirmation; only with ReplicaMaxStale
 }
 
 // Spec implements fdengine.Speccer.
@@ -373,8 +383,8 @@ func (*replicaRead) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return v
 }
 
-// DecodeReply implements fdengine.Command. In a cluster it returns Nil for a reply that the primary
-// must confirm.
+// DecodeReply implements fdengine.Command. In a cluster it returns Nil for a reply that suggests a
+// missing key, which the primary must confirm.
 func (r *replicaRead) DecodeReply(reply fdengine.Reply) error {
 	r.of.answered.Add(1)
 	if s := r.of.set; s.primary.owner != nil && !s.trustsEmpty.Load() && r.mayLackKey(reply.Frame) {
@@ -386,7 +396,7 @@ func (r *replicaRead) DecodeReply(reply fdengine.Reply) error {
 	return r.Cmd.DecodeReply(reply)
 }
 
-// mayLackKey reports whether the reply could be that for a missing key. A Redis replica does not
+// mayLackKey reports whether frame could be the reply for a missing key. A Redis replica does not
 // know that a slot is migrating, and reports a moved key as missing where its primary replies ASK.
 func (c *Cmd) mayLackKey(frame []byte) bool {
 	r := resp.NewReader(frame)
@@ -417,12 +427,13 @@ func (c *Cmd) isEmptyValue(frame []byte) bool {
 	return false
 }
 
-// combinesKeys reports whether the reply could hide from mayLackKey that one of several keys is missing.
+// combinesKeys reports whether c combines several keys into one result, so that its reply does not
+// show whether one of them is missing.
 func (c *Cmd) combinesKeys() bool {
 	switch c.entry.Word {
 	case "MGET", "EXISTS":
 		return false
-	case "SORT_RO": // its patterns name further keys
+	case "SORT_RO": // its BY and GET patterns can read other keys
 		return true
 	}
 	n := 0

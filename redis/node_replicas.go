@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	maxReplicas       = 16 // in use for one primary
+	maxReplicas       = 16 // most replicas in use for one primary
 	replicaCheckEvery = time.Second
-	replicaTimeout    = time.Second     // of a read or a check
-	replicaGrace      = 5 * time.Second // for which replicas serve while the primary answers no check
+	replicaTimeout    = time.Second     // timeout of a replica read or health check
+	replicaGrace      = 5 * time.Second // how long replicas stay in use while the primary fails its checks
 )
 
 var errNotInSync = fmt.Errorf("%w: this server is not a synchronized replica of the primary", cluster.ErrClusterNotReady)
@@ -35,51 +35,52 @@ var errNotInSync = fmt.Errorf("%w: this server is not a synchronized replica of 
 // ReplicaStats describes the reads of Options.ReplicaReads. Each part of a split command is one read.
 type ReplicaStats struct {
 	Usable    int    // replicas that serve reads now
-	Reads     uint64 // served by a replica
-	Fallbacks uint64 // allowed on a replica, but left to the primary
+	Reads     uint64 // reads served by a replica
+	Fallbacks uint64 // reads that were eligible for a replica but went to the primary
 }
 
 // replicaSet tracks which replicas of one primary may serve reads.
 type replicaSet struct {
 	primary          *node
-	members          atomic.Pointer[[]*replica]       // written by run alone
-	required         atomic.Pointer[replicationPoint] // likewise; zero until the primary has answered
+	members          atomic.Pointer[[]*replica]       // written only by replicaSet.run
+	required         atomic.Pointer[replicationPoint] // position that replicas must have reached; written only by run, at first zero
 	reads, fallbacks atomic.Uint64
 	hedges           hedge.Timer
 
 	maxStale    time.Duration // Options.ReplicaMaxStale
-	wanted      chan struct{} // capacity 1: a read waits for a server
+	wanted      chan struct{} // capacity 1; signals that a read is waiting for a server
 	checked     chan struct{} // closed after the first check
-	trustsEmpty atomic.Bool   // a shard's primary is silent, and no key can have left it
+	trustsEmpty atomic.Bool   // accept empty replies: the primary is silent and no slot is migrating
 
-	// Owned by run.
-	last    replicationPoint // of the primary at the last check that it answered
-	lacking int              // checks in a row at which the primary had more replicas than were usable
-	warned  bool             // that the primary refuses INFO
+	// The fields below are owned by the goroutine of replicaSet.run.
+	last    replicationPoint // the primary's position at the last check that it answered
+	lacking int              // consecutive checks at which some online replicas were not usable
+	warned  bool             // the warning that the primary refuses INFO has been logged
 	closing sync.WaitGroup
 }
 
 type replica struct {
 	node   *node
-	usable atomic.Bool // it passed the last check and has failed no read since
-	// expires is when its data reaches Options.ReplicaMaxStale. It is nil while the primary answers.
+	usable atomic.Bool // the replica passed the last check and has failed no read since
+	// expires is when the replica's data becomes older than Options.ReplicaMaxStale. It is nil
+	// while the primary answers.
 	expires   atomic.Pointer[time.Time]
-	currentAt time.Time // it has every write from before this time; owned by the check
+	currentAt time.Time // the replica has all writes before this time; used only by checkReplica
 }
 
 func (r *replica) serves() bool {
 	expires := r.expires.Load()
-	if expires == nil { // the primary can take the reads during a renewal
+	if expires == nil { // the primary is up, and can serve reads while the replica reconnects
 		return r.usable.Load() && r.node.pool.conn.Load() != nil
 	}
 	return r.usable.Load() && r.node.pool.connected() && time.Now().Before(*expires)
 }
 
-// replicationPoint is a position in a primary's history.
+// replicationPoint is a position in a primary's replication stream.
 type replicationPoint struct {
 	id     string
 	offset int64
-	at     time.Time // when the primary was asked for it
+	at     time.Time // when the position was requested from the primary
 }
 
 func replicationPointOf(info []byte) replicationPoint {
@@ -94,11 +95,13 @@ func newReplicaSet(primary *node) *replicaSet {
 	return s
 }
 
-// A read that has no server looks for a usable replica at intervals that double between these.
+// While no server is available, a read polls for a usable replica. The interval doubles from
+// minReplicaPoll up to maxReplicaPoll.
 const minReplicaPoll, maxReplicaPoll = 5 * time.Millisecond, 250 * time.Millisecond
 
-// awaitServer waits until the primary is connected or a replica is usable, within the limits of cmds.
-// With Options.ReplicaMaxStale either may come first, so the reads must not queue for the primary.
+// awaitServer waits until the primary is connected or a replica is usable, within the limits of
+// cmds. It only waits with Options.ReplicaMaxStale: a replica may then become usable first, so the
+// reads must not be queued for the primary.
 func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds ...*Cmd) {
 	found := func() bool {
 		return s.primary.pool.conn.Load() != nil || slices.ContainsFunc(*s.members.Load(), (*replica).serves)
@@ -113,7 +116,7 @@ func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds .
 	wait := call.For(loosestSpec(cmds))
 	ctx, cancel := wait.Bound(ctx)
 	defer cancel()
-	if wait.FailFast { // the first check is its one attempt
+	if wait.FailFast { // wait only for the first replica check or connection
 		select {
 		case <-s.checked:
 		case <-s.primary.engine.Ready():
@@ -131,8 +134,8 @@ func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds .
 	}
 }
 
-// acquire picks a random usable replica for n reads, or returns nil. Shutdown waits until
-// leases.Finish was called for each of them.
+// acquire picks a random usable replica for n reads, or returns nil. The caller must then call
+// leases.Finish once for each read; Shutdown waits for that.
 func (s *replicaSet) acquire(n int) (picked *replica) {
 	usable := 0
 	for _, r := range *s.members.Load() {
@@ -162,7 +165,8 @@ func (s *replicaSet) stats() (stats ReplicaStats) {
 	return stats
 }
 
-// run checks the replicas from the client's first connection on, and closes them with the client.
+// run checks the replicas periodically, starting with the client's first connection or waiting
+// read. It closes them when the client is closed.
 func (s *replicaSet) run() {
 	l := s.primary.leases
 	select {
@@ -184,7 +188,8 @@ func (s *replicaSet) run() {
 	s.closing.Wait()
 }
 
-// check asks the primary, and then each replica, for its state of replication.
+// check queries the replication state of the primary and then of each replica, and updates which
+// replicas are usable.
 func (s *replicaSet) check(ctx context.Context) {
 	asked := time.Now()
 	info, err := s.primary.replicationInfo(ctx)
@@ -195,7 +200,8 @@ func (s *replicaSet) check(ctx context.Context) {
 	case ctx.Err() != nil:
 		return
 	case discover.InfoValue(info, "role") == "master":
-		// A replica has one interval to catch up, or none would qualify under steady writes.
+		// Require the position from the previous check. Under steady writes, no replica would have
+		// the current one.
 		now := replicationPointOf(info)
 		if now.at = asked; now.id != s.last.id {
 			s.last = now
@@ -203,7 +209,7 @@ func (s *replicaSet) check(ctx context.Context) {
 		s.required.Store(new(s.last))
 		s.last = now
 		s.setMembers(s.candidates(online))
-	case err == nil: // demoted
+	case err == nil: // the server is no longer a primary
 		s.setMembers(nil)
 		s.primary.backend.refresh()
 	case stale:
@@ -238,7 +244,7 @@ func (s *replicaSet) checkReplica(ctx context.Context, r *replica, stale bool) {
 	announced := discover.InfoValue(info, "replica_announced") != "0"
 	if s.maxStale > 0 && s.hasFollowed(info) {
 		r.currentAt = s.currentAt(r.currentAt, info, asked)
-		if !stale && !s.follows(info) && r.usable.Load() { // the primary may have died just now
+		if !stale && !s.follows(info) && r.usable.Load() { // the link is down, so check whether the primary has just died
 			_, err := s.primary.replicationInfo(ctx)
 			stale = fdengine.FateOf(err) != fdengine.Answered
 		}
@@ -253,7 +259,7 @@ func (s *replicaSet) checkReplica(ctx context.Context, r *replica, stale bool) {
 }
 
 // currentAt returns the time up to which a replica has its primary's writes. known is the previous
-// result, and info was requested at asked.
+// result, info is the replica's INFO reply, and asked is when that was requested.
 func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) time.Time {
 	offset := replicationPointOf(info).offset
 	for _, point := range []replicationPoint{*s.required.Load(), s.last} {
@@ -261,8 +267,8 @@ func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) ti
 			known = point.at
 		}
 	}
-	// The replica's own account is less exact: it notices a halted primary only after repl-timeout, and
-	// may still be catching up.
+	// Also use the replica's own link times. They are less exact: it notices a stalled primary only
+	// after repl-timeout, and may still be catching up.
 	field := "master_last_io_seconds_ago"
 	if discover.InfoValue(info, "master_link_status") != "up" {
 		if field = "master_link_down_since_seconds"; s.last.id != "" {
@@ -276,16 +282,17 @@ func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) ti
 	return known
 }
 
-// hasFollowed reports whether info is that of a replica that has had a link to the primary since it
-// started. A client that has never reached the primary cannot check its history.
+// hasFollowed reports whether the INFO reply info comes from a replica that has been connected to
+// the primary since it started. The replication ID is compared only if the client has ever reached
+// the primary.
 func (s *replicaSet) hasFollowed(info []byte) bool {
 	id := s.required.Load().id
 	return discover.InfoValue(info, "role") == "slave" && discover.InfoValue(info, "master_link_down_since_seconds") != "-1" &&
 		(id == "" || discover.InfoValue(info, "master_replid") == id)
 }
 
-// noSlotIsImported reports whether all other masters of the cluster deny importing a slot. A key that
-// is missing on a replica has then not been migrated.
+// noSlotIsImported reports whether all other masters of the cluster confirm that they are not
+// importing a slot. If so, a key that is missing on a replica has not been migrated away.
 func (s *replicaSet) noSlotIsImported(ctx context.Context) bool {
 	var doubt atomic.Bool
 	var all sync.WaitGroup
@@ -304,7 +311,8 @@ func (s *replicaSet) noSlotIsImported(ctx context.Context) bool {
 	return !doubt.Load()
 }
 
-// knownToSentinels returns the replicas that the Sentinels list, if there are any Sentinels.
+// knownToSentinels returns the replica addresses that the Sentinels list, or nil if the client does
+// not use Sentinel.
 func (s *replicaSet) knownToSentinels(ctx context.Context) []string {
 	o := &s.primary.options
 	if o.MasterName == "" {
@@ -315,7 +323,8 @@ func (s *replicaSet) knownToSentinels(ctx context.Context) []string {
 	return o.sentinels().Replicas(ctx, o.Addrs)
 }
 
-// follows reports whether info is that of a connected replica with the primary's history.
+// follows reports whether the INFO reply info comes from a connected replica with the primary's
+// replication ID.
 func (s *replicaSet) follows(info []byte) bool {
 	return discover.InfoValue(info, "master_link_status") == "up" && discover.InfoValue(info, "master_replid") == s.required.Load().id
 }
@@ -354,7 +363,8 @@ func (s *replicaSet) candidates(online []string) (addrs []string) {
 	return addrs[:min(len(addrs), maxReplicas)]
 }
 
-// setMembers keeps a client for each of addrs and closes the others, whose reads fall back.
+// setMembers keeps or starts a node for each of addrs and closes the other replicas. Their pending
+// reads fall back to the primary.
 func (s *replicaSet) setMembers(addrs []string) {
 	var next []*replica
 	for _, r := range *s.members.Load() {
@@ -366,15 +376,15 @@ func (s *replicaSet) setMembers(addrs []string) {
 		s.closing.Go(func() { <-r.node.done })
 	}
 	for _, addr := range addrs {
-		if c, err := s.connect(addr); err == nil { // otherwise the address is malformed
+		if c, err := s.connect(addr); err == nil { // fails only for a malformed address
 			next = append(next, &replica{node: c})
 		}
 	}
 	s.members.Store(&next)
 }
 
-// connect starts the node of a replica. Each connection is verified, since the
-// address may have passed to another server.
+// connect starts the node for the replica at addr. Each handshake verifies that the server
+// replicates the primary, since the address may have been reassigned.
 func (s *replicaSet) connect(addr string) (*node, error) {
 	o := s.primary.options
 	checks := []dial.Step{{Name: "INFO", Args: []any{"replication"}, Read: func(info []byte) error {

@@ -14,8 +14,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// rescue sends a command with a command.Rescue. It uses the shared connection unless the server
-// refuses the handshake of that, or the command would queue behind the script that it concerns.
+// rescue sends a command that must reach even a busy or loading server, such as SCRIPT KILL. It
+// normally uses the shared connection. It uses a temporary one if the server refuses the shared
+// connection's handshake, or if the command would queue behind the script that it is meant to stop.
 func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	var addrs []string
 	var outage error
@@ -29,12 +30,12 @@ func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 			return err
 		}
 		addrs, call.Gated = []string{conn.Addr()}, true
-	case interrupts || mustDial && !n.discovers(): // otherwise the server may no longer be the primary
+	case interrupts || mustDial && !n.discovers(): // with discovery, the refusing server may no longer be the primary
 		fast := call.FailFast
 		call.Start()
 		call.FailFast = true
 		outage = call.Do(ctx, n.engine, cmd)
-		call.FailFast, call.Gated = fast, false // the outage may be the veto of a circuit breaker
+		call.FailFast, call.Gated = fast, false // apply the Gate again: a circuit breaker may have caused the outage error
 		if fdengine.FateOf(outage) != carry.NotSent || !errors.Is(outage, fdengine.ErrUnavailable) {
 			return outage
 		}
@@ -71,8 +72,9 @@ func (o *Options) gate(ctx context.Context, cmd *Cmd) error {
 	return nil
 }
 
-// refusingAddrs returns the servers that may have caused the outage by refusing the handshake. With
-// guess that includes all of Options.Addrs if none of them could be identified as the primary.
+// refusingAddrs returns the servers that may have caused the outage by refusing the handshake. If
+// guess is set and no server could be identified as the primary, it returns all of Options.Addrs,
+// or the last known primary for Sentinel and cluster clients.
 func (n *node) refusingAddrs(outage error, guess bool) []string {
 	dial, ok := errors.AsType[*pool.DialError](outage)
 	switch code := codeOf(outage); {
@@ -88,8 +90,9 @@ func (n *node) refusingAddrs(outage error, guess bool) []string {
 	return nil
 }
 
-// sendDirect sends cmd on a temporary connection that only logs in, to one address after the other
-// while they reply NOTBUSY. It reports false if no server was reached, or none accepted cmd for now.
+// sendDirect sends cmd on a temporary connection whose handshake only authenticates. It tries addrs
+// in order until a server replies with something other than NOTBUSY. answered is false if every
+// server was unreachable or refused cmd temporarily.
 func (n *node) sendDirect(ctx context.Context, addrs []string, cmd *Cmd) (answered bool, err error) {
 	if len(addrs) == 0 || n.leases.Open.Err() != nil || cmd.check() != nil {
 		return false, nil

@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// resolve gives the unknown commands in cmd the server's description. Without wait it uses only
-// cached ones, looks the others up in the background and never fails; call may then be nil.
+// resolve attaches the server's description to each command in cmd that the built-in table lacks.
+// If wait is false, it uses only cached descriptions, looks the others up in the background and
+// never fails; call may then be nil.
 func (c *core) resolve(ctx context.Context, call *retry.Record, cmd fdengine.Command, wait bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -70,11 +71,11 @@ func (c *core) resolveCmd(ctx context.Context, call *retry.Record, cmd *Cmd, wai
 	return nil
 }
 
-// infoQuery is one COMMAND INFO on a shared connection.
+// infoQuery is a COMMAND INFO lookup of one command name, sent on a shared connection.
 type infoQuery struct {
 	node *node
 	name string
-	old  *command.Description // in the catalog; may be nil
+	old  *command.Description // the description currently in the catalog; may be nil
 	cmd  Cmd
 }
 
@@ -95,7 +96,8 @@ func (q *infoQuery) request() *Cmd {
 	return q.cmd.Reset("COMMAND").Arg("INFO").Arg(q.name).WithBudget(1)
 }
 
-// run waits for the description, which is nil if the command should go ahead without one.
+// run sends the query and waits for the description. It returns nil and no error if the command
+// should be sent without a description.
 func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Description, error) {
 	var err error
 	if !q.node.hasConnected() {
@@ -104,7 +106,7 @@ func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Descr
 	if fdengine.FateOf(err) == carry.Answered && q.safe() {
 		err = call.DoAuxiliary(ctx, q.node.engine, q.request())
 	}
-	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // perhaps only this shard is gone
+	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // ErrClosed may mean only that this shard was removed
 		return d, nil
 	}
 	return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -131,13 +133,14 @@ func (q *infoQuery) Complete(_ fdengine.Command, err error) {
 	q.old.Pending.Store(false)
 }
 
-// store caches the outcome. It returns nil if the server was not reached.
+// store caches the result of the query in the catalog and returns it. It returns nil if the server
+// was not reached.
 func (q *infoQuery) store(err error) *command.Description {
 	if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
 		return nil
 	}
 	d := &command.Description{Expires: time.Now().Add(command.DescribedFor)}
-	if q.old != nil { // a failed refresh loses nothing
+	if q.old != nil { // keep the old description if the refresh failed
 		d.Entry, d.Subs = q.old.Entry, q.old.Subs
 	}
 	if err == nil && q.cmd.replied() {

@@ -23,7 +23,7 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	if n.options.ReplicaReads {
 		n.replicas = newReplicaSet(n)
 	}
-	moved := func(addr string) { n.moved(addr, true) } // writes that the old primary still accepts would be lost
+	moved := func(addr string) { n.moved(addr, true) } // abort, since writes that the old primary accepts would be lost
 	switch o := &n.options; {
 	case o.MasterName != "":
 		n.finder = o.group.Join(n.dial, o.sentinels(), o.Addrs, moved)
@@ -46,7 +46,7 @@ func (n *node) initDiscovery(setup nodeSetup) {
 			addr, err = setup.find(ctx, n, failed)
 		}
 		if err == nil {
-			n.primary.CompareAndSwap(before, &addr) // a failover that was reported meanwhile is newer
+			n.primary.CompareAndSwap(before, &addr) // keep the address of a failover that was reported meanwhile
 		}
 		return addr, err
 	}
@@ -63,7 +63,7 @@ func (n *node) newProbe() *discover.Probe {
 	return p
 }
 
-// startDiscovery starts the background role checks. newNode calls it when n is complete.
+// startDiscovery starts the background role checks. newNode calls it once n is fully initialized.
 func (n *node) startDiscovery() {
 	r := n.roles
 	ctx, cancel := context.WithCancel(context.Background())
@@ -98,8 +98,9 @@ func (n *node) stopDiscovery() {
 	}
 }
 
-// watchSilence calls refresh while a reply of one of the nodes is long overdue, until over is
-// closed. A halted server refuses nothing, and may have been replaced.
+// watchSilence periodically calls refresh while a reply of one of the nodes is overdue by more than
+// maxSilence. It returns when over is closed. A stalled server sends no errors, so silence may be
+// the only sign of a failover.
 func watchSilence(over <-chan struct{}, clients func() []*node, refresh func()) {
 	tick := time.NewTicker(maxSilence / 4)
 	defer tick.Stop()
@@ -125,27 +126,29 @@ func watchSilence(over <-chan struct{}, clients func() []*node, refresh func()) 
 // maxSilence is how long a reply may be overdue before the topology is checked.
 const maxSilence = time.Second
 
-// silent reports whether the server may have halted. Its replies are then not awaited after a
-// failover.
+// silent reports whether a reply is so overdue that the server may be stalled. After a failover,
+// the client does not wait for the replies of such a server.
 func (n *node) silent() bool { return n.engine.Stats().OldestAge > maxSilence }
 
 const (
-	roleCheckGap     = 250 * time.Millisecond // between checks that replies trigger
+	roleCheckGap     = 250 * time.Millisecond // minimum interval between checks that replies trigger
 	roleCheckTimeout = 2 * time.Second
 	rolePollEvery    = 2 * time.Second
 )
 
-// roleChecker notices that a client's server is no longer the primary when no reply proves it. A
-// script can make up a READONLY, so such a reply only triggers a check. Nothing is resent here.
+// roleChecker detects that a client's server is no longer the primary when no reply proves it. A
+// script can fake a READONLY, so such a reply only triggers a check. The checker never resends
+// commands.
 type roleChecker struct {
 	node     *node
-	suspect  chan *pool.Conn        // capacity 1: the connection that got a refusal, or nil
-	redirect atomic.Pointer[string] // the address in the last REDIRECT; nil: there was none
+	suspect  chan *pool.Conn        // capacity 1; requests a check of the connection sent, which may be nil
+	redirect atomic.Pointer[string] // the address in the last REDIRECT reply, or nil
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 }
 
-// trigger requests a check of a dedicated connection, or with nil of the shared one. It does not block.
+// trigger requests a role check for conn, or for the shared connection if conn is nil. It does not
+// block.
 func (r *roleChecker) trigger(conn *pool.Conn) {
 	if router := r.node.owner; router != nil {
 		router.refresher.Refresh("")
@@ -157,7 +160,7 @@ func (r *roleChecker) trigger(conn *pool.Conn) {
 	}
 }
 
-// run performs the requested checks until ctx ends.
+// run performs the requested checks until ctx is done.
 func (r *roleChecker) run(ctx context.Context) {
 	for {
 		select {
@@ -174,8 +177,9 @@ func (r *roleChecker) run(ctx context.Context) {
 	}
 }
 
-// poll checks the server of the shared connection, for Addrs. No event announces a failover there,
-// and a demoted primary keeps serving reads.
+// poll periodically checks that the server of the shared connection is still the primary. It is
+// used with Options.Addrs without Sentinel, where no event announces a failover and a demoted
+// primary keeps serving reads.
 func (r *roleChecker) poll(ctx context.Context) {
 	c := r.node
 	probe := c.newProbe()
@@ -189,8 +193,9 @@ func (r *roleChecker) poll(ctx context.Context) {
 	}
 }
 
-// checkAddr replaces the connections of a client with one Addr if they lead to a replica and a new
-// one would not. A client that is meant to use a replica keeps its connections.
+// checkAddr checks the role for a client with a single Addr. It replaces the connections if they
+// lead to a replica and a new connection would reach a primary. A client that is meant to use a
+// replica thus keeps its connections.
 func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	c, began := r.node, time.Now()
 	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
@@ -208,7 +213,8 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	} else if c.leases.Conns.Stats().Open == 0 || c.dial.Handshake.Peer.Bare() {
 		return
 	}
-	// Any other connection cannot be asked. It is stale if the address leads to another server now.
+	// A dedicated connection cannot be queried here. It is stale if the address now leads to
+	// another server.
 	server, primary := r.dialAgain(ctx)
 	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
 	if primary && (shared || stale(suspect)) {
@@ -252,9 +258,9 @@ func (r *roleChecker) sharedRole(ctx context.Context) string {
 	return discover.HelloRole(hello.reply)
 }
 
-// resolve is pool.Options.Find for a client with one Addr: that address, unless its server has sent
-// a REDIRECT. The server's own account of its primary takes precedence, because a script can make
-// up a REDIRECT too.
+// resolve implements pool.Options.Find for a client with a single Addr. It returns that address,
+// unless its server has sent a REDIRECT. In that case it asks the server for its primary, and
+// prefers that answer to the redirect's address, because a script can fake a REDIRECT.
 func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error) {
 	o, named := r.node.options, r.redirect.Load()
 	if named == nil {
@@ -283,7 +289,7 @@ func (r *roleChecker) Inspect(conn *pool.Conn, frame []byte) {
 		r.trigger(conn)
 	case has("READONLY"), has("MASTERDOWN"),
 		c.owner != nil && (has("CLUSTERDOWN") || has("non local key")),
-		c.finder != nil && has("NOREPLICAS"): // the replicas may follow a new primary
+		c.finder != nil && has("NOREPLICAS"): // the replicas may have switched to a new primary
 		r.trigger(conn)
 	}
 }

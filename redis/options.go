@@ -38,15 +38,15 @@ type Options struct {
 
 	Username string // empty: the default user
 	Password string `json:"-"` // empty, with an empty Username: no authentication
-	// Credentials replaces Username and Password. It is called for each dial, within DialTimeout. Its
-	// result may lag behind the server by two seconds: for that long, a refused login counts as an outage.
+	// Credentials replaces Username and Password. It is called for each dial, within DialTimeout.
+	// To allow for credential rotation, a refused login is retried like an outage for two seconds.
 	Credentials func(ctx context.Context) (username, password string, err error) `json:"-"`
 
 	SentinelUsername string      // Sentinels have their own users and passwords
 	SentinelPassword string      `json:"-"`
 	SentinelTLS      *tls.Config // nil: connections to Sentinels use no TLS, even if TLS is set
 
-	DB         int    // selected in each session; in a cluster it needs Valkey 9 with cluster-databases
+	DB         int    // database number; in a cluster it needs Valkey 9 with cluster-databases
 	ClientName string // shown by CLIENT LIST; without spaces
 	Protocol   int    // 3 (default; falls back when the server has no HELLO) or 2
 
@@ -54,16 +54,17 @@ type Options struct {
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
-	MaxAge      time.Duration // renews connections this old, without failing a command; default none
+	MaxAge      time.Duration // age at which a connection is replaced, failing no command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	// OnConnect runs on each new connection, also after a failover, between the handshake and the first
-	// command. Use it to set up the server (FUNCTION LOAD) or the connection (CLIENT NO-EVICT). c is valid
-	// until OnConnect returns, and ctx expires with DialTimeout. An error closes the connection and fails
-	// the dial; pending commands wait for the next one.
+	// OnConnect runs on each new connection, also after a failover, between the handshake and the
+	// first command. Use it to set up the server (FUNCTION LOAD) or the connection (CLIENT
+	// NO-EVICT). c is valid until OnConnect returns, and ctx expires with DialTimeout. An error
+	// closes the connection and fails the dial; pending commands wait for the next one.
 	//
-	// A call of the client with ctx would wait for this connection, so it fails with fdengine.ErrReentrant.
-	// In a cluster that applies to every master that is not connected yet, and may succeed in the next dial.
+	// Calling the Client with ctx would wait for this very connection, so such a call fails with
+	// fdengine.ErrReentrant. In a cluster that applies to calls for every master that is not
+	// connected yet; they may succeed during the next dial.
 	OnConnect func(ctx context.Context, c *Conn) error `json:"-"`
 
 	// OnPush receives RESP3 push frames, except the messages of a Subscription. It runs on the reader of
@@ -75,25 +76,27 @@ type Options struct {
 	// default 1,000. Lent limits the connections of Lend and Watch; default 16. At either limit,
 	// callers wait in FIFO order.
 	Blocking, Lent int
-	// IdleTimeout is how long a dedicated connection is kept for reuse; default 5 min, negative =
-	// no limit. MaxIdle is how many are kept that long, per master; default no limit. Further ones
-	// are closed after half a second.
+	// IdleTimeout is how long an idle dedicated connection is kept for reuse; default 5 min,
+	// negative = no limit. MaxIdle is how many idle connections per master are kept that long;
+	// default no limit. Any beyond that number are closed after half a second.
 	IdleTimeout time.Duration
 	MaxIdle     int
-	// CancelWait is how long a canceled blocking command may take to learn whether it has popped an
-	// element. Default 500 ms. Negative means no wait, so that the element may be lost.
+	// CancelWait is how long the client waits, after a blocking command is canceled, to learn
+	// whether the command popped an element. The default is 500 ms. A negative value means no wait,
+	// so that the element may be lost.
 	CancelWait time.Duration
 
 	// CacheBytes limits the memory of Client.Cached, in a cluster for each master. The default, 0, disables
 	// the cache. It needs HELLO 3 and CLIENT TRACKING, which Redis has since 6.0.
 	CacheBytes int
 
-	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a read
-	// may miss the writes of the last few seconds, including this client's own: see [WithPrimary].
-	// The user needs the right to INFO. docs/FAILOVER.md lists the reads that stay on the primary.
+	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a
+	// read may miss the writes of the last few seconds, including this client's own: see
+	// [WithPrimary]. The ACL user needs permission for INFO. docs/FAILOVER.md lists the reads that
+	// stay on the primary.
 	ReplicaReads bool
-	// ReplicaMaxStale lets replicas go on serving those reads while their primary does not answer,
-	// until their data may be this old. Default 0: reads then wait for a primary.
+	// ReplicaMaxStale lets replicas keep serving reads while their primary does not answer, until
+	// their data may be this old. With the default of 0, reads wait for a primary instead.
 	ReplicaMaxStale time.Duration
 
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
@@ -101,9 +104,9 @@ type Options struct {
 	// other connections, and PingEvery to subscriptions.
 	Engine fdengine.Options
 
-	tlsName string // host of a URL with several servers; see dial.Config.TLSFor
+	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor
 
-	group *discover.Group // the Sentinel discovery that is shared with other clients; nil: none
+	group *discover.Group // Sentinel discovery shared with other clients, or nil
 }
 
 // Validate returns an error that lists every invalid option, including those of Engine, with its value
@@ -193,7 +196,8 @@ func (o Options) sealed() Options {
 	return o
 }
 
-// engine returns the options of an engine that leases from l. A node replaces their Protocol.
+// engine returns the options for an engine that leases its connections from l. node.engineOptions
+// overrides their Protocol.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo, addr, limits := o.Engine, o.Addr, o.limits()
 	eo.Protocol = func() fdengine.Protocol { return newProtocol(addr, limits) }
@@ -202,14 +206,16 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 	return eo
 }
 
-// dedicatedPool returns the options of the pool of dedicated connections, which lease.Pool limits.
+// dedicatedPool returns the options for the pool of dedicated connections. Its size is unlimited,
+// because lease.Pool enforces the limits.
 func (o Options) dedicatedPool(c dial.Config) pool.Options {
 	po := c.PoolOptions()
 	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
 	return po
 }
 
-// maxAge is the lower of MaxAge and Engine.MaxHold, so that either one renews every connection.
+// maxAge returns the lower of MaxAge and Engine.MaxHold, so that either option renews every
+// connection.
 func (o Options) maxAge() time.Duration {
 	if hold := o.Engine.MaxHold; hold > 0 && (o.MaxAge <= 0 || hold < o.MaxAge) {
 		return hold
@@ -232,10 +238,11 @@ func (o Options) writeTimeout() time.Duration {
 	return cmp.Or(o.Engine.WriteTimeout, defaults.WriteTimeout)
 }
 
-// limits returns the parser's limits, which a MaxReply above the default raises. A lower MaxReply is left
-// to the engine, which fails only the command with that reply.
+// limits returns the limits for the RESP parser. A MaxReply above the default raises them. A lower
+// MaxReply is enforced by the engine instead, which fails only the command with the oversized
+// reply.
 func (o Options) limits() resp.Limits {
-	if most := o.Engine.MaxReply; most > resp.DefaultBulk { // the caller accepts whatever a server can send
+	if most := o.Engine.MaxReply; most > resp.DefaultBulk { // a raised MaxReply also lifts the other parser limits
 		return resp.Limits{Bulk: most, Line: most, Depth: 1 << 16, Elements: -1}
 	}
 	return resp.Limits{Bulk: resp.DefaultBulk}
@@ -257,8 +264,9 @@ func (o Options) String() string {
 	return s + "}"
 }
 
-// Format prints String for every verb, so that no verb shows the fields.
+// Format implements fmt.Formatter. It prints the result of String for every verb, so that no verb
+// reveals a password.
 func (o Options) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(o.String())) }
 
-// LogValue is String, for slog.
+// LogValue implements slog.LogValuer with the result of String.
 func (o Options) LogValue() slog.Value { return slog.StringValue(o.String()) }

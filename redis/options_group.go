@@ -2,7 +2,8 @@ package redis
 
 import "github.com/fdengine/fullduplex/redis/internal/discover"
 
-// Package vconn lets its clients share their Sentinel discovery.
+// init gives package vconn access to the unexported Options.group, so that its clients can share
+// one Sentinel discovery.
 func init() {
 	discover.SetGroup = func(o any, g *discover.Group) { o.(*Options).group = g }
 }

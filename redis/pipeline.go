@@ -18,7 +18,7 @@ import (
 type Pipeline struct {
 	target commands
 	atomic bool
-	batch  *pipelineBatch // nil while it is empty
+	batch  *pipelineBatch // nil while the pipeline is empty
 }
 
 // Pipeline returns an empty pipeline whose commands succeed or fail independently. In a cluster
@@ -99,7 +99,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	return first
 }
 
-// opAny starts a command whose name is known only at run time.
+// opAny is the opcode for Pipeline.Do, whose command name is known only at run time.
 var opAny = &opcode{entry: &command.Entry{Word: "Pipeline.Do"}}
 
 // Do queues a command that has no typed method, such as that of a module. Its arguments and result
@@ -112,7 +112,7 @@ func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 
 // doEach runs the commands of a pipeline on a target other than a Client, and fills errs.
 func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
-	call := doerPolicy.Begin(limitsOf(cmds[0])) // all have the timeout of the pipeline
+	call := doerPolicy.Begin(limitsOf(cmds[0])) // every command carries the pipeline's timeout
 	ctx, cancel := call.Bound(ctx)
 	defer cancel()
 	if conn, ok := c.doer.(*Conn); ok {

@@ -10,29 +10,29 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// pipelineBatch is the pooled state of a pipeline between its first command and Exec. It keeps the
-// commands in parts, encoded for the engine, for as long as only the engine has to see them. Otherwise
-// each has a call.
+// pipelineBatch is the pooled state of a pipeline between its first command and Exec. While only
+// the engine needs to see the commands, they are stored pre-encoded in encodedParts. Otherwise each
+// command has its own typedCall.
 type pipelineBatch struct {
 	count   int
 	results resultSlabs
 	first   error // the first failure among the settled results
-	anySent bool  // one of their commands may have been sent
+	anySent bool  // the command of some settled result may have been sent
 
-	encodes  bool // the commands are in parts
+	encodes  bool // the commands are stored pre-encoded in parts, not in calls
 	parts    []*encodedPart
-	hasRead  bool // parts has a read
-	exposes  bool // and a write after it
+	hasRead  bool // parts contains a read
+	exposes  bool // parts contains a write after a read
 	building bool // scratch is in use; still set at the next command if an encoder panicked
 	scratch  typedCall
-	later    command.Footprints // see encodedPart.markExposed
-	extra    command.Extra      // likewise
+	later    command.Footprints // scratch space for encodedPart.markExposed
+	extra    command.Extra      // scratch space for the arguments in encodedPart.markExposed
 
 	calls   callBlocks
-	cmds    []*Cmd // of calls
+	cmds    []*Cmd // the Cmd of each queued typedCall
 	errs    []error
-	invalid error // of the first command with a rejected argument
-	unsent  int   // commands that are invalid or no-ops
+	invalid error // error of the first command with a rejected argument
+	unsent  int   // number of commands that are invalid or no-ops
 	tx      Tx
 }
 
@@ -46,7 +46,8 @@ var pipelineBatches = sync.Pool{New: func() any {
 	return b
 }}
 
-// begin gives an empty pipeline its batch.
+// begin takes a batch from the pool for an empty pipeline, and decides whether its commands can be
+// stored pre-encoded.
 func (p *Pipeline) begin() {
 	p.batch = pipelineBatches.Get().(*pipelineBatch)
 	c := p.target.shared
@@ -62,7 +63,8 @@ func (b *pipelineBatch) nextCall() *typedCall {
 	return &b.scratch
 }
 
-// add queues a call from nextCall.
+// add queues a call that was built in the result of nextCall. Exec will store its outcome in
+// result.
 func (p *Pipeline) add(call *typedCall, result pendingResult) {
 	b, o := p.batch, &p.target.settings
 	b.count++
@@ -84,7 +86,8 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 
 func (c *typedCall) unsent() bool { return c.noop || c.invalid != nil }
 
-// encode moves the command in scratch to the last part.
+// encode appends the command that was built in b.scratch to the last encoded part, or to a new part
+// if that one is full.
 func (b *pipelineBatch) encode(call *typedCall, result pendingResult) {
 	var last *encodedPart
 	if n := len(b.parts); n > 0 {
@@ -104,7 +107,8 @@ func (b *pipelineBatch) encode(call *typedCall, result pendingResult) {
 	b.building = false
 }
 
-// expandParts gives each command in parts a call.
+// expandParts converts the pre-encoded commands into one typedCall each, and turns pre-encoding off
+// for the batch.
 func (b *pipelineBatch) expandParts(o *CallOptions) {
 	for i, part := range b.parts {
 		part.expand(b, o)
@@ -136,7 +140,8 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 			b.releaseCalls()
 		}
 	}
-	// Decoders may be slow, so none runs while the timeout still applies to a later part.
+	// Decode only after all parts were sent, so that slow decoders do not use up the timeout of a
+	// later part.
 	for i, part := range b.parts {
 		b.settlePart(part)
 		part.release()
@@ -146,7 +151,7 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 
 // settlePart settles the results of a part whose outcomes are final.
 func (b *pipelineBatch) settlePart(part *encodedPart) {
-	var call *typedCall // decodes the replies in turn
+	var call *typedCall // reused to decode each reply
 	for i, err := range part.errs {
 		result := part.cmds[i].result
 		b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
@@ -170,17 +175,17 @@ func (b *pipelineBatch) settlePart(part *encodedPart) {
 	}
 }
 
-// replyCalls holds calls that only decode, and own no buffers.
+// replyCalls pools typedCalls that are used only for decoding and own no buffers.
 var replyCalls = sync.Pool{New: func() any { return new(typedCall) }}
 
-// note records the error of a result.
+// note records err as the batch's first failure, unless there is one already or err is Nil.
 func (b *pipelineBatch) note(err error) {
 	if b.first == nil && err != Nil {
 		b.first = err
 	}
 }
 
-// sendCalls runs the commands that have calls, and settles their results.
+// sendCalls runs a batch that is stored as typedCalls, and settles its results.
 func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool) {
 	sent := b.cmds
 	if b.unsent > 0 {
@@ -199,8 +204,8 @@ func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic 
 	b.settleCalls(b.errs)
 }
 
-// settleCalls settles the results of b.cmds and resets their calls. errs has the outcomes of those that
-// were sent.
+// settleCalls settles the results of b.cmds and resets their calls. errs has one outcome for each
+// command that was sent.
 func (b *pipelineBatch) settleCalls(errs []error) {
 	for _, cmd := range b.cmds {
 		call, err := cmd.call, cmd.call.invalid
@@ -231,14 +236,14 @@ func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*
 		}
 	}
 	if failed != nil && failed.Index >= 0 && b.unsent > 0 {
-		failed.Index = slices.Index(b.cmds, cmds[failed.Index]) // count the no-ops too
+		failed.Index = slices.Index(b.cmds, cmds[failed.Index]) // the caller's index also counts the unsent no-ops
 	}
 	return err
 }
 
-// releaseCalls makes the calls, which must have been reset, available again.
+// releaseCalls makes the batch's typedCalls available for reuse. They must already have been reset.
 func (b *pipelineBatch) releaseCalls() {
-	if len(b.cmds) < b.calls.used { // an encoder panicked and left its call behind
+	if len(b.cmds) < b.calls.used { // an encoder panicked, so one call was never queued or reset
 		b.calls = callBlocks{}
 	}
 	if b.calls.rewind(); !b.encodes || len(b.cmds) > 0 {
@@ -248,12 +253,12 @@ func (b *pipelineBatch) releaseCalls() {
 	}
 }
 
-// release recycles b, whose parts have been released and whose calls have been reset.
+// release returns b to the pool. Its parts must have been released and its calls reset.
 func (b *pipelineBatch) release() {
 	if b.count > maxPooledBatch {
 		return
 	}
-	if b.building { // scratch has served as one of cmds, or an encoder panicked
+	if b.building { // scratch was queued in b.cmds, or an encoder panicked
 		b.scratch.reset()
 		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
 	}

@@ -17,39 +17,41 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// encodedPart is consecutive commands of a typed pipeline in the form that the engine sends: one buffer,
-// and a few words for each command. A Cmd is made from the bytes only when something has to look at it.
-// It implements attempt.Receiver.
+// encodedPart holds consecutive commands of a typed pipeline in the form that the engine sends: one
+// request buffer, and a small record for each command. A Cmd is rebuilt from the bytes only if
+// other code needs to inspect it. It implements attempt.Receiver.
 type encodedPart struct {
 	attempt.Encoded
 	cmds       []encodedCmd
-	decodes    bool           // one of cmds needs its reply
-	replies    []encodedReply // by command, from the submission on; empty unless decodes is set
+	decodes    bool           // at least one command needs its reply kept for decoding
+	replies    []encodedReply // one per command once sent; empty unless decodes is set
 	errs       []error
 	submission attempt.Pipeline
 
-	// These back the frames in replies. The engine's reader owns both during the submission.
+	// blocks and large hold the memory of the frames in replies. The engine's reader owns both
+	// during the submission.
 	blocks []*replyBlock
 	free   []byte                       // the unused end of the last block
-	large  []*bytebufferpool.ByteBuffer // one for each frame of spillFrom bytes or more
+	large  []*bytebufferpool.ByteBuffer // one buffer for each frame of spillFrom bytes or more
 }
 
 type replyBlock [4 * spillFrom]byte
 
-// encodedCmd is what a typedCall knows beyond its request.
+// encodedCmd holds the metadata of one command in an encodedPart: the fields of its typedCall other
+// than the request.
 type encodedCmd struct {
 	result  pendingResult
 	entry   *command.Entry
 	words   int32
 	direct  directForm
-	status  bool // its result needs no reply
-	exposed bool // it is a Replay read that is sent as NoRetry; see exposedReads
+	status  bool // the result is a Status, so the reply is not kept
+	exposed bool // a read changed from Replay to NoRetry; see exposedReads
 }
 
 // encodedReply is the reply to an encodedCmd.
 type encodedReply struct {
-	copied bool   // it is a bulk string, and text or bytes holds its value
-	bytes  []byte // otherwise the frame
+	copied bool   // the reply is a bulk string, whose value was copied to text or bytes
+	bytes  []byte // the value if copied is set; otherwise the whole frame
 	text   string
 }
 
@@ -79,13 +81,15 @@ func (p *encodedPart) full() bool {
 	return len(p.cmds) == attempt.PartCommands || p.Size() >= attempt.PartBytes
 }
 
-// encodable reports whether the sealed call can be sent as it is, and is small enough to be copied.
+// encodable reports whether the finished call can be stored in an encodedPart: it can be sent
+// unchanged, and is small enough to copy.
 func (c *typedCall) encodable() bool {
 	e := c.cmd.entry
 	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && c.cmd.args.Size() <= maxEncoded
 }
 
-// add appends an encodable call. Its payloads are strings, because it is deferred.
+// add appends a call for which encodable is true. Its large arguments are all strings, because a
+// pipelined call does not keep the caller's byte slices.
 func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	cmd, from := &call.cmd, len(p.Bytes)
 	all := append(resp.AppendArrayHeader(p.Bytes, cmd.args.Count()), cmd.args.Enc...)
@@ -102,7 +106,7 @@ func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	p.End(size, class, cmd.entry.Script)
 	_, status := result.(*Status)
 	p.cmds = append(p.cmds, encodedCmd{})
-	last := &p.cmds[len(p.cmds)-1] // copying it whole would stall on its recent stores
+	last := &p.cmds[len(p.cmds)-1] // set the fields in place: copying a just-built struct stalls the CPU
 	last.result, last.entry, last.words, last.direct, last.status = result, cmd.entry, cmd.args.N, call.direct, status
 	p.decodes = p.decodes || !status
 }
@@ -113,7 +117,8 @@ func (p *encodedPart) encodedArgs(i int) []byte {
 	return request[bytes.IndexByte(request, '\n')+1:]
 }
 
-// argsOf returns the arguments of command i. They refer to p and to extra.
+// argsOf returns the arguments of command i. The result aliases p, and uses extra to store its
+// large arguments.
 func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
 	start, end := p.Start(i), p.Start(i+1)
 	a := command.Args{Enc: p.encodedArgs(i), N: p.cmds[i].words, Named: true}
@@ -125,7 +130,8 @@ func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
 	return a
 }
 
-// markExposed is exposedReads for p. later holds the writes that follow p, and gains those of p.
+// markExposed changes the reads in p whose result a later write may change to NoRetry; see
+// exposedReads. later holds the writes that follow p, and markExposed adds those of p.
 func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extra) {
 	for i := len(p.cmds) - 1; i >= 0; i-- {
 		cmd, args := &p.cmds[i], p.argsOf(i, extra)
@@ -141,7 +147,8 @@ func (p *encodedPart) Name(i int) string {
 	return cmd.SafeName()
 }
 
-// Receive implements attempt.Receiver. It is typedCall.keep for command i.
+// Receive implements attempt.Receiver. It stores the reply to command i, as typedCall.keep does for
+// a single call.
 func (p *encodedPart) Receive(i int, frame []byte) error {
 	if e := errorOf(frame); e != nil {
 		return e
@@ -161,8 +168,8 @@ func (p *encodedPart) Receive(i int, frame []byte) error {
 	return nil
 }
 
-// keep returns a copy of frame that is valid until release. It never moves earlier frames, which would
-// hold up the reader.
+// keep returns a copy of frame that is valid until p is released. It never reallocates earlier
+// frames, because that would delay the connection's reader.
 func (p *encodedPart) keep(frame []byte) []byte {
 	if len(frame) >= spillFrom {
 		b := replyBuffers.Get()
@@ -178,7 +185,7 @@ func (p *encodedPart) keep(frame []byte) []byte {
 	return kept
 }
 
-// lendReply makes c the answered call for command i. c then refers to the memory of p.
+// lendReply sets up c to decode the reply to command i. c then aliases the memory of p.
 func (p *encodedPart) lendReply(i int, c *typedCall) {
 	reply := &p.replies[i]
 	c.direct, c.answer.answered, c.answer.copied = p.cmds[i].direct, true, reply.copied
@@ -189,7 +196,8 @@ func (p *encodedPart) lendReply(i int, c *typedCall) {
 	}
 }
 
-// expand appends the commands of p to b.cmds as calls of their own, with the replies that they have.
+// expand converts each command of p into its own typedCall, including any reply that it already
+// has, and appends it to b.cmds.
 func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 	for i := range p.cmds {
 		cmd, call := &p.cmds[i], b.calls.next()
@@ -216,7 +224,8 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 	}
 }
 
-// collapse undoes expand after a recovery: it takes over the replies of cmds and resets their calls.
+// collapse reverses expand after the commands were retried: it moves the replies of cmds back into
+// p and resets their calls.
 func (p *encodedPart) collapse(cmds []*Cmd) {
 	for i, cmd := range cmds {
 		switch call := cmd.call; {

@@ -6,13 +6,13 @@ package redis
 type Result[T any] struct {
 	value  T
 	err    error
-	decode func(*decoder) T // nil once it is settled
+	decode func(*decoder) T // nil once the Result has its outcome
 }
 
 // Status is the Result of a command that returns no value.
 type Status = Result[struct{}]
 
-// Result returns what the Client method of the same command would.
+// Result returns the value and error, as the Client method for the same command would.
 func (r *Result[T]) Result() (T, error) { return r.value, r.Err() }
 
 // Val returns the value, which is zero after an error.
@@ -26,7 +26,7 @@ func (r *Result[T]) Err() error {
 	return r.err
 }
 
-// NewResult returns a settled Result, for test doubles. If err is not nil, the value is zero.
+// NewResult returns a completed Result, for test doubles. If err is not nil, the value is zero.
 func NewResult[T any](value T, err error) *Result[T] {
 	if err != nil {
 		return &Result[T]{err: err}
@@ -34,7 +34,8 @@ func NewResult[T any](value T, err error) *Result[T] {
 	return &Result[T]{value: value}
 }
 
-// decodedStatus is a Status whose decoder must run, because it stores the reply elsewhere.
+// decodedStatus is a Status whose decoder must run, because it stores the reply in a destination
+// that the caller passed.
 type decodedStatus struct{ *Status }
 
 func (s decodedStatus) settle(call *typedCall, err error) error {
@@ -63,12 +64,12 @@ func (r *Result[T]) settle(call *typedCall, err error) error {
 // resultSlabs allocates Results in blocks. A Result is never reused, so a caller may keep it.
 type resultSlabs struct {
 	byType []interface{ drop() }
-	bytes  int // of the replies decoded since the blocks were last dropped
+	bytes  int // size of the replies decoded since the blocks were last dropped
 }
 
 const (
-	minSlab, maxSlab = 8, 512    // Results in a block
-	maxSlabBytes     = 256 << 10 // of earlier replies that partly used blocks may keep alive
+	minSlab, maxSlab = 8, 512    // smallest and largest number of Results in a block
+	maxSlabBytes     = 256 << 10 // limit on earlier replies that partly used blocks may keep alive
 )
 
 type resultSlab[T any] struct {
@@ -97,7 +98,8 @@ func newResult[T any](all *resultSlabs, decode func(*decoder) T) *Result[T] {
 	return r
 }
 
-// trim drops the blocks if their settled Results hold much memory.
+// trim drops the current blocks if their completed Results keep more than maxSlabBytes of replies
+// alive.
 func (all *resultSlabs) trim() {
 	if all.bytes > maxSlabBytes {
 		for _, s := range all.byType {

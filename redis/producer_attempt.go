@@ -20,24 +20,26 @@ import (
 // laneOutcome is the outcome of one command that a producer gave to the engine.
 type laneOutcome struct {
 	lane.Attempt
-	result       lane.Result // if the outcome has one
+	result       lane.Result // the script's parsed result, if it returned one
 	sends        int
-	class, cause error // of the CallError, should this attempt fail the batch
-	fastFailed   bool  // the fast form does not work with this server or user
-	busy         bool  // the server has refused it for now, and the engine has not retried it
+	class, cause error // Class and Cause of the CallError, if this attempt fails the batch
+	fastFailed   bool  // the transaction form does not work with this server or ACL user
+	busy         bool  // the server refused it temporarily, and the engine did not retry it
 
-	roundTrip time.Duration // from its submission to its outcome
+	roundTrip time.Duration // time from submission to outcome
 }
 
 const (
-	// batchBudget is so high that the deadline ends a batch. A probe or an outsized job gets smallBudget,
-	// because it may be what makes a proxy or the server disconnect.
+	// batchBudget is the retry budget of a batch, so high that its deadline expires first. A probe
+	// or an oversized job gets smallBudget, because the request itself may be what makes a proxy or
+	// the server disconnect.
 	batchBudget, smallBudget = 1000, 8
-	// fastFrom is the size in bytes from which the fast form is cheaper than the script form.
+	// fastFrom is the batch size, in bytes, from which pushing in a transaction (the fast form) is
+	// cheaper than pushing from the script.
 	fastFrom = 1 << 10
 )
 
-// attempt sends d once more. earlier is the number of attempts before.
+// attempt makes one attempt to send d. earlier is the number of previous attempts.
 func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) laneOutcome {
 	deadline, t := d.call.Deadline(), d.turn
 	if d.turn = nil; !now.Before(deadline) {
@@ -53,7 +55,7 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 	}
 	if err != nil {
 		if d.batch != nil {
-			d.batch.Pin() // the engine's writer may still be copying it
+			d.batch.Pin() // the engine's writer may still be copying the batch's buffer
 		}
 		cmd.outcome = cmd.refusals.failed(err)
 		if _, ok := errors.AsType[*TxError](err); ok && cmd.Fast && cmd.outcome.Outcome == lane.Unavailable {
@@ -86,8 +88,8 @@ func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd 
 	return cmd
 }
 
-// sendConfirmed sends cmd in the turn t, or if that is nil in the next one, and awaits its confirmation.
-// An error means that the batch itself has no reply.
+// sendConfirmed sends cmd and waits for the WAIT that confirms it. t is its permission to send; if
+// t is nil, sendConfirmed first waits for one. An error means that the batch itself got no reply.
 func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, deadline time.Time) error {
 	if t == nil {
 		next, err := s.takeTurn(ctx, deadline)
@@ -109,7 +111,8 @@ func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, dead
 	return nil
 }
 
-// useFast reports whether a batch of size bytes should first be sent in the fast form.
+// useFast reports whether the first attempt for a batch of size bytes should use the fast form,
+// which pushes the jobs in a transaction.
 func (s *sender) useFast(size int, now time.Time) bool {
 	if s.verb == lane.XAdd || s.options.ScriptOnly || size < fastFrom || size > lane.MaxBytes {
 		return false
@@ -117,7 +120,7 @@ func (s *sender) useFast(size int, now time.Time) bool {
 	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < dial.RefusalsLast {
 		return false
 	}
-	return !s.client.dial.Handshake.Peer.Bare() // that handshake has not tried MULTI
+	return !s.client.dial.Handshake.Peer.Bare() // a minimal handshake for proxies has not checked that MULTI works
 }
 
 // failedAttempt classifies the error of a command that got no reply.
@@ -128,14 +131,14 @@ func failedAttempt(err error) laneOutcome {
 	}
 	a := laneOutcome{sends: e.Sends, class: e.Class, cause: e.Cause}
 	if errors.Is(a.cause, fdengine.ErrNotSent) || errors.Is(a.cause, fdengine.ErrMaybeExecuted) {
-		a.cause = errors.New(a.cause.Error()) // from a Gate or OnConnect; the jobs may get another fate
+		a.cause = errors.New(a.cause.Error()) // hide the fate in a Gate's or OnConnect's error; the jobs' fate may differ
 	}
 	a.Last = errors.Is(err, fdengine.ErrBudget) || errors.Is(err, fdengine.ErrTooLarge)
 	switch {
 	case e.Fate != fdengine.NotSent:
 		a.Outcome = lane.NoReply
 	case e.Class == fdengine.ErrClosed, errors.Is(err, pool.ErrClosed):
-		a.Outcome = lane.Misrouted // unless the whole client is closed, which the caller checks
+		a.Outcome = lane.Misrouted // the shard was removed; the caller checks for a closed client
 	default:
 		a.Outcome = lane.Unavailable
 	}
@@ -147,7 +150,7 @@ func failedAttempt(err error) laneOutcome {
 func refusedAttempt(command string, e *ServerError) laneOutcome {
 	a := laneOutcome{cause: refusedBy(command, e)}
 	switch v := judge(e, ""); {
-	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // the latter from fdproxy
+	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // fdproxy sends UNAVAILABLE
 		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
 	case v.Ran == fdengine.RanNo, forbidden(e), e.Code == "OOM", e.Code == "MISCONF", e.Code == "CROSSSLOT":
 		a.Outcome = lane.Refused
@@ -159,7 +162,7 @@ func refusedAttempt(command string, e *ServerError) laneOutcome {
 	return a
 }
 
-// forbidden reports whether e says that the user may not run a command, or that the server lacks it.
+// forbidden reports whether e means that the ACL denies a command, or that the server lacks it.
 func forbidden(e *ServerError) bool {
 	return e.Code == "NOPERM" || e.Code == "ERR" && (failure.HasPrefixFold(e.Message, "unknown command") ||
 		failure.HasPrefixFold(e.Message, "unsupported command") || failure.HasPrefixFold(e.Message, "command is not allowed"))
@@ -169,8 +172,8 @@ func refusedBy(command string, e *ServerError) error {
 	return fmt.Errorf("the server refused %s: %w", command, e)
 }
 
-// refusalLog keeps the last refusal that the engine retried, such as NOREPLICAS. The engine's own
-// error for a timeout leaves it out.
+// refusalLog keeps the last error reply that the engine retried, such as NOREPLICAS, because the
+// engine's timeout error does not include it.
 type refusalLog struct {
 	sender *sender
 	last   error
@@ -183,7 +186,8 @@ func (l *refusalLog) note(v fdengine.Verdict, cause error) {
 	}
 }
 
-// failed is failedAttempt for the command whose refusals were noted.
+// failed classifies err like failedAttempt. For a timeout, it reports the last logged refusal as
+// the cause.
 func (l *refusalLog) failed(err error) laneOutcome {
 	a := failedAttempt(err)
 	if l.last != nil && a.cause == context.DeadlineExceeded {
@@ -214,16 +218,16 @@ type batchCmd struct {
 	body     string
 	spec     fdengine.Spec
 	sent     time.Time
-	outcome  laneOutcome // of the last reply
+	outcome  laneOutcome // the outcome according to the last reply
 	refusals refusalLog
 
 	// These are set only if the batch is to be confirmed.
-	confirmer atomic.Pointer[confirmer] // whose engine has it; a redirect changes that
-	wait      time.Duration             // the timeout that it wants for the WAIT
-	write     *groupwait.Write          // once a reply shows that there is something to confirm
+	confirmer atomic.Pointer[confirmer] // the confirmer whose engine holds the command; a redirect changes it
+	wait      time.Duration             // the timeout to request for the WAIT
+	write     *groupwait.Write          // set once a reply shows that there is a write to confirm
 }
 
-// Key selects the shard.
+// Key returns the producer's key, which selects the shard.
 func (c *batchCmd) Key() ([]byte, bool) { return c.key, true }
 
 // Name labels the command in metrics.
@@ -237,7 +241,7 @@ func (c *batchCmd) AppendRequest(dst []byte) ([]byte, error) {
 	return c.AppendTail(append(c.AppendHead(dst), c.body...)), nil
 }
 
-// AppendSplit implements fdengine.Splitter, which saves a copy of the jobs.
+// AppendSplit implements fdengine.Splitter, which avoids copying the jobs.
 func (c *batchCmd) AppendSplit(_ fdengine.Command, dst []byte) (request []byte, at int, payload string) {
 	dst = c.AppendHead(dst)
 	return c.AppendTail(dst), len(dst), c.body
@@ -255,13 +259,14 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	case via == nil:
 	case v.Then == fdengine.Reroute:
 		via.judged = c
-	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep: // the engine's retry would not wait for a turn
+	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep: // retry in the sender, since the engine would bypass the WAIT rounds
 		v.Then, c.outcome.busy = fdengine.Deliver, true
 	}
 	return v
 }
 
-// DecodeReply implements fdengine.Command. Verdict has read the reply.
+// DecodeReply implements fdengine.Command. Verdict has already parsed the reply, so this only
+// records the send count and registers the write for confirmation.
 func (c *batchCmd) DecodeReply(r fdengine.Reply) error {
 	a := &c.outcome
 	a.sends, a.Maybe = r.Sends, r.Maybe
@@ -297,7 +302,7 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// readTx sets the outcome from the replies to the fast form.
+// readTx sets the outcome from the replies to the fast form, which is a transaction.
 func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	var commands [lane.FastCommands]*Cmd
 	tx := Tx{cmds: commands[:]}
@@ -323,7 +328,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	case errorOf(results[lane.FastPush]) != nil:
 		e := errorOf(results[lane.FastPush])
 		c.outcome = laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
-	case errorOf(results[lane.FastCheck]) != nil: // the jobs may be in the list without a record: never resend them
+	case errorOf(results[lane.FastCheck]) != nil: // the jobs may be in the list but not recorded in the lane: never resend them
 		c.outcome = laneOutcome{cause: refusedBy("EVAL", errorOf(results[lane.FastCheck]))}
 	default:
 		c.readScript(results[lane.FastCheck])

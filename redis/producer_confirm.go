@@ -17,21 +17,22 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
-// confirmer sends the confirmed batches of one primary, on a connection of their own because WAIT
-// blocks it. There is one for each kind of confirmation, so that a producer that lacks replicas delays
-// only its equals. It is the Leaser and Rerouter of its engine.
+// confirmer sends the batches for one primary that need confirmation by WAIT. It has its own
+// connection, because WAIT blocks it. Each distinct WaitOptions has its own confirmer, so a
+// producer that lacks replicas delays only producers with the same options. It implements the
+// Leaser and Rerouter of its engine.
 type confirmer struct {
-	*pool.Pool // of dedicated connections
+	*pool.Pool // the node's pool of dedicated connections
 	node       *node
 	options    WaitOptions
 	engine     *fdengine.Engine
 	group      *groupwait.Group
 
-	judged *batchCmd // the batch whose reply is being judged; owned by the engine's reader
+	judged *batchCmd // the batch that was just redirected; owned by the engine's reader
 
 	mu struct {
 		sync.Mutex
-		conn *pool.Conn // in use by the engine, or nil
+		conn *pool.Conn // the connection in use by the engine, or nil
 	}
 }
 
@@ -50,7 +51,7 @@ func (n *node) confirmer(o WaitOptions) *confirmer {
 	c.group = groupwait.NewGroup(c.sendWait)
 	var err error
 	if c.engine, err = fdengine.New(c.engineOptions()); err != nil {
-		panic(err) // New has validated them
+		panic(err) // unreachable: New has validated the options
 	}
 	go func() {
 		defer l.Release()
@@ -75,7 +76,7 @@ func (c *confirmer) engineOptions() fdengine.Options {
 	n := c.node
 	o := n.options.engine(c)
 	o.Protocol, o.OnPush, o.IdleRelease = c.protocol, n.pushed, 30*time.Second
-	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's are for the shared connection
+	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's hooks apply only to the shared connection
 	if n.cache != nil {
 		o.OnReply = n.cache.Written
 	}
@@ -83,12 +84,12 @@ func (c *confirmer) engineOptions() fdengine.Options {
 		o.Rerouter = c
 	}
 	if limit := n.options.readTimeout(); limit > 0 {
-		o.ReadTimeout = max(limit+n.options.longestWait(), limit) // the sum may overflow
+		o.ReadTimeout = max(limit+n.options.longestWait(), limit) // max guards against overflow of the sum
 	}
 	return o
 }
 
-// longestWait is how long a producer's WAIT may block its connection.
+// longestWait returns how long a producer's WAIT may block its connection.
 func (o Options) longestWait() time.Duration {
 	if limit := o.readTimeout(); limit > 0 {
 		return min(limit, time.Minute)
@@ -115,7 +116,8 @@ func (c *confirmer) Remove(conn *pool.Conn, why error) {
 	c.Pool.Remove(conn, why)
 }
 
-// use records a change of connection. A WAIT on the next one says nothing about earlier batches.
+// use records that the engine now uses conn, which may be nil. It resets the WAIT group, because a
+// WAIT cannot confirm batches that were sent on another connection.
 func (c *confirmer) use(conn *pool.Conn) {
 	c.group.Reset()
 	c.mu.Lock()
@@ -132,7 +134,8 @@ func (c *confirmer) protocol() fdengine.Protocol {
 	return p
 }
 
-// Reroute implements fdengine.Rerouter. The batch is then confirmed where it runs.
+// Reroute implements fdengine.Rerouter. It moves a redirected batch to the confirmer of the new
+// node, which then confirms it.
 func (c *confirmer) Reroute(h fdengine.Hint) *fdengine.Engine {
 	n := c.node.owner.redirect(h)
 	if n == nil {
@@ -146,22 +149,24 @@ func (c *confirmer) Reroute(h fdengine.Hint) *fdengine.Engine {
 	return to.engine
 }
 
-// overdue reports whether a reply is later than a WAIT can explain.
+// overdue reports whether the oldest pending reply is later than the WAIT timeout can account for.
 func (c *confirmer) overdue() bool { return c.engine.Stats().OldestAge > c.group.Timeout()+maxSilence }
 
-// leaveFormerPrimary cuts the connection if the role has moved away from its server. Nothing is gained by
-// waiting for its replies, because every batch can be resent.
+// leaveFormerPrimary closes the connection if it leads to a server other than the new primary. It
+// does not wait for pending replies, because every batch can be resent.
 func (c *confirmer) leaveFormerPrimary(primary string) {
-	c.mu.Lock() // keeps the connection from going back to the pool
+	c.mu.Lock() // held during Abort, so that the connection cannot return to the pool
 	defer c.mu.Unlock()
 	if conn := c.mu.conn; conn != nil && conn.Addr() != primary && conn.ShouldHandoff() {
 		_ = conn.Abort()
 	}
 }
 
-// do sends a batch in the given turn, and waits for its own reply.
+// do queues a batch, ends the given turn, and waits for the batch's reply. It does not wait for the
+// confirmation.
 func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn) error {
-	// A batch must not time out in the server's input buffer, which would leave its jobs in doubt.
+	// Extend the timeout by the WAITs ahead of the batch. If it timed out in the server's input
+	// buffer, the fate of its jobs would be unknown.
 	cmd.spec.Timeout += turn.Delay
 	cmd.confirmer.Store(c)
 	done := make(resultChannel, 1)
@@ -180,7 +185,7 @@ func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn)
 		select {
 		case err := <-done:
 			return err
-		case <-time.After(10 * time.Millisecond): // a redirect was moving it
+		case <-time.After(10 * time.Millisecond): // Withdraw misses a batch that is being redirected, so repeat it
 		}
 	}
 }
@@ -191,7 +196,8 @@ type resultChannel chan error
 // Complete implements fdengine.Completion.
 func (r resultChannel) Complete(_ fdengine.Command, err error) { r <- err }
 
-// sendWait queues a WAIT without blocking. One that has to wait for room still covers its batches.
+// sendWait queues a WAIT without blocking. If the queue is full, a goroutine submits the WAIT
+// later, and it still covers the earlier batches.
 func (c *confirmer) sendWait(timeout time.Duration) {
 	w := &waitCmd{c, c.options.command(max(timeout.Milliseconds(), 1))}
 	awaitRoom := func() {
@@ -210,14 +216,15 @@ type waitCmd struct {
 	request   *Cmd
 }
 
-// Spec implements fdengine.Speccer. In an outage the batches wait in the engine, under their own
-// limits, and not for this command.
+// Spec implements fdengine.Speccer. The WAIT fails fast, so that during an outage the batches wait
+// in the engine under their own limits, and not behind this command.
 func (w *waitCmd) Spec() fdengine.Spec { return fdengine.Spec{FailFast: true} }
 
 // AppendRequest implements fdengine.Command.
 func (w *waitCmd) AppendRequest(dst []byte) ([]byte, error) { return w.request.appendTo(dst), nil }
 
-// Verdict implements fdengine.Verdicter. No error is retried, not even that of a demotion.
+// Verdict implements fdengine.Verdicter. No error reply is retried, not even one caused by the
+// primary's demotion.
 func (w *waitCmd) Verdict([]byte, bool) (v fdengine.Verdict) { return v }
 
 // DecodeReply implements fdengine.Command.
@@ -239,14 +246,15 @@ func (w *waitCmd) DecodeReply(reply fdengine.Reply) error {
 // Complete implements fdengine.Completion.
 func (w *waitCmd) Complete(_ fdengine.Command, err error) { w.confirmer.group.Ended(err == nil) }
 
-// turn is a batch's place in the next round of a confirmer. The zero value is none.
+// turn is the permission to send one batch on a confirmer before its next WAIT. The zero value
+// grants none.
 type turn struct {
 	groupwait.Turn
 	confirmer *confirmer
 }
 
-// takeTurn waits until a confirmed batch can be sent. It returns no turn if batches need none, or if the
-// primary's node is closed.
+// takeTurn waits for permission to send a batch that needs confirmation. It returns the zero turn
+// if the producer uses no confirmation, or if the primary's node is closed.
 func (s *sender) takeTurn(ctx context.Context, deadline time.Time) (t turn, err error) {
 	if o := s.options.confirmation(); o != (WaitOptions{}) {
 		t.confirmer = s.client.backend.primaryOf(s.key).confirmer(o)
@@ -269,7 +277,8 @@ func (s *sender) waitTime(attempts int) time.Duration {
 	return min(first<<min(attempts, 20), s.client.options.longestWait())
 }
 
-// unconfirmed changes the outcome Applied of a batch whose confirmation has failed with err.
+// unconfirmed changes the outcome of an applied batch whose confirmation failed with err. The
+// outcome becomes Unconfirmable if WAIT can never succeed, and otherwise Short.
 func (a *laneOutcome) unconfirmed(err error) {
 	a.Outcome, a.cause = lane.Short, err
 	if e, ok := errors.AsType[*ServerError](err); ok {

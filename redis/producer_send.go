@@ -21,25 +21,25 @@ import (
 )
 
 // sender sends the batches of one producer. The engine retries each attempt across connections and
-// redirects. The sender makes a further attempt where the engine cannot or has given up; see
+// redirects. The sender makes a further attempt if the engine cannot retry or has given up; see
 // lane.Decide and waitsOut.
 type sender struct {
 	client  *core
 	hooks   *hooks          // may be nil
-	options ProducerOptions // with defaults
+	options ProducerOptions // with the defaults filled in
 	verb    lane.Verb
 	key     []byte
-	first   string // of a stream: the argument of XADD that follows the key
-	maxJob  int    // in bytes, as batcher.Size counts them
+	first   string // for a stream: the XADD argument that follows the key
+	maxJob  int    // size limit of a job in bytes, as counted by batcher.Size
 	queue   *batcher.Queue
-	lanes   []*lane.Lane // each belongs to the worker of that number until the queue is done; nil until it is used
+	lanes   []*lane.Lane // one per worker, which owns it until the queue is done; nil until first use
 
-	succeeded   atomic.Pointer[time.Time] // when the last batch did
-	fastRefused atomic.Pointer[time.Time] // when the fast form last failed
-	obstacle    atomic.Pointer[error]     // why the last attempt failed; nil if it did not
-	loss        atomic.Pointer[LossError] // that stops the producer; set only with StopOnFailure
-	reached     atomic.Bool               // a lane has been created
-	deleted     atomic.Bool               // a Shutdown has dealt with the lanes
+	succeeded   atomic.Pointer[time.Time] // when a batch last succeeded
+	fastRefused atomic.Pointer[time.Time] // when the transaction form of a batch last failed
+	obstacle    atomic.Pointer[error]     // the error of the last attempt; nil if it succeeded
+	loss        atomic.Pointer[LossError] // the loss that stopped the producer; set only with StopOnFailure
+	reached     atomic.Bool               // a lane has been created, so the server was reached
+	deleted     atomic.Bool               // a Shutdown has already tried to delete the lanes
 
 	counts ProducerStats // guarded by the lock of client.producers
 }
@@ -68,7 +68,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
-	// The batch is sealed only in its turn, so jobs can join and leave it until then.
+	// Seal the batch only once it may be sent, so that jobs can be added and withdrawn until then.
 	first, err := s.takeTurn(ctx, ready.Deadline())
 	if err != nil && s.closed(ctx) {
 		return batcher.Result{Err: s.closedError()}
@@ -128,7 +128,8 @@ func (s *sender) Fatal(r batcher.Result) bool {
 	return !refused || fdengine.FateOf(r.Err) != fdengine.Answered || judge(e, "").Then != fdengine.Deliver
 }
 
-// closed reports whether the producer or its client is closed. ctx is that of Send.
+// closed reports whether the producer or its client is closed. ctx must be the context passed to
+// Send.
 func (s *sender) closed(ctx context.Context) bool {
 	return ctx.Err() != nil || s.client.leases.Open.Err() != nil
 }
@@ -141,16 +142,16 @@ func (s *sender) closedError() error {
 	return failure.NotSent(fdengine.ErrClosed, nil)
 }
 
-// begin returns the record of a batch, or of opening a lane. It holds only the deadline and the
-// backoff, because lane.Decide knows when a batch may be sent again.
+// begin returns the retry record for sending a batch or opening a lane. Only its deadline and
+// backoff are used, because lane.Decide determines when a batch may be resent.
 func (s *sender) begin() retry.Record {
 	call := s.client.policy.Begin(fdengine.Spec{Timeout: s.options.Timeout})
 	call.Start()
 	return call
 }
 
-// open makes l ready to carry jobs: it creates the lane, unless an earlier call did, and probes it.
-// Its error has the fate NotSent.
+// open makes the lane l ready for jobs. It creates the lane's key if necessary, and then sends a
+// probe, which is an empty batch. Its error has the fate NotSent.
 func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane) (err error) {
 	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
 	defer func() { end(err) }()
@@ -179,8 +180,9 @@ func openError(class, cause error) error {
 	return jobError(fdengine.NotSent, 0, class, fmt.Errorf("redis: the producer cannot open a lane: %w", cmp.Or(cause, class)))
 }
 
-// create sets l to a new lane. If a reply is lost it abandons that name, because a late copy of the SET
-// could bring the lane back after its eviction, and with it the batches that it had already counted.
+// create creates a new lane on the server and stores it in l. If the reply is lost, it retries
+// under a new name. Otherwise a delayed copy of the SET could recreate the lane after an eviction,
+// and batches that were already appended would be accepted again.
 func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a laneOutcome) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
@@ -195,7 +197,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
 		}
 		if ctx.Err() != nil {
-			*l = lane.Lane{Name: fresh.Name} // unusable, but Shutdown deletes it
+			*l = lane.Lane{Name: fresh.Name} // keep only the name, so that Shutdown deletes the key
 		}
 		before := a.cause
 		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
@@ -211,35 +213,36 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 	}
 }
 
-// delivery is one numbered batch on one lane. A probe has no batch.
+// delivery tracks the attempts to send one numbered batch on one lane. For a probe, batch is nil.
 type delivery struct {
 	lane    *lane.Lane
 	number  uint64
 	batch   *batcher.Batch
 	content batcher.Content
 	call    retry.Record
-	turn    *turn // for the first attempt, if it has been taken already
+	turn    *turn // permission to send the first attempt, if it was already obtained
 
 	state  lane.State
 	sends  int
 	last   laneOutcome
-	result lane.Result // of the last attempt that had one
+	result lane.Result // the latest result that an attempt returned
 }
 
-// deliver makes attempts until lane.Decide asks for something else than a resend.
+// deliver sends d repeatedly until lane.Decide returns something other than Resend, and returns
+// that decision.
 func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	d.lane.InDoubt = true
 	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
-		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // a proxy may hang up at every WAIT
+		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // a proxy may disconnect at every WAIT
 			if cuts++; cuts > smallBudget {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
 		}
 		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
-		if d.batch == nil { // no job depends on what became of a probe
+		if d.batch == nil { // a probe has no jobs, so it does not matter whether it ran
 			d.state, a.Maybe = lane.State{}, false
 		}
 		next, d.state = lane.Decide(d.state, a.Attempt)
@@ -251,8 +254,9 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	}
 }
 
-// conclude notes why a failed, and marks it as the last attempt if time is up or the producer is closed.
-// before is the cause of the previous attempt, which tells more than a bare timeout.
+// conclude records why the attempt a failed, and marks it as the last one if the deadline has
+// passed or the producer is closed. before is the cause of the previous attempt's failure, which is
+// reported in place of a bare timeout.
 func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcome, before error) {
 	if a.Outcome == lane.Applied {
 		if s.obstacle.Load() != nil {
@@ -262,7 +266,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
 	if a.Wait = s.waitsOut(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
-		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause) // a timeout replaces the class
+		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause) // keep it in the cause, since a timeout may replace the class
 	}
 	switch closed := s.closed(ctx); {
 	case closed && waiting:
@@ -282,8 +286,9 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 }
 
-// waitsOut reports whether a has met an outage that does not fail the batch yet. The default MaxOutage
-// is no longer than Sentinel's default for a failover, so only Timeout applies in its place.
+// waitsOut reports whether the attempt a hit an outage that the batch should keep waiting through.
+// If MaxOutage is not set, only the producer's Timeout applies, because the default MaxOutage is no
+// longer than Sentinel's default failover time.
 func (s *sender) waitsOut(call *retry.Record, a *laneOutcome) bool {
 	switch {
 	case a.class != fdengine.ErrUnavailable || a.cause == nil || pool.IsPermanent(a.cause):
@@ -314,7 +319,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	}
 	if a.Outcome.HasResult() {
 		d.result = a.result
-		if !a.Fast || a.result.Err == "" { // else the script did not get to the lane
+		if !a.Fast || a.result.Err == "" { // if the transaction's push failed, the script did not update the lane
 			s.observeResult(ctx, d, began)
 		}
 	}
@@ -323,11 +328,11 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 		s.event(ctx, "PRODUCER LANE LOST", ErrLaneLost, func(n *ProducerStats) { n.LanesLost++ })
 		*d.lane = lane.Lane{}
 	case lane.Unknown, lane.Unconfirmable:
-		if d.batch != nil { // the probe of a new lane keeps later jobs from the same end
+		if d.batch != nil { // drop the lane, so that a new probe finds the fault before more jobs are sent
 			*d.lane = lane.Lane{}
 		}
 	case lane.Short:
-		if len(s.client.options.Addrs) > 0 { // the replicas may follow a new primary
+		if len(s.client.options.Addrs) > 0 { // the replicas may have switched to a new primary
 			s.client.backend.refresh()
 		}
 	}
@@ -353,7 +358,7 @@ func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time
 	}
 }
 
-// result turns the end of a delivery into the outcome of its jobs.
+// result converts the final decision on a delivery into the outcome of its jobs.
 func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 	fate, class, cause := fdengine.NotSent, d.last.class, d.last.cause
 	if next == lane.Settle || next == lane.SettleUnconfirmed {
@@ -388,7 +393,8 @@ func jobError(fate fdengine.Fate, sends int, class, cause error) error {
 	return &fdengine.CallError{Fate: fate, Sends: sends, Class: class, Cause: cause}
 }
 
-// explain makes the error of a job that has waited in vain, with what holds up the producer.
+// explain returns the error for a job that gave up waiting. It adds the reason why the producer is
+// stalled, if one is known.
 func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 	if obstacle := s.obstacle.Load(); obstacle != nil {
 		cause = fmt.Errorf("%w: %w", cause, *obstacle)
@@ -408,7 +414,7 @@ func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	return report, nil
 }
 
-// check opens a lane of its own, which no worker uses.
+// check implements Check by opening and deleting a separate lane, which no worker uses.
 func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
@@ -422,7 +428,8 @@ func (s *sender) check(ctx context.Context) error {
 	return err
 }
 
-// delete removes the lanes that have no batch in doubt, if it can. Otherwise they expire.
+// delete tries to delete the given lanes, except those with a batch whose outcome is unknown. Lanes
+// that are not deleted expire.
 func (s *sender) delete(ctx context.Context, lanes ...*lane.Lane) {
 	var names []string
 	for _, l := range lanes {

@@ -13,40 +13,42 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
-// ProducerStats is a snapshot of one producer, or the sum over those of a client. A job counts by what
-// became of it, even if its caller had stopped waiting.
+// ProducerStats is a snapshot of one producer, or the sum over all producers of a client. A job is
+// counted by its actual outcome, even if its caller had stopped waiting.
 type ProducerStats struct {
 	QueueJobs  int // accepted jobs that are not finished, or whose callback has yet to run
-	QueueBytes int // what they count against ProducerOptions.QueueBytes
+	QueueBytes int // size of those jobs, as counted against ProducerOptions.QueueBytes
 
 	Added       uint64 // jobs appended, and confirmed if that was asked for
 	Unconfirmed uint64 // jobs appended, but not confirmed in time
 	Failed      uint64 // accepted jobs that were certainly not appended
 	Maybe       uint64 // jobs that may have been appended
 
-	Batches      uint64 // batches sent, without resends
+	Batches      uint64 // batches sent, not counting resends
 	Deduplicated uint64 // resends that the server recognized and did not append again
 	LanesOpened  uint64
 	LanesLost    uint64 // lanes found missing: evicted, flushed, or lost in a failover or restart
-	// Losses counts the times that a lane proved the loss of acknowledged jobs, as in a failover. Each is
-	// logged to Engine.Logger. A loss that takes the lane along counts only in LanesLost.
+	// Losses counts the times that a lane revealed the loss of acknowledged jobs, as in a failover.
+	// Each is logged to Engine.Logger. If the lane itself was lost too, only LanesLost counts it.
 	Losses uint64
-	Panics uint64 // recovered from callbacks and tracers
+	Panics uint64 // panics recovered from callbacks and tracers
 }
 
-// producerSet is what a Client keeps for its producers. It refers only to those with unfinished jobs, so
-// an idle one can be garbage collected. Its lock is taken after that of a producer's queue.
+// producerSet tracks the producers of a Client. It refers only to busy producers, those with
+// unfinished jobs, so that an idle one can be garbage collected. Lock order: a producer's queue
+// first, then the set.
 type producerSet struct {
 	mu struct {
 		sync.Mutex
 		busy       map[*sender]struct{}
 		counts     ProducerStats
-		closed     bool                       // no producer may become busy
-		confirmers map[WaitOptions]*confirmer // of a node
+		closed     bool                       // idle producers may not accept any more jobs
+		confirmers map[WaitOptions]*confirmer // used only in the producerSet of a node
 	}
 }
 
-// snapshot returns the counters and the busy producers. With stop set, no others can become busy.
+// snapshot returns the counters and the busy producers. If stop is set, it also prevents other
+// producers from becoming busy.
 func (set *producerSet) snapshot(stop bool) (ProducerStats, []*sender) {
 	set.mu.Lock()
 	defer set.mu.Unlock()
@@ -142,7 +144,7 @@ func (s *sender) stats() ProducerStats {
 	return n
 }
 
-// callName names the span of one job.
+// callName returns the name of a job's call for interceptors and tracers.
 func (s *sender) callName() string {
 	if s.verb == lane.XAdd {
 		return "PRODUCER ADD"
@@ -150,7 +152,8 @@ func (s *sender) callName() string {
 	return "PRODUCER PUSH"
 }
 
-// span starts a span on a worker's goroutine, where a panic of the tracer must not affect the batch.
+// span starts a tracing span on a worker's goroutine. It recovers a panic of the tracer, which must
+// not affect the batch.
 func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Context, end func(error)) {
 	if s.hooks == nil || s.hooks.traced == nil {
 		return ctx, func(error) {}
@@ -164,11 +167,11 @@ func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Con
 		}
 	}
 	call := &Call{Name: name, hooks: s.hooks.traced, size: jobs, key: s.key}
-	catch(func() { ctx, _ = call.begin(ctx, nil) }) // a tracer refuses nothing
+	catch(func() { ctx, _ = call.begin(ctx, nil) }) // a tracer cannot refuse a call
 	return ctx, func(err error) { catch(func() { call.end(err) }) }
 }
 
-// event counts something that happened to a batch, and marks it with an empty span.
+// event updates the counters with add, and reports the named event to the tracer as an empty span.
 func (s *sender) event(ctx context.Context, name string, err error, add func(*ProducerStats)) {
 	s.count(add)
 	_, end := s.span(ctx, name, 0)

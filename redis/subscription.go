@@ -18,15 +18,15 @@ import (
 type SubscribeOptions struct {
 	Channels, Patterns, ShardChannels []string
 
-	// Buffer is how many messages wait for the receiver; default 1024.
+	// Buffer is how many messages can be queued for the receiver; default 1024.
 	Buffer int
-	// Block, when the buffer is full, reads nothing more from the server until there is room: the
-	// server then buffers, and ends the connection at its own limit, which shows as a Missed.
-	// Otherwise messages that do not fit are dropped, and counted in a Missed at their place.
+	// Block stops reading from the server while the buffer is full. The server then buffers
+	// messages, and closes the connection at its own limit, which is reported as a Missed. Without
+	// Block, messages that do not fit are dropped, and a Missed in their position reports how many.
 	Block bool
 }
 
-// command names the first command that o sends.
+// command returns the name of the first command that subscribing with o sends.
 func (o SubscribeOptions) command() string {
 	switch {
 	case len(o.Channels) == 0 && len(o.Patterns) > 0:
@@ -46,26 +46,27 @@ type Subscription struct {
 	topics *pubsub.Subscription
 	box    *inbox
 	hooks  *hooks          // the interceptors without the tracer; may be nil
-	ctx    context.Context // ends with Close, or with the client
+	ctx    context.Context // canceled when the subscription or the client is closed
 	cancel context.CancelFunc
 	done   chan struct{}
 	out    chan Message
 	once   sync.Once // starts the goroutine that writes to out
 }
 
-// Subscribe listens to channels; it returns when the server has confirmed all, or ctx ends. If
-// Engine.MaxOutage is set, it fails with fdengine.ErrUnavailable after that long without a connection.
+// Subscribe subscribes to channels. It returns when the server has confirmed all of them, or ctx is
+// done. If Engine.MaxOutage is set, it fails with fdengine.ErrUnavailable after that long without a
+// connection.
 func (c *Client) Subscribe(ctx context.Context, channels ...string) (*Subscription, error) {
 	return c.SubscribeTo(ctx, SubscribeOptions{Channels: channels})
 }
 
-// PSubscribe listens to all channels that match patterns.
+// PSubscribe is like Subscribe for all channels that match the given patterns.
 func (c *Client) PSubscribe(ctx context.Context, patterns ...string) (*Subscription, error) {
 	return c.SubscribeTo(ctx, SubscribeOptions{Patterns: patterns})
 }
 
-// SSubscribe listens to sharded channels, which SPUBLISH publishes on. In a cluster those of one
-// Subscription must be in one slot.
+// SSubscribe is like Subscribe for sharded channels, to which SPUBLISH publishes. In a cluster, all
+// sharded channels of one Subscription must be in the same slot.
 func (c *Client) SSubscribe(ctx context.Context, channels ...string) (*Subscription, error) {
 	return c.SubscribeTo(ctx, SubscribeOptions{ShardChannels: channels})
 }
@@ -86,7 +87,7 @@ func (c *Client) SubscribeTo(ctx context.Context, o SubscribeOptions) (s *Subscr
 	return s, err
 }
 
-// cmds returns the commands that o stands for, for interceptors.
+// cmds returns the subscribe commands for o, to show to interceptors.
 func (o SubscribeOptions) cmds() (cmds []*Cmd) {
 	for i, names := range [][]string{o.Channels, o.Patterns, o.ShardChannels} {
 		if len(names) > 0 {
@@ -100,7 +101,7 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	if o.Buffer < 0 {
 		return nil, fmt.Errorf("redis: Buffer is %d, it must be at least 0", o.Buffer)
 	}
-	if c.router.dialing(ctx) || c.backend.primaryOf(nil).leases.Conns.Dialing(ctx) { // as in lease.Pool.Take
+	if c.router.dialing(ctx) || c.backend.primaryOf(nil).leases.Conns.Dialing(ctx) { // inside OnConnect, waiting would deadlock
 		return nil, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
 	if !c.leases.Hold() {
@@ -124,20 +125,22 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	return s, nil
 }
 
-// run serves the subscription, and then waits for the goroutine of Channel and releases the Hold.
+// run serves the subscription until it is closed. It then waits for the goroutine of Channel to
+// exit, and releases the subscription's hold on the lease pool.
 func (s *Subscription) run(held *lease.Pool) {
 	defer held.Release()
 	defer func() {
 		s.cancel()
 		s.once.Do(func() { close(s.out) })
-		for range s.out { // until its goroutine has ended
+		for range s.out { // wait for the goroutine of Channel to close it
 		}
 		close(s.done)
 	}()
 	s.topics.Run()
 }
 
-// ask is pubsub.Subscription.Ask behind the interceptors.
+// ask sends a subscribe, unsubscribe or ping request through the interceptors and waits for its
+// confirmation. form is the command prefix: "", "p" or "s".
 func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
 	if s.hooks == nil {
 		return s.topics.Ask(ctx, verb, form, names)
@@ -149,49 +152,53 @@ func (s *Subscription) ask(ctx context.Context, verb, form string, names []strin
 	return s.hooks.newCall(cmd).run(ctx, nil, func(ctx context.Context) error { return s.topics.Ask(ctx, verb, form, names) })
 }
 
-// Subscribe adds channels and returns when they are confirmed. After an error it has added none.
+// Subscribe adds channels and returns when the server has confirmed them. On error, none of them is
+// added.
 func (s *Subscription) Subscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "subscribe", "", channels)
 }
 
-// PSubscribe adds patterns.
+// PSubscribe subscribes to additional patterns.
 func (s *Subscription) PSubscribe(ctx context.Context, patterns ...string) error {
 	return s.ask(ctx, "subscribe", "p", patterns)
 }
 
-// SSubscribe adds sharded channels.
+// SSubscribe subscribes to additional sharded channels.
 func (s *Subscription) SSubscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "subscribe", "s", channels)
 }
 
-// Unsubscribe removes channels and returns when that is confirmed. What is buffered is still
-// received. After an error they are not restored, but may go on until the connection ends.
+// Unsubscribe removes channels and returns when the server has confirmed that. Buffered messages
+// are still delivered. On error, the channels may keep delivering messages until the connection
+// closes, but are not resubscribed after a reconnect.
 func (s *Subscription) Unsubscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "unsubscribe", "", channels)
 }
 
-// PUnsubscribe removes patterns.
+// PUnsubscribe unsubscribes from patterns.
 func (s *Subscription) PUnsubscribe(ctx context.Context, patterns ...string) error {
 	return s.ask(ctx, "unsubscribe", "p", patterns)
 }
 
-// SUnsubscribe removes sharded channels.
+// SUnsubscribe unsubscribes from sharded channels.
 func (s *Subscription) SUnsubscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "unsubscribe", "s", channels)
 }
 
-// Ping asks the server for an answer on the subscription's connection.
+// Ping sends a PING on the subscription's connection and waits for the reply.
 func (s *Subscription) Ping(ctx context.Context) error {
 	return s.ask(ctx, "ping", "", []string{""})
 }
 
-// Receive returns the next message, or a Missed, waiting for it until ctx ends. After the end of
-// the subscription it returns what is left in the buffer and then the reason: fdengine.ErrClosed
-// after a Close, or the error for which no new connection can be had, such as a wrong password.
+// Receive waits until ctx is done for the next message, which may be a report with Missed set. Once
+// the subscription is closed, it returns the remaining buffered messages and then an error. That is
+// fdengine.ErrClosed after Close, or the permanent error that prevents a reconnect, such as a wrong
+// password.
 func (s *Subscription) Receive(ctx context.Context) (Message, error) { return s.box.receive(ctx) }
 
-// Channel gives what Receive gives, for range and select. It is closed after the end of the
-// subscription; Err says why. The buffer and its policy are those of the subscription.
+// Channel returns a channel that delivers the same messages as Receive, for range and select. It is
+// closed when the subscription is closed; Err then returns the reason. It shares the subscription's
+// buffer and overflow policy.
 func (s *Subscription) Channel() <-chan Message {
 	s.once.Do(func() {
 		go func() {
@@ -203,7 +210,7 @@ func (s *Subscription) Channel() <-chan Message {
 				}
 				select {
 				case s.out <- m:
-				case <-s.ctx.Done(): // nobody needs to drain it
+				case <-s.ctx.Done(): // exit even if the user has stopped reading the channel
 					return
 				}
 			}
@@ -212,37 +219,39 @@ func (s *Subscription) Channel() <-chan Message {
 	return s.out
 }
 
-// Err is why the subscription has ended; nil while it has not.
+// Err returns the reason why the subscription was closed, or nil while it is active.
 func (s *Subscription) Err() error {
 	return sink{s.box}.Err()
 }
 
-// Close ends the subscription and its connection, without waiting.
+// Close closes the subscription and its connection, without waiting.
 func (s *Subscription) Close() error {
 	s.box.end(fdengine.ErrClosed)
 	s.cancel()
 	return nil
 }
 
-// Done is closed when the subscription has ended and its goroutines and connection are gone.
+// Done returns a channel that is closed when the subscription is closed and its goroutines and
+// connection are gone.
 func (s *Subscription) Done() <-chan struct{} { return s.done }
 
 // Message is a published message, or if Missed is set, a report of missing ones.
 type Message struct {
 	Channel string
 	Pattern string // the pattern that matched, for a PSubscribe; else empty
-	Payload []byte // the receiver's own
+	Payload []byte // owned by the receiver
 	Missed  *Missed
 }
 
 // Missed reports that messages are, or may be, missing at this position. Dropped or From is set, or
 // both.
 type Missed struct {
-	Dropped int // messages that did not fit into the buffer; exact
-	// The connection was lost: what was published between From, when the server was last heard, and
-	// To, when it had all subscriptions again, has not arrived, or not all of it.
+	Dropped int // exact number of messages dropped because the buffer was full
+	// From and To are set if the connection was lost. Messages published between them may be
+	// missing. From is when data last arrived from the server, and To is when all subscriptions
+	// were restored.
 	From, To time.Time
-	Cause    error // what ended the connection
+	Cause    error // the error that closed the connection
 }
 
 // add merges n into m. The gaps of different shards may overlap.
@@ -258,15 +267,15 @@ func (m *Missed) add(n Missed) {
 
 // inbox is the bounded buffer between the connections of a subscription and any number of receivers.
 type inbox struct {
-	limit   int  // messages
+	limit   int  // capacity in messages
 	block   bool // put waits for room instead of dropping
 	changed sync.Cond
 	mu      struct {
 		sync.Mutex
-		queue  []Message // including reports of gaps
-		held   int       // messages in queue
-		missed Missed    // the gap after the queue
-		err    error     // why it ended
+		queue  []Message // messages and gap reports, oldest first
+		held   int       // number of messages in queue, not counting gap reports
+		missed Missed    // the gap that follows the last element of queue
+		err    error     // why the inbox was closed; nil while it is open
 	}
 }
 
@@ -276,7 +285,8 @@ func newInbox(limit int, block bool) *inbox {
 	return b
 }
 
-// put adds a message, or drops it, or waits for room, as was chosen.
+// put adds a message to the queue. If the inbox is full, it waits for room if b.block is set, and
+// otherwise drops the message.
 func (b *inbox) put(m Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -311,13 +321,14 @@ func (b *inbox) flushLocked() {
 	}
 }
 
-// receive takes the oldest; when the inbox has ended and is empty, it returns the reason.
+// receive waits for the oldest message and removes it. Once the inbox is closed and empty, it
+// returns the error that closed it.
 func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.mu.queue) == 0 && ctx.Done() != nil {
 		defer context.AfterFunc(ctx, func() {
-			b.mu.Lock() // else it could come between the look at ctx and the wait
+			b.mu.Lock() // so that the wakeup cannot fall between the ctx check and Wait
 			defer b.mu.Unlock()
 			b.changed.Broadcast()
 		})()
@@ -344,7 +355,8 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	}
 }
 
-// end makes put do nothing. Once the queue is empty, receive returns the first err.
+// end closes the inbox with err, unless it is already closed. put then discards messages, and
+// receive returns err once the queue is empty.
 func (b *inbox) end(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

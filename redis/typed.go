@@ -19,7 +19,7 @@ import (
 var ErrInvalidArgument = errors.New("redis: invalid argument")
 
 // Forever is the time to live of a key that does not expire, and the timeout of a blocking command
-// that waits until its context ends. Typed methods reject zero and negative durations instead of
+// that waits until its context is done. Typed methods reject zero and negative durations instead of
 // giving them that meaning.
 const Forever time.Duration = math.MaxInt64
 
@@ -37,7 +37,7 @@ type Retry uint8
 
 // The retry policies. The zero value keeps the current one, which is RetryIdempotent on a Client.
 const (
-	RetryIdempotent Retry = iota + 1 // only idempotent commands, such as GET and plain SET; no transactions
+	RetryIdempotent Retry = iota + 1 // retry only idempotent commands, such as GET and plain SET; no transactions
 	RetryAlways                      // the caller accepts that the command may run twice
 	RetryNever
 )
@@ -46,20 +46,20 @@ const (
 type CallOptions struct {
 	Retry    Retry
 	FailFast bool          // fail with fdengine.ErrUnavailable instead of waiting for a connection
-	Budget   int           // retries that may have run; 0 = the engine's default, negative = none
+	Budget   int           // retries allowed after it may have run; 0 = engine default, negative = none
 	Timeout  time.Duration // for each call, cheaper than a context deadline; 0 = unchanged, negative = none
 }
 
-// Commands has the typed methods of a [Client] or [Conn] with other settings, or those of any
-// [Doer]. It is immutable, and safe for concurrent use if its target is.
+// Commands provides the typed methods, either for a [Client] or [Conn] with modified settings, or
+// for any [Doer]. It is immutable, and safe for concurrent use if its target is.
 type Commands struct{ commands }
 
-// commands carries the typed methods. Exactly one of shared and doer is set.
+// commands implements the typed methods. Exactly one of shared and doer is set.
 type commands struct {
 	shared   *Client
 	doer     Doer
 	settings CallOptions
-	cacheTTL time.Duration // above 0: reads use the cache of shared
+	cacheTTL time.Duration // if positive, reads use the client-side cache of shared
 }
 
 // Typed returns the typed methods of d, such as a Client, a Conn or a Stream. Commands are pooled,
@@ -105,7 +105,8 @@ func (c *commands) WithCache(ttl time.Duration) *Commands {
 	return view
 }
 
-// send routes a typed call like any other command. encoder stands for the call if it is plain.
+// send routes a typed call like any other command and waits for its reply. encoder is submitted in
+// place of the call if it can take the fast path.
 func (c *commands) send(ctx context.Context, call *typedCall, encoder fdengine.Command) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
@@ -132,7 +133,7 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 		return c.shared.Blocking(ctx, cmd)
 	case c.cacheTTL > 0:
 		direct := call.direct
-		call.direct = keepFrame // for the cache to store
+		call.direct = keepFrame // the cache needs the whole frame
 		err := cached{c.shared, c.cacheTTL}.Do(ctx, cmd)
 		call.direct = direct
 		return err
@@ -150,7 +151,7 @@ func invoke[T any](ctx context.Context, c *commands, call *typedCall, decode fun
 	return v, err
 }
 
-// invokeStatus is invoke for a command that only succeeds or fails.
+// invokeStatus is like invoke for a command that returns only an error.
 func invokeStatus(ctx context.Context, c *commands, call *typedCall) error {
 	err := c.send(ctx, call, statusCall{(*valueCall)(call)})
 	call.release()

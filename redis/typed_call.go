@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// opcode is what the calls of one command share.
+// opcode holds the precomputed table entry and encoded name that all typed calls of one command
+// share.
 type opcode struct {
 	entry *command.Entry
 	head  []byte // the encoded name and subcommand
@@ -30,19 +31,19 @@ func newOpcode(name string) *opcode {
 // typedCall is a pooled Cmd with the memory that it needs. Users never hold one, and the engine is
 // done with a command when Do returns, so it can be recycled even after a cancellation.
 //
-// A call moves between CPUs, so the fields are ordered by how many commands write them, and reset
-// leaves alone those that are still zero.
+// A call moves between CPUs. To dirty few cache lines, the fields are ordered by how often they are
+// written, and reset skips those that are still zero.
 type typedCall struct {
 	cmd    Cmd
 	answer answer
 
 	direct   directForm
-	noop     bool  // an empty list makes the result the zero value; nothing is sent
-	deferred bool  // it is queued in a pipeline, so the caller's bytes must be copied
-	forPart  bool  // it is the scratch call of a pipeline; constant
-	spilled  bool  // request or reply holds a shared buffer
-	decoded  bool  // the decoder holds more than readyText
-	invalid  error // the first rejected argument
+	noop     bool  // an argument list is empty: send nothing and return the zero value
+	deferred bool  // the call is queued in a pipeline, so the caller's bytes must be copied
+	forPart  bool  // this is a pipeline's scratch call for encoded parts; never changes
+	spilled  bool  // request or reply holds a pooled buffer
+	decoded  bool  // decoder fields other than readyText are set, so reset must clear them
+	invalid  error // the error for the first rejected argument
 	result   pendingResult
 	decoder  decoder
 
@@ -51,7 +52,8 @@ type typedCall struct {
 	request, reply spill
 }
 
-// directForm is the type that a bulk reply is copied to straight from the read buffer.
+// directForm selects whether a bulk reply is copied straight from the read buffer into a string or
+// []byte, or is kept as a frame.
 type directForm uint8
 
 const (
@@ -61,11 +63,12 @@ const (
 )
 
 const (
-	spillFrom     = 2 << 10 // bytes from which a request or reply uses a shared buffer
-	referenceFrom = 128     // bytes from which a value is copied only once, into the engine
-	// partReferenceFrom is referenceFrom for an encodedPart, where a reference saves less.
+	spillFrom     = 2 << 10 // size in bytes from which a request or reply uses a pooled buffer
+	referenceFrom = 128     // size in bytes from which a value is referenced instead of copied
+	// partReferenceFrom replaces referenceFrom for commands in an encodedPart, where a reference
+	// saves less.
 	partReferenceFrom = 384
-	maxReferences     = 64 // such values per call; further ones are copied
+	maxReferences     = 64 // most referenced values per call; further ones are copied
 )
 
 var (
@@ -82,13 +85,14 @@ func (c *typedCall) init() {
 	c.more.Payloads = c.firstLarge[:0]
 }
 
-// spill replaces a call's small buffer with a shared one until the call is released.
+// spill holds a pooled buffer that replaces a call's small buffer until the call is released.
 type spill struct {
 	shared *bytebufferpool.ByteBuffer
 	small  []byte
 }
 
-// reserve returns b, or a copy of it in a shared buffer if n more bytes make it large.
+// reserve prepares b for n more bytes. It returns b itself, or a copy in a pooled buffer if the
+// total reaches spillFrom.
 func (c *typedCall) reserve(s *spill, from *bytebufferpool.Pool, b []byte, n int) []byte {
 	if len(b)+n < spillFrom {
 		return b
@@ -104,7 +108,8 @@ func (c *typedCall) borrow(s *spill, from *bytebufferpool.Pool, b []byte) []byte
 	return append(s.shared.B, b...)
 }
 
-// restore takes the buffer in use and returns the small one, emptied.
+// restore gives b back to the pool if it is a pooled buffer, and returns the call's small buffer,
+// emptied.
 func (s *spill) restore(to *bytebufferpool.Pool, b []byte) []byte {
 	if s.shared != nil {
 		s.shared.B, b = b, s.small
@@ -162,8 +167,8 @@ func (b *callBlocks) next() *typedCall {
 	return c
 }
 
-// rewind makes the calls, which must have been reset, available again. Each time it frees a part of
-// the unused blocks, so that small pipelines do not pin the memory of a large one.
+// rewind makes all calls available for reuse; they must have been reset. It also frees a sixteenth
+// of the unused blocks, so that small pipelines do not pin the memory of an earlier large one.
 func (b *callBlocks) rewind() {
 	unused := len(b.blocks) - (b.used+callsPerBlock-1)/callsPerBlock
 	keep := len(b.blocks) - unused/16
@@ -171,18 +176,19 @@ func (b *callBlocks) rewind() {
 	b.blocks, b.used = b.blocks[:keep], 0
 }
 
-// seal completes the command, or returns why it cannot be sent.
+// seal finishes the command by choosing its table entry and applying o. It returns the error for a
+// rejected argument, if any.
 func (c *typedCall) seal(o *CallOptions) error {
 	c.cmd.entry = c.cmd.entry.With(&c.cmd.args)
-	if o.Retry != 0 || o.FailFast || o.Budget != 0 || o.Timeout != 0 { // comparing the struct would take a call
+	if o.Retry != 0 || o.FailFast || o.Budget != 0 || o.Timeout != 0 { // field by field, because comparing the whole struct costs a function call
 		o.apply(&c.cmd)
 	}
 	return c.invalid
 }
 
-// keep stores a reply. It runs on the reader's goroutine.
+// keep stores the reply frame in the call. It runs on the connection's reader goroutine.
 func (c *typedCall) keep(frame []byte) error {
-	if c.cmd.entry.Key == command.NoKey { // a fan-out needs the frame
+	if c.cmd.entry.Key == command.NoKey { // a keyless command may be fanned out, and merging needs the frames
 		return c.keepAs(keepFrame, frame)
 	}
 	return c.keepAs(c.direct, frame)
@@ -224,7 +230,7 @@ func (c *typedCall) replySize() int {
 	return len(c.decoder.readyText) + len(c.decoder.readyBytes)
 }
 
-// release recycles a call from begin.
+// release returns a call made by opcode.begin to the pool.
 func (c *typedCall) release() {
 	c.reset()
 	typedCalls.Put(c)
@@ -243,13 +249,14 @@ func (c *typedCall) reset() {
 	c.decoded, c.invalid, c.result = false, nil, nil
 }
 
-// resetRequest is enough to reset a valid call that has not been sent.
+// resetRequest clears the request and its settings. That is a full reset for a valid call that has
+// not been sent.
 func (c *typedCall) resetRequest() {
 	cmd := &c.cmd
 	if cmd.args.Extra != nil {
 		clear(c.more.Payloads)
 		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
-		c.firstLarge[0] = command.Payload{} // large may have outgrown it
+		c.firstLarge[0] = command.Payload{} // clear it too, since Payloads may have moved to a larger array
 		cmd.args.Extra = nil
 	}
 	if c.spilled {
@@ -259,7 +266,7 @@ func (c *typedCall) resetRequest() {
 	if cmd.cached != nil || cmd.answer != &c.answer { // a custom Doer may have overwritten the command
 		cmd.cached, cmd.answer = nil, &c.answer
 	}
-	// start sets the other fields.
+	// The remaining fields are overwritten by opcode.start.
 	cmd.args.Enc = cmd.args.Enc[:0]
 	cmd.class, cmd.chosen, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
 }

@@ -34,7 +34,8 @@ func (d *decoder) textMap() map[string]string { return decodeMap(d, (*decoder).t
 
 func (d *decoder) textMapBytes() map[string][]byte { return decodeMap(d, (*decoder).textBytes) }
 
-// HExpireArgs selects at most one condition, with the meaning it has in ExpireNX and its relatives.
+// HExpireArgs selects at most one condition for a field expiry. The conditions mean the same as in
+// ExpireNX, ExpireXX, ExpireGT and ExpireLT.
 type HExpireArgs struct{ NX, XX, GT, LT bool }
 
 func (c *typedCall) hExpireArgs(a HExpireArgs) *typedCall {
@@ -43,7 +44,7 @@ func (c *typedCall) hExpireArgs(a HExpireArgs) *typedCall {
 
 // HSetEXArgs are the options of HSetEX. The expiry is that of the fields, and is given as in [SetArgs].
 type HSetEXArgs struct {
-	FNX, FXX bool // only if none, or all, of the fields exist
+	FNX, FXX bool // write only if none (FNX) or all (FXX) of the fields exist
 	TTL      time.Duration
 	ExpireAt time.Time
 	KeepTTL  bool
@@ -56,7 +57,7 @@ func (c *typedCall) hSetEXArgs(a HSetEXArgs) *typedCall {
 // Side is an end of a list.
 type Side string
 
-// The head and the tail.
+// Left is the head of a list, and Right is its tail.
 const (
 	Left  Side = "LEFT"
 	Right Side = "RIGHT"
@@ -67,7 +68,7 @@ func (c *typedCall) side(s Side) *typedCall { return c.str(string(s)) }
 // LPosArgs are the options of LPos.
 type LPosArgs struct {
 	Rank   int64 // start at this occurrence, counted from the tail if negative; 0 = the first
-	MaxLen int64 // elements to examine; 0 = all
+	MaxLen int64 // most elements to examine; 0 = all
 }
 
 func (c *typedCall) lPosArgs(a LPosArgs) *typedCall {

@@ -9,14 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// decoder reads the reply of a typed call in either protocol. The first error sticks, and results
-// never alias the frame. The table in internal/typedgen refers to its methods by name.
+// decoder reads the reply of a typed call in RESP2 or RESP3. It keeps the first error, and its
+// results never alias the frame. The table in internal/typedgen refers to its methods by name.
 type decoder struct {
-	ready      bool // the whole reply is in the field that the call's directForm names
+	ready      bool // the reply was already copied to readyText or readyBytes
 	readyText  string
 	readyBytes []byte
 
-	inSeconds bool // an older command replied, which has no milliseconds
+	inSeconds bool // a fallback command for older servers replied, in seconds
 
 	r   resp.Reader
 	err error
@@ -143,7 +143,8 @@ func (d *decoder) float() float64 {
 	return f
 }
 
-// bool is false for the null of a conditional write that wrote nothing.
+// bool reads a boolean. It returns false for a null, the reply to a conditional write that wrote
+// nothing.
 func (d *decoder) bool() bool {
 	if d.r.Null() {
 		return false
@@ -160,7 +161,8 @@ func (d *decoder) textOrEmpty() string {
 	return d.text()
 }
 
-// tuple enters an array of at least n elements and returns how many more it has.
+// tuple reads the header of an array of at least n elements, and returns how many elements it has
+// beyond n.
 func (d *decoder) tuple(n int) (extra int) {
 	if extra = d.array() - n; extra < 0 {
 		d.fail(&resp.TypeMismatch{Got: resp.TypeArray, Want: "a longer array"})
@@ -174,7 +176,8 @@ func (d *decoder) skip(n int) {
 	}
 }
 
-// fields calls read with each name of a map. It skips the values that read leaves, and nulls.
+// fields iterates over a map reply and calls read with each name whose value is not null. If read
+// does not consume the value, fields skips it.
 func (d *decoder) fields(read func(name []byte) (consumed bool)) {
 	for n := d.array() / 2; n > 0 && d.err == nil; n-- {
 		if name := d.view(); !d.r.Null() && !read(name) {

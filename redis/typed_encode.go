@@ -21,13 +21,14 @@ func (c *typedCall) reject(reason string) *typedCall {
 	return c
 }
 
-// next counts an argument of about size bytes and returns the buffer to append it to.
+// next increments the argument count and returns the buffer to append the argument to. size is its
+// approximate length in bytes.
 func (c *typedCall) next(size int) []byte {
 	c.cmd.args.N++
 	return c.reserve(&c.request, &requestBuffers, c.cmd.args.Enc, size)
 }
 
-// str copies s, which therefore does not escape to the heap.
+// str appends a string argument. It copies s, which therefore does not escape to the heap.
 func (c *typedCall) str(s string) *typedCall {
 	c.cmd.args.Enc = resp.AppendBulkString(c.next(len(s)), s)
 	return c
@@ -40,7 +41,8 @@ func (c *typedCall) strs(all []string) *typedCall {
 	return c
 }
 
-// value is str for a payload, which routing never reads.
+// value appends a payload argument, which routing never reads. A large one is referenced instead of
+// copied.
 func (c *typedCall) value(s string) *typedCall {
 	if len(s) < referenceFrom || c.forPart && len(s) < partReferenceFrom || len(c.more.Payloads) == maxReferences {
 		return c.str(s)
@@ -62,19 +64,20 @@ func (c *typedCall) reference(size int, payload command.Payload) *typedCall {
 	return c
 }
 
-// anySlots appends keys that a cluster may split by slot.
+// anySlots appends keys, and marks the command as one that a cluster may split by slot.
 func (c *typedCall) anySlots(keys []string) *typedCall {
 	c.cmd.split = true
 	return c.strs(keys)
 }
 
-// skipEmpty makes the call a no-op if its list has no elements.
+// skipEmpty makes the call a no-op if n, the length of its argument list, is zero.
 func (c *typedCall) skipEmpty(n int) *typedCall {
 	c.noop = n == 0
 	return c
 }
 
-// nonEmpty rejects an empty list, after which the server could mistake an option for an element.
+// nonEmpty rejects the call if n, the length of its argument list, is zero. The server could
+// otherwise mistake a following option for an element.
 func (c *typedCall) nonEmpty(n int) *typedCall {
 	if n == 0 {
 		return c.reject("the list of keys or elements is empty")
@@ -175,7 +178,7 @@ func (c *typedCall) intOption(word string, n int64) *typedCall {
 	return c
 }
 
-// validOption appends an option for which zero is a value.
+// validOption appends an option if n is Valid, even if its value is zero.
 func (c *typedCall) validOption(word string, n Optional[int64]) *typedCall {
 	if n.Valid {
 		c.str(word).int(n.Value)

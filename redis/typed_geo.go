@@ -8,7 +8,7 @@ import (
 // GeoUnit is a unit of distance. The zero value means Kilometers.
 type GeoUnit string
 
-// The units.
+// The units of distance.
 const (
 	Meters     GeoUnit = "m"
 	Kilometers GeoUnit = "km"
@@ -32,7 +32,7 @@ func (d *decoder) optPositions() []Optional[GeoPos] { return decodeOptionals(d, 
 type GeoLocation struct {
 	Name                string
 	Longitude, Latitude float64
-	Dist                float64 // from the center, in the unit of the query
+	Dist                float64 // distance from the center, in the unit of the query
 	GeoHash             int64   // the member's score
 }
 
@@ -47,7 +47,7 @@ func (d *decoder) locations() []GeoLocation {
 	return decodeList(d, func(d *decoder) GeoLocation {
 		extra := d.tuple(3)
 		l := GeoLocation{Name: d.text(), Dist: d.float()}
-		if extra > 0 { // see dropGeoHash
+		if extra > 0 { // the hash is missing if the query was resent without WITHHASH
 			l.GeoHash, extra = d.int(), extra-1
 		}
 		at := d.position()
@@ -57,28 +57,28 @@ func (d *decoder) locations() []GeoLocation {
 	})
 }
 
-// dropGeoHash removes the WITHHASH of a radius query, which miniredis lacks. It reports whether
-// there was one.
+// dropGeoHash removes the WITHHASH option from a radius query, because miniredis does not support
+// it. It reports whether the option was present.
 func (c *typedCall) dropGeoHash() bool {
 	a := &c.cmd.args
 	at := a.Count() - 2
 	if !strings.HasPrefix(c.cmd.entry.Word, "GEORADIUS") || string(a.At(at)) != "WITHHASH" {
 		return false
 	}
-	*a = a.Replace(map[int]string{at: "WITHDIST"}) // an option may be repeated
+	*a = a.Replace(map[int]string{at: "WITHDIST"}) // overwrite it with a repeat of WITHDIST, which is harmless
 	return true
 }
 
-// GeoAddArgs are the options of GeoAddArgs, with the meaning they have in [ZAddArgs].
+// GeoAddArgs holds the options of the GeoAddArgs method. They mean the same as in [ZAddArgs].
 type GeoAddArgs struct{ NX, XX, Ch bool }
 
 func (c *typedCall) geoAddArgs(a GeoAddArgs) *typedCall {
 	return c.flag("NX", a.NX).flag("XX", a.XX).flag("CH", a.Ch)
 }
 
-// GeoSearchQuery is a circle or box around a center, or a polygon.
+// GeoSearchQuery describes the area of a GeoSearch: a circle or box around a center, or a polygon.
 type GeoSearchQuery struct {
-	Member              string  // the center
+	Member              string  // the member at the center of the area
 	Longitude, Latitude float64 // the center if Member is empty
 
 	Radius              float64
@@ -87,8 +87,8 @@ type GeoSearchQuery struct {
 	BoxUnit             GeoUnit
 	Polygon             []GeoPos // needs Valkey 9.0
 
-	Sort     Order // by distance
-	Count    int64 // 0 = all
+	Sort     Order // order by distance from the center
+	Count    int64 // most results to return; 0 = all
 	CountAny bool  // stop after Count matches instead of finding the nearest
 }
 
@@ -117,12 +117,12 @@ func (c *typedCall) geoCenter(q GeoSearchQuery) *typedCall {
 	return c.str("FROMLONLAT").float(q.Longitude).float(q.Latitude)
 }
 
-// GeoRadiusQuery is the circle of GeoRadius.
+// GeoRadiusQuery describes the circle that GeoRadius searches.
 type GeoRadiusQuery struct {
 	Radius float64
 	Unit   GeoUnit
-	Sort   Order // by distance
-	Count  int64 // 0 = all
+	Sort   Order // order by distance from the center
+	Count  int64 // most results to return; 0 = all
 }
 
 func (c *typedCall) geoRadiusQuery(q GeoRadiusQuery) *typedCall {

@@ -8,7 +8,7 @@ import (
 
 // CopyArgs are the options of Copy.
 type CopyArgs struct {
-	DB      Optional[int64] // of the destination; by default the current one
+	DB      Optional[int64] // the destination database; by default the current one
 	Replace bool            // overwrite the destination
 }
 
@@ -32,7 +32,7 @@ func (a MigrateArgs) Format(f fmt.State, _ rune) {
 	_, _ = fmt.Fprintf(f, "MigrateArgs(%d keys to %s:%s)", len(a.Keys), a.Host, a.Port)
 }
 
-// LogValue is Format, for slog.
+// LogValue implements slog.LogValuer with the output of Format, which omits the credentials.
 func (a MigrateArgs) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(a)) }
 
 func (c *typedCall) migrateArgs(a MigrateArgs) *typedCall {

@@ -11,14 +11,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// Test servers such as miniredis lack some commands and options that typed methods add on their own.
+// Test servers such as miniredis lack some commands and options that typed methods choose on their
+// own, such as PEXPIRETIME. This file falls back to older equivalents on such servers.
 
-// hasOlder reports whether a typed method chose the command, and has an equivalent for it.
+// hasOlder reports whether c was built by a typed method and has an equivalent command for older
+// servers.
 func (c *Cmd) hasOlder() bool {
 	if c == nil || !c.typed() || !c.entry.HasOlder {
 		return false
 	}
-	_, raw := c.call.result.(*Result[Reply]) // from Pipeline.Do
+	_, raw := c.call.result.(*Result[Reply]) // with Pipeline.Do, the user chose the command
 	return !raw
 }
 
@@ -27,8 +29,9 @@ func (c *typedCall) useOlder() {
 	c.decoder.inSeconds, c.decoded = true, true
 }
 
-// sendOrOlder calls send, and calls it again with the equivalent of a typed command if the server lacks
-// the command or an option. It returns the first error if the server lacks both commands.
+// sendOrOlder calls send. If the server lacks the typed command or one of its options, it changes
+// cmd to an older equivalent and calls send again. It returns the first error if the server lacks
+// both commands.
 func sendOrOlder(ctx context.Context, call *retry.Record, cmd fdengine.Command, send func() error) error {
 	c, _ := cmd.(*Cmd)
 	if !c.hasOlder() {
@@ -41,7 +44,7 @@ func sendOrOlder(ctx context.Context, call *retry.Record, cmd fdengine.Command, 
 		return send()
 	}
 	err := send()
-	if lacksCommand(err) && c.hasOlder() { // a Client behind a custom Doer has replaced it already
+	if lacksCommand(err) && c.hasOlder() { // check again: a Client behind a custom Doer may have replaced it already
 		c.call.useOlder()
 		if next := replace(err); !lacksCommand(next) {
 			err = next
@@ -58,8 +61,8 @@ func lacksCommand(err error) bool {
 	return ok && e.unknownCommand() && fdengine.FateOf(err) == fdengine.Answered
 }
 
-// doerPolicy is for calls through a Doer that is neither a Client nor a Conn. Only a context can
-// pass a deadline to it.
+// doerPolicy is the retry policy for calls through a Doer that is neither a Client nor a Conn. A
+// deadline can be passed to such a Doer only in the context.
 var doerPolicy = retry.NewPolicy(fdengine.Options{})
 
 // viaDoer sends a typed command through a target other than a Client.
@@ -70,7 +73,7 @@ func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
 	call, first := doerPolicy.Begin(limitsOf(cmd)), true
 	call.Start()
 	return sendOrOlder(ctx, &call, cmd, func() error {
-		if first { // its own timeout is cheaper, and as long
+		if first { // the first send uses the command's own timeout, which is cheaper
 			first = false
 			return c.doer.Do(ctx, cmd)
 		}
@@ -80,12 +83,14 @@ func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
 	})
 }
 
-// expiresFields reports whether adapt may replace the command.
+// expiresFields reports whether e is a hash field expiry command that has an equivalent for older
+// servers.
 func expiresFields(e *command.Entry) bool { return e.HasOlder && strings.HasPrefix(e.Word, "HP") }
 
-// adapt replaces the field expiry commands of a pipeline if the server lacks them. Resending them
-// afterwards would reorder the pipeline or split its transaction. Only a handshake shows what the
-// servers lack, so adapt waits for the first one unless the caller is connected.
+// adapt replaces the hash field expiry commands of a pipeline with older equivalents if the server
+// lacks them. It must do so before sending, because a resend would reorder the pipeline or split
+// its transaction. Only a handshake shows what the server lacks, so adapt waits for the first one
+// unless connected is set.
 func (c *core) adapt(ctx context.Context, call *retry.Record, cmds []*Cmd, connected bool) error {
 	var asked *command.Entry
 	var lacks bool
@@ -124,8 +129,9 @@ func (n *node) awaitHandshake(ctx context.Context, call *retry.Record) error {
 	return nil
 }
 
-// lacks reports whether the server is known not to have the named command. Only a server that lacks
-// a part of the handshake is asked, by sending the name alone, which cannot run.
+// lacks reports whether the server is known not to have the named command. It probes only a server
+// whose handshake was downgraded. The probe is the name without arguments, so the command cannot
+// run.
 func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool {
 	peer := n.dial.Handshake.Peer
 	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {
@@ -134,7 +140,7 @@ func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool 
 	probe := Build(name).FailFast()
 	err := call.DoAuxiliary(ctx, n.engine, probe)
 	if probe.replied() && !lacksCommand(err) {
-		n.catalog.Put(name, nil, new(command.Description)) // built-in commands have no other
+		n.catalog.Put(name, nil, new(command.Description)) // remember that the command exists; built-in names have no other entry
 	}
 	return lacksCommand(err)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Reply is the result of a script or of [Pipeline.Do], whose type only the caller knows. Its methods work like those of
-// [Cmd]. For the zero Reply they return ErrNoReply.
+// Reply is the result of a script or of [Pipeline.Do], whose type only the caller knows. Its
+// methods work like those of [Cmd]. For the zero Reply they return ErrNoReply.
 type Reply struct{ frame []byte }
 
 // NewReply returns the Reply of a server that answered with value, for test doubles. value is a
@@ -26,7 +26,8 @@ func NewReply(value any) (Reply, error) {
 	return Reply{frame}, nil
 }
 
-// maxReplyDepth stops NewReply at a value that contains itself.
+// maxReplyDepth limits the nesting in NewReply, so that a cyclic value fails instead of recursing
+// forever.
 const maxReplyDepth = 64
 
 // appendReply encodes value in RESP3.
@@ -57,7 +58,7 @@ func appendReply(dst []byte, value any, depth int) (_ []byte, err error) {
 			dst, err = appendReply(dst, v.Index(i).Interface(), depth+1)
 		}
 	case v.Kind() == reflect.Map && v.Type().Key().Kind() == reflect.String:
-		pairs, _ := pairsOf(value) // only a struct can fail
+		pairs, _ := pairsOf(value) // pairsOf fails only for a struct
 		dst = fmt.Appendf(dst, "%%%d\r\n", v.Len())
 		for i := 0; i < len(pairs) && err == nil; i++ {
 			dst, err = appendReply(dst, pairs[i], depth+1)
@@ -78,34 +79,34 @@ func (d *decoder) reply() Reply {
 	return Reply{bytes.Clone(frame)}
 }
 
-// Reader reads a reply that the other methods do not fit.
+// Reader returns a low-level reader for the reply, for shapes that the other methods do not cover.
 func (r Reply) Reader() resp.Reader { return resp.NewReader(r.frame) }
 
-// Int64 reads an integer, or text that is one.
+// Int64 returns the reply as an integer. It also parses numeric text.
 func (r Reply) Int64() (int64, error) {
 	d := decoder{r: r.Reader()}
 	return d.int(), r.failure(&d)
 }
 
-// Float64 reads a number, or text that is one.
+// Float64 returns the reply as a float64. It also parses numeric text.
 func (r Reply) Float64() (float64, error) {
 	d := decoder{r: r.Reader()}
 	return d.float(), r.failure(&d)
 }
 
-// Bool reads a boolean, 0, 1 or OK.
+// Bool returns a boolean, 0, 1 or OK reply as a bool.
 func (r Reply) Bool() (bool, error) {
 	d := decoder{r: r.Reader()}
 	return d.bool(), r.failure(&d)
 }
 
-// Text reads any scalar.
+// Text returns any scalar reply as a string.
 func (r Reply) Text() (string, error) {
 	d := decoder{r: r.Reader()}
 	return d.text(), r.failure(&d)
 }
 
-// Bytes returns a copy of any scalar.
+// Bytes returns a copy of any scalar reply.
 func (r Reply) Bytes() ([]byte, error) {
 	d := decoder{r: r.Reader()}
 	return d.textBytes(), r.failure(&d)

@@ -25,12 +25,12 @@ type ScanArgs struct {
 // Page is one step of a scan. It may be empty before the scan is complete.
 type Page[T any] struct {
 	Items  []T
-	Cursor uint64 // for the next call; 0 after the last page
+	Cursor uint64 // the cursor for the next call; 0 after the last page
 }
 
 // ScanIter iterates over keys with SCAN, on all shards of a cluster. A key that exists throughout
 // is yielded at least once. After a failover, restart or resharding the iteration starts over, so
-// keys may repeat; the fourth such interruption ends it with [ErrScanInterrupted]. An error is
+// keys may repeat; on the fourth such interruption it fails with [ErrScanInterrupted]. An error is
 // yielded last, without a key.
 func (c *commands) ScanIter(ctx context.Context, a ScanArgs) iter.Seq2[string, error] {
 	return scanTyped(ctx, c, a, (*decoder).texts, "SCAN")
@@ -78,7 +78,7 @@ func (c *typedCall) scan(cursor uint64, match string, count int64) *typedCall {
 	return c.uint(cursor).strOption("MATCH", match).intOption("COUNT", count)
 }
 
-// cursor reads a page up to its items.
+// cursor reads the cursor of a scan reply, and leaves the decoder at the items.
 func (d *decoder) cursor() uint64 {
 	d.tuple(2)
 	n, err := strconv.ParseUint(string(d.view()), 10, 64)
@@ -111,7 +111,7 @@ func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] 
 func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd, read func(*resp.Reader) ([]T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		it := &iteration{cursor: "0"}
-		ctx := context.WithValue(ctx, iterationKey{}, it) // reaches Client.Do through a wrapping Doer
+		ctx := context.WithValue(ctx, iterationKey{}, it) // in the context, so that it reaches Client.Do even through a wrapping Doer
 		for restarts := 0; ; {
 			page, err := Ask(ctx, iterationDoer{d, it}, build(it.cursor), func(c *Cmd) ([]T, error) {
 				return As(c, func(r *resp.Reader) (_ []T, err error) {
@@ -143,8 +143,9 @@ func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd,
 	}
 }
 
-// iterationDoer checks the server around each page where commands bypass Client.Do and may still
-// move to another connection.
+// iterationDoer detects a change of server during a scan through an Engine or Stream, which bypass
+// the check in Client.Do. It compares the server's run_id before the first page and after each
+// page.
 type iterationDoer struct {
 	Doer
 	it *iteration

@@ -11,16 +11,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// opScriptArgs starts a call without a name, which only encodes arguments.
+// opScriptArgs is an opcode without a command name. Its calls only encode script arguments.
 var opScriptArgs = &opcode{entry: command.Entries["EVALSHA"]}
 
 // RunScript runs a script by its digest, or by its source if the server lacks it. Arguments and
 // result are those of Eval. On a Conn or custom Doer it always sends the source.
 //
-// A script can reply NOSCRIPT itself, and must not run twice for that. RunScript therefore checks
-// in the same transaction whether the server has the script, unless the script is ReadOnly,
-// AllowReplay or RefusedWhole. A proxy that would disconnect at that check gets the source each
-// time.
+// A script can return NOSCRIPT itself, and must not be run again because of that. RunScript
+// therefore checks in the same transaction whether the server has the script, unless the script is
+// ReadOnly, AllowReplay or RefusedWhole. Through a proxy that would disconnect at that check, it
+// always sends the source.
 func (c *commands) RunScript(ctx context.Context, s *Script, keys []string, args ...any) (Reply, error) {
 	if c.shared == nil {
 		return invoke(ctx, c, s.bySource(s.opcode().begin(keepFrame), keys, args), (*decoder).reply)
@@ -49,7 +49,7 @@ func (p *Pipeline) RunScript(s *Script, keys []string, args ...any) *Result[Repl
 	return enqueue(p, s.bySource(s.opcode().beginIn(p, keepFrame), keys, args), (*decoder).reply)
 }
 
-// opcode is the command that runs the script from its source.
+// opcode returns the opcode that runs the script from its source: EVAL or EVAL_RO.
 func (s *Script) opcode() *opcode {
 	if s.read {
 		return opEVALRO
@@ -66,10 +66,10 @@ func (s *Script) bySource(c *typedCall, keys []string, args []any) *typedCall {
 // scalars copies the arguments of a script. It calls none of their methods, so they do not escape.
 func (c *typedCall) scalars(args []any) *typedCall {
 	for i, arg := range args {
-		_, duration := arg.(time.Duration) // only the script knows the unit
+		_, duration := arg.(time.Duration) // rejected, because only the script knows which unit it expects
 		_, marshaler := arg.(encoding.BinaryMarshaler)
 		switch v := reflect.ValueOf(arg); {
-		case marshaler: // its underlying value may differ from what Cmd.Args would send
+		case marshaler: // Cmd.Args would send its marshaled form, not its underlying value
 			c.reject("argument " + strconv.Itoa(i+1) + " has a MarshalBinary method: pass its bytes or text")
 		case v.Kind() == reflect.String:
 			c.str(v.String())
@@ -124,7 +124,7 @@ func (c *typedCall) functionListQuery(q FunctionListQuery) *typedCall {
 type Library struct {
 	Name, Engine string
 	Functions    []Function
-	Code         string // only with WithCode
+	Code         string // the source code; set only with FunctionListQuery.WithCode
 }
 
 func (d *decoder) libraries() []Library { return decodeList(d, (*decoder).library) }
@@ -173,7 +173,7 @@ func (d *decoder) function() (v Function) {
 	return v
 }
 
-// FunctionStats is the result of FunctionStats.
+// FunctionStats describes a server's function engines and its running function.
 type FunctionStats struct {
 	Engines []FunctionEngine
 	Running RunningFunction // zero if none is running
@@ -194,7 +194,7 @@ func (d *decoder) functionStats() (v FunctionStats) {
 	return v
 }
 
-// FunctionEngine counts what is installed for one language.
+// FunctionEngine counts the libraries and functions that are installed for one language.
 type FunctionEngine struct {
 	Language                       string
 	LibrariesCount, FunctionsCount int64

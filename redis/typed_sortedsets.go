@@ -50,10 +50,10 @@ func (d *decoder) rankScore() RankScore {
 	return RankScore{d.int(), d.float()}
 }
 
-// Extreme is an end of a sorted set.
+// Extreme selects the end of a sorted set from which members are popped.
 type Extreme string
 
-// The ends, by score.
+// The ends of a sorted set, by score.
 const (
 	Lowest  Extreme = "MIN"
 	Highest Extreme = "MAX"
@@ -61,9 +61,9 @@ const (
 
 func (c *typedCall) extreme(e Extreme) *typedCall { return c.str(string(e)) }
 
-// ZAddArgs are the arguments of ZAddArgs.
+// ZAddArgs holds the arguments of the ZAddArgs and ZAddArgsIncr methods.
 type ZAddArgs struct {
-	NX, XX, LT, GT bool // as in ZAddNX and its relatives
+	NX, XX, LT, GT bool // conditions, as in ZAddNX, ZAddXX, ZAddLT and ZAddGT
 	Ch             bool // count changed members as well as new ones
 	Members        []Z
 }
@@ -84,7 +84,7 @@ type ZRangeBy struct {
 	Offset, Count int64 // a Count of 0 means all
 }
 
-// bound rejects an empty bound, which servers would read as a score of 0.
+// bound appends a range bound. It rejects an empty one, which servers would read as a score of 0.
 func (c *typedCall) bound(s string) *typedCall {
 	if s == "" {
 		return c.reject("a bound of the range is empty")
@@ -100,7 +100,8 @@ func (c *typedCall) zRevRangeBy(by ZRangeBy) *typedCall {
 	return c.bound(by.Max).bound(by.Min).limit(by.Offset, by.Count)
 }
 
-// ZRangeArgs is a range of ranks, or with ByScore or ByLex of bounds as in [ZRangeBy].
+// ZRangeArgs selects a range of a sorted set. Start and Stop are ranks, or with ByScore or ByLex
+// they are bounds as in [ZRangeBy].
 type ZRangeArgs struct {
 	Key            string
 	Start, Stop    string // in the order of the result: with Rev, Start is the higher score or member
@@ -120,7 +121,7 @@ func (c *typedCall) zRangeArgs(a ZRangeArgs) *typedCall {
 // Aggregate is how ZInter and ZUnion combine scores. The zero value means AggregateSum.
 type Aggregate string
 
-// The aggregates. AggregateCount needs Redis 8.8.
+// The ways to combine scores. AggregateCount needs Redis 8.8.
 const (
 	AggregateSum   Aggregate = "SUM"
 	AggregateMin   Aggregate = "MIN"

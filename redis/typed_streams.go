@@ -10,20 +10,20 @@ import (
 // works on every server; the constants need Redis 8.2.
 type RefMode string
 
-// The modes.
+// The ways to treat a deleted entry's references in consumer groups.
 const (
 	KeepRef   RefMode = "KEEPREF" // the entry stays pending
-	DelRef    RefMode = "DELREF"  // it stops being pending in all groups
-	AckedOnly RefMode = "ACKED"   // it is deleted only if all groups have acknowledged it
+	DelRef    RefMode = "DELREF"  // the entry is removed from the pending lists of all groups
+	AckedOnly RefMode = "ACKED"   // the entry is deleted only if all groups have acknowledged it
 )
 
 func (c *typedCall) refMode(m RefMode) *typedCall { return c.word(string(m)) }
 
 // XTrimArgs selects the entries to keep, by either MaxLen or MinID.
 type XTrimArgs struct {
-	MaxLen int64 // 0 = not set; XTrimMaxLen can empty a stream
+	MaxLen int64 // entries to keep; 0 = not set, so use XTrimMaxLen to empty a stream
 	MinID  string
-	Approx bool  // keep a few more where that is cheaper
+	Approx bool  // let the server keep a few extra entries if that is cheaper
 	Limit  int64 // with Approx, the most entries to delete; 0 = the server's default
 	Mode   RefMode
 }
@@ -121,11 +121,11 @@ func (c *typedCall) xReadGroupArgs(a XReadGroupArgs) *typedCall {
 // NackMode is how XNack changes an entry's delivery count.
 type NackMode string
 
-// The modes.
+// The ways in which XNack can change the delivery count.
 const (
 	NackSilent NackMode = "SILENT" // the delivery does not count
-	NackFail   NackMode = "FAIL"   // it counts
-	NackFatal  NackMode = "FATAL"  // the count becomes the maximum
+	NackFail   NackMode = "FAIL"   // the delivery counts
+	NackFatal  NackMode = "FATAL"  // the delivery count is set to its maximum
 )
 
 // XNackArgs are the arguments of XNack.
@@ -145,10 +145,10 @@ func (c *typedCall) xNackArgs(a XNackArgs) *typedCall {
 // XPendingExtArgs are the arguments of XPendingExt.
 type XPendingExtArgs struct {
 	Stream, Group string
-	Idle          time.Duration // the minimum
-	Start, End    string        // IDs; empty: unbounded
-	Count         int64         // must be positive
-	Consumer      string        // empty: all
+	Idle          time.Duration // list only entries that have been idle at least this long
+	Start, End    string        // the range of entry IDs; empty means unbounded
+	Count         int64         // most entries to return; must be positive
+	Consumer      string        // list only this consumer's entries; empty means all
 }
 
 func (c *typedCall) xPendingExtArgs(a XPendingExtArgs) *typedCall {
@@ -163,8 +163,8 @@ func (c *typedCall) xPendingExtArgs(a XPendingExtArgs) *typedCall {
 type XClaimArgs struct {
 	Stream, Group, Consumer string
 	MinIdle                 time.Duration   // skip entries that were delivered more recently
-	Messages                []string        // IDs
-	Idle                    time.Duration   // the entries' idle time afterwards
+	Messages                []string        // IDs of the entries to claim
+	Idle                    time.Duration   // the idle time to set on the claimed entries
 	RetryCount              Optional[int64] // overrides the delivery count
 	Force                   bool            // include entries that are not pending
 }
@@ -179,7 +179,7 @@ type XAutoClaimArgs struct {
 	Stream, Group, Consumer string
 	MinIdle                 time.Duration // skip entries that were delivered more recently
 	Start                   string        // XClaimed.Next of the previous page; empty: the beginning
-	Count                   int64         // 0 = the server's default
+	Count                   int64         // most entries to claim; 0 = the server's default
 }
 
 func (c *typedCall) xAutoClaimArgs(a XAutoClaimArgs) *typedCall {
@@ -190,7 +190,7 @@ func (c *typedCall) xAutoClaimArgs(a XAutoClaimArgs) *typedCall {
 // XCfgSetArgs are the arguments of XCfgSet. A zero field keeps its setting.
 type XCfgSetArgs struct {
 	Stream   string
-	Duration time.Duration // for which an idempotent ID is remembered, rounded up to a second
+	Duration time.Duration // how long an idempotent ID is remembered, rounded up to a second
 	MaxSize  int64         // IDs remembered per producer
 }
 
@@ -209,7 +209,8 @@ func (d *decoder) delivery() StreamDelivery {
 
 func (d *decoder) entry() StreamEntry { return d.delivery().StreamEntry }
 
-// entries drops the null that Redis 6.2 returns for a claimed entry that was deleted.
+// entries reads a list of stream entries. It drops the nulls that Redis 6.2 returns for claimed
+// entries that were deleted.
 func (d *decoder) entries() []StreamEntry {
 	return slices.DeleteFunc(decodeList(d, (*decoder).entry), func(e StreamEntry) bool { return e.ID == "" })
 }
@@ -242,8 +243,8 @@ func (d *decoder) xClaimed() (v XClaimed) {
 // XPending summarizes the unacknowledged entries of a group.
 type XPending struct {
 	Count         int64
-	Lower, Higher string           // the first and last ID
-	Consumers     map[string]int64 // entries by consumer
+	Lower, Higher string           // the lowest and highest pending ID
+	Consumers     map[string]int64 // number of pending entries by consumer
 }
 
 func (d *decoder) xPending() XPending {
@@ -262,7 +263,7 @@ func (d *decoder) xPending() XPending {
 // XPendingExt describes an unacknowledged entry.
 type XPendingExt struct {
 	ID, Consumer string
-	Idle         time.Duration // since the last delivery; negative after XNack
+	Idle         time.Duration // time since the last delivery; negative after XNack
 	RetryCount   int64         // deliveries so far
 }
 
@@ -319,7 +320,7 @@ type XInfoGroup struct {
 	Name               string
 	Consumers, Pending int64
 	LastDeliveredID    string
-	EntriesRead        int64 // 0 if unknown
+	EntriesRead        int64 // entries that the group has read; 0 if unknown
 	Lag                int64 // entries not yet delivered; -1 if unknown
 }
 
@@ -353,8 +354,8 @@ func (d *decoder) xInfoGroup() (v XInfoGroup) {
 type XInfoConsumer struct {
 	Name     string
 	Pending  int64
-	Idle     time.Duration // since its last attempt to read
-	Inactive time.Duration // since it last got an entry, negative if never; since Redis 7.2
+	Idle     time.Duration // time since the consumer's last attempt to read
+	Inactive time.Duration // time since it last got an entry, negative if never; needs Redis 7.2
 }
 
 func (d *decoder) xInfoConsumers() []XInfoConsumer { return decodeList(d, (*decoder).xInfoConsumer) }

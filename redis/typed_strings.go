@@ -8,14 +8,15 @@ import (
 // Condition restricts a write to a string key. The zero value always holds.
 type Condition string
 
-// The conditions. Those that compare need Redis 8.4; Valkey 8.1 has IfEq for SetArgs.
+// The write conditions. Those that compare a value or digest need Redis 8.4; Valkey 8.1 supports
+// IfEq in SetArgs.
 const (
 	NX         Condition = "NX"    // the key is missing
 	XX         Condition = "XX"    // the key exists
-	IfEq       Condition = "IFEQ"  // its value equals MatchValue
-	IfNe       Condition = "IFNE"  // its value differs from MatchValue
-	IfDigestEq Condition = "IFDEQ" // its Digest equals MatchValue
-	IfDigestNe Condition = "IFDNE" // its Digest differs from MatchValue
+	IfEq       Condition = "IFEQ"  // the key's value equals MatchValue
+	IfNe       Condition = "IFNE"  // the key's value differs from MatchValue
+	IfDigestEq Condition = "IFDEQ" // the key's Digest equals MatchValue
+	IfDigestNe Condition = "IFDNE" // the key's Digest differs from MatchValue
 )
 
 func (c *typedCall) condition(mode Condition, match string) *typedCall {
@@ -31,8 +32,8 @@ func (c *typedCall) condition(mode Condition, match string) *typedCall {
 	return c.reject("Mode is not one of the Condition constants")
 }
 
-// SetArgs are the options of SetArgs and MSetEX. Set at most one of TTL, ExpireAt and KeepTTL;
-// if all are zero the key does not expire.
+// SetArgs holds the options of the SetArgs and MSetEX methods. Set at most one of TTL, ExpireAt and
+// KeepTTL; if all are zero the key does not expire.
 type SetArgs struct {
 	Mode       Condition
 	MatchValue string
@@ -45,7 +46,7 @@ func (c *typedCall) setArgs(a SetArgs) *typedCall {
 	return c.condition(a.Mode, a.MatchValue).expiry(a.TTL, a.ExpireAt, a.KeepTTL)
 }
 
-// DelExArgs is the condition of DelExArgs. NX and XX do not apply.
+// DelExArgs holds the condition for the DelExArgs method. The modes NX and XX do not apply.
 type DelExArgs struct {
 	Mode       Condition
 	MatchValue string
@@ -58,7 +59,7 @@ type IncrEXArgs[N int64 | float64] struct {
 	LBound, UBound Optional[N]
 	Saturate       bool          // stop at a bound instead of leaving the value unchanged
 	TTL            time.Duration // 0 keeps the expiry and Forever removes it
-	ExpireAt       time.Time     // instead of TTL
+	ExpireAt       time.Time     // an absolute expiry, as an alternative to TTL
 	ENX            bool          // set the expiry only if the key has none
 }
 
@@ -78,7 +79,7 @@ func (c *typedCall) incrEXFloat(a IncrEXArgs[float64]) *typedCall {
 	return a.encode(c, (*typedCall).float)
 }
 
-// Increment is a counter's new value and the amount that its bounds allowed to be added.
+// Increment holds a counter's new value, and the amount that was actually added within its bounds.
 type Increment[N int64 | float64] struct{ Value, AppliedIncrement N }
 
 func (d *decoder) incrementInt() Increment[int64] {
@@ -93,11 +94,11 @@ func (d *decoder) incrementFloat() Increment[float64] {
 
 // LCSMatch is the result of LCSIdx.
 type LCSMatch struct {
-	Matches []LCSMatchedPosition // last run first
-	Len     int64                // of the whole subsequence
+	Matches []LCSMatchedPosition // the matching ranges, from the last to the first
+	Len     int64                // length of the whole common subsequence
 }
 
-// LCSMatchedPosition locates one run in both values.
+// LCSMatchedPosition holds the position of one matching range in each of the two values.
 type LCSMatchedPosition struct{ Key1, Key2 LCSPosition }
 
 // LCSPosition is an inclusive range of byte offsets.
@@ -129,7 +130,7 @@ func (d *decoder) lcsPosition() LCSPosition {
 // BitUnit is the unit of a range in a bitmap. The zero value means bytes.
 type BitUnit string
 
-// The units. UnitBit needs Redis 7.0.
+// The units of a bitmap range. UnitBit needs Redis 7.0.
 const (
 	UnitByte BitUnit = "BYTE"
 	UnitBit  BitUnit = "BIT"
@@ -140,7 +141,7 @@ func (c *typedCall) bitUnit(u BitUnit) *typedCall { return c.flag(string(u), u !
 // BitAction is what a BitFieldOp does. The zero value means BitGet.
 type BitAction string
 
-// The actions.
+// The actions of a BitFieldOp.
 const (
 	BitGet    BitAction = "GET"
 	BitSet    BitAction = "SET"    // returns the previous value
@@ -161,7 +162,7 @@ const (
 type BitFieldOp struct {
 	Action   BitAction
 	Encoding string // signedness and width, such as "u8" or "i16"
-	Offset   int64  // in bits
+	Offset   int64  // position of the field, in bits
 	Value    int64
 	Overflow Overflow // for this operation only
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Servers read a zero as "delete now" or "never", depending on the command. So durations are
-// rounded up, and a zero is sent only for Forever.
+// Depending on the command, servers read a zero duration as "delete now" or as "never expire".
+// Durations are therefore rounded up, and a zero is sent only for Forever.
 
 func (c *typedCall) ttl(d time.Duration) *typedCall {
 	switch {
@@ -102,7 +102,8 @@ func fromSeconds(n int64) time.Duration { return lifetime(n, time.Second) }
 
 func fromMillis(n int64) time.Duration { return lifetime(n, time.Millisecond) }
 
-// lifetime saturates just below Forever, at about 292 years.
+// lifetime converts a TTL reply of n units to a Duration. It returns Forever for a key without an
+// expiry, and caps other values just below Forever, at about 292 years.
 func lifetime(n int64, unit time.Duration) time.Duration {
 	if n == ttlNone {
 		return Forever
@@ -134,7 +135,7 @@ func (d *decoder) millis() time.Duration { return fromMillis(d.keyExpiry()) }
 
 func (d *decoder) instant() time.Time { return d.fromUnix(d.keyExpiry()) }
 
-// elapsed reads milliseconds without special values.
+// elapsed reads a duration in milliseconds. Unlike for a TTL, -1 and -2 have no special meaning.
 func (d *decoder) elapsed() time.Duration { return time.Duration(d.int()) * time.Millisecond }
 
 func fieldExpiries[T any](d *decoder, convert func(int64) T) []Optional[T] {

@@ -66,7 +66,7 @@ func ParseURL(s string) (Options, error) {
 				return Options{}, errors.New("redis: URL: a host is missing; write redis://host:port,host:port")
 			}
 			if u.Port() != "" {
-				host = o.Addr // else it depends on what they are
+				host = o.Addr // without a port, the default depends on whether it is a Sentinel
 			}
 			o.Addrs, o.Addr = slices.Concat([]string{host}, more, q["addr"]), ""
 			if o.TLS != nil {
@@ -89,14 +89,14 @@ func ParseURL(s string) (Options, error) {
 	if err := o.query(u, db); err != nil {
 		return Options{}, err
 	}
-	if o.Network == "tcp" && strings.ContainsAny(o.Addr+strings.Join(o.Addrs, ""), "@=?/") { // Validate would quote it
+	if o.Network == "tcp" && strings.ContainsAny(o.Addr+strings.Join(o.Addrs, ""), "@=?/") { // Validate's error might quote a password
 		return Options{}, errors.New("redis: URL: the host and each addr must be a plain host:port")
 	}
 	return o, o.Validate()
 }
 
-// cutHosts removes all hosts but the first from a URL, and returns them. userinfo is the text before
-// the hosts, with its escapes and its final @.
+// cutHosts returns the URL s with only its first host, and the removed hosts in more. userinfo is
+// the text before the hosts, with its escapes and its final @.
 func cutHosts(s string) (single, userinfo string, more []string) {
 	_, rest, _ := strings.Cut(s, "://")
 	end := strings.IndexAny(rest+"/", "/?#")
@@ -112,9 +112,9 @@ func cutHosts(s string) (single, userinfo string, more []string) {
 	return s[:end-len(others)-1] + s[end:], userinfo, more
 }
 
-// repeatsCredentials reports whether userinfo is the start of a list with credentials before each
-// host. A password may contain @ and commas, so it takes the same credentials after a comma, or the
-// same user after "@host:port,".
+// repeatsCredentials reports whether userinfo looks like a host list with credentials before each
+// host. A password may itself contain @ and commas, so it reports true only if the same credentials
+// follow a comma, or the same user follows "@host:port,".
 func repeatsCredentials(userinfo string) bool {
 	first, rest, _ := strings.Cut(userinfo, "@")
 	user, _, hasUser := strings.Cut(first, ":")
@@ -131,7 +131,7 @@ func isPort(text string) bool {
 	return err == nil
 }
 
-// parameters are what a query may have.
+// parameters maps each supported query parameter to the function that applies it.
 var parameters = map[string]func(o *Options, text string) error{
 	"master_name":          func(o *Options, text string) error { o.MasterName, o.SentinelTLS = text, o.TLS; return nil },
 	"sentinel_username":    func(o *Options, text string) error { o.SentinelUsername = text; return nil },
@@ -156,7 +156,7 @@ var parameters = map[string]func(o *Options, text string) error{
 	"tls_verify_node_host": tlsSwitch(func(o *Options) { o.TLS.ServerName, o.tlsName = "", "" }),
 }
 
-// unsupported are the other parameters of go-redis, by the reason why they are refused.
+// unsupported lists the go-redis query parameters that are rejected, keyed by the reason.
 var unsupported = map[string]string{
 	"all callers share one connection": `pool_fifo pool_timeout min_idle_conns max_idle_conns max_active_conns
 		max_concurrent_dials pipeline_pool_size pipeline_min_idle_conns conn_max_idle_time idle_timeout
@@ -169,7 +169,7 @@ var unsupported = map[string]string{
 		identity_suffix identitySuffix unstable_resp3`,
 }
 
-// tlsSwitch makes a boolean parameter that needs TLS.
+// tlsSwitch returns the handler for a boolean query parameter that requires TLS.
 func tlsSwitch(enable func(*Options)) func(*Options, string) error {
 	return func(o *Options, text string) error {
 		on, err := strconv.ParseBool(text)
@@ -185,7 +185,8 @@ func tlsSwitch(enable func(*Options)) func(*Options, string) error {
 	}
 }
 
-// replicaSwitch is a boolean parameter that turns replica reads on. False does not undo another one.
+// replicaSwitch handles a boolean query parameter that enables replica reads. A false value does
+// not override another parameter that enabled them.
 func replicaSwitch(o *Options, text string) error {
 	on, err := strconv.ParseBool(text)
 	if err != nil {
@@ -213,7 +214,8 @@ func span(to *time.Duration, text string) (err error) {
 	return nil
 }
 
-// query applies the query of a URL; db is the database that the path named.
+// query applies the query parameters of u to o. db is the database number from the URL's path, if
+// any.
 func (o *Options) query(u *url.URL, db string) error {
 	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -264,7 +266,8 @@ func (o *Options) sentinelUser(user *url.Userinfo, q url.Values) error {
 	return nil
 }
 
-// unknownParameter names the parameter unless it may be part of a password.
+// unknownParameter returns the error for an unsupported query parameter. The error omits the name
+// if it may be part of a password.
 func unknownParameter(name string, secret bool) error {
 	for reason, names := range unsupported {
 		if slices.Contains(strings.Fields(names), name) {
