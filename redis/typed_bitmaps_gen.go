@@ -44,7 +44,7 @@ func (p *Pipeline) BitCount(key string) *Result[int64] {
 	return enqueue(p, opBITCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
-// BitCountSpan is like BitCount from start through end.
+// BitCountSpan is like BitCount for the range from start through end.
 func (c *commands) BitCountSpan(ctx context.Context, key string, start, end int64, unit BitUnit) (int64, error) {
 	return invoke(ctx, c, opBITCOUNT.begin(keepFrame).str(key).int(start).int(end).bitUnit(unit), (*decoder).int)
 }

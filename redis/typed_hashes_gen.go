@@ -45,7 +45,7 @@ func (p *Pipeline) HGet(key, field string) *Result[string] {
 	return enqueue(p, opHGET.beginIn(p, directText).str(key).str(field), (*decoder).text)
 }
 
-// HGetBytes is [Client.HGet] for []byte values.
+// HGetBytes is like [Client.HGet] for []byte values.
 func (c *commands) HGetBytes(ctx context.Context, key, field string) ([]byte, error) {
 	return invoke(ctx, c, opHGET.begin(directBytes).str(key).str(field), (*decoder).textBytes)
 }
@@ -65,7 +65,7 @@ func (p *Pipeline) HMGet(key string, fields ...string) *Result[[]Optional[string
 	return enqueue(p, opHMGET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTexts)
 }
 
-// HMGetBytes is [Client.HMGet] for []byte values.
+// HMGetBytes is like [Client.HMGet] for []byte values.
 func (c *commands) HMGetBytes(ctx context.Context, key string, fields ...string) ([]Optional[[]byte], error) {
 	return invoke(ctx, c, opHMGET.begin(keepFrame).str(key).skipEmpty(len(fields)).strs(fields), (*decoder).optTextsBytes)
 }
@@ -85,7 +85,7 @@ func (p *Pipeline) HGetAll(key string) *Result[map[string]string] {
 	return enqueue(p, opHGETALL.beginIn(p, keepFrame).str(key), (*decoder).textMap)
 }
 
-// HGetAllBytes is [Client.HGetAll] for []byte values.
+// HGetAllBytes is like [Client.HGetAll] for []byte values.
 func (c *commands) HGetAllBytes(ctx context.Context, key string) (map[string][]byte, error) {
 	return invoke(ctx, c, opHGETALL.begin(keepFrame).str(key), (*decoder).textMapBytes)
 }
@@ -125,7 +125,7 @@ func (p *Pipeline) HSetMap(key string, fields map[string]string) *Result[int64] 
 	return enqueue(p, opHSET.beginIn(p, keepFrame).str(key).skipEmpty(len(fields)).pairs(fields), (*decoder).int)
 }
 
-// HSetMapBytes is [Client.HSetMap] for []byte values.
+// HSetMapBytes is like [Client.HSetMap] for []byte values.
 func (c *commands) HSetMapBytes(ctx context.Context, key string, fields map[string][]byte) (int64, error) {
 	return invoke(ctx, c, opHSET.begin(keepFrame).str(key).skipEmpty(len(fields)).pairsBytes(fields), (*decoder).int)
 }
@@ -155,7 +155,7 @@ func (p *Pipeline) HSetNX(key, field string, value string) *Result[bool] {
 	return enqueue(p, opHSETNX.beginIn(p, keepFrame).str(key).str(field).value(value), (*decoder).bool)
 }
 
-// HSetNXBytes is [Client.HSetNX] for []byte values.
+// HSetNXBytes is like [Client.HSetNX] for []byte values.
 func (c *commands) HSetNXBytes(ctx context.Context, key, field string, value []byte) (bool, error) {
 	return invoke(ctx, c, opHSETNX.begin(keepFrame).str(key).str(field).valueBytes(value), (*decoder).bool)
 }
@@ -245,7 +245,7 @@ func (p *Pipeline) HStrLen(key, field string) *Result[int64] {
 	return enqueue(p, opHSTRLEN.beginIn(p, keepFrame).str(key).str(field), (*decoder).int)
 }
 
-// HRandField samples up to count distinct field names. A negative count allows repeats.
+// HRandField returns up to count distinct random field names. A negative count allows repeats.
 func (c *commands) HRandField(ctx context.Context, key string, count int64) ([]string, error) {
 	return invoke(ctx, c, opHRANDFIELD.begin(keepFrame).str(key).int(count), (*decoder).texts)
 }
@@ -337,8 +337,8 @@ func (p *Pipeline) HPExpireAt(key string, at time.Time, fields ...string) *Resul
 	return enqueue(p, opHPEXPIREAT.beginIn(p, keepFrame).str(key).instant(at).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
-// HPersist undoes HExpire. For each field it returns 1, -1 if it had no expiry, or -2 if it is
-// missing.
+// HPersist removes the expiry of fields. For each field it returns 1, -1 if it had no expiry, or -2
+// if it is missing.
 func (c *commands) HPersist(ctx context.Context, key string, fields ...string) ([]int64, error) {
 	return invoke(ctx, c, opHPERSIST.begin(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
@@ -348,7 +348,7 @@ func (p *Pipeline) HPersist(key string, fields ...string) *Result[[]int64] {
 	return enqueue(p, opHPERSIST.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).ints)
 }
 
-// HTTL is like TTL for each field. A missing field is not Valid.
+// HTTL is like TTL for each field. The element for a missing field is not Valid.
 func (c *commands) HTTL(ctx context.Context, key string, fields ...string) ([]Optional[time.Duration], error) {
 	return invoke(ctx, c, opHTTL.begin(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldSeconds)
 }
@@ -368,7 +368,7 @@ func (p *Pipeline) HPTTL(key string, fields ...string) *Result[[]Optional[time.D
 	return enqueue(p, opHPTTL.beginIn(p, keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldMillis)
 }
 
-// HExpireTime is like ExpireTime for each field. A missing field is not Valid.
+// HExpireTime is like ExpireTime for each field. The element for a missing field is not Valid.
 func (c *commands) HExpireTime(ctx context.Context, key string, fields ...string) ([]Optional[time.Time], error) {
 	return invoke(ctx, c, opHPEXPIRETIME.begin(keepFrame).str(key).str("FIELDS").skipEmpty(len(fields)).count(len(fields)).strs(fields), (*decoder).fieldInstants)
 }

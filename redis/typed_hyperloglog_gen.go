@@ -20,7 +20,7 @@ func (p *Pipeline) PFAdd(key string, elements ...string) *Result[bool] {
 	return enqueue(p, opPFADD.beginIn(p, keepFrame).str(key).values(elements), (*decoder).bool)
 }
 
-// PFAddBytes is [Client.PFAdd] for []byte values.
+// PFAddBytes is like [Client.PFAdd] for []byte values.
 func (c *commands) PFAddBytes(ctx context.Context, key string, elements ...[]byte) (bool, error) {
 	return invoke(ctx, c, opPFADD.begin(keepFrame).str(key).valuesBytes(elements), (*decoder).bool)
 }
@@ -30,7 +30,7 @@ func (p *Pipeline) PFAddBytes(key string, elements ...[]byte) *Result[bool] {
 	return enqueue(p, opPFADD.beginIn(p, keepFrame).str(key).valuesBytes(elements), (*decoder).bool)
 }
 
-// PFCount estimates how many distinct elements the keys have recorded together.
+// PFCount estimates the number of distinct elements in the union of the given HyperLogLogs.
 func (c *commands) PFCount(ctx context.Context, keys ...string) (int64, error) {
 	return invoke(ctx, c, opPFCOUNT.begin(keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
 }
@@ -40,7 +40,7 @@ func (p *Pipeline) PFCount(keys ...string) *Result[int64] {
 	return enqueue(p, opPFCOUNT.beginIn(p, keepFrame).skipEmpty(len(keys)).strs(keys), (*decoder).int)
 }
 
-// PFMerge records in dest all that the keys have recorded.
+// PFMerge merges the given HyperLogLogs into dest.
 func (c *commands) PFMerge(ctx context.Context, dest string, keys ...string) error {
 	return invokeStatus(ctx, c, opPFMERGE.begin(keepFrame).str(dest).strs(keys))
 }

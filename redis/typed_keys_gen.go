@@ -105,7 +105,7 @@ func (c *commands) Scan(ctx context.Context, cursor uint64, match string, count 
 	return invoke(ctx, c, opSCAN.begin(keepFrame).scan(cursor, match, count), (*decoder).scanPage)
 }
 
-// RandomKey picks any key. It returns Nil if the database is empty.
+// RandomKey returns a random key, or Nil if the database is empty.
 func (c *commands) RandomKey(ctx context.Context) (string, error) {
 	return invoke(ctx, c, opRANDOMKEY.begin(directText), (*decoder).text)
 }
@@ -186,7 +186,7 @@ func (p *Pipeline) Dump(key string) *Result[string] {
 	return enqueue(p, opDUMP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// DumpBytes is [Client.Dump] for []byte values.
+// DumpBytes is like [Client.Dump] for []byte values.
 func (c *commands) DumpBytes(ctx context.Context, key string) ([]byte, error) {
 	return invoke(ctx, c, opDUMP.begin(directBytes).str(key), (*decoder).textBytes)
 }
@@ -207,7 +207,7 @@ func (p *Pipeline) Restore(key string, ttl time.Duration, dump string) *Status {
 	return enqueue(p, opRESTORE.beginIn(p, keepFrame).str(key).ttlOrZero(ttl).value(dump), (*decoder).status)
 }
 
-// RestoreBytes is [Client.Restore] for []byte values.
+// RestoreBytes is like [Client.Restore] for []byte values.
 func (c *commands) RestoreBytes(ctx context.Context, key string, ttl time.Duration, dump []byte) error {
 	return invokeStatus(ctx, c, opRESTORE.begin(keepFrame).str(key).ttlOrZero(ttl).valueBytes(dump))
 }
@@ -258,7 +258,8 @@ func (p *Pipeline) ExpireXX(key string, ttl time.Duration) *Result[bool] {
 	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
 }
 
-// ExpireGT is like Expire, but only extends the key's life. It needs Redis 7.0.
+// ExpireGT is like Expire, but only if the new expiry is later than the current one. It needs Redis
+// 7.0.
 func (c *commands) ExpireGT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
 }
@@ -268,7 +269,8 @@ func (p *Pipeline) ExpireGT(key string, ttl time.Duration) *Result[bool] {
 	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
 }
 
-// ExpireLT is like Expire, but only shortens the key's life. It needs Redis 7.0.
+// ExpireLT is like Expire, but only if the new expiry is earlier than the current one. It needs
+// Redis 7.0.
 func (c *commands) ExpireLT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
 }
@@ -361,7 +363,8 @@ func (p *Pipeline) PExpireTime(key string) *Result[time.Time] {
 	return enqueue(p, opPEXPIRETIME.beginIn(p, keepFrame).str(key), (*decoder).instant)
 }
 
-// ObjectEncoding names the server's representation of a value, or returns Nil.
+// ObjectEncoding returns the name of the server's internal encoding of a value, or Nil if the key
+// is missing.
 func (c *commands) ObjectEncoding(ctx context.Context, key string) (string, error) {
 	return invoke(ctx, c, opOBJECTENCODING.begin(directText).str(key), (*decoder).text)
 }
@@ -401,8 +404,8 @@ func (p *Pipeline) ObjectRefCount(key string) *Result[int64] {
 	return enqueue(p, opOBJECTREFCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
-// Sort returns a list, set or sorted set in order. An element is not Valid if a Get pattern finds
-// no key.
+// Sort returns the sorted elements of a list, set or sorted set. An element is not Valid if a Get
+// pattern finds no key.
 func (c *commands) Sort(ctx context.Context, key string, a SortArgs) ([]Optional[string], error) {
 	return invoke(ctx, c, opSORT.begin(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
 }
@@ -412,7 +415,8 @@ func (p *Pipeline) Sort(key string, a SortArgs) *Result[[]Optional[string]] {
 	return enqueue(p, opSORT.beginIn(p, keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
 }
 
-// SortRO is the read-only form of Sort, which is retried. It needs Redis 7.0.
+// SortRO is the read-only form of Sort, and is therefore retried after a lost connection. It needs
+// Redis 7.0.
 func (c *commands) SortRO(ctx context.Context, key string, a SortArgs) ([]Optional[string], error) {
 	return invoke(ctx, c, opSORTRO.begin(keepFrame).str(key).sortArgs(a), (*decoder).optTexts)
 }

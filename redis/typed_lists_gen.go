@@ -42,7 +42,7 @@ func (p *Pipeline) LPush(key string, values ...string) *Result[int64] {
 	return enqueue(p, opLPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
-// LPushBytes is [Client.LPush] for []byte values.
+// LPushBytes is like [Client.LPush] for []byte values.
 func (c *commands) LPushBytes(ctx context.Context, key string, values ...[]byte) (int64, error) {
 	return invoke(ctx, c, opLPUSH.begin(keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
 }
@@ -62,7 +62,7 @@ func (p *Pipeline) RPush(key string, values ...string) *Result[int64] {
 	return enqueue(p, opRPUSH.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
-// RPushBytes is [Client.RPush] for []byte values.
+// RPushBytes is like [Client.RPush] for []byte values.
 func (c *commands) RPushBytes(ctx context.Context, key string, values ...[]byte) (int64, error) {
 	return invoke(ctx, c, opRPUSH.begin(keepFrame).str(key).nonEmpty(len(values)).valuesBytes(values), (*decoder).int)
 }
@@ -92,7 +92,7 @@ func (p *Pipeline) RPushX(key string, values ...string) *Result[int64] {
 	return enqueue(p, opRPUSHX.beginIn(p, keepFrame).str(key).nonEmpty(len(values)).values(values), (*decoder).int)
 }
 
-// LPop takes the head of a list, or returns Nil.
+// LPop removes and returns the first element of a list. It returns Nil if the list is empty.
 func (c *commands) LPop(ctx context.Context, key string) (string, error) {
 	return invoke(ctx, c, opLPOP.begin(directText).str(key), (*decoder).text)
 }
@@ -102,7 +102,7 @@ func (p *Pipeline) LPop(key string) *Result[string] {
 	return enqueue(p, opLPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// LPopBytes is [Client.LPop] for []byte values.
+// LPopBytes is like [Client.LPop] for []byte values.
 func (c *commands) LPopBytes(ctx context.Context, key string) ([]byte, error) {
 	return invoke(ctx, c, opLPOP.begin(directBytes).str(key), (*decoder).textBytes)
 }
@@ -112,7 +112,7 @@ func (p *Pipeline) LPopBytes(key string) *Result[[]byte] {
 	return enqueue(p, opLPOP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
-// RPop takes the tail of a list, or returns Nil.
+// RPop removes and returns the last element of a list. It returns Nil if the list is empty.
 func (c *commands) RPop(ctx context.Context, key string) (string, error) {
 	return invoke(ctx, c, opRPOP.begin(directText).str(key), (*decoder).text)
 }
@@ -122,7 +122,7 @@ func (p *Pipeline) RPop(key string) *Result[string] {
 	return enqueue(p, opRPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// RPopBytes is [Client.RPop] for []byte values.
+// RPopBytes is like [Client.RPop] for []byte values.
 func (c *commands) RPopBytes(ctx context.Context, key string) ([]byte, error) {
 	return invoke(ctx, c, opRPOP.begin(directBytes).str(key), (*decoder).textBytes)
 }
@@ -152,7 +152,7 @@ func (p *Pipeline) RPopCount(key string, count int64) *Result[[]string] {
 	return enqueue(p, opRPOP.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
-// LMPop takes up to count elements from the first list that has any, or returns Nil. It needs Redis
+// LMPop pops up to count elements from the first non-empty list, or returns Nil. It needs Redis
 // 7.0.
 func (c *commands) LMPop(ctx context.Context, from Side, count int64, keys ...string) (KeyValues, error) {
 	return invoke(ctx, c, opLMPOP.begin(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).side(from).str("COUNT").int(count), (*decoder).keyValues)
@@ -173,7 +173,7 @@ func (p *Pipeline) LMove(source, dest string, from, to Side) *Result[string] {
 	return enqueue(p, opLMOVE.beginIn(p, directText).str(source).str(dest).side(from).side(to), (*decoder).text)
 }
 
-// LMoveBytes is [Client.LMove] for []byte values.
+// LMoveBytes is like [Client.LMove] for []byte values.
 func (c *commands) LMoveBytes(ctx context.Context, source, dest string, from, to Side) ([]byte, error) {
 	return invoke(ctx, c, opLMOVE.begin(directBytes).str(source).str(dest).side(from).side(to), (*decoder).textBytes)
 }
@@ -183,7 +183,7 @@ func (p *Pipeline) LMoveBytes(source, dest string, from, to Side) *Result[[]byte
 	return enqueue(p, opLMOVE.beginIn(p, directBytes).str(source).str(dest).side(from).side(to), (*decoder).textBytes)
 }
 
-// RPopLPush is LMove from Right to Left.
+// RPopLPush is the same as LMove from Right to Left.
 func (c *commands) RPopLPush(ctx context.Context, source, dest string) (string, error) {
 	return invoke(ctx, c, opRPOPLPUSH.begin(directText).str(source).str(dest), (*decoder).text)
 }
@@ -203,7 +203,7 @@ func (p *Pipeline) LIndex(key string, index int64) *Result[string] {
 	return enqueue(p, opLINDEX.beginIn(p, directText).str(key).int(index), (*decoder).text)
 }
 
-// LIndexBytes is [Client.LIndex] for []byte values.
+// LIndexBytes is like [Client.LIndex] for []byte values.
 func (c *commands) LIndexBytes(ctx context.Context, key string, index int64) ([]byte, error) {
 	return invoke(ctx, c, opLINDEX.begin(directBytes).str(key).int(index), (*decoder).textBytes)
 }
@@ -223,7 +223,7 @@ func (p *Pipeline) LRange(key string, start, stop int64) *Result[[]string] {
 	return enqueue(p, opLRANGE.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).texts)
 }
 
-// LRangeBytes is [Client.LRange] for []byte values.
+// LRangeBytes is like [Client.LRange] for []byte values.
 func (c *commands) LRangeBytes(ctx context.Context, key string, start, stop int64) ([][]byte, error) {
 	return invoke(ctx, c, opLRANGE.begin(keepFrame).str(key).int(start).int(stop), (*decoder).textsBytes)
 }
@@ -263,8 +263,8 @@ func (p *Pipeline) LPosCount(key, value string, count int64, a LPosArgs) *Result
 	return enqueue(p, opLPOS.beginIn(p, keepFrame).str(key).str(value).str("COUNT").int(count).lPosArgs(a), (*decoder).ints)
 }
 
-// LInsertBefore adds a value before the first pivot. It returns the new length, -1 without a pivot,
-// or 0 without a list.
+// LInsertBefore inserts a value before the first occurrence of pivot. It returns the new length, -1
+// if pivot is not found, or 0 if the list is missing.
 func (c *commands) LInsertBefore(ctx context.Context, key, pivot string, value string) (int64, error) {
 	return invoke(ctx, c, opLINSERT.begin(keepFrame).str(key).str("BEFORE").str(pivot).value(value), (*decoder).int)
 }
@@ -294,7 +294,7 @@ func (p *Pipeline) LSet(key string, index int64, value string) *Status {
 	return enqueue(p, opLSET.beginIn(p, keepFrame).str(key).int(index).value(value), (*decoder).status)
 }
 
-// LSetBytes is [Client.LSet] for []byte values.
+// LSetBytes is like [Client.LSet] for []byte values.
 func (c *commands) LSetBytes(ctx context.Context, key string, index int64, value []byte) error {
 	return invokeStatus(ctx, c, opLSET.begin(keepFrame).str(key).int(index).valueBytes(value))
 }
@@ -315,7 +315,7 @@ func (p *Pipeline) LRem(key string, count int64, value string) *Result[int64] {
 	return enqueue(p, opLREM.beginIn(p, keepFrame).str(key).int(count).value(value), (*decoder).int)
 }
 
-// LRemBytes is [Client.LRem] for []byte values.
+// LRemBytes is like [Client.LRem] for []byte values.
 func (c *commands) LRemBytes(ctx context.Context, key string, count int64, value []byte) (int64, error) {
 	return invoke(ctx, c, opLREM.begin(keepFrame).str(key).int(count).valueBytes(value), (*decoder).int)
 }
@@ -335,13 +335,13 @@ func (p *Pipeline) LTrim(key string, start, stop int64) *Status {
 	return enqueue(p, opLTRIM.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).status)
 }
 
-// BLPop takes the head of the first list that has one. It waits on a dedicated connection, like
-// [Client.Blocking], and returns Nil after timeout, which is positive or [Forever].
+// BLPop pops the first element of the first non-empty list. It waits on a dedicated connection,
+// like [Client.Blocking], and returns Nil after timeout, which is positive or [Forever].
 func (c *commands) BLPop(ctx context.Context, timeout time.Duration, keys ...string) (KeyValue, error) {
 	return invoke(ctx, c, opBLPOP.begin(keepFrame).nonEmpty(len(keys)).strs(keys).timeout(timeout), (*decoder).keyValue)
 }
 
-// BRPop is like BLPop for the tail.
+// BRPop is like BLPop, but pops the last element.
 func (c *commands) BRPop(ctx context.Context, timeout time.Duration, keys ...string) (KeyValue, error) {
 	return invoke(ctx, c, opBRPOP.begin(keepFrame).nonEmpty(len(keys)).strs(keys).timeout(timeout), (*decoder).keyValue)
 }
@@ -356,12 +356,12 @@ func (c *commands) BLMove(ctx context.Context, source, dest string, from, to Sid
 	return invoke(ctx, c, opBLMOVE.begin(directText).str(source).str(dest).side(from).side(to).timeout(timeout), (*decoder).text)
 }
 
-// BLMoveBytes is [Client.BLMove] for []byte values.
+// BLMoveBytes is like [Client.BLMove] for []byte values.
 func (c *commands) BLMoveBytes(ctx context.Context, source, dest string, from, to Side, timeout time.Duration) ([]byte, error) {
 	return invoke(ctx, c, opBLMOVE.begin(directBytes).str(source).str(dest).side(from).side(to).timeout(timeout), (*decoder).textBytes)
 }
 
-// BRPopLPush is BLMove from Right to Left.
+// BRPopLPush is the same as BLMove from Right to Left.
 func (c *commands) BRPopLPush(ctx context.Context, source, dest string, timeout time.Duration) (string, error) {
 	return invoke(ctx, c, opBRPOPLPUSH.begin(directText).str(source).str(dest).timeout(timeout), (*decoder).text)
 }

@@ -22,7 +22,7 @@ func (p *Pipeline) Publish(channel string, message string) *Result[int64] {
 	return enqueue(p, opPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
-// PublishBytes is [Client.Publish] for []byte values.
+// PublishBytes is like [Client.Publish] for []byte values.
 func (c *commands) PublishBytes(ctx context.Context, channel string, message []byte) (int64, error) {
 	return invoke(ctx, c, opPUBLISH.begin(keepFrame).str(channel).valueBytes(message), (*decoder).int)
 }
@@ -42,7 +42,7 @@ func (p *Pipeline) SPublish(channel string, message string) *Result[int64] {
 	return enqueue(p, opSPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
-// SPublishBytes is [Client.SPublish] for []byte values.
+// SPublishBytes is like [Client.SPublish] for []byte values.
 func (c *commands) SPublishBytes(ctx context.Context, channel string, message []byte) (int64, error) {
 	return invoke(ctx, c, opSPUBLISH.begin(keepFrame).str(channel).valueBytes(message), (*decoder).int)
 }

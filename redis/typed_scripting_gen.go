@@ -37,7 +37,8 @@ func (p *Pipeline) Eval(script string, keys []string, args ...any) *Result[Reply
 	return enqueue(p, opEVAL.beginIn(p, keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
-// EvalRO is like Eval for a script that only reads, and is retried. It needs Redis 7.0.
+// EvalRO is like Eval for a read-only script, and is retried after a lost connection. It needs
+// Redis 7.0.
 func (c *commands) EvalRO(ctx context.Context, script string, keys []string, args ...any) (Reply, error) {
 	return invoke(ctx, c, opEVALRO.begin(keepFrame).str(script).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
@@ -107,8 +108,8 @@ func (p *Pipeline) ScriptFlush() *Status {
 	return enqueue(p, opSCRIPTFLUSH.beginIn(p, keepFrame), (*decoder).status)
 }
 
-// ScriptKill stops a running script that has not written yet. It reaches a busy server also from a
-// new client, or from the one that waits for the script.
+// ScriptKill stops a running script that has not written yet. It works on a busy server even from a
+// new client, or from the client that is waiting for the script.
 func (c *commands) ScriptKill(ctx context.Context) error {
 	return invokeStatus(ctx, c, opSCRIPTKILL.begin(keepFrame))
 }
@@ -128,7 +129,8 @@ func (p *Pipeline) FCall(function string, keys []string, args ...any) *Result[Re
 	return enqueue(p, opFCALL.beginIn(p, keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }
 
-// FCallRO is like FCall for a function with the no-writes flag, and is retried.
+// FCallRO is like FCall for a function with the no-writes flag, and is retried after a lost
+// connection.
 func (c *commands) FCallRO(ctx context.Context, function string, keys []string, args ...any) (Reply, error) {
 	return invoke(ctx, c, opFCALLRO.begin(keepFrame).str(function).count(len(keys)).strs(keys).scalars(args), (*decoder).reply)
 }

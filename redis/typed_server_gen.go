@@ -21,8 +21,8 @@ var (
 	opCLIENTLIST      = newOpcode("CLIENT|LIST")
 )
 
-// Info returns the server's report, or some sections of it; several need Redis 7.0. In a cluster
-// any one master answers: call it on each of [Client.Masters].
+// Info returns the server's INFO text, or the given sections of it; several sections need Redis
+// 7.0. In a cluster an arbitrary master answers, so call it on each of [Client.Masters].
 func (c *commands) Info(ctx context.Context, sections ...string) (string, error) {
 	return invoke(ctx, c, opINFO.begin(directText).strs(sections), (*decoder).text)
 }
@@ -32,7 +32,8 @@ func (p *Pipeline) Info(sections ...string) *Result[string] {
 	return enqueue(p, opINFO.beginIn(p, directText).strs(sections), (*decoder).text)
 }
 
-// InfoMap is like Info, but returns the values by section, such as "Server", and field.
+// InfoMap is like Info, but returns the values in a map keyed by section, such as "Server", and
+// then by field.
 func (c *commands) InfoMap(ctx context.Context, sections ...string) (map[string]map[string]string, error) {
 	return invoke(ctx, c, opINFO.begin(keepFrame).strs(sections), (*decoder).infoMap)
 }
@@ -42,7 +43,7 @@ func (p *Pipeline) InfoMap(sections ...string) *Result[map[string]map[string]str
 	return enqueue(p, opINFO.beginIn(p, keepFrame).strs(sections), (*decoder).infoMap)
 }
 
-// Time reads the server's clock. In a cluster any one master answers.
+// Time reads the server's clock. In a cluster an arbitrary master answers.
 func (c *commands) Time(ctx context.Context) (time.Time, error) {
 	return invoke(ctx, c, opTIME.begin(keepFrame), (*decoder).serverTime)
 }
@@ -62,7 +63,7 @@ func (p *Pipeline) Echo(message string) *Result[string] {
 	return enqueue(p, opECHO.beginIn(p, directText).str(message), (*decoder).text)
 }
 
-// ConfigGet returns the settings whose names match a glob pattern. In a cluster any one master
+// ConfigGet returns the settings whose names match a glob pattern. In a cluster an arbitrary master
 // answers.
 func (c *commands) ConfigGet(ctx context.Context, pattern string) (map[string]string, error) {
 	return invoke(ctx, c, opCONFIGGET.begin(keepFrame).str(pattern), (*decoder).textMap)

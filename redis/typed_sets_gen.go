@@ -34,7 +34,7 @@ func (p *Pipeline) SAdd(key string, members ...string) *Result[int64] {
 	return enqueue(p, opSADD.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
 }
 
-// SAddBytes is [Client.SAdd] for []byte values.
+// SAddBytes is like [Client.SAdd] for []byte values.
 func (c *commands) SAddBytes(ctx context.Context, key string, members ...[]byte) (int64, error) {
 	return invoke(ctx, c, opSADD.begin(keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
 }
@@ -54,7 +54,7 @@ func (p *Pipeline) SRem(key string, members ...string) *Result[int64] {
 	return enqueue(p, opSREM.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).values(members), (*decoder).int)
 }
 
-// SRemBytes is [Client.SRem] for []byte values.
+// SRemBytes is like [Client.SRem] for []byte values.
 func (c *commands) SRemBytes(ctx context.Context, key string, members ...[]byte) (int64, error) {
 	return invoke(ctx, c, opSREM.begin(keepFrame).str(key).skipEmpty(len(members)).valuesBytes(members), (*decoder).int)
 }
@@ -84,7 +84,7 @@ func (p *Pipeline) SMembers(key string) *Result[[]string] {
 	return enqueue(p, opSMEMBERS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
-// SMembersBytes is [Client.SMembers] for []byte values.
+// SMembersBytes is like [Client.SMembers] for []byte values.
 func (c *commands) SMembersBytes(ctx context.Context, key string) ([][]byte, error) {
 	return invoke(ctx, c, opSMEMBERS.begin(keepFrame).str(key), (*decoder).textsBytes)
 }
@@ -124,7 +124,7 @@ func (p *Pipeline) SMove(source, dest, member string) *Result[bool] {
 	return enqueue(p, opSMOVE.beginIn(p, keepFrame).str(source).str(dest).str(member), (*decoder).bool)
 }
 
-// SPop takes a random member, or returns Nil.
+// SPop removes and returns a random member. It returns Nil if the set is empty.
 func (c *commands) SPop(ctx context.Context, key string) (string, error) {
 	return invoke(ctx, c, opSPOP.begin(directText).str(key), (*decoder).text)
 }
@@ -134,7 +134,7 @@ func (p *Pipeline) SPop(key string) *Result[string] {
 	return enqueue(p, opSPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// SPopN takes up to count random members.
+// SPopN removes and returns up to count random members.
 func (c *commands) SPopN(ctx context.Context, key string, count int64) ([]string, error) {
 	return invoke(ctx, c, opSPOP.begin(keepFrame).str(key).int(count), (*decoder).texts)
 }
@@ -144,7 +144,7 @@ func (p *Pipeline) SPopN(key string, count int64) *Result[[]string] {
 	return enqueue(p, opSPOP.beginIn(p, keepFrame).str(key).int(count), (*decoder).texts)
 }
 
-// SRandMember samples one member, or returns Nil.
+// SRandMember returns a random member, or Nil if the set is empty.
 func (c *commands) SRandMember(ctx context.Context, key string) (string, error) {
 	return invoke(ctx, c, opSRANDMEMBER.begin(directText).str(key), (*decoder).text)
 }
@@ -154,7 +154,7 @@ func (p *Pipeline) SRandMember(key string) *Result[string] {
 	return enqueue(p, opSRANDMEMBER.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// SRandMemberN samples up to count distinct members. A negative count allows repeats.
+// SRandMemberN returns up to count distinct random members. A negative count allows repeats.
 func (c *commands) SRandMemberN(ctx context.Context, key string, count int64) ([]string, error) {
 	return invoke(ctx, c, opSRANDMEMBER.begin(keepFrame).str(key).int(count), (*decoder).texts)
 }

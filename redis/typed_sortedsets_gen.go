@@ -135,7 +135,7 @@ func (p *Pipeline) ZRem(key string, members ...string) *Result[int64] {
 	return enqueue(p, opZREM.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).int)
 }
 
-// ZRemRangeByRank deletes the members that ZRange selects and returns how many.
+// ZRemRangeByRank deletes the members from rank start through stop and returns how many.
 func (c *commands) ZRemRangeByRank(ctx context.Context, key string, start, stop int64) (int64, error) {
 	return invoke(ctx, c, opZREMRANGEBYRANK.begin(keepFrame).str(key).int(start).int(stop), (*decoder).int)
 }
@@ -145,7 +145,8 @@ func (p *Pipeline) ZRemRangeByRank(key string, start, stop int64) *Result[int64]
 	return enqueue(p, opZREMRANGEBYRANK.beginIn(p, keepFrame).str(key).int(start).int(stop), (*decoder).int)
 }
 
-// ZRemRangeByScore deletes the members that ZCount selects and returns how many.
+// ZRemRangeByScore deletes the members between two score bounds and returns how many; see
+// [ZRangeBy].
 func (c *commands) ZRemRangeByScore(ctx context.Context, key, min, max string) (int64, error) {
 	return invoke(ctx, c, opZREMRANGEBYSCORE.begin(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
@@ -155,7 +156,8 @@ func (p *Pipeline) ZRemRangeByScore(key, min, max string) *Result[int64] {
 	return enqueue(p, opZREMRANGEBYSCORE.beginIn(p, keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
 
-// ZRemRangeByLex deletes the members that ZLexCount selects and returns how many.
+// ZRemRangeByLex deletes the members between two lexical bounds and returns how many; see
+// [ZRangeBy].
 func (c *commands) ZRemRangeByLex(ctx context.Context, key, min, max string) (int64, error) {
 	return invoke(ctx, c, opZREMRANGEBYLEX.begin(keepFrame).str(key).bound(min).bound(max), (*decoder).int)
 }
@@ -215,7 +217,7 @@ func (p *Pipeline) ZMScore(key string, members ...string) *Result[[]Optional[flo
 	return enqueue(p, opZMSCORE.beginIn(p, keepFrame).str(key).skipEmpty(len(members)).strs(members), (*decoder).optFloats)
 }
 
-// ZRank returns a member's position, where 0 has the lowest score, or Nil.
+// ZRank returns a member's rank, counted from 0 at the lowest score, or Nil if it is missing.
 func (c *commands) ZRank(ctx context.Context, key, member string) (int64, error) {
 	return invoke(ctx, c, opZRANK.begin(keepFrame).str(key).str(member), (*decoder).int)
 }
@@ -225,7 +227,7 @@ func (p *Pipeline) ZRank(key, member string) *Result[int64] {
 	return enqueue(p, opZRANK.beginIn(p, keepFrame).str(key).str(member), (*decoder).int)
 }
 
-// ZRevRank returns a member's position, where 0 has the highest score, or Nil.
+// ZRevRank returns a member's rank, counted from 0 at the highest score, or Nil if it is missing.
 func (c *commands) ZRevRank(ctx context.Context, key, member string) (int64, error) {
 	return invoke(ctx, c, opZREVRANK.begin(keepFrame).str(key).str(member), (*decoder).int)
 }
@@ -355,7 +357,7 @@ func (p *Pipeline) ZRevRangeByLex(key string, by ZRangeBy) *Result[[]string] {
 	return enqueue(p, opZREVRANGEBYLEX.beginIn(p, keepFrame).str(key).zRevRangeBy(by), (*decoder).texts)
 }
 
-// ZRangeArgs lists the members in a range of any kind.
+// ZRangeArgs lists the members in a range of ranks, scores or lexical bounds.
 func (c *commands) ZRangeArgs(ctx context.Context, a ZRangeArgs) ([]string, error) {
 	return invoke(ctx, c, opZRANGE.begin(keepFrame).zRangeArgs(a), (*decoder).texts)
 }
@@ -385,7 +387,7 @@ func (p *Pipeline) ZRangeStore(dest string, a ZRangeArgs) *Result[int64] {
 	return enqueue(p, opZRANGESTORE.beginIn(p, keepFrame).str(dest).zRangeArgs(a), (*decoder).int)
 }
 
-// ZRandMember samples up to count distinct members. A negative count allows repeats.
+// ZRandMember returns up to count distinct random members. A negative count allows repeats.
 func (c *commands) ZRandMember(ctx context.Context, key string, count int64) ([]string, error) {
 	return invoke(ctx, c, opZRANDMEMBER.begin(keepFrame).str(key).int(count), (*decoder).texts)
 }
@@ -405,7 +407,7 @@ func (p *Pipeline) ZRandMemberWithScores(key string, count int64) *Result[[]Z] {
 	return enqueue(p, opZRANDMEMBER.beginIn(p, keepFrame).str(key).int(count).str("WITHSCORES"), (*decoder).scoredList)
 }
 
-// ZPopMin takes up to count members, lowest score first.
+// ZPopMin removes and returns up to count members, lowest score first.
 func (c *commands) ZPopMin(ctx context.Context, key string, count int64) ([]Z, error) {
 	return invoke(ctx, c, opZPOPMIN.begin(keepFrame).str(key).int(count), (*decoder).scoredList)
 }
@@ -415,7 +417,7 @@ func (p *Pipeline) ZPopMin(key string, count int64) *Result[[]Z] {
 	return enqueue(p, opZPOPMIN.beginIn(p, keepFrame).str(key).int(count), (*decoder).scoredList)
 }
 
-// ZPopMax takes up to count members, highest score first.
+// ZPopMax removes and returns up to count members, highest score first.
 func (c *commands) ZPopMax(ctx context.Context, key string, count int64) ([]Z, error) {
 	return invoke(ctx, c, opZPOPMAX.begin(keepFrame).str(key).int(count), (*decoder).scoredList)
 }
@@ -425,7 +427,7 @@ func (p *Pipeline) ZPopMax(key string, count int64) *Result[[]Z] {
 	return enqueue(p, opZPOPMAX.beginIn(p, keepFrame).str(key).int(count), (*decoder).scoredList)
 }
 
-// ZMPop takes up to count members from the first sorted set that has any, or returns Nil. It needs
+// ZMPop pops up to count members from the first non-empty sorted set, or returns Nil. It needs
 // Redis 7.0.
 func (c *commands) ZMPop(ctx context.Context, from Extreme, count int64, keys ...string) (KeyMembers, error) {
 	return invoke(ctx, c, opZMPOP.begin(keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).extreme(from).str("COUNT").int(count), (*decoder).keyMembers)
@@ -436,13 +438,13 @@ func (p *Pipeline) ZMPop(from Extreme, count int64, keys ...string) *Result[KeyM
 	return enqueue(p, opZMPOP.beginIn(p, keepFrame).nonEmpty(len(keys)).count(len(keys)).strs(keys).extreme(from).str("COUNT").int(count), (*decoder).keyMembers)
 }
 
-// BZPopMin takes the lowest member of the first sorted set that has one. It waits like
+// BZPopMin pops the member with the lowest score from the first non-empty sorted set. It waits like
 // [Client.BLPop].
 func (c *commands) BZPopMin(ctx context.Context, timeout time.Duration, keys ...string) (ZWithKey, error) {
 	return invoke(ctx, c, opBZPOPMIN.begin(keepFrame).nonEmpty(len(keys)).strs(keys).timeout(timeout), (*decoder).zWithKey)
 }
 
-// BZPopMax is like BZPopMin for the highest member.
+// BZPopMax is like BZPopMin for the member with the highest score.
 func (c *commands) BZPopMax(ctx context.Context, timeout time.Duration, keys ...string) (ZWithKey, error) {
 	return invoke(ctx, c, opBZPOPMAX.begin(keepFrame).nonEmpty(len(keys)).strs(keys).timeout(timeout), (*decoder).zWithKey)
 }

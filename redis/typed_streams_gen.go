@@ -63,7 +63,8 @@ func (p *Pipeline) XLen(stream string) *Result[int64] {
 	return enqueue(p, opXLEN.beginIn(p, keepFrame).str(stream), (*decoder).int)
 }
 
-// XRange lists the entries from ID start through stop. "-" and "+" are the two ends.
+// XRange lists the entries from ID start through stop. "-" and "+" stand for the lowest and highest
+// ID.
 func (c *commands) XRange(ctx context.Context, stream, start, stop string) ([]StreamEntry, error) {
 	return invoke(ctx, c, opXRANGE.begin(keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
 }

@@ -44,7 +44,7 @@ func (p *Pipeline) Get(key string) *Result[string] {
 	return enqueue(p, opGET.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// GetBytes is [Client.Get] for []byte values.
+// GetBytes is like [Client.Get] for []byte values.
 func (c *commands) GetBytes(ctx context.Context, key string) ([]byte, error) {
 	return invoke(ctx, c, opGET.begin(directBytes).str(key), (*decoder).textBytes)
 }
@@ -64,7 +64,7 @@ func (p *Pipeline) GetDel(key string) *Result[string] {
 	return enqueue(p, opGETDEL.beginIn(p, directText).str(key), (*decoder).text)
 }
 
-// GetDelBytes is [Client.GetDel] for []byte values.
+// GetDelBytes is like [Client.GetDel] for []byte values.
 func (c *commands) GetDelBytes(ctx context.Context, key string) ([]byte, error) {
 	return invoke(ctx, c, opGETDEL.begin(directBytes).str(key), (*decoder).textBytes)
 }
@@ -84,7 +84,7 @@ func (p *Pipeline) GetEx(key string, ttl time.Duration) *Result[string] {
 	return enqueue(p, opGETEX.beginIn(p, directText).str(key).pxOrPersist(ttl), (*decoder).text)
 }
 
-// GetExBytes is [Client.GetEx] for []byte values.
+// GetExBytes is like [Client.GetEx] for []byte values.
 func (c *commands) GetExBytes(ctx context.Context, key string, ttl time.Duration) ([]byte, error) {
 	return invoke(ctx, c, opGETEX.begin(directBytes).str(key).pxOrPersist(ttl), (*decoder).textBytes)
 }
@@ -114,7 +114,7 @@ func (p *Pipeline) GetRange(key string, start, end int64) *Result[string] {
 	return enqueue(p, opGETRANGE.beginIn(p, directText).str(key).int(start).int(end), (*decoder).text)
 }
 
-// GetRangeBytes is [Client.GetRange] for []byte values.
+// GetRangeBytes is like [Client.GetRange] for []byte values.
 func (c *commands) GetRangeBytes(ctx context.Context, key string, start, end int64) ([]byte, error) {
 	return invoke(ctx, c, opGETRANGE.begin(directBytes).str(key).int(start).int(end), (*decoder).textBytes)
 }
@@ -144,7 +144,7 @@ func (p *Pipeline) Set(key string, value string) *Status {
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value), (*decoder).status)
 }
 
-// SetBytes is [Client.Set] for []byte values.
+// SetBytes is like [Client.Set] for []byte values.
 func (c *commands) SetBytes(ctx context.Context, key string, value []byte) error {
 	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value))
 }
@@ -164,7 +164,7 @@ func (p *Pipeline) SetEx(key string, value string, ttl time.Duration) *Status {
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).px(ttl), (*decoder).status)
 }
 
-// SetExBytes is [Client.SetEx] for []byte values.
+// SetExBytes is like [Client.SetEx] for []byte values.
 func (c *commands) SetExBytes(ctx context.Context, key string, value []byte, ttl time.Duration) error {
 	return invokeStatus(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).px(ttl))
 }
@@ -194,7 +194,7 @@ func (p *Pipeline) SetNX(key string, value string, ttl time.Duration) *Result[bo
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).str("NX").px(ttl), (*decoder).bool)
 }
 
-// SetNXBytes is [Client.SetNX] for []byte values.
+// SetNXBytes is like [Client.SetNX] for []byte values.
 func (c *commands) SetNXBytes(ctx context.Context, key string, value []byte, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).str("NX").px(ttl), (*decoder).bool)
 }
@@ -214,7 +214,7 @@ func (p *Pipeline) SetXX(key string, value string, ttl time.Duration) *Result[bo
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).str("XX").px(ttl), (*decoder).bool)
 }
 
-// SetXXBytes is [Client.SetXX] for []byte values.
+// SetXXBytes is like [Client.SetXX] for []byte values.
 func (c *commands) SetXXBytes(ctx context.Context, key string, value []byte, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).str("XX").px(ttl), (*decoder).bool)
 }
@@ -234,7 +234,7 @@ func (p *Pipeline) SetArgs(key string, value string, a SetArgs) *Result[bool] {
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value).setArgs(a), (*decoder).bool)
 }
 
-// SetArgsBytes is [Client.SetArgs] for []byte values.
+// SetArgsBytes is like [Client.SetArgs] for []byte values.
 func (c *commands) SetArgsBytes(ctx context.Context, key string, value []byte, a SetArgs) (bool, error) {
 	return invoke(ctx, c, opSET.begin(keepFrame).str(key).valueBytes(value).setArgs(a), (*decoder).bool)
 }
@@ -264,7 +264,7 @@ func (p *Pipeline) SetRange(key string, offset int64, value string) *Result[int6
 	return enqueue(p, opSETRANGE.beginIn(p, keepFrame).str(key).int(offset).value(value), (*decoder).int)
 }
 
-// SetRangeBytes is [Client.SetRange] for []byte values.
+// SetRangeBytes is like [Client.SetRange] for []byte values.
 func (c *commands) SetRangeBytes(ctx context.Context, key string, offset int64, value []byte) (int64, error) {
 	return invoke(ctx, c, opSETRANGE.begin(keepFrame).str(key).int(offset).valueBytes(value), (*decoder).int)
 }
@@ -284,7 +284,7 @@ func (p *Pipeline) Append(key string, value string) *Result[int64] {
 	return enqueue(p, opAPPEND.beginIn(p, keepFrame).str(key).value(value), (*decoder).int)
 }
 
-// AppendBytes is [Client.Append] for []byte values.
+// AppendBytes is like [Client.Append] for []byte values.
 func (c *commands) AppendBytes(ctx context.Context, key string, value []byte) (int64, error) {
 	return invoke(ctx, c, opAPPEND.begin(keepFrame).str(key).valueBytes(value), (*decoder).int)
 }
@@ -315,7 +315,7 @@ func (p *Pipeline) MGet(keys ...string) *Result[[]Optional[string]] {
 	return enqueue(p, opMGET.beginIn(p, keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTexts)
 }
 
-// MGetBytes is [Client.MGet] for []byte values.
+// MGetBytes is like [Client.MGet] for []byte values.
 func (c *commands) MGetBytes(ctx context.Context, keys ...string) ([]Optional[[]byte], error) {
 	return invoke(ctx, c, opMGET.begin(keepFrame).skipEmpty(len(keys)).anySlots(keys), (*decoder).optTextsBytes)
 }
@@ -345,7 +345,7 @@ func (p *Pipeline) MSetMap(values map[string]string) *Status {
 	return enqueue(p, opMSET.beginIn(p, keepFrame).skipEmpty(len(values)).pairs(values), (*decoder).status)
 }
 
-// MSetMapBytes is [Client.MSetMap] for []byte values.
+// MSetMapBytes is like [Client.MSetMap] for []byte values.
 func (c *commands) MSetMapBytes(ctx context.Context, values map[string][]byte) error {
 	return invokeStatus(ctx, c, opMSET.begin(keepFrame).skipEmpty(len(values)).pairsBytes(values))
 }
@@ -365,8 +365,8 @@ func (p *Pipeline) MSetNX(keysAndValues ...string) *Result[bool] {
 	return enqueue(p, opMSETNX.beginIn(p, keepFrame).nonEmpty(len(keysAndValues)).alternating(keysAndValues), (*decoder).bool)
 }
 
-// MSetEX is like MSet with an expiry and NX or XX, and reports whether it stored. It needs Redis
-// 8.4 or Valkey 9.1.
+// MSetEX is like MSet with an expiry and NX or XX, and reports whether it stored the values. It
+// needs Redis 8.4 or Valkey 9.1.
 func (c *commands) MSetEX(ctx context.Context, a SetArgs, keysAndValues ...string) (bool, error) {
 	return invoke(ctx, c, opMSETEX.begin(keepFrame).nonEmpty(len(keysAndValues)).countedPairs(keysAndValues).setArgs(a), (*decoder).bool)
 }
@@ -497,7 +497,7 @@ func (p *Pipeline) LCSLen(key1, key2 string) *Result[int64] {
 	return enqueue(p, opLCS.beginIn(p, keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
 }
 
-// LCSIdx locates the runs of the result of LCS that have at least minMatchLen bytes.
+// LCSIdx returns the positions of the matching ranges of LCS that have at least minMatchLen bytes.
 func (c *commands) LCSIdx(ctx context.Context, key1, key2 string, minMatchLen int64) (LCSMatch, error) {
 	return invoke(ctx, c, opLCS.begin(keepFrame).str(key1).str(key2).str("IDX").str("MINMATCHLEN").int(minMatchLen), (*decoder).lcsMatch)
 }

@@ -56,7 +56,7 @@ func parse(rows string, resultTypes map[string]string) (methods []method, err er
 		}
 		add("", "string", f[7])
 		if strings.Contains(flags, "+bytes") {
-			add("Bytes", "[]byte", "is [Client."+name+"] for []byte values.")
+			add("Bytes", "[]byte", "is like [Client."+name+"] for []byte values.")
 		}
 	}
 	return methods, nil
