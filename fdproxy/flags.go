@@ -38,7 +38,7 @@ SIGHUP reloads the certificate and the password file. SIGTERM drains the clients
 Usage: fdproxy [flags]
 `
 
-// minRequestLimit leaves room for a login.
+// minRequestLimit is the lowest allowed --max-request. It leaves room for a login request.
 const minRequestLimit = 1 << 10
 
 // config holds the flags.
@@ -74,7 +74,7 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	flags.BoolVar(&c.version, "version", false, "print the version and exit")
 	if err = flags.Parse(args); err == nil && *variable != "" && flags.NArg() == 0 {
 		if err = flags.Parse(splitWords(os.Getenv(*variable))); err == nil && flags.NArg() == 0 {
-			err = flags.Parse(args) // the command line wins
+			err = flags.Parse(args) // parse again, so that the command line overrides the variable
 		}
 	}
 	switch {
@@ -88,7 +88,7 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	case c.version:
 		return c, nil
 	case flags.NArg() > 0:
-		return nil, errors.New("unexpected argument: give the server's URL with --to") // it may hold a password
+		return nil, errors.New("unexpected argument: give the server's URL with --to") // do not echo the argument: it may hold a password
 	}
 	if c.server, err = redis.ParseURL(*to); err != nil {
 		return nil, fmt.Errorf("--to: %w", err)

@@ -22,7 +22,8 @@ func listenOn(address string) (net.Listener, error) {
 	return l, err
 }
 
-// abandoned says whether path is a socket on which nobody listens: a program that was killed leaves it behind.
+// abandoned reports whether path is a Unix socket without a listener, as left behind by a killed
+// process.
 func abandoned(path string) bool {
 	if file, err := os.Lstat(path); err != nil || file.Mode().Type() != os.ModeSocket {
 		return false

@@ -32,7 +32,7 @@ const errorReplyHint = "a client got UNCERTAIN or UNAVAILABLE for a failed comma
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	signal.Ignore(syscall.SIGPIPE) // the reader of the log may be gone after a hangup
+	signal.Ignore(syscall.SIGPIPE) // the process reading the log may exit after a hangup
 	if err := run(ctx, os.Args[1:], os.Stderr); err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "fdproxy:", withoutPasswords(err.Error()))
 		stop()
@@ -40,7 +40,7 @@ func main() {
 	}
 }
 
-// run serves until ctx ends, and then lets the clients have their outstanding replies.
+// run serves until ctx is done, and then waits for the clients' outstanding replies.
 func run(ctx context.Context, args []string, stderr io.Writer) error {
 	c, err := parseFlags(args, stderr)
 	if err != nil {
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		log.Info("status page", "address", page.Addr().String())
 		srv := &http.Server{Handler: p.statusHandler(ctx), ReadHeaderTimeout: 10 * time.Second}
 		defer srv.Close()
-		go func() { _ = srv.Serve(page) }() // fails when it is closed
+		go func() { _ = srv.Serve(page) }() // returns an error when srv is closed
 	}
 	switch {
 	case !c.hasCredentials() || c.requireAuth:

@@ -9,13 +9,14 @@ import (
 
 const (
 	releaseEvery = 10 * time.Second
-	// releaseAgain follows a release that had an effect. Pooled buffers and grown stacks take
-	// several collections to go.
+	// releaseAgain is the shorter interval after a release that freed memory. Pooled buffers and
+	// grown stacks take several garbage collections to be freed.
 	releaseAgain = time.Second
 )
 
-// releaseMemory returns the memory of a burst to the system, until ctx ends. The runtime collects
-// when the program allocates, so without this a quiet proxy would stay at its peak for minutes.
+// releaseMemory periodically returns unused memory to the operating system, until ctx is done. The
+// runtime collects garbage when the program allocates, so a proxy that is idle after a burst would
+// otherwise stay at its peak for minutes.
 func releaseMemory(ctx context.Context) {
 	for wait := releaseEvery; ; {
 		_, cycles := memoryUse()
@@ -25,7 +26,7 @@ func releaseMemory(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		before, now := memoryUse()
-		if wait = releaseEvery; now > cycles+1 { // a busy proxy needs its memory
+		if wait = releaseEvery; now > cycles+1 { // the GC is running anyway: the proxy is busy
 			continue
 		}
 		debug.FreeOSMemory()
@@ -35,7 +36,7 @@ func releaseMemory(ctx context.Context) {
 	}
 }
 
-// memoryUse returns the bytes that the runtime holds, and the number of its collections.
+// memoryUse returns the bytes that the runtime holds, and the number of completed GC cycles.
 func memoryUse() (bytes, cycles uint64) {
 	s := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/cycles/total:gc-cycles"},

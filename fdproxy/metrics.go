@@ -26,7 +26,8 @@ func only[N int | uint64 | float64](value N) sample { return sample{value: float
 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// add writes a metric with at most one label. A name that ends in _total is that of a counter.
+// add writes a metric with at most one label. The metric is a counter if name ends in _total, and
+// otherwise a gauge.
 func (e *exposition) add(name, label, help string, samples ...sample) {
 	kind := "gauge"
 	if name = "fdproxy_" + name; strings.HasSuffix(name, "_total") {
@@ -81,5 +82,5 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	e.add("server_dial_failures_total", "", "Failed attempts to connect to a server.", only(u.DialFailures))
 
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_, _ = e.WriteTo(w) // else the scraper has left
+	_, _ = e.WriteTo(w) // an error only means that the scraper disconnected
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// proxy has a virtual connection for each client.
+// proxy accepts Redis clients and connects each to its own virtual connection.
 type proxy struct {
 	*config
 	dialer *vconn.Dialer
-	hint   func() // called before each error reply for an outage; optional
+	hint   func() // called before each error reply caused by an outage; optional
 
-	downSince atomic.Pointer[time.Time] // the first of the health checks that have failed in a row
+	downSince atomic.Pointer[time.Time] // start of the current run of failed health checks
 
-	all sync.WaitGroup // clients
+	all sync.WaitGroup // the goroutines that serve or refuse clients
 	mu  struct {
 		sync.Mutex
 		clients   map[net.Conn]*vconn.Conn
-		connected int // clients that have not left; the others stay until their last command has run
+		connected int // clients still connected; departed ones stay in the map until their commands have run
 		refusing  int // clients beyond the limit that are being sent the error
 
 		accepted, refused uint64
@@ -36,13 +36,15 @@ const (
 	handshakeTimeout = 10 * time.Second
 	maxRefusing      = 100
 
-	// Closing a socket with unread input discards the replies still on their way. So it is closed
-	// when the client has been quiet for lingerQuiet, or after lingerMax.
+	// Closing a socket with unread input discards the replies still in transit. So after the last
+	// reply, a socket is closed only once the client has sent nothing for lingerQuiet, or after
+	// lingerMax.
 	lingerQuiet = 100 * time.Millisecond
 	lingerMax   = 10 * time.Second
 )
 
-// serve accepts clients until ctx ends. Its error is that of the listener, which it closes.
+// serve accepts clients until ctx is done, and then closes l. It returns an error only if l was
+// closed before that.
 func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for {
@@ -76,7 +78,7 @@ func (p *proxy) admit(client net.Conn) {
 	drop := func() { cut(client) }
 	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: drop, OnIdle: drop, OnErrorReply: p.hint}
 	if peer.LocalAddr = client.LocalAddr().String(); client.LocalAddr().Network() == "unix" {
-		peer.LocalAddr += ":0" // as a server shows it
+		peer.LocalAddr += ":0" // the format that a server uses for Unix sockets
 		peer.Addr = peer.LocalAddr
 	} else {
 		peer.Addr = client.RemoteAddr().String()
@@ -90,7 +92,8 @@ func (p *proxy) admit(client net.Conn) {
 	p.all.Go(func() { p.attend(client, conn) })
 }
 
-// refuseLocked sends the server's error for too many clients, which may need a TLS handshake.
+// refuseLocked sends a client the server's error for too many clients, and closes it. It uses a
+// goroutine, because the write may need a TLS handshake.
 func (p *proxy) refuseLocked(client net.Conn) {
 	if p.mu.refusing == maxRefusing {
 		cut(client)
@@ -115,15 +118,15 @@ func cut(client net.Conn) {
 	_ = client.Close()
 }
 
-// attend copies requests and replies until both directions have ended. Neither stops because its
-// destination has failed: the commands of a client that has closed must still run, and a disconnect
-// is seen only by reading.
+// attend copies a client's requests and replies until both directions are finished. Each direction
+// keeps reading even if its destination fails: the commands of a client that has closed must still
+// run, and only a read detects a disconnect.
 func (p *proxy) attend(client net.Conn, conn *vconn.Conn) {
 	var replies sync.WaitGroup
 	var lastReply atomic.Pointer[time.Time]
 	replies.Go(func() {
 		_, _ = conn.WriteTo(client)
-		_, _ = conn.WriteTo(io.Discard) // if the client has failed
+		_, _ = conn.WriteTo(io.Discard) // drain the replies if writing to the client failed
 		if half, ok := client.(interface{ CloseWrite() error }); ok {
 			_ = half.CloseWrite()
 		}
@@ -159,7 +162,8 @@ func handshake(client net.Conn) error {
 	return secure.HandshakeContext(ctx)
 }
 
-// shutdown takes no more commands, and returns when those taken are answered or ctx ends.
+// shutdown stops accepting commands, and returns when the accepted ones are answered or ctx is
+// done.
 func (p *proxy) shutdown(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		p.mu.Lock()

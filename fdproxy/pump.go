@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// readBuffer is shared between clients, so that an idle one holds none.
+// readBuffer is a large read buffer. These are pooled, so that an idle client holds none.
 type readBuffer [64 << 10]byte
 
 var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}

@@ -31,7 +31,7 @@ func pump(client net.Conn, deliver func([]byte)) {
 		}
 		return err != syscall.EAGAIN
 	}
-	// deliver may block, so it runs outside Read, for which Close would wait.
+	// deliver may block, so call it outside raw.Read: Close waits for a running raw.Read.
 	for raw.Read(read) == nil && n > 0 {
 		deliver(buf[:n])
 		readBuffers.Put(buf)

@@ -24,7 +24,8 @@ type secrets struct {
 	password atomic.Pointer[string]
 }
 
-// load reads the files. One that is invalid keeps its previous value.
+// load reads the certificate and password files. If a file is invalid, its previous value stays in
+// use.
 func (s *secrets) load() (failed error) {
 	if err := s.loadCertificate(); err != nil {
 		failed = fmt.Errorf("--tls-cert and --tls-key: %w", err)
@@ -98,7 +99,7 @@ func (s *secrets) credentials(context.Context) (username, password string, err e
 	return s.server.Username, *s.password.Load(), nil
 }
 
-// reloadOnHangup calls load at each SIGHUP, until stop.
+// reloadOnHangup calls load on each SIGHUP, until stop is called.
 func (s *secrets) reloadOnHangup(log *slog.Logger) (stop func()) {
 	hangups, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -127,7 +128,7 @@ var (
 // withoutPasswords hides the credentials of a URL in an error, which may quote a misplaced argument.
 func withoutPasswords(message string) string {
 	message = urlUser.ReplaceAllStringFunc(message, func(match string) string {
-		if match == "://user:@" { // our own example
+		if match == "://user:@" { // the example in validate's error message
 			return match
 		}
 		return "://***@"

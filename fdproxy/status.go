@@ -17,7 +17,8 @@ import (
 
 const healthTimeout = 2 * time.Second
 
-// statusHandler serves the status page, the metrics and the health checks. serving ends at SIGTERM.
+// statusHandler serves the status page, the metrics and the health checks. The context serving is
+// canceled at SIGTERM, after which the readiness checks fail.
 func (p *proxy) statusHandler(serving context.Context) http.Handler {
 	live := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 	ready := func(w http.ResponseWriter, r *http.Request) {
@@ -49,7 +50,7 @@ func (p *proxy) check() (outage time.Duration, err error) {
 	return time.Since(*cmp.Or(p.downSince.Load(), &began)), err
 }
 
-// ping takes the path of a client's command.
+// ping sends a PING through a virtual connection, as a client would.
 func (p *proxy) ping() error {
 	conn := p.dialer.DialFor(vconn.Peer{Trusted: true, Probe: true})
 	defer conn.Close()
@@ -62,13 +63,13 @@ func (p *proxy) ping() error {
 		return err
 	}
 	switch code, _, _ := strings.Cut(strings.TrimSpace(reply), " "); code {
-	case "+PONG", "-NOAUTH", "-NOPERM": // clients may bring their own logins
+	case "+PONG", "-NOAUTH", "-NOPERM": // a login error is healthy: clients may have their own credentials
 		return nil
 	}
 	return errors.New(strings.TrimSpace(reply[1:]))
 }
 
-// stats is what the status page shows.
+// stats returns the statistics for the status page.
 func (p *proxy) stats() map[string]any {
 	p.mu.Lock()
 	all := map[string]any{"fdproxy": struct{ Clients, MostClients int }{len(p.mu.clients), p.maxClients}}

@@ -12,15 +12,16 @@ import (
 //go:embed page.html
 var page []byte
 
-// Handler serves the page at whatever path it is mounted, without other files. It calls stats once a
-// second for each browser that looks, perhaps several at a time, and not at all while none does:
+// Handler serves the self-contained status page at any path where it is mounted. It calls stats
+// once a second for each browser that has the page open, possibly concurrently, and never
+// otherwise:
 //
 //	stats := func() map[string]any { return map[string]any{"cache": c.Stats()} }
 //	http.Handle("/debug/status", statuspage.Handler(stats))
 //
-// A snapshot with a field Engine of type fdengine.Stats is shown as a client; of any other one, and
-// of other fields, the numbers are listed by name. Addresses and error messages are among what is
-// shown: mount it where only operators get.
+// A value with a field Engine of type fdengine.Stats is shown as a client. For other values and
+// fields, the page lists the numbers by name. The page shows addresses and error messages, so mount
+// it where only operators have access.
 func Handler(stats func() map[string]any) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, kind := page, "text/html; charset=utf-8"
@@ -36,6 +37,6 @@ func Handler(stats func() map[string]any) http.Handler {
 		h.Set("Content-Type", kind)
 		h.Set("Cache-Control", "no-store")
 		h.Set("Content-Security-Policy", "default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'")
-		_, _ = w.Write(body) // else the browser has left
+		_, _ = w.Write(body) // an error only means that the browser disconnected
 	})
 }

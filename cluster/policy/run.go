@@ -5,8 +5,7 @@ import (
 	"errors"
 )
 
-// Attempt records how one member of a failover group, such as a server, fared with the work that
-// [Run] gave it.
+// Attempt records the result of one try by [Run] on a member of a failover group, such as a server.
 type Attempt struct {
 	Member int
 	Reason Reason
@@ -94,8 +93,8 @@ func Run(ctx context.Context, p Pool, m Mode,
 	}
 }
 
-// endFor tells why Run stops after an attempt that ended for reason r: the work succeeded, the user
-// interrupted it, mode m turns failover off, or the failure rules out trying another server.
+// endFor returns why Run stops after an attempt that ended for reason r: the work succeeded, the
+// user interrupted it, mode m turns failover off, or the failure rules out trying another server.
 func endFor(m Mode, r Reason) End {
 	switch {
 	case r == Succeeded:

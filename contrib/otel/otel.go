@@ -19,12 +19,13 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Client is a redis.Client that makes a span of each call, as a child of the span in ctx. The
+// Client is a redis.Client that records a span for each call, as a child of the span in ctx. The
 // embedded client is traced too: pass it to code that takes a *redis.Client.
 type Client struct{ *redis.Client }
 
-// Trace returns a traced view of c; calls on c itself stay untraced. o are the options that c was
-// made with, for the database number. Spans never contain command arguments.
+// Trace returns a traced view of c; calls on c itself stay untraced. o must be the options that c
+// was created with; they supply the address and database number. Spans never contain command
+// arguments.
 func Trace(c *redis.Client, o redis.Options, from trace.TracerProvider) *Client {
 	return &Client{c.WithTracer(&tracer{
 		Tracer: from.Tracer("github.com/fdengine/fullduplex/contrib/otel"),
@@ -34,7 +35,7 @@ func Trace(c *redis.Client, o redis.Options, from trace.TracerProvider) *Client 
 
 type tracer struct {
 	trace.Tracer
-	always trace.SpanStartEventOption // samplers see the configured address; end sets the actual one
+	always trace.SpanStartEventOption // attributes for every span; end replaces the configured address with the actual one
 }
 
 // StartCall implements redis.Tracer.
@@ -47,7 +48,7 @@ func (t *tracer) StartCall(ctx context.Context, call redis.CallInfo) (context.Co
 	return ctx, func(r redis.CallResult) { end(span, r) }
 }
 
-// server returns the attributes of host:port, or of the path of a socket.
+// server returns the span attributes for addr, which is host:port or the path of a Unix socket.
 func server(addr string) []attribute.KeyValue {
 	if addr == "" {
 		return nil
@@ -59,7 +60,8 @@ func server(addr string) []attribute.KeyValue {
 	return []attribute.KeyValue{semconv.ServerAddress(addr)}
 }
 
-// classes are errors with a fixed text. The text of any other error may quote arguments.
+// classes lists the errors whose text is fixed and so safe to put in a span. The text of any other
+// error may contain command arguments.
 var classes = []error{
 	context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded, fdengine.ErrClosed, fdengine.ErrQueueFull,
 	fdengine.ErrBudget, fdengine.ErrUnavailable, fdengine.ErrStreamBroken, fdengine.ErrTooLarge, fdengine.ErrBroken,
@@ -67,8 +69,8 @@ var classes = []error{
 	redis.ErrLaneLost,
 }
 
-// end ends a span. A null is an answer, not an error. The type of an error is the code of the server's
-// reply, or whether the command may have run.
+// end records a call's result and ends its span. A null reply is not an error. The attribute
+// error.type is the code of the server's error reply, or else the command's fate.
 func end(span trace.Span, r redis.CallResult) {
 	defer span.End()
 	if !span.IsRecording() {

@@ -2,8 +2,8 @@ package fdprometheus
 
 import "reflect"
 
-// fieldHelp returns the help text of the metric for a field of t. The fields of an application's
-// own structs are described by name.
+// fieldHelp returns the help text of the metric for a field of t. For an application's own struct,
+// the text is just the field and type names.
 func fieldHelp(t reflect.Type, field string) string {
 	if help, ok := helpTexts[t.String()][field]; ok {
 		return help

@@ -14,21 +14,27 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Collector reads the Stats of any number of clients. Each scrape calls stats once:
+// Collector exports the Stats of any number of clients. Each scrape calls stats once:
 //
 //	stats := func() map[string]any { return map[string]any{"cache": c.Stats(), "jobs": jobs.Usage()} }
 //	registry.MustRegister(fdprometheus.NewCollector(stats))
 //
-// The keys become the label client. The metrics are the numbers of those structs by their names:
-// Engine.QueueCommands is fullduplex_engine_queue_commands, Engine.Answered, which only rises,
-// fullduplex_engine_answered_total, Pool.Removed fullduplex_pool_removed_total by the label key. Times are
-// in seconds. Engine.State is fullduplex_engine_state, 1 at the label key that holds now.
+// Each map key becomes the value of the label "client". Each integer field becomes a metric named
+// after its path, and times are in seconds:
+//
+//   - The gauge Engine.QueueCommands is fullduplex_engine_queue_commands.
+//   - The counter Engine.Answered is fullduplex_engine_answered_total.
+//   - The map Pool.Removed is fullduplex_pool_removed_total, with its keys in the label "key".
+//   - Engine.State is fullduplex_engine_state, with the value 1 and the current state in the label
+//     "key".
 type Collector struct{ stats func() map[string]any }
 
-// NewCollector returns a Collector of what stats returns, which may be called from any goroutine.
+// NewCollector returns a Collector for the values that stats returns. stats may be called from any
+// goroutine.
 func NewCollector(stats func() map[string]any) *Collector { return &Collector{stats} }
 
-// Describe implements prometheus.Collector. What there is depends on stats, so it says nothing.
+// Describe implements prometheus.Collector. It sends no descriptors, because the set of metrics
+// depends on what stats returns.
 func (c *Collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -38,8 +44,9 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// collect sends the numbers of v, by its kind: an unsigned one only rises. labels are the client, and
-// the key in a map.
+// collect sends a metric for each integer in v, recursing into structs and maps. A uint64 is a
+// counter; an int or int64 is a gauge. labels holds the client's name and, inside a map, the map
+// key.
 func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, labels ...string) {
 	kind, n := prometheus.GaugeValue, 0.0
 	switch v.Kind() {
@@ -57,7 +64,7 @@ func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, la
 		return
 	case reflect.String:
 		if !strings.HasSuffix(name, "_state") {
-			return // an address, or the text of an error
+			return // skip other strings, such as addresses and error texts
 		}
 		labels, n = append(labels, v.String()), 1
 	case reflect.Int64:
@@ -80,7 +87,7 @@ func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, la
 	to <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, n, labels...)
 }
 
-// snake makes queue_commands of QueueCommands.
+// snake converts a name to snake case: QueueCommands becomes queue_commands.
 func snake(name string) string {
 	var b strings.Builder
 	for i, c := range name {
@@ -92,12 +99,13 @@ func snake(name string) string {
 	return b.String()
 }
 
-// Durations is a histogram of how long commands take, from submit to outcome, by name and fate. It is
-// both a prometheus.Collector and the Observer of Options.Engine of the clients that share it.
+// Durations is a histogram of command latency from submission to outcome, by command name and fate.
+// Register it as a prometheus.Collector, and set it as Options.Engine.Observer of one or more
+// clients.
 type Durations struct{ *prometheus.HistogramVec }
 
-// NewDurations returns a Durations with buckets, in seconds. The default is prometheus.DefBuckets, which
-// starts at 5 ms, and five finer ones from 100 us.
+// NewDurations returns a Durations with the given buckets, in seconds. The default is
+// prometheus.DefBuckets, which starts at 5 ms, plus five finer buckets from 100 us.
 func NewDurations(buckets ...float64) Durations {
 	if len(buckets) == 0 {
 		buckets = append([]float64{.0001, .00025, .0005, .001, .0025}, prometheus.DefBuckets...)

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// The bodies of OK replies are written in a small part of YAML, and only that part is read here: a first line
-// "---", then either one "key: value" per line, all at one level, or one "- item" per line. A value goes to the end
-// of its line and is text; double quotes around it are taken off, and \" and \\ inside them undone. Anything else
-// is a *ProtocolError.
+// The bodies of OK replies use a small subset of YAML, and only that subset is parsed. The first
+// line is "---". It is followed either by unnested "key: value" lines or by "- item" lines. A value
+// is text that extends to the end of its line. Surrounding double quotes are removed, and \" and \\
+// inside them are unescaped. Anything else is a *ProtocolError.
 
 // Pair is one line of a dictionary.
 type Pair struct{ Key, Value string }
 
-// ParseDict reads a dictionary, in the server's order.
+// ParseDict parses the YAML dictionary in the body of an OK reply, and keeps the server's order.
 func ParseDict(body []byte) ([]Pair, error) {
 	var out []Pair
 	err := eachLine(body, func(line string) bool {
@@ -28,7 +28,7 @@ func ParseDict(body []byte) ([]Pair, error) {
 	return out, err
 }
 
-// ParseList reads a list.
+// ParseList parses the YAML list in the body of an OK reply.
 func ParseList(body []byte) ([]string, error) {
 	var out []string
 	err := eachLine(body, func(line string) bool {
@@ -64,7 +64,8 @@ func eachLine(body []byte, f func(line string) bool) error {
 	return nil
 }
 
-// unquote takes off double quotes that surround a value. False: they do not match.
+// unquote removes the double quotes around a value, if any. It reports false if they are
+// unbalanced.
 func unquote(s string) (string, bool) {
 	if s == "" || s[0] != '"' {
 		return s, true

@@ -2,22 +2,23 @@ package beanstalk
 
 import "fmt"
 
-// ProtocolError says that what was received is not the protocol: nothing behind it can be understood.
+// ProtocolError reports received bytes that violate the protocol. The rest of the stream cannot be
+// parsed.
 type ProtocolError struct {
-	Line   string // the offending line as far as it was looked at, at most 64 bytes of it
+	Line   string // the scanned part of the offending line, at most 64 bytes
 	Reason string
 }
 
 func (e *ProtocolError) Error() string { return fmt.Sprintf("beanstalk: %s: %q", e.Reason, e.Line) }
 
-// fault copies at most 64 bytes of line.
+// fault returns a ProtocolError with a copy of at most 64 bytes of line.
 func fault(line []byte, reason string) *ProtocolError {
 	return &ProtocolError{Line: string(line[:min(len(line), 64)]), Reason: reason}
 }
 
-// NameError says why a tube cannot have that name.
+// NameError reports an invalid tube name.
 type NameError struct {
-	Name   string // at most MaxName+1 bytes of it
+	Name   string // truncated to MaxName+1 bytes
 	Reason string
 }
 

@@ -7,18 +7,19 @@ import (
 
 // Limits bound what a Scanner accepts. A zero field takes its default, a negative one means no limit.
 type Limits struct {
-	Line int // bytes of a reply's line with its end; default 1 KiB, more than four times the longest there is
+	Line int // bytes of a reply line with its CRLF; default 1 KiB, over four times the longest valid line
 	Body int // bytes of a body without its line end; default DefaultBody
 }
 
 const (
-	// DefaultBody is the default of Limits.Body, in bytes: the largest job that a server can be told to take.
+	// DefaultBody is the default of Limits.Body, in bytes. It is the largest job size that a server
+	// can be configured to accept.
 	DefaultBody = 1 << 30
 	defaultLine = 1 << 10
 	minLine     = len("OK 0\r\n")
 )
 
-// Validate returns all faults at once.
+// Validate returns an error if the limits would reject a valid reply line.
 func (l Limits) Validate() error {
 	if l.Line > 0 && l.Line < longestLine {
 		return fmt.Errorf("beanstalk: Limits.Line is %d, the longest line of the protocol needs %d", l.Line, longestLine)
@@ -26,10 +27,11 @@ func (l Limits) Validate() error {
 	return nil
 }
 
-// longestLine is USING with the longest name.
+// longestLine is the length of the longest valid reply line: USING with a name of MaxName bytes.
 const longestLine = len("USING ") + MaxName + 2
 
-// withDefaults resolves zero and negative fields. "No limit" leaves room for sums.
+// withDefaults resolves zero and negative fields. "No limit" becomes a value small enough that sums
+// cannot overflow.
 func (l Limits) withDefaults() Limits {
 	const none = math.MaxInt / 4
 	for _, f := range []struct {

@@ -5,8 +5,9 @@ import "fmt"
 // MaxName is the longest name of a tube, in bytes.
 const MaxName = 200
 
-// CheckName says why a server would not take name for a tube, as a *NameError; nil when it would. A name is 1 to
-// MaxName bytes of letters, digits and -+/;.$_() and does not begin with a minus sign.
+// CheckName returns a *NameError if a server would reject name as a tube name, and otherwise nil. A
+// valid name is 1 to MaxName bytes of letters, digits and -+/;.$_() and does not begin with a minus
+// sign.
 func CheckName(name string) error {
 	reason := ""
 	switch {
@@ -43,7 +44,7 @@ func inName(c byte) bool {
 	return false
 }
 
-// validName is CheckName without the reason, for bytes.
+// validName reports whether b is a valid tube name, by the rules of CheckName.
 func validName(b []byte) bool {
 	if len(b) == 0 || len(b) > MaxName || b[0] == '-' {
 		return false

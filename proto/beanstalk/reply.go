@@ -5,17 +5,18 @@ import (
 	"math"
 )
 
-// Reply is one reply taken apart. Name and Body point into what was parsed.
+// Reply is a parsed reply. Name and Body alias the parsed buffer.
 type Reply struct {
 	Word      Word
-	HasNumber bool   // BURIED and KICKED come with and without
+	HasNumber bool   // Number is set; it is optional for BURIED and KICKED
 	Number    uint64 // an id or a count
-	Name      []byte // of USING
-	Body      []byte // of RESERVED, FOUND and OK
+	Name      []byte // the tube name in USING
+	Body      []byte // the body of RESERVED, FOUND and OK
 }
 
-// Parse takes the reply at the start of buf apart; n is its length. buf must hold all of it, as a Scanner has
-// found it; the error is a *ProtocolError. It allocates nothing unless it fails.
+// Parse parses the reply at the start of buf and returns it with its length n. buf must hold the
+// whole reply, as framed by a Scanner. An error is a *ProtocolError. Parse allocates only on
+// failure.
 func Parse(buf []byte) (r Reply, n int, err error) {
 	end := bytes.IndexByte(buf, '\n')
 	if end < 0 {
@@ -39,8 +40,8 @@ func Parse(buf []byte) (r Reply, n int, err error) {
 	return r, n, nil
 }
 
-// Begins reads the line at the start of buf, whether or not the body that it announces is there. ok: the line is whole,
-// and one that a reply begins with. The Reply has no Body.
+// Begins parses only the first line of the reply at the start of buf, so the body need not have
+// arrived. ok reports whether the line is complete and valid. The returned Reply has no Body.
 func Begins(buf []byte) (r Reply, ok bool) {
 	end := bytes.IndexByte(buf, '\n')
 	if end < 0 {
@@ -52,7 +53,8 @@ func Begins(buf []byte) (r Reply, ok bool) {
 
 const reasonBody = "no CRLF after the declared body length"
 
-// parseLine takes a line with its end apart. bodySize is -1 when no body follows.
+// parseLine parses a reply line, including its CRLF. bodySize is -1 if no body follows. reason is
+// empty if the line is valid.
 func parseLine(line []byte) (r Reply, bodySize int, reason string) {
 	end := len(line) - 2
 	if end < 0 || line[end] != '\r' {
@@ -91,7 +93,7 @@ func parseLine(line []byte) (r Reply, bodySize int, reason string) {
 	return r, bodySize, ""
 }
 
-// parseNumber reads decimal digits and nothing else.
+// parseNumber parses an unsigned decimal number that consists only of digits.
 func parseNumber(b []byte) (n uint64, ok bool) {
 	if len(b) == 0 || len(b) > 20 {
 		return 0, false
@@ -106,7 +108,8 @@ func parseNumber(b []byte) (n uint64, ok bool) {
 	return n, true
 }
 
-// parseSize is parseNumber for what must fit an int, with room for a line.
+// parseSize parses a body size. It must be small enough that adding a line's length cannot overflow
+// an int.
 func parseSize(b []byte) (int, bool) {
 	n, ok := parseNumber(b)
 	if !ok || n > math.MaxInt/2 {

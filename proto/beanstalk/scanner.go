@@ -2,31 +2,34 @@ package beanstalk
 
 import "bytes"
 
-// Kind is what a Scanner found.
+// Kind classifies a reply that a Scanner found.
 type Kind uint8
 
 const (
-	KindReply   Kind = iota // the request was carried out, or there is nothing to reserve
-	KindRefusal             // it was not; see Word.Refusal
+	KindReply   Kind = iota // the request was executed, or there is no job to reserve
+	KindRefusal             // the request was refused; see Word.Refusal
 )
 
-// Scanner finds where replies end. It remembers how far it has looked, so that a reply that arrives in pieces is
-// scanned once; bodies are skipped, not read. It keeps no reference to the bytes it is shown. A Scanner serves one
-// stream and one goroutine. After an error it stays failed.
+// Scanner finds the boundaries of replies. It keeps its position, so a reply that arrives in pieces
+// is scanned only once, and it skips bodies without reading them. It keeps no reference to its
+// input. A Scanner serves one stream and one goroutine. After an error, every call returns that
+// error.
 type Scanner struct {
 	lim     Limits
-	seen    int // the line has been searched up to here
-	total   int // of the reply whose line is known; 0: it is not
-	visited int // bytes looked at so far; for the test of linearity
+	seen    int // offset up to which the current line has been searched
+	total   int // length of the current reply; 0 until its line is parsed
+	visited int // bytes examined so far; lets a test check that the cost is linear
 	err     error
 }
 
 // NewScanner returns a Scanner at the start of a reply.
 func NewScanner(l Limits) *Scanner { return &Scanner{lim: l.withDefaults()} }
 
-// Next looks for one whole reply at the start of buf. n > 0: the first n bytes are one of that kind, and the next
-// call starts behind it. n = 0 without an error: it is incomplete; at least need bytes, counted from its start, are
-// certainly required, and the next call must bring the same bytes and more (they may have moved). An error is a
+// Next looks for one whole reply at the start of buf. If n > 0, the first n bytes are a reply of
+// the given kind, and the next call must start after them.
+//
+// If n is 0 and err is nil, the reply is incomplete and has at least need bytes in total. The next
+// call must pass the same bytes followed by more, possibly in a different buffer. An error is a
 // *ProtocolError.
 func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 	if s.err != nil {

@@ -8,10 +8,10 @@
 // Source: doc/protocol.txt of beanstalkd 1.12, and the replies of that server.
 package beanstalk
 
-// Word is the first word of a reply: which one it is.
+// Word identifies a reply by its first word, such as INSERTED.
 type Word uint8
 
-// The words, by what their line holds. Unknown is no word of the protocol.
+// The reply words. Unknown stands for any word that is not in the protocol.
 const (
 	Unknown Word = iota
 
@@ -27,32 +27,32 @@ const (
 	Released
 	Touched
 	Paused
-	TimedOut     // no job came within the time of a reserve-with-timeout
-	DeadlineSoon // a job reserved on this connection is about to be taken back
+	TimedOut     // no job arrived within the timeout of a reserve-with-timeout
+	DeadlineSoon // the time to run of a job reserved on this connection is about to expire
 
-	// What follows are refusals: the request was not carried out.
+	// NotFound and the words after it are refusals: the request was not executed.
 	NotFound
-	NotIgnored // the last tube that is watched
-	Draining   // no puts any more
+	NotIgnored // the last watched tube cannot be ignored
+	Draining   // the server accepts no more puts
 	JobTooBig
 	OutOfMemory
-	ExpectedCRLF   // the body of a put does not end where its length says: the server is out of step
-	BadFormat      // the same may hold
-	UnknownCommand // the same may hold
-	InternalError  // a fault of the server; it may have carried out the request
-	words          // how many there are
+	ExpectedCRLF   // a put's body does not match its length; the server may have lost framing
+	BadFormat      // a malformed request; the server may have lost framing
+	UnknownCommand // an unknown command; the server may have lost framing
+	InternalError  // a server error; the request may have been executed
+	words          // the number of Word values
 )
 
-// form is what stands behind a word.
+// form is the kind of arguments that follow a reply word.
 type form uint8
 
 const (
 	bare       form = iota
 	number          // an id or a count
-	mayNumber       // nothing, or that
-	name            // of a tube
-	size            // of the body that follows
-	numberSize      // both
+	mayNumber       // an optional id or count
+	name            // a tube name
+	size            // the size of the body that follows
+	numberSize      // an id and then the size of the body
 )
 
 type shape struct {
@@ -60,7 +60,7 @@ type shape struct {
 	form form
 }
 
-// shapes is never written.
+// shapes holds the text and argument form of each Word. It is read-only.
 var shapes = [words]shape{
 	Unknown:        {"", bare},
 	Inserted:       {"INSERTED", number},
@@ -88,7 +88,7 @@ var shapes = [words]shape{
 	InternalError:  {"INTERNAL_ERROR", bare},
 }
 
-// String is the word as it is on the wire; empty for Unknown.
+// String returns the word as it appears on the wire, or "" for Unknown.
 func (w Word) String() string {
 	if w < words {
 		return shapes[w].text
@@ -96,10 +96,10 @@ func (w Word) String() string {
 	return ""
 }
 
-// Refusal says whether the word tells that the request was not carried out.
+// Refusal reports whether w means that the server refused the request.
 func (w Word) Refusal() bool { return w >= NotFound && w < words }
 
-// WordOf finds the word that text is; Unknown for any other text.
+// WordOf returns the Word with the given text, or Unknown.
 func WordOf(text []byte) Word {
 	for w := Inserted; w < words; w++ {
 		if string(text) == shapes[w].text {

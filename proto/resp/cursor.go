@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// peek moves past attributes and decodes the value or header there without consuming it.
+// peek skips attributes and decodes the next value or aggregate header without consuming it.
 func (r *Reader) peek() (value, error) {
 	for {
 		v, err := r.at()

@@ -2,13 +2,13 @@ package resp
 
 import "strconv"
 
-// Entry is a pair of a Map.
+// Entry is one key and value of a Map.
 type Entry struct{ Key, Value any }
 
 // Map is a decoded map: its pairs in the order sent. Keys may be of any type and may repeat.
 type Map []Entry
 
-// Lookup returns the first value whose key is that string.
+// Lookup returns the first value whose key is the string key.
 func (m Map) Lookup(key string) (any, bool) {
 	for _, e := range m {
 		if k, ok := e.Key.(string); ok && k == key {
@@ -18,7 +18,8 @@ func (m Map) Lookup(key string) (any, bool) {
 	return nil, false
 }
 
-// Decode decodes the one reply that frame holds. The result shares nothing with frame:
+// Decode decodes the single reply in frame. The result does not alias frame. RESP types map to Go
+// types as follows:
 //
 //	simple, bulk, verbatim   string
 //	integer                  int64
@@ -30,8 +31,8 @@ func (m Map) Lookup(key string) (any, bool) {
 //	map                      Map
 //	error inside             Error, as a value
 //
-// An error reply as such is returned as the error, of type Error. Other errors are *ProtocolError, also for
-// bytes behind the reply and for nesting deeper than 128.
+// A top-level error reply is returned as the error, of type Error. Any other error is a
+// *ProtocolError, including those for bytes after the reply and for nesting deeper than 128.
 func Decode(frame []byte) (any, error) {
 	r := NewReader(frame)
 	v, err := r.Any()
@@ -47,7 +48,8 @@ func Decode(frame []byte) (any, error) {
 	return v, nil
 }
 
-// Any reads one whole value as Decode describes; an error is a value of type Error here.
+// Any reads one whole value, with the Go types listed at [Decode]. Unlike Decode, it returns an
+// error reply as a value of type Error.
 func (r *Reader) Any() (any, error) { return r.any(defaultDepth) }
 
 func (r *Reader) any(depth int) (any, error) {
@@ -63,12 +65,12 @@ func (r *Reader) any(depth int) (any, error) {
 	case TypeError, TypeBulkError:
 		return Error(v.text), nil
 	case TypeInt:
-		n, _ := parseInt(v.text) // checked when the line was read
+		n, _ := parseInt(v.text) // peek has validated the text
 		return n, nil
 	case TypeBool:
 		return v.text[0] == 't', nil
 	case TypeDouble:
-		f, _ := strconv.ParseFloat(string(v.text), 64) // checked; out of range is an infinity
+		f, _ := strconv.ParseFloat(string(v.text), 64) // validated by peek; out of range gives an infinity
 		return f, nil
 	case TypeBigNumber:
 		n, ok := bigInt(v.text)
@@ -91,7 +93,8 @@ func (r *Reader) any(depth int) (any, error) {
 	return r.list(v.n, depth-1)
 }
 
-// maxAhead is how many elements are allocated on the word of a count alone, so that nested lies stay cheap.
+// maxAhead limits the elements preallocated from an aggregate's declared count, so that false
+// counts in nested aggregates cannot force large allocations.
 const maxAhead = 1024
 
 func (r *Reader) list(n, depth int) (any, error) {

@@ -9,44 +9,46 @@ import (
 	"time"
 )
 
-// The Append functions write requests, which are arrays of bulk strings in both versions. They append to dst
-// and return the result, keep nothing, and allocate only when dst must grow.
+// The Append functions encode requests, which are arrays of bulk strings in both RESP2 and RESP3.
+// They append to dst and return the result, keep no reference to their arguments, and allocate only
+// when dst must grow.
 
-// AppendArrayHeader writes the head of a request of n arguments, the command's name included.
+// AppendArrayHeader appends the header of a request with n arguments, including the command's name.
 func AppendArrayHeader(dst []byte, n int) []byte { return appendHeader(dst, '*', n) }
 
-// AppendBulk writes one argument.
+// AppendBulk appends b as one argument.
 func AppendBulk(dst, b []byte) []byte {
 	dst = append(appendHeader(dst, '$', len(b)), b...)
 	return append(dst, '\r', '\n')
 }
 
-// AppendBulkString writes one argument.
+// AppendBulkString appends s as one argument.
 func AppendBulkString(dst []byte, s string) []byte {
 	dst = append(appendHeader(dst, '$', len(s)), s...)
 	return append(dst, '\r', '\n')
 }
 
-// AppendBulkInt writes one argument as decimal text.
+// AppendBulkInt appends n as one argument in decimal.
 func AppendBulkInt(dst []byte, n int64) []byte {
 	var b [20]byte
 	return AppendBulk(dst, strconv.AppendInt(b[:0], n, 10))
 }
 
-// AppendBulkUint writes one argument as decimal text.
+// AppendBulkUint appends n as one argument in decimal.
 func AppendBulkUint(dst []byte, n uint64) []byte {
 	var b [20]byte
 	return AppendBulk(dst, strconv.AppendUint(b[:0], n, 10))
 }
 
-// AppendBulkFloat writes one argument in the shortest digits that read back as the same float64. Like JSON it
-// has an exponent only from 1e21 on and below 1e-6, so a whole number is one for the server too, also out of JSON.
+// AppendBulkFloat appends f as one argument, with the fewest digits that parse back to the same
+// float64. Like JSON, it uses an exponent only for magnitudes of at least 1e21 or below 1e-6. So a
+// whole number, such as one decoded from JSON, is also a valid integer for the server.
 func AppendBulkFloat(dst []byte, f float64) []byte { return appendFloat(dst, f, 64) }
 
 func appendFloat(dst []byte, f float64, bits int) []byte {
 	format := byte('f')
 	if abs := math.Abs(f); abs == 0 {
-		f = 0 // a server does not take -0 for a number
+		f = 0 // a server rejects -0 as an integer
 	} else if abs < 1e-6 || abs >= 1e21 {
 		format = 'e'
 	}
@@ -67,10 +69,13 @@ func appendHeader(dst []byte, t byte, n int) []byte {
 	return append(dst, '\r', '\n')
 }
 
-// AppendCommand writes a whole request. Arguments may be string, []byte, any integer or float type, types made of
-// these such as json.Number, bool (1 or 0) and encoding.BinaryMarshaler. Everything else is an error, and dst is
-// returned as it was: a nil because the protocol has no null argument, a time.Duration or time.Time because the
-// unit is the command's affair. The error names the position and type, never the value.
+// AppendCommand appends a whole request. An argument may be a string, []byte, bool (sent as 1 or
+// 0), encoding.BinaryMarshaler, or any type based on a string, integer or float, such as
+// json.Number.
+//
+// Anything else is an error, and dst is returned unchanged. That includes nil, because the protocol
+// has no null argument, and time.Duration and time.Time, because their unit depends on the command.
+// The error names the argument's position and type, never its value.
 func AppendCommand(dst []byte, args ...any) ([]byte, error) {
 	if len(args) == 0 {
 		return dst, fmt.Errorf("resp: a command needs a name")
@@ -85,7 +90,7 @@ func AppendCommand(dst []byte, args ...any) ([]byte, error) {
 	return out, nil
 }
 
-// AppendArg writes one argument of a type that AppendCommand takes.
+// AppendArg appends one argument of any type that [AppendCommand] accepts.
 func AppendArg(dst []byte, arg any) ([]byte, error) {
 	switch v := arg.(type) {
 	case string:

@@ -8,23 +8,24 @@ import (
 
 // Limits bound what a Scanner accepts. A zero field takes its default, a negative one means no limit.
 type Limits struct {
-	Depth    int // nested aggregates; default 128
-	Elements int // values a frame still owes at any moment (a map counts keys and values); default 1<<27
-	Line     int // bytes of one line with its end, for text types; default 1 MiB
+	Depth    int // nesting depth of aggregates; default 128
+	Elements int // values announced but not yet scanned (a map counts keys and values); default 1<<27
+	Line     int // bytes of one line with its CRLF, for text types; default 1 MiB
 	Bulk     int // bytes of one bulk payload; default DefaultBulk
 }
 
-// DefaultBulk is the default of Limits.Bulk, in bytes: what servers accept at most unless told otherwise.
+// DefaultBulk is the default of Limits.Bulk, in bytes. It equals the servers' default size limit
+// for a bulk string.
 const DefaultBulk = 512 << 20
 
 const (
 	defaultDepth    = 128
 	defaultElements = 1 << 27
 	defaultLine     = 1 << 20
-	maxHeader       = 64 // bytes of a line that holds a number, its end included
+	maxHeader       = 64 // maximum bytes of a line that holds a number, including CRLF
 )
 
-// Validate returns all faults at once: the limits that common frames could not meet.
+// Validate returns an error that lists every limit that is too low for even the smallest frames.
 func (l Limits) Validate() error {
 	var errs []error
 	if l.Line > 0 && l.Line < minValue {
@@ -36,8 +37,8 @@ func (l Limits) Validate() error {
 	return errors.Join(errs...)
 }
 
-// withDefaults resolves zero and negative fields. "No limit" is a sixteenth of what an int holds, so that
-// sums and the bytes owed for announced values cannot overflow.
+// withDefaults resolves zero and negative fields. "No limit" becomes MaxInt/16, so that sums and
+// the minimum size of the announced values cannot overflow.
 func (l Limits) withDefaults() Limits {
 	const none = math.MaxInt / 16
 	for _, f := range []struct {

@@ -6,13 +6,13 @@ import (
 	"strconv"
 )
 
-// maxDigits bounds a big number: making one of its text takes time in the square of that.
+// maxDigits limits the length of a big number, because parsing one takes quadratic time.
 const maxDigits = 16 << 10
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// parseLength reads the length or count of a header: digits only, or -1 where t has such a null. The reason is
-// empty when it is legal.
+// parseLength parses the length or count in a header. It must be all digits, or -1 if t is
+// nullable. reason is empty if it is valid.
 func parseLength(t Type, b []byte, limit int) (n int, reason string) {
 	if len(b) == 1 && b[0] == '?' {
 		return 0, "streamed values are not supported"
@@ -40,7 +40,7 @@ func parseLength(t Type, b []byte, limit int) (n int, reason string) {
 	return n, ""
 }
 
-// checkLine says what is wrong with the text of a line value; empty when nothing is.
+// checkLine returns why b is not a valid value of the single-line type t, or "" if it is valid.
 func checkLine(t Type, b []byte) string {
 	switch t {
 	case TypeInt:
@@ -106,8 +106,9 @@ func digits(b []byte) int {
 	return len(b)
 }
 
-// isFloat accepts what the protocol calls a double: decimal with optional fraction and exponent, inf, nan. These
-// two in any letter case, since clients store them as their language spells them.
+// isFloat reports whether b is a RESP double: a decimal with optional fraction and exponent, inf or
+// nan. It accepts inf and nan in any letter case, since clients store them in their own language's
+// spelling.
 func isFloat(b []byte) bool {
 	b = unsigned(b)
 	if len(b) == 3 && (bytes.EqualFold(b, []byte("inf")) || bytes.EqualFold(b, []byte("nan"))) {

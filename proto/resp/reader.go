@@ -6,17 +6,18 @@ import (
 	"strconv"
 )
 
-// Reader walks the values of a whole frame, in order, aggregates entered rather than nested: after Array has
-// returned 3 the next three values are its elements. Attributes are skipped. Each method consumes exactly one
-// value (or one aggregate header), also when it returns ErrNull, an Error or a *TypeMismatch, so a caller may
-// go on with the next value; after a *ProtocolError it may not.
+// Reader reads the values of a whole frame in order. Aggregates are flattened: after Array has
+// returned 3, the next three values are its elements. Attributes are skipped. Each method consumes
+// exactly one value or aggregate header, even if it returns ErrNull, an Error or a *TypeMismatch,
+// so the caller may continue with the next value. It must not continue after a *ProtocolError.
 //
-// The frame should come from a Scanner; a Reader checks bounds all the same and never panics on other bytes.
-// It keeps the frame, and what Bytes and Raw return aliases it. The zero Reader is at the end of nothing.
+// The frame should come from a Scanner, but a Reader checks bounds anyway and never panics on other
+// input. It keeps a reference to the frame, and the results of Bytes and Raw alias it. The zero
+// Reader is empty.
 type Reader struct {
 	buf []byte
 	pos int
-	own bool // buf is a copy that nobody else reads
+	own bool // buf is a private copy, which unpair may modify
 }
 
 // NewReader returns a Reader at the first value of frame, which may hold several frames one after another.
@@ -26,17 +27,17 @@ func NewReader(frame []byte) Reader { return Reader{buf: frame} }
 type value struct {
 	t    Type
 	text []byte // the line, or the payload of a bulk type
-	n    int    // count of an aggregate, length of a bulk; -1 is the null
+	n    int    // count of an aggregate or length of a bulk; -1 means null
 	end  int    // where the next value starts
 }
 
 func (v value) null() bool { return v.n < 0 || v.t == TypeNull }
 
-// More reports whether anything is left.
+// More reports whether any unread bytes remain.
 func (r *Reader) More() bool { return r.pos < len(r.buf) }
 
-// Type returns the type of the next value, attributes skipped, without consuming it; 0 at the end or when the
-// bytes there are not the protocol. A null of version 2 shows as the type that carries it.
+// Type returns the type of the next value without consuming it, and skips attributes. It returns 0
+// at the end or on invalid input. A RESP2 null has the type TypeBulk or TypeArray.
 func (r *Reader) Type() Type {
 	v, err := r.peek()
 	if err != nil {
@@ -45,7 +46,8 @@ func (r *Reader) Type() Type {
 	return v.t
 }
 
-// Null consumes the next value and reports true if it is a null of either version; else it consumes nothing.
+// Null consumes the next value and reports true if it is a RESP2 or RESP3 null. Otherwise it
+// consumes nothing.
 func (r *Reader) Null() bool {
 	v, err := r.peek()
 	if err != nil || !v.null() {
@@ -55,14 +57,14 @@ func (r *Reader) Null() bool {
 	return true
 }
 
-// Int reads an integer, or text that is one.
+// Int reads an integer, or a string that holds one.
 func (r *Reader) Int() (int64, error) {
 	v, err := r.scalar("an integer")
 	if err != nil {
 		return 0, err
 	}
 	switch v.t {
-	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble: // a score is text in version 2
+	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble: // a score is a string in RESP2, but a double in RESP3
 		if n, ok := parseInt(v.text); ok {
 			return n, nil
 		}
@@ -75,7 +77,7 @@ func (r *Reader) Int() (int64, error) {
 	return 0, &TypeMismatch{Got: v.t, Want: "an integer"}
 }
 
-// Float reads a double or an integer, or text that is one.
+// Float reads a double or an integer, or a string that holds one.
 func (r *Reader) Float() (float64, error) {
 	v, err := r.scalar("a number")
 	if err != nil {
@@ -83,7 +85,7 @@ func (r *Reader) Float() (float64, error) {
 	}
 	switch v.t {
 	case TypeDouble, TypeInt, TypeBulk, TypeSimple, TypeBigNumber:
-		// Range errors still give the closest value, an infinity: what the server sent is not a fault.
+		// Ignore range errors: the value is valid RESP, and ParseFloat returns an infinity for it.
 		if isFloat(v.text) {
 			f, _ := strconv.ParseFloat(string(v.text), 64)
 			return f, nil
@@ -92,7 +94,7 @@ func (r *Reader) Float() (float64, error) {
 	return 0, &TypeMismatch{Got: v.t, Want: "a number"}
 }
 
-// Bool reads a boolean; the integers 0 and 1, also as text; and OK, which is true.
+// Bool reads a boolean. It also accepts 0 and 1, as integers or strings, and OK as true.
 func (r *Reader) Bool() (bool, error) {
 	v, err := r.scalar("a boolean")
 	if err != nil {
@@ -111,8 +113,8 @@ func (r *Reader) Bool() (bool, error) {
 	return false, &TypeMismatch{Got: v.t, Want: "a boolean"}
 }
 
-// Bytes reads any scalar as the bytes it was written with; a verbatim string without its format. The result
-// aliases the frame.
+// Bytes reads any scalar and returns its text as sent. A verbatim string is returned without its
+// format prefix. The result aliases the frame.
 func (r *Reader) Bytes() ([]byte, error) {
 	if b, ok := r.brief(); ok {
 		return b, nil
@@ -124,8 +126,8 @@ func (r *Reader) Bytes() ([]byte, error) {
 	return v.text, nil
 }
 
-// brief consumes the next value if it is a short simple string, such as the OK that answers most writes, or a bulk
-// string of less than 10,000 bytes, as most reads are answered, and does it in a fraction of the time of the general way.
+// brief is the fast path of Bytes. It consumes the next value if that is a short simple string,
+// such as OK, or a bulk string of less than 10,000 bytes. These are the most common replies.
 func (r *Reader) brief() ([]byte, bool) {
 	b := r.buf[r.pos:]
 	if len(b) < 4 {
@@ -157,13 +159,14 @@ func (r *Reader) brief() ([]byte, bool) {
 	return nil, false
 }
 
-// Text is Bytes as a string of its own.
+// Text is like Bytes, but returns a copy as a string.
 func (r *Reader) Text() (string, error) {
 	b, err := r.Bytes()
 	return string(b), err
 }
 
-// Array enters an array, set or push and returns how many values follow; of a map, its keys and values in turn.
+// Array reads the header of an array, set or push and returns the number of values that follow. For
+// a map it counts both keys and values, which alternate.
 func (r *Reader) Array() (int, error) {
 	v, err := r.aggregate("an array")
 	if err != nil {
@@ -175,7 +178,8 @@ func (r *Reader) Array() (int, error) {
 	return v.n, nil
 }
 
-// Flat is Array for elements that are scalars: of an array of pairs, too, it gives keys and values in turn.
+// Flat is like Array for an aggregate of scalars. It also flattens an array of pairs into
+// alternating keys and values.
 func (r *Reader) Flat() (int, error) {
 	n, err := r.Array()
 	if r.unpair(n) {
@@ -184,8 +188,9 @@ func (r *Reader) Flat() (int, error) {
 	return n, err
 }
 
-// Map enters a map, or what stands for one: an array of keys and values in turn, as version 2 has it, or an array
-// of pairs, as version 3 answers a ZRANGE with scores. It returns how many keys with their values follow.
+// Map reads the header of a map and returns the number of key-value pairs that follow. It also
+// accepts an array of alternating keys and values, as in RESP2, and an array of pairs, as in the
+// RESP3 reply to ZRANGE with scores.
 func (r *Reader) Map() (int, error) {
 	v, err := r.aggregate("a map")
 	if err != nil {
@@ -203,8 +208,9 @@ func (r *Reader) Map() (int, error) {
 	return v.n / 2, nil
 }
 
-// unpair opens the n arrays that follow, if each is a pair: what is in them is then read as if it lay in one. Each
-// header becomes an attribute without content, which is as long and is skipped; in a copy, made once.
+// unpair flattens the next n values if each is an array of two elements, and reports whether it
+// did. It overwrites each pair's header with an empty attribute, which has the same length and is
+// skipped. The frame is copied before the first such change.
 func (r *Reader) unpair(n int) bool {
 	for _, open := range []bool{false, true} {
 		at := *r
@@ -243,7 +249,7 @@ func (r *Reader) Raw() ([]byte, error) {
 // Skip consumes one whole value, nested ones included.
 func (r *Reader) Skip() error { return r.skip(1) }
 
-// skip consumes n whole values. It needs no stack: only the number of values still owed matters.
+// skip consumes n whole values. It needs no stack, because it only counts the values that remain.
 func (r *Reader) skip(n int) error {
 	for n > 0 {
 		v, err := r.at()
@@ -302,7 +308,7 @@ func (r *Reader) aggregate(want string) (value, error) {
 	return v, nil
 }
 
-// fault is the error that reading v as anything gives: ErrNull, an Error, or nil.
+// fault returns ErrNull if v is null, an Error if v is an error reply, and otherwise nil.
 func (v value) fault() error {
 	switch {
 	case v.null():

@@ -2,40 +2,43 @@ package resp
 
 import "bytes"
 
-// minValue is the size of the smallest value, such as the null of version 3: a type byte and a line end.
+// minValue is the size of the smallest value, such as the RESP3 null: a type byte and CRLF.
 const minValue = 3
 
-// level is an aggregate that is still open.
+// level is an aggregate whose elements have not all been scanned.
 type level struct {
 	left int
-	attr bool // an attribute: when it is complete, the value it speaks of is still to come
+	attr bool // the aggregate is an attribute, so the value that it describes still follows
 }
 
-// Scanner finds where frames end. It remembers how far it has looked, so a frame that arrives in pieces is
-// scanned once; payload bytes are skipped, not read. It keeps no reference to the bytes it is shown.
+// Scanner finds the boundaries of frames. It keeps its position, so a frame that arrives in pieces
+// is scanned only once, and it skips payload bytes without reading them. It keeps no reference to
+// its input.
 //
-// A frame is one reply with the attributes before it, or one push. A Scanner serves one stream and one
-// goroutine. After an error it stays failed.
+// A frame is one reply with the attributes before it, or one push. A Scanner serves one stream and
+// one goroutine. After an error, every call returns that error.
 type Scanner struct {
 	lim     Limits
-	pos     int     // start of the value that is not consumed yet, from the start of the frame
-	seen    int     // that value's line has been searched up to here
-	pending int     // payload bytes and line end that follow pos; 0 when a header does
-	owed    int     // values to come, the one at pos included
+	pos     int     // offset in the frame of the first value not yet consumed
+	seen    int     // offset up to which the line at pos has been searched
+	pending int     // length of the payload at pos, with its CRLF; 0 if a header is at pos
+	owed    int     // number of values still expected, including the one at pos
 	stack   []level // open aggregates, outermost first
-	bulk    Type    // whose payload is pending
-	root    Type    // type of the frame, attributes aside; 0 until it is seen
-	visited int     // bytes looked at so far; for the test of linearity
+	bulk    Type    // type of the pending payload
+	root    Type    // type of the frame, ignoring attributes; 0 until it is seen
+	visited int     // bytes examined so far; lets a test check that the cost is linear
 	err     error
 }
 
 // NewScanner returns a Scanner at a frame start.
 func NewScanner(l Limits) *Scanner { return &Scanner{lim: l.withDefaults(), owed: 1} }
 
-// Next looks for one whole frame at the start of buf. n > 0: the first n bytes are a frame of that kind, and
-// the next call starts behind it. n = 0 without an error: it is incomplete; at least need bytes, counted from
-// its start, are certainly required, and the next call must bring the same bytes and more (they may have
-// moved); the kind is Push if it is known to become one. An error is a *ProtocolError.
+// Next looks for one whole frame at the start of buf. If n > 0, the first n bytes are a frame of
+// the given kind, and the next call must start after them.
+//
+// If n is 0 and err is nil, the frame is incomplete and has at least need bytes in total. kind is
+// then Push if the frame is already known to be one. The next call must pass the same bytes
+// followed by more, possibly in a different buffer. An error is a *ProtocolError.
 func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 	if s.err != nil {
 		return 0, 0, 0, s.err
@@ -71,8 +74,8 @@ func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 	return 0, 0, 0, err
 }
 
-// short is the length of the frame at the start of buf if that is a simple string or an integer of a few bytes, as
-// most writes are answered with; 0 when it is anything else, or not certain.
+// short is the fast path of Next. It returns the length of the frame at the start of buf if that is
+// a short simple string or integer, the usual replies to writes. Otherwise it returns 0.
 func short(buf []byte) int {
 	if len(buf) == 0 || buf[0] != '+' && buf[0] != ':' {
 		return 0
@@ -89,7 +92,7 @@ func short(buf []byte) int {
 	return 0
 }
 
-// finish ends the frame at pos and makes ready for the next one.
+// finish returns the frame that ends at pos, and resets the Scanner for the next one.
 func (s *Scanner) finish() (n, need int, kind Kind, err error) {
 	n, kind = s.pos, s.kindSoFar()
 	if s.root == TypeError || s.root == TypeBulkError {
@@ -99,7 +102,8 @@ func (s *Scanner) finish() (n, need int, kind Kind, err error) {
 	return n, 0, kind, nil
 }
 
-// kindSoFar is Push once the frame is known to be one: it belongs to no request, also before it is whole.
+// kindSoFar returns Push once the current frame is known to be a push, even if it is incomplete.
+// Otherwise it returns Reply.
 func (s *Scanner) kindSoFar() (kind Kind) {
 	if s.root == TypePush {
 		kind = Push
@@ -123,7 +127,7 @@ func (s *Scanner) payload(b []byte) error {
 	return nil
 }
 
-// header consumes one line. It reports false when the line is not whole.
+// header consumes one line. It reports false if the line is incomplete.
 func (s *Scanner) header(buf []byte) (bool, error) {
 	if s.pos >= len(buf) {
 		return false, nil
@@ -150,7 +154,7 @@ func (s *Scanner) header(buf []byte) (bool, error) {
 		}
 		return false, nil
 	}
-	end := from + i // of the line feed
+	end := from + i // offset of the line feed
 	s.visited += i + 1
 	if end == s.pos+1 || buf[end-1] != '\r' {
 		return false, s.fault(t, "line feed without carriage return")
@@ -191,7 +195,8 @@ func (s *Scanner) header(buf []byte) (bool, error) {
 	return true, nil
 }
 
-// open enters an aggregate that announced n.
+// open starts an aggregate whose header has the count n. reason is empty unless the aggregate is
+// invalid or exceeds a limit.
 func (s *Scanner) open(t Type, n int) (reason string) {
 	if t == TypePush && (len(s.stack) > 0 || n < 1) {
 		return "empty or nested push"
@@ -219,7 +224,8 @@ func (s *Scanner) open(t Type, n int) (reason string) {
 	return ""
 }
 
-// complete counts one value as consumed, and with it all aggregates it was the last value of.
+// complete counts one value as consumed, and closes every aggregate of which it was the last
+// element.
 func (s *Scanner) complete() {
 	s.owed--
 	for i := len(s.stack) - 1; i >= 0; i-- {

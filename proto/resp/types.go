@@ -19,24 +19,24 @@ import (
 type Type byte
 
 const (
-	TypeSimple    Type = '+' // text of one line
-	TypeError     Type = '-' // error of one line
+	TypeSimple    Type = '+' // a single line of text
+	TypeError     Type = '-' // a single-line error
 	TypeInt       Type = ':' // signed 64-bit number
-	TypeBulk      Type = '$' // bytes with a length; also the null of version 2
-	TypeArray     Type = '*' // values with a count; also a null of version 2
-	TypeNull      Type = '_' // version 3 from here on
+	TypeBulk      Type = '$' // length-prefixed bytes; also a RESP2 null
+	TypeArray     Type = '*' // count-prefixed values; also a RESP2 null
+	TypeNull      Type = '_' // this type and those below exist only in RESP3
 	TypeBool      Type = '#'
 	TypeDouble    Type = ','
 	TypeBigNumber Type = '('
 	TypeBulkError Type = '!'
 	TypeVerbatim  Type = '=' // bytes that begin with a three-letter format and a colon
-	TypeMap       Type = '%' // a count of pairs
+	TypeMap       Type = '%' // count-prefixed key-value pairs
 	TypeSet       Type = '~'
-	TypeAttribute Type = '|' // pairs about the value that follows; no value of its own
-	TypePush      Type = '>' // out of band: answers no request
+	TypeAttribute Type = '|' // key-value metadata for the next value; not a value itself
+	TypePush      Type = '>' // out-of-band data that answers no request
 )
 
-// shape is what follows the type byte.
+// shape is the layout of the bytes after a value's type byte.
 type shape uint8
 
 const (
@@ -58,10 +58,10 @@ func (t Type) shape() shape {
 	return unknown
 }
 
-// nullable says whether the length -1 is a legal null for t.
+// nullable reports whether the length -1 is a valid null for t.
 func (t Type) nullable() bool { return t == TypeBulk || t == TypeArray }
 
-// paired says whether the count of t counts pairs.
+// paired reports whether the count in t's header is a number of key-value pairs.
 func (t Type) paired() bool { return t == TypeMap || t == TypeAttribute }
 
 func (t Type) String() string {
@@ -102,24 +102,25 @@ func (t Type) String() string {
 	return fmt.Sprintf("unknown type %q", byte(t))
 }
 
-// Kind is what a frame is to the one who waits for replies.
+// Kind classifies a frame by how it relates to requests.
 type Kind uint8
 
 const (
 	Reply   Kind = iota // answers a request
 	Refusal             // answers a request with an error
-	Push                // answers nothing
+	Push                // answers no request
 )
 
-// ErrNull is returned where a value was asked for and the null was found. The null is consumed.
+// ErrNull is returned when a read finds a null in place of a value. The null is consumed.
 var ErrNull = errors.New("resp: null")
 
-// Error is an error reply, without its type byte and line end. As a value inside an aggregate it is data.
+// Error is an error reply, without its type byte and line end. Inside an aggregate it is decoded as
+// an ordinary value.
 type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// Code is the first word when it is written in capitals (WRONGTYPE, ERR), else empty.
+// Code returns the first word if it is in upper case, such as WRONGTYPE or ERR, and otherwise "".
 func (e Error) Code() string {
 	word, _, _ := strings.Cut(string(e), " ")
 	for _, c := range []byte(word) {
@@ -130,7 +131,7 @@ func (e Error) Code() string {
 	return word
 }
 
-// TypeMismatch says that a value was read as something that it is not. The value is consumed.
+// TypeMismatch reports that a value does not have the requested type. The value is consumed.
 type TypeMismatch struct {
 	Got  Type
 	Want string
@@ -140,11 +141,12 @@ func (e *TypeMismatch) Error() string {
 	return fmt.Sprintf("resp: %v where %s was wanted", e.Got, e.Want)
 }
 
-// ProtocolError says that bytes are not the protocol, or exceed a limit: what follows them cannot be framed.
+// ProtocolError reports bytes that violate the protocol or exceed a limit. The rest of the stream
+// cannot be framed.
 type ProtocolError struct {
-	Offset int    // of the offending value, from the start of the frame
-	Type   Type   // its type byte, 0 when there is none
-	Reason string // fixed words and numbers; never bytes of a payload
+	Offset int    // offset of the offending value in the frame
+	Type   Type   // type byte of the offending value; 0 if there is none
+	Reason string // fixed text and numbers; never contains payload bytes
 }
 
 func (e *ProtocolError) Error() string {

@@ -70,7 +70,7 @@ func (w *worker) onMasters(r *redis.Request, all bool) outcomes {
 	}
 	x := exchangeOf(r)
 	var err error
-	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // the server's SKIPME default protects the shared connection
+	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME protects the shared connection
 		err = w.share(w.backend.client, x)
 	} else {
 		x.exclusive = w.needsLink(r)

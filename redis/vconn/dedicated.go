@@ -154,7 +154,7 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 		w.backend.client.RefreshTopology()
 	}
-	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // the stream was deleted; on a cluster it may only have migrated
+	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // stream deleted; on a cluster it may have migrated
 	switch {
 	case deleted || v.Ran != fdengine.RanNo:
 	case redirected:

@@ -275,7 +275,7 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 			break
 		}
 	}
-	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // the user may not write, and has no writes to confirm
+	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // a read-only user has no writes to confirm
 	if reply != nil && !isError(reply) || readOnly {
 		if x.blocks = true; w.roundTrip(l, x) != nil {
 			return nil, errReconnect

@@ -297,7 +297,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
 	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
-		s.refused = true // "HELLO must be called" would mean that AUTH failed, not HELLO
+		s.refused = true // a server that has HELLO would reply "HELLO must be called" if AUTH had no effect
 		return ErrNoHello
 	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
 		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.Args[0], types.ServerError(refused)))

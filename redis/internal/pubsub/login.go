@@ -9,21 +9,21 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// A subscription outlives MaxAge, because replacing its connection would lose or repeat messages.
-// It logs in again instead, which only RESP3 allows while subscribed.
+// A subscription's connection is kept beyond MaxAge, because replacing it would lose or repeat
+// messages. It logs in again instead, which only RESP3 allows while subscribed.
 
 const (
-	loginRetry   = time.Second            // after a failed renewal
-	minLoginGap  = 100 * time.Millisecond // between renewals, however short MaxAge is
-	loginTimeout = 5 * time.Second        // for Credentials, without a DialTimeout
+	loginRetry   = time.Second            // delay after a failed login renewal
+	minLoginGap  = 100 * time.Millisecond // minimum time between renewals, even if MaxAge is shorter
+	loginTimeout = 5 * time.Second        // timeout for Credentials if DialTimeout is not set
 )
 
-// renewLogin queues an AUTH with new credentials if one is due. It returns when the next one is, or
-// the zero time if none is planned.
+// renewLogin queues an AUTH with new credentials if a renewal is due. It returns the time of the
+// next renewal, or the zero time if none is scheduled.
 func (s *subscriber) renewLogin() time.Time {
 	o := &s.host.Dial.Pool
 	s.mu.Lock()
-	busy := s.mu.sent > 0 // a slow Credentials must not make those replies late
+	busy := s.mu.sent > 0 // a slow Credentials call must not delay outstanding replies
 	s.mu.Unlock()
 	if busy || !s.resp3 || o.Credentials == nil {
 		return time.Time{}

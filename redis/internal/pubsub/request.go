@@ -13,16 +13,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// request is one command of a Subscription. Without a connection it waits for the next one.
+// request is one command of a Subscription. While there is no connection, it stays queued.
 type request struct {
-	verb     string // as the server confirms it, or ping or auth
-	login    []any  // the arguments of auth, until it is written
+	verb     string // the command in lower case, as in the server's confirmation; or ping or auth
+	login    []any  // the arguments of auth; cleared once it is written
 	topic    topic
-	callers  int           // that wait for the reply, or have received it
-	written  bool          // on whatever connection
-	answered bool          // likewise
+	callers  int           // number of calls that wait for the reply or have received it
+	written  bool          // the request was written on some connection
+	answered bool          // the request was answered on some connection
 	done     chan struct{} // closed when it is answered
-	err      error         // the first answer
+	err      error         // the result of the first answer
 }
 
 func (r *request) answer(err error) {
@@ -33,7 +33,8 @@ func (r *request) answer(err error) {
 }
 
 // Ask sends a request for each name and waits for the replies. verb is "subscribe", "unsubscribe"
-// or "ping", and form is that of a topic. A failed subscribe adds none of the names.
+// or "ping". form is "" for channels, "p" for patterns and "s" for sharded channels. A failed
+// subscribe adds none of the names.
 func (s *Subscription) Ask(ctx context.Context, verb, form string, names []string) error {
 	if s.feeds != nil {
 		if local, broadcast := splitKeyspace(form, names); len(local) > 0 {
@@ -85,7 +86,8 @@ func (s *Subscription) withdraw(rs []*request) {
 	}
 }
 
-// closed returns the sink's error, without lagging behind the client's Close.
+// closed returns the sink's error. Once ctx is done it always returns an error, even if the sink
+// has not been closed yet.
 func (s *Subscription) closed() error {
 	if s.ctx.Err() != nil {
 		return cmp.Or(s.sink.Err(), fdengine.ErrClosed)
@@ -95,7 +97,8 @@ func (s *Subscription) closed() error {
 
 var errMaxOutage = errors.New("redis: the subscription had no connection for MaxOutage")
 
-// downtime returns how long there has been no connection; if there never was one, the longest duration.
+// downtime returns how long there has been no connection. If there never was one, it returns the
+// maximum duration.
 func (s *Subscription) downtime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +155,7 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	return e
 }
 
-// ErrChannelSlots rejects sharded channels in several slots.
+// ErrChannelSlots is returned if the sharded channels of one Subscription would span several slots.
 var ErrChannelSlots = errors.New("redis: the sharded channels of one Subscription are in different slots of the cluster; use one for each slot")
 
 // oneSlotLocked reports whether names and the current sharded channels share a slot.
@@ -193,7 +196,8 @@ func (s *Subscription) unlock() {
 	}
 }
 
-// pruneLocked completes the requests that a new connection, which has no topics, does not need.
+// pruneLocked completes and removes the queued requests that a new connection does not need, such
+// as unsubscribes: it starts without topics.
 func (s *Subscription) pruneLocked() {
 	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
 		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {

@@ -25,25 +25,26 @@ import (
 // request and then interrupt its Read with an expired deadline.
 type subscriber struct {
 	*Subscription
-	feed     bool   // it is one of keyspaceFeeds
-	gap      Missed // since the connection was lost
-	failures int    // to connect, since the server was heard
+	feed     bool   // the subscription is a shard's feed in a keyspaceFeeds
+	gap      Missed // the gap since the connection was lost
+	failures int    // failed connections since the last frame from the server
 
-	// Of the connection.
+	// The remaining fields describe the current connection.
 	stream      *dial.Conn
-	heard       time.Time // the server, last
-	since       time.Time // when the server was heard or asked last
-	arrived     int       // bytes of the next frame at that time
-	extended    bool      // since was moved by silence.Grace
-	unconfirmed int       // subscriptions that the server has not confirmed again
-	early       []Message // received while unconfirmed is positive
-	resp3       bool      // the server has sent a push
+	heard       time.Time // when the last frame arrived
+	since       time.Time // start of ReadTimeout: the last frame received or request sent
+	arrived     int       // bytes of the next frame that had arrived when ReadTimeout started
+	extended    bool      // ReadTimeout was already extended by silence.Grace
+	unconfirmed int       // restored subscriptions that the server has not yet confirmed
+	early       []Message // messages held back while unconfirmed is positive
+	resp3       bool      // the server has sent a push frame, so it speaks RESP3
 	loginDue    time.Time // when the credentials are renewed; zero: never
 }
 
-// reconnect serves one connection after another until ctx ends, or returns a permanent error.
+// reconnect serves one connection after another. It returns nil when ctx is done, or the first
+// permanent error.
 func (s *subscriber) reconnect() error {
-	var reported time.Time // the start of the outage, or its last report
+	var reported time.Time // when the outage began or was last reported
 	for ; s.ctx.Err() == nil; s.failures++ {
 		err := s.listen()
 		if pool.IsPermanent(err) {
@@ -52,7 +53,7 @@ func (s *subscriber) reconnect() error {
 		if s.failures == 0 {
 			reported = time.Now()
 		} else if s.feed && time.Since(reported) >= s.host.Dial.MaxOutage && s.subscribed() && s.ctx.Err() == nil {
-			reported = time.Now() // the events of the other shards would hide this outage
+			reported = time.Now() // report it now, or the other shards' events would hide this outage
 			s.sink.Miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
 		}
 		s.mu.Lock()
@@ -98,7 +99,7 @@ func (s *subscriber) master() *Host {
 	return s.host.Cluster.HostOf(nil)
 }
 
-// listen serves one connection until it ends.
+// listen dials one connection and serves it until it fails or is closed.
 func (s *subscriber) listen() (err error) {
 	master := s.master()
 	if !master.Leases.Hold() {
@@ -114,20 +115,20 @@ func (s *subscriber) listen() (err error) {
 	defer unmonitor()
 	abort := func() { _ = conn.Abort() }
 	defer context.AfterFunc(s.ctx, abort)()
-	defer context.AfterFunc(master.Leases.Alive, abort)() // its shard may leave the cluster
+	defer context.AfterFunc(master.Leases.Alive, abort)() // canceled if the master's shard leaves the cluster
 	defer func() {
 		if master.Leases.Stale(conn) {
 			err = fmt.Errorf("%w: %w", lease.ErrMasterChanged, err)
 		}
 		s.end(err)
 		if s.ctx.Err() != nil {
-			err = nil // nothing is left to be fenced
+			err = nil // a clean close, so the pool need not fence the connection
 		}
 		master.Leases.Conns.Remove(conn, err)
 	}()
 	return panics.Catch("subscription", func() error {
 		if s.feed && !master.Leases.Shard.OwnsSlots() {
-			return errShardLeft // its client dials another shard's master now
+			return errShardLeft // the shard's client now dials another shard's master
 		}
 		s.resp3, s.loginDue = false, conn.Expires()
 		s.begin(s.host.Dial.Wrap(conn))
@@ -149,7 +150,8 @@ func (s *subscriber) listen() (err error) {
 	})
 }
 
-// begin queues the confirmed topics for a new connection, ahead of the waiting requests.
+// begin queues a resubscribe for each confirmed topic on a new connection, ahead of the waiting
+// requests.
 func (s *subscriber) begin(stream *dial.Conn) {
 	s.stream, s.heard, s.early = stream, time.Now(), nil
 	s.mu.Lock()
@@ -179,7 +181,7 @@ func (s *subscriber) complete() {
 	s.early = nil
 }
 
-// end forgets the connection and starts a gap.
+// end records that the connection has closed, and starts a gap in the messages.
 func (s *subscriber) end(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,8 +192,9 @@ func (s *subscriber) end(why error) {
 	}
 }
 
-// write sends the queued requests once all earlier ones are answered, and sets the read deadline at
-// which it runs again. It sends a PING after PingEvery of silence.
+// write sends the queued requests once all earlier ones are answered. It then sets the read
+// deadline, whose expiry makes the read loop call write again. It sends a PING after PingEvery of
+// silence.
 func (s *subscriber) write() error {
 	o := s.host.Dial
 	every, now := s.host.PingEvery, time.Now()
@@ -199,7 +202,8 @@ func (s *subscriber) write() error {
 	if due := s.renewLogin(); !due.IsZero() && (wake.IsZero() || due.Before(wake)) {
 		wake = due
 	}
-	// Set the deadline before checking the queue: a later caller interrupts the Read with another.
+	// Set the deadline before checking the queue, so that it cannot overwrite the expired deadline
+	// with which a later caller interrupts Read.
 	if err := s.stream.Net.SetReadDeadline(wake); err != nil {
 		return err
 	}
@@ -217,7 +221,7 @@ func (s *subscriber) write() error {
 			} else if r.verb != "ping" {
 				words = append(words, r.topic.name)
 			}
-			req, _ = resp.AppendCommand(req, words...) // strings cannot fail
+			req, _ = resp.AppendCommand(req, words...) // encoding strings cannot fail
 			r.written = true
 		}
 	}
@@ -261,7 +265,7 @@ func (s *subscriber) take(frame []byte, kind resp.Kind) error {
 	p := dial.Elements(frame)
 	switch word := string(p[0]); {
 	case word == "pmessage" && (s.feed || s.feeds != nil) && keyspace.Is(string(p[2])) != s.feed:
-		// Another connection of the subscription delivers it.
+		// Drop the duplicate: another connection of the subscription delivers this message.
 	case word == "message", word == "smessage":
 		s.deliver(Message{Channel: string(p[1]), Payload: bytes.Clone(p[2])})
 	case word == "pmessage":
@@ -283,7 +287,7 @@ func (s *subscriber) take(frame []byte, kind resp.Kind) error {
 func (s *subscriber) deliver(m Message) {
 	switch {
 	case m.Payload == nil:
-		s.sink.Miss(Missed{Dropped: 1}) // a message without text is none that a server publishes
+		s.sink.Miss(Missed{Dropped: 1}) // malformed: a published message always has a payload
 	case s.unconfirmed > 0:
 		s.early = append(s.early, m)
 	default:
@@ -296,8 +300,8 @@ var (
 	errChannelMoved = errors.New("redis: the slot of a sharded channel has moved to another master")
 )
 
-// answer completes the oldest request with the reply p, or with refused. An error closes the
-// connection; a reply that does not fit the request is one.
+// answer completes the oldest request with the reply p, or with the error reply refused. It returns
+// an error if the connection must be closed, for example if the reply does not match the request.
 func (s *subscriber) answer(p [4][]byte, refused *failure.Reply) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -310,7 +314,7 @@ func (s *subscriber) answer(p [4][]byte, refused *failure.Reply) (err error) {
 	types := s.host.Dial.Handshake.Types
 	verdict, _ := failure.Judge(refused, "")
 	if s.host.Cluster != nil && verdict.Then == fdengine.Reroute {
-		return types.ServerError(refused) // another master has the channel: the next connection leads there
+		return types.ServerError(refused) // another master has the channel; reconnect to that one
 	}
 	r := s.mu.queue[0]
 	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1

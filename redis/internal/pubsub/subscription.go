@@ -19,10 +19,10 @@ import (
 type Host struct {
 	Dial    *dial.Config
 	Leases  *lease.Pool
-	Pushed  func(frame []byte) // gets the pushes that are not messages
+	Pushed  func(frame []byte) // receives push frames that are not pub/sub messages
 	Cluster Cluster            // nil unless the Host is a whole cluster
 
-	PingEvery time.Duration // of silence before a PING; negative: never
+	PingEvery time.Duration // idle time before a PING is sent; negative: never
 	MaxOutage time.Duration // if positive, limits a request's wait for a connection
 }
 
@@ -43,7 +43,7 @@ type Message struct {
 	Payload          []byte
 }
 
-// Missed has the fields of redis.Missed.
+// Missed describes lost messages. It has the same fields as redis.Missed.
 type Missed struct {
 	Dropped  int
 	From, To time.Time
@@ -54,28 +54,28 @@ type Missed struct {
 type Sink interface {
 	Put(Message) // may block until End is called
 	Miss(Missed)
-	End(error)  // the first error counts
-	Err() error // returns that error, or nil
+	End(error)  // closes the sink; only the first error is kept
+	Err() error // returns the first error passed to End, or nil
 }
 
 // Subscription keeps a set of topics subscribed. It is safe for concurrent use.
 type Subscription struct {
-	dialing atomic.Pointer[dialtrace.Trace] // of the latest dial
+	dialing atomic.Pointer[dialtrace.Trace] // trace of the latest dial
 
 	host   *Host
 	sink   Sink
 	feeds  *keyspaceFeeds // nil outside a cluster
 	ctx    context.Context
 	cancel context.CancelFunc
-	done   chan struct{} // closed when its goroutines have ended
+	done   chan struct{} // closed when the subscription's goroutines have exited
 	mu     struct {
 		sync.Mutex
-		topics map[topic]*request // subscribed, or about to be
-		queue  []*request         // unanswered, in order
-		sent   int                // how many of queue are written on conn
-		conn   net.Conn           // nil while there is none
-		lost   time.Time          // when the last connection ended
-		fault  error              // why it ended, or why the last dial failed
+		topics map[topic]*request // topics that are subscribed or have a subscribe pending
+		queue  []*request         // unanswered requests, in order
+		sent   int                // number of leading requests in queue that were written on conn
+		conn   net.Conn           // nil while disconnected
+		lost   time.Time          // when the last connection closed
+		fault  error              // why the last connection or dial failed
 	}
 }
 
@@ -96,11 +96,11 @@ func New(ctx context.Context, host *Host, sink Sink) *Subscription {
 	return s
 }
 
-// Run serves the subscription until it stops, and ends the sink. Call it once.
+// Run serves the subscription until it stops, and then closes the sink. Call it once.
 func (s *Subscription) Run() {
 	defer func() {
 		s.cancel()
-		s.sink.End(fdengine.ErrClosed) // unless it has ended for another reason
+		s.sink.End(fdengine.ErrClosed) // no effect if the sink already has an error
 		if s.feeds != nil {
 			s.feeds.wait()
 		}

@@ -10,37 +10,37 @@ import (
 	"github.com/fdengine/fullduplex/internal/attempt"
 )
 
-// Remedy is what could cure a failed attempt.
+// Remedy is the kind of retry that could succeed after a failed attempt.
 type Remedy uint8
 
 const (
-	None      Remedy = iota // nothing: the error is final
-	Again                   // another send at once, perhaps by another route
-	Replace                 // another command with the same effect, at once
-	Later                   // another send after a backoff, within MaxOutage
-	Elsewhere               // a send to the target of a redirect
-	waited                  // the backoff of the last decision has ended
+	None      Remedy = iota // no retry: the error is final
+	Again                   // resend at once, perhaps by another route
+	Replace                 // send an equivalent command at once
+	Later                   // resend after a backoff, within MaxOutage
+	Elsewhere               // resend to the target of a redirect
+	waited                  // internal: the backoff of the last decision is over
 )
 
 // Outcome describes one attempt.
 type Outcome struct {
 	Err    error // what the caller gets if no attempt follows; nil: success
 	Remedy Remedy
-	// Sent tells whether the attempt may have run, and whether it counts against the budget. It is
-	// carry.None also for a refusal that proves that the command did not run.
+	// Sent determines whether the attempt may have run, and whether it counts against the budget.
+	// It is also carry.None for a refusal that proves that the command did not run.
 	Sent      carry.Sent
-	Discarded bool // the command ran, but its reply is of no use; set Sent to carry.None
-	Served    bool // the server held a blocking command for long, so an earlier outage has ended
+	Discarded bool // the command ran, but its reply was discarded; set Sent to carry.None
+	Served    bool // the server held a blocking command for a while, so any earlier outage is over
 
-	Target string         // of a redirect
-	Prefix attempt.Prefix // likewise
+	Target string         // address in a redirect
+	Prefix attempt.Prefix // requests to send first after a redirect, such as ASKING
 
-	Canceled error // of the caller's context; Record.Apply sets it
+	Canceled error // error of the caller's context; Record.Apply sets it
 }
 
 const notRun = carry.None
 
-// Final describes an attempt that nothing can cure. err may be nil.
+// Final describes an attempt that must not be retried. err may be nil.
 func Final(err error) Outcome {
 	if err != nil && fdengine.FateOf(err) == fdengine.NotSent {
 		return Outcome{Err: err, Sent: notRun}
@@ -56,7 +56,7 @@ func Redirected(err error, h fdengine.Hint) Outcome {
 	return Outcome{Err: err, Remedy: Elsewhere, Sent: notRun, Target: h.Addr, Prefix: attempt.Prefix{Requests: h.Prefix, Frames: h.Frames}}
 }
 
-// Action is what follows an attempt. The zero value ends the call.
+// Action is the next step after an attempt. The zero value fails the call.
 type Action uint8
 
 const (
@@ -73,10 +73,10 @@ func (a Action) Again() bool { return a >= Resend }
 // Decision is the result of [Decide].
 type Decision struct {
 	Action Action
-	Err    error // of the call, with its fate, unless another attempt follows
+	Err    error // the call's error, with its fate; nil if another attempt follows
 
-	// For Wait:
-	Doublings int       // of the backoff
+	// Doublings and Until apply only to the action Wait.
+	Doublings int       // how many times to double the minimum backoff
 	Until     time.Time // the backoff must end by then; zero: no limit
 }
 
@@ -149,7 +149,8 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	return next, d
 }
 
-// end returns the error of the last attempt, as MaybeExecuted if its own fate would hide an earlier run.
+// end returns the decision that finishes the call with the error of the last attempt. If that
+// error's fate would hide an earlier execution, it becomes MaybeExecuted.
 func (r *Record) end(o Outcome) Decision {
 	err := o.Err
 	fate := fdengine.FateOf(err)
@@ -166,8 +167,8 @@ func (r *Record) end(o Outcome) Decision {
 	return Decision{Action: Fail, Err: err}
 }
 
-// interrupt fails a call that would have been sent again. If the last attempt had no reply, the error
-// keeps the reason for that.
+// interrupt fails a call that would have been retried but has timed out or was canceled. If the
+// last attempt got no reply, the error also keeps the cause of that failure.
 func (r *Record) interrupt(last, class, cause error) Decision {
 	if e, ok := last.(*fdengine.CallError); ok && e.Cause != nil && e.Cause != cause {
 		cause = fmt.Errorf("%w: %w", cause, e.Cause)

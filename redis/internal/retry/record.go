@@ -1,7 +1,7 @@
 // Package retry is the recovery path of every Redis call. The engine replays a command after a lost
-// shared connection, and retries a single refused one. Every other resend is decided here: a call has
-// one [Record], the path that made an attempt describes its [Outcome], and [Decide] returns what
-// follows. The path supplies only where to send next, and in which form.
+// shared connection, and retries a single refused one. Every other resend is decided here. A call
+// has one [Record], the caller describes each attempt as an [Outcome], and [Decide] returns the
+// next action. The caller chooses only where to send next, and in which form.
 //
 // The package knows no commands, reply codes or connections.
 package retry
@@ -22,18 +22,18 @@ import (
 // Forever is the MaxOutage of a call that waits without limit.
 const Forever time.Duration = math.MaxInt64
 
-// FullBackoff is the Doublings of a call whose backoff may grow to its maximum.
+// FullBackoff is the value of Record.Doublings that lets the backoff grow to its maximum.
 const FullBackoff = math.MaxInt
 
 // Context passes the state of a call to an engine. [Record.Do] allocates one when it needs one.
 type Context = attempt.Context
 
-// Policy is the limits that all calls of a client share. It is immutable.
+// Policy holds the retry limits that all calls of a client share. It is immutable.
 type Policy struct {
 	Budget    int
 	MaxOutage time.Duration
 	Backoff   pool.Backoff
-	Closed    <-chan struct{} // ends every pause; may be nil
+	Closed    <-chan struct{} // closed to interrupt every backoff; may be nil
 }
 
 // NewPolicy returns the policy of a client whose engines have the options o.
@@ -48,22 +48,22 @@ func NewPolicy(o fdengine.Options) Policy {
 	return p
 }
 
-// Record is the state of one call across its attempts. It belongs to one goroutine, and a first send
-// needs neither the heap nor the clock for it, unless the call has a timeout.
+// Record is the state of one call across its attempts. It belongs to one goroutine. For a first
+// send it needs no allocation and no clock reading, unless the call has a timeout.
 type Record struct {
 	attempt.State // the deadline, FailFast, the sends so far and the ASKING of a pending redirect
 
 	Class     fdengine.Class
 	Budget    int
 	MaxOutage time.Duration
-	// Doublings is how often the backoff may double. It starts low, because a server that refuses a
-	// command is reachable.
+	// Doublings is how many times the backoff may double. The default is low, because a server that
+	// refuses a command is still reachable.
 	Doublings int
 
 	Target    string    // the address in a pending redirect
-	Since     time.Time // when the outage began; zero if none has
-	GaveUp    bool      // the call has waited out an outage, so its later commands wait for none
-	Discarded bool      // the command has run, but its reply was of no use
+	Since     time.Time // when the call's outage began; zero if there is none
+	GaveUp    bool      // the call has exhausted MaxOutage, so its later commands fail fast
+	Discarded bool      // the command has run, but its reply was discarded
 
 	pauses, redirects int
 	continued         bool // the next send is not the call's first step
@@ -85,15 +85,16 @@ func (r *Record) Start() {
 	}
 }
 
-// step records that the call is about to take time.
+// step records that the call is about to send or wait. It starts the clock only if the call has a
+// timeout.
 func (r *Record) step() {
 	if r.continued = true; r.Timeout > 0 {
 		r.Start()
 	}
 }
 
-// For returns the record of one command of the call, such as a pipeline, or of one of its steps. Its
-// timeout counts from the start of the call.
+// For returns a record for one part of the call, such as a command of a pipeline or an intermediate
+// step. Its timeout counts from the start of the whole call.
 func (r *Record) For(s fdengine.Spec) Record {
 	r.Start()
 	one := r.policy.Begin(s)
@@ -115,8 +116,8 @@ func (r *Record) Expired(now time.Time) bool {
 	return !end.IsZero() && !now.Before(end)
 }
 
-// Served reports whether a blocking command that was sent at the given time has been held for so long
-// that its server was working until now.
+// Served reports whether a blocking command sent at the given time has been held long enough to
+// show that its server was working.
 func (r *Record) Served(sent time.Time) bool {
 	return time.Since(sent) > min(time.Second, r.MaxOutage/2)
 }
@@ -131,15 +132,15 @@ func (r *Record) Bound(ctx context.Context) (context.Context, context.CancelFunc
 	return failure.Until(ctx, r.Deadline())
 }
 
-// Submission returns what an engine must know for the next send.
+// Submission returns the retry state to pass to an engine with the next send.
 func (r *Record) Submission() attempt.State {
 	s := r.State
 	s.FailFast = r.FailsFast()
 	return s
 }
 
-// attach returns the context for the next send. The first step of a call needs none of the record,
-// because the engine reads the same limits from the command.
+// attach returns the context for the next send, which carries the retry state. For a call's first
+// step it returns ctx unchanged, because the engine reads the same limits from the command.
 func (r *Record) attach(ctx context.Context) context.Context {
 	first := !r.continued
 	if r.step(); !first {
@@ -154,22 +155,23 @@ func (r *Record) Do(ctx context.Context, e *fdengine.Engine, cmd fdengine.Comman
 	return r.count(e.Do(r.attach(ctx), cmd))
 }
 
-// Adopt makes r the record of a call whose first send had none, and ended with err. began is when that
-// send began, if the call has a timeout. It returns what [Record.Do] would have.
+// Adopt initializes r for a call whose first send was made without a Record and returned err. began
+// is the start of that send, if the call has a timeout. It returns the same error as [Record.Do]
+// would have.
 func (r *Record) Adopt(began time.Time, err error) error {
 	r.Began, r.Gated, r.continued = began, true, true
 	return r.count(err)
 }
 
-// count adds the sends of a submission that ended with err, and returns the error of the call.
+// count adds the sends of a submission that returned err to r, and returns the error of the call.
 func (r *Record) count(err error) error {
 	failed, ok := err.(*fdengine.CallError)
 	if !ok {
 		r.Sends++
 		return err
 	}
-	// The error does not say which of the engine's earlier sends were only refused. Charging them all
-	// keeps the command within its budget.
+	// The error does not show which of the engine's earlier sends were merely refused. Charging
+	// them all keeps the command within its budget.
 	if replays := failed.Sends - r.Sends - 1; failed.Fate == fdengine.MaybeExecuted && replays > 0 {
 		r.Maybe, r.Charged = true, min(r.Charged+replays, r.Budget)
 	}
@@ -204,7 +206,7 @@ func (r *Record) Next(ctx context.Context, o Outcome) (again bool, err error) {
 	return d.Action.Again(), d.Err
 }
 
-// Apply is [Decide] for the present state of ctx and the clock. It updates r.
+// Apply calls [Decide] with the current time and the state of ctx, and updates r.
 func (r *Record) Apply(ctx context.Context, o Outcome) (d Decision) {
 	var now time.Time
 	if o.Remedy != None {
@@ -220,7 +222,7 @@ func (r *Record) Apply(ctx context.Context, o Outcome) (d Decision) {
 // Conclude returns the error of a call whose last attempt has failed with err.
 func (r *Record) Conclude(err error) error { return r.Apply(context.Background(), Final(err)).Err }
 
-// PauseEnd returns when the backoff of a decision to wait ends. It includes jitter.
+// PauseEnd returns the time at which the backoff for the Wait decision d ends. It includes jitter.
 func (r *Record) PauseEnd(d Decision) time.Time {
 	b := r.policy.Backoff
 	end := time.Now().Add(b.Pause(0)/2 + b.Pause(d.Doublings))
@@ -230,15 +232,16 @@ func (r *Record) PauseEnd(d Decision) time.Time {
 	return end
 }
 
-// Backoff waits after a failure that follows earlier ones, but not beyond the deadline. It is for a
-// path whose own protocol decides on resends.
+// Backoff waits before a retry, but not beyond the deadline. earlier is the number of failures
+// before the latest one; if it is 0, there is no wait. It is for callers that decide on resends
+// themselves.
 func (r *Record) Backoff(ctx context.Context, earlier int) {
 	if earlier > 0 {
 		r.Sleep(ctx, r.PauseEnd(Decision{Doublings: earlier - 1, Until: r.Deadline()}))
 	}
 }
 
-// Sleep waits until the given time, the end of ctx, or the client's Close.
+// Sleep waits until the given time, or until ctx is done or the client is closed.
 func (r *Record) Sleep(ctx context.Context, until time.Time) {
 	left := time.Until(until)
 	if left <= 0 {

@@ -20,10 +20,10 @@ const (
 // Script is a cached script.
 type Script struct {
 	Digest, Source string
-	Broadcast      atomic.Bool // it was loaded into all masters of a cluster
+	Broadcast      atomic.Bool // the script was loaded into all masters of a cluster
 }
 
-// Cache is safe for concurrent use. The zero value is empty.
+// Cache is an LRU cache of script sources. It is safe for concurrent use. The zero value is empty.
 type Cache struct {
 	mu struct {
 		sync.Mutex

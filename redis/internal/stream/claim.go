@@ -11,8 +11,9 @@ import (
 
 // XCLAIM does not check an entry's owner, but it checks the idle time, which every claim resets.
 // XPENDING followed by an XCLAIM that requires the observed idle time is therefore a
-// compare-and-swap for one TTR: a rival has to wait until the idle time reaches the TTR, and its
-// own idle time then has to grow to the observed one. After that window the check is repeated.
+// compare-and-swap for one TTR (time to run). Another consumer cannot claim the entry before its
+// idle time reaches the TTR, and after that claim the idle time has to grow to the observed value
+// again. Once this window has passed, the check is repeated.
 
 // member is the part of a consumer that never changes, and so may be used without a lock.
 type member struct {
@@ -21,8 +22,9 @@ type member struct {
 	ttr   time.Duration
 }
 
-// grace is how long after its TTR an entry becomes free to reclaim. It lets a prefetched entry be
-// delivered without a round trip while it is recent, and covers the reply's way to the consumer.
+// grace is the extra time after its TTR before an entry may be reclaimed. It lets a recently
+// prefetched entry be delivered without a round trip, and covers the reply's transit time to the
+// consumer.
 func (m member) grace() time.Duration { return min(m.ttr/10, 200*time.Millisecond) }
 
 // expiry is the idle time at which an entry may be reclaimed. The server counts in milliseconds.
@@ -30,13 +32,15 @@ func (m member) expiry() time.Duration {
 	return (m.ttr + m.grace()).Truncate(time.Millisecond) + time.Millisecond
 }
 
-// observation is the state of a pending entry at some time after asked.
+// observation is the state of a pending entry, as reported by an XPENDING that was sent at time
+// asked.
 type observation struct {
 	Pending
 	asked time.Time
 }
 
-// observe treats an entry that XNACK has left without an owner or an idle time as expired.
+// observe returns an observation of p. An entry that XNACK has left without an owner or an idle
+// time counts as expired.
 func (m member) observe(p Pending, asked time.Time) *observation {
 	if p.Idle < 0 {
 		p.Idle = m.expiry()
@@ -44,10 +48,11 @@ func (m member) observe(p Pending, asked time.Time) *observation {
 	return &observation{p, asked}
 }
 
-// maxClaims bounds the attempts of one swap that reach the server, or may have.
+// maxClaims limits the XCLAIM attempts of one swap that reached the server or may have.
 const maxClaims = 4
 
-// errWindow is the cause of a claim that was given up because its check had become too old.
+// errWindow is the cause of a claim that was abandoned because its XPENDING check had become too
+// old.
 var errWindow = errors.New("redis: the check before a claim is out of date")
 
 // trim is the evidence that an entry was trimmed or deleted from the stream. Since Redis 7, XCLAIM
@@ -61,7 +66,8 @@ const (
 	trimConfirmed      // after that, the entry was not pending
 )
 
-// trimAfter returns the evidence for a pending entry that a claim with this error did not return.
+// trimAfter returns the trim evidence for a pending entry that a claim did not return. err is the
+// claim's error.
 func trimAfter(err error) trim {
 	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
 		return trimSuspected
@@ -69,10 +75,10 @@ func trimAfter(err error) trim {
 	return trimUnknown
 }
 
-// swap claims an entry if decide accepts its current state, and updates t. seen is an optional
-// observation by a scan. It returns the claimed entry, or nil if the entry is not pending or was
-// declined. doubt reports that an earlier attempt may have succeeded; decide has then been called
-// again.
+// swap claims an entry if decide accepts its current state, and updates the trim evidence in t.
+// seen is an optional observation from a scan. It returns the claimed entry, or nil if the entry is
+// not pending or decide declined it. doubt reports that an earlier attempt may have succeeded; in
+// that case decide was called again with the new state.
 func (m member) swap(ctx context.Context, id string, t *trim, seen *observation, decide func(Pending) (Claim, bool)) (
 	claimed *Entry, doubt bool, err error,
 ) {
@@ -117,7 +123,7 @@ func (m member) swap(ctx context.Context, id string, t *trim, seen *observation,
 	return nil, doubt, err
 }
 
-// claimBefore runs a claim that is not sent after the deadline.
+// claimBefore runs a claim, but does not send it after the deadline.
 func (m member) claimBefore(ctx context.Context, deadline time.Time, claim Claim) ([]Entry, error) {
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Close releases the entries that were not delivered, and then tries to leave the group. Only a
-// failure of the first step is an error. Next must not be called afterwards.
+// Close releases the entries that were not delivered, and then tries to leave the group. A failure
+// to leave is not an error. Next must not be called afterwards.
 func (c *Consumer) Close(ctx context.Context) error {
 	var current []candidate
 	if e := c.current; e != nil && e.count >= 0 {
@@ -30,8 +30,9 @@ func (c *Consumer) Close(ctx context.Context) error {
 	return err
 }
 
-// countTrimmed counts the prefetched entries that a claim of this consumer has shown to be trimmed.
-// They come from one read, so no other entry lies between them.
+// countTrimmed counts the prefetched entries that were trimmed: this consumer's claim did not
+// return them, and they are no longer pending. The entries come from one read, so one XPENDING
+// range covers them.
 func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) int {
 	suspects := map[string]bool{}
 	for _, e := range entries {
@@ -52,10 +53,12 @@ func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) int {
 	return len(suspects)
 }
 
-// unknownWait limits giveBackUnknown, because a read is often cut by an outage.
+// unknownWait is the timeout of giveBackUnknown. It is short because a lost reply often means an
+// outage.
 const unknownWait = time.Second
 
-// giveBackUnknown releases the entries of a read whose reply was lost. Those that it misses expire.
+// giveBackUnknown releases the entries of a read whose reply was lost. Any entries that it misses
+// expire on their own.
 func (c *Consumer) giveBackUnknown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, unknownWait)
 	defer cancel()
@@ -70,7 +73,7 @@ func (c *Consumer) giveBackUnknown(ctx context.Context) {
 // that may still run could add some. It only reads c, so calls may be concurrent.
 func (c *Consumer) Leave(ctx context.Context) {
 	if c.joined && !c.inDoubt {
-		_ = c.group.RemoveIfEmpty(ctx, c.name) // the ACL may deny it, and the name does no harm
+		_ = c.group.RemoveIfEmpty(ctx, c.name) // the ACL may deny this, and a leftover name is harmless
 	}
 }
 
@@ -79,7 +82,7 @@ func (c *Consumer) Leave(ctx context.Context) {
 func (c *Consumer) removeClosed(ctx context.Context) {
 	for _, name := range c.scan.closed {
 		if name != c.name {
-			_ = c.group.RemoveIfEmpty(ctx, name) // as in Leave
+			_ = c.group.RemoveIfEmpty(ctx, name) // best effort: a leftover name is harmless
 		}
 	}
 	if ctx.Err() == nil {
@@ -87,8 +90,8 @@ func (c *Consumer) removeClosed(ctx context.Context) {
 	}
 }
 
-// giveBack releases those of the candidates that are still this consumer's. They are in order of
-// id, and all prefetched or all recovered.
+// giveBack releases those of the entries that this consumer still owns. The entries must be sorted
+// by id, and be either all prefetched or all recovered.
 func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
 	if len(entries) == 0 {
 		return nil
@@ -109,7 +112,7 @@ func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
 		return err
 	}
 	if _, err = c.claimAll(ctx, asked.Add(c.ttr), claim, wanted); errors.Is(err, errWindow) {
-		return nil // a TTR has passed, so they expire by themselves
+		return nil // a TTR has passed, so the entries expire on their own
 	}
 	return err
 }

@@ -10,41 +10,41 @@ import (
 
 // Consumer chooses the entries to deliver. It is not safe for concurrent use.
 //
-// Entries come from three sources. Recovered ones are pending for this consumer without its
-// knowledge, after a restart or a lost reply, and go first. Expired and new ones share the rest;
-// see scan.go.
+// Entries come from three sources. Recovered entries go first: they are pending for this consumer
+// without its knowledge, after a restart or a lost reply. Expired and new entries share the
+// remaining time; see scan.go.
 type Consumer struct {
 	member
 	batch int
 
-	current *candidate  // the entry being delivered; it stays here if that is interrupted
+	current *candidate  // the entry being delivered; kept for the next try if delivery is interrupted
 	ahead   []candidate // prefetched or recovered entries, in order of id
 	scan    scan
 	pace    pace
-	joined  bool // the group has answered, so it may list this consumer
+	joined  bool // the group has answered a command, so it may list this consumer
 
-	last   string // the highest id taken; recovery looks only above it
+	last   string // the highest id taken; recovery looks only at higher ids
 	behind bool   // there may be unknown pending entries above last
 
-	// The server may run the read of a cut connection after the check for pending entries. Its
-	// entries then lie between last and the first entry of the next read.
-	inDoubt bool                           // a read was cut, and none has been answered since
-	wasCut  bool                           // a read was cut at any time
+	// The server may run a read from a lost connection late, after the check for pending entries.
+	// That read's entries then lie between last and the first entry of the next read.
+	inDoubt bool                           // a read lost its reply, and no read has been answered since
+	wasCut  bool                           // some read has lost its reply
 	gap     struct{ after, before string } // the ids still to check, exclusive; none if before is empty
 
 	epoch   *epoch
-	highest string // like last, but it survives Reset, to detect a rewound group
+	highest string // the highest id taken, kept across Reset to detect a rewound group
 }
 
-// candidate is an entry that may be delivered, subject to a check that nobody else holds it.
+// candidate is an entry that may be delivered after a check that no other worker holds it.
 type candidate struct {
-	Entry           // Fields is nil unless it was prefetched
-	read  time.Time // if it was prefetched: when its age began, at the read or its last renewal
+	Entry           // Fields is nil unless the entry was prefetched
+	read  time.Time // when the entry was prefetched or last renewed; zero if not prefetched
 	trim  trim
 
-	expired  *observation // if a scan found it
-	count    int          // its delivery count while it waits here; negative if it is not yet ours
-	claiming int          // the count that an attempt to claim it may have set; 0 = no attempt
+	expired  *observation // set if a scan found the entry expired
+	count    int          // delivery count while it waits here; negative if this consumer does not own it yet
+	claiming int          // delivery count that a claim attempt may have set; 0 = no attempt
 }
 
 // NewConsumer returns a Consumer that prefetches batch entries at a time.
@@ -77,14 +77,15 @@ func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	if r != nil {
 		c.pace.count()
 	}
-	// Recovery uses the shared connection, which also knows how long to wait for a server.
+	// After an error, run recovery next. It uses the shared connection, which waits out an outage.
 	c.behind = c.behind || err != nil
 	return r, err
 }
 
-// choose sets current, or makes progress toward that.
+// choose selects the next entry as c.current, or takes one step toward finding one.
 func (c *Consumer) choose(ctx context.Context) error {
-	// Recovery goes before a scan, because it could take a reclaimed entry for an unknown one.
+	// Recover before scanning: recovery could otherwise mistake a reclaimed entry for an unknown
+	// one.
 	switch scan := c.scan.hasTurn(); {
 	case c.recovering() && (scan || len(c.ahead) == 0):
 		return c.recover(ctx)
@@ -99,8 +100,8 @@ func (c *Consumer) choose(ctx context.Context) error {
 
 func (c *Consumer) recovering() bool { return c.behind || c.gap.before != "" }
 
-// recover lists entries that are pending for this consumer without its knowledge. It takes them only
-// once no others wait here.
+// recover finds entries that are pending for this consumer without its knowledge. It adds them to
+// c.ahead only if that is empty.
 func (c *Consumer) recover(ctx context.Context) error {
 	r := Range{From: "(" + c.last, To: "+", Count: c.batch, Consumer: c.name}
 	if c.gap.before != "" {
@@ -134,7 +135,7 @@ func (c *Consumer) recover(ctx context.Context) error {
 func (c *Consumer) prefetch(ctx context.Context) error {
 	block, read := c.scan.wait(), time.Now()
 	entries, err := c.group.Read(ctx, c.batch, block)
-	// An entry's age counts from the reply, unless that is so late that the entry may have expired.
+	// Count the entries' age from the reply, unless it came so late that they may have expired.
 	if time.Since(read) <= block+c.ttr {
 		read = time.Now()
 	}
@@ -158,7 +159,7 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	for _, e := range entries {
 		c.ahead = append(c.ahead, candidate{Entry: e, read: read, count: 1})
 		c.took(e.ID)
-		c.scan.yield = true // a worker is waiting for it, so a scan that has become due goes second
+		c.scan.yield = true // a worker is waiting, so deliver this entry before any scan that is due
 	}
 	return nil
 }
@@ -198,9 +199,9 @@ func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, err
 	return c.reservation(e), nil
 }
 
-// take claims a candidate, after which it is like a prefetched one.
+// take claims a candidate for this consumer and reports whether it can be delivered.
 func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) {
-	counted := e.Fields != nil // its read has already counted this delivery
+	counted := e.Fields != nil // the prefetching read has already counted this delivery
 	var seen *observation
 	if e.claiming == 0 {
 		seen = e.expired
@@ -218,7 +219,7 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 		return Claim{Deliveries: e.claiming, Fetch: !counted}, true
 	})
 	switch {
-	case claimed == nil: // no other consumer can get a trimmed entry, so it runs here if it was read
+	case claimed == nil: // no other consumer can get a trimmed entry, so deliver it if it was prefetched
 		return counted && e.trim == trimConfirmed, err
 	case counted:
 	case claimed.Fields == nil: // Redis 6.2 keeps a deleted entry pending
@@ -233,10 +234,11 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	return true, nil
 }
 
-// mayTake reports whether a candidate in state p can be delivered without displacing a worker.
+// mayTake reports whether a candidate in state p can be delivered without taking it from another
+// worker.
 func (c *Consumer) mayTake(e *candidate, p Pending) bool {
 	if p.Consumer == c.name && e.claiming > 0 && p.Deliveries == e.claiming {
-		return true // an attempt whose reply was lost has claimed it
+		return true // our earlier claim succeeded, but its reply was lost
 	}
 	if e.expired != nil && p.Idle >= c.expiry() {
 		return true

@@ -8,20 +8,20 @@ import (
 )
 
 // A prefetched entry is delivered without a round trip only while it is fresh. After that it needs
-// a check and a claim, which restart its TTR. Busy workers would spend most of their time on those,
-// so one claim also renews the entries that they are likely to take next. A slow worker renews no
-// others, which therefore still expire and go to other consumers.
+// a check and a claim, which restart its TTR. Busy workers would spend most of their time on those
+// round trips, so one claim also renews the entries that they are likely to take next. For a slow
+// worker no further entries are renewed, so they still expire and go to other consumers.
 
 // freshFor is how long a prefetched entry stays fresh after it was read or renewed.
 func (m member) freshFor() time.Duration { return m.grace() / 2 }
 
-// pace estimates how many entries the workers take while one stays fresh.
+// pace estimates how many entries the workers take within one freshFor interval.
 type pace struct {
 	streak    int       // deliveries since the last renewal or pause
-	delivered time.Time // of an entry, if that was the last step
+	delivered time.Time // when an entry was delivered; zero if the last step was not a delivery
 }
 
-// resume ends the streak if no worker came back for pause after a delivery.
+// resume starts a step. It resets the streak if at least pause has passed since the last delivery.
 func (p *pace) resume(pause time.Duration) {
 	if !p.delivered.IsZero() && time.Since(p.delivered) >= pause {
 		p.streak = 0
@@ -45,8 +45,8 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	}
 	wanted := byID(next)
 	wanted[e.ID] = e
-	// One MinIdle guards entries of different ages poorly, so the claim names only entries that
-	// cannot expire before its deadline.
+	// A single MinIdle is a weak guard for entries of different ages, so claim only entries that
+	// cannot expire before the claim's deadline.
 	claim := Claim{MinIdle: c.ttr, Deliveries: e.count}
 	for _, p := range list {
 		if wanted[p.ID] != nil && p.Deliveries == e.count && p.Idle < c.ttr/2 {
@@ -75,8 +75,8 @@ func byID(entries []candidate) map[string]*candidate {
 	return index
 }
 
-// claimAll is claimBefore for several candidates. It returns those that were claimed, and records
-// that the others may have been trimmed.
+// claimAll claims several candidates, like claimBefore. It returns those that were claimed, and
+// marks the others as possibly trimmed.
 func (m member) claimAll(ctx context.Context, deadline time.Time, claim Claim, wanted map[string]*candidate) ([]*candidate, error) {
 	entries, err := m.claimBefore(ctx, deadline, claim)
 	for _, id := range claim.IDs {

@@ -21,7 +21,7 @@ type Reservation struct {
 
 	completed atomic.Bool // an acknowledgement has run, or may have
 
-	busy     chan struct{} // a lock, which orders Touch and Release and guards the fields below
+	busy     chan struct{} // a lock that serializes Touch and Release and guards the fields below
 	released bool          // a release has run, or may have
 	trim     trim
 }
@@ -32,17 +32,18 @@ var ErrTrimmed = errors.New("the entry was trimmed or deleted from the stream, a
 // Complete records that the entry was acknowledged, or may have been.
 func (r *Reservation) Complete() { r.completed.Store(true) }
 
-// trimmed reports whether a trim is why the entry is no longer pending.
+// trimmed reports whether the entry is no longer pending because it was trimmed, not acknowledged.
 func (r *Reservation) trimmed() bool { return r.trim == trimConfirmed && !r.completed.Load() }
 
-// epoch lasts until the group is rewound: recreated, reset by XGROUP SETID, or rolled back by a
-// failover. Delivery counts then start again, so they cannot identify older reservations.
+// epoch is a period that lasts until the group is rewound: recreated, reset by XGROUP SETID, or
+// rolled back by a failover. Delivery counts then restart, so they cannot identify reservations
+// from an earlier epoch.
 type epoch struct {
 	from string // the first id that was delivered again at the start of this epoch
 	next atomic.Pointer[epoch]
 }
 
-// holds reports whether p is still this delivery.
+// holds reports whether the pending entry p still belongs to this reservation.
 func (r *Reservation) holds(p Pending) bool {
 	for e := r.epoch.next.Load(); e != nil; e = e.next.Load() {
 		if !above(e.from, r.ID) {
@@ -73,9 +74,9 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	}
 	defer r.unlock()
 	held, doubt, err := r.setIdle(ctx, r.member.expiry())
-	held = held || doubt // an attempt whose reply was lost may be why another worker has the entry
+	held = held || doubt // a release whose reply was lost may have passed the entry to another worker
 	if held {
-		r.trim = trimUnknown // and that worker may have completed it
+		r.trim = trimUnknown // not trimmed: another worker may have completed the entry
 	}
 	r.released = r.released || held || r.trimmed()
 	if err == nil && r.trimmed() {
@@ -86,7 +87,7 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 
 func (r *Reservation) setIdle(ctx context.Context, idle time.Duration) (held, doubt bool, err error) {
 	claimed, doubt, err := r.member.swap(ctx, r.ID, &r.trim, nil, func(p Pending) (Claim, bool) {
-		return Claim{Idle: idle, Deliveries: p.Deliveries}, r.holds(p) // miniredis would count a delivery
+		return Claim{Idle: idle, Deliveries: p.Deliveries}, r.holds(p) // without an explicit count, miniredis would increment it
 	})
 	if doubt && err != nil && fdengine.FateOf(err) != carry.MaybeExecuted {
 		err = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err}

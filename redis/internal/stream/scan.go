@@ -12,27 +12,28 @@ const (
 	// scanEvery is the pause between two passes over the group's pending list, and between two pages
 	// of a long list.
 	scanEvery = time.Second
-	// shortList is the longest list that the server filters by idle time. COUNT does not bound that
-	// work, so a longer list is read in pages and filtered here.
+	// shortList is the longest pending list that the server is asked to filter by idle time. COUNT
+	// does not bound that work, so a longer list is read in pages and filtered by the client.
 	shortList = 10000
-	// pageSize bounds a reply. A full page takes the server about 0.4 ms.
+	// pageSize is the number of pending entries per page. A full page takes the server about 0.4
+	// ms.
 	pageSize = 1000
 )
 
 // scan finds expired and released entries. It claims one at a time, when a worker is ready for it,
-// so a consumer never hoards them.
+// so a consumer never holds more than it can process.
 //
-// New and expired entries share the consumer's time. After each expired entry, new ones get the
-// turn for as long as that one took, up to scanEvery, and at least for one entry. A job that keeps
-// failing therefore starves nothing, and neither does a backlog of new ones.
+// New and expired entries share the consumer's time. After each expired entry, new entries have
+// priority for as long as that entry took, up to scanEvery, and for at least one entry. So neither
+// a job that keeps failing nor a backlog of new jobs starves the other kind.
 type scan struct {
 	pass
-	due    time.Time // of the next pass or page
-	spread bool      // the jump to a random place in a long list has been made
+	due    time.Time // when the next pass or page is due
+	spread bool      // the one-time jump to a random position in a long list is done
 
 	yield      bool      // a new entry goes next, if there is one
-	yieldUntil time.Time // new entries go first until then
-	delivered  time.Time // of an expired entry, if that was the last step
+	yieldUntil time.Time // new entries have priority until this time
+	delivered  time.Time // when an expired entry was delivered; zero if the last step was not that
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
@@ -43,11 +44,11 @@ type pass struct {
 	more bool  // the next page is due at once
 
 	expired []*observation // the expired entries of the current page that are still to try
-	span    Range          // the query that lists them again
-	misses  uint           // how many were tried since one was delivered
+	span    Range          // the query that lists the page's expired entries again
+	misses  uint           // entries tried since the last delivery
 }
 
-// resume accounts for the time that the worker spent on an expired entry.
+// resume gives new entries priority for as long as the worker spent on the last expired entry.
 func (s *scan) resume() {
 	if s.delivered.IsZero() {
 		return
@@ -68,14 +69,14 @@ func (s *scan) wait() time.Duration {
 // hasTurn reports whether to look for an expired entry before taking a new one.
 func (s *scan) hasTurn() bool { return !s.yield && s.wait() == 0 && !time.Now().Before(s.yieldUntil) }
 
-// postpone gives the turn to other entries for one interval.
+// postpone gives other entries priority over expired ones for one scanEvery interval.
 func (s *scan) postpone() { s.yieldUntil = time.Now().Add(scanEvery) }
 
-// nothingNew ends the turn of new entries early.
+// nothingNew ends the priority of new entries early, because there are none.
 func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 
-// reclaimed records the delivery of an entry that was found in state p. Only Close sets a delivery
-// count of 0.
+// reclaimed records the delivery of an expired entry that was found in state p. A delivery count of
+// 0 means that its consumer has closed, since only Close sets that count.
 func (s *scan) reclaimed(p Pending) {
 	s.delivered, s.misses = time.Now(), 0
 	if p.Deliveries == 0 && p.Consumer != "" && !slices.Contains(s.closed, p.Consumer) {
@@ -83,14 +84,14 @@ func (s *scan) reclaimed(p Pending) {
 	}
 }
 
-// findExpired makes the next expired entry of the pass current, if there is one.
+// findExpired sets c.current to the next expired entry of the pass, if there is one.
 func (c *Consumer) findExpired(ctx context.Context) error {
 	s := &c.scan
 	var err error
 	switch {
 	case len(s.expired) == 0:
 		err = c.nextPage(ctx)
-	case bits.OnesCount(s.misses) == 1: // ever more rarely, because each trimmed entry is a miss too
+	case bits.OnesCount(s.misses) == 1: // after 1, 2, 4, ... misses, because trimmed entries are misses too
 		err = c.reloadPage(ctx)
 	case time.Since(s.expired[0].asked) >= c.freshFor():
 		err = c.recheck(ctx)
@@ -101,7 +102,8 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	s.due = time.Now().Add(scanEvery)
 	for len(s.expired) > 0 && c.current == nil {
 		seen := s.expired[0]
-		// An entry that expired while it waited here was never delivered, so it keeps its count.
+		// An entry that expired while it waited in c.ahead was never delivered. Skip it, so that it
+		// keeps its delivery count.
 		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
 		if s.expired = s.expired[1:]; seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
@@ -122,7 +124,7 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		if err != nil || all.Count == 0 {
 			return err
 		}
-		// Without an end, new jobs that keep failing could prolong the pass for ever.
+		// Fix the end of the range, or new jobs that keep failing could prolong the pass forever.
 		if r = (Range{From: all.First, To: all.Last, Count: pageSize}); all.Count <= shortList {
 			r.MinIdle = c.expiry()
 		}
@@ -148,8 +150,8 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 }
 
 // reloadPage lists the expired entries of the page again, because another consumer is taking them.
-// It goes on from a random one, so that the two do not compete for each. The page never grows, or
-// entries that keep failing could hold the pass here for ever.
+// It continues from a random entry, so that the two consumers do not compete for each one. The page
+// never grows, or entries that keep failing could stall the pass forever.
 func (c *Consumer) reloadPage(ctx context.Context) error {
 	s := &c.scan
 	_, expired, err := c.listExpired(ctx, s.span)

@@ -1,9 +1,10 @@
-// Package stream is the logic of redis.StreamConsumer: which entry to deliver next, and who holds
-// it. It knows the rules of consumer groups, and leaves encoding and retries of reads to a [Group].
+// Package stream is the logic of redis.StreamConsumer: which entry to deliver next, and which
+// consumer holds it. It knows the rules of consumer groups, and leaves encoding and retries of
+// reads to a [Group].
 //
 // A reservation is identified by the consumer and the delivery count of a pending entry. Every
-// redelivery raises the count, so a stale holder is recognized even within one consumer. No script
-// is needed for that, because a consumer's ACL may not allow one; see claim.go.
+// redelivery increments the count, so a stale holder is recognized even within one consumer. This
+// works without a script, which a consumer's ACL may not allow; see claim.go.
 package stream
 
 import (
@@ -55,17 +56,17 @@ type Group interface {
 	Read(ctx context.Context, count int, block time.Duration) ([]Entry, error)
 	Pending(ctx context.Context, r Range) ([]Pending, error)
 	Summary(ctx context.Context) (Summary, error)
-	// Claim must not be resent once it may have run.
+	// Claim runs XCLAIM. It must not resend a claim that may have run.
 	Claim(ctx context.Context, c Claim) ([]Entry, error)
 	Ack(ctx context.Context, id string) error
 	// RemoveIfEmpty atomically removes a consumer that has no pending entries.
 	RemoveIfEmpty(ctx context.Context, consumer string) error
 }
 
-// noID is below all ids.
+// noID is a stream id lower than that of any entry.
 const noID = "0-0"
 
-// above compares two ids, each of which is a pair of decimal numbers.
+// above reports whether stream id a is higher than b. Each id is a pair of decimal numbers.
 func above(a, b string) bool {
 	am, as, _ := strings.Cut(a, "-")
 	bm, bs, _ := strings.Cut(b, "-")

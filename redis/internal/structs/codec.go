@@ -14,33 +14,37 @@ import (
 	"unicode/utf8"
 )
 
-// codec stores and reads the values of one type. A hash may hold a value in several forms:
+// codec encodes and decodes the values of one type. A hash may hold a value in several forms:
 //
-//   - Earlier releases used MarshalText, else the number of a signed integer, else MarshalBinary,
-//     else the plain form. They did not see methods with a pointer receiver.
+//   - Earlier releases used the first that applied of: MarshalText, the number of a signed integer,
+//     MarshalBinary, and the plain form. They ignored methods with a pointer receiver.
 //   - go-redis uses MarshalBinary.
 //
-// Where two forms look alike, that of earlier releases wins, and encode avoids the other.
+// Where two forms look alike, decode assumes the form of earlier releases, and encode avoids the
+// other.
 type codec struct {
-	t        reflect.Type // without pointers
-	pointers int          // how many lead to a t
+	t        reflect.Type // the type with its pointers removed
+	pointers int          // number of pointer levels removed from t
 
-	write *form   // nil: the plain form
-	read  []*form // those with an unmarshal method, the most likely first
-	// wasPlain means that t has such methods, but earlier releases stored its plain form.
+	write *form   // the form that encode uses; nil: the plain form
+	read  []*form // the forms that have an unmarshal method, most likely first
+	// wasPlain means that t has marshal or unmarshal methods, but earlier releases stored its plain
+	// form.
 	wasPlain bool
 	// oneWay means that earlier releases stored text for which t has no unmarshal method.
 	oneWay bool
-	// names has the values of an enum by that text, or by its bytes if it has only MarshalBinary.
+	// names maps marshaled names back to values, for an enum type that has no unmarshal method. The
+	// keys come from MarshalText, or from MarshalBinary if the type has only that.
 	names map[string]reflect.Value
-	// added has the indexes of the fields that t adds to an embedded marshaler, if t has both forms.
-	// The methods of write may then be promoted ones, which do not know those fields.
+	// added has the indexes of the fields that t adds to an embedded marshaler, if t has both a
+	// text and a binary form. The methods of write may then be promoted from the embedded type, and
+	// ignore those fields.
 	added [][]int
 }
 
-const maxPointers = 8 // a pointer type may refer to itself
+const maxPointers = 8 // bounds the unwrapping of a recursive pointer type
 
-var codecs sync.Map // *codec by reflect.Type
+var codecs sync.Map // maps reflect.Type to *codec
 
 func codecOf(t reflect.Type) *codec {
 	c, ok := codecs.Load(t)
@@ -62,7 +66,7 @@ func newCodec(t reflect.Type) *codec {
 		slices.Reverse(forms)
 	}
 	scans := reflect.PointerTo(c.t).Implements(reflect.TypeFor[scanner]())
-	if scans { // it replaces the other methods
+	if scans { // ScanRedis replaces the other unmarshal methods
 		scan := func(p reflect.Value, data []byte) error { return p.Interface().(scanner).ScanRedis(string(data)) }
 		text.unmarshal, binary.unmarshal = scan, scan
 	}
@@ -72,7 +76,7 @@ func newCodec(t reflect.Type) *codec {
 	if c.oneWay = text.byValue && text.marshal != nil && text.unmarshal == nil; c.oneWay && (zero.CanInt() || zero.CanUint()) {
 		c.names = enumNames(c.t, text, 256)
 	}
-	// A form that can be read back goes before one that cannot.
+	// Prefer a form that can be read back.
 	if !forms[0].complete() && (forms[1].complete() || forms[0].marshal == nil && forms[1].marshal != nil) {
 		slices.Reverse(forms)
 	}
@@ -89,8 +93,9 @@ func newCodec(t reflect.Type) *codec {
 	if scans {
 		forms = forms[:1]
 	}
-	// Text without a marshal method is left to the unmarshal method, which may check or normalize
-	// it. ScanRedis is meant for the plain form then.
+	// A string type without a marshal method is still decoded by its unmarshal method, which may
+	// check or normalize the text. Without a marshal method, ScanRedis is assumed to expect the
+	// plain form.
 	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
 	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
 	if zero.CanUint() && c.write == binary && len(c.read) == 0 {
@@ -102,8 +107,8 @@ func newCodec(t reflect.Type) *codec {
 	return c
 }
 
-// enumNames inverts the marshal method of an integer type for the values from 0 to 255. It leaves out
-// a name that several values from 0 to last have.
+// enumNames maps the marshaled names of an integer type's values 0 to 255 back to those values. It
+// omits any name that is shared by several values in the range 0 to last.
 func enumNames(t reflect.Type, f *form, last int) map[string]reflect.Value {
 	names, seen := map[string]reflect.Value{}, map[string]bool{}
 	for n := range last + 1 {
@@ -120,8 +125,9 @@ func enumNames(t reflect.Type, f *form, last int) map[string]reflect.Value {
 	return names
 }
 
-// mistakesWords reports whether ordinary text passes for the marshaled form of other text, as with
-// base64. Stored text could then not be told from that form, so the string type t does without it.
+// mistakesWords reports whether ordinary words are also valid in form f, but decode to different
+// text, as with base64. Stored plain text could then not be distinguished from that form, so the
+// string type t does not use it.
 func mistakesWords(t reflect.Type, f *form) bool {
 	return slices.ContainsFunc([]string{"test", "TEST", "abcdef12", "12345678", "a b+c"}, func(word string) bool {
 		p, exact, _ := f.guess(t, word)
@@ -129,13 +135,13 @@ func mistakesWords(t reflect.Type, f *form) bool {
 	})
 }
 
-// encode returns the argument that stores v, which is a c.t.
+// encode returns the command argument that stores v, a value of type c.t.
 func (c *codec) encode(v reflect.Value) (any, error) {
 	if c.write == nil {
 		if arg := plain(v); arg != nil {
 			return arg, nil
 		}
-		if m, ok := v.Interface().(encoding.TextMarshaler); ok { // in a field of interface type
+		if m, ok := v.Interface().(encoding.TextMarshaler); ok { // the dynamic value of an interface field
 			return m.MarshalText()
 		}
 		if v.Kind() == reflect.Struct {
@@ -149,7 +155,7 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 		v = own
 	}
 	if t, ok := v.Addr().Interface().(*time.Time); ok {
-		if _, offset := t.Zone(); offset%60 != 0 { // RFC 3339 would drop the seconds
+		if _, offset := t.Zone(); offset%60 != 0 { // RFC 3339 would drop the seconds of the zone offset
 			*t = t.UTC()
 		}
 	}
@@ -176,14 +182,15 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 	return plain(v), nil
 }
 
-// decode sets v, an addressable c.t, to the value that text stands for.
+// decode parses text into v, an addressable value of type c.t.
 func (c *codec) decode(v reflect.Value, text string) error {
 	err := c.decodeForms(v, text)
 	if err == nil || c.oneWay || c.write == nil || !c.write.complete() || !v.CanInt() && !v.CanUint() && !v.CanFloat() {
 		return err
 	}
-	// Maps and argument lists store the bare number. Accept it if it is a valid value, unless the
-	// marshaled form is a number too, which may have another unit.
+	// A value written through a map or an argument list is stored as a bare number. Accept that if
+	// it is a valid value, unless the marshaled form is also a number, which may have a different
+	// unit.
 	number, ok := exactPlain(c.t, text)
 	if !ok {
 		return err
@@ -199,7 +206,7 @@ func (c *codec) decode(v reflect.Value, text string) error {
 	return nil
 }
 
-// decodeForms is decode for the forms in which a struct field may have been stored.
+// decodeForms parses text into v, trying the forms in which a struct field may have been stored.
 func (c *codec) decodeForms(v reflect.Value, text string) error {
 	isText := c.t.Kind() == reflect.String
 	if named, ok := c.names[text]; ok {
@@ -218,7 +225,8 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 		return c.read[0].unmarshal(v.Addr(), []byte(text))
 	}
 	p, exact, err := c.read[0].guess(c.t, text)
-	// Methods often accept more spellings than they produce, but those are printable.
+	// Unmarshal methods often accept more spellings than marshal produces. So an inexact match of
+	// printable text is usually kept, without trying the second form.
 	if len(c.read) > 1 && !exact && (err != nil || !printable(text) || c.wasPlain && isText || c.write != nil && !c.writesText(p)) {
 		other, otherExact, otherErr := c.read[1].guess(c.t, text)
 		if otherExact || err != nil && otherErr == nil && (c.read[1].marshal == nil || c.added != nil) {
@@ -231,7 +239,7 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 	}
 	if c.oneWay && !exact && err == nil && printable(text) {
 		if again, _ := c.write.try(p); len(again) != len(text) {
-			return errNoUnmarshal // UnmarshalBinary has accepted the result of MarshalText
+			return errNoUnmarshal // UnmarshalBinary wrongly accepted the output of MarshalText
 		}
 	}
 	if err == nil {
@@ -240,8 +248,8 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 	return err
 }
 
-// decodePlain is decode for a type without unmarshal methods. It refuses text that its marshal
-// method would have made of another value.
+// decodePlain parses text into v for a type without unmarshal methods. It rejects text that could
+// be the marshal method's output for a different value.
 func (c *codec) decodePlain(v reflect.Value, text string) error {
 	if err := parsePlain(v, text); err != nil || c.write == nil {
 		return err

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// addedFields returns the indexes of the fields that promoted methods may ignore: all fields of t,
-// which is at index, and of embedded types like it. It returns nil if t embeds no marshaler.
+// addedFields returns the index paths of the fields that promoted marshal methods may ignore. These
+// are all fields of t, and recursively those of embedded types that also embed a marshaler. index
+// is the path of t itself. It returns nil if t embeds no marshaler.
 func addedFields(t reflect.Type, index []int) (added [][]int) {
 	embeds := false
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
@@ -30,9 +31,9 @@ func marshals(t reflect.Type) bool {
 	return textForm(t).marshal != nil || binaryForm(t).marshal != nil
 }
 
-// keepAdded returns text, the usual form of the addressable v, unless that drops an added field
-// which the other form keeps. Reflection does not tell promoted methods from declared ones, so it
-// compares what they restore.
+// keepAdded returns the form in which to store the addressable v. That is text, its usual form,
+// unless text drops a field in c.added that the other form keeps. Reflection cannot distinguish
+// promoted methods from declared ones, so it compares what each form restores.
 func (c *codec) keepAdded(v reflect.Value, text string) (string, error) {
 	usual, _, _ := c.write.guess(c.t, text)
 	dropped := slices.DeleteFunc(slices.Clone(c.added), func(at []int) bool { return !isSet(v, at) || isSet(usual, at) })

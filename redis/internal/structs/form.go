@@ -21,7 +21,8 @@ type form struct {
 
 type scanner interface{ ScanRedis(string) error }
 
-// newForm returns the form of t that consists of the methods of the interfaces M and U.
+// newForm returns the form of t that uses the marshaler interface M and the unmarshaler interface
+// U.
 func newForm[M, U any](t reflect.Type, marshal func(M) ([]byte, error), unmarshal func(U, []byte) error) *form {
 	f := &form{byValue: t.Implements(reflect.TypeFor[M]())}
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[M]()) {
@@ -55,8 +56,8 @@ func binaryForm(t reflect.Type) *form {
 
 func (f *form) complete() bool { return f.marshal != nil && f.unmarshal != nil }
 
-// guess unmarshals text that may be in another form, for which the methods may be unprepared. It
-// returns a pointer to a new t, and whether that marshals to text again.
+// guess unmarshals text that may be in a different form, and recovers if the method panics on it.
+// It returns a pointer to a new t, and whether that value marshals back to exactly text.
 func (f *form) guess(t reflect.Type, text string) (p reflect.Value, exact bool, err error) {
 	p = reflect.New(t)
 	err = panics.Catch("unmarshal", func() error { return f.unmarshal(p, []byte(text)) })
@@ -67,7 +68,7 @@ func (f *form) guess(t reflect.Type, text string) (p reflect.Value, exact bool, 
 	return p, exact, err
 }
 
-// try marshals a value that may be invalid.
+// try marshals a value that may be invalid. ok is false if the method fails or panics.
 func (f *form) try(p reflect.Value) (text string, ok bool) {
 	err := panics.Catch("marshal", func() error { data, err := f.marshal(p); text = string(data); return err })
 	return text, err == nil
@@ -132,7 +133,7 @@ func exactPlain(t reflect.Type, text string) (v reflect.Value, ok bool) {
 	return v, parsePlain(v, text) == nil && textOf(plain(v)) == text
 }
 
-// textOf returns what the server receives for arg; nothing if it cannot be sent.
+// textOf returns the text that the server receives for arg, or "" if arg cannot be sent.
 func textOf(arg any) string {
 	encoded, _ := resp.AppendArg(nil, arg)
 	r := resp.NewReader(encoded)

@@ -19,15 +19,16 @@ type field struct {
 	omitEmpty bool
 	repeats   bool // an earlier field has the same name
 	codec     *codec
-	// unstored is the reason why the field cannot be stored, if any. It must then be redundant, and
-	// is not read.
+	// unstored is the reason why the field cannot be stored, or "". Such a field is an error in
+	// Pairs unless its value is redundant, and Scan skips it.
 	unstored string
 	hiddenBy []int // the index of an outer field with the same name
-	unnamed  bool  // it is tagged inline, but has neither a name nor tagged fields
+	unnamed  bool  // the field is tagged inline, but has neither a name nor tagged fields
 }
 
-// redundant reports whether leaving out value, which is f in the struct v, loses nothing. Earlier
-// releases skipped the fields that this concerns, so those must not fail then.
+// redundant reports whether value, the field f of the struct v, can be omitted without losing data.
+// Earlier releases silently skipped hidden and unnamed fields, so a redundant one must not cause an
+// error.
 func (f *field) redundant(v, value reflect.Value) bool {
 	if f.hiddenBy != nil {
 		outer, absent := v.FieldByIndexErr(f.hiddenBy)
@@ -40,7 +41,7 @@ func (f *field) redundant(v, value reflect.Value) bool {
 	return !value.IsValid() || value.IsZero() || (value.Kind() == reflect.Map || value.Kind() == reflect.Slice) && value.Len() == 0
 }
 
-var layouts sync.Map // []field by reflect.Type
+var layouts sync.Map // maps reflect.Type to []field
 
 func fieldsOf(t reflect.Type) ([]field, error) {
 	if known, ok := layouts.Load(t); ok {
@@ -61,7 +62,8 @@ func fieldsOf(t reflect.Type) ([]field, error) {
 	return fields, err
 }
 
-// appendFields appends the fields of the last struct in path, which is at index in the first.
+// appendFields appends the tagged fields of the last struct in path. path lists the enclosing
+// structs, outermost first, and index locates the last one in the first.
 func appendFields(fields []field, path []reflect.Type, index []int, prefix string) (_ []field, err error) {
 	t := path[len(path)-1]
 	for i := 0; i < t.NumField() && err == nil; i++ {
@@ -106,8 +108,8 @@ func hasTags(t reflect.Type) bool {
 	return false
 }
 
-// Pairs returns the names and values of the tagged fields of the struct v, in turn, as arguments
-// for resp.AppendArg. It leaves out nil pointers, and zero values that are tagged omitempty.
+// Pairs returns the tagged fields of the struct v as alternating names and values, suitable for
+// resp.AppendArg. It omits nil pointers, and zero values that are tagged omitempty.
 func Pairs(v reflect.Value) (pairs []any, err error) {
 	fields, err := fieldsOf(v.Type())
 	for _, f := range fields {
