@@ -31,7 +31,8 @@ func documents(t *testing.T) map[string]string {
 	return texts
 }
 
-// bare is code without what differs between a document and a file: indents, and how the main function is called.
+// bare removes what may differ between a snippet and its source: indentation, and the name of the
+// main or example function.
 func bare(code string) string {
 	code = regexp.MustCompile(`(?m)^[ \t]+|[ \t]+$`).ReplaceAllString(code, "")
 	return regexp.MustCompile(`(?m)^func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
@@ -48,9 +49,9 @@ func compiledCode(t *testing.T) string {
 	return all.String()
 }
 
-// The Go code in the documents is that of examples and tests, which compile. A table that says what to write in place
-// of something else has it in its last column.
-func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
+// Every Go snippet in the documents must occur in an example or test, so that it compiles. So must
+// the calls in the last column of the migration tables.
+func TestGoSnippetsCompile(t *testing.T) {
 	compiled := compiledCode(t)
 	for name, text := range documents(t) {
 		var pieces []string
@@ -61,7 +62,7 @@ func TestTheCodeInTheDocumentsIsCodeThatCompiles(t *testing.T) {
 			}
 			pieces = append(pieces, bare(code))
 		}
-		if strings.HasPrefix(filepath.Base(name), "FROM-") {
+		if filepath.Base(name) == "MIGRATING.md" {
 			for _, m := range regexp.MustCompile(`(?m)^\|.*\| (.*) \|$`).FindAllStringSubmatch(text, -1) {
 				for _, span := range regexp.MustCompile("`([^`]*\\(.*?)`").FindAllStringSubmatch(m[1], -1) {
 					pieces = append(pieces, span[1])

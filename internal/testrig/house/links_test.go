@@ -47,12 +47,15 @@ func TestRelativeLinksResolve(t *testing.T) {
 	}
 }
 
-func TestTheReadmeLinksToEveryPage(t *testing.T) {
+// README.md lists the pages for users, and CONTRIBUTING.md those for contributors.
+func TestEveryPageIsListed(t *testing.T) {
 	texts := documents(t)
-	readme := texts[filepath.Join(root, "README.md")]
-	for name := range texts {
-		if filepath.Dir(name) == filepath.Join(root, "docs") && !strings.Contains(readme, "(docs/"+filepath.Base(name)) {
-			t.Errorf("README.md does not link to %s", name)
+	for dir, index := range map[string]string{"docs": "README.md", "docs/contributing": "CONTRIBUTING.md"} {
+		for name := range texts {
+			listed := strings.Contains(texts[filepath.Join(root, index)], "("+dir+"/"+filepath.Base(name))
+			if filepath.Dir(name) == filepath.Join(root, dir) && !listed {
+				t.Errorf("%s does not link to %s", index, name)
+			}
 		}
 	}
 }
