@@ -72,14 +72,58 @@ func pairsOf(all any) (pairs []any, err error) {
 //	}
 //	u, err := redis.Ask(ctx, c, redis.HGetAll("user:1"), redis.Struct[user])
 //
-// Fields may be text, bytes, numbers, booleans, types with MarshalText and UnmarshalText or their
-// binary counterparts, and pointers to these. A method ScanRedis(string) error replaces the
-// unmarshal method. The tag `redis:",inline"` includes the fields of an embedded or nested struct,
-// and a name before the comma prefixes theirs. Any other tag without a name counts as no tag.
-// docs/REDIS.md lists the stored forms.
+// A field that has no tag, or is not in the hash, stays zero. An error names the field and its
+// value. A missing key is [Nil]. The rules below also apply to [Client.HSetStruct] and
+// [Client.HGetAllStruct].
 //
-// What has no tag, or is not in the hash, stays zero. An error names the field and its value. A
-// hash without fields does not exist: Nil.
+// # Tags
+//
+// The tag `redis:",inline"` includes the fields of an embedded or nested struct, and
+// `redis:"home.,inline"` also prefixes their names. Nil pointers are not written, nor are zero
+// values tagged omitempty.
+//
+//   - As in go-redis, and unlike in encoding/json, a tag with neither a name nor inline, such as
+//     `redis:",omitempty"`, counts as no tag. Unknown options are ignored.
+//   - A value without tagged fields, such as a time.Time, has nothing to inline and is stored
+//     whole; a struct needs a marshal method for that. If the tag has no name, the Go field name is
+//     used and an empty value is not written.
+//   - An outer field hides an inlined field of the same name. The hidden field is not read, and
+//     writing fails unless it is zero or equal to the outer one.
+//   - Fields of one name on the same level all read the stored value. Writing two different values
+//     is an error.
+//
+// # Stored forms
+//
+// A field, or the value that it points to, is stored by the first rule that fits its type:
+//
+//  1. A type with MarshalText, such as time.Time, is stored as that text.
+//  2. A signed integer, such as time.Duration, is stored as the number.
+//  3. A type with MarshalBinary is stored as those bytes.
+//  4. Other numbers, strings and bytes are stored as they are, and booleans as 1 or 0.
+//
+// Reading needs the matching unmarshal method, or a method ScanRedis(string) error. An integer from
+// 0 to 255 needs only its marshal method.
+//
+// Methods may have pointer receivers. Earlier releases ignored those and stored the bare number or
+// string, which is still read. The bare form is also written if the marshaled one could be mistaken
+// for it, as hexadecimal or base64 can.
+//
+// If a type embeds a marshaler, such as time.Time, and adds fields, its own marshal and unmarshal
+// methods are used where the promoted ones would drop a field. It is an error if the two forms
+// cannot be told apart. Without methods of its own, only the embedded value is stored. A type that
+// embeds a pointer to a marshaler, or has ScanRedis, must declare its own MarshalText.
+//
+// # Hashes written in other ways
+//
+// The MarshalBinary form that go-redis stores is read too, unless it is also a valid number or
+// text: the single byte 50 reads as 2. go-redis stores a nil pointer as a zero value, so it does
+// not read back as nil.
+//
+// A map or an argument list of this package stores the result of MarshalBinary, or else the bare
+// number or string. It ignores MarshalText, and refuses time.Time and time.Duration. A struct reads
+// such a bare number if the unmarshal method refuses it, it is a valid value, and its marshaled
+// form is no number: 4 reads as slog.LevelWarn. In other cases the value can change, so write a
+// type with marshal methods through a struct if you read it through one.
 func Struct[T any](c *Cmd) (v T, err error) {
 	hash, err := c.StringMap()
 	if err == nil {

@@ -96,4 +96,141 @@
 //
 // [Client.Stats] returns counters and gauges, and [Client.WithTracer] adds tracing.
 // [Client.Shutdown] drains the accepted commands; [Client.Close] fails them at once.
+//
+// The sections below cover corner cases, which a first reading can skip.
+//
+// # Details of typed calls
+//
+//   - Durations are rounded up to a millisecond, so Expire sends PEXPIRE. In an option struct, a
+//     zero duration means unset.
+//   - Given an empty list, Del, MGet, SAdd and the like return zero without a round trip. Where
+//     that result would be wrong, as for LPush, the error is [ErrInvalidArgument].
+//   - A plain call on the shared connection allocates only its result. Interceptors, tracing,
+//     scans, RunScript, transactions and dedicated connections allocate more, and so do scripts,
+//     pipelines and cross-slot calls on a cluster.
+//   - If the server lacks HPEXPIRE, PEXPIRE, their AT and TIME forms, or GEORADIUS_RO, as miniredis
+//     does, a method sends the older command, with times rounded up to a second. A pipeline does so
+//     only for hash fields on a downgraded connection. If the server lacks WITHHASH, GeoRadius
+//     outside a pipeline leaves GeoHash zero.
+//
+// # Details of pipelines
+//
+// A read is not retried if a later command of its pipeline may change its result. For a read of
+// keys, that is a write to one of them, or a write whose keys are unknown. For a read without a
+// list of keys, such as DBSIZE, INFO, SORT_RO or EVAL_RO, it is any write. For a read of server
+// state, such as SLOWLOG GET, it is a change through the same command.
+//
+// When the server refuses or redirects a command, the outcome depends on the later commands on the
+// same key or channel:
+//
+//   - If they were refused too, or not sent yet, all are sent again in order.
+//   - A read that ran is repeated after the refused write. If a still later write has changed its
+//     key, the read fails with [ErrOvertaken] instead.
+//   - If a write ran or may have run, the refused command fails with ErrOvertaken. The exception is
+//     a pair of idempotent writes, of which the first was refused with READONLY or LOADING and the
+//     second lost its connection: both are sent again.
+//
+// In a cluster a script touches the keys that it declares; on other servers it counts as touching
+// all keys. A repeated read counts twice in the engine's Observer and statistics.
+//
+// # Details of connections
+//
+// At Options.MaxAge, the shared connection is replaced before the next command, once its replies
+// have arrived; it is used for at least 100 ms. A dedicated connection is closed when it is idle or
+// returned. A subscription sends AUTH with new credentials instead. RESP2 forbids that, so there
+// the subscription reconnects when the server closes it, and reports the gap.
+//
+// Before a write that comes 10 ms or more after the last one (250 ms while replies are
+// outstanding), the client checks whether the server has closed the socket. A failed write over TLS
+// or on Windows is MaybeExecuted, because the number of bytes sent is unknown.
+//
+// With Addrs, Sentinels or a cluster, the client checks a master's role every second while a
+// dedicated connection to it is in use. That takes one more connection, HELLO, and on a cluster
+// CLUSTER INFO; if these fail, the client reloads the topology instead.
+//
+// Among Sentinels, the highest configuration epoch wins. A lower one, as from rebuilt Sentinels, is
+// accepted once a majority has reported it for 2 s while the known primary is unreachable or
+// demoted, and otherwise after a minute. Without SENTINEL MASTER there are no epochs, and the
+// majority decides. The subscription to Sentinel's events is replaced after 3 s of silence. To
+// reload a cluster's slot map, the client asks the node that a redirect named, or three at random,
+// and takes the most complete answer.
+//
+// CLIENT UNBLOCK takes only an id. If a server vanishes without closing the connection and another
+// takes over its addresses, canceling a blocking command can end the wait of the client that has
+// this id on the new server.
+//
+// [Client.Watch] does not follow ASK, whereas a [Tx] or script does. After a failover that Valkey
+// reports with REDIRECT, Watch aborts once.
+//
+// # Details of scans and unknown commands
+//
+// A cluster-wide scan fails if a slot migration is open at its start or end. Its cursor works with
+// any client of this package. It holds a 16-bit hash of the cluster's state, so one change in
+// 65,536 goes unnoticed. For other cursors sent with Do, the client remembers the server of at
+// least the last 4,096. It misses a change of server if the new one has issued the same cursor to
+// another scan. Iterators have neither limit, but on a Stream or an engine they are unchecked
+// without INFO.
+//
+// The client caches the descriptions of up to 1,024 unknown commands, and refreshes each after a
+// minute. These calls do not wait for a description: TrySubmit, Fire, Submit outside a cluster, and
+// batches and transactions with a timeout or FailFast. A Stream outside a cluster and
+// [Client.Engine] do not look commands up.
+//
+// In a cluster, the count of SLOWLOG GET applies to each node, and PUBSUB NUMPAT counts a pattern
+// once for each node.
+//
+// # Details of keyspace notifications
+//
+// On a cluster, set notify-keyspace-events on every node, replicas included. A notification
+// channel, or a pattern that can match one, such as "*", is subscribed on every master. Ordinary
+// messages still arrive once.
+//
+//   - Subscribing fails unless every master confirms. Events are ordered within a shard only.
+//   - A failover and a shard that joins or leaves each produce a [Missed]. So does a shard that
+//     stays down, every Engine.MaxOutage.
+//   - A new shard is subscribed once it owns a slot. Events can repeat while a node changes its
+//     role.
+//   - A PUBLISH to a notification channel arrives once for each master.
+//
+// # Details of caching and interceptors
+//
+// A script or module command may write keys that it does not name, so the next cache hit after one
+// first waits for a PING. Mark scripts ReadOnly where you can, and run frequent ones that touch no
+// cached keys on a second client. A cached read can miss what was written to [Conn.NetConn].
+//
+// An [Interceptor] sees these as one call each:
+//
+//   - RunScript, as EVALSHA, including the fallback to the source;
+//   - Watch, as a WATCH that ends after the callback, and each call in the callback;
+//   - each page of a scan iterator, and each command of a [StreamConsumer];
+//   - the first SUBSCRIBE of a subscription and each later change or Ping, but no messages;
+//   - each job of a producer, as the RPUSH, LPUSH or XADD that would append it alone.
+//
+// A [Tracer] is always outermost. A typed call whose arguments are rejected reaches no interceptor.
+// Until the server has described a module's command, [Cmd.Keys] guesses that the first argument is
+// the key. Interceptor.Key does not get arguments that the server does not declare as keys, as in
+// CLUSTER KEYSLOT. It gets a background context from a producer's constructor, MasterOf, Fire,
+// TrySubmit and StreamConsumer.Close, so take a tenant's prefix from the view rather than from the
+// context.
+//
+// # Details of producers and stream consumers
+//
+// The default Engine.MaxOutage does not apply to a producer that has reached its server, because
+// Sentinel's default failover takes longer. A confirmed batch that is in flight at its Timeout gets
+// a short time to be answered, 200 ms on a fast link. A redirected batch can wait on the server
+// behind a blocked WAIT, and is in doubt if its Timeout ends first.
+//
+// A job of a StreamConsumer has its whole TTR, however long it was prefetched. If its entry arrived
+// more than 100 ms ago, or a twentieth of the TTR if that is less, Reserve spends two round trips
+// to restart the TTR. A job that a read has just returned needs none, so its time on the network
+// counts toward the TTR.
+//
+// Redis cannot claim an entry only for its owner, so the consumer checks the owner first, and makes
+// the claim depend on the entry's idle time. A claim that the network delays for longer than the
+// TTR can still take a job from another worker. If another worker completes an expired job during
+// such a claim, the consumer mistakes the job for a trimmed one: it may run twice, and Touch
+// succeeds.
+//
+// A closed consumer stays in its group if its last pending job is one that a worker released or
+// abandoned.
 package redis
