@@ -38,7 +38,8 @@ type Splitter interface {
 // [NotSent] if only a harmless beginning, the preamble, was written.
 //
 // A command that is a single request does not need this, because a server does not run a request
-// until its last byte arrives.
+// until its last byte arrives. One reply does not imply one request: if the server answers several
+// messages with a single frame, as PostgreSQL does, the command may still need a preamble.
 //
 // The engine calls Preamble once per submission, on the caller's goroutine, after AppendRequest.
 type Preambler interface {
