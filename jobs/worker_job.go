@@ -58,7 +58,7 @@ func (r *runner) work(chaining context.Context, j *Record) *Record {
 	}
 	o := r.run(j)
 	if o.err != nil && len(o.output) == 0 {
-		o.output = []byte(o.err.Error())
+		o.output = fmt.Append(nil, o.err) // survives a panic in Error
 	}
 	o.output = o.output[max(0, len(o.output)-wire.MaxOutput):]
 	next, err := r.report(j, o, chaining.Err() == nil)
@@ -167,7 +167,12 @@ func (r *runner) renew(ctx context.Context, j *Record) error {
 }
 
 func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
-	o.err = panics.Isolate("Handle", func() (err error) { o.output, err = r.Handle(ctx, j); return err })
+	o.err = panics.Isolate("Handle", func() (err error) {
+		o.output, err = r.Handle(ctx, j)
+		// Walk the error's chain inside the panic boundary: Unwrap panics on a nil pointer.
+		_, _ = errors.AsType[*panics.Error](err)
+		return err
+	})
 	if p, ok := errors.AsType[*panics.Error](o.err); ok {
 		r.Options.Logger.Log(slog.LevelError, "a handler panicked", "job", j.ID, "queue", j.Queue, "err", p, "stack", string(p.Stack))
 	}

@@ -1,0 +1,32 @@
+package jobs_test
+
+import (
+	"context"
+	"io/fs"
+	"net"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/server"
+)
+
+// A nil pointer in an error interface fails the job, although its methods panic.
+func TestWorkerSurvivesNilPointerError(t *testing.T) {
+	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
+	c := connect(t, o)
+	for id, failure := range map[string]error{"in-error": (*net.ParseError)(nil), "in-unwrap": (*fs.PathError)(nil)} {
+		_, err := c.Submit(t.Context(), jobs.Job{ID: id, Queue: id, Tries: 1})
+		require.NoError(t, err)
+		ctx, stop := context.WithCancel(t.Context())
+		require.NoError(t, jobs.Worker{Options: o, Queue: id, Handle: func(context.Context, *jobs.Record) ([]byte, error) {
+			stop()
+			return nil, failure
+		}}.Run(ctx))
+		j, err := c.Get(t.Context(), id)
+		require.NoError(t, err)
+		require.Equal(t, jobs.Failed, j.State, id)
+		require.Contains(t, string(j.Output), "nil", id)
+	}
+}
