@@ -72,7 +72,7 @@ func (c *Client) run() {
 }
 
 // do sends one request and decodes its reply with read. If ctx is done first, it returns
-// immediately, and fdengine.FateOf the error reports whether the request may have run.
+// immediately, and fdengine.FateOf(err) reports whether the request may have run.
 func do[T any](ctx context.Context, c *Client, q wire.Request, read func([]byte) (T, error)) (T, error) {
 	cmd := &command[T]{request: q, read: read, failFast: c.o.FailFast}
 	err := c.engine.Do(ctx, cmd)

@@ -55,7 +55,7 @@ func ParseURL(text string) (o Options, err error) {
 	return o, errors.Join(append(errs, o.Validate())...)
 }
 
-// ReadSecret reads the secret that nodes and clients share from file. The secret must have at least
+// ReadSecret reads the shared secret of nodes and clients from file. The secret must have at least
 // 16 characters. A byte order mark stays in the result, because nodes of release 20726d2 require
 // it; later nodes ignore it.
 func ReadSecret(file string) (string, error) {

@@ -42,8 +42,8 @@ func (o outcome) reason() string {
 // errHandBack is the outcome of a run that StopTimeout has interrupted.
 var errHandBack = &delayError{error: ErrStopped, snooze: true}
 
-// work runs one job and reports its outcome. Unless chaining is done, it also leases and returns
-// the next job if one is ready.
+// work runs one job and reports its outcome. Unless the context chaining is done, it also leases
+// and returns the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
 	// The server counts a job's last try only once it is confirmed, so that a lost lease cannot
 	// fail a job that never ran.
@@ -174,8 +174,9 @@ func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	return o
 }
 
-// handleWithin calls the handler, and enforces the run timeout limit (0 = none) and the worker's
-// StopTimeout. It takes a copy of the job, because an abandoned handler may outlive the call.
+// handleWithin calls the handler, and enforces the worker's StopTimeout and the run's timeout,
+// which is limit (0 = none). It takes a copy of the job, because an abandoned handler may outlive
+// the call.
 func (r *runner) handleWithin(ctx context.Context, j Record, limit time.Duration) (o outcome) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

@@ -29,7 +29,7 @@ type service struct {
 
 // New returns the HTTP handler of the API and the web page. If c has Options.FailFast, requests
 // fail immediately while there is no leader. Lease requests and large submits use additional
-// connections, which are closed at the latest after c is closed.
+// connections, which close automatically once c is closed, if not earlier.
 //
 // Request bodies and responses above 128 KiB wait for a share of fixed memory budgets, which
 // docs/JOBD-LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies

@@ -200,8 +200,8 @@ func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions
 }
 
 // confirm confirms the leased jobs that are on their last try, and returns the jobs whose lease is
-// still held. A last try is spent only here, so a job does not fail because the HTTP client
-// disconnected while the lease was being committed.
+// still held. A last try is spent only here. Otherwise a job could fail without running, if the
+// HTTP client disconnected while the lease was being committed.
 func confirm(ctx context.Context, c *jobs.Client, leased []jobs.Record, d time.Duration) (held []jobs.Record, _ error) {
 	errs := make([]error, len(leased))
 	var wg sync.WaitGroup

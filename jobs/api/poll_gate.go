@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// pollsAtLeader is the most lease requests for the same queues that wait at the leader. No memory
-// is reserved for their replies, so this limit bounds how much data arrives at once when many large
-// jobs become ready.
+// pollsAtLeader is the maximum number of lease requests for the same queues that wait at the
+// leader. No memory is reserved for their replies, so this limit bounds how much data arrives at
+// once when many large jobs become ready.
 const pollsAtLeader = 4
 
 // pollGates limits the lease requests that wait at the leader to pollsAtLeader per set of queues.

@@ -182,7 +182,8 @@ func (n *Node) start() error {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64 // Node.compact compacts instead
+	// Disable Raft's own snapshots and log truncation. Node.compact does that work instead.
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64
 	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}

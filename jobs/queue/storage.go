@@ -65,8 +65,8 @@ func (j *job) setRef(which int, at Ref) {
 
 func (j *job) size(which int) int { return int(j.ref(which).Size) }
 
-// set sets the value numbered which to the stored location at. If at is zero, it retains b in
-// memory instead.
+// set replaces one of the job's values, selected by which, with b. at is the location of b in
+// storage. If at is zero, the job retains b in memory instead.
 func (j *job) set(which int, b []byte, at Ref) {
 	if at.Segment == 0 {
 		at = Ref{Size: uint32(len(b))}

@@ -32,7 +32,7 @@ import (
 
 // Options of a Server. Dir and Addr are required.
 type Options struct {
-	Dir    string // data directory; if it is empty or missing, a new node is created
+	Dir    string // data directory; a new node is created if it does not exist or has no files
 	Addr   string // host:port at which clients and other nodes reach this node; port 0 = any
 	Listen string // address to listen on; default Addr
 	// Peers lists the addresses of all nodes of the cluster, including Addr. The order must be the

@@ -131,7 +131,7 @@ func (j *Journal) Told(lines Set) {
 
 // Flush writes and syncs everything recorded since the last Flush. After an error, the caller must
 // not send the lines whose intent is unflushed. The records are kept, and the next Flush tries to
-// write them again.
+// write them again. After a failed sync or truncation, every later write fails.
 func (j *Journal) Flush() error {
 	if j.next.empty() {
 		return nil

@@ -21,9 +21,13 @@ type Account struct {
 	Once     int64 `json:"once"`         // Answered jobs stored exactly once, because the target deduplicates by id
 	Known    int64 `json:"known"`        // Once jobs whose id the target already had, so it added nothing
 	Lines    int64 `json:"lines"`        // number of the last line processed
-	Open     int64 `json:"first_open"`   // first line whose job failed or was lost, or the corrupt line that stopped the run; 0 = none
+	// Open is the first line whose job failed or was lost, or the corrupt line that stopped the
+	// run. It is 0 if there is none.
+	Open int64 `json:"first_open"`
 
-	Lost       *int64 `json:"lost"`       // answered jobs missing from a read-back, or else the line count of a LossError; nil = unknown
+	// Lost counts the answered jobs that a read-back did not find, or else the lines of a
+	// LossError. It is nil if unknown.
+	Lost       *int64 `json:"lost"`
 	Duplicated *int64 `json:"duplicated"` // extra copies of jobs that a read-back found; nil = not verified
 
 	Elapsed time.Duration `json:"-"` // time from the first accepted job to the last outcome
@@ -41,8 +45,8 @@ func (a Account) Rate() float64 {
 }
 
 // String returns the account line that is printed at the end of every run. Counts that were not
-// verified are shown as "?". The counts once, known, earlier and corrupt appear only if there are
-// such jobs.
+// verified are shown as "?". The counts once, earlier and corrupt appear only if they are nonzero,
+// and known appears together with once.
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())

@@ -16,7 +16,7 @@ type LossError struct {
 	Lines  state.Set // includes the lines of all lost jobs, and possibly others
 }
 
-// maxShownRanges is the most line ranges that the message of a LossError lists.
+// maxShownRanges is the maximum number of line ranges that the message of a LossError lists.
 const maxShownRanges = 8
 
 func (e *LossError) Error() string {

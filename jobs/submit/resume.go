@@ -103,8 +103,8 @@ func (r *Run) announce(b *batch) error {
 	return nil
 }
 
-// takeBack records in the journal that items, which it lists as about to be sent, were not sent
-// after all.
+// takeBack records in the journal that items were not sent, although the intent to send them is
+// already recorded.
 func (r *Run) takeBack(items []item) {
 	if r.o.Journal == nil {
 		return

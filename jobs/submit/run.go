@@ -70,8 +70,8 @@ func (r *Run) Account() Account { return r.desk.snapshot() }
 // Run submits all jobs of in, waits for their outcomes and shuts the target down.
 //
 // When ctx is done, Run stops reading and waits up to Options.Drain for outstanding replies. The
-// target then fails the remaining jobs. Run closes in if it is a Closer, since there is no other
-// way to interrupt a read.
+// target then fails the remaining jobs. Whenever Run stops reading, even at the end of the input,
+// it closes in if that is a Closer, since there is no other way to interrupt a read.
 //
 // The error may match ErrInterrupted, ErrUnanswered, ErrCorrupt, ErrNoJobs or ErrHopeless, which
 // wraps the failed job's error. It may also come from reading in, writing the report or the
@@ -208,7 +208,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	return nil
 }
 
-// fill initializes ticket t for the job in it.
+// fill initializes ticket t for the job of an input item.
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
 	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.was == inDoubt

@@ -10,8 +10,9 @@ import (
 // half.
 const maxAckRanges = 1 << 18
 
-// ackLog records the input lines of the jobs that one server has acknowledged. The server stores
-// jobs in input order, so the log is in both orders. The zero value is an empty log.
+// ackLog records the input lines of the jobs that one server has acknowledged. The lines are in the
+// order in which the server stored the jobs, which is also the input order. The zero value is an
+// empty log.
 type ackLog struct {
 	ranges  []ackRange
 	dropped state.Range // covers all ranges dropped because the log was full; zero if none

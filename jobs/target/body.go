@@ -65,7 +65,7 @@ func (b body) show(data []byte, found func(id, queue, payload []byte)) {
 	found(id, queue, payload)
 }
 
-// takeApart decodes the JSON object that bodyJob encodes a job as.
+// takeApart decodes a job that was encoded in the bodyJob format.
 func takeApart(data []byte) (id, queue, payload []byte, err error) {
 	var o struct {
 		ID      *string         `json:"id"`

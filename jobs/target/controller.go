@@ -23,8 +23,11 @@ type controller struct {
 	options jobs.Options
 	ids     IDs
 	retries retries
-	run     string    // prefix of the ids generated for this run
-	mark    string    // "INDEX RUN BEGAN", where INDEX is the last job index before the first run; older state files have only INDEX
+	run     string // prefix of the ids generated for this run
+	// mark is the start position, "INDEX RUN BEGAN". INDEX is the last job index before the first
+	// run, and RUN and BEGAN are that run's id prefix and start time. Older state files have only
+	// INDEX.
+	mark    string
 	began   time.Time // start of the first run; zero if that run's id prefix is unknown
 	resumed bool      // run and began come from an earlier run
 	unended *unended
@@ -127,8 +130,8 @@ func (t *controller) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// ReadBack implements Target. It uses a separate connection. Finished jobs are reported without a
-// payload, since jobd has dropped it.
+// ReadBack implements Target. It uses a separate connection. Done and canceled jobs are reported
+// without a payload, since jobd has dropped it.
 func (t *controller) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error {
 	_, err := t.list(ctx, func(j *wire.Record) {
 		if strings.HasPrefix(j.ID, t.run) {

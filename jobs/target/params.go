@@ -112,8 +112,8 @@ func (s *spec) parseBeanstalk() error {
 	return errors.Join(append(faults, s.unknown("body, priority, delay, ttr")...)...)
 }
 
-// seconds parses the duration parameter name into *into. beanstalkd counts whole seconds, so a
-// fraction is rounded up when the job is sent.
+// seconds parses the named parameter as a duration and stores it in *into. beanstalkd counts whole
+// seconds, so a fraction is rounded up when the job is sent.
 func (s *spec) seconds(name string, least time.Duration, into *time.Duration) error {
 	value, ok, err := s.take(name)
 	if err != nil || !ok {

@@ -104,8 +104,9 @@ func (o Options) markOf(name string) string {
 	return o.Mark(name)
 }
 
-// Open connects to the targets that specs describe. With several targets, jobs are sharded by a
-// hash of their ids.
+// Open connects to the targets that specs describe. Unless Options.Failover is set, several targets
+// share the jobs by a hash of the id. If the input gives a job no id, its payload is hashed
+// instead, except with IDsAlways.
 //
 //	embedded:                                  a jobd node in this process; its jobs are temporary
 //	redis://[user:password@]host:port[/db][?stream=NAME | list=NAME]   (default: stream "jobs")
@@ -113,8 +114,8 @@ func (o Options) markOf(name string) string {
 //	jobd://host:port,host:port,host:port       all nodes of a jobd cluster, see jobs.ParseURL
 //
 // Lists and tubes take body=payload (default) or body=job. Tubes also take priority, delay and ttr.
-// Open returns after one successful round trip to each target, at the first error, or when ctx is
-// done. It waits up to Options.MaxOutage for each target.
+// Open returns once each target has replied, at the first error, or when ctx is done. It waits up
+// to Options.MaxOutage for each target.
 func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	parsed, err := check(specs, o)
 	if err != nil {

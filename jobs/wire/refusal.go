@@ -39,7 +39,7 @@ const (
 	Conflict  Word = "CONFLICT" // the id belongs to a different job
 	Expired   Word = "EXPIRED"  // the submit is too old to be deduplicated
 	NoJob     Word = "NOJOB"
-	Ended     Word = "ENDED" // the job has ended, or is in the wrong state for RETRY or RESCHEDULE
+	Ended     Word = "ENDED" // the job has ended; for RETRY, it has not failed; for RESCHEDULE, it is not waiting
 	Stale     Word = "STALE"
 	NotJoined Word = "NOTJOINED"
 	NoAuth    Word = "NOAUTH"

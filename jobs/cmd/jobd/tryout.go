@@ -24,7 +24,8 @@ import (
 // EX_CONFIG of sysexits.h.
 const exitNoRestart = 78
 
-// tryOut runs a local test cluster with one process per node, and restarts nodes that exit.
+// tryOut runs a local test cluster with one process per node. It restarts a node that exits, unless
+// the exit code is exitNoRestart.
 func tryOut(ctx context.Context, f *flags, s std) error {
 	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // stop on SIGHUP too, or the nodes would outlive the terminal

@@ -63,8 +63,9 @@ func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 	return fmt.Errorf("stopped: %w", context.Cause(ctx))
 }
 
-// stop sends SIGTERM to the group, and SIGKILL once the group has exited or the grace period is
-// over. It polls because a process can wait only for its own children.
+// stop sends SIGTERM to the group and waits until the group has exited or the grace period is over.
+// It then sends SIGKILL to any remaining process. It polls because a process can wait only for its
+// own children.
 func (c Command) stop(leader *os.Process) {
 	terminate(leader)
 	defer kill(leader) // also covers a process that was forked while alive scanned the group

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Identity identifies a node and its cluster, and records how far the node is with joining.
+// Identity identifies a node and its cluster, and records the node's progress in joining.
 type Identity struct {
 	Cluster  string `json:"cluster"`
 	Node     string `json:"node"`

@@ -90,8 +90,8 @@ func (s *Store) install(meta raft.SnapshotMeta, state *queue.State, also func(*m
 	return err
 }
 
-// saveLocked writes a snapshot file and records it in the manifest. The changes made by also go
-// into the same commit, which syncs the imported payloads too.
+// saveLocked writes a snapshot file and records it in the manifest. The callback also can add
+// further changes to the same commit. That commit syncs the imported payloads too.
 func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(*manifest, *bounds)) error {
 	old, name, sum := s.Snapshot(), filepath.Join(snapshotDir, meta.ID), xxhash.New()
 	if err := s.Err(); err != nil || compareMeta(meta, old) < 0 {
