@@ -19,7 +19,7 @@ type Cmd struct {
 	// Class determines whether the command is retried when it may already have run. A Delete of
 	// class Replay succeeds if its retry finds no job; see Replayed.
 	Class   carry.Class
-	Budget  int           // retries allowed after it may have run; 0 = engine default, negative = none
+	Budget  int           // most retries of a command that may have run; 0 = engine default, negative = none
 	Timeout time.Duration // counted from submission; may expire up to 5 ms late; 0 = none
 
 	verb

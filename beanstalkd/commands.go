@@ -135,7 +135,7 @@ func ListTubesWatched() *Cmd { return newCmd("list-tubes-watched") }
 func Delete(id uint64) *Cmd { return newCmd("delete", id) }
 
 // seconds converts d to whole seconds, rounded up. If d is out of the protocol's range, it returns
-// an error that refers to the value as what.
+// an error. what names the value in that error.
 func seconds(what string, d time.Duration) (uint64, error) {
 	n := int64(d / time.Second)
 	if d%time.Second > 0 {

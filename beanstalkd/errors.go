@@ -12,7 +12,7 @@ import (
 
 // Error replies of the server, for use with errors.Is.
 var (
-	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job or tube, or the job is not reserved here
+	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job or tube, or no reservation on this connection
 	ErrTimedOut      error = &ServerError{"TIMED_OUT"}     // the timeout of ReserveWithTimeout expired
 	ErrDeadlineSoon  error = &ServerError{"DEADLINE_SOON"} // the TTR of a reserved job is about to expire
 	ErrNotIgnored    error = &ServerError{"NOT_IGNORED"}   // the last watched tube cannot be ignored
@@ -84,9 +84,9 @@ func (e *UnexpectedError) Error() string {
 // Fate returns carry.MaybeExecuted.
 func (e *UnexpectedError) Fate() carry.Fate { return carry.MaybeExecuted }
 
-// TornError is the cause of a reserve's error when the server delivered a job several times and no
-// body could be read. Each time, either the body had the wrong length or no line ending, or the
-// connection failed in mid-body.
+// TornError is the cause of a reserve's error when the server made several deliveries, not
+// necessarily of the same job, and no body could be read. Each time, either the body had the wrong
+// length or no line ending, or the connection failed in mid-body.
 //
 // A beanstalkd that was killed while writing a job to its binlog may hold such a damaged job. The
 // job stays in its tube, so the next Reserve may get it again. Unless the connections fail for

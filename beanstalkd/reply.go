@@ -34,9 +34,9 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 // judge returns the verdict for a reply word. Replies other than errors are simply delivered.
 //
 // RanNo means that the command did not run, so even a NoRetry command may be retried. OUT_OF_MEMORY
-// is retried on the same server, since it is likely to pass. DRAINING is rerouted if there is a
-// Rerouter, and is otherwise returned to the caller. If the server could not parse a request, it
-// may be reading a job body as commands, so the connection is closed.
+// is retried on the same server, since that condition is usually temporary. DRAINING is rerouted if
+// there is a Rerouter, and is otherwise returned to the caller. If the server could not parse a
+// request, it may be reading a job body as commands, so the connection is closed.
 func judge(w beanstalk.Word) fdengine.Verdict {
 	switch w {
 	case beanstalk.Draining:

@@ -88,7 +88,8 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	case c.version:
 		return c, nil
 	case flags.NArg() > 0:
-		return nil, errors.New("unexpected argument: give the server's URL with --to") // do not echo the argument: it may hold a password
+		// Do not echo the argument: it may hold a password.
+		return nil, errors.New("unexpected argument: give the server's URL with --to")
 	}
 	if c.server, err = redis.ParseURL(*to); err != nil {
 		return nil, fmt.Errorf("--to: %w", err)

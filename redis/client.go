@@ -54,10 +54,10 @@ func New(o Options) (*Client, error) {
 //   - A command that waits in Blocking continues on the new master once its slot has moved
 //     entirely.
 //
-// Reads go to replicas only with Options.ReplicaReads. The ACL user needs permission for CLUSTER
-// SLOTS. It also needs MULTI and EXEC for scripts to follow a slot that has moved; otherwise they
-// return the redirect as an error. A DB other than 0 needs Valkey 9 with cluster-databases; on
-// other servers commands fail at once.
+// Replicas serve no reads unless Options.ReplicaReads is set. The ACL user needs permission for
+// CLUSTER SLOTS. It also needs MULTI and EXEC for scripts to follow a slot that has moved;
+// otherwise they return the redirect as an error. A DB other than 0 needs Valkey 9 with
+// cluster-databases; on other servers commands fail at once.
 func NewCluster(o Options) (*Client, error) {
 	if o.Addr != "" && len(o.Addrs) == 0 {
 		o.Addrs, o.Addr = []string{o.Addr}, ""

@@ -32,7 +32,7 @@ func (r *router) stats() (sum Stats) {
 	return sum
 }
 
-// addCounters adds the counters of the snapshot one to s. It ignores the gauges.
+// addCounters adds the counters of another snapshot to s. It ignores the gauges.
 func (s *Stats) addCounters(one Stats) {
 	v := reflect.ValueOf(&one).Elem()
 	clearGauges(v)
@@ -52,8 +52,8 @@ func clearGauges(v reflect.Value) {
 	}
 }
 
-// add merges the snapshot one into to, field by field. Counts are summed, durations take the
-// maximum, and distinct strings are joined with commas.
+// add merges its second argument, a snapshot, into the first, field by field. Counts are summed,
+// durations take the maximum, and distinct strings are joined with commas.
 func add(to, one reflect.Value) {
 	switch to.Kind() {
 	case reflect.Struct:

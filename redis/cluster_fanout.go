@@ -107,7 +107,8 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if e.Rescue == command.Interrupts && r.shards.Load().Covered() == 0 {
-		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 { // seeds that are busy with a script return no slot map
+		// Seeds that are busy with a script return no slot map.
+		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 {
 			one := b.copyOfCmd()
 			if err := r.options.gate(ctx, one); err != nil {
 				return nil, err
@@ -311,7 +312,8 @@ type member struct {
 // connect makes one attempt to open the temporary connection, which is closed when ctx is done.
 func (m *member) connect(ctx context.Context) error {
 	c := m.dial.At(m.addr)
-	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil) // a dead node must not downgrade the handshake with other nodes
+	// Use a separate Peer, so that a dead node cannot downgrade the handshake with other nodes.
+	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil)
 	p, err := pool.New(c.PoolOptions())
 	if err != nil {
 		return err

@@ -103,8 +103,8 @@ func (c *Cmd) Append(dst []byte) ([]byte, error) {
 	return append(dst, b...), err
 }
 
-// SliceOf decodes an array or set reply, reading each element with f, as in SliceOf(c,
-// (*resp.Reader).Int). A null element becomes the zero value. A map reply yields alternating keys
+// SliceOf decodes an array or set reply, reading each element with f, for example
+// (*resp.Reader).Int. A null element becomes the zero value. A map reply yields alternating keys
 // and values.
 func SliceOf[T any](c *Cmd, f func(*resp.Reader) (T, error)) ([]T, error) {
 	return As(c, func(r *resp.Reader) ([]T, error) { return sliceOf(r, (*resp.Reader).Array, f) })

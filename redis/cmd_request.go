@@ -13,7 +13,7 @@ import (
 // Request describes a command in wire format, for proxies that forward the commands of others.
 type Request struct {
 	Frame  []byte // the encoded request
-	Name   string // upper case, with the subcommand as in CLIENT|ID; empty if unknown
+	Name   string // upper case, with the subcommand as in CLIENT|ID; empty if not in the built-in table
 	Class  carry.Class
 	Opaque bool // a script or module may produce the reply; see fdengine.Spec
 	Shares bool // the command may run on a shared connection

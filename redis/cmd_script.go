@@ -92,7 +92,8 @@ func needsSource(err error, known *Cmd) bool {
 	if !ok {
 		return false
 	}
-	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted { // EVAL outside a transaction may still pass the ACL or maxmemory check
+	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted {
+		// EVAL outside a transaction may still pass the ACL or maxmemory check.
 		return fdengine.FateOf(err) != carry.MaybeExecuted && (e.Code == "NOPERM" || e.Code == "OOM" || e.unknownScript() || e.unknownCommand())
 	}
 	if !e.unknownScript() {

@@ -79,7 +79,9 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 	}
 	o, unsent := retry.NotRun(err, retry.Later), fdengine.FateOf(err) == carry.NotSent
 	switch v := conn.refusal; {
-	case v.Then == fdengine.Reroute && conn.target != nil && !f.migrating: // while migrating, a transaction's other keys may not have moved yet
+	case v.Then == fdengine.Reroute && conn.target != nil && !f.migrating:
+		// Follow the redirect, except during a migration, when the other keys of a transaction may
+		// not have moved yet.
 		o, f.target = retry.Redirected(err, v.Hint), conn.target
 	case v.Then != fdengine.Deliver, errors.Is(err, ErrMasterChanged) && (f.watch || unsent):
 	case unsent && errors.Is(err, ErrSessionLost) && !f.watch && ctx.Err() == nil:

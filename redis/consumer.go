@@ -147,8 +147,8 @@ const closeWait = 5 * time.Second
 
 // Close interrupts Reserve and releases the prefetched entries, which other consumers then get in
 // about a second. It returns an error if the release failed, in which case they are redelivered
-// after the TTR. It also returns an error, with their number, if prefetched entries are lost
-// because they were trimmed from the stream.
+// after the TTR. If prefetched entries are lost because they were trimmed from the stream, it
+// returns an error with their count.
 //
 // If the reply to a read was lost, Close looks for that read's entries for up to a second; any that
 // it misses wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus

@@ -128,8 +128,8 @@ func (c *core) dispatchRecorded(ctx context.Context, cmd fdengine.Command) error
 	return c.dispatchCall(ctx, &call, cmd)
 }
 
-// dispatchCall sends cmd as part of the call that is tracked by call, and waits for its reply. It
-// first resolves unknown commands and adapts them to older servers.
+// dispatchCall sends cmd under an existing retry record, and waits for its reply. It first resolves
+// unknown commands and adapts them to older servers.
 func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
@@ -147,7 +147,8 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	v, _ := cmd.(*Cmd)
 	switch {
-	case v != nil && v.entry.Conflict == command.Blocks && v.typed(): // a typed blocking call can arrive here through a custom Doer
+	case v != nil && v.entry.Conflict == command.Blocks && v.typed():
+		// A typed blocking call can arrive here through a custom Doer.
 		return c.dispatchBlocking(ctx, call, v)
 	case cursorCommand(cmd) != nil:
 		return c.dispatchScan(ctx, call, v)
@@ -226,7 +227,8 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 // did. It always reports false in a cluster.
 func (c *core) cacheHit(cmd fdengine.Command) bool {
 	read, ok := cmd.(*Cmd)
-	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache) // only cacheable reads can be in the cache
+	// No check for a cacheable read is needed, because the cache holds no others.
+	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache)
 }
 
 // dispatchCached answers a read from the cache of its node, and sends any other command as usual.

@@ -16,7 +16,7 @@ import (
 // functions must be safe for concurrent use.
 //
 // If one of the functions panics, the commands are restored and the After of each earlier
-// interceptor runs before the panic propagates to the caller.
+// interceptor runs before the panic propagates to that function's caller.
 type Interceptor struct {
 	// Before runs on the caller's goroutine and returns the context for the rest of the call. An error
 	// refuses the whole call: nothing is sent, and the caller gets that error with the fate NotSent.

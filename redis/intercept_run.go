@@ -60,8 +60,7 @@ func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, s
 	return err
 }
 
-// submit is like run for an asynchronous call. The After functions run just before the completion
-// done.
+// submit is like run for an asynchronous call. The After functions run just before done is called.
 func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
 	call.async = true
 	ctx, err := call.begin(ctx, r)

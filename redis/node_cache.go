@@ -58,7 +58,8 @@ func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)
-	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute { // do not redirect: the tracking belongs to this connection
+	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute {
+		// Do not redirect: the tracking belongs to this connection.
 		return fdengine.Verdict{}
 	}
 	return v
@@ -125,7 +126,8 @@ func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, cou
 		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
-		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered { // any reply suffices, even NOPERM
+		// Any reply to the PING suffices, even NOPERM.
+		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered {
 			return false, err
 		}
 		n.cache.MarkSynced(count)

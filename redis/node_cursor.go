@@ -48,8 +48,8 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	return nil
 }
 
-// continueScan sends a scan command whose cursor is the argument at index at. It fails if the reply
-// does not come from the server process that issued the cursor.
+// continueScan sends a scan command whose cursor is the argument with the given index. It fails if
+// the reply does not come from the server process that issued the cursor.
 func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, at int) error {
 	key, _ := cmd.Key()
 	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}

@@ -41,9 +41,11 @@ type ReplicaStats struct {
 
 // replicaSet tracks which replicas of one primary may serve reads.
 type replicaSet struct {
-	primary          *node
-	members          atomic.Pointer[[]*replica]       // written only by replicaSet.run
-	required         atomic.Pointer[replicationPoint] // position that replicas must have reached; written only by run, at first zero
+	primary *node
+	members atomic.Pointer[[]*replica] // written only by replicaSet.run
+	// required is the position that a usable replica must have reached. It is zero until the
+	// primary has answered, and is written only by replicaSet.run.
+	required         atomic.Pointer[replicationPoint]
 	reads, fallbacks atomic.Uint64
 	hedges           hedge.Timer
 

@@ -16,7 +16,7 @@ import (
 
 // rescue sends a command that must reach even a busy or loading server, such as SCRIPT KILL. It
 // normally uses the shared connection. It uses a temporary one if the server refuses the shared
-// connection's handshake, or if the command would queue behind the script that it is meant to stop.
+// connection's handshake, or if the command would queue behind the running script that it targets.
 func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	var addrs []string
 	var outage error

@@ -54,7 +54,7 @@ type Options struct {
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
-	MaxAge      time.Duration // age at which a connection is replaced, failing no command; default none
+	MaxAge      time.Duration // connections this old are replaced without failing a command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// OnConnect runs on each new connection, also after a failover, between the handshake and the

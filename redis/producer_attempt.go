@@ -259,7 +259,8 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	case via == nil:
 	case v.Then == fdengine.Reroute:
 		via.judged = c
-	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep: // retry in the sender, since the engine would bypass the WAIT rounds
+	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep:
+		// Let the sender retry, since a retry by the engine would bypass the WAIT rounds.
 		v.Then, c.outcome.busy = fdengine.Deliver, true
 	}
 	return v

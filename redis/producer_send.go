@@ -266,7 +266,8 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
 	if a.Wait = s.waitsOut(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
-		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause) // keep it in the cause, since a timeout may replace the class
+		// Keep ErrUnavailable in the cause, since a timeout may replace the class.
+		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
 	}
 	switch closed := s.closed(ctx); {
 	case closed && waiting:

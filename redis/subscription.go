@@ -190,15 +190,15 @@ func (s *Subscription) Ping(ctx context.Context) error {
 	return s.ask(ctx, "ping", "", []string{""})
 }
 
-// Receive waits until ctx is done for the next message, which may be a report with Missed set. Once
-// the subscription is closed, it returns the remaining buffered messages and then an error. That is
-// fdengine.ErrClosed after Close, or the permanent error that prevents a reconnect, such as a wrong
-// password.
+// Receive returns the next message, which may be a report with Missed set. It blocks until one
+// arrives or ctx is done. Once the subscription is closed, it returns the remaining buffered
+// messages and then an error. That is fdengine.ErrClosed after Close, or the permanent error that
+// prevents a reconnect, such as a wrong password.
 func (s *Subscription) Receive(ctx context.Context) (Message, error) { return s.box.receive(ctx) }
 
-// Channel returns a channel that delivers the same messages as Receive, for range and select. It is
-// closed when the subscription is closed; Err then returns the reason. It shares the subscription's
-// buffer and overflow policy.
+// Channel returns a channel that delivers the messages, as an alternative to Receive for range and
+// select. It is closed when the subscription is closed; Err then returns the reason. It shares the
+// subscription's buffer and overflow policy.
 func (s *Subscription) Channel() <-chan Message {
 	s.once.Do(func() {
 		go func() {

@@ -46,7 +46,7 @@ const (
 type CallOptions struct {
 	Retry    Retry
 	FailFast bool          // fail with fdengine.ErrUnavailable instead of waiting for a connection
-	Budget   int           // retries allowed after it may have run; 0 = engine default, negative = none
+	Budget   int           // most retries of a command that may have run; 0 = engine default, negative = none
 	Timeout  time.Duration // for each call, cheaper than a context deadline; 0 = unchanged, negative = none
 }
 

@@ -180,7 +180,8 @@ func (b *callBlocks) rewind() {
 // rejected argument, if any.
 func (c *typedCall) seal(o *CallOptions) error {
 	c.cmd.entry = c.cmd.entry.With(&c.cmd.args)
-	if o.Retry != 0 || o.FailFast || o.Budget != 0 || o.Timeout != 0 { // field by field, because comparing the whole struct costs a function call
+	// Compare field by field, because comparing the whole struct costs a function call.
+	if o.Retry != 0 || o.FailFast || o.Budget != 0 || o.Timeout != 0 {
 		o.apply(&c.cmd)
 	}
 	return c.invalid

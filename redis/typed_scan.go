@@ -111,7 +111,8 @@ func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] 
 func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd, read func(*resp.Reader) ([]T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		it := &iteration{cursor: "0"}
-		ctx := context.WithValue(ctx, iterationKey{}, it) // in the context, so that it reaches Client.Do even through a wrapping Doer
+		// The context carries the iteration to Client.Do, even through a wrapping Doer.
+		ctx := context.WithValue(ctx, iterationKey{}, it)
 		for restarts := 0; ; {
 			page, err := Ask(ctx, iterationDoer{d, it}, build(it.cursor), func(c *Cmd) ([]T, error) {
 				return As(c, func(r *resp.Reader) (_ []T, err error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Depending on the command, servers read a zero duration as "delete now" or as "never expire".
+// Depending on the command, servers read a zero duration as "delete now" or as "no time limit".
 // Durations are therefore rounded up, and a zero is sent only for Forever.
 
 func (c *typedCall) ttl(d time.Duration) *typedCall {

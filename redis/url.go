@@ -89,7 +89,8 @@ func ParseURL(s string) (Options, error) {
 	if err := o.query(u, db); err != nil {
 		return Options{}, err
 	}
-	if o.Network == "tcp" && strings.ContainsAny(o.Addr+strings.Join(o.Addrs, ""), "@=?/") { // Validate's error might quote a password
+	// Reject such an address here, because Validate's error might quote a password in it.
+	if o.Network == "tcp" && strings.ContainsAny(o.Addr+strings.Join(o.Addrs, ""), "@=?/") {
 		return Options{}, errors.New("redis: URL: the host and each addr must be a plain host:port")
 	}
 	return o, o.Validate()

@@ -25,7 +25,7 @@ const (
 	maxHeader       = 64 // maximum bytes of a line that holds a number, including CRLF
 )
 
-// Validate returns an error that lists every limit that is too low for even the smallest frames.
+// Validate returns an error that lists every limit that is too low for common frames.
 func (l Limits) Validate() error {
 	var errs []error
 	if l.Line > 0 && l.Line < minValue {

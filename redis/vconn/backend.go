@@ -59,7 +59,7 @@ type backend struct {
 
 	connected  atomic.Bool // a handshake has succeeded
 	accepted   atomic.Bool // the server accepted the login and has not refused it since
-	identified atomic.Bool // CLIENT INFO works, so the peer is not a proxy that rejects unusual commands
+	identified atomic.Bool // CLIENT INFO works, so the peer is not a proxy that disconnects on unusual commands
 	dials      atomic.Int64
 	dialed     sync.Map // maps each master's remote address to the address that was dialed
 	servers    serverLog
@@ -73,7 +73,7 @@ type backend struct {
 
 	// Guarded by the dialer's lock.
 	refs     int
-	writers  int // virtual connections that may need this backend for a WAIT; only expire honors this count
+	writers  int // virtual connections that may need the backend for a WAIT; they only prevent its idle expiry
 	released time.Time
 	expiry   *time.Timer // runs expire; nil before the first release
 }

@@ -32,7 +32,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
 		// PUBLISH can run on any master. It is routed by channel only to keep messages in order.
 		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.heard.has(w.masterOf(key)))
-		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1 // an unknown command without arguments to route by
+		// An unknown command without arguments has no key to route by.
+		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1
 		alone := exclusive || anywhere || r.Spread
 		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
 			break

@@ -169,7 +169,8 @@ func (c *Conn) awaitRoomLocked() error {
 			return c.lateLocked()
 		case queued < readAhead:
 			return nil
-		case c.mu.identity.blocked && queued < c.mu.framer.Limit: // keep reading, so that a disconnect can cancel the blocking command
+		case c.mu.identity.blocked && queued < c.mu.framer.Limit:
+			// Keep reading, so that a disconnect can cancel the blocking command.
 			return nil
 		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
 			return nil

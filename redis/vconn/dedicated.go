@@ -84,7 +84,8 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 // of a redirect or a failover, x is retried. The caller must pass the returned link to settle.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	policy := retry.NewPolicy(w.dialer.Options.Engine)
-	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1}) // one retry only: the request's size may have closed the link
+	// Allow only one retry, because the request's size may be why the server closed the link.
+	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1})
 	call.NoReplay = x.blocks
 	defer func() {
 		if failure != nil && call.Maybe {
@@ -154,7 +155,8 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 		w.backend.client.RefreshTopology()
 	}
-	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED") // stream deleted; on a cluster it may have migrated
+	// UNBLOCKED means here that the stream was deleted. On a cluster it may have migrated instead.
+	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED")
 	switch {
 	case deleted || v.Ran != fdengine.RanNo:
 	case redirected:

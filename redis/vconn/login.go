@@ -143,7 +143,8 @@ func (w *worker) checkPassword(b *backend) error {
 // if a successful verification began at most maxAge before this call.
 func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) error {
 	asked := time.Now()
-	if err := w.onAnyMaster(b.client, awaitServer); err != nil { // before the lock, so that clients wait out an outage in parallel
+	// Wait for the server before taking the lock, so that clients wait out an outage in parallel.
+	if err := w.onAnyMaster(b.client, awaitServer); err != nil {
 		return err
 	}
 	select {

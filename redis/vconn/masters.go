@@ -154,8 +154,8 @@ type overtaken struct{ by *redis.Client }
 
 func (overtaken) Error() string { return "another master answers sooner" }
 
-// awaitOvertaken pings the masters until one other than slow answers first, and returns an
-// [overtaken] that names it. If ctx is done first, it returns ctx.Err().
+// awaitOvertaken pings the masters until another master answers before the slow one, and returns an
+// [overtaken] that names that master. If ctx is done first, it returns ctx.Err().
 func awaitOvertaken(ctx context.Context, client, slow *redis.Client) error {
 	for {
 		if master, err := firstToAnswer(ctx, candidates(client, slow)); err == nil && master != slow {

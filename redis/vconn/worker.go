@@ -37,8 +37,8 @@ type worker struct {
 
 	writes    writeLog
 	strayed   bool       // a link reached a different server than the shared connection
-	written   []*backend // backends of earlier sessions that writes still refers to
-	confirmed string     // the count arguments of the last WAIT that confirmed and cleared writes
+	written   []*backend // backends of earlier sessions that the field writes still refers to
+	confirmed string     // the count arguments of the last WAIT that cleared the field writes
 
 	reply     []byte   // the replies of the current step
 	pushes    []byte   // pushes received between the current step's replies; delivered after them
@@ -117,9 +117,9 @@ func blocksForLong(data []byte) bool {
 	return r.Blocks || r.Name == "WAIT" || r.Name == "WAITAOF"
 }
 
-// dropAnswered frees the first at bytes of a batch, which are answered, unless most of the batch is
-// still to run. Only unsafeToRetry still needs those bytes, so one short request replaces them. It
-// returns the new batch and offset.
+// dropAnswered frees batch[:at], whose requests are answered, unless most of the batch is still to
+// run. Only unsafeToRetry still needs those bytes, so one short request replaces them. It returns
+// the new batch and offset.
 func (w *worker) dropAnswered(batch []byte, at int) ([]byte, int) {
 	if 2*at < len(batch) {
 		return batch, at

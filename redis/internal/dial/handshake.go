@@ -323,8 +323,8 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	return Refused(types, s.Name, refused)
 }
 
-// Refused converts the error reply to the command named what into a dial error. It returns nil if
-// refused is nil.
+// Refused converts an error reply into a dial error. what is the name of the refused command. It
+// returns nil if refused is nil.
 func Refused(types Types, what string, refused *failure.Reply) error {
 	if refused == nil {
 		return nil

@@ -68,7 +68,8 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 		if ctx.Err() == nil && err != context.DeadlineExceeded {
 			a.Err = err
 		}
-		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" { // the user may want to send SCRIPT KILL
+		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" {
+			// The user may want to send SCRIPT KILL, so retry with a handshake that only logs in.
 			c.Handshake.LoginOnly, c.Handshake.Name, c.Handshake.Peer = true, "", new(dial.Peer)
 		}
 		pause = c.Backoff.Pause(failures)

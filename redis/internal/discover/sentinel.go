@@ -100,7 +100,8 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 			// reply already has the new address.
 			r := resp.NewReader(reply)
 			if n, err := r.Array(); errors.Is(err, resp.ErrNull) {
-				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"})) // same error as SENTINEL MASTER
+				// Return the same error as SENTINEL MASTER does.
+				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"}))
 			} else if err != nil || n != 2 {
 				return err
 			}

@@ -112,7 +112,7 @@ func (m Merge) combine(dst, a, b []byte) ([]byte, error) {
 }
 
 // appendHeader appends the header of an aggregate of n values, with the same RESP type as the reply
-// like.
+// in the argument like.
 func appendHeader(dst, like []byte, n int) []byte {
 	r := resp.NewReader(like)
 	if r.Type() == resp.TypeMap {

@@ -233,8 +233,8 @@ func (r *Record) PauseEnd(d Decision) time.Time {
 }
 
 // Backoff waits before a retry, but not beyond the deadline. earlier is the number of failures
-// before the latest one; if it is 0, there is no wait. It is for callers that decide on resends
-// themselves.
+// before the latest one; if it is 0, there is no wait. Backoff is for callers that decide on
+// resends themselves.
 func (r *Record) Backoff(ctx context.Context, earlier int) {
 	if earlier > 0 {
 		r.Sleep(ctx, r.PauseEnd(Decision{Doublings: earlier - 1, Until: r.Deadline()}))

@@ -15,8 +15,8 @@ const (
 	// shortList is the longest pending list that the server is asked to filter by idle time. COUNT
 	// does not bound that work, so a longer list is read in pages and filtered by the client.
 	shortList = 10000
-	// pageSize is the number of pending entries per page. A full page takes the server about 0.4
-	// ms.
+	// pageSize is the number of pending entries per page. The server needs about 0.4 ms to produce
+	// a full page.
 	pageSize = 1000
 )
 
@@ -33,7 +33,7 @@ type scan struct {
 
 	yield      bool      // a new entry goes next, if there is one
 	yieldUntil time.Time // new entries have priority until this time
-	delivered  time.Time // when an expired entry was delivered; zero if the last step was not that
+	delivered  time.Time // when an expired entry was delivered; zero if the last step delivered none
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
