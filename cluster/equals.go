@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Doer is a client of one server, through which [Equals] tries a command there. Do must send cmd,
-// wait for the result, and return an error from which [fdengine.FateOf] can tell whether cmd ran.
+// Doer is the client of one server in an [Equals] group. Do must send cmd and wait for the result.
+// Its error must let [fdengine.FateOf] determine whether cmd ran.
 type Doer interface {
 	Do(ctx context.Context, cmd fdengine.Command) error
 }
@@ -35,7 +35,7 @@ type Equals[C Doer] struct {
 
 // NewEquals returns an [Equals] over clients whose servers can all do the same work. It tries them
 // in the given order, moving on when a server certainly did not run a command and is unreachable or
-// not accepting work. recognise tells which error replies mean that; pass beanstalkd.Recognise or
+// not accepting work. recognise classifies the servers' error replies; pass beanstalkd.Recognise or
 // redis.Recognise.
 func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {

@@ -13,7 +13,7 @@ import (
 
 // Role is one server's report of its replication role and of the primary that it follows.
 type Role struct {
-	Primary bool // the server that was queried says that it is the primary
+	Primary bool // the queried server reports that it is the primary
 	// Master is the address of the primary (in Redis terms, the master) that this server replicates
 	// from, as the server reports it. It is empty if there is none.
 	Master string
@@ -65,8 +65,8 @@ type Masters struct {
 	// term is the election number (Role.Term) of the last primary found. A primary with a lower one
 	// is ignored at first. Only the poller's goroutine uses it.
 	term uint64
-	// lowerTerm times how long lowerAddr has been the only primary, with a term below the last one.
-	// Only the poller's goroutine uses them.
+	// lowerTerm measures how long the server at lowerAddr has been the only primary while its term
+	// is below that of the last primary. Only the poller's goroutine uses these two fields.
 	lowerTerm debounce
 	lowerAddr string
 	// lineage holds the IDs of the last primary found among the configured addresses: for Redis,
@@ -150,8 +150,9 @@ func (m *Masters) poll(ctx context.Context) (string, time.Duration, error) {
 	return "", never, fmt.Errorf("%w: %w", ErrClusterNotReady, noPrimaryError(m.o.Addrs, all))
 }
 
-// minTerm returns the lowest term that a primary may have, given the answers of one poll. That is
-// the term of the last primary, or 0 once the terms seem to have started over.
+// minTerm returns the lowest election number (Role.Term) that is accepted for a primary, given the
+// answers of one poll. That is the term of the last primary, or 0 once the numbering seems to have
+// restarted.
 func (m *Masters) minTerm(all []result[Role]) uint64 {
 	addr, term := pickPrimary(m.o.Addrs, all, "", 0)
 	lone := addr != "" && term < m.term
@@ -160,7 +161,8 @@ func (m *Masters) minTerm(all []result[Role]) uint64 {
 		if s.answer.Primary {
 			named = m.o.Addrs[i]
 		}
-		// A server may know the primary by another address, so only a different term makes a rival.
+		// A server may know the primary by another address, so a different address counts as a
+		// competing primary only if its term differs too.
 		lone = lone && (s.err != nil || named == "" || named == addr || s.answer.Term == term)
 	}
 	if !lone || addr != m.lowerAddr {
@@ -177,8 +179,8 @@ func (m *Masters) minTerm(all []result[Role]) uint64 {
 // known is the address of the previous primary, or "", and wins a tie. all[i] is the result for
 // addrs[i].
 func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
-	// Support breaks ties between equal terms. Favor the previous primary (known), so that a
-	// lagging replica cannot lead back to an older one.
+	// If terms are equal, the address with the most replicas wins. The previous primary (known)
+	// outranks all others, so that a lagging replica cannot lead back to an older one.
 	support := map[string]int{known: len(all) + 1}
 	for _, s := range all {
 		if s.err == nil {

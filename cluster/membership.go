@@ -76,7 +76,7 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	found, _ := splitResults(all)
 	masters, group := s.masters, s.group
-	if len(masters) == 0 { // at the start the majority defines the deployment
+	if len(masters) == 0 { // on the first poll, the majority's master defines the deployment
 		votes := map[string]int{}
 		for _, m := range found {
 			if votes[m.Addr]++; 2*votes[m.Addr] > len(found) {
@@ -93,7 +93,7 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	// If no known Sentinel answers but a majority of the configured addresses does, assume that the
 	// deployment was rebuilt, and accept the unknown Sentinels.
 	rebuilt := !slices.ContainsFunc(found, ours) && 2*len(configured) > len(s.o.Sentinels)
-	// Reject the strangers, and remember the Sentinels in the other answers for the next poll.
+	// Reject the Sentinels of other deployments, and remember the rest for the next poll.
 	var next []string
 	for i, a := range all {
 		switch {

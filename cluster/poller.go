@@ -30,8 +30,8 @@ type poller[T any] struct {
 	ctx    context.Context // canceled to stop the poller
 	cancel context.CancelFunc
 	done   chan struct{}
-	trace  *dialtrace.Trace // of the dials of all polls
-	// wake tells the poller's goroutine to poll. Its capacity is 1, so that requests coalesce.
+	trace  *dialtrace.Trace // records unanswered TLS handshakes in the dials of all polls
+	// wake signals the poller's goroutine to poll. Its capacity is 1, so that requests coalesce.
 	wake chan struct{}
 
 	mu struct {
@@ -40,7 +40,7 @@ type poller[T any] struct {
 		// answer take this pointer and wait for its done channel. It is never nil.
 		next    *round[T]
 		current *round[T]      // receives the result of the running poll; nil if none is running
-		refused *partlyRefused // the error of the last poll, if it was of this kind
+		refused *partlyRefused // the last poll's error if it was a partlyRefused; otherwise nil
 	}
 }
 
@@ -83,7 +83,8 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	r.mu.Unlock()
 	waiter := dialtrace.From(ctx)
 	waiter.Follow(r.trace)
-	// A silent server can make a poll outlast ctx, whose error would hide the refusal.
+	// If a server refused the client in the last poll, return that error shortly before ctx
+	// expires. A silent server can make the poll outlast ctx, whose error would hide the refusal.
 	var expiring <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok && refused != nil {
 		expiring = time.After(time.Until(deadline) * 9 / 10)
@@ -155,8 +156,9 @@ type result[T any] struct {
 // firstPoll is the key of a context value that marks the first poll of a poller.
 type firstPoll struct{}
 
-// refusalGrace is how long the first poll waits for any answer after a server has refused the client.
-// Callers thus learn of a wrong password early. Later polls wait in full for slow servers.
+// refusalGrace is how long the first poll waits for a successful answer after one server has
+// refused the client, so that callers learn of a wrong password early. Later polls wait the full
+// timeout for slow servers.
 const refusalGrace = 300 * time.Millisecond
 
 // errNoAnswer is the result of a server that had not replied when askAll returned.
@@ -249,7 +251,7 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 		return good, errors.Join(transient...)
 	}
 	for i, err := range transient {
-		if errors.Is(err, context.DeadlineExceeded) { // a caller would take it for its own deadline
+		if errors.Is(err, context.DeadlineExceeded) { // keep only the text: a caller would mistake it for its own deadline
 			transient[i] = errors.New(err.Error())
 		}
 	}
@@ -269,8 +271,8 @@ func refusedDial(err error) bool {
 // partlyRefused reports that some servers refused the client, as for a wrong password, and the others
 // did not answer. It is not permanent, because one of those may work later.
 type partlyRefused struct {
-	all    error // for the text
-	causes error // without the marks of pool.Permanent
+	all    error // all servers' errors; supplies the error text
+	causes error // the errors for Unwrap, with the pool.Permanent marks removed
 }
 
 func (e *partlyRefused) Error() string { return e.all.Error() }

@@ -103,7 +103,7 @@ type Sentinel struct {
 
 // candidates is the result of one poll of the Sentinels.
 type candidates struct {
-	masters []string // the most likely first
+	masters []string // candidate master addresses, the most likely first
 	// known is the value of Sentinel.known after the poll. Find replaces only this value, so that a
 	// slow call cannot restore an address that a later poll has cleared.
 	known *string
@@ -189,7 +189,7 @@ func (s *Sentinel) listenLoop() {
 	}
 }
 
-// startListening picks a random Sentinel among those that answered, and tells listenLoop to
+// startListening picks a random Sentinel among those that answered, and asks listenLoop to
 // subscribe to its failover events. It does nothing if listenLoop is still busy with a
 // subscription, or if SentinelOptions.Listen is nil. all[i] is the answer or error from the
 // Sentinel at addrs[i].

@@ -57,7 +57,7 @@ type Conn struct {
 	NotAtomic error
 
 	raw     net.Conn        // the transport connection, below any TLS layer
-	socket  syscall.RawConn // of raw, if that is a socket of package net; it saves an allocation per peek
+	socket  syscall.RawConn // raw's syscall handle, if it is a TCP or Unix socket; saves an allocation per peek
 	addr    string          // the address that was dialed
 	created time.Time
 	expires time.Time // see Expires; zero means never

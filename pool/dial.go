@@ -35,11 +35,11 @@ type Dial struct {
 	peerClosed []bool // results of the PeerClosed method
 }
 
-// PeerClosed reports whether the peer closed or reset the failed connection d.Fence[i], one of
-// those that this handshake should tell the server to drop.
+// PeerClosed reports whether the peer closed or reset the failed connection whose session is
+// d.Fence[i].
 //
-// Either way the server may have restarted and given that connection's ID to another client.
-// Identify the connection by more than its ID, such as its address too, or skip it.
+// Whatever the result, the server may have restarted and given that connection's ID to another
+// client. Identify the connection by more than its ID, such as its address too, or skip it.
 func (d *Dial) PeerClosed(i int) bool { return i < len(d.peerClosed) && d.peerClosed[i] }
 
 // Format implements fmt.Formatter. It masks the password for every verb.
@@ -115,8 +115,8 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	}
 }
 
-// recordSuccess records a successful dial to addr. It tells the Logger, which logs the end of an
-// outage, if the previous dial failed or this is the pool's first connection.
+// recordSuccess records a successful dial to addr. If the previous dial failed or this is the
+// pool's first connection, it notifies the Logger, which logs the end of an outage.
 func (p *Pool) recordSuccess(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

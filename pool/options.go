@@ -78,8 +78,8 @@ type Options struct {
 	// IdleTimeout is how long a connection may stay idle before it is closed. The default is 5
 	// minutes; negative means no limit.
 	IdleTimeout time.Duration
-	// MaxIdle is how many idle connections are kept for IdleTimeout. Further ones are closed unless
-	// they are leased again within half a second. The default is no limit.
+	// MaxIdle is how many idle connections are kept for the full IdleTimeout. Any beyond that
+	// number are closed unless they are leased again within half a second. The default is no limit.
 	MaxIdle int
 	// MaxAge is the age at which a connection is no longer reused, and at which an engine replaces
 	// the one that it holds. The default is no limit.
@@ -140,7 +140,7 @@ func (o Options) Validate() error {
 	return errors.Join(faults...)
 }
 
-// forever stands for a limit that is turned off.
+// forever is the duration that represents a disabled limit.
 const forever = time.Duration(math.MaxInt64)
 
 // withDefaults returns o with defaults in its zero fields, and with each negative duration replaced

@@ -76,8 +76,8 @@ type Pool struct {
 		// roleAddr is the address of the server that now holds the role, such as primary, that the
 		// pool connects to. Options.Find or Pool.Moved changes it after a failover.
 		roleAddr string
-		// reports numbers the calls of Options.Find and Pool.Moved in the order in which they began.
-		// roleReport is the number of the call that roleAddr comes from.
+		// reports counts the calls of Options.Find and Pool.Moved, which gives each a sequence
+		// number when it begins. roleReport is the number of the call that last set roleAddr.
 		reports, roleReport uint64
 		// moveCtx signals a failover to running dials and to callers of Pool.Moves. It is canceled
 		// and replaced whenever the server's address (roleAddr) changes.

@@ -41,7 +41,7 @@ func (p *Pool) Put(c *Conn) {
 		}
 	}
 	switch {
-	case c.broken: // by OnPut
+	case c.broken: // OnPut called MarkBroken
 		p.discard(c, ReasonFailed)
 	case marked && !hook:
 		p.discard(c, ReasonHandoff)
@@ -125,8 +125,8 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.serveLocked()
 }
 
-// surplusIdle is how long a connection beyond Options.MaxIdle may stay idle. Holders that all return
-// their connections and lease again at once should not have to dial.
+// surplusIdle is how long a connection in excess of Options.MaxIdle may stay idle. The delay avoids
+// new dials when many holders return their connections and immediately lease again.
 const surplusIdle = 500 * time.Millisecond
 
 // addIdle adds c to the idle list, with a timer that closes it at IdleTimeout or MaxAge. It closes

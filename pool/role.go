@@ -13,7 +13,7 @@ import (
 // errMoved fails a dial whose address became stale because of a failover.
 var errMoved = errors.New("canceled by a failover to another server")
 
-// Moved tells the pool that its server has failed over to a new address. It is for pools with
+// Moved reports that the pool's server has failed over to a new address. It is for pools with
 // [Options.Find], and does nothing if addr is already the current address.
 //
 // Dials to the old address are canceled, and idle connections to it are closed. The holders of
@@ -25,7 +25,8 @@ var errMoved = errors.New("canceled by a failover to another server")
 // leases that are still active after Close.
 func (p *Pool) Moved(addr string, abort bool) { p.apply(p.nextReport(), addr, abort) }
 
-// nextReport returns the number for a call of Moved or Options.Find that begins now.
+// nextReport returns the sequence number for a call of Moved or Options.Find that begins now. The
+// number keeps an older call from overwriting the address from a newer one.
 func (p *Pool) nextReport() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -33,8 +34,8 @@ func (p *Pool) nextReport() uint64 {
 	return p.mu.reports
 }
 
-// apply makes addr the pool's address and retires the connections to any other, unless a later
-// report has been applied already.
+// apply makes addr the pool's address and retires the connections to any other. report is the
+// sequence number from nextReport; apply does nothing if a higher one was already applied.
 func (p *Pool) apply(report uint64, addr string, abort bool) {
 	idle, leased := p.move(report, addr)
 	for _, c := range idle {

@@ -41,7 +41,8 @@ const (
 	// ReasonUnfit means that the connection's deadlines could not be cleared, or that it could not
 	// be checked for pending data before reuse.
 	ReasonUnfit Reason = "unfit"
-	// ReasonIdle means that the connection was idle for Options.IdleTimeout, or beyond MaxIdle.
+	// ReasonIdle means that the connection was idle for Options.IdleTimeout, or exceeded the limit
+	// Options.MaxIdle.
 	ReasonIdle Reason = "idle"
 	// ReasonAge means that the connection reached [Conn.Expires] or was expired by [Pool.Expire].
 	ReasonAge Reason = "age"

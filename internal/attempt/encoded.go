@@ -14,24 +14,26 @@ const (
 	PartBytes    = 8 << 20
 )
 
-// Encoder is a command of the module's own clients that the engine can submit without probing it for
-// optional interfaces, and without a panic boundary. It is one request with one reply frame, and has
-// no Verdict method. Command is fdengine.Command.
+// Encoder is a command from one of this module's own clients. The engine can submit it without
+// checking for optional interfaces and without recovering panics. It is one request with one reply
+// frame, and has no Verdict method. The type parameter Command is always fdengine.Command.
 type Encoder[Command any] interface {
-	// Describe returns the command that the Encoder stands for. User code sees only that one.
+	// Describe returns the caller's original command and its traits. User code sees only that
+	// command, never the Encoder.
 	Describe() (Command, Traits)
-	// Encode appends the request to dst, which is empty. With split it may leave out a payload, which
-	// belongs before the last tail bytes. It returns nil if it would copy much more than limit bytes, or
-	// if the command is invalid; the engine then submits the command as it would any other.
+	// Encode appends the request to dst, which is empty. If split is set, it may return a payload
+	// separately, which belongs before the last tail bytes of request. It returns nil if it would
+	// copy much more than limit bytes, or if the command is invalid; the engine then submits the
+	// command in the normal way.
 	Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string)
 }
 
-// Traits is the Spec of an [Encoder].
+// Traits holds the settings of an [Encoder], in place of an fdengine.Spec.
 type Traits struct {
 	Class    carry.Class
 	Opaque   bool
 	FailFast bool
-	Receives bool // the Encoder may take the reply itself, because no caller will look for the command
+	Receives bool // the Encoder may decode the reply itself, because no caller will look for the original command
 	Budget   int32
 	Timeout  time.Duration
 }
@@ -40,10 +42,10 @@ type Traits struct {
 // To add one, append to Bytes and Payloads, and call End.
 type Requests struct {
 	Bytes    []byte
-	Payloads []Payload // in order
+	Payloads []Payload // large values, in wire order
 	List     []Request
 
-	oversized int // consecutive uses that needed little of the capacity of Bytes
+	oversized int // consecutive calls of Reset at which Bytes used little of its capacity
 }
 
 // Payload is a large value that is kept by reference. It belongs at Bytes[At:].
@@ -61,15 +63,16 @@ type Request struct {
 
 // Position is a boundary between two commands of [Requests].
 type Position struct {
-	Bytes, Payloads int32 // indexes in the slices of those names
-	Wire            int   // bytes on the wire before it
+	Bytes, Payloads int32 // offsets into Requests.Bytes and Requests.Payloads
+	Wire            int   // number of wire bytes before this position, including payloads
 }
 
-// End completes a command, which takes size bytes on the wire.
+// End records the command that was just appended to Bytes and Payloads. size is its length on the
+// wire.
 func (r *Requests) End(size int, class carry.Class, opaque bool) {
 	size += r.Size()
 	r.List = append(r.List, Request{})
-	last := &r.List[len(r.List)-1] // copying it whole would stall on its recent stores
+	last := &r.List[len(r.List)-1] // set the fields in place: copying a just-built struct stalls the CPU
 	last.end.Bytes, last.end.Payloads, last.end.Wire, last.Class, last.Opaque = int32(len(r.Bytes)), int32(len(r.Payloads)), size, class, opaque
 }
 
@@ -84,7 +87,7 @@ func (r *Requests) Start(i int) Position {
 // Size returns how many bytes all commands take on the wire.
 func (r *Requests) Size() int { return r.Start(len(r.List)).Wire }
 
-// Append appends the commands from index from up to index to, with their payloads.
+// Append appends the commands r.List[from:to] to dst in wire format, including their payloads.
 func (r *Requests) Append(dst []byte, from, to int) []byte {
 	start, end := r.Start(from), r.Start(to)
 	at := int(start.Bytes)
@@ -95,7 +98,7 @@ func (r *Requests) Append(dst []byte, from, to int) []byte {
 	return append(dst, r.Bytes[at:end.Bytes]...)
 }
 
-// Reset empties r and keeps its memory, unless that has been far too large for a long time.
+// Reset empties r. It keeps r's memory, unless that was far too large at many consecutive calls.
 func (r *Requests) Reset() {
 	const small, patience = 64 << 10, 64
 	if r.oversized++; cap(r.Bytes) <= max(small, 8*len(r.Bytes)) {
@@ -107,17 +110,18 @@ func (r *Requests) Reset() {
 	r.Bytes, r.Payloads, r.List = r.Bytes[:0], r.Payloads[:0], r.List[:0]
 }
 
-// Encoded is one part of a [Pipeline] that the client has encoded itself. The engine has no Command
-// to show to a Gate, so it must not have one. The writer copies a request whole, so each should be small.
+// Encoded is one part of a [Pipeline] that the client has encoded itself. It has no Command values
+// to pass to a Gate, so it must not be submitted to an engine that has a Gate. The engine's writer
+// copies each request as a whole, so requests should be small.
 type Encoded struct {
 	Requests
-	Budget   int // as in Spec, for each command
+	Budget   int // Spec.Budget of each command
 	Receiver Receiver
 }
 
-// Receiver stands for the commands of [Encoded]. i is the index of one of them.
+// Receiver handles the replies and names of the commands in an [Encoded]. i is a command's index.
 type Receiver interface {
-	// Receive is DecodeReply.
+	// Receive decodes the reply to command i, like fdengine.Command.DecodeReply.
 	Receive(i int, frame []byte) error
 	// Name returns the name of a command for the Observer.
 	Name(i int) string

@@ -4,7 +4,7 @@ package defaults
 
 import "time"
 
-// The values of the options that are left zero.
+// The defaults for the fields of fdengine.Options with the same names.
 const (
 	Budget       = 3
 	MaxOutage    = 30 * time.Second

@@ -1,6 +1,6 @@
-// Package dialtrace tells the code that gives up on a dial whether that dial was stuck in a TLS
+// Package dialtrace lets code that abandons a dial find out whether the dial was stuck in a TLS
 // handshake. A server without TLS usually ignores the handshake, and the error of a context that
-// expires before the dial timeout would not show that. A Trace travels in the dial's context.
+// expires before the dial timeout would not show that. A Trace is passed in the dial's context.
 package dialtrace
 
 import (
@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Mismatch ends the text of an error that is typical when only one side uses TLS.
+// Mismatch is the suffix added to an error that is typical when only one side uses TLS.
 const Mismatch = " (possibly a TLS mismatch)"
 
-// stuckAfter is how long a handshake must be unanswered to be worth a mention.
+// stuckAfter is how long a TLS handshake must be unanswered before Explain reports it.
 const stuckAfter = 200 * time.Millisecond
 
 // Trace records an unanswered TLS handshake. It is safe for concurrent use, and a nil Trace records
@@ -31,7 +31,8 @@ type handshake struct {
 
 type key struct{}
 
-// With returns a Trace of the dials that use the returned context. A Trace in ctx sees them too.
+// With returns a new context and a Trace of the dials that use it. If ctx already has a Trace, that
+// one records the dials too.
 func With(ctx context.Context) (context.Context, *Trace) {
 	t := &Trace{parent: From(ctx)}
 	return context.WithValue(ctx, key{}, t), t
@@ -59,8 +60,8 @@ func (t *Trace) End(addr string) {
 	}
 }
 
-// Follow makes t report the handshakes of other as well, while its dial waits for a lookup that
-// runs with another context. Follow(nil) ends that. A Trace never follows itself.
+// Follow makes t also report the handshakes of other. Use it while t's dial waits for a lookup that
+// runs with another context, and call Follow(nil) afterwards. It does nothing if other is t.
 func (t *Trace) Follow(other *Trace) {
 	if t != nil && t != other {
 		t.follows.Store(other)

@@ -1,5 +1,6 @@
-// Package silence holds the rules by which every reader of a connection tells a silent server from
-// a slow link or a pause of this process. It does not read from connections or close them.
+// Package silence holds the rules by which every reader of a connection distinguishes a silent
+// server from a slow link or a pause of this process. It does not read from connections or close
+// them.
 package silence
 
 import (
@@ -13,8 +14,9 @@ const (
 	// sends fewer within one timeout counts as silent.
 	Progress = 16 << 10
 
-	// IdleGap is the gap between two writes after which the socket is checked before the second. The
-	// process may have been paused meanwhile, so that its reader has not yet seen a close.
+	// IdleGap is the time since the last write after which the socket is checked before the next
+	// write. The process may have been paused meanwhile, so its reader may not have seen a close
+	// yet.
 	IdleGap = 10 * time.Millisecond
 
 	// BusyGap replaces IdleGap while replies are outstanding. Data in the socket is normal then, and
@@ -28,16 +30,16 @@ const (
 // Socket is the part of pool.Conn that this package uses.
 type Socket interface{ Quiet() bool }
 
-// Readable reports whether data or a close waits in s. It returns false if s cannot be inspected,
-// or panics.
+// Readable reports whether s has data to read or was closed by the peer. It returns false if s
+// cannot be inspected or panics.
 func Readable(s Socket) (readable bool) {
 	_ = panics.Catch("conn.SyscallConn", func() error { readable = !s.Quiet(); return nil })
 	return readable
 }
 
-// Grace returns how much longer to read from s, once, after a read timeout that was noticed late
-// after its deadline. An expired deadline fails a Read even if data is waiting, as it is after a
-// pause. The lateness reveals a pause on connections that cannot be inspected.
+// Grace returns a one-time extension of an expired read timeout on s. An expired deadline fails a
+// Read even if data is waiting, as happens after a pause of this process. late is how long after
+// its deadline the timeout was noticed; it reveals a pause on connections that cannot be inspected.
 func Grace(s Socket, late time.Duration) time.Duration {
 	if Readable(s) {
 		return MaxGrace
