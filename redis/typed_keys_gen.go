@@ -258,8 +258,8 @@ func (p *Pipeline) ExpireXX(key string, ttl time.Duration) *Result[bool] {
 	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("XX"), (*decoder).bool)
 }
 
-// ExpireGT is like Expire, but only if the new expiry is later than the current one. It needs Redis
-// 7.0.
+// ExpireGT is like Expire, but only if the new expiry is later than the current one. It skips a key
+// without an expiry. It needs Redis 7.0.
 func (c *commands) ExpireGT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
 }
@@ -269,8 +269,8 @@ func (p *Pipeline) ExpireGT(key string, ttl time.Duration) *Result[bool] {
 	return enqueue(p, opPEXPIRE.beginIn(p, keepFrame).str(key).ttl(ttl).str("GT"), (*decoder).bool)
 }
 
-// ExpireLT is like Expire, but only if the new expiry is earlier than the current one. It needs
-// Redis 7.0.
+// ExpireLT is like Expire, but only if the new expiry is earlier than the current one, or the key
+// has none. It needs Redis 7.0.
 func (c *commands) ExpireLT(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	return invoke(ctx, c, opPEXPIRE.begin(keepFrame).str(key).ttl(ttl).str("LT"), (*decoder).bool)
 }
