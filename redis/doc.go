@@ -133,6 +133,9 @@
 // In a cluster a script touches the keys that it declares; on other servers it counts as touching
 // all keys. A repeated read counts twice in the engine's Observer and statistics.
 //
+// [Pipeline.Do] rejects commands that block or change the connection's state. Through a Stream or a
+// custom Doer, a plain pipeline takes one round trip for each command.
+//
 // # Details of connections
 //
 // At Options.MaxAge, the shared connection is replaced before the next command, once its replies
@@ -159,8 +162,48 @@
 // takes over its addresses, canceling a blocking command can end the wait of the client that has
 // this id on the new server.
 //
+// A URL with several hosts has the credentials once. [ParseURL] refuses repeated credentials, but
+// different ones before each host can pass for one password that contains an @.
+//
+// If a server has answered CLIENT ID before, the client falls back to the minimal handshake only
+// after the full one has kept breaking for 3 s. Once the full handshake works again, the client
+// replaces the shared connection and stops reusing the dedicated ones.
+//
+// Push messages do not count as progress for ReadTimeout, except on a subscription. A lent [Conn]
+// refuses WAIT and WAITAOF until you have written on it, unless they request nothing, as WAIT 0
+// does.
+//
 // [Client.Watch] does not follow ASK, whereas a [Tx] or script does. After a failover that Valkey
 // reports with REDIRECT, Watch aborts once.
+//
+// # Details of replica reads
+//
+// The client finds replicas in a cluster's slot map, in Addrs, or with Sentinel or a single Addr in
+// the primary's INFO, through Options.Map. It verifies each new connection, but notices only at the
+// next check that a connected replica was pointed at another primary.
+//
+// A replica whose oldest reply is about 1 s overdue is skipped until it passes a check. A caller's
+// deadline never counts against a replica. Shutdown waits for reads on replicas, but they can no
+// longer fall back to the primary.
+//
+// With ReplicaMaxStale, a replica that has not been linked to a primary since it started is never
+// used. A client that starts while the primary is dead cannot check the replicas' replication ID,
+// and takes their age from master_link_down_since_seconds.
+//
+// # Details of clusters
+//
+// MGet, Del, Unlink and Exists give the same result across slots as on one server, also for
+// duplicate keys and in a pipeline. If the server replies TRYAGAIN, they send the keys of the
+// migrating slot one by one. A call whose keys all share a slot stays one atomic command, and waits
+// until they are on one node. Commands sent with Do are never split.
+//
+// A cluster-wide command returns the server's error if every node replies with one, and
+// [fdengine.ErrUnavailable] if a shard stays without a master. It opens a temporary connection to
+// each replica that it needs.
+//
+// At maxmemory, a script in a cluster's pipeline fails with [ErrOvertaken] if it would have to be
+// repeated after a later write to its keys. At most 256 nodes that own no slot yet are in use as
+// redirect targets; further redirects wait until the slot map has their node.
 //
 // # Details of scans and unknown commands
 //
@@ -208,10 +251,13 @@
 //
 // A [Tracer] is always outermost. A typed call whose arguments are rejected reaches no interceptor.
 // Until the server has described a module's command, [Cmd.Keys] guesses that the first argument is
-// the key. Interceptor.Key does not get arguments that the server does not declare as keys, as in
-// CLUSTER KEYSLOT. It gets a background context from a producer's constructor, MasterOf, Fire,
-// TrySubmit and StreamConsumer.Close, so take a tenant's prefix from the view rather than from the
-// context.
+// the key. TrySubmit, Fire and a Stream that is given context.Background() do not wait for that
+// description, so with Interceptor.Key they fail with [ErrUnknownKeys]; send such a command with Do
+// first.
+//
+// Interceptor.Key does not get arguments that the server does not declare as keys, as in CLUSTER
+// KEYSLOT. It gets a background context from a producer's constructor, MasterOf, Fire, TrySubmit
+// and StreamConsumer.Close, so take a tenant's prefix from the view rather than from the context.
 //
 // # Details of producers and stream consumers
 //
@@ -219,6 +265,11 @@
 // Sentinel's default failover takes longer. A confirmed batch that is in flight at its Timeout gets
 // a short time to be answered, 200 ms on a fast link. A redirected batch can wait on the server
 // behind a blocked WAIT, and is in doubt if its Timeout ends first.
+//
+// With the default Lanes, a producer opens more lanes while batches wait longer for a lane than at
+// the server. It opens none while the server is unreachable or busy, and stops using spare lanes
+// within seconds. A loss of acknowledged jobs goes undetected if their lane is lost too, or is not
+// used again.
 //
 // A job of a StreamConsumer has its whole TTR, however long it was prefetched. If its entry arrived
 // more than 100 ms ago, or a twentieth of the TTR if that is less, Reserve spends two round trips
@@ -230,6 +281,10 @@
 // TTR can still take a job from another worker. If another worker completes an expired job during
 // such a claim, the consumer mistakes the job for a trimmed one: it may run twice, and Touch
 // succeeds.
+//
+// A consumer takes expired jobs oldest first, one at a time. After each, new jobs go first for as
+// long as that job took, up to a second. If another consumer is faster or an entry was trimmed, it
+// continues from a random job among up to 1,000, so that consumers do not compete for one entry.
 //
 // A closed consumer stays in its group if its last pending job is one that a worker released or
 // abandoned.
