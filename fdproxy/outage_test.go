@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -31,19 +30,17 @@ func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 }
 
 func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	s := scripted.New(scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) (a scripted.Action) {
+	s, addr, err := scripted.ListenTCP(scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) (a scripted.Action) {
 		if r.Token() == "lost" {
 			a = scripted.DropAfter()
 		}
 		return a
 	}})
+	require.NoError(t, err)
 	defer s.Close()
-	s.Serve(l)
 	var hints hintCounter
 	for mode, want := range map[string]string{"reply": "^-UNCERTAIN .*\r\n$", "close": "^$"} {
-		socket, _ := startLogging(t, &hints, l.Addr().String(), "--on-failure="+mode)
+		socket, _ := startLogging(t, &hints, addr, "--on-failure="+mode)
 		for range 2 {
 			conn, r := connect(t, socket)
 			_, err = io.WriteString(conn, "INCR lost\r\n")

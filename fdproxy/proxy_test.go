@@ -112,12 +112,10 @@ func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 }
 
 func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	s := scripted.New(scripted.Options{})
 	defer s.Close()
-	s.Serve(l)
-	socket, stop := start(t, l.Addr().String())
+	socket, stop := start(t, addr)
 	idle, other := connect(t, socket)
 	say(t, idle, other, "PING", "+PONG")
 	conn, r := connect(t, socket)
@@ -209,12 +207,10 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 }
 
 func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	s := scripted.New(scripted.Options{})
 	defer s.Close()
-	s.Serve(l)
-	socket, _ := start(t, l.Addr().String(), "--max-clients", "1")
+	socket, _ := start(t, addr, "--max-clients", "1")
 	conn, r := connect(t, socket)
 	say(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)

@@ -20,9 +20,7 @@ import (
 // startCluster runs three masters, each with a replica, and makes a client that knows one of them.
 func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	t.Helper()
-	if onCluster() {
-		t.Skip("it has a cluster in the first run already")
-	}
+	skipOnCluster(t, ownTopology)
 	nodes := testserver.StartCluster(t, args...)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})
 	require.NoError(t, err)

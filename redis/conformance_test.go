@@ -31,9 +31,7 @@ func (c *incrAndEcho) DecodeReply(r fdengine.Reply) error {
 }
 
 func TestConformance(t *testing.T) {
-	if onCluster() {
-		t.Skip("starts a standalone server")
-	}
+	skipOnCluster(t, ownTopology)
 	type doer = func(context.Context, fdengine.Command) error
 	// Each operation increments the counter at key and returns the key.
 	operations := map[string]func(ctx context.Context, do doer, key string) (string, error){

@@ -18,6 +18,7 @@ import (
 )
 
 func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	client := connect(t, Options{Addr: s.Addr()})
 	c := consume(t, client, "me", nil)
@@ -55,9 +56,13 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 		s.Text("XGROUP", "DESTROY", "jobs", "workers")
 		addJobs(t, client, 100*i+140, 20)
 		wait(20)
-		s.Text("REPLICAOF", "127.0.0.1", "1") // as in a failover
-		time.AfterFunc(50*time.Millisecond, func() { s.Text("REPLICAOF", "NO", "ONE") })
-		addJobs(t, client, 100*i+160, 20)
+		demote(t, s) // as in a failover
+		var adding sync.WaitGroup
+		refusals := client.Stats().Engine.Refusals
+		adding.Go(func() { addJobs(t, client, 100*i+160, 20) })
+		pollUntil(t, func() bool { return client.Stats().Engine.Refusals > refusals })
+		s.Text("REPLICAOF", "NO", "ONE")
+		adding.Wait()
 		wait(20)
 	}
 	cancel()
@@ -308,7 +313,7 @@ func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
 }
 
 func TestCloseEndsAReserveThatWaitsForAServer(t *testing.T) {
-	client := connect(t, Options{Addr: "127.0.0.1:1", Engine: fdengine.Options{MaxOutage: -1}})
+	client := connect(t, Options{Addr: testserver.FreeAddr(t), Engine: fdengine.Options{MaxOutage: -1}})
 	c := consume(t, client, "me", nil)
 	ended := make(chan error)
 	go func() { _, err := c.Reserve(bg); ended <- err }()

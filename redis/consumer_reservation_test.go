@@ -318,7 +318,7 @@ func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {
 func TestConsumerNeedsNoScripts(t *testing.T) {
 	s, admin := withJobs(t, 3)
 	rights := "ACL SETUSER worker on >secret ~jobs +xreadgroup +xpending +xautoclaim +xclaim +xack +xdel +xgroup|create +multi +exec +ping"
-	if onCluster() {
+	if onCluster(t) {
 		rights += " +cluster"
 	}
 	s.Text(strings.Fields(rights)...)

@@ -1,11 +1,11 @@
 package redis
 
 import (
-	"bufio"
 	"context"
+	"flag"
 	"fmt"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"testing"
@@ -67,13 +67,13 @@ func once(first, n int) map[string]int {
 	return m
 }
 
-const child = "REDIS_TEST_CONSUMER" // address, protocol and name of a consumer in a process of its own
+var childConsumer = flag.String("consumer.child", "", "address, protocol and name of the consumer that this process runs")
 
-// It acknowledges 300 jobs, reserves 1,000 more, says so, and waits for its end.
+// It acknowledges 300 jobs, reserves 1,000 more, creates the file "holding", and waits for its end.
 func TestChildThatIsKilled(t *testing.T) {
 	var addr, name string
 	var version int
-	if _, err := fmt.Sscan(os.Getenv(child), &addr, &version, &name); err != nil {
+	if _, err := fmt.Sscan(*childConsumer, &addr, &version, &name); err != nil {
 		t.Skip("it is started by another test")
 	}
 	c := consume(t, connect(t, Options{Addr: addr, Protocol: version}), name, func(o *StreamOptions) { o.Batch = 100 })
@@ -84,27 +84,35 @@ func TestChildThatIsKilled(t *testing.T) {
 			require.NoError(t, job.Ack(bg))
 		}
 	}
-	fmt.Println("holding")
+	require.NoError(t, os.WriteFile("holding", nil, 0o600))
 	select {}
 }
 
+// startChildConsumer runs TestChildThatIsKilled in a process, and returns when that holds its jobs.
+func startChildConsumer(t *testing.T, args string) *testserver.Process {
+	self, err := os.Executable()
+	require.NoError(t, err)
+	var dir string
+	return testserver.Start(t, testserver.Spec{
+		Binary: self,
+		Args: func(at testserver.Place) []string {
+			dir = at.Dir
+			return []string{"-test.run=^TestChildThatIsKilled$", "-test.timeout=60s", "-consumer.child=" + args}
+		},
+		Ready: func(context.Context, testserver.Ask) error { return second(os.Stat(filepath.Join(dir, "holding"))) },
+	})
+}
+
 func TestWhatAKilledConsumerHeldIsHandedOutAgainAndNothingThatWasAcknowledged(t *testing.T) {
-	s := start(t, testserver.RedisOptions{})
+	skipOnCluster(t, "it takes long, and its consumers are processes of their own")
 	for version := 2; version <= 3; version++ {
 		for _, heir := range []string{"other", "same"} {
 			t.Run(fmt.Sprintf("protocol %d, %s name", version, heir), func(t *testing.T) {
-				s.Text("FLUSHALL")
+				t.Parallel()
+				s := start(t, testserver.RedisOptions{})
 				client := connect(t, Options{Addr: s.Addr(), Protocol: version})
 				addJobs(t, client, 0, 1300)
-				cmd := exec.Command(os.Args[0], "-test.run=^TestChildThatIsKilled$", "-test.timeout=60s")
-				cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %d same", child, s.Addr(), version))
-				out, err := cmd.StdoutPipe()
-				require.NoError(t, err)
-				require.NoError(t, cmd.Start())
-				line, err := bufio.NewReader(out).ReadString('\n')
-				require.Equal(t, "holding\n", line, "%v", err)
-				require.NoError(t, cmd.Process.Kill())
-				_ = cmd.Wait()
+				startChildConsumer(t, fmt.Sprintf("%s %d same", s.Addr(), version)).Kill9()
 				require.Equal(t, 1000, pendingOf(t, client))
 
 				c := consume(t, client, heir, func(o *StreamOptions) {

@@ -157,9 +157,7 @@ func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause er
 
 // The one event that names the new master was missed, and the client had a replica for ever.
 func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
-	if onCluster() {
-		t.Skip("Sentinels watch no cluster")
-	}
+	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for name, o := range map[string]Options{
 		"by the Sentinels' word": {Addrs: s.Addrs(), MasterName: testserver.PrimaryName},
@@ -193,9 +191,7 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 // After a planned failover the old primary takes writes for seconds more, until a Sentinel makes it a replica. All of
 // them are lost, and a client that only asked the Sentinels from time to time went on with them.
 func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.T) {
-	if onCluster() {
-		t.Skip("Sentinels watch no cluster")
-	}
+	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for _, n := range s.Sentinels { // the defaults, with which the old primary goes on for 8 s
 		if since7() {

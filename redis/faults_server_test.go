@@ -35,6 +35,7 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 // Such a server keeps the connection in the transaction: all that others wrote there from then on was answered QUEUED,
 // which counted as success, and never ran.
 func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
+	skipOnCluster(t, "its client does not connect to a server without EXEC")
 	s := start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EXEC", "other"}})
 	c := connect(t, Options{Addr: s.Addr()})
 	require.Error(t, c.Do(bg, NewTx(Set("a", 1))))

@@ -34,15 +34,15 @@ var provoked = []struct {
 	{"out of memory", []string{"CONFIG SET maxmemory 1"}, "SET k v", fdengine.Verdict{}},
 	{"no replicas", []string{"CONFIG SET min-replicas-to-write 1"}, "SET k v", fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}},
 	{"no replicas, script", []string{"CONFIG SET min-replicas-to-write 1"}, "EVAL return(redis.call('set',KEYS[1],1)) 1 k", fdengine.Verdict{Then: fdengine.RetryHere}},
-	{"read only", []string{"REPLICAOF 127.0.0.1 1"}, "SET k v", fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}},
-	{"read only, script", []string{"REPLICAOF 127.0.0.1 1"}, "EVAL return(redis.call('set',KEYS[1],1)) 1 k", fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
-	{"master down", []string{"REPLICAOF 127.0.0.1 1", "CONFIG SET replica-serve-stale-data no"}, "GET k", fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}},
+	{"read only", []string{"REPLICAOF primary"}, "SET k v", fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}},
+	{"read only, script", []string{"REPLICAOF primary"}, "EVAL return(redis.call('set',KEYS[1],1)) 1 k", fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
+	{"master down", []string{"REPLICAOF primary", "CONFIG SET replica-serve-stale-data no"}, "GET k", fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}},
 	{"no login", []string{"CONFIG SET requirepass p", "RESET"}, "GET k", fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Retire}},
 	{"wrong password", []string{"CONFIG SET requirepass p"}, "AUTH x", fdengine.Verdict{}},
 	{"no right", []string{"ACL SETUSER u on nopass +@all -get", "AUTH u x"}, "GET k", fdengine.Verdict{}},
 	{"exec without multi", nil, "EXEC", fdengine.Verdict{}},
 	{"exec abort", []string{"MULTI", "NOSUCH"}, "EXEC", fdengine.Verdict{}},
-	{"exec abort, read only", []string{"MULTI", "SET k v", "REPLICAOF 127.0.0.1 1 FROM OUTSIDE"}, "EXEC", fdengine.Verdict{}},
+	{"exec abort, read only", []string{"MULTI", "SET k v", "REPLICAOF primary FROM OUTSIDE"}, "EXEC", fdengine.Verdict{}},
 	{"cross slot", nil, "CLUSTER INFO", fdengine.Verdict{}},
 	{"busy group", []string{"XGROUP CREATE s g $ MKSTREAM"}, "XGROUP CREATE s g $", fdengine.Verdict{}},
 	{"not a database", nil, "SELECT 99", fdengine.Verdict{}},
@@ -51,11 +51,13 @@ var provoked = []struct {
 // Fixtures of a shape that no server sends once passed every test. These are recorded from a real one, and
 // compared with it each time.
 func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
+	skipOnCluster(t, noReplicaOf)
 	version := testserver.RedisVersion()
 	path := map[testserver.Version]string{
 		{Major: 7}:               "testdata/refusals.golden",
 		{Valkey: true, Major: 8}: "testdata/refusals.valkey.golden",
 	}[version]
+	host, port := silentPrimary(t)
 	var got bytes.Buffer
 	for _, p := range provoked {
 		if p.name == "no replicas, script" && !since7() { // 6.2 lets the script write
@@ -75,6 +77,7 @@ func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.
 			return frame
 		}
 		for _, line := range p.before {
+			line = strings.Replace(line, "primary", host+" "+port, 1)
 			if line, outside := strings.CutSuffix(line, " FROM OUTSIDE"); outside {
 				s.Text(strings.Fields(line)...)
 				continue

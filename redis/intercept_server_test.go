@@ -217,9 +217,7 @@ func pointers(clients []*Client) (all []string) {
 
 // eachDeployment runs test on a primary with a replica, and on a cluster. open makes a client.
 func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.Redis, open func(Options) *Client)) {
-	if onCluster() {
-		t.Skip("the first run covers it")
-	}
+	skipOnCluster(t, ownTopology)
 	t.Parallel()
 	args := []string{"--rename-command", "SETNX", "X.SETNX", "--repl-diskless-sync-delay", "0"}
 	opener := func(t *testing.T, addr string) func(Options) *Client {

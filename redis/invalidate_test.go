@@ -82,7 +82,7 @@ func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
 		"Blocking":       func() error { return c.Blocking(bg, NewCmd("BLMOVE", other, key, "LEFT", "LEFT", 0)) },
 		"Watch":          func() error { return c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(push())) }, key) },
 	}
-	if !onCluster() {
+	if !onCluster(t) {
 		writes["SWAPDB"] = func() error { return c.Do(bg, NewCmd("SWAPDB", 0, 1)) }
 	}
 	for name, write := range writes {
@@ -93,7 +93,7 @@ func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
 			require.NoError(t, write())
 			require.NotEqual(t, 1, s.Int("LLEN", key))
 			require.Equal(t, s.Int("LLEN", key), length(t, key))
-			if name != "FLUSHALL" && name != "SWAPDB" && !onCluster() { // a cluster caches missing keys only briefly
+			if name != "FLUSHALL" && name != "SWAPDB" && !onCluster(t) { // a cluster caches missing keys only briefly
 				hits := c.Stats().Cache.Hits
 				require.Zero(t, length(t, unrelated))
 				require.Equal(t, hits+1, c.Stats().Cache.Hits)

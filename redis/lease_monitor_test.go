@@ -20,9 +20,7 @@ const followLimit = 20 * time.Second
 
 // topologyTest marks a test that starts its own servers and mostly waits for them.
 func topologyTest(t *testing.T) {
-	if onCluster() {
-		t.Skip("starts its own topology, which the standalone run covers")
-	}
+	skipOnCluster(t, ownTopology)
 	t.Parallel()
 }
 

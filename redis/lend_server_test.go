@@ -206,6 +206,7 @@ func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 }
 
 func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
+	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	l, err := c.Lend(context.Background())
@@ -254,6 +255,7 @@ func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
 }
 
 func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
+	skipOnCluster(t, "Lend waits with the first command, since that says which master")
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 2, Blocking: 1})
 	a, err := c.Lend(context.Background())
@@ -337,6 +339,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 }
 
 func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
+	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{TLS: true, Unix: true, Password: "secret"})
 	ctx := context.Background()
 	for name, o := range map[string]Options{
@@ -443,13 +446,10 @@ func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 
 // What came between two commands of a held connection was taken for the reply to the second.
 func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	defer l.Close()
-	server := scripted.New(scripted.Options{})
-	server.Serve(l)
 	defer server.Close()
-	c := connect(t, Options{Addr: l.Addr().String()})
+	c := connect(t, Options{Addr: addr})
 	conn, err := c.Lend(context.Background())
 	require.NoError(t, err)
 	defer conn.Close()

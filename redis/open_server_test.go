@@ -28,7 +28,7 @@ func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
 	nodes := testserver.StartCluster(t)
 	for _, n := range nodes.Nodes[2:4] { // a master, and a replica
-		require.Len(t, opened(t, redis.Options{Addrs: []string{"127.0.0.1:1", n.Addr()}}).Masters(), 3)
+		require.Len(t, opened(t, redis.Options{Addrs: []string{testserver.FreeAddr(t), n.Addr()}}).Masters(), 3)
 	}
 	watched := testserver.StartSentinel(t)
 	opened(t, redis.Options{Addrs: watched.Addrs(), MasterName: testserver.PrimaryName})

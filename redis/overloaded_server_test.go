@@ -161,7 +161,7 @@ func TestKillReachesABusyServer(t *testing.T) {
 	o := base
 	o.Protocol, o.ClientName = 2, "killer"
 	killers["RESP2"] = connect(t, o)
-	if !onCluster() {
+	if !onCluster(t) {
 		o = base
 		o.Addr, o.Addrs, o.DB = "", []string{testserver.FreeAddr(t), s.Addr()}, 3
 		killers["Addrs"] = connect(t, o)
@@ -241,12 +241,9 @@ func TestOpenBreakerStopsAKill(t *testing.T) {
 
 func TestAReplicaThatRefusesReadsCanBeInspectedAndPromoted(t *testing.T) {
 	t.Parallel()
-	if onCluster() {
-		t.Skip(noReplicaOf)
-	}
-	host, port, _ := net.SplitHostPort(testserver.FreeAddr(t))
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--replica-serve-stale-data", "no"}})
-	s.Text("REPLICAOF", host, port)
+	demote(t, s)
 	c := connect(t, Options{Addr: s.Addr()})
 	info, err := Ask(bg, c, split("INFO replication"), (*Cmd).Text)
 	require.NoError(t, err)

@@ -3,7 +3,6 @@ package redis
 import (
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -394,10 +393,7 @@ func TestProducerSurvivesCutsUnderLoad(t *testing.T) {
 func TestProducerWaitsOutADemotion(t *testing.T) {
 	topologyTest(t)
 	s := start(t, testserver.RedisOptions{})
-	nobody, err := net.Listen("tcp", "127.0.0.1:0") // a primary that never answers
-	require.NoError(t, err)
-	defer nobody.Close()
-	host, port, _ := net.SplitHostPort(nobody.Addr().String())
+	host, port := silentPrimary(t)
 	for _, form := range producerForms {
 		s.Text("FLUSHALL")
 		r := newProducerRig(t, s, form, Options{})

@@ -103,7 +103,8 @@ func TestOnlyTheRefusedCommandsOfABatchAreSentAgain(t *testing.T) {
 
 // A demoted primary keeps its connections open, so a client that reacts to I/O errors only is stuck on it.
 func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLeads(t *testing.T) {
-	b := scripted.New(scripted.Options{})
+	b, addrB, err := scripted.ListenTCP(scripted.Options{})
+	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
 	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Verb() == "SET" {
@@ -114,14 +115,11 @@ func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLea
 	a, addrA, err := scripted.ListenTCP(so)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, a.Close()) }()
-	lb, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	b.Serve(lb)
 	var dials atomic.Int32
 	c, err := New(Options{Addr: "db.test:6379", DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		target := addrA // what the name resolves to at first
 		if dials.Add(1) > 1 {
-			target = lb.Addr().String()
+			target = addrB
 		}
 		return new(net.Dialer).DialContext(ctx, network, target)
 	}})

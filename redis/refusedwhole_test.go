@@ -96,11 +96,12 @@ func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
 }
 
 func TestAVouchedScriptRunsOnceOnAServerThatIsAReplicaForAWhile(t *testing.T) {
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	add := NewScript("return redis.call('INCR', KEYS[1])").RefusedWhole()
 	do(t, c, add.Load())
-	s.Text("REPLICAOF", "127.0.0.1", "1")
+	demote(t, s)
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.EvalScript(context.Background(), add, []string{"n"})

@@ -35,9 +35,7 @@ type markedPair struct {
 }
 
 func startMarked(t *testing.T, primary, replica string) *markedPair {
-	if onCluster() {
-		t.Skip("the first run covers it")
-	}
+	skipOnCluster(t, ownTopology)
 	p := &markedPair{t: t, primary: start(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})}
 	p.primary.Text("SET", "who", primary)
 	host, port, _ := net.SplitHostPort(p.primary.Addr())
@@ -177,9 +175,8 @@ func TestReplicaReadsFallBack(t *testing.T) {
 }
 
 func TestReplicaReadsFollowASentinelFailover(t *testing.T) {
-	if t.Parallel(); onCluster() {
-		t.Skip("the first run covers it")
-	}
+	t.Parallel()
+	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	o, err := ParseURL("redis://" + s.Addrs()[0] + "?read_only=true&route_randomly=false&master_name=" + testserver.PrimaryName)
 	require.NoError(t, err)
@@ -296,9 +293,8 @@ func TestReplicaReadsWithoutAPrimary(t *testing.T) {
 		requireStaleReads(t, c, func() *Client { return connect(t, o) })
 	})
 	t.Run("Sentinel", func(t *testing.T) {
-		if t.Parallel(); onCluster() {
-			t.Skip("the first run covers it")
-		}
+		t.Parallel()
+		skipOnCluster(t, ownTopology)
 		s, o := testserver.StartSentinel(t), o
 		for _, sentinel := range s.Sentinels {
 			sentinel.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "600000")

@@ -18,9 +18,7 @@ import (
 // standaloneServer starts a server for a test that sets up its own topology.
 func standaloneServer(t *testing.T) *testserver.Redis {
 	t.Helper()
-	if onCluster() {
-		t.Skip("the test sets up its own topology")
-	}
+	skipOnCluster(t, ownTopology)
 	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 }
 
@@ -132,9 +130,7 @@ func TestAClientThatOnlyReadsFollowsThePrimary(t *testing.T) {
 
 func TestValkeysRedirectIsFollowed(t *testing.T) {
 	t.Parallel()
-	if onCluster() {
-		t.Skip("a cluster does not send REDIRECT")
-	}
+	skipOnCluster(t, "a cluster does not send REDIRECT")
 	valkey := testserver.RedisOptions{Binary: "valkey-server", Args: []string{"--repl-diskless-sync-delay", "0"}}
 	if testserver.RedisVersion().Valkey {
 		valkey.Binary = ""

@@ -31,6 +31,9 @@ func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
 		"unix":           {Network: "unix", Addr: s.UnixSocket(), Password: "secret", DB: 4, ClientName: "fd-unix"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if o.DB != 0 {
+				skipOnCluster(t, oneDatabase)
+			}
 			c := connect(t, o)
 			require.NoError(t, c.Ping(context.Background()))
 			do(t, c, Set("k", "v").Arg("PX").ArgInt(60000))
@@ -95,6 +98,11 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 		"asked credentials": {Options{Credentials: func(context.Context) (string, string, error) { return "worker", "pw", nil }}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if tc.o.DB != 0 {
+				skipOnCluster(t, oneDatabase)
+			} else if tc.o.Username == "least" {
+				skipOnCluster(t, needsSlots)
+			}
 			if tc.o.Addr == "" {
 				tc.o.Addr = s.Addr()
 			}
@@ -293,10 +301,11 @@ func TestTransactionsOfARealServer(t *testing.T) {
 }
 
 func TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain(t *testing.T) {
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	do(t, c, Incr("n"))
-	s.Text("REPLICAOF", "127.0.0.1", "1") // nobody answers there: the data stays
+	demote(t, s)
 	out := newOutcome()
 	require.NoError(t, c.Submit(context.Background(), Incr("n"), out))
 	for c.Stats().Pool.Dials < 2 {

@@ -2,7 +2,9 @@ package redis
 
 import (
 	"cmp"
+	"net"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 
@@ -11,9 +13,12 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// onCluster: make test runs the tests that use a real server a second time like that. Then start makes each
-// server a Redis Cluster, and connect its client by NewCluster: who changes only the constructor is not to be surprised.
-func onCluster() bool { return os.Getenv("FULLDUPLEX_REDIS_CLUSTER") == "1" }
+// onCluster reports whether start makes each server a Redis Cluster of one node, and connect uses
+// NewCluster for it. A program that changes only the constructor must see the same behavior.
+// FULLDUPLEX_REDIS_CLUSTER=1 selects that for all tests, as make matrix does.
+func onCluster(t *testing.T) bool {
+	return os.Getenv("FULLDUPLEX_REDIS_CLUSTER") == "1" || strings.HasPrefix(t.Name(), "TestOnCluster/")
+}
 
 // since7 reports whether the server has the features of Redis 7.0, such as sharded channels.
 func since7() bool { return testserver.RedisVersion().AtLeast(7, 0) }
@@ -26,37 +31,19 @@ func denyClient(sub string) string {
 	return "-client"
 }
 
-// notOnCluster says why some tests do not.
-var notOnCluster = map[string]string{
-	"TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain": noReplicaOf,
-	"TestAVouchedScriptRunsOnceOnAServerThatIsAReplicaForAWhile":               noReplicaOf,
-	"TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes":               noReplicaOf,
-	"TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict":          noReplicaOf,
-	"TestALentConnectionKeepsItsStateToItself":                                 oneDatabase,
-	"TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne":               oneDatabase,
-	"TestTheCommonCommandsWorkInBothVersionsOfTheProtocol/other_database":      oneDatabase,
-	"TestTheCommonCommandsWorkInBothVersionsOfTheProtocol/unix":                "the nodes of a cluster announce ports, no sockets",
-	"TestUsersPasswordsAndCertificatesAreChecked/no_such_database":             oneDatabase,
-	"TestUsersPasswordsAndCertificatesAreChecked/least_rights":                 needsSlots,
-	"TestUsersPasswordsAndCertificatesAreChecked/the_same,_RESP2":              needsSlots,
-	"TestLentConnectionsAreBoundedAndWaitedForInTurn":                          "Lend waits with the first command, since that says which master",
-	"TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer":           "it would take the cluster apart",
-	"TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers":            "its client does not connect to a server without EXEC",
-	"TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows":                "such a proxy stands for one server",
-	"TestWhatAKilledConsumerHeldIsHandedOutAgainAndNothingThatWasAcknowledged": "it takes long, and its consumers are processes of their own",
-}
-
+// Common reasons for skipOnCluster.
 const (
 	noReplicaOf = "there is no REPLICAOF"
 	oneDatabase = "there is one database"
 	needsSlots  = "a user needs the right to CLUSTER SLOTS"
+	ownTopology = "the test starts its own topology"
 )
 
 var clusters sync.Map // addresses
 
-func skipOnCluster(t *testing.T) {
+func skipOnCluster(t *testing.T, why string) {
 	t.Helper()
-	if why := notOnCluster[t.Name()]; onCluster() && why != "" {
+	if onCluster(t) {
 		t.Skip("not on a cluster: " + why)
 	}
 }
@@ -64,8 +51,7 @@ func skipOnCluster(t *testing.T) {
 // start runs a real server for the test.
 func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 	t.Helper()
-	skipOnCluster(t)
-	o.Cluster = onCluster()
+	o.Cluster = onCluster(t)
 	s := testserver.StartRedis(t, o)
 	if o.Cluster {
 		for _, addr := range []string{s.Addr(), cmp.Or(s.TLSAddr(), s.Addr())} {
@@ -79,7 +65,6 @@ func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 // connect makes a client of a server, closed with the test.
 func connect(t *testing.T, o Options) *Client {
 	t.Helper()
-	skipOnCluster(t)
 	newClient := New
 	if _, is := clusters.Load(o.Addr); is {
 		newClient = NewCluster
@@ -88,4 +73,22 @@ func connect(t *testing.T, o Options) *Client {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
 	return c
+}
+
+// silentPrimary returns an address for REPLICAOF that accepts connections and never answers, so the
+// replica keeps its data.
+func silentPrimary(t *testing.T) (host, port string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	host, port, _ = net.SplitHostPort(l.Addr().String())
+	return host, port
+}
+
+// demote makes s a replica of a silentPrimary.
+func demote(t *testing.T, s *testserver.Redis) {
+	t.Helper()
+	host, port := silentPrimary(t)
+	s.Text("REPLICAOF", host, port)
 }

@@ -92,6 +92,7 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 
 // A command given a place for a reply that it does not send, or the other way round, shifts every later reply.
 func TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer(t *testing.T) {
+	skipOnCluster(t, "it would take the cluster apart")
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}}) // PFSELFTEST takes seconds
 	// These would make the server a replica, stop or stall it, or close the connection.
