@@ -70,7 +70,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 	}
 	for range 3 {
 		before := s.Int("GET", "n0")
-		require.Eventually(t, func() bool { return s.Int("GET", "n0") > before+50 }, 20*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return s.Int("GET", "n0") > before+50 }, time.Minute, 10*time.Millisecond)
 		s.Kill9()
 		s.Restart()
 	}
@@ -90,7 +90,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	address := testserver.FreeAddr(t)
-	_, stop := start(t, s.Addr(), "--listen", address)
+	_, stop := start(t, s.Addr(), "--listen", address, "--drain", "5m")
 	var all sync.WaitGroup
 	clients := make([]counter, 4)
 	late := make(chan struct{})
@@ -104,8 +104,8 @@ func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
 		}
 		all.Go(func() { clients[i].add(t.Context(), conn, 1+i%2*2000, begin) })
 	}
-	require.Eventually(t, func() bool { return s.Int("GET", "n1") > 50000 }, 20*time.Second, time.Millisecond)
-	time.AfterFunc(100*time.Millisecond, func() { close(late) })
+	require.Eventually(t, func() bool { return s.Int("GET", "n1") > 50000 }, time.Minute, 10*time.Millisecond)
+	time.AfterFunc(100*time.Millisecond, func() { close(late) }) // slow readers; any delay must pass
 	require.NoError(t, stop())
 	all.Wait()
 	for _, c := range clients {

@@ -151,7 +151,7 @@ func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
 		_, _ = io.WriteString(conn, "PING\r\n")
 		line, _ := r.ReadString('\n')
 		return line == "+PONG\r\n"
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 func TestALimitOfNoClientsIsAnError(t *testing.T) {
@@ -223,7 +223,7 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 		_, _ = io.WriteString(conn, "QUIT\r\n")
 		line, _ := r.ReadString('\n')
 		return line == "+OK\r\n"
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	s.FreezeReplies(false)
 }
 

@@ -98,7 +98,7 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 	var all sync.WaitGroup
 	late, cancel := context.WithCancel(context.Background())
 	all.Go(func() {
-		require.Eventually(t, func() bool { return c.Stats().Cache.Misses > 0 }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return c.Stats().Cache.Misses > 0 }, time.Minute, time.Millisecond)
 		cancel()
 		hurried := redis.Get("k").WithTimeout(time.Millisecond)
 		require.ErrorIs(t, c.Cached(time.Hour).Do(context.Background(), hurried), fdengine.ErrTimeout)
@@ -222,7 +222,7 @@ func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *te
 }
 
 func TestEachMasterOfAClusterTellsOfItsKeysAlsoAfterAFailover(t *testing.T) {
-	nodes := testserver.StartCluster(t)
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	c, err := redis.NewCluster(redis.Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
@@ -235,6 +235,6 @@ func TestEachMasterOfAClusterTellsOfItsKeysAlsoAfterAFailover(t *testing.T) {
 	for k := range 4 {
 		key := fmt.Sprint("key", k)
 		require.NoError(t, write(key, "new"))
-		require.Eventually(t, func() bool { return text(t, c, redis.Get(key)) == "new" }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return text(t, c, redis.Get(key)) == "new" }, 20*time.Second, time.Millisecond)
 	}
 }

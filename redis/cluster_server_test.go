@@ -18,10 +18,11 @@ import (
 )
 
 // startCluster runs three masters, each with a replica, and makes a client that knows one of them.
+// Unless args set a shorter node timeout, a busy machine causes no failover.
 func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	t.Helper()
 	skipOnCluster(t, ownTopology)
-	nodes := testserver.StartCluster(t, args...)
+	nodes := testserver.StartCluster(t, append([]string{"--cluster-node-timeout", "60000"}, args...)...)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
@@ -120,7 +121,7 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	}
 	move(a, b)
 	count(3)
-	require.Eventually(t, func() bool { return few.Do(ctx, other) == nil }, 5*time.Second, time.Millisecond, "without the right to MULTI too, once it was told")
+	require.Eventually(t, func() bool { return few.Do(ctx, other) == nil }, followLimit, time.Millisecond, "without the right to MULTI too, once it was told")
 	move(b, a)
 	batch(5)
 	move(a, b)

@@ -9,7 +9,7 @@ import (
 // A renamed command keeps the description of the built-in one, but must not take its short path.
 func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
 	t.Parallel()
-	nodes, c := startCluster(t, "--rename-command", "INCR", "X.INCR", "--cluster-node-timeout", "60000")
+	nodes, c := startCluster(t, "--rename-command", "INCR", "X.INCR")
 	cmd := NewCmd("X.INCR", "{k}n")
 	require.NoError(t, c.Do(bg, cmd))
 	require.NoError(t, c.Do(bg, Del("{k}n")))

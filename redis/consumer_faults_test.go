@@ -186,8 +186,8 @@ func (l *lossy) Blocking(ctx context.Context, cmd *Cmd) error {
 func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	l := &lossy{connect(t, Options{Addr: s.Addr()}), map[string]error{}}
-	c := consume(t, l, "me", nil)
-	ctx, cancel := context.WithTimeout(bg, 10*time.Second) // less than TTR
+	c := consume(t, l, "me", func(o *StreamOptions) { o.TTR = 30 * time.Minute })
+	ctx, cancel := context.WithTimeout(bg, time.Minute) // less than TTR
 	defer cancel()
 	reserve := func(id string, deliveries int) {
 		t.Helper()

@@ -50,6 +50,12 @@ func pendingEntry(t *testing.T, c *Client, id string) XPendingExt {
 	return list[0]
 }
 
+// awaitAge waits until the server reports that an entry has been pending for age.
+func awaitAge(t *testing.T, c *Client, id string, age time.Duration) {
+	t.Helper()
+	pollUntil(t, func() bool { return pendingEntry(t, c, id).Idle >= age })
+}
+
 func groupMembers(t *testing.T, c *Client) (names []string) {
 	list, err := c.XInfoConsumers(bg, "jobs", "workers")
 	require.NoError(t, err)
@@ -95,7 +101,7 @@ func TestConsumerSlowFailureStarvesNoNewJob(t *testing.T) {
 			return
 		}
 		require.Less(t, failures, 2, "the failing job was redelivered twice in a row")
-		time.Sleep(1050 * time.Millisecond) // the work outlasts the pause between scans
+		awaitAge(t, client, job.ID, 1050*time.Millisecond) // the work outlasts the pause between scans
 		require.NoError(t, job.Release(bg))
 	}
 }
@@ -145,8 +151,7 @@ func TestConsumerPagesThroughALongPendingList(t *testing.T) {
 func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 	_, client := withJobs(t, 2)
 	c := consume(t, client, "me", batchOf(10))
-	reserveJob(t, c)
-	time.Sleep(250 * time.Millisecond) // the work on the first job
+	awaitAge(t, client, reserveJob(t, c).ID, 250*time.Millisecond) // the work on the first job
 	began := time.Now()
 	job := reserveJob(t, c)
 	idle := pendingEntry(t, client, job.ID).Idle

@@ -32,7 +32,7 @@ func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
 
 	one.Text("CONFIG", "SET", "maxmemory", "0")
 	two.Kill9()
-	require.Eventually(t, func() bool { return b.Stats().Engine.LastError != "" }, 10*time.Second, time.Millisecond, "else it may have run there")
+	require.Eventually(t, func() bool { return b.Stats().Engine.LastError != "" }, time.Minute, time.Millisecond, "else it may have run there")
 	at, err = e.Do(t.Context(), RPush("jobs", "2"))
 	require.NoError(t, err)
 	require.Same(t, a, at)

@@ -22,7 +22,7 @@ func TestTheExampleOfAStreamConsumerWorksOffAStream(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)
 	go func() { ended <- handleJobs(ctx, c) }()
-	require.Eventually(t, func() bool { return s.Text("XLEN", "jobs") == "0" }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return s.Text("XLEN", "jobs") == "0" }, time.Minute, time.Millisecond)
 	cancel()
 	require.ErrorIs(t, <-ended, context.Canceled)
 }

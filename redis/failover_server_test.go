@@ -74,7 +74,7 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 // Clients went on with the old master after a failover: some for a minute, until their map was loaded again, some for
 // ever, and some only for transactions or for commands of several keys. Sharded subscriptions fell silent.
 func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
-	nodes, c := startCluster(t)
+	nodes, c := startCluster(t, "--cluster-node-timeout", "2000")
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)
 	slot := func(key string) int { return int(cluster.Slot([]byte(key))) }
@@ -109,7 +109,7 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		since := time.Now()
 		errs := stop()
 		t.Logf("after %v and %v: %v", took, time.Since(since), errs)
-		require.Less(t, time.Since(since), 10*time.Second)
+		require.Less(t, time.Since(since), followLimit)
 		if since7() {
 			hears(t, c, sub, keys[1])
 		}
@@ -175,7 +175,7 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 			since := time.Now()
 			errs := stop()
 			t.Logf("after %v and %v: %v", took, time.Since(since), errs)
-			require.Less(t, time.Since(since), 10*time.Second)
+			require.Less(t, time.Since(since), followLimit)
 			old.Restart()
 			s.AwaitHealthy()
 		})

@@ -20,11 +20,14 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Do(bg, Set("{a}balance", 100)))
 	finish := beginMove(nodes, "a")
-	done := make(chan error)
+	source := nodes.Master(slotOfKey("a"))
+	done := make(chan error, 1)
 	go func() {
 		done <- c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(NewCmd("INCRBY", "{a}balance", 10))) }, "{a}lock")
 	}()
-	time.Sleep(100 * time.Millisecond) // that it waits
+	pollUntil(t, func() bool { // it comes back to the source after an ASK
+		return len(done) > 0 || counterOf(source, "errorstats", "errorstat_ASK:count") >= 2
+	})
 	finish()
 	require.NoError(t, <-done)
 	n, err := Ask(bg, c, Get("{a}balance"), (*Cmd).Int64)
@@ -72,7 +75,7 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 			first := c.Masters()[0]
 			nodes.MoveSlots(0, 0, nodes.Master(0), nodes.Master(cluster.Slots-1))
 			c.router.refresher.Refresh("")
-			require.Eventually(t, func() bool { return c.Masters()[0] != first }, 10*time.Second, time.Millisecond)
+			require.Eventually(t, func() bool { return c.Masters()[0] != first }, followLimit, time.Millisecond)
 		}
 	}
 	require.Empty(t, missing)
@@ -85,7 +88,7 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
 	read := func() error { _, err := Ask(bg, c.Cached(time.Hour), Get("a"), (*Cmd).Text); return err }
-	require.Eventually(t, func() bool { return errors.Is(read(), Nil) && c.Stats().Cache.Hits > 0 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return errors.Is(read(), Nil) && c.Stats().Cache.Hits > 0 }, followLimit, time.Millisecond)
 	slot := int(cluster.Slot([]byte("a")))
 	to := nodes.Master((slot + cluster.Slots/2) % cluster.Slots)
 	nodes.MoveSlots(slot, slot, nodes.Master(slot), to)

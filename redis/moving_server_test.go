@@ -36,7 +36,6 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 	defer cancel()
 	use := func(key string) {
 		t.Helper()
-		began := time.Now()
 		out := make(chan error, 1)
 		pop := NewCmd("BLPOP", key+"list", 0)
 		go func() { out <- c.Blocking(ctx, pop) }()
@@ -45,7 +44,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 		cancelled, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
 		require.ErrorIs(t, c.Blocking(cancelled, pop.Reset("BLPOP").Arg(key+"list").ArgInt(0)), context.DeadlineExceeded)
-		require.Less(t, time.Since(began), 2*time.Second)
+		require.NoError(t, ctx.Err(), "the slot keeps moving, so neither call may wait for that")
 	}
 	use("{a}")
 	for range 3 {

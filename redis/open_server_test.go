@@ -26,7 +26,7 @@ func opened(t *testing.T, o redis.Options) *redis.Client {
 func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 	one := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
-	nodes := testserver.StartCluster(t)
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	for _, n := range nodes.Nodes[2:4] { // a master, and a replica
 		require.Len(t, opened(t, redis.Options{Addrs: []string{testserver.FreeAddr(t), n.Addr()}}).Masters(), 3)
 	}

@@ -122,7 +122,7 @@ func TestScriptsDrainAFullServer(t *testing.T) {
 
 func TestScriptsFollowASlotToAFullServer(t *testing.T) {
 	t.Parallel()
-	nodes, c := startCluster(t, "--cluster-node-timeout", "60000")
+	nodes, c := startCluster(t)
 	require.NoError(t, c.Ping(bg))
 	slot := slotOfKey("jobs")
 	from, to := nodes.Master(slot), nodes.Master((slot+8192)%16384)

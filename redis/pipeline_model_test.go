@@ -117,7 +117,7 @@ func (m *sequentialKeys) run(ctx context.Context, c *Client) (overtaken int, _ e
 
 func TestPipelinesDuringSlotMigration(t *testing.T) {
 	t.Parallel()
-	nodes, c := startCluster(t, "--cluster-node-timeout", "60000")
+	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, 9*time.Minute)
 	defer cancel()
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
-	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,10 +32,10 @@ func openQueues(t *testing.T, c *Client, n int, o ProducerOptions) (queues []*Li
 	return queues
 }
 
-func callsOf(s *testserver.Redis, command string) (n int) {
-	if m := regexp.MustCompile(`cmdstat_` + command + `:calls=(\d+)`).FindStringSubmatch(s.Text("INFO", "commandstats")); m != nil {
-		n, _ = strconv.Atoi(m[1])
-	}
+// counterOf returns the number after "field=" in a section of INFO, or 0 if the field is absent.
+func counterOf(s *testserver.Redis, section, field string) (n int) {
+	_, rest, _ := strings.Cut(s.Text("INFO", section), field+"=")
+	_, _ = fmt.Sscanf(rest, "%d", &n)
 	return n
 }
 
@@ -56,7 +56,7 @@ func TestProducersShareAWait(t *testing.T) {
 	for range queues {
 		require.NoError(t, <-errs)
 	}
-	require.Less(t, callsOf(master, "wait"), len(queues)/4)
+	require.Less(t, counterOf(master, "commandstats", "cmdstat_wait:calls"), len(queues)/4)
 	for i := range queues {
 		require.Equal(t, "[first second]", replica.Text("LRANGE", fmt.Sprint("q", i), "0", "-1"))
 	}

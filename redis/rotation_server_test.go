@@ -68,9 +68,12 @@ func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
 
 func TestCredentialsThatStayRefusedAreAnError(t *testing.T) {
 	s := start(t, testserver.RedisOptions{Password: "right"})
-	c := connect(t, Options{Addr: s.Addr(), Credentials: func(context.Context) (string, string, error) { return "", "wrong", nil }})
-	start := time.Now()
-	require.Equal(t, "WRONGPASS", codeOf(c.Ping(context.Background())))
-	require.Equal(t, "WRONGPASS", codeOf(c.Blocking(context.Background(), split("WAIT 0 0"))))
-	require.Less(t, time.Since(start), 10*time.Second, "long before MaxOutage")
+	o := Options{Addr: s.Addr(), Credentials: func(context.Context) (string, string, error) { return "", "wrong", nil }}
+	o.Engine.MaxOutage = time.Hour
+	c := connect(t, o)
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	require.Equal(t, "WRONGPASS", codeOf(c.Ping(ctx)))
+	require.Equal(t, "WRONGPASS", codeOf(c.Blocking(ctx, split("WAIT 0 0"))))
+	require.NoError(t, ctx.Err(), "it does not wait for MaxOutage")
 }

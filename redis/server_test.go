@@ -106,9 +106,10 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 			if tc.o.Addr == "" {
 				tc.o.Addr = s.Addr()
 			}
-			c := connect(t, tc.o)
-			start := time.Now()
-			err := c.Do(context.Background(), Echo("x"))
+			tc.o.Engine.MaxOutage = time.Hour
+			ctx, cancel := context.WithTimeout(bg, time.Minute)
+			defer cancel()
+			err := connect(t, tc.o).Do(ctx, Echo("x"))
 			if tc.want == "" {
 				require.NoError(t, err)
 				return
@@ -116,7 +117,7 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 			require.ErrorIs(t, err, fdengine.ErrUnavailable)
 			require.Equal(t, tc.want, codeOf(err))
 			require.NotContains(t, err.Error(), "hunter2")
-			require.Less(t, time.Since(start), 5*time.Second, "it fails at once, not after the outage limit")
+			require.NoError(t, ctx.Err(), "it does not wait for MaxOutage")
 		})
 	}
 	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw"})

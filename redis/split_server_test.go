@@ -35,7 +35,7 @@ func connectCluster(t *testing.T, o Options) *Client {
 
 func TestMultiKeyCallsAcrossSlots(t *testing.T) {
 	t.Parallel()
-	nodes, c := startCluster(t, "--cluster-node-timeout", "60000")
+	nodes, c := startCluster(t)
 	single := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()})
 	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
 	defer cancel()

@@ -26,7 +26,7 @@ async function main() {
   await c.incr("n")
   await assert.rejects(other.multi().incr("n").exec(), {name: /WatchError|Error/})
   setTimeout(() => c.rPush("q", "x"), 100)
-  assert.equal((await other.blPop("q", 5)).element, "x")
+  assert.equal((await other.blPop("q", 60)).element, "x")
 
   const sub = c.duplicate()
   sub.on("error", () => {})

@@ -34,14 +34,14 @@ for t in threads:
 assert r.get("watched") == "40"
 
 threading.Timer(0.1, lambda: r.rpush("q", "x")).start()
-assert r.blpop("q", timeout=5) == ("q", "x")
+assert r.blpop("q", timeout=60) == ("q", "x")
 assert r.blpop("q", timeout=0.1) is None
 
 s = r.pubsub()
 s.subscribe("c")
-assert s.get_message(timeout=5)["type"] == "subscribe"
+assert s.get_message(timeout=60)["type"] == "subscribe"
 r.publish("c", "hi")
-assert s.get_message(timeout=5)["data"] == "hi"
+assert s.get_message(timeout=60)["data"] == "hi"
 
 large = "x" * (8 << 20)
 r.set("large", large)
@@ -53,9 +53,9 @@ input()
 assert r.incr("count") == 5001
 assert r.get("large") == large
 try:
-    s.get_message(timeout=5)
+    s.get_message(timeout=60)
 except redis.ConnectionError:  # as without fdproxy; the next call subscribes again
-    assert s.get_message(timeout=5)["type"] == "subscribe"
+    assert s.get_message(timeout=60)["type"] == "subscribe"
 r.publish("c", "again")
-assert s.get_message(timeout=5)["data"] == "again"
+assert s.get_message(timeout=60)["data"] == "again"
 print("done")

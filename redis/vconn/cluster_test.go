@@ -15,7 +15,7 @@ import (
 )
 
 func TestAClusterLooksLikeOneServer(t *testing.T) {
-	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true, ErrorReplies: true}
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })
 	a, b := dial(t, d, nodes.Addrs()[0]), dial(t, d, nodes.Addrs()[0])
 
@@ -66,7 +66,7 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 }
 
 func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
-	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true, ErrorReplies: true}
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })
 	var over atomic.Bool
 	var all sync.WaitGroup
@@ -97,7 +97,7 @@ func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
 
 // A request this large runs on a dedicated connection, which follows redirects itself.
 func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
-	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true, ErrorReplies: true}
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	d.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = d.Close() })
 	c := dial(t, d, nodes.Addrs()[0])

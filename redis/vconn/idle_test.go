@@ -47,6 +47,7 @@ func TestIdleTimeoutSparesTheClientsThatAServerSpares(t *testing.T) {
 		_, err := io.ReadAll(conn)
 		require.True(t, os.IsTimeout(err) || errors.Is(err, fdengine.ErrMaybeExecuted), "%q: %v", spared[i/2], err)
 	}
+	eventually(t, "each close is counted", func() bool { return int(d.Usage().ClosedIdle) >= len(closed) })
 	require.EqualValues(t, len(closed), d.Usage().ClosedIdle)
 }
 

@@ -19,14 +19,29 @@ import (
 func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
-	begin, value := time.Now(), strings.Repeat("x", 64<<20)
-	for b := request("SET k " + value); len(b) > 0; {
-		n, err := c.conn.Write(b[:min(len(b), 4096)])
-		require.NoError(t, err)
-		b = b[n:]
+	const size = 64 << 20
+	conn, copied := c.conn.(*Conn), 0
+	pending := func() []byte {
+		conn.mu.Lock()
+		defer conn.mu.Unlock()
+		return conn.mu.framer.Pending()
 	}
+	_, err := fmt.Fprintf(conn, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n", size)
+	require.NoError(t, err)
+	piece := []byte(strings.Repeat("x", 4096))
+	for range size / len(piece) {
+		before := pending()
+		_, err := conn.Write(piece)
+		require.NoError(t, err)
+		if &pending()[0] != &before[0] {
+			copied += len(before)
+			require.Less(t, copied, 3*size, "bytes moved to a new buffer")
+		}
+	}
+	_, err = io.WriteString(conn, "\r\n")
+	require.NoError(t, err)
 	require.Equal(t, "+OK", c.reply())
-	require.Less(t, time.Since(begin), 30*time.Second)
+	require.Equal(t, size, s.Int("STRLEN", "k"))
 }
 
 func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {

@@ -24,6 +24,26 @@ func keyOn(third int) string {
 	}
 }
 
+// awaitAnswersExpired waits until d takes no earlier reply as proof that its master still answers.
+func awaitAnswersExpired(t *testing.T, d *Dialer) {
+	eventually(t, "the recent answers expire", func() bool {
+		d.heard.mu.Lock()
+		defer d.heard.mu.Unlock()
+		return time.Now().After(d.heard.mu.until)
+	})
+}
+
+// awaitLoginChecksExpired waits until d must check a new anonymous client with the server again.
+func awaitLoginChecksExpired(t *testing.T, d *Dialer) {
+	for _, b := range d.backends() {
+		eventually(t, "the last login check expires", func() bool {
+			b.checking <- struct{}{}
+			defer func() { <-b.checking }()
+			return time.Since(b.checked) > time.Second
+		})
+	}
+}
+
 // No timeout or failover ends the wait for the frozen master, so each reply proves that it was avoided.
 func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	t.Parallel()
@@ -71,7 +91,11 @@ func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	}
 	frozen.Stop()
 	defer frozen.Cont()
-	time.Sleep(time.Second) // the last check of an anonymous login expires, and so does justNow
+	for _, c := range clients {
+		d := c.conn.(*Conn).dialer
+		awaitLoginChecksExpired(t, d)
+		awaitAnswersExpired(t, d)
+	}
 	for i, c := range cases {
 		require.NoError(t, clients[i].conn.SetDeadline(time.Now().Add(time.Minute)))
 		clients[i].send(c.commands[:len(c.commands)-1]...)
@@ -106,7 +130,7 @@ func (c lateEcho) Read(p []byte) (int, error) {
 // Another master always answers PING before the slow reply is due, so only a growing wait ends the moves.
 func TestACommandThatIsSlowOnEveryMasterFinishes(t *testing.T) {
 	t.Parallel()
-	nodes, d := testserver.StartCluster(t), &Dialer{FindCluster: true}
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true}
 	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		if err != nil {
@@ -164,7 +188,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 		writer1, ann1 := strand((i + 1) % 3)
 		writer2, ann2 := strand((i + 2) % 3)
 		frozen.Stop()
-		time.Sleep(justNow) // its last reply no longer counts as a sign of life
+		awaitAnswersExpired(t, patient)
 		unpauser.send("CLIENT UNPAUSE")
 		require.Equal(t, ":0 :0", writer1.reply()+" "+writer2.reply())
 		killer.send("CLIENT KILL USER ann")

@@ -49,9 +49,13 @@ func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
 }
 
 // slowClose is a connection whose Close takes a moment, as it may on a busy machine.
-type slowClose struct{ net.Conn }
+type slowClose struct {
+	net.Conn
+	closing chan struct{} // signals that Close has begun
+}
 
 func (c slowClose) Close() error {
+	signal(c.closing)
 	time.Sleep(100 * time.Millisecond)
 	return c.Conn.Close()
 }
@@ -59,9 +63,10 @@ func (c slowClose) Close() error {
 func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 	s, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
+	closing := make(chan struct{}, 1)
 	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return slowClose{conn}, err
+		return slowClose{conn, closing}, err
 	}
 	c := dial(t, d, s.Addr())
 	c.do([]string{"SET n 1", "WATCH n", "GET n"}, "+OK", "+OK", "$1 1")
@@ -76,7 +81,7 @@ func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 			s.Text("CLIENT", "KILL", "ID", strings.Fields(strings.TrimPrefix(line, "id="))[0])
 		}
 	}
-	time.Sleep(20 * time.Millisecond) // the connection is being closed
+	<-closing
 	_, _ = c.conn.Write([]byte(string(request("MULTI")) + string(request("SET n 2")) + string(request("EXEC"))))
 	require.Error(t, <-over)
 	require.Equal(t, "100", s.Text("GET", "n"))

@@ -176,7 +176,7 @@ func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 
 func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	t.Parallel()
-	nodes := testserver.StartCluster(t)
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	d := &Dialer{FindCluster: true}
 	defer d.Close()
 	first, second := nodes.Master(int(cluster.Slot([]byte("a")))), nodes.Master(int(cluster.Slot([]byte("b"))))
@@ -262,7 +262,7 @@ func (tunneledConn) RemoteAddr() net.Addr { return addr{"tcp", "gateway:1"} }
 
 func TestClusterWaitSkipsNoMasterBehindAGateway(t *testing.T) {
 	t.Parallel()
-	nodes := testserver.StartCluster(t)
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	d := &Dialer{FindCluster: true, ErrorReplies: true}
 	defer d.Close()
 	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
