@@ -186,8 +186,9 @@ func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
 }
 
 func TestConsumerReclaimsAnEntryWithoutAnOwner(t *testing.T) {
-	s, client := withJobs(t, 1)
-	s.Need(t, "XNACK")
+	s := start(t, testserver.RedisOptions{Binary: testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 8})})
+	client := connect(t, Options{Addr: s.Addr()})
+	addJobs(t, client, 0, 1)
 	c := consume(t, client, "me", batchOf(1))
 	job := reserveJob(t, c)
 	s.Text("XNACK", "jobs", "workers", "FAIL", "IDS", "1", job.ID)

@@ -204,8 +204,8 @@ func TestClusterWideCommandsAreCompleteOrFail(t *testing.T) {
 
 // Valkey 9.1 runs MSETEX on whichever node receives it, where no reader finds the keys.
 func TestMSETEXNeverWritesToTheWrongNode(t *testing.T) {
-	t.Parallel()
-	testserver.StartRedis(t, testserver.RedisOptions{}).Need(t, "MSETEX")
+	binary := testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 4}, testserver.Version{Valkey: true, Major: 9, Minor: 1})
+	t.Setenv("FULLDUPLEX_REDIS_SERVER", binary) // for all nodes
 	nodes, _ := startCluster(t, "--cluster-node-timeout", "5000", "--cluster-replica-no-failover", "yes")
 	ways := map[string]func(*Client, *Cmd) error{
 		"Do":      func(c *Client, cmd *Cmd) error { return c.Do(bg, cmd) },

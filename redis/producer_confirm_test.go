@@ -151,8 +151,7 @@ func TestProducerStopsAppendingWhenWaitIsRevoked(t *testing.T) {
 
 func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
 	t.Parallel()
-	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
-	s.Need(t, "WAITAOF")
+	s := start(t, testserver.RedisOptions{Binary: withWaitAOF(t), Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
 	r := newProducerRig(t, s, fastForm, Options{})
 	r.reopen(ProducerOptions{LocalFsync: true})
 	require.NoError(t, r.add("a"))

@@ -3,7 +3,6 @@ package redis
 import (
 	"context"
 	"net"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -131,12 +130,8 @@ func TestAClientThatOnlyReadsFollowsThePrimary(t *testing.T) {
 func TestValkeysRedirectIsFollowed(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "a cluster does not send REDIRECT")
-	valkey := testserver.RedisOptions{Binary: "valkey-server", Args: []string{"--repl-diskless-sync-delay", "0"}}
-	if testserver.RedisVersion().Valkey {
-		valkey.Binary = ""
-	} else if _, err := exec.LookPath(valkey.Binary); err != nil {
-		t.Skip("valkey-server is not installed")
-	}
+	valkey := testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}}
+	valkey.Binary = testserver.ChooseRedis(t, testserver.Version{Valkey: true, Major: 8})
 	a, b := testserver.StartRedis(t, valkey), testserver.StartRedis(t, valkey)
 	var clients []*Client
 	for _, o := range []Options{{Addr: a.Addr()}, {Addrs: []string{a.Addr(), b.Addr()}}} {

@@ -23,6 +23,12 @@ func onCluster(t *testing.T) bool {
 // since7 reports whether the server has the features of Redis 7.0, such as sharded channels.
 func since7() bool { return testserver.RedisVersion().AtLeast(7, 0) }
 
+// withWaitAOF returns a server binary that has WAITAOF.
+func withWaitAOF(t *testing.T) string {
+	t.Helper()
+	return testserver.ChooseRedis(t, testserver.Version{Major: 7, Minor: 2}, testserver.Version{Valkey: true, Major: 7, Minor: 2})
+}
+
 // denyClient is the ACL rule against a CLIENT subcommand. Redis 6.2 can only deny all of them.
 func denyClient(sub string) string {
 	if since7() {

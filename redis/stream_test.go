@@ -93,10 +93,7 @@ func TestAReplyThatHoldsNoEntriesIsAMismatch(t *testing.T) {
 }
 
 func TestXReadGroupWithClaimParses(t *testing.T) {
-	if v := testserver.RedisVersion(); v.Valkey || !v.AtLeast(8, 4) {
-		t.Skip("CLAIM needs Redis 8.4")
-	}
-	s := start(t, testserver.RedisOptions{})
+	s := start(t, testserver.RedisOptions{Binary: testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 4})})
 	s.Text("XADD", "s", "1-0", "a", "1")
 	s.Text("XADD", "s", "2-0", "a", "2")
 	want := []StreamEntry{{"1-0", map[string]string{"a": "1"}}, {"2-0", map[string]string{"a": "2"}}}
