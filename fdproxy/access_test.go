@@ -26,6 +26,7 @@ func (f from) RemoteAddr() net.Addr { return f.addr }
 
 // A password in --to admitted everyone.
 func TestOnlyTrustedClientsUseTheProxysPassword(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret"})
 	clients := []net.Addr{&net.UnixAddr{}, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv6loopback}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}}
 	for flag, trusted := range map[string]int{"--require-auth": 0, "--require-auth=false": 3, "--trust-remote": 4} {

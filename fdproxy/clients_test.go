@@ -22,12 +22,13 @@ var languages = []struct {
 }
 
 func TestClientsOfOtherLanguagesWorkUnchanged(t *testing.T) {
-	t.Setenv("NODE_PATH", os.Getenv("NODE_PATH")+string(os.PathListSeparator)+"/usr/share/nodejs")
+	t.Parallel()
 	for _, l := range languages {
 		t.Run(l.client, func(t *testing.T) {
+			t.Parallel()
 			var why []byte
 			for _, interpreter := range l.interpreters {
-				out, err := exec.CommandContext(t.Context(), interpreter, l.check...).CombinedOutput()
+				out, err := interpret(t, interpreter, l.check...).CombinedOutput()
 				if err == nil {
 					runClient(t, interpreter, "testdata/"+l.client)
 					return
@@ -39,12 +40,19 @@ func TestClientsOfOtherLanguagesWorkUnchanged(t *testing.T) {
 	}
 }
 
+// interpret returns a command for an interpreter that also finds Debian's Node.js modules.
+func interpret(t *testing.T, interpreter string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), interpreter, args...)
+	cmd.Env = append(os.Environ(), "NODE_PATH="+os.Getenv("NODE_PATH")+string(os.PathListSeparator)+"/usr/share/nodejs")
+	return cmd
+}
+
 // runClient runs a program to its end. When it says so on a line, its server is killed and started again.
 func runClient(t *testing.T, args ...string) {
 	s := durable(t)
 	socket, _ := start(t, s.Addr())
-	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "SOCKET="+socket)
+	cmd := interpret(t, args[0], args[1:]...)
+	cmd.Env = append(cmd.Env, "SOCKET="+socket)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
@@ -65,6 +73,7 @@ func runClient(t *testing.T, args ...string) {
 }
 
 func TestRedisCLIWorks(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("redis-cli"); err != nil {
 		t.Skip("redis-cli is not installed")
 	}

@@ -58,6 +58,7 @@ func durable(t *testing.T) *testserver.Redis {
 }
 
 func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *testing.T) {
+	t.Parallel()
 	s := durable(t)
 	socket, _ := start(t, s.Addr())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -88,6 +89,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 }
 
 func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	address := testserver.FreeAddr(t)
 	_, stop := start(t, s.Addr(), "--listen", address, "--drain", "5m")

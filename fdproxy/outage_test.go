@@ -17,6 +17,7 @@ import (
 
 // The first failed write of a reply dropped the rest of the client's commands.
 func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr())
 	for range 5 {
@@ -30,6 +31,7 @@ func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 }
 
 func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
+	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) (a scripted.Action) {
 		if r.Token() == "lost" {
 			a = scripted.DropAfter()
@@ -63,6 +65,7 @@ func (h *hintCounter) Write(line []byte) (int, error) {
 }
 
 func TestTheHealthCheckFollowsTheServer(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret"}), filepath.Join(t.TempDir(), "p")
 	start(t, s.Addr(), "--status", page)
 	status := func(path string) int {
@@ -79,6 +82,7 @@ func TestTheHealthCheckFollowsTheServer(t *testing.T) {
 }
 
 func TestReadinessFollowsTheConnectionsThatServeClients(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), socketPath(t)
 	socket, _ := start(t, s.Addr(), "--status", page)
 	ready := func() int {

@@ -112,6 +112,7 @@ func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 }
 
 func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
+	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer s.Close()
@@ -137,6 +138,7 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 }
 
 func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr(), "--max-clients", "1")
 	conn, r := connect(t, socket)
@@ -188,6 +190,7 @@ func TestASocketThatNobodyListensOnIsReplacedAndNothingElse(t *testing.T) {
 }
 
 func TestTheStatusPageShowsEachConnection(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), filepath.Join(t.TempDir(), "page")
 	socket, _ := start(t, s.Addr(), "--status", page)
 	conn, r := connect(t, socket)
@@ -207,6 +210,7 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 }
 
 func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
+	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer s.Close()
@@ -228,6 +232,7 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 }
 
 func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")
 	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")

@@ -17,6 +17,7 @@ import (
 )
 
 func TestTheServiceHidesItsPasswordAndOpensItsSocketToItsGroup(t *testing.T) {
+	t.Parallel()
 	s, socket := testserver.StartRedis(t, testserver.RedisOptions{Password: "hunter2"}), socketPath(t)
 	unit, err := os.ReadFile("../packaging/fdproxy.service")
 	require.NoError(t, err)

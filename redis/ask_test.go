@@ -98,6 +98,7 @@ type account struct {
 }
 
 func TestAHashIsWrittenFromAStructAndReadIntoIt(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, protocol := range []int{2, 3} {
 		c, err := New(Options{Addr: s.Addr(), Protocol: protocol})
@@ -179,6 +180,7 @@ func TestFieldsAreGivenAsPairsMapsSlicesAndStructs(t *testing.T) {
 }
 
 func TestTheKeysOfAPatternComeAllAndAnErrorComesLast(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c, err := New(Options{Addr: s.Addr()})
 	require.NoError(t, err)

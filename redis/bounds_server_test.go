@@ -15,6 +15,7 @@ import (
 )
 
 func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWhenItGoesOn(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const room, size = 1 << 20, 64 << 10
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{
@@ -50,6 +51,7 @@ func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWh
 
 // A server that takes no request as long as this one closes each connection in the middle of it.
 func TestARequestBeyondTheLimitOfTheServerEndsAndHoldsUpNobody(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-query-buffer-limit", "1mb"}})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 30 * time.Second}})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

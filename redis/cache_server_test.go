@@ -38,6 +38,7 @@ func text(t *testing.T, c *redis.Client, cmd *redis.Cmd) string {
 }
 
 func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
+	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx := context.Background()
 	changes := []struct{ write, now string }{
@@ -65,6 +66,7 @@ func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
 }
 
 func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
+	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx, hot := context.Background(), c.Cached(time.Hour)
 	s.Text("SET", "k", "12")
@@ -91,6 +93,7 @@ func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
 }
 
 func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
+	t.Parallel()
 	c, s := caching(t, 1<<20)
 	s.Text("SET", "k", "v")
 	require.NoError(t, c.Ping(context.Background()))
@@ -113,6 +116,7 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 }
 
 func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *testing.T) {
+	t.Parallel()
 	c, s := caching(t, 1<<20)
 	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // it only deletes what somebody asks for
 	var key string
@@ -127,6 +131,7 @@ func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *test
 }
 
 func TestCacheBytesLimitsTheCache(t *testing.T) {
+	t.Parallel()
 	c, _ := caching(t, 10_000)
 	for i := range 100 {
 		require.Equal(t, "nothing", text(t, c, redis.Get(fmt.Sprint("k", i))))
@@ -137,6 +142,7 @@ func TestCacheBytesLimitsTheCache(t *testing.T) {
 }
 
 func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
+	t.Parallel()
 	_, err := redis.New(redis.Options{Addr: "h:1", CacheBytes: 1, Protocol: 2})
 	require.ErrorContains(t, err, "CacheBytes is 1")
 	c, s := caching(t, 0)
@@ -149,6 +155,7 @@ func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
 
 // A user who may not ask for the expiry, or open a transaction, still gets what he may read.
 func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
+	t.Parallel()
 	_, s := caching(t, 0)
 	s.Text("SET", "k", "v")
 	s.Text("ACL", "SETUSER", "reader", "on", "nopass", "~*", "+get", "+hello", "+client|tracking", "+ping")
@@ -211,6 +218,7 @@ func race(t *testing.T, c *redis.Client, write func(key, value string) error, tr
 }
 
 func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *testing.T) {
+	t.Parallel()
 	c, s := caching(t, 1<<20)
 	w, err := redis.New(redis.Options{Addr: s.Addr()})
 	require.NoError(t, err)
@@ -222,6 +230,7 @@ func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *te
 }
 
 func TestEachMasterOfAClusterTellsOfItsKeysAlsoAfterAFailover(t *testing.T) {
+	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	c, err := redis.NewCluster(redis.Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
 	require.NoError(t, err)

@@ -44,6 +44,7 @@ func keysOf(c *Client) (keys []string) {
 
 // The first redirect would end a Stream that begins before anything is known of the cluster.
 func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
+	t.Parallel()
 	_, c := startCluster(t)
 	var all sync.WaitGroup
 	for g := range 16 {
@@ -55,6 +56,7 @@ func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
 // A script may answer MOVED in its own words, so the engine does not follow that; users got it as the answer, and
 // longer of DoBatch and Submit than of Do.
 func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
@@ -140,6 +142,7 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 }
 
 func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
+	t.Parallel()
 	_, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
@@ -322,6 +325,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 
 // Then a redirect has only a port, and the host is that of the server which says it.
 func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
 	nodes, _ := startCluster(t, "--cluster-preferred-endpoint-type", "unknown-endpoint")
 	for i := range 8 {
@@ -334,6 +338,7 @@ func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T)
 }
 
 func TestCommandsWithoutAKeyLeaveAMasterThatHasStopped(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "600000")
 	require.NoError(t, c.Ping(bg))
 	frozen := nodes.Master(int(cluster.Slot([]byte(keysOf(c)[slices.Index(c.Masters(), c.MasterOf(nil))]))))

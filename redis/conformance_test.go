@@ -31,6 +31,7 @@ func (c *incrAndEcho) DecodeReply(r fdengine.Reply) error {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	type doer = func(context.Context, fdengine.Command) error
 	// Each operation increments the counter at key and returns the key.

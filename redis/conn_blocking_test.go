@@ -15,6 +15,7 @@ import (
 // A restarted server has the same address and reuses ids, so the id of a connection that it has
 // closed may be another client's.
 func TestNoUnblockAfterServerRestart(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true})
 	var hold atomic.Bool
 	dialing, restarted := make(chan struct{}), make(chan struct{})

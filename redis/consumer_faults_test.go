@@ -18,6 +18,7 @@ import (
 )
 
 func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -77,6 +78,7 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 // The deadline doubles after a cancellation and halves after a job, so it falls in every phase of
 // Reserve on any machine. A fixed one shorter than a dial never gets a cut connection replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for name, wait := range map[string]time.Duration{"the server is asked": 0, "the connection is cut": -1} {
 		t.Run(name, func(t *testing.T) {
@@ -116,6 +118,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 
 // Replies are lost on their way, of reads and of acknowledgements, while callers leave.
 func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const jobs = 3000
 	done := make(chan string, 2*jobs)
@@ -184,6 +187,7 @@ func (l *lossy) Blocking(ctx context.Context, cmd *Cmd) error {
 }
 
 func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	l := &lossy{connect(t, Options{Addr: s.Addr()}), map[string]error{}}
 	c := consume(t, l, "me", func(o *StreamOptions) { o.TTR = 30 * time.Minute })
@@ -249,6 +253,7 @@ func (l *lateRead) Blocking(ctx context.Context, cmd *Cmd) error {
 
 // A server may run the read of a cut connection after the consumer has checked its pending entries.
 func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	for _, jobs := range []int{5, 25} { // the next read is empty, or returns later entries
@@ -269,6 +274,7 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 }
 
 func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 2)
@@ -292,6 +298,7 @@ func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
 }
 
 func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
+	t.Parallel()
 	_, err := NewStreamConsumer(nil, StreamOptions{Stream: "s", Batch: -1, TTR: time.Microsecond})
 	require.ErrorContains(t, err, `Name ""`)
 	require.ErrorContains(t, err, "Batch is -1")

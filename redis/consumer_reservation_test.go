@@ -160,6 +160,7 @@ func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 }
 
 func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*testing.T, *testserver.Redis, *Job){
 		"expired":  func(_ *testing.T, s *testserver.Redis, j *Job) { expireJob(s, "me", j) },
 		"released": func(t *testing.T, _ *testserver.Redis, j *Job) { require.NoError(t, j.Release(bg)) },
@@ -186,6 +187,7 @@ func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
 }
 
 func TestConsumerReclaimsAnEntryWithoutAnOwner(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Binary: testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 8})})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 1)

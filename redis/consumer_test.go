@@ -104,6 +104,7 @@ func startChildConsumer(t *testing.T, args string) *testserver.Process {
 }
 
 func TestWhatAKilledConsumerHeldIsHandedOutAgainAndNothingThatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, "it takes long, and its consumers are processes of their own")
 	for version := 2; version <= 3; version++ {
 		for _, heir := range []string{"other", "same"} {
@@ -141,6 +142,7 @@ func pendingOf(t *testing.T, c *Client) int {
 }
 
 func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 1000)
@@ -178,6 +180,7 @@ func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *
 }
 
 func TestAJobThatIsNeverAcknowledgedSaysHowOftenItWasHandedOut(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 10)
@@ -199,6 +202,7 @@ func TestAJobThatIsNeverAcknowledgedSaysHowOftenItWasHandedOut(t *testing.T) {
 }
 
 func TestAJobBelongsToItsConsumerForItsTimeToRunAndATouchStartsThatAnew(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 2)
@@ -225,6 +229,7 @@ func TestAJobBelongsToItsConsumerForItsTimeToRunAndATouchStartsThatAnew(t *testi
 }
 
 func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	for _, id := range []string{"1-0", "2-0", "3-0"} {
@@ -242,6 +247,7 @@ func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.
 }
 
 func TestAnEntryThatWasDeletedWhilePendingIsNoJob(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 3)

@@ -16,6 +16,7 @@ import (
 
 // Who starts with a wrong port or without a password is told what to change.
 func TestAServerThatCannotBeUsedIsAnErrorThatSaysWhatToDo(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	web := &http.Server{Handler: http.NotFoundHandler()}

@@ -134,6 +134,7 @@ func TestRefusedStepsAreAskedAgain(t *testing.T) {
 }
 
 func TestDeniedFenceIsADowngrade(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-client", "+client|id", "+client|info")
 	c := connect(t, Options{Addr: s.Addr(), Username: "u", Password: "p"})

@@ -11,6 +11,7 @@ import (
 )
 
 func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
+	t.Parallel()
 	one, two := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	to := func(s *testserver.Redis) *Client {
 		o := Options{Addr: s.Addr()}

@@ -19,6 +19,7 @@ var atomically = redis.NewScript(`return redis.call("INCRBY", KEYS[1], ARGV[1])`
 
 // What docs/FROM-GO-REDIS.md and docs/FROM-RUEIDIS.md say to write, on a server.
 func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 1 << 20})
 	require.NoError(t, err)

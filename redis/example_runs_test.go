@@ -12,6 +12,7 @@ import (
 )
 
 func TestTheExampleOfAStreamConsumerWorksOffAStream(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr()})
 	require.NoError(t, err)

@@ -74,6 +74,7 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 // Clients went on with the old master after a failover: some for a minute, until their map was loaded again, some for
 // ever, and some only for transactions or for commands of several keys. Sharded subscriptions fell silent.
 func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "2000")
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)
@@ -157,6 +158,7 @@ func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause er
 
 // The one event that names the new master was missed, and the client had a replica for ever.
 func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for name, o := range map[string]Options{
@@ -191,6 +193,7 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 // After a planned failover the old primary takes writes for seconds more, until a Sentinel makes it a replica. All of
 // them are lost, and a client that only asked the Sentinels from time to time went on with them.
 func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for _, n := range s.Sentinels { // the defaults, with which the old primary goes on for 8 s

@@ -17,6 +17,7 @@ import (
 // A watched key that was not there led all of fn to the master that imports the slot. That did not have the other keys
 // yet: they were read as nothing, and written anew beside the old ones.
 func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Do(bg, Set("{a}balance", 100)))
 	finish := beginMove(nodes, "a")
@@ -38,6 +39,7 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 // Such a server keeps the connection in the transaction: all that others wrote there from then on was answered QUEUED,
 // which counted as success, and never ran.
 func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, "its client does not connect to a server without EXEC")
 	s := start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EXEC", "other"}})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -57,6 +59,7 @@ func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
 
 // The masters are in the order of their slots, which the cursor counted by: it went on at another master.
 func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	missing := map[string]bool{}
 	var cmds []*Cmd
@@ -83,6 +86,7 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 
 // Of a key that is not there the old master has nothing to tell when another one gets the slot, and then the key.
 func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startCluster(t)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
 	require.NoError(t, err)
@@ -101,6 +105,7 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 
 // It panicked on the caller's goroutine, where one server's client returns an error.
 func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
 	require.NoError(t, err)
@@ -126,6 +131,7 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 
 // It waited for the whole dial timeout, however short an outage may be.
 func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	o := Options{Addr: s.Addr()}
 	o.DialTimeout, o.Engine.ReadTimeout = time.Hour, time.Hour // only MaxOutage can end the wait

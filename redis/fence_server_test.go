@@ -15,6 +15,7 @@ import (
 
 // A balancer can end the client's side of a connection and still deliver its requests.
 func TestFenceAfterPeerClose(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*relay.Link){
 		"reset": func(l *relay.Link) { l.Reset(relay.Client) },
 		"FIN":   func(l *relay.Link) { l.HalfClose(relay.Replies) },
@@ -47,6 +48,7 @@ func TestFenceAfterPeerClose(t *testing.T) {
 
 // A restarted server reuses ids, so an id without an address may be another client's by now.
 func TestNoFenceByIDAloneAfterReset(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", "-client", "+client|id", "+client|kill")
 	proxy, err := relay.New(s.Addr())
@@ -62,6 +64,7 @@ func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 
 // All clients of a Unix socket have one address, so a fence would hit whichever client has the old id.
 func TestNoFenceOnUnixSocket(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true})
 	c := connect(t, Options{Network: "unix", Addr: s.UnixSocket()})
 	conn, err := c.Lend(bg)

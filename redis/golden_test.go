@@ -51,6 +51,7 @@ var provoked = []struct {
 // Fixtures of a shape that no server sends once passed every test. These are recorded from a real one, and
 // compared with it each time.
 func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	version := testserver.RedisVersion()
 	path := map[testserver.Version]string{

@@ -13,6 +13,7 @@ import (
 
 // A line end in a word was a second request to the server: in keys and values, in what authenticates, in names.
 func TestALineEndInAnyWordIsDataAndNoRequestToARealServer(t *testing.T) {
+	t.Parallel()
 	const evil = "x\r\nFLUSHALL\r\n*1\r\n$8\r\nFLUSHALL\r\n"
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">"+evil, "~*", "&*", "+@all", "-flushall")

@@ -120,6 +120,7 @@ func TestRewritingFindsEveryKey(t *testing.T) {
 
 // A key that cannot be located must not reach the server without its prefix.
 func TestRewritingRefusesUnknownKeys(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()}).WithInterceptors(prefixing("p:"))
 	for _, cmd := range []fdengine.Command{NewCmd("NO.SUCH", "k"), struct{ fdengine.Command }{Set("k", 1)}} {
@@ -130,6 +131,7 @@ func TestRewritingRefusesUnknownKeys(t *testing.T) {
 }
 
 func TestAfterReadsRepliesAndSubmittedArguments(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	seen := make(chan string, 1)
 	c := connect(t, Options{Addr: s.Addr(), CacheBytes: 1 << 20}).WithInterceptors(Interceptor{After: func(_ context.Context, call *Call, _ error) {

@@ -47,6 +47,7 @@ func (c *latePushes) Read(p []byte) (int, error) {
 
 // The server sends an invalidation after the write's reply, so the next cached read could be stale.
 func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CacheBytes: 1 << 20, DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)

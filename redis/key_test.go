@@ -101,6 +101,7 @@ func keyStrings(keys iter.Seq[[]byte]) (all []string) {
 }
 
 func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
 	for _, cmd := range sampleCommands(t, s) {
@@ -125,6 +126,7 @@ func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
 
 // A node without slots must refuse every command with a key. One that it runs needs a slotGuard.
 func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
+	t.Parallel()
 	w := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}}).Witness()
 	for _, cmd := range sampleCommands(t, start(t, testserver.RedisOptions{})) {
 		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" { // which would dial

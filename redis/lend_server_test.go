@@ -36,6 +36,7 @@ func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
 }
 
 func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, version := range []int{2, 3} {
 		s.Text("FLUSHALL")
@@ -69,6 +70,7 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 
 // A pop that blocked on the shared connection kept everybody waiting.
 func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	popped := make(chan error, 1)
@@ -96,6 +98,7 @@ func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
 
 // The client gave up on a pop, the server did not, and what was pushed next went to nobody.
 func TestACancelledPopLosesNoJob(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const lanes, rounds = 25, 8
 	// A process that gets no CPU for half a second would give connections up by the default.
@@ -156,6 +159,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 }
 
 func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", denyClient("unblock"))
 	for name, o := range map[string]Options{
@@ -187,6 +191,7 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 
 // A timeout that only forgets the command would leave it armed on the server.
 func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
 	var err error
@@ -206,6 +211,7 @@ func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 }
 
 func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -235,6 +241,7 @@ func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
 }
 
 func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	l, err := c.Lend(context.Background())
@@ -255,6 +262,7 @@ func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
 }
 
 func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, "Lend waits with the first command, since that says which master")
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 2, Blocking: 1})
@@ -302,6 +310,7 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 }
 
 func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	out := make(chan error, 1)
@@ -339,6 +348,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 }
 
 func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{TLS: true, Unix: true, Password: "secret"})
 	ctx := context.Background()
@@ -370,6 +380,7 @@ func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
 
 // Sixteen workers that waited for jobs once kept every Watch waiting, in silence.
 func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -401,6 +412,7 @@ func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
 }
 
 func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	out := make(chan error, 1)
@@ -425,6 +437,7 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 
 // An id means nothing to another server, where it may be a stranger's: the shared connection moves with a failover.
 func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
+	t.Parallel()
 	old, successor := start(t, testserver.RedisOptions{}), start(t, testserver.RedisOptions{})
 	var addr atomic.Value
 	addr.Store(old.Addr())
@@ -465,6 +478,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 }
 
 func TestADecoderThatPanicsCostsItsCommandAndTheConnection(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	conn, err := c.Lend(context.Background())

@@ -31,6 +31,7 @@ func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (fin
 
 // Both tried the old master again and again until all of the slot had moved, while Do followed each redirect.
 func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
 	defer cancel()
@@ -71,6 +72,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 
 // The hook of each waited for the connection of the other until the dial timeout, again and again.
 func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
+	t.Parallel()
 	nodes, known := startCluster(t)
 	require.NoError(t, known.Ping(bg))
 	keys := keysOf(known)
@@ -100,6 +102,7 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 
 // With cluster-require-full-coverage, the default, all masters refuse everything while one shard has none.
 func TestAStreamEndsWhenTheClusterIsDownAndGoesOnAfterAReset(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
 	require.NoError(t, err)

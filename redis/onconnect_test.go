@@ -55,6 +55,7 @@ func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 }
 
 func TestOnConnectRunsOnEachConnectionAndDoesNotWaitForItself(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // CLIENT NO-EVICT
 	s := start(t, testserver.RedisOptions{})
 	var c *Client

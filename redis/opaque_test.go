@@ -13,6 +13,7 @@ import (
 // A script may return an error in the words of a refusal after it has written. Taken for the server's own, it made a
 // NoRetry script run 33 times.
 func TestAScriptThatAnswersInTheWordsOfARefusalRunsOnce(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr()})
 	require.NoError(t, err)

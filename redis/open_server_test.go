@@ -24,6 +24,7 @@ func opened(t *testing.T, o redis.Options) *redis.Client {
 }
 
 func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
+	t.Parallel()
 	one := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
@@ -38,6 +39,7 @@ func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 
 // Open gave up at the first refused dial, where a command waits for a server that is being started.
 func TestOpenWaitsAsACommandWould(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "right"})
 	_, err := redis.Open(context.Background(), redis.Options{Addr: s.Addr(), Password: "wrong"})
 	require.ErrorContains(t, err, "the server refuses the Username and Password of Options")

@@ -12,6 +12,7 @@ import (
 // Version 2 answers members and scores in turn, version 3 a list of pairs. Read as a map that was half the members,
 // each with another one as its score, and no error.
 func TestPairsAreTheSameMapInBothVersionsOfTheProtocol(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	four := map[string]string{"a": "1", "b": "2.5", "c": "3", "d": "inf"}
 	for _, protocol := range []int{2, 3} {

@@ -46,6 +46,7 @@ func twemproxy(t *testing.T, s *testserver.Redis) string {
 
 // twemproxy closes the connection at HELLO, CLIENT, SELECT and SCRIPT. There was never a connection to it.
 func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, "such a proxy stands for one server")
 	s := start(t, testserver.RedisOptions{})
 	addr := twemproxy(t, s)

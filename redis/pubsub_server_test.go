@@ -26,6 +26,7 @@ func next(t *testing.T, s *Subscription) Message {
 }
 
 func TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
 	ctx := context.Background()
@@ -71,6 +72,7 @@ func TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol(t *testing.T)
 }
 
 func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	ctx := context.Background()
 	for _, version := range []int{2, 3} {
@@ -113,6 +115,7 @@ func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T
 }
 
 func TestASlowReceiverLosesMessagesAndIsToldOrHoldsTheServerUp(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx := context.Background()
@@ -142,6 +145,7 @@ func TestASlowReceiverLosesMessagesAndIsToldOrHoldsTheServerUp(t *testing.T) {
 }
 
 func TestTheChannelOfASubscriptionEndsWithIt(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx := context.Background()
@@ -179,6 +183,7 @@ func TestTheChannelOfASubscriptionEndsWithIt(t *testing.T) {
 }
 
 func TestARefusedChannelCostsNothingElse(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "resetchannels", "&good*", "+@all")
@@ -206,6 +211,7 @@ func TestARefusedChannelCostsNothingElse(t *testing.T) {
 }
 
 func TestASubscriptionThatCannotBeMadeIsGivenUpWithItsContext(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	s.Kill9()

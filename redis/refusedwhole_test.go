@@ -96,6 +96,7 @@ func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
 }
 
 func TestAVouchedScriptRunsOnceOnAServerThatIsAReplicaForAWhile(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

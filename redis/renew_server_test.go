@@ -18,6 +18,7 @@ import (
 
 // Every kind of connection leaves an old login behind, and neither commands nor messages are lost.
 func TestOldConnectionsGetNewCredentials(t *testing.T) {
+	t.Parallel()
 	fromURL, err := ParseURL("redis://h?conn_max_lifetime=150ms")
 	require.NoError(t, err)
 	for name, o := range map[string]Options{"conn_max_lifetime": fromURL, "MaxHold": {Engine: fdengine.Options{MaxHold: time.Second}}} {
@@ -75,6 +76,7 @@ func TestOldConnectionsGetNewCredentials(t *testing.T) {
 }
 
 func TestSubscriptionSurvivesRefusedLogin(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~*", "&*", "+@all")
 	var password atomic.Value

@@ -12,6 +12,7 @@ import (
 
 // MULTI was refused to such a user, and the server ran the commands behind it one by one.
 func TestNothingOfATransactionRunsForAUserWithoutTheRightToOne(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "few", "on", ">pw", "~*", "+@read", "+@write", "+watch", "+unwatch", "+eval", "+evalsha", "+script|exists", "+cluster|slots")
 	s.Text("ACL", "SETUSER", "halfway", "on", ">pw", "~*", "+@read", "+@write", "+multi", "+watch", "+unwatch", "+cluster|slots")

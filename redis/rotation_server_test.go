@@ -14,6 +14,7 @@ import (
 
 // Credentials may lag behind the server for a moment when a password is changed. All that waited failed for it.
 func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
+	t.Parallel()
 	for name, lag := range map[string]time.Duration{"once": 0, "for a second": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			s := start(t, testserver.RedisOptions{})
@@ -67,6 +68,7 @@ func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
 }
 
 func TestCredentialsThatStayRefusedAreAnError(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Password: "right"})
 	o := Options{Addr: s.Addr(), Credentials: func(context.Context) (string, string, error) { return "", "wrong", nil }}
 	o.Engine.MaxOutage = time.Hour

@@ -14,6 +14,7 @@ import (
 )
 
 func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx := context.Background()
@@ -53,6 +54,7 @@ func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
 
 // Any error of a script was once taken for NOSCRIPT, and the script ran a second time.
 func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	for i, source := range []string{
@@ -113,6 +115,7 @@ func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) 
 
 // All of them find the script unknown at once, and some when others have made it known meanwhile.
 func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	add := NewScript("return redis.call('INCR', KEYS[1])")
 	var wg sync.WaitGroup
@@ -136,6 +139,7 @@ func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T)
 }
 
 func TestAUserWhoMayOnlyEvaluateScriptsRunsThemOnce(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "few", "on", ">secret", "~*", "+@read", "+@write", "+@transaction", "+eval", "+cluster|slots")
 	c := connect(t, Options{Addr: s.Addr(), Username: "few", Password: "secret"})

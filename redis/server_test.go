@@ -23,6 +23,7 @@ func do(t *testing.T, c *Client, cmd *Cmd) *Cmd {
 }
 
 func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true, Password: "secret"})
 	for name, o := range map[string]Options{
 		"RESP3":          {Addr: s.Addr(), Password: "secret", ClientName: "fd-three"},
@@ -79,6 +80,7 @@ func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
 }
 
 func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{TLS: true, Password: "secret"})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "+@all", denyClient("kill"), "-flushall")
 	s.Text("ACL", "SETUSER", "least", "on", ">pw", "~*", "+echo")
@@ -134,6 +136,7 @@ func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} 
 // Closing a socket does not stop a server from running what it has received: without the fence the write on the
 // old connection would win over a later one.
 func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: testserver.ShortTimeout}})
 	id, err := do(t, c, NewCmd("CLIENT", "ID")).Int64()
@@ -163,6 +166,7 @@ func (e endings) Observe(ev fdengine.Event) {
 }
 
 func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	ended := make(endings, 100)
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Observer: ended}})
@@ -179,6 +183,7 @@ func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *t
 }
 
 func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	bad := newOutcome()
@@ -199,6 +204,7 @@ func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
 }
 
 func TestInvalidationsOfARealServerArePushes(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	pushes := make(chan string, 1000)
 	c := connect(t, Options{Addr: s.Addr(), OnPush: func(frame []byte) { pushes <- string(frame) }})
@@ -220,6 +226,7 @@ func TestInvalidationsOfARealServerArePushes(t *testing.T) {
 }
 
 func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxReply: 1 << 20}})
 	do(t, c, Set("big", strings.Repeat("x", 2<<20)))
@@ -236,6 +243,7 @@ func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *tes
 }
 
 func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
 	_, err := w.Do("CONFIG", "SET", "maxclients", "1")
@@ -252,6 +260,7 @@ func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
 }
 
 func TestTransactionsOfARealServer(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	stop := make(chan struct{})
@@ -302,6 +311,7 @@ func TestTransactionsOfARealServer(t *testing.T) {
 }
 
 func TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

@@ -14,6 +14,7 @@ import (
 
 // A Shutdown that was cut short told "context canceled" once for each lent connection.
 func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	const blocked = 5
@@ -38,6 +39,7 @@ func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
 // On a cluster, a blocking command that was answered while Shutdown drained the shared connections
 // was missing from the report.
 func TestShutdownCountsABlockingCommandThatEndsWhileOthersDrain(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)

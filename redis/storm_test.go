@@ -15,6 +15,7 @@ import (
 
 // A slow head command once made everything behind it time out, go again, time out, and so on: the server ran it all.
 func TestASlowScriptAtTheHeadDoesNotMultiplyTheWritesBehindIt(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for name, class := range map[string]carry.Class{"replayed": carry.Replay, "not replayed": carry.NoRetry} {
 		t.Run(name, func(t *testing.T) {

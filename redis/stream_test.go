@@ -12,6 +12,7 @@ import (
 )
 
 func TestEntriesOfStreamsAreReadInBothVersionsOfTheProtocol(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for name, version := range map[string]int{"RESP2": 2, "RESP3": 3} {
 		t.Run(name, func(t *testing.T) {
@@ -93,6 +94,7 @@ func TestAReplyThatHoldsNoEntriesIsAMismatch(t *testing.T) {
 }
 
 func TestXReadGroupWithClaimParses(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Binary: testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 4})})
 	s.Text("XADD", "s", "1-0", "a", "1")
 	s.Text("XADD", "s", "2-0", "a", "2")

@@ -60,6 +60,7 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 var overwrites = []string{"SET", "SETEX", "PSETEX", "MSET", "HMSET"}
 
 func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	for _, sc := range serverCommands(t, c) {
@@ -92,6 +93,7 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 
 // A command given a place for a reply that it does not send, or the other way round, shifts every later reply.
 func TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer(t *testing.T) {
+	t.Parallel()
 	skipOnCluster(t, "it would take the cluster apart")
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}}) // PFSELFTEST takes seconds

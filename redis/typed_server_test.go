@@ -68,6 +68,7 @@ func TestServerCommands(t *testing.T) {
 }
 
 func TestStructsInTypedCallsAndPipelines(t *testing.T) {
+	t.Parallel()
 	type account struct {
 		Name   string `redis:"name"`
 		Visits int    `redis:"visits"`

@@ -20,6 +20,7 @@ import (
 )
 
 func TestTypedValuesOfEverySizeRoundTrip(t *testing.T) {
+	t.Parallel()
 	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), t.Context()
 	p := c.Pipeline()
 	for _, size := range []int{0, 1, referenceFrom, spillFrom, command.LargeFrom, 1 << 20, 2} {
@@ -49,6 +50,7 @@ func typedClient(t *testing.T) (*Client, *testserver.Redis, context.Context) {
 func errOnly[T any](_ T, err error) error { return err }
 
 func TestTypedMethodsRejectAmbiguousArguments(t *testing.T) {
+	t.Parallel()
 	c, s, ctx := typedClient(t)
 	s.Text("SET", "k", "old")
 	for _, d := range []time.Duration{0, -1, -time.Hour} {
@@ -70,6 +72,7 @@ func TestTypedMethodsRejectAmbiguousArguments(t *testing.T) {
 }
 
 func TestPipelineResultsAreIndependentAndSurviveReuse(t *testing.T) {
+	t.Parallel()
 	c, s, ctx := typedClient(t)
 	for _, p := range []*Pipeline{c.Pipeline(), c.TxPipeline()} {
 		s.Text("DEL", "k")
@@ -101,6 +104,7 @@ func (n *callNames) StartCall(ctx context.Context, call CallInfo) (context.Conte
 }
 
 func TestTypedMethodsUseTheCacheWatchAndTracer(t *testing.T) {
+	t.Parallel()
 	c, s, ctx := typedClient(t)
 	var names callNames
 	c = c.WithTracer(&names)
@@ -163,6 +167,7 @@ func TestFailFastCoversEveryKindOfTypedCall(t *testing.T) {
 // Each caller has its own key and byte. A command or buffer that is recycled too early shows as a
 // data race, or as a foreign byte in a result or on the server.
 func TestACancelStormNeverMixesPooledCalls(t *testing.T) {
+	t.Parallel()
 	c, s, ctx := typedClient(t)
 	var canceled atomic.Int64
 	var callers sync.WaitGroup

@@ -33,6 +33,7 @@ func addOne(c *Client, key string) error {
 }
 
 func TestWatchedTransactionsOfManyLoseNoUpdate(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 4})
 	var wg sync.WaitGroup
@@ -55,6 +56,7 @@ func TestWatchedTransactionsOfManyLoseNoUpdate(t *testing.T) {
 }
 
 func TestATransactionWhoseKeyChangedIsAborted(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, version := range []int{2, 3} {
 		s.Text("FLUSHALL")
@@ -97,6 +99,7 @@ func TestATransactionWhoseKeyChangedIsAborted(t *testing.T) {
 
 // EXEC on a new connection would run without any watch.
 func TestAConnectionLostUnderWatchAbortsAndNothingRunsOnAnotherOne(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx := context.Background()
@@ -143,6 +146,7 @@ func TestAnExecOnItsWayWhenTheConnectionDiesIsLeftOpenAndNotRepeated(t *testing.
 
 // What discards a transaction also ends its watch: sent again, it would run unwatched.
 func TestARefusedTransactionUnderWatchIsNotSentAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx := context.Background()

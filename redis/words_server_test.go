@@ -15,6 +15,7 @@ import (
 // A script answered "ERR Protocol error: no". That was taken for the server's word: the connection was cut, and what a
 // hundred others had in flight on it ended as maybe executed.
 func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // functions and read-only scripts
 	s := start(t, testserver.RedisOptions{})
 	s.Text("FUNCTION", "LOAD", `#!lua name=say
@@ -67,6 +68,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 
 // The vouched words of a RefusedWhole are refusals. All others are its own.
 func TestAVouchedScriptSpeaksForTheConnectionOnlyInTheWordsThatAreVouchedFor(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	for _, w := range []string{"ERR Protocol error: no", "ERR max number of clients reached", "NOAUTH no", "UNBLOCKED client unblocked via me"} {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestAClusterLooksLikeOneServer(t *testing.T) {
+	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })
 	a, b := dial(t, d, nodes.Addrs()[0]), dial(t, d, nodes.Addrs()[0])
@@ -66,6 +67,7 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 }
 
 func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
+	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })
 	var over atomic.Bool
@@ -97,6 +99,7 @@ func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
 
 // A request this large runs on a dedicated connection, which follows redirects itself.
 func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
+	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	d.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = d.Close() })

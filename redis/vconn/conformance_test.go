@@ -42,6 +42,7 @@ func pipelineReplies(ctx context.Context, d *Dialer, requests []string) (string,
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		requests, replies string // with K for the key
 	}{

@@ -93,6 +93,7 @@ func agree(direct, virtual string) bool {
 }
 
 func TestRandomStatefulCommandsAgreeWithADirectConnection(t *testing.T) {
+	t.Parallel()
 	for _, password := range []string{"", "secret"} {
 		t.Run("password="+password, func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,7 @@ import (
 
 // Each piece once copied all that was there before: 200 MB took minutes.
 func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
 	const size = 64 << 20
@@ -76,6 +77,7 @@ func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
 }
 
 func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	for _, line := range []string{
 		`ECHO a`, "  ECHO\ta  ", `ECHO "a b"`, `ECHO 'a b'`, `ECHO ""`, `ECHO "\x41\x4g\n\r\t\b\a\"\q\\"`, `ECHO 'it\'s\n'`,
@@ -100,6 +102,7 @@ func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
 // A web page can make a browser send this to a port of its own machine. The server closes such a connection, which was
 // the shared one.
 func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	other := dial(t, d, s.Addr())
 	other.do([]string{"SET k v"}, "+OK")
@@ -115,6 +118,7 @@ func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
 
 // Each password that was ever accepted kept its real connection for ever: tokens of a cloud change by the hour.
 func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", "+@all", "~*")
 	long := dial(t, d, s.Addr()) // it gets new tokens too, on the same connection

@@ -33,6 +33,7 @@ func (s *sampledNames) list() []string {
 }
 
 func TestEveryRequestHasANameInMetrics(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	names := &sampledNames{seen: map[string]bool{}}
 	d.Options.Engine.Observer = names

@@ -9,6 +9,7 @@ import (
 )
 
 func TestReplicaReadsAreRejected(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.Options.ReplicaReads, d.ErrorReplies = true, true
 	require.Contains(t, dial(t, d, s.Addr()).ask("INCR", "n"), "ReplicaReads is not supported")

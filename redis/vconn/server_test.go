@@ -12,6 +12,7 @@ import (
 )
 
 func TestManyVirtualConnectionsAreOneAtTheServer(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	var all sync.WaitGroup
 	for i := range 50 {
@@ -29,6 +30,7 @@ func TestManyVirtualConnectionsAreOneAtTheServer(t *testing.T) {
 func bulk(text string) string { return fmt.Sprintf("$%d %s", len(text), text) }
 
 func TestRequestsMayArriveInPieces(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
 	for _, b := range append(append(request("SET k v"), "PING\r\n\r\n"...), request("GET k")...) {
@@ -49,6 +51,7 @@ func TestRequestsMayArriveInPieces(t *testing.T) {
 }
 
 func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
 	for i := range 6000 {
@@ -60,6 +63,7 @@ func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
 }
 
 func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 
@@ -86,6 +90,7 @@ func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
 }
 
 func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
+	t.Parallel()
 	for _, hello := range []string{"HELLO 2", "HELLO 3"} {
 		s, d := server(t, testserver.RedisOptions{})
 		a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
@@ -102,6 +107,7 @@ func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
 }
 
 func TestTheSessionIsThatOfTheClient(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
 	d.FindCluster = true // there is none
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
@@ -131,6 +137,7 @@ func TestTheSessionIsThatOfTheClient(t *testing.T) {
 }
 
 func TestAPauseOfTheServerCanBeEnded(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 	a.do([]string{"CLIENT PAUSE 100000 WRITE"}, "+OK")

@@ -16,6 +16,7 @@ import (
 )
 
 func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
 	d.Options.Engine.MaxOutage = testserver.ShortTimeout
@@ -61,6 +62,7 @@ func (c slowClose) Close() error {
 }
 
 func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
 	closing := make(chan struct{}, 1)
@@ -88,6 +90,7 @@ func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 }
 
 func TestAConnectionOfItsOwnIsNotGivenBackWhileItIsWrittenTo(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	var all sync.WaitGroup
 	for i := range 8 {
