@@ -146,7 +146,7 @@ func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 1000)
-	a, b := consume(t, client, "a", nil), consume(t, client, "b", nil)
+	a, b := consume(t, client, "a", batchOf(10)), consume(t, client, "b", batchOf(10))
 	var mu sync.Mutex
 	seen := map[string]int{}
 	var wg sync.WaitGroup

@@ -20,7 +20,7 @@ import (
 // The slot map of the other cluster was adopted, and all shards' writes went there.
 func TestAnotherClusterAtADeadMastersAddressGetsNoWrites(t *testing.T) {
 	t.Parallel()
-	nodes, _ := startCluster(t)
+	nodes, _ := startCluster(t, "--cluster-node-timeout", "2000")
 	other := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	dead := nodes.Master(int(cluster.Slot([]byte("a"))))
 	reused := &addrAlias{from: dead.Addr()}

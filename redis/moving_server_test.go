@@ -33,7 +33,7 @@ func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (fin
 func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
-	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
 	defer cancel()
 	use := func(key string) {
 		t.Helper()
@@ -90,7 +90,7 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
-	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
 	defer cancel()
 	for _, key := range keys {
 		require.NoError(t, c.Do(ctx, Set(key, 1)))

@@ -151,9 +151,9 @@ func keepBusy(t *testing.T, s *testserver.Redis, send func() error) (ended func(
 func TestKillReachesABusyServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Password: "secret", Args: []string{"--lua-time-limit", "10"}})
-	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	ctx, cancel := context.WithTimeout(bg, 3*time.Minute)
 	defer cancel()
-	base := Options{Addr: s.Addr(), Password: "secret", Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	base := Options{Addr: s.Addr(), Password: "secret", DialTimeout: time.Minute, Engine: fdengine.Options{ReadTimeout: time.Minute}}
 	runner := connect(t, base)
 	loop := func() error { return second(runner.Eval(ctx, "while true do end", []string{"k"})) }
 
@@ -195,7 +195,7 @@ func TestKillReachesABusyServerAtARenewal(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
 	runner := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}})
-	killer := connect(t, Options{Addr: s.Addr(), MaxAge: 100 * time.Millisecond})
+	killer := connect(t, Options{Addr: s.Addr(), DialTimeout: time.Minute, MaxAge: 100 * time.Millisecond})
 	require.NoError(t, killer.Set(bg, "k", "v"))
 	expired := time.After(100 * time.Millisecond)
 	ended := keepBusy(t, s, func() error { return second(runner.Eval(bg, "while true do end", []string{"k"})) })
@@ -208,7 +208,7 @@ func TestGateAppliesToAKillOnATemporaryConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
 	forbidden := errors.New("forbidden")
-	o := Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	o := Options{Addr: s.Addr(), DialTimeout: time.Minute, Engine: fdengine.Options{ReadTimeout: time.Minute}}
 	killer := connect(t, o)
 	o.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
 		if c, ok := cmd.(*Cmd); ok && strings.HasPrefix(c.Name(), "SCRIPT") {

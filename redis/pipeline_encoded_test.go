@@ -81,7 +81,6 @@ func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 }
 
 func TestEncodedPipelineHasTheOutcomesOfCalls(t *testing.T) {
-	t.Parallel()
 	for seed := range uint64(400) {
 		seed += *pipelineSeed
 		require.Equal(t, playPipeline(t, seed, true), playPipeline(t, seed, false), "seed %d", seed)

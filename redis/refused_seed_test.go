@@ -16,7 +16,6 @@ import (
 
 // The error of a call shows a wrong password, whatever the other servers do and whichever limit ends the call.
 func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
-	t.Parallel()
 	modes := map[string]func(context.Context, Options) (*Client, error){
 		"primaries": func(_ context.Context, o Options) (*Client, error) { return New(o) },
 		"cluster":   func(_ context.Context, o Options) (*Client, error) { return NewCluster(o) },
