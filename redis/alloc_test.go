@@ -46,7 +46,7 @@ func (c *countdown) Complete(_ fdengine.Command, err error) {
 
 func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 	if testing.Short() {
-		t.Skip("-short: sends 100,000 commands")
+		t.Skip("-short: sends many commands")
 	}
 	if raced() {
 		t.Skip("the race detector makes sync.Pool forget: run without -race (make test does both)")
@@ -83,7 +83,7 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 		},
 	} {
 		// A garbage collection may have emptied a pool meanwhile.
-		require.Less(t, testing.AllocsPerRun(20, send)/n, 0.02, name)
+		require.Less(t, testing.AllocsPerRun(sized(4, 20), send)/n, 0.02, name)
 	}
 }
 

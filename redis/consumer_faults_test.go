@@ -79,7 +79,7 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 // Reserve on any machine. A fixed one shorter than a dial never gets a cut connection replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
 	t.Parallel()
-	s := start(t, testserver.RedisOptions{})
+	s, jobs := start(t, testserver.RedisOptions{}), sized(200, 500)
 	for name, wait := range map[string]time.Duration{"the server is asked": 0, "the connection is cut": -1} {
 		t.Run(name, func(t *testing.T) {
 			s.Text("FLUSHALL")
@@ -87,13 +87,13 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 			c := consume(t, client, "me", func(o *StreamOptions) { o.TTR = time.Hour })
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				for i := range 500 {
+				for i := range jobs {
 					addJobs(t, client, i, 1)
 				}
 			})
 			seen := map[string]int{}
 			cancelled := 0
-			for timeout := time.Millisecond; len(seen) < 500; {
+			for timeout := time.Millisecond; len(seen) < jobs; {
 				require.Less(t, timeout, 30*time.Second, "an entry is stranded after %d jobs", len(seen))
 				ctx, cancel := context.WithTimeout(bg, timeout)
 				job, err := c.Reserve(ctx)
@@ -109,7 +109,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 				require.NoError(t, job.Ack(bg))
 			}
 			wg.Wait()
-			require.Equal(t, once(0, 500), seen)
+			require.Equal(t, once(0, jobs), seen)
 			require.NotZero(t, cancelled)
 			require.Zero(t, pendingOf(t, client))
 		})
@@ -120,7 +120,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	const jobs = 3000
+	jobs := sized(900, 3000)
 	done := make(chan string, 2*jobs)
 	ctx, cancel := context.WithCancel(bg)
 	var wg sync.WaitGroup

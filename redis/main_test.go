@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"flag"
 	"strings"
 	"testing"
 
@@ -11,6 +12,16 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var fullSize = flag.Bool("redis.full", false, "run the seeded and volume tests at their full size")
+
+// sized returns the size of a seeded or volume test: full with -redis.full, and otherwise short.
+func sized(short, full int) int {
+	if *fullSize {
+		return full
+	}
+	return short
+}
 
 const ok = "+OK\r\n"
 

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 
 var (
 	producerSeed   = flag.Uint64("producer.seed", 1, "the first seed of the producer's model test")
-	producerSeeds  = flag.Uint64("producer.seeds", 3, "how many seeds to run")
+	producerSeeds  = flag.Int("producer.seeds", 0, "how many seeds to run (default 1, or 3 with -redis.full)")
 	producerRounds = flag.Int("producer.rounds", 80, "rounds of jobs per seed")
 )
 
@@ -26,7 +27,7 @@ var (
 // is missing only after a rollback. Lost replies and late copies alone cause no error.
 func TestProducerModel(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
-		for seed := *producerSeed; seed < *producerSeed+*producerSeeds; seed++ {
+		for seed := *producerSeed; seed < *producerSeed+uint64(cmp.Or(*producerSeeds, sized(1, 3))); seed++ {
 			r.do("FLUSHALL")
 			r.reopen(ProducerOptions{})
 			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}

@@ -30,6 +30,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
+	behind := sized(20, 100)
 	for _, protocol := range []int{2, 3} {
 		for _, speaker := range []func(string) *Cmd{
 			func(w string) *Cmd { return NewScript(say).Eval(nil, w) },
@@ -43,7 +44,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 				key := fmt.Sprint("n", i)
 				s.Text("DEL", key)
 				cmds := []*Cmd{speaker(w)}
-				for range 100 {
+				for range behind {
 					cmds = append(cmds, Incr(key))
 				}
 				errs := submitAll(t, c, cmds)
@@ -52,7 +53,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 				for _, err := range errs[1:] {
 					require.NoError(t, err, "behind %v: %s", cmds[0], w)
 				}
-				require.Equal(t, "100", s.Text("GET", key))
+				require.Equal(t, behind, s.Int("GET", key))
 			}
 			require.EqualValues(t, 1, c.Stats().Pool.Dials, speaker("x").Name())
 			for _, w := range words {
