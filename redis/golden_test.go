@@ -52,6 +52,19 @@ var provoked = []struct {
 // compared with it each time.
 func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
 	t.Parallel()
+	checkRefusals(t)
+}
+
+// Valkey has a golden file of its own.
+func TestValkeyRefusalsMatchTheirGoldenFile(t *testing.T) {
+	if os.Getenv("FULLDUPLEX_REDIS_SERVER") != "" {
+		t.Skip("FULLDUPLEX_REDIS_SERVER selects the server")
+	}
+	t.Setenv("FULLDUPLEX_REDIS_SERVER", testserver.ChooseRedis(t, testserver.Version{Valkey: true, Major: 8}))
+	checkRefusals(t)
+}
+
+func checkRefusals(t *testing.T) {
 	skipOnCluster(t, noReplicaOf)
 	version := testserver.RedisVersion()
 	path := map[testserver.Version]string{

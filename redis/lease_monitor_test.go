@@ -26,7 +26,12 @@ func topologyTest(t *testing.T) {
 
 // replicatedPair starts a master and a replica that is in sync.
 func replicatedPair(t *testing.T, args ...string) (master, replica *testserver.Redis) {
-	o := testserver.RedisOptions{Args: append([]string{"--repl-diskless-sync-delay", "0"}, args...)}
+	return replicatedPairOf(t, "", args...)
+}
+
+// replicatedPairOf is replicatedPair with a server binary other than the default.
+func replicatedPairOf(t *testing.T, binary string, args ...string) (master, replica *testserver.Redis) {
+	o := testserver.RedisOptions{Binary: binary, Args: append([]string{"--repl-diskless-sync-delay", "0"}, args...)}
 	master, replica = testserver.StartRedis(t, o), testserver.StartRedis(t, o)
 	makeReplica(replica, master)
 	require.Eventually(t, func() bool { return master.Replicated(1) == nil }, time.Minute, 10*time.Millisecond)

@@ -161,6 +161,17 @@ func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
 	require.Equal(t, []string{"a"}, r.stored())
 }
 
+func TestProducerSendsNoJobWithoutAnAppendOnlyFile(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{Binary: withWaitAOF(t)}), fastForm, Options{})
+	r.reopen(ProducerOptions{LocalFsync: true})
+	for _, err := range []error{r.Check(bg), r.add("a")} {
+		requireFate(t, fdengine.NotSent, err)
+		require.ErrorContains(t, err, "appendonly is disabled")
+	}
+	require.Empty(t, r.stored())
+}
+
 // A demotion answers WAIT with UNBLOCKED, after the batch has run.
 func TestProducerKeepsDoubtAfterAnUnblockedWait(t *testing.T) {
 	topologyTest(t)

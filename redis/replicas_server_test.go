@@ -104,6 +104,15 @@ func TestDoAndWaitReportsWhatReplicasHave(t *testing.T) {
 	require.Equal(t, "5", replica.Text("GET", "n"))
 }
 
+func TestDoAndWaitReportsFsyncs(t *testing.T) {
+	topologyTest(t)
+	master, _ := replicatedPairOf(t, withWaitAOF(t), "--appendonly", "yes")
+	o := WaitOptions{Replicas: 1, ReplicaFsync: true, LocalFsync: true, Timeout: time.Minute}
+	acks, err := connect(t, Options{Addr: master.Addr()}).DoAndWait(bg, Incr("n"), o)
+	require.NoError(t, err)
+	require.Equal(t, Acks{Replicas: 1, LocalFsync: true}, acks)
+}
+
 func TestDoAndWaitFollowsRedirects(t *testing.T) {
 	topologyTest(t)
 	nodes, client := stableCluster(t)
