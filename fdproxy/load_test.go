@@ -58,7 +58,7 @@ func durable(t *testing.T) *testserver.Redis {
 }
 
 func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its clients keep all cores busy.
 	s := durable(t)
 	socket, _ := start(t, s.Addr())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -89,7 +89,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 }
 
 func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its clients keep all cores busy.
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	address := testserver.FreeAddr(t)
 	_, stop := start(t, s.Addr(), "--listen", address, "--drain", "5m")

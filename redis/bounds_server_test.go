@@ -51,7 +51,7 @@ func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWh
 
 // A server that takes no request as long as this one closes each connection in the middle of it.
 func TestARequestBeyondTheLimitOfTheServerEndsAndHoldsUpNobody(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-query-buffer-limit", "1mb"}})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 30 * time.Second}})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

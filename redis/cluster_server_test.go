@@ -129,7 +129,7 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	move(a, b)
 	submitted(6)
 
-	own := fmt.Sprintf("redis.call('INCR', KEYS[1]) return redis.error_reply('MOVED %d 127.0.0.1:1')", cluster.Slot([]byte("own")))
+	own := fmt.Sprintf("redis.call('INCR', KEYS[1]) return redis.error_reply('MOVED %d %s')", cluster.Slot([]byte("own")), testserver.FreeAddr(t))
 	require.Equal(t, "MOVED", codeOf(c.Do(ctx, NewCmd("EVAL", own, 1, "own"))))
 	n, err := Ask(ctx, c, Get("own"), (*Cmd).Int64)
 	require.NoError(t, err)

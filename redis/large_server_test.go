@@ -14,7 +14,7 @@ import (
 
 // A client that did not read while its own write was stuck stood still together with the server.
 func TestLargeRequestsAndRepliesPassEachOtherWithAndWithoutTLS(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{TLS: true})
 	for name, o := range map[string]Options{"plain": {Addr: s.Addr()}, "TLS": {Addr: s.TLSAddr(), TLS: s.TLSConfig()}} {
 		c := connect(t, o)

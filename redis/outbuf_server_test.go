@@ -11,7 +11,7 @@ import (
 
 // A server closes the connection of a client that is behind with its replies by more than it allows. Each reply fits.
 func TestRepliesThatAreOnlyTogetherTooMuchForTheServerAreAllServed(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "1mb", "0", "0"}})
 	s.Text("SET", "big", strings.Repeat("x", 600_000))
 	for _, protocol := range []int{2, 3} {

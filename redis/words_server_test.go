@@ -21,9 +21,10 @@ func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *
 	s.Text("FUNCTION", "LOAD", `#!lua name=say
 redis.register_function{function_name='say', callback=function(_, a) return redis.error_reply(a[1]) end, flags={'no-writes'}}`)
 	const say = "return redis.error_reply(ARGV[1])"
+	nowhere := testserver.FreeAddr(t)
 	words := []string{
 		"ERR Protocol error: no", "ERR max number of clients reached", "ERR READONLY so", "ERR Error running script: mine",
-		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 127.0.0.1:1", "ASK 1 127.0.0.1:1",
+		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 " + nowhere, "ASK 1 " + nowhere,
 	}
 	for _, row := range failure.Refusals {
 		if row.Verdict.Ran == fdengine.RanNo { // else it is what the server says about a script

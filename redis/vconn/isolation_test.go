@@ -12,7 +12,7 @@ import (
 )
 
 func TestNoRequestOrReplyOfOneClientClosesTheSharedConnection(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	for _, outputLimit := range []string{"normal 0 0 0", "normal 1mb 0 0"} {
 		s, d := server(t, testserver.RedisOptions{})
 		s.Text("SETRANGE", "big", "30000000", "x")
@@ -53,7 +53,7 @@ func TestClientReplySuppressesRepliesOfItsClientOnly(t *testing.T) {
 }
 
 func TestATransactionIsLimitedByBytes(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	d.MaxRequest = 2 << 20
 	c := dial(t, d, s.Addr())
@@ -67,7 +67,7 @@ func TestATransactionIsLimitedByBytes(t *testing.T) {
 }
 
 func TestAnOutputLimitThatAClientSetsAppliesAtOnce(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("SETRANGE", "big", "30000000", "x")
 	c := dial(t, d, s.Addr())

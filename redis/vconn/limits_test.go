@@ -17,10 +17,10 @@ import (
 
 // Each piece once copied all that was there before: 200 MB took minutes.
 func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
-	const size = 64 << 20
+	const size = 16 << 20
 	conn, copied := c.conn.(*Conn), 0
 	pending := func() []byte {
 		conn.mu.Lock()

@@ -30,7 +30,7 @@ func TestManyVirtualConnectionsAreOneAtTheServer(t *testing.T) {
 func bulk(text string) string { return fmt.Sprintf("$%d %s", len(text), text) }
 
 func TestRequestsMayArriveInPieces(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
 	for _, b := range append(append(request("SET k v"), "PING\r\n\r\n"...), request("GET k")...) {

@@ -1,0 +1,28 @@
+package redis
+
+import (
+	"os"
+	"testing"
+)
+
+// TestOnCluster repeats, on a cluster of one node, the tests that reach cluster code which no other
+// test does. See onCluster.
+func TestOnCluster(t *testing.T) {
+	if os.Getenv("FULLDUPLEX_REDIS_CLUSTER") != "" {
+		t.Skip("FULLDUPLEX_REDIS_CLUSTER selects the mode")
+	}
+	t.Parallel()
+	for name, test := range map[string]func(*testing.T){
+		"full server":         TestScriptsDrainAFullServer,
+		"busy server":         TestKillReachesABusyServer,
+		"gate":                TestGateAppliesToAKillOnATemporaryConnection,
+		"open breaker":        TestOpenBreakerStopsAKill,
+		"script errors":       TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection,
+		"canceled calls":      TestACancelStormNeverMixesPooledCalls,
+		"subscriptions":       TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol,
+		"lost subscription":   TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing,
+		"failed subscription": TestASubscriptionThatCannotBeMadeIsGivenUpWithItsContext,
+	} {
+		t.Run(name, test)
+	}
+}
