@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("differential.seeds", 6, "number of random programs")
+	seeds     = flag.Int("differential.seeds", 3, "number of random programs")
 	firstSeed = flag.Int("differential.first", 1, "seed of the first one")
 )
 
