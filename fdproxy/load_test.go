@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,8 +20,9 @@ import (
 // counter is a client that adds to a key of its own.
 type counter struct {
 	key           string
-	done, unclear int    // by the replies
-	last          string // reply that was neither
+	done, unclear int          // by the replies
+	last          string       // reply that was neither
+	interrupted   *atomic.Bool // if not nil, set at the first UNCERTAIN reply
 }
 
 // add sends batches of INCR, and reads the replies from begin on, until ctx or the connection ends.
@@ -45,6 +47,9 @@ func (c *counter) add(ctx context.Context, conn net.Conn, batch int, begin <-cha
 			c.done++
 		case strings.HasPrefix(line, "-UNCERTAIN "):
 			c.unclear++
+			if c.interrupted != nil {
+				c.interrupted.Store(true)
+			}
 		default:
 			c.last = line
 		}
@@ -62,14 +67,17 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 	s := durable(t)
 	socket, _ := start(t, s.Addr())
 	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	var all sync.WaitGroup
+	var interrupted atomic.Bool
 	clients := make([]counter, 30)
 	for i := range clients {
-		clients[i].key = fmt.Sprint("n", i)
+		clients[i].key, clients[i].interrupted = fmt.Sprint("n", i), &interrupted
 		conn, _ := connect(t, socket)
 		all.Go(func() { clients[i].add(ctx, conn, 1+i%3*20, closed) })
 	}
-	for range 3 {
+	for kills := 0; kills < 3 || !interrupted.Load(); kills++ {
+		require.Less(t, kills, 20, "nothing was under way when the server was killed")
 		before := s.Int("GET", "n0")
 		require.Eventually(t, func() bool { return s.Int("GET", "n0") > before+50 }, time.Minute, 10*time.Millisecond)
 		s.Kill9()
@@ -77,15 +85,12 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 	}
 	cancel()
 	all.Wait()
-	unclear := 0
 	for _, c := range clients {
 		ran := s.Int("GET", c.key)
 		require.Empty(t, c.last)
 		require.GreaterOrEqual(t, ran, c.done, "lost")
 		require.LessOrEqual(t, ran, c.done+c.unclear, "ran twice")
-		unclear += c.unclear
 	}
-	require.NotZero(t, unclear, "nothing was under way when the server was killed")
 }
 
 func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {

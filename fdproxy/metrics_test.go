@@ -42,7 +42,7 @@ func scrape(t *testing.T, page string) map[string]float64 {
 func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), socketPath(t)
-	socket, _ := start(t, s.Addr(), "--status", page, "--max-clients", "4", "--max-outage", "200ms")
+	socket, _ := start(t, s.Addr(), "--status", page, "--max-clients", "4", "--max-outage", testserver.ShortTimeout.String())
 	series := len(scrape(t, page))
 	expect := func(want map[string]float64) (got map[string]float64) {
 		t.Helper()
