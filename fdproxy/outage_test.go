@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 
 // The first failed write of a reply dropped the rest of the client's commands.
 func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr())
 	for range 5 {
@@ -31,19 +31,18 @@ func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 }
 
 func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	s := scripted.New(scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) (a scripted.Action) {
+	t.Parallel()
+	s, addr, err := scripted.ListenTCP(scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) (a scripted.Action) {
 		if r.Token() == "lost" {
 			a = scripted.DropAfter()
 		}
 		return a
 	}})
+	require.NoError(t, err)
 	defer s.Close()
-	s.Serve(l)
 	var hints hintCounter
 	for mode, want := range map[string]string{"reply": "^-UNCERTAIN .*\r\n$", "close": "^$"} {
-		socket, _ := startLogging(t, &hints, l.Addr().String(), "--on-failure="+mode)
+		socket, _ := startLogging(t, &hints, addr, "--on-failure="+mode)
 		for range 2 {
 			conn, r := connect(t, socket)
 			_, err = io.WriteString(conn, "INCR lost\r\n")
@@ -66,6 +65,7 @@ func (h *hintCounter) Write(line []byte) (int, error) {
 }
 
 func TestTheHealthCheckFollowsTheServer(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret"}), filepath.Join(t.TempDir(), "p")
 	start(t, s.Addr(), "--status", page)
 	status := func(path string) int {
@@ -82,6 +82,7 @@ func TestTheHealthCheckFollowsTheServer(t *testing.T) {
 }
 
 func TestReadinessFollowsTheConnectionsThatServeClients(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), socketPath(t)
 	socket, _ := start(t, s.Addr(), "--status", page)
 	ready := func() int {

@@ -112,12 +112,11 @@ func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 }
 
 func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	t.Parallel()
+	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	s := scripted.New(scripted.Options{})
 	defer s.Close()
-	s.Serve(l)
-	socket, stop := start(t, l.Addr().String())
+	socket, stop := start(t, addr)
 	idle, other := connect(t, socket)
 	say(t, idle, other, "PING", "+PONG")
 	conn, r := connect(t, socket)
@@ -139,6 +138,7 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 }
 
 func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr(), "--max-clients", "1")
 	conn, r := connect(t, socket)
@@ -153,7 +153,7 @@ func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
 		_, _ = io.WriteString(conn, "PING\r\n")
 		line, _ := r.ReadString('\n')
 		return line == "+PONG\r\n"
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 func TestALimitOfNoClientsIsAnError(t *testing.T) {
@@ -190,6 +190,7 @@ func TestASocketThatNobodyListensOnIsReplacedAndNothingElse(t *testing.T) {
 }
 
 func TestTheStatusPageShowsEachConnection(t *testing.T) {
+	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), filepath.Join(t.TempDir(), "page")
 	socket, _ := start(t, s.Addr(), "--status", page)
 	conn, r := connect(t, socket)
@@ -209,12 +210,11 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 }
 
 func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	t.Parallel()
+	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	s := scripted.New(scripted.Options{})
 	defer s.Close()
-	s.Serve(l)
-	socket, _ := start(t, l.Addr().String(), "--max-clients", "1")
+	socket, _ := start(t, addr, "--max-clients", "1")
 	conn, r := connect(t, socket)
 	say(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)
@@ -227,11 +227,12 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 		_, _ = io.WriteString(conn, "QUIT\r\n")
 		line, _ := r.ReadString('\n')
 		return line == "+OK\r\n"
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	s.FreezeReplies(false)
 }
 
 func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")
 	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")

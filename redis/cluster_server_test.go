@@ -18,12 +18,11 @@ import (
 )
 
 // startCluster runs three masters, each with a replica, and makes a client that knows one of them.
+// Unless args set a shorter node timeout, a busy machine causes no failover.
 func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	t.Helper()
-	if onCluster() {
-		t.Skip("it has a cluster in the first run already")
-	}
-	nodes := testserver.StartCluster(t, args...)
+	skipOnCluster(t, ownTopology)
+	nodes := testserver.StartCluster(t, append([]string{"--cluster-node-timeout", "60000"}, args...)...)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
@@ -45,6 +44,7 @@ func keysOf(c *Client) (keys []string) {
 
 // The first redirect would end a Stream that begins before anything is known of the cluster.
 func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
+	t.Parallel()
 	_, c := startCluster(t)
 	var all sync.WaitGroup
 	for g := range 16 {
@@ -56,6 +56,7 @@ func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
 // A script may answer MOVED in its own words, so the engine does not follow that; users got it as the answer, and
 // longer of DoBatch and Submit than of Do.
 func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
@@ -122,13 +123,13 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	}
 	move(a, b)
 	count(3)
-	require.Eventually(t, func() bool { return few.Do(ctx, other) == nil }, 5*time.Second, time.Millisecond, "without the right to MULTI too, once it was told")
+	require.Eventually(t, func() bool { return few.Do(ctx, other) == nil }, followLimit, time.Millisecond, "without the right to MULTI too, once it was told")
 	move(b, a)
 	batch(5)
 	move(a, b)
 	submitted(6)
 
-	own := fmt.Sprintf("redis.call('INCR', KEYS[1]) return redis.error_reply('MOVED %d 127.0.0.1:1')", cluster.Slot([]byte("own")))
+	own := fmt.Sprintf("redis.call('INCR', KEYS[1]) return redis.error_reply('MOVED %d %s')", cluster.Slot([]byte("own")), testserver.FreeAddr(t))
 	require.Equal(t, "MOVED", codeOf(c.Do(ctx, NewCmd("EVAL", own, 1, "own"))))
 	n, err := Ask(ctx, c, Get("own"), (*Cmd).Int64)
 	require.NoError(t, err)
@@ -141,6 +142,7 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 }
 
 func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
+	t.Parallel()
 	_, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
@@ -323,6 +325,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 
 // Then a redirect has only a port, and the host is that of the server which says it.
 func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
 	nodes, _ := startCluster(t, "--cluster-preferred-endpoint-type", "unknown-endpoint")
 	for i := range 8 {
@@ -335,6 +338,7 @@ func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T)
 }
 
 func TestCommandsWithoutAKeyLeaveAMasterThatHasStopped(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "600000")
 	require.NoError(t, c.Ping(bg))
 	frozen := nodes.Master(int(cluster.Slot([]byte(keysOf(c)[slices.Index(c.Masters(), c.MasterOf(nil))]))))

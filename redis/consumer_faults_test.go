@@ -18,6 +18,8 @@ import (
 )
 
 func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	client := connect(t, Options{Addr: s.Addr()})
 	c := consume(t, client, "me", nil)
@@ -55,9 +57,13 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 		s.Text("XGROUP", "DESTROY", "jobs", "workers")
 		addJobs(t, client, 100*i+140, 20)
 		wait(20)
-		s.Text("REPLICAOF", "127.0.0.1", "1") // as in a failover
-		time.AfterFunc(50*time.Millisecond, func() { s.Text("REPLICAOF", "NO", "ONE") })
-		addJobs(t, client, 100*i+160, 20)
+		demote(t, s) // as in a failover
+		var adding sync.WaitGroup
+		refusals := client.Stats().Engine.Refusals
+		adding.Go(func() { addJobs(t, client, 100*i+160, 20) })
+		pollUntil(t, func() bool { return client.Stats().Engine.Refusals > refusals })
+		s.Text("REPLICAOF", "NO", "ONE")
+		adding.Wait()
 		wait(20)
 	}
 	cancel()
@@ -72,7 +78,8 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 // The deadline doubles after a cancellation and halves after a job, so it falls in every phase of
 // Reserve on any machine. A fixed one shorter than a dial never gets a cut connection replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
-	s := start(t, testserver.RedisOptions{})
+	t.Parallel()
+	s, jobs := start(t, testserver.RedisOptions{}), sized(200, 500)
 	for name, wait := range map[string]time.Duration{"the server is asked": 0, "the connection is cut": -1} {
 		t.Run(name, func(t *testing.T) {
 			s.Text("FLUSHALL")
@@ -80,13 +87,13 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 			c := consume(t, client, "me", func(o *StreamOptions) { o.TTR = time.Hour })
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				for i := range 500 {
+				for i := range jobs {
 					addJobs(t, client, i, 1)
 				}
 			})
 			seen := map[string]int{}
 			cancelled := 0
-			for timeout := time.Millisecond; len(seen) < 500; {
+			for timeout := time.Millisecond; len(seen) < jobs; {
 				require.Less(t, timeout, 30*time.Second, "an entry is stranded after %d jobs", len(seen))
 				ctx, cancel := context.WithTimeout(bg, timeout)
 				job, err := c.Reserve(ctx)
@@ -102,7 +109,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 				require.NoError(t, job.Ack(bg))
 			}
 			wg.Wait()
-			require.Equal(t, once(0, 500), seen)
+			require.Equal(t, once(0, jobs), seen)
 			require.NotZero(t, cancelled)
 			require.Zero(t, pendingOf(t, client))
 		})
@@ -111,8 +118,9 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 
 // Replies are lost on their way, of reads and of acknowledgements, while callers leave.
 func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	const jobs = 3000
+	jobs := sized(900, 3000)
 	done := make(chan string, 2*jobs)
 	ctx, cancel := context.WithCancel(bg)
 	var wg sync.WaitGroup
@@ -179,10 +187,11 @@ func (l *lossy) Blocking(ctx context.Context, cmd *Cmd) error {
 }
 
 func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	l := &lossy{connect(t, Options{Addr: s.Addr()}), map[string]error{}}
-	c := consume(t, l, "me", nil)
-	ctx, cancel := context.WithTimeout(bg, 10*time.Second) // less than TTR
+	c := consume(t, l, "me", func(o *StreamOptions) { o.TTR = 30 * time.Minute })
+	ctx, cancel := context.WithTimeout(bg, time.Minute) // less than TTR
 	defer cancel()
 	reserve := func(id string, deliveries int) {
 		t.Helper()
@@ -244,6 +253,7 @@ func (l *lateRead) Blocking(ctx context.Context, cmd *Cmd) error {
 
 // A server may run the read of a cut connection after the consumer has checked its pending entries.
 func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	for _, jobs := range []int{5, 25} { // the next read is empty, or returns later entries
@@ -264,6 +274,7 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 }
 
 func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 2)
@@ -287,6 +298,7 @@ func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
 }
 
 func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
+	t.Parallel()
 	_, err := NewStreamConsumer(nil, StreamOptions{Stream: "s", Batch: -1, TTR: time.Microsecond})
 	require.ErrorContains(t, err, `Name ""`)
 	require.ErrorContains(t, err, "Batch is -1")
@@ -308,7 +320,7 @@ func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
 }
 
 func TestCloseEndsAReserveThatWaitsForAServer(t *testing.T) {
-	client := connect(t, Options{Addr: "127.0.0.1:1", Engine: fdengine.Options{MaxOutage: -1}})
+	client := connect(t, Options{Addr: testserver.FreeAddr(t), Engine: fdengine.Options{MaxOutage: -1}})
 	c := consume(t, client, "me", nil)
 	ended := make(chan error)
 	go func() { _, err := c.Reserve(bg); ended <- err }()

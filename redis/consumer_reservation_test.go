@@ -50,6 +50,12 @@ func pendingEntry(t *testing.T, c *Client, id string) XPendingExt {
 	return list[0]
 }
 
+// awaitAge waits until the server reports that an entry has been pending for age.
+func awaitAge(t *testing.T, c *Client, id string, age time.Duration) {
+	t.Helper()
+	pollUntil(t, func() bool { return pendingEntry(t, c, id).Idle >= age })
+}
+
 func groupMembers(t *testing.T, c *Client) (names []string) {
 	list, err := c.XInfoConsumers(bg, "jobs", "workers")
 	require.NoError(t, err)
@@ -95,7 +101,7 @@ func TestConsumerSlowFailureStarvesNoNewJob(t *testing.T) {
 			return
 		}
 		require.Less(t, failures, 2, "the failing job was redelivered twice in a row")
-		time.Sleep(1050 * time.Millisecond) // the work outlasts the pause between scans
+		awaitAge(t, client, job.ID, 1050*time.Millisecond) // the work outlasts the pause between scans
 		require.NoError(t, job.Release(bg))
 	}
 }
@@ -145,8 +151,7 @@ func TestConsumerPagesThroughALongPendingList(t *testing.T) {
 func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 	_, client := withJobs(t, 2)
 	c := consume(t, client, "me", batchOf(10))
-	reserveJob(t, c)
-	time.Sleep(250 * time.Millisecond) // the work on the first job
+	awaitAge(t, client, reserveJob(t, c).ID, 250*time.Millisecond) // the work on the first job
 	began := time.Now()
 	job := reserveJob(t, c)
 	idle := pendingEntry(t, client, job.ID).Idle
@@ -155,6 +160,7 @@ func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 }
 
 func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*testing.T, *testserver.Redis, *Job){
 		"expired":  func(_ *testing.T, s *testserver.Redis, j *Job) { expireJob(s, "me", j) },
 		"released": func(t *testing.T, _ *testserver.Redis, j *Job) { require.NoError(t, j.Release(bg)) },
@@ -181,8 +187,10 @@ func TestConsumerStaleHolderLosesItsReservation(t *testing.T) {
 }
 
 func TestConsumerReclaimsAnEntryWithoutAnOwner(t *testing.T) {
-	s, client := withJobs(t, 1)
-	s.Need(t, "XNACK")
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Binary: testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 8})})
+	client := connect(t, Options{Addr: s.Addr()})
+	addJobs(t, client, 0, 1)
 	c := consume(t, client, "me", batchOf(1))
 	job := reserveJob(t, c)
 	s.Text("XNACK", "jobs", "workers", "FAIL", "IDS", "1", job.ID)
@@ -318,7 +326,7 @@ func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {
 func TestConsumerNeedsNoScripts(t *testing.T) {
 	s, admin := withJobs(t, 3)
 	rights := "ACL SETUSER worker on >secret ~jobs +xreadgroup +xpending +xautoclaim +xclaim +xack +xdel +xgroup|create +multi +exec +ping"
-	if onCluster() {
+	if onCluster(t) {
 		rights += " +cluster"
 	}
 	s.Text(strings.Fields(rights)...)

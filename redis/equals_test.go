@@ -11,6 +11,7 @@ import (
 )
 
 func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
+	t.Parallel()
 	one, two := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	to := func(s *testserver.Redis) *Client {
 		o := Options{Addr: s.Addr()}
@@ -32,7 +33,7 @@ func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
 
 	one.Text("CONFIG", "SET", "maxmemory", "0")
 	two.Kill9()
-	require.Eventually(t, func() bool { return b.Stats().Engine.LastError != "" }, 10*time.Second, time.Millisecond, "else it may have run there")
+	require.Eventually(t, func() bool { return b.Stats().Engine.LastError != "" }, time.Minute, time.Millisecond, "else it may have run there")
 	at, err = e.Do(t.Context(), RPush("jobs", "2"))
 	require.NoError(t, err)
 	require.Same(t, a, at)

@@ -74,7 +74,8 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 // Clients went on with the old master after a failover: some for a minute, until their map was loaded again, some for
 // ever, and some only for transactions or for commands of several keys. Sharded subscriptions fell silent.
 func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
-	nodes, c := startCluster(t)
+	t.Parallel()
+	nodes, c := startCluster(t, "--cluster-node-timeout", "2000")
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)
 	slot := func(key string) int { return int(cluster.Slot([]byte(key))) }
@@ -109,7 +110,7 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		since := time.Now()
 		errs := stop()
 		t.Logf("after %v and %v: %v", took, time.Since(since), errs)
-		require.Less(t, time.Since(since), 10*time.Second)
+		require.Less(t, time.Since(since), followLimit)
 		if since7() {
 			hears(t, c, sub, keys[1])
 		}
@@ -157,9 +158,8 @@ func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause er
 
 // The one event that names the new master was missed, and the client had a replica for ever.
 func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
-	if onCluster() {
-		t.Skip("Sentinels watch no cluster")
-	}
+	t.Parallel()
+	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for name, o := range map[string]Options{
 		"by the Sentinels' word": {Addrs: s.Addrs(), MasterName: testserver.PrimaryName},
@@ -177,7 +177,7 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 			since := time.Now()
 			errs := stop()
 			t.Logf("after %v and %v: %v", took, time.Since(since), errs)
-			require.Less(t, time.Since(since), 10*time.Second)
+			require.Less(t, time.Since(since), followLimit)
 			old.Restart()
 			s.AwaitHealthy()
 		})
@@ -193,9 +193,8 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 // After a planned failover the old primary takes writes for seconds more, until a Sentinel makes it a replica. All of
 // them are lost, and a client that only asked the Sentinels from time to time went on with them.
 func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.T) {
-	if onCluster() {
-		t.Skip("Sentinels watch no cluster")
-	}
+	t.Parallel()
+	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
 	for _, n := range s.Sentinels { // the defaults, with which the old primary goes on for 8 s
 		if since7() {

@@ -17,14 +17,18 @@ import (
 // A watched key that was not there led all of fn to the master that imports the slot. That did not have the other keys
 // yet: they were read as nothing, and written anew beside the old ones.
 func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Do(bg, Set("{a}balance", 100)))
 	finish := beginMove(nodes, "a")
-	done := make(chan error)
+	source := nodes.Master(slotOfKey("a"))
+	done := make(chan error, 1)
 	go func() {
 		done <- c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(NewCmd("INCRBY", "{a}balance", 10))) }, "{a}lock")
 	}()
-	time.Sleep(100 * time.Millisecond) // that it waits
+	pollUntil(t, func() bool { // it comes back to the source after an ASK
+		return len(done) > 0 || counterOf(source, "errorstats", "errorstat_ASK:count") >= 2
+	})
 	finish()
 	require.NoError(t, <-done)
 	n, err := Ask(bg, c, Get("{a}balance"), (*Cmd).Int64)
@@ -35,6 +39,8 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 // Such a server keeps the connection in the transaction: all that others wrote there from then on was answered QUEUED,
 // which counted as success, and never ran.
 func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, "its client does not connect to a server without EXEC")
 	s := start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EXEC", "other"}})
 	c := connect(t, Options{Addr: s.Addr()})
 	require.Error(t, c.Do(bg, NewTx(Set("a", 1))))
@@ -53,6 +59,7 @@ func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
 
 // The masters are in the order of their slots, which the cursor counted by: it went on at another master.
 func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
 	missing := map[string]bool{}
 	var cmds []*Cmd
@@ -71,7 +78,7 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 			first := c.Masters()[0]
 			nodes.MoveSlots(0, 0, nodes.Master(0), nodes.Master(cluster.Slots-1))
 			c.router.refresher.Refresh("")
-			require.Eventually(t, func() bool { return c.Masters()[0] != first }, 10*time.Second, time.Millisecond)
+			require.Eventually(t, func() bool { return c.Masters()[0] != first }, followLimit, time.Millisecond)
 		}
 	}
 	require.Empty(t, missing)
@@ -79,12 +86,13 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 
 // Of a key that is not there the old master has nothing to tell when another one gets the slot, and then the key.
 func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
+	t.Parallel()
 	nodes, _ := startCluster(t)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
 	read := func() error { _, err := Ask(bg, c.Cached(time.Hour), Get("a"), (*Cmd).Text); return err }
-	require.Eventually(t, func() bool { return errors.Is(read(), Nil) && c.Stats().Cache.Hits > 0 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return errors.Is(read(), Nil) && c.Stats().Cache.Hits > 0 }, followLimit, time.Millisecond)
 	slot := int(cluster.Slot([]byte("a")))
 	to := nodes.Master((slot + cluster.Slots/2) % cluster.Slots)
 	nodes.MoveSlots(slot, slot, nodes.Master(slot), to)
@@ -97,6 +105,7 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 
 // It panicked on the caller's goroutine, where one server's client returns an error.
 func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
 	require.NoError(t, err)
@@ -122,6 +131,7 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 
 // It waited for the whole dial timeout, however short an outage may be.
 func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	o := Options{Addr: s.Addr()}
 	o.DialTimeout, o.Engine.ReadTimeout = time.Hour, time.Hour // only MaxOutage can end the wait

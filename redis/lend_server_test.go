@@ -36,6 +36,7 @@ func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
 }
 
 func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, version := range []int{2, 3} {
 		s.Text("FLUSHALL")
@@ -69,6 +70,7 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 
 // A pop that blocked on the shared connection kept everybody waiting.
 func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	popped := make(chan error, 1)
@@ -96,6 +98,7 @@ func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
 
 // The client gave up on a pop, the server did not, and what was pushed next went to nobody.
 func TestACancelledPopLosesNoJob(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const lanes, rounds = 25, 8
 	// A process that gets no CPU for half a second would give connections up by the default.
@@ -156,6 +159,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 }
 
 func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", denyClient("unblock"))
 	for name, o := range map[string]Options{
@@ -187,6 +191,7 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 
 // A timeout that only forgets the command would leave it armed on the server.
 func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
 	var err error
@@ -206,6 +211,8 @@ func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 }
 
 func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	l, err := c.Lend(context.Background())
@@ -234,6 +241,7 @@ func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
 }
 
 func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	l, err := c.Lend(context.Background())
@@ -254,6 +262,8 @@ func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
 }
 
 func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, "Lend waits with the first command, since that says which master")
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 2, Blocking: 1})
 	a, err := c.Lend(context.Background())
@@ -300,6 +310,7 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 }
 
 func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	out := make(chan error, 1)
@@ -337,6 +348,8 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 }
 
 func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{TLS: true, Unix: true, Password: "secret"})
 	ctx := context.Background()
 	for name, o := range map[string]Options{
@@ -367,6 +380,7 @@ func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
 
 // Sixteen workers that waited for jobs once kept every Watch waiting, in silence.
 func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -398,6 +412,7 @@ func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
 }
 
 func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	out := make(chan error, 1)
@@ -422,6 +437,7 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 
 // An id means nothing to another server, where it may be a stranger's: the shared connection moves with a failover.
 func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
+	t.Parallel()
 	old, successor := start(t, testserver.RedisOptions{}), start(t, testserver.RedisOptions{})
 	var addr atomic.Value
 	addr.Store(old.Addr())
@@ -443,13 +459,10 @@ func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 
 // What came between two commands of a held connection was taken for the reply to the second.
 func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
-	defer l.Close()
-	server := scripted.New(scripted.Options{})
-	server.Serve(l)
 	defer server.Close()
-	c := connect(t, Options{Addr: l.Addr().String()})
+	c := connect(t, Options{Addr: addr})
 	conn, err := c.Lend(context.Background())
 	require.NoError(t, err)
 	defer conn.Close()
@@ -465,6 +478,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 }
 
 func TestADecoderThatPanicsCostsItsCommandAndTheConnection(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	conn, err := c.Lend(context.Background())

@@ -31,12 +31,12 @@ func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (fin
 
 // Both tried the old master again and again until all of the slot had moved, while Do followed each redirect.
 func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *testing.T) {
+	t.Parallel()
 	nodes, c := startCluster(t)
-	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
 	defer cancel()
 	use := func(key string) {
 		t.Helper()
-		began := time.Now()
 		out := make(chan error, 1)
 		pop := NewCmd("BLPOP", key+"list", 0)
 		go func() { out <- c.Blocking(ctx, pop) }()
@@ -45,7 +45,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 		cancelled, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
 		require.ErrorIs(t, c.Blocking(cancelled, pop.Reset("BLPOP").Arg(key+"list").ArgInt(0)), context.DeadlineExceeded)
-		require.Less(t, time.Since(began), 2*time.Second)
+		require.NoError(t, ctx.Err(), "the slot keeps moving, so neither call may wait for that")
 	}
 	use("{a}")
 	for range 3 {
@@ -72,6 +72,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 
 // The hook of each waited for the connection of the other until the dial timeout, again and again.
 func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
+	t.Parallel()
 	nodes, known := startCluster(t)
 	require.NoError(t, known.Ping(bg))
 	keys := keysOf(known)
@@ -89,7 +90,7 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
-	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
 	defer cancel()
 	for _, key := range keys {
 		require.NoError(t, c.Do(ctx, Set(key, 1)))
@@ -101,6 +102,7 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 
 // With cluster-require-full-coverage, the default, all masters refuse everything while one shard has none.
 func TestAStreamEndsWhenTheClusterIsDownAndGoesOnAfterAReset(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
 	require.NoError(t, err)

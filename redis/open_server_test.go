@@ -24,11 +24,12 @@ func opened(t *testing.T, o redis.Options) *redis.Client {
 }
 
 func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
+	t.Parallel()
 	one := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
-	nodes := testserver.StartCluster(t)
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	for _, n := range nodes.Nodes[2:4] { // a master, and a replica
-		require.Len(t, opened(t, redis.Options{Addrs: []string{"127.0.0.1:1", n.Addr()}}).Masters(), 3)
+		require.Len(t, opened(t, redis.Options{Addrs: []string{testserver.FreeAddr(t), n.Addr()}}).Masters(), 3)
 	}
 	watched := testserver.StartSentinel(t)
 	opened(t, redis.Options{Addrs: watched.Addrs(), MasterName: testserver.PrimaryName})
@@ -38,6 +39,7 @@ func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 
 // Open gave up at the first refused dial, where a command waits for a server that is being started.
 func TestOpenWaitsAsACommandWould(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "right"})
 	_, err := redis.Open(context.Background(), redis.Options{Addr: s.Addr(), Password: "wrong"})
 	require.ErrorContains(t, err, "the server refuses the Username and Password of Options")

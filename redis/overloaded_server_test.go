@@ -122,7 +122,7 @@ func TestScriptsDrainAFullServer(t *testing.T) {
 
 func TestScriptsFollowASlotToAFullServer(t *testing.T) {
 	t.Parallel()
-	nodes, c := startCluster(t, "--cluster-node-timeout", "60000")
+	nodes, c := startCluster(t)
 	require.NoError(t, c.Ping(bg))
 	slot := slotOfKey("jobs")
 	from, to := nodes.Master(slot), nodes.Master((slot+8192)%16384)
@@ -151,9 +151,9 @@ func keepBusy(t *testing.T, s *testserver.Redis, send func() error) (ended func(
 func TestKillReachesABusyServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Password: "secret", Args: []string{"--lua-time-limit", "10"}})
-	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	ctx, cancel := context.WithTimeout(bg, 3*time.Minute)
 	defer cancel()
-	base := Options{Addr: s.Addr(), Password: "secret", Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	base := Options{Addr: s.Addr(), Password: "secret", DialTimeout: time.Minute, Engine: fdengine.Options{ReadTimeout: time.Minute}}
 	runner := connect(t, base)
 	loop := func() error { return second(runner.Eval(ctx, "while true do end", []string{"k"})) }
 
@@ -161,7 +161,7 @@ func TestKillReachesABusyServer(t *testing.T) {
 	o := base
 	o.Protocol, o.ClientName = 2, "killer"
 	killers["RESP2"] = connect(t, o)
-	if !onCluster() {
+	if !onCluster(t) {
 		o = base
 		o.Addr, o.Addrs, o.DB = "", []string{testserver.FreeAddr(t), s.Addr()}, 3
 		killers["Addrs"] = connect(t, o)
@@ -195,7 +195,7 @@ func TestKillReachesABusyServerAtARenewal(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
 	runner := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}})
-	killer := connect(t, Options{Addr: s.Addr(), MaxAge: 100 * time.Millisecond})
+	killer := connect(t, Options{Addr: s.Addr(), DialTimeout: time.Minute, MaxAge: 100 * time.Millisecond})
 	require.NoError(t, killer.Set(bg, "k", "v"))
 	expired := time.After(100 * time.Millisecond)
 	ended := keepBusy(t, s, func() error { return second(runner.Eval(bg, "while true do end", []string{"k"})) })
@@ -208,7 +208,7 @@ func TestGateAppliesToAKillOnATemporaryConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})
 	forbidden := errors.New("forbidden")
-	o := Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}}
+	o := Options{Addr: s.Addr(), DialTimeout: time.Minute, Engine: fdengine.Options{ReadTimeout: time.Minute}}
 	killer := connect(t, o)
 	o.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
 		if c, ok := cmd.(*Cmd); ok && strings.HasPrefix(c.Name(), "SCRIPT") {
@@ -241,12 +241,9 @@ func TestOpenBreakerStopsAKill(t *testing.T) {
 
 func TestAReplicaThatRefusesReadsCanBeInspectedAndPromoted(t *testing.T) {
 	t.Parallel()
-	if onCluster() {
-		t.Skip(noReplicaOf)
-	}
-	host, port, _ := net.SplitHostPort(testserver.FreeAddr(t))
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--replica-serve-stale-data", "no"}})
-	s.Text("REPLICAOF", host, port)
+	demote(t, s)
 	c := connect(t, Options{Addr: s.Addr()})
 	info, err := Ask(bg, c, split("INFO replication"), (*Cmd).Text)
 	require.NoError(t, err)

@@ -151,8 +151,7 @@ func TestProducerStopsAppendingWhenWaitIsRevoked(t *testing.T) {
 
 func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
 	t.Parallel()
-	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
-	s.Need(t, "WAITAOF")
+	s := start(t, testserver.RedisOptions{Binary: withWaitAOF(t), Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
 	r := newProducerRig(t, s, fastForm, Options{})
 	r.reopen(ProducerOptions{LocalFsync: true})
 	require.NoError(t, r.add("a"))
@@ -160,6 +159,17 @@ func TestProducerWaitsForTheAppendOnlyFile(t *testing.T) {
 	s.Kill9()
 	s.Restart()
 	require.Equal(t, []string{"a"}, r.stored())
+}
+
+func TestProducerSendsNoJobWithoutAnAppendOnlyFile(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{Binary: withWaitAOF(t)}), fastForm, Options{})
+	r.reopen(ProducerOptions{LocalFsync: true})
+	for _, err := range []error{r.Check(bg), r.add("a")} {
+		requireFate(t, fdengine.NotSent, err)
+		require.ErrorContains(t, err, "appendonly is disabled")
+	}
+	require.Empty(t, r.stored())
 }
 
 // A demotion answers WAIT with UNBLOCKED, after the batch has run.

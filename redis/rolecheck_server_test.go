@@ -3,7 +3,6 @@ package redis
 import (
 	"context"
 	"net"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,9 +17,7 @@ import (
 // standaloneServer starts a server for a test that sets up its own topology.
 func standaloneServer(t *testing.T) *testserver.Redis {
 	t.Helper()
-	if onCluster() {
-		t.Skip("the test sets up its own topology")
-	}
+	skipOnCluster(t, ownTopology)
 	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 }
 
@@ -132,15 +129,9 @@ func TestAClientThatOnlyReadsFollowsThePrimary(t *testing.T) {
 
 func TestValkeysRedirectIsFollowed(t *testing.T) {
 	t.Parallel()
-	if onCluster() {
-		t.Skip("a cluster does not send REDIRECT")
-	}
-	valkey := testserver.RedisOptions{Binary: "valkey-server", Args: []string{"--repl-diskless-sync-delay", "0"}}
-	if testserver.RedisVersion().Valkey {
-		valkey.Binary = ""
-	} else if _, err := exec.LookPath(valkey.Binary); err != nil {
-		t.Skip("valkey-server is not installed")
-	}
+	skipOnCluster(t, "a cluster does not send REDIRECT")
+	valkey := testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}}
+	valkey.Binary = testserver.ChooseRedis(t, testserver.Version{Valkey: true, Major: 8})
 	a, b := testserver.StartRedis(t, valkey), testserver.StartRedis(t, valkey)
 	var clients []*Client
 	for _, o := range []Options{{Addr: a.Addr()}, {Addrs: []string{a.Addr(), b.Addr()}}} {

@@ -23,6 +23,7 @@ func do(t *testing.T, c *Client, cmd *Cmd) *Cmd {
 }
 
 func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true, Password: "secret"})
 	for name, o := range map[string]Options{
 		"RESP3":          {Addr: s.Addr(), Password: "secret", ClientName: "fd-three"},
@@ -31,6 +32,9 @@ func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
 		"unix":           {Network: "unix", Addr: s.UnixSocket(), Password: "secret", DB: 4, ClientName: "fd-unix"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if o.DB != 0 {
+				skipOnCluster(t, oneDatabase)
+			}
 			c := connect(t, o)
 			require.NoError(t, c.Ping(context.Background()))
 			do(t, c, Set("k", "v").Arg("PX").ArgInt(60000))
@@ -76,6 +80,7 @@ func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
 }
 
 func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{TLS: true, Password: "secret"})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "+@all", denyClient("kill"), "-flushall")
 	s.Text("ACL", "SETUSER", "least", "on", ">pw", "~*", "+echo")
@@ -95,12 +100,18 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 		"asked credentials": {Options{Credentials: func(context.Context) (string, string, error) { return "worker", "pw", nil }}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if tc.o.DB != 0 {
+				skipOnCluster(t, oneDatabase)
+			} else if tc.o.Username == "least" {
+				skipOnCluster(t, needsSlots)
+			}
 			if tc.o.Addr == "" {
 				tc.o.Addr = s.Addr()
 			}
-			c := connect(t, tc.o)
-			start := time.Now()
-			err := c.Do(context.Background(), Echo("x"))
+			tc.o.Engine.MaxOutage = time.Hour
+			ctx, cancel := context.WithTimeout(bg, time.Minute)
+			defer cancel()
+			err := connect(t, tc.o).Do(ctx, Echo("x"))
 			if tc.want == "" {
 				require.NoError(t, err)
 				return
@@ -108,7 +119,7 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 			require.ErrorIs(t, err, fdengine.ErrUnavailable)
 			require.Equal(t, tc.want, codeOf(err))
 			require.NotContains(t, err.Error(), "hunter2")
-			require.Less(t, time.Since(start), 5*time.Second, "it fails at once, not after the outage limit")
+			require.NoError(t, ctx.Err(), "it does not wait for MaxOutage")
 		})
 	}
 	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw"})
@@ -125,6 +136,7 @@ func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} 
 // Closing a socket does not stop a server from running what it has received: without the fence the write on the
 // old connection would win over a later one.
 func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: testserver.ShortTimeout}})
 	id, err := do(t, c, NewCmd("CLIENT", "ID")).Int64()
@@ -154,6 +166,7 @@ func (e endings) Observe(ev fdengine.Event) {
 }
 
 func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	ended := make(endings, 100)
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Observer: ended}})
@@ -170,6 +183,7 @@ func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *t
 }
 
 func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	bad := newOutcome()
@@ -190,6 +204,7 @@ func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
 }
 
 func TestInvalidationsOfARealServerArePushes(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	pushes := make(chan string, 1000)
 	c := connect(t, Options{Addr: s.Addr(), OnPush: func(frame []byte) { pushes <- string(frame) }})
@@ -211,6 +226,7 @@ func TestInvalidationsOfARealServerArePushes(t *testing.T) {
 }
 
 func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxReply: 1 << 20}})
 	do(t, c, Set("big", strings.Repeat("x", 2<<20)))
@@ -227,6 +243,7 @@ func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *tes
 }
 
 func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
 	_, err := w.Do("CONFIG", "SET", "maxclients", "1")
@@ -243,6 +260,7 @@ func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
 }
 
 func TestTransactionsOfARealServer(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	stop := make(chan struct{})
@@ -293,10 +311,12 @@ func TestTransactionsOfARealServer(t *testing.T) {
 }
 
 func TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain(t *testing.T) {
+	t.Parallel()
+	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	do(t, c, Incr("n"))
-	s.Text("REPLICAOF", "127.0.0.1", "1") // nobody answers there: the data stays
+	demote(t, s)
 	out := newOutcome()
 	require.NoError(t, c.Submit(context.Background(), Incr("n"), out))
 	for c.Stats().Pool.Dials < 2 {

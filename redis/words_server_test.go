@@ -15,20 +15,23 @@ import (
 // A script answered "ERR Protocol error: no". That was taken for the server's word: the connection was cut, and what a
 // hundred others had in flight on it ended as maybe executed.
 func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *testing.T) {
+	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // functions and read-only scripts
 	s := start(t, testserver.RedisOptions{})
 	s.Text("FUNCTION", "LOAD", `#!lua name=say
 redis.register_function{function_name='say', callback=function(_, a) return redis.error_reply(a[1]) end, flags={'no-writes'}}`)
 	const say = "return redis.error_reply(ARGV[1])"
+	nowhere := testserver.FreeAddr(t)
 	words := []string{
 		"ERR Protocol error: no", "ERR max number of clients reached", "ERR READONLY so", "ERR Error running script: mine",
-		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 127.0.0.1:1", "ASK 1 127.0.0.1:1",
+		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 " + nowhere, "ASK 1 " + nowhere,
 	}
 	for _, row := range failure.Refusals {
 		if row.Verdict.Ran == fdengine.RanNo { // else it is what the server says about a script
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
+	behind := sized(20, 100)
 	for _, protocol := range []int{2, 3} {
 		for _, speaker := range []func(string) *Cmd{
 			func(w string) *Cmd { return NewScript(say).Eval(nil, w) },
@@ -42,7 +45,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 				key := fmt.Sprint("n", i)
 				s.Text("DEL", key)
 				cmds := []*Cmd{speaker(w)}
-				for range 100 {
+				for range behind {
 					cmds = append(cmds, Incr(key))
 				}
 				errs := submitAll(t, c, cmds)
@@ -51,7 +54,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 				for _, err := range errs[1:] {
 					require.NoError(t, err, "behind %v: %s", cmds[0], w)
 				}
-				require.Equal(t, "100", s.Text("GET", key))
+				require.Equal(t, behind, s.Int("GET", key))
 			}
 			require.EqualValues(t, 1, c.Stats().Pool.Dials, speaker("x").Name())
 			for _, w := range words {
@@ -67,6 +70,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 
 // The vouched words of a RefusedWhole are refusals. All others are its own.
 func TestAVouchedScriptSpeaksForTheConnectionOnlyInTheWordsThatAreVouchedFor(t *testing.T) {
+	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	for _, w := range []string{"ERR Protocol error: no", "ERR max number of clients reached", "NOAUTH no", "UNBLOCKED client unblocked via me"} {

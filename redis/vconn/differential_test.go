@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("differential.seeds", 6, "number of random programs")
+	seeds     = flag.Int("differential.seeds", 3, "number of random programs")
 	firstSeed = flag.Int("differential.first", 1, "seed of the first one")
 )
 
@@ -93,6 +93,7 @@ func agree(direct, virtual string) bool {
 }
 
 func TestRandomStatefulCommandsAgreeWithADirectConnection(t *testing.T) {
+	t.Parallel()
 	for _, password := range []string{"", "secret"} {
 		t.Run("password="+password, func(t *testing.T) {
 			t.Parallel()

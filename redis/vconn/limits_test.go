@@ -17,16 +17,32 @@ import (
 
 // Each piece once copied all that was there before: 200 MB took minutes.
 func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
-	begin, value := time.Now(), strings.Repeat("x", 64<<20)
-	for b := request("SET k " + value); len(b) > 0; {
-		n, err := c.conn.Write(b[:min(len(b), 4096)])
-		require.NoError(t, err)
-		b = b[n:]
+	const size = 16 << 20
+	conn, copied := c.conn.(*Conn), 0
+	pending := func() []byte {
+		conn.mu.Lock()
+		defer conn.mu.Unlock()
+		return conn.mu.framer.Pending()
 	}
+	_, err := fmt.Fprintf(conn, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n", size)
+	require.NoError(t, err)
+	piece := []byte(strings.Repeat("x", 4096))
+	for range size / len(piece) {
+		before := pending()
+		_, err := conn.Write(piece)
+		require.NoError(t, err)
+		if &pending()[0] != &before[0] {
+			copied += len(before)
+			require.Less(t, copied, 3*size, "bytes moved to a new buffer")
+		}
+	}
+	_, err = io.WriteString(conn, "\r\n")
+	require.NoError(t, err)
 	require.Equal(t, "+OK", c.reply())
-	require.Less(t, time.Since(begin), 30*time.Second)
+	require.Equal(t, size, s.Int("STRLEN", "k"))
 }
 
 func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {
@@ -61,6 +77,7 @@ func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
 }
 
 func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	for _, line := range []string{
 		`ECHO a`, "  ECHO\ta  ", `ECHO "a b"`, `ECHO 'a b'`, `ECHO ""`, `ECHO "\x41\x4g\n\r\t\b\a\"\q\\"`, `ECHO 'it\'s\n'`,
@@ -85,6 +102,7 @@ func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
 // A web page can make a browser send this to a port of its own machine. The server closes such a connection, which was
 // the shared one.
 func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	other := dial(t, d, s.Addr())
 	other.do([]string{"SET k v"}, "+OK")
@@ -100,6 +118,7 @@ func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
 
 // Each password that was ever accepted kept its real connection for ever: tokens of a cloud change by the hour.
 func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
+	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", "+@all", "~*")
 	long := dial(t, d, s.Addr()) // it gets new tokens too, on the same connection
