@@ -3,14 +3,13 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
 const nodeCount = 3
@@ -19,36 +18,18 @@ const nodeCount = 3
 type cluster struct {
 	system
 	dir   string
-	nodes []*exec.Cmd
-}
-
-func freeAddrs(count int) (addrs []string, err error) {
-	for range count {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
+	nodes []*process.Process
 }
 
 // start starts all nodes and returns once the job probe is acknowledged.
-func (c *cluster) start(ctx context.Context, probe int) error {
-	log, err := os.Create(filepath.Join(c.dir, "log"))
-	if err != nil {
-		return err
-	}
-	defer log.Close()
+func (c *cluster) start(ctx context.Context, probe int) (err error) {
 	for i := range nodeCount {
 		args, err := c.nodeCommand(i, filepath.Join(c.dir, strconv.Itoa(i)))
 		if err != nil {
 			return err
 		}
-		node := exec.Command(args[0], args[1:]...)
-		node.Stdout, node.Stderr = log, log
-		if err := node.Start(); err != nil {
+		node, err := process.Start(exec.Command(args[0], args[1:]...), filepath.Join(c.dir, "log"))
+		if err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, node)
@@ -68,10 +49,10 @@ func (c *cluster) start(ctx context.Context, probe int) error {
 func (c *cluster) kill() {
 	c.close()
 	for _, node := range c.nodes {
-		_ = node.Process.Kill()
+		_ = node.Signal(os.Kill) // all before the first wait, so that no survivor sees the others die
 	}
 	for _, node := range c.nodes {
-		_ = node.Wait()
+		<-node.Done()
 	}
 	c.nodes = nil
 }
@@ -83,16 +64,10 @@ func (c *cluster) logTail() []byte {
 
 // usage returns the highest peak RSS and the most bytes written to storage by any node.
 func (c *cluster) usage() (peak, written float64, err error) {
-	read := func(node *exec.Cmd, file, label string) (value float64) {
-		b, unreadable := os.ReadFile(fmt.Sprintf("/proc/%d/%s", node.Process.Pid, file))
-		_, rest, _ := strings.Cut(string(b), "\n"+label+":")
-		if _, absent := fmt.Sscan(rest, &value); absent != nil {
-			err = errors.Join(unreadable, fmt.Errorf("process %d reports no %s: it may have exited", node.Process.Pid, label))
-		}
-		return value
-	}
 	for _, node := range c.nodes {
-		peak, written = max(peak, 1024*read(node, "status", "VmHWM")), max(written, read(node, "io", "write_bytes"))
+		rss, rssErr := node.PeakRSS()
+		size, sizeErr := node.Written()
+		peak, written, err = max(peak, float64(rss)), max(written, float64(size)), errors.Join(err, rssErr, sizeErr)
 	}
 	if err == nil && written == 0 {
 		err = errors.New("nothing was written to storage: set TMPDIR to a directory on a disk")

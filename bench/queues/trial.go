@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/ports"
 )
 
 const (
@@ -43,9 +45,14 @@ type result struct {
 func trial(ctx context.Context, name, bin string, backlog, sample int) (result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute+time.Duration(backlog)*time.Millisecond)
 	defer cancel()
-	addrs, err := freeAddrs(2 * nodeCount)
+	first, release, err := ports.Reserve(2 * nodeCount)
 	if err != nil {
 		return result{}, err
+	}
+	defer release()
+	var addrs []string
+	for i := range 2 * nodeCount {
+		addrs = append(addrs, ports.Addr(first+i))
 	}
 	c := &cluster{system: &jobd{binary: filepath.Join(bin, "jobd"), addrs: addrs[:nodeCount]}}
 	switch name {

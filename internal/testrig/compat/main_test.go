@@ -22,6 +22,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
 var (
@@ -71,6 +73,7 @@ func run(t *testing.T, dir, line string) (output string, err error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, args[1:]...)
 	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "PATH=" + os.Getenv("PATH")}
+	process.KillWithParent(cmd)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

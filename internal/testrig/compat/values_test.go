@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/ports"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -82,7 +83,7 @@ func listening(t *testing.T, line string) *testserver.Process {
 	args := strings.Fields(line)
 	return testserver.Start(t, testserver.Spec{
 		Binary: binary(t, args[0]),
-		Args:   func(p testserver.Place) []string { return append(args[1:], loopback(p.Port)) },
+		Args:   func(p testserver.Place) []string { return append(args[1:], ports.Addr(p.Port)) },
 		Ready: func(ctx context.Context, at testserver.Ask) error {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", at.Addr)
 			if err != nil {
@@ -92,5 +93,3 @@ func listening(t *testing.T, line string) *testserver.Process {
 		},
 	})
 }
-
-func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/ports"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -18,7 +19,7 @@ import (
 func startJobd(t *testing.T, args ...string) *testserver.Process {
 	return testserver.Start(t, testserver.Spec{
 		Binary: binary(t, "jobd"),
-		Args:   func(p testserver.Place) []string { return append([]string{"--addr", loopback(p.Port)}, args...) },
+		Args:   func(p testserver.Place) []string { return append([]string{"--addr", ports.Addr(p.Port)}, args...) },
 		Ready: func(ctx context.Context, at testserver.Ask) error {
 			conn, err := testserver.NewWitness(ctx, "tcp", at.Addr, nil)
 			if err != nil {

@@ -3,20 +3,14 @@ package testserver
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
-	"net"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 )
 
 // Certificate is a self-signed one for 127.0.0.1 and localhost, valid for a day.
@@ -29,41 +23,18 @@ type Certificate struct {
 // NewCertificate makes one.
 func NewCertificate(tb testing.TB) Certificate {
 	tb.Helper()
-	must := func(err error) {
-		if err != nil {
-			tb.Helper()
-			tb.Fatal(err)
-		}
+	pair, err := certificate.Issue(nil, "localhost", "127.0.0.1")
+	if err != nil {
+		tb.Fatal(err)
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(err)
-	now := time.Now()
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(now.UnixNano()), Subject: pkix.Name{CommonName: "fullduplex test"},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(24 * time.Hour),
-		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		BasicConstraintsValid: true, IsCA: true,
-		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	must(err)
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	must(err)
-	parsed, err := x509.ParseCertificate(der)
-	must(err)
-	roots := x509.NewCertPool()
-	roots.AddCert(parsed)
 	dir := tb.TempDir()
 	c := Certificate{
 		CertFile: filepath.Join(dir, "cert.pem"), KeyFile: filepath.Join(dir, "key.pem"),
-		Server: &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}},
-		Client: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"},
+		Server: &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{pair.Cert.Raw}, PrivateKey: pair.Key}}},
+		Client: &tls.Config{RootCAs: pair.Roots(), ServerName: "127.0.0.1"},
 	}
-	for file, block := range map[string]*pem.Block{
-		c.CertFile: {Type: "CERTIFICATE", Bytes: der}, c.KeyFile: {Type: "PRIVATE KEY", Bytes: secret},
-	} {
-		must(os.WriteFile(file, pem.EncodeToMemory(block), 0o600))
+	if err := errors.Join(os.WriteFile(c.CertFile, pair.CertPEM, 0o600), os.WriteFile(c.KeyFile, pair.KeyPEM, 0o600)); err != nil {
+		tb.Fatal(err)
 	}
 	return c
 }

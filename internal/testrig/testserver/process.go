@@ -14,6 +14,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/ports"
+	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
 // startTimeout bounds the wait until a started server answers; it only decides when a broken one is given up.
@@ -50,9 +53,8 @@ type Process struct {
 	spec   Spec
 	path   string
 	place  Place
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the running process has been waited for
-	halted bool          // by Stop
+	cmd    *process.Process // nil while it is down
+	halted bool             // by Stop
 }
 
 // Start runs a server on a free port and returns when it is ready. Without the binary the test is skipped, or
@@ -100,7 +102,7 @@ func Missing(tb testing.TB, what string) {
 }
 
 // Addr is host and port.
-func (p *Process) Addr() string { return loopback(p.place.Port) }
+func (p *Process) Addr() string { return ports.Addr(p.place.Port) }
 
 // Dir is the working directory.
 func (p *Process) Dir() string { return p.place.Dir }
@@ -110,7 +112,7 @@ func (p *Process) Pid() int {
 	if p.cmd == nil {
 		return 0
 	}
-	return p.cmd.Process.Pid
+	return p.cmd.Pid()
 }
 
 // Output is what the server printed, over all its starts.
@@ -126,35 +128,25 @@ func (p *Process) logPath() string { return filepath.Join(p.place.Dir, "output.l
 
 // run starts the process and waits until it is ready or has ended.
 func (p *Process) run() error {
-	log, err := os.OpenFile(p.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	cmd := exec.Command(p.path, p.spec.Args(p.place)...)
+	cmd.Dir = p.place.Dir
+	started, err := process.Start(cmd, p.logPath())
 	if err != nil {
 		return err
 	}
-	defer log.Close()
-	cmd := exec.Command(p.path, p.spec.Args(p.place)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.place.Dir, log, log
-	dieWithParent(cmd)
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	exited := make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(exited)
-	}()
-	p.cmd, p.exited, p.halted = cmd, exited, false
+	p.cmd, p.halted = started, false
 
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
-		err := p.spec.Ready(ctx, Ask{Addr: p.Addr(), Pid: cmd.Process.Pid})
+		err := p.spec.Ready(ctx, Ask{Addr: p.Addr(), Pid: started.Pid()})
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-exited:
+		case <-started.Done():
 			p.cmd = nil
 			return errors.New("it ended while starting")
 		case <-ctx.Done():
@@ -173,11 +165,7 @@ func (p *Process) Kill9() {
 }
 
 func (p *Process) end() {
-	if p.cmd == nil {
-		return
-	}
-	_ = p.cmd.Process.Kill() // fails only when it has ended by itself
-	<-p.exited
+	p.cmd.Kill()
 	p.cmd = nil
 }
 
@@ -195,44 +183,25 @@ func (p *Process) Restart() {
 // accepting connections and bytes for it.
 func (p *Process) Stop() {
 	p.tb.Helper()
-	p.signal(stopSignal)
+	p.signal(p.cmd.Pause)
 	p.halted = true
-	p.awaitHalted()
 }
 
 // Cont lets a stopped process go on (SIGCONT).
 func (p *Process) Cont() {
 	p.tb.Helper()
-	p.signal(contSignal)
+	p.signal(p.cmd.Resume)
 	p.halted = false
 }
 
-func (p *Process) signal(sig os.Signal) {
+func (p *Process) signal(send func() error) {
 	p.tb.Helper()
 	if p.cmd == nil {
 		p.tb.Fatalf("%s does not run", p.spec.Binary)
 	}
-	if sig == nil {
+	if err := send(); errors.Is(err, errors.ErrUnsupported) {
 		p.tb.Skip("this system cannot stop a process")
+	} else if err != nil {
+		p.tb.Fatalf("%s: %v", p.spec.Binary, err)
 	}
-	if err := p.cmd.Process.Signal(sig); err != nil {
-		p.tb.Fatalf("signal %v to %s: %v", sig, p.spec.Binary, err)
-	}
-}
-
-// awaitHalted waits until /proc says the process has stopped; where there is no /proc the signal must do.
-func (p *Process) awaitHalted() {
-	p.tb.Helper()
-	await(p.tb, func() error {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
-		if err != nil {
-			return nil
-		}
-		// "pid (name) state ..."; the name may hold anything, so look behind its last parenthesis.
-		if _, state, ok := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')'):]), " "); ok &&
-			strings.HasPrefix(state, "T") {
-			return nil
-		}
-		return fmt.Errorf("%s did not halt", p.spec.Binary)
-	})
 }

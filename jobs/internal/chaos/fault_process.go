@@ -29,7 +29,7 @@ func (r *run) pauseNode(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error { return pause(ctx, f, n.Process()) })
 }
 
-func pause(ctx context.Context, f fault, p *jobdtest.Process) error {
+func pause(ctx context.Context, f fault, p jobdtest.Process) error {
 	if err := p.Pause(); err != nil {
 		return err
 	}

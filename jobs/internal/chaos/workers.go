@@ -40,7 +40,7 @@ type worker struct {
 
 	claim   sync.Mutex // held by the fault that uses the fields below
 	starts  int
-	process *jobdtest.Process
+	process jobdtest.Process
 }
 
 // start returns once the worker has joined the cluster. By then it handles SIGTERM.

@@ -1,15 +1,15 @@
-// Package jobdtest runs jobd clusters as real processes behind loopback relays. It uses only what an
-// operator has: the command line, signals, HTTP and the client. Only [Node.Campaign] speaks for
-// another node. It needs Linux.
+// Package jobdtest runs jobd clusters as real processes, optionally behind loopback relays, which
+// need Linux. It uses only what an operator has: the command line, signals, HTTP and the client.
+// Only [Node.Campaign] speaks for another node.
 //
-// Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command shares the rig.
+// Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command and the tests of
+// cmd/jobd share the rig.
 package jobdtest
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/url"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/testrig/ports"
+	"github.com/fdengine/fullduplex/internal/testrig/process"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -32,11 +34,17 @@ type Cluster struct {
 	options jobs.Options
 	ctx     context.Context // bounds the relayed connections
 	cancel  context.CancelFunc
+	release func() // frees the ports
 }
 
 // NewCluster prepares size nodes, with their data and logs below dir. It starts none of them.
 func NewCluster(dir, binary string, size int) (*Cluster, error) {
-	return newCluster(dir, binary, size, nil)
+	return newCluster(dir, binary, size, nil, true)
+}
+
+// NewDirectCluster is [NewCluster] without relays. It runs on any system, and its Network has no effect.
+func NewDirectCluster(dir, binary string, size int) (*Cluster, error) {
+	return newCluster(dir, binary, size, nil, false)
 }
 
 // NewTLSCluster is [NewCluster] with TLS on all connections.
@@ -45,23 +53,23 @@ func NewTLSCluster(dir, binary string, size int) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newCluster(dir, binary, size, a)
+	return newCluster(dir, binary, size, a, true)
 }
 
-func newCluster(dir, binary string, size int, a *Authority) (c *Cluster, err error) {
-	c = &Cluster{Binary: binary, Authority: a}
+func newCluster(dir, binary string, size int, a *Authority, relayed bool) (c *Cluster, err error) {
+	first, release, err := ports.Reserve(size)
+	if err != nil {
+		return nil, err
+	}
+	c = &Cluster{Binary: binary, Authority: a, release: release}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for i := range size {
-		l, err := net.Listen("tcp", reserveHost+":0")
-		if err != nil {
-			c.Close()
-			return nil, err
+		name, port := fmt.Sprint("node", i+1), first+i
+		n := &Node{Name: name, Addr: ports.Addr(port), Dir: filepath.Join(dir, name), Binary: binary, cluster: c, listen: ports.Addr(port)}
+		if relayed {
+			n.Addr, n.listen = fmt.Sprint(relayHost, ":", port), fmt.Sprint(listenHost, ":", port)
 		}
-		name, port := fmt.Sprint("node", i+1), strings.TrimPrefix(l.Addr().String(), reserveHost)
-		c.Nodes = append(c.Nodes, &Node{
-			Name: name, Addr: relayHost + port, Dir: filepath.Join(dir, name), Binary: binary,
-			cluster: c, listen: listenHost + port, reservation: l,
-		})
+		c.Nodes = append(c.Nodes, n)
 	}
 	c.Network.nodes = c.Nodes
 	if c.options, err = jobs.ParseURL(c.URL()); err == nil {
@@ -85,9 +93,7 @@ func (c *Cluster) Close() {
 		n.Process().Kill()
 	}
 	c.Network.wg.Wait()
-	for _, n := range c.Nodes {
-		_ = n.reservation.Close()
-	}
+	c.release()
 }
 
 // Addrs returns the advertised addresses of nodes.
@@ -123,7 +129,7 @@ func (c *Cluster) Command(ctx context.Context, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, c.Binary, args...)
 	cmd.Stderr = &stderr
-	killWithParent(cmd)
+	process.KillWithParent(cmd)
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("jobd %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))

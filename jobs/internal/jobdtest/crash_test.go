@@ -84,7 +84,7 @@ func TestACrashDuringRecoverLeavesADirectoryThatOpens(t *testing.T) {
 }
 
 // crashFunc kills p at the crash point, or at the latest when awaitDone returns.
-type crashFunc func(p *Process, awaitDone func() error)
+type crashFunc func(p Process, awaitDone func() error)
 
 // crashAtSeededPoints runs a single-node scenario once to count the changes that its operation makes
 // to the directory, then again with a crash after some of them. The scenario ends with a restart.
@@ -93,7 +93,7 @@ func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, 1)
 			n := f.Nodes[0]
-			scenario(f, func(p *Process, awaitDone func() error) { changes = killAfter(t, p, n.Dir, limit, awaitDone) })
+			scenario(f, func(p Process, awaitDone func() error) { changes = killAfter(t, p, n.Dir, limit, awaitDone) })
 			f.requireIntact()
 			require.NoError(t, n.Process().Terminate(f.ctx))
 			require.NoError(t, fs.WalkDir(os.DirFS(n.Dir), ".", func(path string, _ fs.DirEntry, err error) error {
@@ -111,7 +111,7 @@ func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 }
 
 // killAfter kills p when dir has changed limit times or awaitDone returns. It returns the count.
-func killAfter(t *testing.T, p *Process, dir string, limit int, awaitDone func() error) (changes int) {
+func killAfter(t *testing.T, p Process, dir string, limit int, awaitDone func() error) (changes int) {
 	defer p.Kill()
 	done := make(chan error, 1)
 	go func() { done <- awaitDone() }()
@@ -152,7 +152,7 @@ func slowDisk(t *testing.T) []string {
 }
 
 // launchSlowly launches the only node on a slow disk and returns the arguments for a crashFunc.
-func (f *fixture) launchSlowly(flags ...string) (*Process, func() error) {
+func (f *fixture) launchSlowly(flags ...string) (Process, func() error) {
 	n := f.Nodes[0]
 	n.Wrapper = slowDisk(f.t)
 	require.NoError(f.t, n.Launch(f.ctx, f.Nodes, flags...))

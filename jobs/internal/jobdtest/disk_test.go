@@ -28,7 +28,7 @@ func onSmallDisk(t *testing.T, size string) (*fixture, *Node) {
 	}
 	holder := f.spawn("mount", mount("echo mounted && exec sleep 600"))
 	require.Eventually(t, func() bool { return strings.Contains(holder.Output(), "mounted") }, Timeout, 10*time.Millisecond)
-	n, disk := f.Nodes[0], fmt.Sprintf("/proc/%d/root%s", holder.cmd.Process.Pid, at)
+	n, disk := f.Nodes[0], fmt.Sprintf("/proc/%d/root%s", holder.Pid(), at)
 	if _, err := os.Stat(disk); err != nil {
 		t.Skip("cannot reach the tmpfs: ", err)
 	}

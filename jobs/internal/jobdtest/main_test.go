@@ -108,7 +108,7 @@ func (f *fixture) wipe(nodes ...*Node) {
 	}
 }
 
-func (f *fixture) spawn(name string, cmd *exec.Cmd) *Process {
+func (f *fixture) spawn(name string, cmd *exec.Cmd) Process {
 	f.t.Helper()
 	p, err := Start(cmd, filepath.Join(f.dir, name+".log"))
 	require.NoError(f.t, err)

@@ -14,63 +14,69 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
 // Failover is the --failover of every node.
 const Failover = 500 * time.Millisecond
 
-// A node uses one port number on three loopback addresses. The first stays bound for the life of
-// the cluster, so concurrent clusters cannot take the port while the node is down.
+// A node behind a relay uses one port number on two loopback addresses.
 const (
-	reserveHost = "127.0.0.2"
-	relayHost   = "127.0.0.3"
-	listenHost  = "127.0.0.4"
+	relayHost  = "127.0.0.3"
+	listenHost = "127.0.0.4"
 )
 
 // Node is a machine: an address, a data directory and at most one jobd process. One goroutine at a
 // time may configure, start or stop it; any may query it.
 type Node struct {
 	Name string
-	Addr string // advertised; a relay listens here while the process runs
+	Addr string // advertised; the relay, if any, listens here while the process runs
 	Dir  string
 
 	Binary  string   // jobd, for the next start
 	Wrapper []string // a command that execs Binary, such as env
 
-	cluster     *Cluster
-	listen      string
-	reservation net.Listener
-	process     atomic.Pointer[Process]
+	cluster *Cluster
+	listen  string
+	process atomic.Pointer[process.Process]
 }
 
 // String returns the node's name.
 func (n *Node) String() string { return n.Name }
 
-// Process returns the latest process, or nil before the first start.
-func (n *Node) Process() *Process { return n.process.Load() }
+// Process returns the latest process, or the zero value before the first start.
+func (n *Node) Process() Process { return Process{n.process.Load()} }
 
 // Launch starts jobd without waiting for it. peers becomes --peers and must include n.
 func (n *Node) Launch(ctx context.Context, peers []*Node, flags ...string) error {
 	var relay net.Listener
-	if err := Await(ctx, "the previous relay to close", func() (err error) {
-		relay, err = net.Listen("tcp", n.Addr)
-		return err
-	}); err != nil {
-		return err
+	if n.listen != n.Addr {
+		if err := Await(ctx, "the previous relay to close", func() (err error) {
+			relay, err = net.Listen("tcp", n.Addr)
+			return err
+		}); err != nil {
+			return err
+		}
 	}
 	args := slices.Concat(n.Wrapper, []string{
 		n.Binary, "--peers", strings.Join(Addrs(peers), ","), "--id", strconv.Itoa(slices.Index(peers, n) + 1),
 		"--listen", n.listen, "--failover", Failover.String(),
 	}, n.cluster.Authority.flags(), flags, []string{n.Dir})
 	p, err := Start(exec.Command(args[0], args[1:]...), n.Dir+".log")
+	if err == nil {
+		n.process.Store(p.Process)
+	}
+	if relay == nil {
+		return err
+	}
 	if err != nil {
 		return errors.Join(err, relay.Close())
 	}
-	n.process.Store(p)
 	network := &n.cluster.Network
 	network.wg.Go(func() { network.serve(n.cluster.ctx, relay, n) })
 	network.wg.Go(func() {
-		<-p.done
+		<-p.Done()
 		_ = relay.Close()
 	})
 	return nil

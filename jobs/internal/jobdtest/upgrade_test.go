@@ -131,7 +131,7 @@ func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
 // releasedLoad is a jobsub and a worker of the previous release.
 type releasedLoad struct {
 	*fixture
-	submitter *Process
+	submitter Process
 	runs      string // file to which the worker appends the id of each job
 	endInput  context.CancelFunc
 	input     chan []string // the ids given to jobsub, after endInput

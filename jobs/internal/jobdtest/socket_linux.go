@@ -7,16 +7,14 @@ import (
 	"math"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// Supported returns an error on systems where the rig cannot run.
+// Supported returns an error on systems where the relays cannot run.
 func Supported() error {
-	l, err := net.Listen("tcp", reserveHost+":0")
+	l, err := net.Listen("tcp", relayHost+":0")
 	if err != nil {
 		return err
 	}
@@ -36,16 +34,6 @@ func Supported() error {
 	}
 	return nil
 }
-
-func killWithParent(cmd *exec.Cmd) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-}
-
-// Pause sends SIGSTOP.
-func (p *Process) Pause() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
-
-// Resume sends SIGCONT.
-func (p *Process) Resume() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
 
 // diagRequest is a netlink message with a struct inet_diag_req_v2; see sock_diag(7).
 type diagRequest struct {
@@ -91,8 +79,8 @@ func remoteSocket(conn net.Conn) string {
 }
 
 // owns reports whether the process has the socket open.
-func (p *Process) owns(socket string) bool {
-	dir, err := os.Open(fmt.Sprintf("/proc/%d/fd", p.cmd.Process.Pid))
+func (p Process) owns(socket string) bool {
+	dir, err := os.Open(fmt.Sprintf("/proc/%d/fd", p.Pid()))
 	if err != nil {
 		return false
 	}
