@@ -11,7 +11,9 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -76,7 +78,7 @@ func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
 }
 
 func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
-	addrs := freeAddrs(t)
+	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
 	var err error // names the cause once the node has had time to answer
@@ -100,7 +102,7 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 }
 
 func TestCallersSeeNothingOfAPrimaryThatEnds(t *testing.T) {
-	nodes, addrs := startThree(t)
+	nodes, addrs := testnode.StartCluster(t, 3)
 	events := make(chan wire.Event, 10_000)
 	c := connect(t, jobs.Options{
 		Addrs: addrs, Member: &wire.Member{Name: "idle", Ends: []string{"q"}}, OnEvent: func(e wire.Event) { events <- e },

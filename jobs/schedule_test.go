@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -192,7 +193,7 @@ func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
 		t.Skip("starts a cluster")
 	}
 	t.Parallel()
-	nodes, addrs := startThree(t)
+	nodes, addrs := testnode.StartCluster(t, 3)
 	waiter, c := connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1, FailFast: true}), connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1})
 	const count = 600 // more than the pushes that a connection buffers
 	for _, err := range c.SubmitAll(t.Context(), func(yield func(jobs.Job) bool) {

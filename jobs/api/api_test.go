@@ -3,8 +3,6 @@ package api
 import (
 	"encoding/json"
 	"errors"
-	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -16,7 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -25,25 +25,14 @@ var moment = time.Unix(1_700_000_000, 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start starts a node and returns a client of it.
-func start(t *testing.T, peers ...string) *jobs.Client {
-	s, err := server.Start(server.Options{
-		Dir: t.TempDir(), Addr: "127.0.0.1:0", Peers: peers, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.Close() })
-	o := jobs.Options{Addrs: []string{s.Addr()}}
-	if len(peers) == 0 {
-		patient, err := jobs.New(o)
-		require.NoError(t, err)
-		_, err = patient.Stats(t.Context())
-		require.NoError(t, errors.Join(err, patient.Close()))
-	}
+// start starts a node, waits for its election and returns a client that fails fast.
+func start(t *testing.T) *jobs.Client {
+	o := jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}}
+	patient := testnode.Connect(t, o)
+	_, err := patient.Stats(t.Context())
+	require.NoError(t, errors.Join(err, patient.Close()))
 	o.FailFast = true
-	c, err := jobs.New(o)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close() })
-	return c
+	return testnode.Connect(t, o)
 }
 
 // described returns the paths of openapi.json.
@@ -129,7 +118,9 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 }
 
 func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
-	h := New(start(t, "127.0.0.1:0", "127.0.0.1:1", "127.0.0.1:2"))
+	addrs := testserver.FreeAddrs(t, 3)
+	testnode.Start(t, server.Options{Addr: addrs[0], Peers: addrs})
+	h := New(testnode.Connect(t, jobs.Options{Addrs: addrs[:1], FailFast: true}))
 	for _, q := range [][3]string{{"GET", "/stats"}, {"GET", "/jobs/a/wait?wait_ms=50"}, {"POST", "/jobs/batch", `{"jobs":[{}]}`}} {
 		status, answer := do(t, h, q[0], q[1], q[2])
 		require.Equal(t, http.StatusServiceUnavailable, status)

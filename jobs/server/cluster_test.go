@@ -13,13 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// freeAddrs are addresses that nobody listens on.
-func freeAddrs(t *testing.T, n int) []string {
-	return testserver.FreeAddrs(t, n)
-}
-
 func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
-	addrs := freeAddrs(t, 3)
+	addrs := testserver.FreeAddrs(t, 3)
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	all := make([]*Server, 3)
 	begin := func(i int) {
@@ -86,7 +81,7 @@ func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
 	c := primary(t, one)
 	_, err := wire.ReadIndex(c.do(work("a")))
 	require.NoError(t, err)
-	addrs := append(freeAddrs(t, 2), one.Addr()) // the first of the list founds nothing: there is a cluster
+	addrs := append(testserver.FreeAddrs(t, 2), one.Addr()) // the first of the list founds nothing: there is a cluster
 	for i := range 2 {
 		o.Addr, o.Peers = addrs[i], addrs
 		other := start(t, o)

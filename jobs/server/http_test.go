@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -28,7 +29,7 @@ func TestAForeignHostIsRefusedUnlessAllowed(t *testing.T) {
 }
 
 func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
-	addrs := freeAddrs(t, 3)
+	addrs := testserver.FreeAddrs(t, 3)
 	o := Options{Peers: addrs, Secret: "open sesame"}
 	var all []*Server
 	for _, o.Addr = range addrs {

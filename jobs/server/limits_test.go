@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -135,7 +136,7 @@ func TestAFollowersLimitsCountButDoNotAffectItsState(t *testing.T) {
 				return err
 			}
 			require.NoError(t, errors.Join(submit(), submit(), submit()))
-			o.Addr, o.Limits = freeAddrs(t, 1)[0], limits
+			o.Addr, o.Limits = testserver.FreeAddrs(t, 1)[0], limits
 			o.Peers = []string{leader.Addr(), o.Addr}
 			follower := start(t, o)
 			var err error

@@ -111,7 +111,7 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 }
 
 func TestANodeOfAnotherClusterGetsNothing(t *testing.T) {
-	addrs := freeAddrs(t, 2)
+	addrs := testserver.FreeAddrs(t, 2)
 	one := start(t, Options{Addr: addrs[0]})
 	primary(t, one)
 	two := start(t, Options{Addr: addrs[1]})

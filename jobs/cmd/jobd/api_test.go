@@ -24,7 +24,7 @@ import (
 const apiToken = "0123456789abcdef"
 
 // startAPI starts jobd api and returns the URL that it prints, without the final slash.
-func (c *nodes) startAPI(args ...string) (p *testserver.Process, url string) {
+func (c *nodes) startAPI(args ...string) (p daemon, url string) {
 	p = c.role(append([]string{"api", "--listen", "127.0.0.1:0"}, args...)...)
 	await(c.t, "the API listens", func() bool {
 		url = regexp.MustCompile(`https?://[\d.:]+/`).FindString(p.Output())
@@ -89,10 +89,10 @@ func TestTheAPIRequiresItsTokenExceptForHealthChecks(t *testing.T) {
 	}
 
 	await(t, "the API is ready", func() bool { return get("/readyz", "") == 200 })
-	cluster.all[0].Kill9()
+	cluster.Nodes[0].Process().Kill()
 	require.Equal(t, 503, get("/readyz", ""))
 	require.Equal(t, 200, get("/healthz", ""))
-	cluster.all[0].Restart()
+	cluster.restart(cluster.Nodes[0])
 	await(t, "the API is ready again", func() bool { return get("/readyz", "") == 200 })
 }
 
@@ -150,9 +150,7 @@ func TestTheAPIFinishesRequestsOnShutdownButNotStalledOnes(t *testing.T) {
 	}
 	active := begin()
 	begin() // never sends its body
-	process, err := os.FindProcess(p.Pid())
-	require.NoError(t, err)
-	require.NoError(t, process.Signal(syscall.SIGTERM))
+	require.NoError(t, p.Signal(syscall.SIGTERM))
 	await(t, "the listener is closed", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		if err == nil {
@@ -162,5 +160,5 @@ func TestTheAPIFinishesRequestsOnShutdownButNotStalledOnes(t *testing.T) {
 	})
 	fmt.Fprint(active, "{}")
 	require.Equal(t, http.StatusCreated, status(active))
-	await(t, "the process has exited", func() bool { return process.Signal(syscall.Signal(0)) != nil })
+	p.exitCode()
 }

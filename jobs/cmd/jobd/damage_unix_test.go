@@ -38,7 +38,7 @@ func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
 			t.Parallel()
 			const count = 300
 			addr, dir := testserver.FreeAddrs(t, 1)[0], t.TempDir()
-			d := newDaemon(t, "--addr", addr, dir).start(t)
+			d := startJobd(t, "--addr", addr, dir)
 			awaitReady(t, addr, nil)
 			c, err := jobs.New(jobs.Options{Addrs: []string{addr}})
 			require.NoError(t, err)
@@ -48,9 +48,9 @@ func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
 				_, err := c.Submit(t.Context(), job)
 				require.NoError(t, err)
 			}
-			require.NoError(t, d.Process.Signal(syscall.SIGTERM)) // a removed file stays readable while it is open
-			require.Equal(t, exitDone, d.exitCode(t))
-			d = newDaemon(t, "--addr", addr, dir).start(t)
+			require.NoError(t, d.Signal(syscall.SIGTERM)) // a removed file stays readable while it is open
+			require.Equal(t, exitDone, d.exitCode())
+			d = startJobd(t, "--addr", addr, dir)
 			awaitReady(t, addr, nil)
 
 			files, err := filepath.Glob(filepath.Join(dir, "pebble", "*.blob"))
@@ -62,9 +62,9 @@ func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
 				}
 			}
 			_, _ = c.CancelAll(t.Context(), jobs.Filter{Queue: "keep=false"}) // the node may stop before it answers
-			require.Equal(t, exitFailed, d.exitCode(t), "%s", &d.log)
-			require.Contains(t, d.log.String(), "damaged directory")
-			require.Contains(t, d.log.String(), "Keep this directory")
+			require.Equal(t, exitFailed, d.exitCode(), d.Output())
+			require.Contains(t, d.Output(), "damaged directory")
+			require.Contains(t, d.Output(), "Keep this directory")
 		})
 	}
 }

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
 // make failover raises these.
@@ -34,38 +33,34 @@ var faults = []struct {
 }{
 	{"primary killed", func(c *nodes) {
 		p := c.primary()
-		p.Kill9()
+		p.Process().Kill()
 		c.primary()
-		p.Restart()
+		c.restart(p)
 	}},
 	{"primary killed", func(c *nodes) { // again: by now it is one that was killed before, or had to catch up
 		p := c.primary()
-		p.Kill9()
+		p.Process().Kill()
 		c.primary()
-		p.Restart()
+		c.restart(p)
 	}},
 	{"primary told to end", func(c *nodes) {
 		p := c.primary()
-		process, err := os.FindProcess(p.Pid())
-		require.NoError(c.t, err)
-		require.NoError(c.t, process.Signal(syscall.SIGTERM))
+		require.NoError(c.t, p.Process().Signal(syscall.SIGTERM))
 		c.primary(p)
-		p.Restart()
+		c.restart(p)
 	}},
 	{"all killed at once", func(c *nodes) {
-		for _, p := range c.all {
-			p.Kill9()
+		for _, p := range c.Nodes {
+			p.Process().Kill()
 		}
-		for _, p := range c.all {
-			p.Restart()
-		}
+		c.restart(c.Nodes...)
 		c.primary()
 	}},
 	{"primary halted", func(c *nodes) {
 		p := c.primary()
-		p.Stop()
+		require.NoError(c.t, p.Process().Pause())
 		c.primary(p)
-		p.Cont()
+		require.NoError(c.t, p.Process().Resume())
 	}},
 }
 
@@ -146,25 +141,16 @@ func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T
 
 // The control: the same run finds duplicates when jobd is built without the lines that prevent them.
 func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
-	const file = "../../queue/limits.go"
-	source, err := os.ReadFile(file)
+	const file = "queue/limits.go"
+	source, err := os.ReadFile("../../" + file)
 	require.NoError(t, err)
 	const check = "if j := s.find(q.ID);"
 	require.Contains(t, string(source), check) // before the skip, so that make test notices a stale patch
 	if !*control {
 		t.Skip("make failover runs it")
 	}
-	dir := t.TempDir()
-	without := filepath.Join(dir, "limits.go")
-	require.NoError(t, os.WriteFile(without, []byte(strings.Replace(string(source), check, "if j := (*job)(nil);", 1)), 0o600))
-	real, err := filepath.Abs(file)
+	name, err := jobdtest.Build(t.TempDir(), jobdtest.Overlay{file: strings.Replace(string(source), check, "if j := (*job)(nil);", 1)})
 	require.NoError(t, err)
-	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{real: without}})
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "overlay.json"), overlay, 0o600))
-	name := filepath.Join(dir, "jobd")
-	out, err := exec.Command("go", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", name, ".").CombinedOutput()
-	require.NoError(t, err, string(out))
 	for run := 1; ; run++ {
 		o := submitOver(startNodesOf(t, name, 3, *failover), 2)
 		t.Logf("run %d: %d acknowledged, %d duplicates", run, o.acked, o.duplicates)

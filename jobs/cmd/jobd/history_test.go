@@ -117,10 +117,10 @@ func TestSubmitsAndReadsAreLinearizableWhilePrimariesAreKilled(t *testing.T) {
 	for range *historyKills {
 		time.Sleep(500 * time.Millisecond)
 		p := cluster.primary()
-		p.Kill9()
+		p.Process().Kill()
 		cluster.primary(p)
 		time.Sleep(500 * time.Millisecond)
-		p.Restart()
+		cluster.restart(p)
 	}
 	close(stop)
 	wg.Wait()

@@ -18,7 +18,7 @@ func TestCommandLineInput(t *testing.T) {
 	c := cluster.connect()
 	cli := func(t *testing.T, code int, line string) string {
 		var out lockedBuffer
-		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.url()), std{&out, &out}), "%s", &out)
+		require.Equal(t, code, run(append(strings.Fields(line), "--to", cluster.URL()), std{&out, &out}), "%s", &out)
 		return out.String()
 	}
 	t.Run("an unknown state is an error", func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 func (c *nodes) cli(code int, line, want string) {
 	c.t.Helper()
 	var out lockedBuffer
-	require.Equal(c.t, code, run(append(strings.Fields(line), "--to", c.url()), std{&out, &out}), "%s: %s", line, &out)
+	require.Equal(c.t, code, run(append(strings.Fields(line), "--to", c.URL()), std{&out, &out}), "%s: %s", line, &out)
 	require.Regexp(c.t, want, out.String(), line)
 }
 
@@ -83,7 +83,7 @@ func TestAnHTTPWaitSurvivesAFailover(t *testing.T) {
 			bodies <- r.Status + string(b)
 		}
 	}()
-	cluster.primary().Kill9()
+	cluster.primary().Process().Kill()
 	leased, err := c.Lease(t.Context(), jobs.Lease{Queue: "q", Count: 1, For: time.Hour})
 	require.NoError(t, err)
 	require.NoError(t, c.Done(t.Context(), &leased[0], []byte("42")))

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"bufio"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -45,24 +42,18 @@ func TestThreeNodesToTryAFailoverEndWithTheirParent(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("a process cannot be told to end there")
 	}
-	name, err := binary()
-	require.NoError(t, err)
-	cmd := exec.Command(name, "--nodes", "3", "--addr", testserver.FreeAddrs(t, 3)[0], t.TempDir())
-	endWithParent(cmd)
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	lines := bufio.NewScanner(out)
-	require.True(t, lines.Scan())
-	addrs := strings.Split(strings.TrimPrefix(lines.Text(), "clients connect to "), ",")
+	var out lockedBuffer
+	cmd := jobdCommand(t, "--nodes", "3", "--addr", testserver.FreeAddrs(t, 3)[0], t.TempDir())
+	cmd.Stdout = &out
+	d := spawn(t, cmd)
+	await(t, "the first line is printed", func() bool { return strings.Contains(out.String(), "\n") })
+	first, _, _ := strings.Cut(out.String(), "\n")
+	addrs := strings.Split(strings.TrimPrefix(first, "clients connect to "), ",")
 	require.Len(t, addrs, 3)
 	conn, err := connectPrimary(addrs)
 	require.NoError(t, err)
 	require.NoError(t, conn.Close())
-	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-	for lines.Scan() {
-	}
-	require.NoError(t, cmd.Wait())
+	require.NoError(t, d.Terminate(t.Context()))
 	for _, addr := range addrs {
 		_, err := connect(addr)
 		require.Error(t, err)

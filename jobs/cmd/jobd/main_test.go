@@ -1,14 +1,11 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -37,22 +35,56 @@ var binary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	binaryDir = dir
-	name := filepath.Join(dir, "jobd")
-	if out, err := exec.Command("go", "build", "-o", name, ".").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	return name, nil
+	return jobdtest.Build(dir, nil)
 })
 
-// nodes is a cluster of processes.
+// daemon is a jobd process that is killed with its test.
+type daemon struct {
+	jobdtest.Process
+	t testing.TB
+}
+
+func jobdCommand(t testing.TB, args ...string) *exec.Cmd {
+	name, err := binary()
+	require.NoError(t, err)
+	return exec.Command(name, args...)
+}
+
+func spawn(t testing.TB, cmd *exec.Cmd) daemon {
+	p, err := jobdtest.Start(cmd, filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	t.Cleanup(p.Kill)
+	return daemon{p, t}
+}
+
+func startJobd(t testing.TB, args ...string) daemon { return spawn(t, jobdCommand(t, args...)) }
+
+func (d daemon) exitCode() int {
+	code, err := d.Wait(d.t.Context())
+	require.NoError(d.t, err, d.Output())
+	return code
+}
+
+func (d daemon) awaitLog(text string) {
+	require.NoError(d.t, jobdtest.Await(d.t.Context(), text, func() error {
+		if out := d.Output(); !strings.Contains(out, text) {
+			return errors.New(out)
+		}
+		return nil
+	}))
+}
+
+// nodes is a cluster of processes. Its methods fail the test on error.
 type nodes struct {
-	t     testing.TB
-	addrs []string
-	all   []*testserver.Process
+	*jobdtest.Cluster
+	t        testing.TB
+	addrs    []string
+	failover time.Duration
 }
 
 // startNodes returns when n nodes are a cluster.
 func startNodes(t testing.TB, n int, failover time.Duration) *nodes {
+	testserver.SkipIfShort(t)
 	name, err := binary()
 	require.NoError(t, err)
 	return startNodesOf(t, name, n, failover)
@@ -60,60 +92,36 @@ func startNodes(t testing.TB, n int, failover time.Duration) *nodes {
 
 // startNodesOf does so with another binary.
 func startNodesOf(t testing.TB, name string, n int, failover time.Duration) *nodes {
-	c := &nodes{t: t, addrs: testserver.FreeAddrs(t, n)}
-	for i, addr := range c.addrs {
-		c.all = append(c.all, testserver.Start(t, testserver.Spec{
-			Binary: name,
-			Args: func(p testserver.Place) []string {
-				return []string{"--peers", strings.Join(c.addrs, ","), "--id", strconv.Itoa(i + 1), "--failover", failover.String(), filepath.Join(p.Dir, "data")}
-			},
-			Ready: func(ctx context.Context, _ testserver.Ask) error {
-				conn, err := connect(addr)
-				if err != nil {
-					return err
-				}
-				defer conn.Close()
-				_, err = conn.do(wire.Ping{})
-				return err
-			},
-		}))
-	}
-	require.Eventually(t, func() bool {
-		conn, err := connectPrimary(c.addrs)
-		require.NoError(t, err)
-		defer conn.Close()
-		frame, err := conn.do(wire.GetStats{})
-		if err != nil {
-			return false
-		}
-		stats, err := wire.ReadStats(frame)
-		return err == nil && len(stats.Nodes) == n
-	}, time.Minute, 10*time.Millisecond)
+	cluster, err := jobdtest.NewDirectCluster(t.TempDir(), name, n)
+	require.NoError(t, err)
+	t.Cleanup(cluster.Close)
+	c := &nodes{Cluster: cluster, t: t, addrs: jobdtest.Addrs(cluster.Nodes), failover: failover}
+	c.restart(c.Nodes...)
+	_, err = c.AwaitVoters(t.Context(), c.Nodes)
+	require.NoError(t, err)
 	return c
 }
 
+// restart kills those of the nodes that are running, starts all and waits until they answer.
+func (c *nodes) restart(nodes ...*jobdtest.Node) {
+	for _, n := range nodes {
+		n.Process().Kill()
+		require.NoError(c.t, n.Start(c.t.Context(), c.Nodes, "--failover", c.failover.String()))
+	}
+}
+
 // primary waits until there is one that is not except, and returns it.
-func (c *nodes) primary(except ...*testserver.Process) *testserver.Process {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		for i, addr := range c.addrs {
-			if slices.Contains(except, c.all[i]) {
-				continue
-			}
-			if conn, err := connect(addr); err == nil {
-				_, err = conn.do(wire.Hello{})
-				_ = conn.Close()
-				if err == nil {
-					return c.all[i]
-				}
-			}
+func (c *nodes) primary(except ...*jobdtest.Node) *jobdtest.Node {
+	candidates := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *jobdtest.Node) bool { return slices.Contains(except, n) })
+	conn, err := connectPrimary(jobdtest.Addrs(candidates))
+	if err != nil {
+		for _, n := range c.Nodes {
+			c.t.Log(n.Process().Output())
 		}
+		c.t.Fatal(err)
 	}
-	var said []string
-	for _, p := range c.all {
-		said = append(said, p.Output())
-	}
-	require.Fail(c.t, "no primary", strings.Join(said, "\n"))
-	return nil
+	defer conn.Close()
+	return c.Nodes[slices.Index(c.addrs, conn.RemoteAddr().String())]
 }
 
 // list reads all jobs from the primary.

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,48 +20,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 )
-
-// daemon is a jobd process.
-type daemon struct {
-	*exec.Cmd
-	log    lockedBuffer
-	exited chan struct{}
-}
-
-func newDaemon(t *testing.T, args ...string) *daemon {
-	name, err := binary()
-	require.NoError(t, err)
-	d := &daemon{Cmd: exec.Command(name, args...), exited: make(chan struct{})}
-	d.Stdout, d.Stderr = &d.log, &d.log
-	endWithParent(d.Cmd)
-	return d
-}
-
-func (d *daemon) start(t *testing.T) *daemon {
-	require.NoError(t, d.Start())
-	go func() {
-		defer close(d.exited)
-		_ = d.Wait()
-	}()
-	t.Cleanup(func() {
-		_ = d.Process.Kill()
-		<-d.exited
-	})
-	return d
-}
-
-func (d *daemon) exitCode(t *testing.T) int {
-	select {
-	case <-d.exited:
-	case <-time.After(time.Minute):
-		require.Fail(t, "still running", d.log.String())
-	}
-	return d.ProcessState.ExitCode()
-}
-
-func (d *daemon) awaitLog(t *testing.T, text string) {
-	require.Eventually(t, func() bool { return strings.Contains(d.log.String(), text) }, time.Minute, 10*time.Millisecond, "%s", &d.log)
-}
 
 // awaitReady uses HTTPS unless config is nil.
 func awaitReady(t *testing.T, addr string, config *tls.Config) {
@@ -90,12 +47,12 @@ func TestRenewedCertificateAndCA(t *testing.T) {
 	addrs := testserver.FreeAddrs(t, 4)
 	peers, api, files := addrs[:3], addrs[3], []string{"--tls-cert", old.CertFile, "--tls-key", old.KeyFile}
 	url := "jobds://" + strings.Join(peers, ",") + "?tls-ca=" + old.CertFile
-	nodes := map[string]*daemon{}
+	nodes := map[string]daemon{}
 	for i, addr := range peers {
 		args := []string{"--peers", strings.Join(peers, ","), "--id", strconv.Itoa(i + 1), "--tls-ca", old.CertFile, t.TempDir()}
-		nodes[addr] = newDaemon(t, append(args, files...)...).start(t)
+		nodes[addr] = startJobd(t, append(args, files...)...)
 	}
-	newDaemon(t, append([]string{"api", "--listen", api, "--to", url}, files...)...).start(t)
+	startJobd(t, append([]string{"api", "--listen", api, "--to", url}, files...)...)
 	for _, addr := range addrs {
 		awaitReady(t, addr, old.Client)
 	}
@@ -109,14 +66,13 @@ func TestRenewedCertificateAndCA(t *testing.T) {
 	leader := nodes[stats.Node]
 
 	copyFile(t, old.KeyFile, renewed.KeyFile)
-	require.NoError(t, leader.Process.Signal(syscall.SIGHUP))
-	leader.awaitLog(t, "private key does not match")
+	require.NoError(t, leader.Signal(syscall.SIGHUP))
+	leader.awaitLog("private key does not match")
 	awaitReady(t, stats.Node, old.Client)
 
 	copyFile(t, old.CertFile, renewed.CertFile)
 	awaitReady(t, stats.Node, renewed.Client)
-	require.NoError(t, leader.Process.Kill())
-	<-leader.exited
+	leader.Kill()
 	awaitReady(t, api, renewed.Client)
 	_, err = c.Submit(t.Context(), jobs.Job{Queue: "q"})
 	require.NoError(t, err)
@@ -129,17 +85,19 @@ func TestHangupAndClosedLogEndNoServer(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
 	defer w.Close()
-	all := []*daemon{newDaemon(t, "--addr", addrs[0], t.TempDir()), newDaemon(t, "api", "--listen", addrs[1], "--to", "jobd://"+addrs[0])}
-	for i, d := range all {
-		d.Stdout, d.Stderr = w, w
-		d.start(t)
+	var all []daemon
+	for i, args := range [][]string{{"--addr", addrs[0], t.TempDir()}, {"api", "--listen", addrs[1], "--to", "jobd://" + addrs[0]}} {
+		cmd := jobdCommand(t, args...)
+		cmd.Stdout, cmd.Stderr = w, w
+		d := spawn(t, cmd)
+		all = append(all, d)
 		awaitReady(t, addrs[i], nil)
-		require.NoError(t, d.Process.Signal(syscall.SIGHUP))
+		require.NoError(t, d.Signal(syscall.SIGHUP))
 		awaitReady(t, addrs[i], nil)
 	}
 	for _, d := range all {
-		require.NoError(t, d.Process.Signal(syscall.SIGTERM))
-		require.Equal(t, exitDone, d.exitCode(t))
+		require.NoError(t, d.Signal(syscall.SIGTERM))
+		require.Equal(t, exitDone, d.exitCode())
 	}
 }
 
@@ -166,8 +124,8 @@ func TestUnitRestartsOnlyWhatMayRecover(t *testing.T) {
 		"--secret-file missing " + t.TempDir():               true,
 		"--addr " + busy.Addr().String() + " " + t.TempDir(): true,
 	} {
-		require.Equal(t, exitFailed, newDaemon(t, strings.Fields(line)...).start(t).exitCode(t), line)
-		if code := newDaemon(t, strings.Fields(flag+" "+line)...).start(t).exitCode(t); restart {
+		require.Equal(t, exitFailed, startJobd(t, strings.Fields(line)...).exitCode(), line)
+		if code := startJobd(t, strings.Fields(flag+" "+line)...).exitCode(); restart {
 			require.NotContains(t, final, strconv.Itoa(code), line)
 		} else {
 			require.Contains(t, final, strconv.Itoa(code), line)
@@ -175,12 +133,12 @@ func TestUnitRestartsOnlyWhatMayRecover(t *testing.T) {
 	}
 
 	peers := testserver.FreeAddrs(t, 2)
-	var last *daemon
+	var last daemon
 	for i := range peers {
-		last = newDaemon(t, flag, "--peers", strings.Join(peers, ","), "--id", strconv.Itoa(i+1), t.TempDir()).start(t)
+		last = startJobd(t, flag, "--peers", strings.Join(peers, ","), "--id", strconv.Itoa(i+1), t.TempDir())
 	}
 	awaitReady(t, peers[1], nil)
-	require.Equal(t, exitDone, newDaemon(t, "member", "remove", "--to", "jobd://"+peers[0], peers[1]).start(t).exitCode(t))
-	require.Equal(t, exitNoRestart, last.exitCode(t))
+	require.Equal(t, exitDone, startJobd(t, "member", "remove", "--to", "jobd://"+peers[0], peers[1]).exitCode())
+	require.Equal(t, exitNoRestart, last.exitCode())
 	require.Contains(t, final, strconv.Itoa(exitNoRestart))
 }

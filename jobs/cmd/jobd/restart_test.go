@@ -1,13 +1,10 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -21,8 +18,6 @@ func TestInvalidFlagsHaveTheNoRestartCode(t *testing.T) {
 	a, b := testserver.NewCertificate(t), testserver.NewCertificate(t)
 	junk := filepath.Join(t.TempDir(), "junk")
 	require.NoError(t, os.WriteFile(junk, []byte("short\n"), 0o600))
-	name, err := binary()
-	require.NoError(t, err)
 	for want, lines := range map[int][]string{
 		exitNoRestart: {
 			"--tls-cert CERT DIR", "--tls-key KEY DIR", "--tls-ca CERT DIR", "--tls-cert missing DIR",
@@ -46,12 +41,8 @@ func TestInvalidFlagsHaveTheNoRestartCode(t *testing.T) {
 				for i := range args {
 					args[i] = files.Replace(args[i])
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				cmd := exec.CommandContext(ctx, name, args...)
-				endWithParent(cmd)
-				out, _ := cmd.CombinedOutput()
-				cancel()
-				assert.Equal(t, want, cmd.ProcessState.ExitCode(), "%s%s: %s", line, flag, out)
+				d := startJobd(t, args...)
+				assert.Equal(t, want, d.exitCode(), "%s%s: %s", line, flag, d.Output())
 			}
 		}
 	}

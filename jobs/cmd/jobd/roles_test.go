@@ -4,8 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,45 +12,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 var onTheMinute = flag.Bool("schedule.minute", false, "wait until an entry is due before the scheduler is killed")
 
-// url is what the clients of the cluster are given.
-func (c *nodes) url() string { return "jobd://" + strings.Join(c.addrs, ",") }
-
 // connect returns a client when each node has the log of all: before that the loss of one may be the loss of all.
 func (c *nodes) connect() *jobs.Client {
-	o, err := jobs.ParseURL(c.url())
-	require.NoError(c.t, err)
-	client, err := jobs.New(o)
-	require.NoError(c.t, err)
-	c.t.Cleanup(func() { _ = client.Close() })
-	_, err = client.Submit(c.t.Context(), wire.Job{Queue: "mark"})
-	require.NoError(c.t, err)
-	for _, addr := range c.addrs {
-		await(c.t, "the node has the mark", func() bool {
-			r, err := http.Get("http://" + addr + "/metrics")
-			require.NoError(c.t, err)
-			defer r.Body.Close()
-			b, err := io.ReadAll(r.Body)
-			return err == nil && strings.Contains(string(b), `{queue="mark"}`)
-		})
-	}
+	client := testnode.Connect(c.t, jobs.Options{Addrs: c.addrs})
+	testnode.Mark(c.t, client, c.addrs)
 	return client
 }
 
 // role starts a client of the cluster as a process.
-func (c *nodes) role(args ...string) *testserver.Process {
-	name, err := binary()
-	require.NoError(c.t, err)
-	return testserver.Start(c.t, testserver.Spec{
-		Binary: name, Args: func(testserver.Place) []string { return append([]string{args[0], "--to", c.url()}, args[1:]...) },
-		Ready: func(context.Context, testserver.Ask) error { return nil },
-	})
+func (c *nodes) role(args ...string) daemon {
+	return startJobd(c.t, append([]string{args[0], "--to", c.URL()}, args[1:]...)...)
 }
 
 func await(t testing.TB, what string, is func() bool) {
@@ -79,7 +55,7 @@ func TestClientsSeeNothingOfAKilledPrimaryAndAJobOutlivesItsWorker(t *testing.T)
 	for s, err := range c.SubmitAll(ctx, func(yield func(wire.Job) bool) {
 		for i := range all {
 			if i == all/2 {
-				cluster.primary().Kill9()
+				cluster.primary().Process().Kill()
 			}
 			if !yield(wire.Job{ID: fmt.Sprint(i), Queue: "stream"}) {
 				return
@@ -102,7 +78,7 @@ func TestClientsSeeNothingOfAKilledPrimaryAndAJobOutlivesItsWorker(t *testing.T)
 		return len(s.Members) == 1 && s.Members[0].Name == "first"
 	})
 
-	held.Kill9()
+	held.Kill()
 	cluster.role("work", "--name", "second", "--", "sh", "-c", "cat; echo $JOBD_ID run $JOBD_RUN")
 	await(t, "another worker has done the job", func() bool {
 		j, err := c.Get(ctx, "long")
@@ -128,11 +104,11 @@ func TestAnEntryThatIsDueWhileSchedulerAndPrimaryAreKilledMakesOneJob(t *testing
 		due = time.Now().Truncate(time.Minute).Add(time.Minute)
 		time.Sleep(time.Until(due))
 	}
-	scheduler.Kill9()
-	cluster.primary().Kill9()
+	scheduler.Kill()
+	cluster.primary().Process().Kill()
 	// What stands behind the entry tells that it has been submitted.
 	require.NoError(t, os.WriteFile(file, []byte(entry+"* * * * * again\n"), 0o600))
-	scheduler.Restart()
+	cluster.role("schedule", file)
 	cluster.role("schedule", crontab("second", entry+"* * * * * other\n"))
 	jobsOf := func(queue string) (n int) {
 		for j, err := range c.All(t.Context(), wire.List{Queue: queue}) {

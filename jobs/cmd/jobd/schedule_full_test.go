@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -17,13 +17,9 @@ import (
 
 func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
 	t.Parallel()
-	n, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Limits: node.Limits{MaxJobs: 1}, Log: slog.New(slog.DiscardHandler)})
-	require.NoError(t, err)
-	defer n.Close()
-	c, err := jobs.New(jobs.Options{Addrs: []string{n.Addr()}})
-	require.NoError(t, err)
-	defer c.Close()
-	_, err = c.Submit(t.Context(), jobs.Job{ID: "backlog", Queue: "q"})
+	n := testnode.Start(t, server.Options{Limits: node.Limits{MaxJobs: 1}})
+	c := testnode.Connect(t, jobs.Options{Addrs: []string{n.Addr()}})
+	_, err := c.Submit(t.Context(), jobs.Job{ID: "backlog", Queue: "q"})
 	require.NoError(t, err)
 
 	s, out, errs := newTestScheduler(t, c, "@hourly q")
@@ -65,12 +61,8 @@ func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
 
 func TestAFullClusterDoesNotMakeASchedulerRepeatAnothersRun(t *testing.T) {
 	t.Parallel()
-	n, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Limits: node.Limits{MaxJobs: 1}, Log: slog.New(slog.DiscardHandler)})
-	require.NoError(t, err)
-	defer n.Close()
-	c, err := jobs.New(jobs.Options{Addrs: []string{n.Addr()}})
-	require.NoError(t, err)
-	defer c.Close()
+	n := testnode.Start(t, server.Options{Limits: node.Limits{MaxJobs: 1}})
+	c := testnode.Connect(t, jobs.Options{Addrs: []string{n.Addr()}})
 	at := time.Now().Truncate(time.Hour).Add(time.Hour)
 	for _, line := range []string{"@hourly q", "@hourly  q"} {
 		s, _, errs := newTestScheduler(t, c, line)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -50,13 +51,9 @@ func TestANodeAcceptsItsSecretInEveryEncoding(t *testing.T) {
 	files := savedSecrets(t)
 	own := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(own, []byte("\ufeff"+testSecret), 0o600))
-	n, err := server.Start(nodeOptions(t, own))
-	require.NoError(t, err)
-	defer n.Close()
-	c, err := jobs.New(jobs.Options{Addrs: []string{n.Addr()}, Secret: testSecret})
-	require.NoError(t, err)
-	defer c.Close()
-	_, err = c.Submit(t.Context(), jobs.Job{Queue: "q"})
+	n := testnode.Start(t, nodeOptions(t, own))
+	c := testnode.Connect(t, jobs.Options{Addrs: []string{n.Addr()}, Secret: testSecret})
+	_, err := c.Submit(t.Context(), jobs.Job{Queue: "q"})
 	require.NoError(t, err)
 	for path := range files {
 		// These use the client, peer and HTTP protocols.

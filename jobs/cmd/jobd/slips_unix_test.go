@@ -24,13 +24,13 @@ func TestAWordFoundsAClusterLoudly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, founds := range []bool{true, false} {
-		d := newDaemon(t, "--addr", "127.0.0.1:0", "status")
-		d.Dir = dir
-		d.start(t).awaitLog(t, "jobd serves at")
-		require.Equal(t, founds, strings.Contains(d.log.String(), "FOUNDING A NEW CLUSTER"), "%s", &d.log)
-		require.Contains(t, d.log.String(), `Did you mean "jobd member list"?`)
-		require.NoError(t, d.Process.Kill())
-		<-d.exited
+		cmd := jobdCommand(t, "--addr", "127.0.0.1:0", "status")
+		cmd.Dir = dir
+		d := spawn(t, cmd)
+		d.awaitLog("jobd serves at")
+		require.Equal(t, founds, strings.Contains(d.Output(), "FOUNDING A NEW CLUSTER"), d.Output())
+		require.Contains(t, d.Output(), `Did you mean "jobd member list"?`)
+		d.Kill()
 	}
 }
 

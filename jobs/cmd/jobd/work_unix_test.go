@@ -105,17 +105,17 @@ func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 			await(t, "the child runs", reads(1))
 
 			if tc.outage {
-				cluster.primary().Kill9()
+				cluster.primary().Process().Kill()
 			}
 			if tc.signals == nil {
 				require.NoError(t, c.Cancel(t.Context(), "j"))
 			}
 			for _, sig := range tc.signals {
-				require.NoError(t, syscall.Kill(worker.Pid(), sig))
+				require.NoError(t, worker.Signal(sig))
 			}
 			await(t, "the child has exited", reads(0))
 			if tc.signals != nil {
-				await(t, "the worker has exited", func() bool { return syscall.Kill(worker.Pid(), 0) != nil })
+				worker.exitCode()
 			}
 		})
 	}
@@ -206,8 +206,8 @@ func TestACommandChoosesItsDelayAndIsHandedBackAtTheStopTimeout(t *testing.T) {
 	}
 	submit("exec sleep 100")
 	until("exec sleep 100", jobs.Running)
-	require.NoError(t, syscall.Kill(worker.Pid(), syscall.SIGTERM))
+	require.NoError(t, worker.Signal(syscall.SIGTERM))
 	require.Zero(t, until("exec sleep 100", jobs.Waiting).Runs)
-	await(t, "the worker has exited", func() bool { return syscall.Kill(worker.Pid(), 0) != nil })
+	worker.exitCode()
 	cluster.cli(exitFailed, "work sh --snooze-exit-code 1 --no-retry-exit-code 1", "given to both")
 }

@@ -3,22 +3,18 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 func TestSubmitWaitsUntilTheJobsHaveEndedAndListShowsThem(t *testing.T) {
-	s, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	require.NoError(t, err)
-	defer s.Close()
-	to := "jobd://" + s.Addr()
+	to := "jobd://" + testnode.Start(t, server.Options{}).Addr()
 	o, err := jobs.ParseURL(to)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -1,20 +1,17 @@
 package main
 
 import (
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
 // A tab or newline in an id forged columns and rows, and escape sequences reached the terminal.
 func TestListEscapesIDsAndQueueNames(t *testing.T) {
-	s, err := server.Start(server.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
-	require.NoError(t, err)
-	defer s.Close()
-	to := "jobd://" + s.Addr()
+	to := "jobd://" + testnode.Start(t, server.Options{}).Addr()
 	code, _, errs := jobsub(`{"id":"ä\n\u001b[2J","queue":"q\t\u202e","payload":1}`, "submit", "--to", to)
 	require.Zero(t, code, errs)
 	code, out, errs := jobsub("", "list", "--to", to)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -10,18 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
 // startJobdNode starts a one-node cluster and waits until it supports run timeouts.
 func startJobdNode(t *testing.T, o server.Options) (url string, c *jobs.Client) {
-	o.Dir, o.Addr, o.Log = t.TempDir(), "127.0.0.1:0", slog.New(slog.DiscardHandler)
-	s, err := server.Start(o)
-	require.NoError(t, err)
-	t.Cleanup(func() { s.Close() })
-	c, err = jobs.New(jobs.Options{Addrs: []string{s.Addr()}, Member: jobs.NewMember("worker")})
-	require.NoError(t, err)
-	t.Cleanup(func() { c.Close() })
+	s := testnode.Start(t, o)
+	c = testnode.Connect(t, jobs.Options{Addrs: []string{s.Addr()}, Member: jobs.NewMember("worker")})
 	require.Eventually(t, func() bool {
 		stats, err := c.Stats(t.Context())
 		return err == nil && stats.Version >= 3
