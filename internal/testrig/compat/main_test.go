@@ -58,7 +58,7 @@ func binary(t *testing.T, name string) string {
 	require.NoError(t, err)
 	path := filepath.Join(dir, name)
 	if _, err := os.Stat(path); err != nil {
-		out, err := exec.Command("go", "build", "-C", filepath.Join(*source, packages[name]), "-o", path, ".").CombinedOutput()
+		out, err := exec.Command("go", "build", "-C", filepath.Join(*source, packages[name]), "-ldflags=-s -w", "-o", path, ".").CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
 	return path

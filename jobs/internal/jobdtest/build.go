@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -18,6 +19,9 @@ const (
 	Version3Release = "3b88ee2"
 	Version4Release = "97c0f6b"
 )
+
+// strip omits the debugging information, which takes much of the linker's time. Stack traces remain.
+const strip = "-ldflags=-s -w"
 
 // ErrNoHistory means that a release is unavailable, as in a source archive or a shallow clone.
 var ErrNoHistory = errors.New("building a release needs git and its commit")
@@ -53,12 +57,13 @@ func Build(dir string, overlay Overlay) (string, error) {
 	if err := os.WriteFile(specFile, spec, 0o600); err != nil {
 		return "", err
 	}
-	_, err = runTool(module, "go", "build", "-buildvcs=false", "-overlay", specFile, "-o", binary, "./cmd/jobd")
+	_, err = runTool(module, "go", "build", "-buildvcs=false", strip, "-overlay", specFile, "-o", binary, "./cmd/jobd")
 	return binary, err
 }
 
-// BuildRelease compiles a command of a release, "jobd" or "jobsub", into dir and returns the path
-// of the binary. The error is [ErrNoHistory] if the commit is unavailable.
+// BuildRelease returns the path of a command of a release, "jobd" or "jobsub". The error is
+// [ErrNoHistory] if the commit is unavailable. A release never changes, so each toolchain builds it
+// once, into the user's cache directory. It uses dir if it cannot create that.
 func BuildRelease(dir, release, command string) (string, error) {
 	module, err := ModuleDir()
 	if err != nil {
@@ -67,12 +72,22 @@ func BuildRelease(dir, release, command string) (string, error) {
 	if _, err := runTool(module, "git", "cat-file", "-e", release+"^{commit}"); err != nil {
 		return "", ErrNoHistory
 	}
+	if cache, err := os.UserCacheDir(); err == nil {
+		cache = filepath.Join(cache, "fullduplex", "releases", runtime.Version()+"-"+runtime.GOARCH)
+		if os.MkdirAll(cache, 0o700) == nil {
+			dir = cache
+		}
+	}
+	binary := filepath.Join(dir, command+"-"+release)
+	if _, err := os.Stat(binary); err == nil {
+		return binary, nil
+	}
 	source, err := os.MkdirTemp(dir, "source")
 	if err != nil {
 		return "", err
 	}
 	defer os.RemoveAll(source)
-	archive, binary := filepath.Join(source, "release.tar"), filepath.Join(dir, command+"-"+release)
+	archive, built := filepath.Join(source, "release.tar"), filepath.Join(source, "binary")
 	if _, err := runTool(filepath.Dir(module), "git", "archive", "-o", archive, release); err != nil {
 		return "", err
 	}
@@ -84,9 +99,11 @@ func BuildRelease(dir, release, command string) (string, error) {
 		workspace = "off"
 	}
 	// Without -trimpath, the compiled dependencies are shared with the current build and make compat.
-	_, err = runTool(filepath.Join(source, "jobs"), "env", "GOWORK="+workspace,
-		"go", "build", "-buildvcs=false", "-o", binary, "./cmd/"+command)
-	return binary, err
+	if _, err := runTool(filepath.Join(source, "jobs"), "env", "GOWORK="+workspace,
+		"go", "build", "-buildvcs=false", strip, "-o", built, "./cmd/"+command); err != nil {
+		return "", err
+	}
+	return binary, os.Rename(built, binary) // atomically, since other processes share the cache
 }
 
 func runTool(dir, name string, args ...string) (string, error) {
