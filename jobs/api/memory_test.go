@@ -235,11 +235,16 @@ func TestEveryLongPollOfAQueueGetsAJobOrEnds(t *testing.T) {
 }
 
 func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
+	t.Parallel()
 	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
-	long := strings.Repeat(awkward, 3*pieceSize/len(awkward))
 	var all []jobs.Record
 	for shift := range len(awkward) {
-		value := strings.Repeat("a", shift) + long
+		// The first piece ends at each byte of awkward in turn. One value also has further pieces.
+		size := pieceSize + 2*len(awkward)
+		if shift == 0 {
+			size *= 3
+		}
+		value := strings.Repeat("a", shift) + strings.Repeat(awkward, size/len(awkward))
 		for _, payload := range []string{value + "\x00\"", "[ 1e400,\n\"" + value + "\" ]"} {
 			all = append(all, jobs.Record{Job: jobs.Job{ID: awkward, Payload: []byte(payload)}, Token: 1 << 63, Output: []byte(value)})
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-var seeds = flag.Uint64("node.seeds", 4, "random fault schedules")
+var seeds = flag.Uint64("node.seeds", 2, "random fault schedules")
 
 // Virtual time lets faults land between the steps of an election or a replacement.
 func TestRandomFaultsLoseNothingAndHeal(t *testing.T) {

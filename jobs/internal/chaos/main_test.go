@@ -26,7 +26,7 @@ func TestAShortRunLosesNothing(t *testing.T) {
 	}
 	var out strings.Builder
 	// The relays run under the race detector here, beside other packages. make chaos checks the real limit.
-	o := options{seed: 1, faults: 40, gap: 500 * time.Millisecond, verbose: true, resume: 2 * time.Minute}
+	o := options{seed: 1, faults: 40, gap: 250 * time.Millisecond, verbose: true, resume: 2 * time.Minute}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
 	require.Regexp(t, `\nsnoozed=[1-9]\d* handed_back=[1-9]\d* replaced=[1-9]\d* limit_checks=[1-9]\d* starvation_checks=[1-9]\d*\n`, out.String())
 	require.Regexp(t, `\nchaos: seed=1 faults=[45]\d acked=[1-9]\d+ lost=0 duplicated=0 never_ran=0\n$`, out.String())

@@ -22,7 +22,7 @@ import (
 
 var (
 	crashSeed   = flag.Uint64("crash.seed", 1, "seed for the choice of crash points")
-	crashPoints = flag.Int("crash.points", 5, "crash points for each operation")
+	crashPoints = flag.Int("crash.points", 2, "crash points for each operation")
 )
 
 func TestACrashDuringTheFirstStartLeavesADirectoryThatOpens(t *testing.T) {

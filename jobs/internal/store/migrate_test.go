@@ -77,7 +77,7 @@ func TestReadingAnOlderFormatDoesNotMigrateIt(t *testing.T) {
 // bbolt reads real files, so the simulated disk mirrors them, and each outcome is copied back.
 func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 	t.Parallel()
-	for seed := range *effort {
+	for seed := range max(2, *effort) { // one for each format
 		dir, disk := legacyDir(t, 1+seed%2), vfs.NewCrashableMem()
 		_, err := vfs.Clone(vfs.Default, disk, dir, dir, vfs.CloneSync)
 		require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 			require.NoError(t, errors.Join(f.Sync(), f.Close()))
 		}
 		var outages []outage
-		require.NoError(t, openOn(t, powerCuts(disk, seed, 4, new(atomic.Uint64), &outages), dir).Close())
+		require.NoError(t, openOn(t, powerCuts(disk, seed, max(4, 8 / *effort), new(atomic.Uint64), &outages), dir).Close())
 		for _, o := range append(outages, outage{disk: disk}) {
 			after := t.TempDir()
 			_, err := vfs.Clone(o.disk, vfs.Default, dir, after)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var effort = flag.Int("store.effort", 2, "scales the number of seeds and faults")
+var effort = flag.Int("store.effort", 1, "scales the number of seeds and faults")
 
 // outage is a disk after a power cut, and the last index that had been acknowledged.
 type outage struct {

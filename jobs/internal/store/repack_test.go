@@ -13,10 +13,17 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// sparse has 6 MB of payloads, of which those of every tenth job remain.
+// openEager opens a store that repacks at a quarter of the usual waste, which saves test data.
+func openEager(t *testing.T, disk vfs.FS) *Store {
+	s := openOn(t, disk, "/")
+	s.memTable /= 4
+	return s
+}
+
+// sparse has 1.5 MB of payloads, of which those of every tenth job remain.
 func sparse(t *testing.T, disk vfs.FS) *replica {
-	r := found(t, openOn(t, disk, "/"))
-	for first := uint64(0); first < 6000; first += 500 {
+	r := found(t, openEager(t, disk))
+	for first := uint64(0); first < 1500; first += 500 {
 		var requests []wire.Request
 		for id := first; id < first+500; id++ {
 			if requests = append(requests, submit(id, 1000)); id%10 != 0 {
@@ -55,7 +62,7 @@ func TestRepack(t *testing.T) {
 		"nothing": func(*replica, vfs.FS) {},
 		"restart": func(r *replica, disk vfs.FS) {
 			require.NoError(r.t, r.Close())
-			*r = *replay(r.t, openOn(r.t, disk, "/"))
+			*r = *replay(r.t, openEager(r.t, disk))
 			require.NoError(r.t, r.Reclaim())
 			r.repack()
 		},
@@ -69,12 +76,12 @@ func TestRepack(t *testing.T) {
 			disk := vfs.NewMem()
 			r := sparse(t, disk)
 			want := digest(t, r.state)
-			require.Greater(t, r.chunkBytes(), 2_000_000)
+			require.Greater(t, r.chunkBytes(), 500_000)
 			r.repack()
 			meanwhile(r, disk)
 			require.Equal(t, want, digest(t, r.state))
 			require.NoError(t, r.checkpoint())
-			require.Equal(t, 600*1000, r.chunkBytes())
+			require.Equal(t, 150*1000, r.chunkBytes())
 			require.NoError(t, r.Close())
 			require.Equal(t, want, digest(t, replay(t, openOn(t, disk, "/")).state))
 		})

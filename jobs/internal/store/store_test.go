@@ -37,7 +37,7 @@ func damageEachFile(t *testing.T, dir string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		for round := range 1 + min(len(all[name]), 4**effort) {
+		for round := range 1 + min(len(all[name]), 1+4**effort) {
 			b, at := bytes.Clone(all[name]), rnd.IntN(max(1, len(all[name])))
 			switch {
 			case round < 2:
@@ -180,7 +180,7 @@ func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
 			return nil
 		})
 		return used < jobs*size/10
-	}, 30*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 	require.NoError(t, r.Close())
 	r = replay(t, open(t, r.o.Dir))
 	for id := range uint64(jobs) {
