@@ -19,6 +19,7 @@ import (
 )
 
 func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open sesame"})
 	ctx := t.Context()
@@ -68,6 +69,7 @@ func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
 }
 
 func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open, please"})
 	_, err := c.Get(t.Context(), "a")
@@ -78,6 +80,7 @@ func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
 }
 
 func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
+	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
@@ -102,6 +105,7 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 }
 
 func TestCallersSeeNothingOfAPrimaryThatEnds(t *testing.T) {
+	t.Parallel()
 	nodes, addrs := testnode.StartCluster(t, 3)
 	events := make(chan wire.Event, 10_000)
 	c := connect(t, jobs.Options{

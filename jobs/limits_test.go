@@ -65,6 +65,7 @@ func dropping(t *testing.T) (addr string, requests *atomic.Int32) {
 }
 
 func TestBudgetLimitsResends(t *testing.T) {
+	t.Parallel()
 	for budget, want := range map[int]int32{-1: 1, 2: 3, 0: 101} {
 		addr, requests := dropping(t)
 		c := connect(t, jobs.Options{Addrs: []string{addr}, Budget: budget, MaxOutage: -1, BackoffMin: time.Microsecond, BackoffMax: time.Microsecond})
@@ -89,6 +90,7 @@ func (l lines) Write(b []byte) (int, error) {
 func explode() { panic("boom") }
 
 func TestAPanicIsLoggedWithItsStack(t *testing.T) {
+	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
 	_, err := c.Submit(t.Context(), jobs.Job{ID: "a", Queue: "q", Tries: 1})

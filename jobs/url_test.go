@@ -39,6 +39,7 @@ func TestAURLNamesAllNodesAndTheFilesThatAreNeeded(t *testing.T) {
 }
 
 func TestSecretAndCertificateFilesMayHaveABOM(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, []byte("\ufeff0123456789abcdef\r\n"), 0o600))
 	secret, err := jobs.ReadSecret(file)

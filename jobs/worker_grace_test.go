@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,9 +16,19 @@ import (
 func TestTheServerWaitsForAWorkersGracePeriod(t *testing.T) {
 	o, c := single(t)
 	submit(t, c, jobs.Job{ID: "a", Queue: "q", Tries: 1, Timeout: time.Millisecond})
-	run(t, jobs.Worker{Options: o, Queue: "q", Grace: time.Minute}, func(context.Context, *jobs.Record) ([]byte, error) {
-		time.Sleep(2500 * time.Millisecond) // a slow cleanup
+	stopped := make(chan struct{})
+	stop := sync.OnceFunc(func() { close(stopped) })
+	defer stop()
+	<-run(t, jobs.Worker{Options: o, Queue: "q", Grace: time.Hour}, func(context.Context, *jobs.Record) ([]byte, error) {
+		<-stopped // a slow cleanup
 		return []byte("clue"), nil
 	})
+	// The server fails a later run that has the same timeout and no grace period.
+	submit(t, c, jobs.Job{ID: "control", Queue: "other", Tries: 1, Timeout: time.Millisecond})
+	_, err := c.LeaseWith(t.Context(), jobs.Lease{Queue: "other", Count: 1, For: time.Hour}, jobs.LeaseOptions{})
+	require.NoError(t, err)
+	require.Equal(t, jobs.Failed, ended(t, c, "control").State)
+	require.Equal(t, jobs.Running, get(t, c, "a").State)
+	stop()
 	require.Equal(t, "clue\nrun timed out after 1ms", string(ended(t, c, "a").Output))
 }

@@ -18,6 +18,7 @@ import (
 )
 
 func TestAnErrorBesideAnOutputIsKeptInTheHistory(t *testing.T) {
+	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c, refused := connect(t, o), errors.New("refused")
 	cases := map[string]struct {

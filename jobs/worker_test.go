@@ -39,6 +39,7 @@ func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
 }
 
 func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
+	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
 	run(t, jobs.Worker{Options: o, Queue: "q", Name: "w", Parallel: 2}, func(_ context.Context, j *wire.Record) ([]byte, error) {

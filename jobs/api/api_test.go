@@ -84,6 +84,7 @@ func do(t *testing.T, h http.Handler, method, path, body string) (int, map[strin
 }
 
 func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	h := New(c)
 	for _, q := range []struct {
@@ -118,6 +119,7 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 }
 
 func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
+	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	testnode.Start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	h := New(testnode.Connect(t, jobs.Options{Addrs: addrs[:1], FailFast: true}))

@@ -35,6 +35,7 @@ func TestDatesOutsideRFC3339AreClamped(t *testing.T) {
 
 // Converted to nanoseconds, these values wrapped around into the valid range.
 func TestAnOverflowingBackoffIsRejected(t *testing.T) {
+	t.Parallel()
 	h := New(start(t))
 	for _, ms := range []string{"18446744073711", "-9223372036854775808"} {
 		status, answer := do(t, h, "POST", "/jobs", `{"backoff_ms":`+ms+`}`)
@@ -45,6 +46,7 @@ func TestAnOverflowingBackoffIsRejected(t *testing.T) {
 
 // Browsers drop ".." from a path and JSON cannot carry invalid UTF-8, so such jobs were unreachable.
 func TestEveryListedJobCanBeReadRetriedAndCanceled(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	h := New(c)
 	get := func(path string) []byte {

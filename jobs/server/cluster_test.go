@@ -14,6 +14,7 @@ import (
 )
 
 func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
+	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	all := make([]*Server, 3)
@@ -45,7 +46,7 @@ func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
 	require.ErrorIs(t, err, wire.Exists)
 
 	begin(lost)
-	require.Eventually(t, all[lost].node.Joined, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, all[lost].node.Joined, time.Minute, 10*time.Millisecond)
 	require.NoError(t, c.Close())
 	require.NoError(t, rest[0].Close())
 	c = primary(t, all[lost], rest[1])
@@ -64,17 +65,15 @@ func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
 
 // waitForNodes waits until the cluster has so many nodes, all of which have its log.
 func waitForNodes(t *testing.T, c *client, n int) {
-	for {
+	require.Eventually(t, func() bool {
 		stats, err := wire.ReadStats(c.do(wire.GetStats{}))
 		require.NoError(t, err)
-		if len(stats.Nodes) == n {
-			return
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return len(stats.Nodes) == n
+	}, time.Minute, 20*time.Millisecond)
 }
 
 func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
+	t.Parallel()
 	cert := testserver.NewCertificate(t)
 	o := Options{Secret: "open sesame", TLS: &tls.Config{Certificates: cert.Server.Certificates, RootCAs: cert.Client.RootCAs}}
 	one := start(t, o)
@@ -85,7 +84,7 @@ func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
 	for i := range 2 {
 		o.Addr, o.Peers = addrs[i], addrs
 		other := start(t, o)
-		require.Eventually(t, other.node.Joined, 20*time.Second, 10*time.Millisecond)
+		require.Eventually(t, other.node.Joined, time.Minute, 10*time.Millisecond)
 	}
 	_, err = wire.ReadIndex(c.do(work("a")))
 	require.ErrorIs(t, err, wire.Exists)

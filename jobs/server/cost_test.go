@@ -15,6 +15,7 @@ import (
 
 // Ending a job does not touch a member that has not subscribed to it: here that would block.
 func TestEventsVisitOnlySubscribers(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c, idle := primary(t, s), dial(t, s)
 	require.NoError(t, wire.ReadOK(idle.do(wire.Join{Member: wire.Member{Name: "idle", Ends: []string{"other"}}})))
@@ -29,6 +30,7 @@ func TestEventsVisitOnlySubscribers(t *testing.T) {
 }
 
 func TestMembersMayShareAName(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c, members := primary(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
 	for i, m := range members {
@@ -38,7 +40,7 @@ func TestMembersMayShareAName(t *testing.T) {
 	require.Eventually(t, func() bool {
 		stats, err := wire.ReadStats(c.do(wire.GetStats{}))
 		return err == nil && len(stats.Members) == 1 && stats.Members[0].Info == "1"
-	}, 20*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 	for _, id := range []string{"a", "b"} {
 		c.do(work(id))
 		c.do(wire.Cancel{ID: id})
@@ -51,6 +53,7 @@ func TestMembersMayShareAName(t *testing.T) {
 }
 
 func TestBriefStatsOmitWhatGrows(t *testing.T) {
+	t.Parallel()
 	c := primary(t, start(t, Options{}))
 	c.send(work("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
 	for range 3 {
@@ -63,6 +66,7 @@ func TestBriefStatsOmitWhatGrows(t *testing.T) {
 }
 
 func TestASlowReadDelaysNoSubmit(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c := primary(t, s)
 	c.do(work("a"))
@@ -86,7 +90,6 @@ func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
 	const count, size = 40_000, 1000
 	dir := t.TempDir()
 	c := primary(t, start(t, Options{Dir: dir}))
-	require.NoError(t, c.SetDeadline(time.Now().Add(5*time.Minute)))
 	payload := func(id int) []byte { return fmt.Appendf(nil, "%*d", size, id) }
 	for first := 0; first < count; first += 100 {
 		var requests []wire.Request

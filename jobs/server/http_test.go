@@ -15,6 +15,7 @@ import (
 )
 
 func TestAForeignHostIsRefusedUnlessAllowed(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{AllowHosts: []string{"jobs.example"}})
 	require.NoError(t, primary(t, s).Close())
 	for host, want := range map[string]string{"other.example": "403", "jobs.example:80": "200", "localhost": "200"} {
@@ -29,6 +30,7 @@ func TestAForeignHostIsRefusedUnlessAllowed(t *testing.T) {
 }
 
 func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
+	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	o := Options{Peers: addrs, Secret: "open sesame"}
 	var all []*Server
@@ -60,6 +62,7 @@ func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
 }
 
 func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	primary(t, s).do(wire.Submit{Job: wire.Job{ID: "a", Queue: "\t\xff\"\n"}})
 	_, body := get(t, "http://"+s.Addr()+"/metrics", "")
@@ -67,10 +70,10 @@ func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {
 }
 
 func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c := primary(t, s)
 	for i := range 32 { // more than the sockets buffer
-		require.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 		c.do(wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: make([]byte, wire.MaxPayload)}})
 	}
 	reply, err := http.Get("http://" + s.Addr() + "/backup")
@@ -83,6 +86,7 @@ func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 }
 
 func TestAuthenticationFollowsRFC9110(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{Secret: "open sesame"})
 	for header, want := range map[string]string{
 		"Bearer open sesame": "200 OK", "bEARER   open sesame": "200 OK", "open sesame": "200 OK",

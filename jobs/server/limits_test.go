@@ -140,9 +140,10 @@ func TestAFollowersLimitsCountButDoNotAffectItsState(t *testing.T) {
 			o.Peers = []string{leader.Addr(), o.Addr}
 			follower := start(t, o)
 			var err error
-			for ; err == nil; err = submit() { // bounded by the connection's deadline
-				time.Sleep(50 * time.Millisecond)
-			}
+			require.Eventually(t, func() bool {
+				err = submit()
+				return err != nil
+			}, time.Minute, 50*time.Millisecond)
 			require.ErrorIs(t, err, wire.Full)
 			require.Regexp(t, "--"+name+" .* on "+o.Addr, err.Error())
 			require.Eventually(t, func() (same bool) {

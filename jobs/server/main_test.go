@@ -24,11 +24,24 @@ type client struct {
 	buf     []byte
 }
 
+// ioTimeout bounds each read and write. It is below wire.MaxWait, so a lease that is never woken
+// fails the test.
+const ioTimeout = 45 * time.Second
+
+func (c *client) Read(b []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(ioTimeout)) // on a closed connection, Read reports the error
+	return c.Conn.Read(b)
+}
+
+func (c *client) Write(b []byte) (int, error) {
+	_ = c.SetWriteDeadline(time.Now().Add(ioTimeout))
+	return c.Conn.Write(b)
+}
+
 func dial(t *testing.T, s *Server) *client {
 	c, err := s.dial(t.Context(), s.Addr())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	require.NoError(t, c.SetDeadline(time.Now().Add(30*time.Second)))
 	return &client{t: t, Conn: c, scanner: newScanner()}
 }
 
@@ -85,7 +98,7 @@ func start(t *testing.T, o Options) *Server {
 // primary waits until one of the servers is the primary and returns a connection that it has
 // welcomed.
 func primary(t *testing.T, all ...*Server) *client {
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		for _, s := range all {
 			c := dial(t, s)
 			if _, err := wire.ReadWelcome(c.do(wire.Hello{Secret: s.o.Secret})); err == nil {

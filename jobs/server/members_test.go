@@ -12,6 +12,7 @@ import (
 )
 
 func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	other := primary(t, s)
 	require.ErrorIs(t, wire.ReadOK(other.do(wire.Heartbeat{})), wire.NotJoined)
@@ -40,10 +41,11 @@ func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
 	require.Eventually(t, func() bool {
 		stats, err := wire.ReadStats(other.do(wire.GetStats{}))
 		return err == nil && len(stats.Members) == 0
-	}, 10*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 }
 
 func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	other := primary(t, s)
 	here, there := net.Pipe() // holds no bytes

@@ -19,6 +19,7 @@ func hasRoom(pool *membudget.Pool, size int) bool {
 }
 
 func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
+	t.Parallel()
 	const probe = membudget.Small + 1
 	s := start(t, Options{})
 	c, other := primary(t, s), dial(t, s)
@@ -51,6 +52,7 @@ func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 }
 
 func TestTheFrameLimitCountsAllArguments(t *testing.T) {
+	t.Parallel()
 	c := primary(t, start(t, Options{}))
 	_, err := fmt.Fprintf(c, "*3\r\n$3\r\nGET\r\n$%d\r\n%s\r\n$%d\r\n", 2<<20, make([]byte, 2<<20), 15<<20)
 	require.NoError(t, err)

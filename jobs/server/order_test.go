@@ -11,6 +11,7 @@ import (
 )
 
 func TestAWriteDoesNotOvertakeAReadOrALease(t *testing.T) {
+	t.Parallel()
 	c := primary(t, start(t, Options{}))
 	for i := range 20 {
 		id, lease := fmt.Sprint(i), wire.Lease{Queue: "q", Count: 1, For: time.Minute, Wait: 10 * time.Millisecond}
@@ -26,6 +27,7 @@ func TestAWriteDoesNotOvertakeAReadOrALease(t *testing.T) {
 }
 
 func TestARetriedLeaseSupersedesTheOneThatStillWaits(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	abandoned, retry := primary(t, s), primary(t, s)
 	q := wire.LeaseOnce{Lease: wire.Lease{Queue: "q", Count: 1, For: time.Minute, Wait: time.Minute}, ID: "x"}

@@ -19,6 +19,7 @@ import (
 )
 
 func TestStrangersAreServedOnlyWithTLSAndASecret(t *testing.T) {
+	t.Parallel()
 	cert := testserver.NewCertificate(t)
 	for _, o := range []Options{{}, {Secret: "open sesame"}, {TLS: cert.Server}} {
 		for _, o.Addr = range []string{":0", "0.0.0.0:0", "[::]:0"} {
@@ -38,7 +39,7 @@ func TestStrangersAreServedOnlyWithTLSAndASecret(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := wire.ReadWelcome(c.do(wire.Hello{Secret: "open sesame"}))
 		return err == nil
-	}, 10*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 	_, err = wire.ReadIndex(c.do(work("a")))
 	require.NoError(t, err)
 }
@@ -56,6 +57,7 @@ func get(t *testing.T, url, secret string) (status int, body string) {
 }
 
 func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{Secret: "open sesame"})
 	c := primary(t, s)
 	_, err := wire.ReadIndex(c.do(work("a")))
@@ -84,6 +86,7 @@ func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
 }
 
 func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
 		"the log is missing": func(dir string) error { return os.Remove(filepath.Join(dir, "log")) },
 		"the log is damaged": func(dir string) error {
@@ -111,6 +114,7 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 }
 
 func TestANodeOfAnotherClusterGetsNothing(t *testing.T) {
+	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 2)
 	one := start(t, Options{Addr: addrs[0]})
 	primary(t, one)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestOneNodeServesAPipelineInOrder(t *testing.T) {
+	t.Parallel()
 	c := primary(t, start(t, Options{}))
 	c.send(work("a"), work("a"), wire.Get{ID: "a"}, wire.Ping{}, work("b"), wire.Lease{Queue: "q", Count: 5, For: time.Minute}, wire.GetStats{})
 	index, err := wire.ReadIndex(c.next())
@@ -32,6 +33,7 @@ func TestOneNodeServesAPipelineInOrder(t *testing.T) {
 }
 
 func TestAWorkerThatWaitsGetsTheJobWhenItComes(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	submitter := primary(t, s)
 	var workers []*client

@@ -11,6 +11,7 @@ import (
 )
 
 func TestAWatchIsPushedOnceUnlessItIsWithdrawn(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c, watcher := primary(t, s), dial(t, s)
 	for _, id := range []string{"withdrawn", "watched", "left"} {
@@ -34,6 +35,7 @@ func TestAWatchIsPushedOnceUnlessItIsWithdrawn(t *testing.T) {
 }
 
 func TestWatchesAreLimitedPerConnection(t *testing.T) {
+	t.Parallel()
 	s := start(t, Options{})
 	c := primary(t, s)
 	c.do(work("a"))
@@ -51,8 +53,9 @@ func TestWatchesAreLimitedPerConnection(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// The lease waits for longer than the test's connections live, so only a wakeup can answer it.
+// The lease waits for longer than ioTimeout, so only a wakeup can answer it.
 func TestAWaitingLeaseWakesWhenALimitAllowsIt(t *testing.T) {
+	t.Parallel()
 	for _, limits := range []wire.QueueLimits{{Running: 1}, {Rate: 4}} {
 		s := start(t, Options{})
 		c, waiting := primary(t, s), dial(t, s)

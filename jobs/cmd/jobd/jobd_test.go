@@ -39,6 +39,7 @@ func TestWrongOptionsAreToldTogetherAndNothingStarts(t *testing.T) {
 }
 
 func TestThreeNodesToTryAFailoverEndWithTheirParent(t *testing.T) {
+	t.Parallel()
 	if runtime.GOOS == "windows" {
 		t.Skip("a process cannot be told to end there")
 	}

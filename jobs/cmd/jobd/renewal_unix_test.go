@@ -31,7 +31,7 @@ func awaitReady(t *testing.T, addr string, config *tls.Config) {
 	require.Eventually(t, func() bool {
 		r, err := client.Get(url)
 		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
-	}, 30*time.Second, 20*time.Millisecond, url)
+	}, time.Minute, 20*time.Millisecond, url)
 }
 
 func copyFile(t *testing.T, to, from string) {

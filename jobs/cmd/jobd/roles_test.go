@@ -36,6 +36,7 @@ func await(t testing.TB, what string, is func() bool) {
 }
 
 func TestClientsSeeNothingOfAKilledPrimaryAndAJobOutlivesItsWorker(t *testing.T) {
+	t.Parallel()
 	cluster := startNodes(t, 3, time.Second)
 	c := cluster.connect()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
