@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -25,14 +24,13 @@ var moment = time.Unix(1_700_000_000, 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start starts a node, waits for its election and returns a client that fails fast.
+// start starts a node and waits for its election. Unlike that of jobd api, the client does not fail
+// fast, which would turn the delays of a busy machine into status 503.
 func start(t *testing.T) *jobs.Client {
-	o := jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}}
-	patient := testnode.Connect(t, o)
-	_, err := patient.Stats(t.Context())
-	require.NoError(t, errors.Join(err, patient.Close()))
-	o.FailFast = true
-	return testnode.Connect(t, o)
+	c := testnode.Connect(t, jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}, ReadTimeout: time.Minute})
+	_, err := c.Stats(t.Context())
+	require.NoError(t, err)
+	return c
 }
 
 // described returns the paths of openapi.json.

@@ -160,7 +160,7 @@ func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	f.want(201, "POST", "/jobs", largeJob("earlier"))
-	require.Len(t, f.lease(`{"queue":"large"}`), 1)
+	require.Len(t, f.lease(`{"queue":"large","lease_ms":3600000}`), 1)
 	for range 40 { // an empty queue says nothing about the size of its jobs
 		require.Empty(t, f.lease(`{"queue":"large"}`))
 	}
