@@ -11,12 +11,15 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open sesame"})
 	ctx := t.Context()
@@ -66,6 +69,7 @@ func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
 }
 
 func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open, please"})
 	_, err := c.Get(t.Context(), "a")
@@ -76,7 +80,8 @@ func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
 }
 
 func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
-	addrs := freeAddrs(t)
+	t.Parallel()
+	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
 	var err error // names the cause once the node has had time to answer
@@ -100,7 +105,8 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 }
 
 func TestCallersSeeNothingOfAPrimaryThatEnds(t *testing.T) {
-	nodes, addrs := startThree(t)
+	t.Parallel()
+	nodes, addrs := testnode.StartCluster(t, 3)
 	events := make(chan wire.Event, 10_000)
 	c := connect(t, jobs.Options{
 		Addrs: addrs, Member: &wire.Member{Name: "idle", Ends: []string{"q"}}, OnEvent: func(e wire.Event) { events <- e },

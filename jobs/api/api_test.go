@@ -2,9 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
-	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -16,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -25,24 +24,12 @@ var moment = time.Unix(1_700_000_000, 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start starts a node and returns a client of it.
-func start(t *testing.T, peers ...string) *jobs.Client {
-	s, err := server.Start(server.Options{
-		Dir: t.TempDir(), Addr: "127.0.0.1:0", Peers: peers, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
-	})
+// start starts a node and waits for its election. Unlike that of jobd api, the client does not fail
+// fast, which would turn the delays of a busy machine into status 503.
+func start(t *testing.T) *jobs.Client {
+	c := testnode.Connect(t, jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}, ReadTimeout: time.Minute})
+	_, err := c.Stats(t.Context())
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.Close() })
-	o := jobs.Options{Addrs: []string{s.Addr()}}
-	if len(peers) == 0 {
-		patient, err := jobs.New(o)
-		require.NoError(t, err)
-		_, err = patient.Stats(t.Context())
-		require.NoError(t, errors.Join(err, patient.Close()))
-	}
-	o.FailFast = true
-	c, err := jobs.New(o)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
@@ -95,6 +82,7 @@ func do(t *testing.T, h http.Handler, method, path, body string) (int, map[strin
 }
 
 func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	h := New(c)
 	for _, q := range []struct {
@@ -129,7 +117,10 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 }
 
 func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
-	h := New(start(t, "127.0.0.1:0", "127.0.0.1:1", "127.0.0.1:2"))
+	t.Parallel()
+	addrs := testserver.FreeAddrs(t, 3)
+	testnode.Start(t, server.Options{Addr: addrs[0], Peers: addrs})
+	h := New(testnode.Connect(t, jobs.Options{Addrs: addrs[:1], FailFast: true}))
 	for _, q := range [][3]string{{"GET", "/stats"}, {"GET", "/jobs/a/wait?wait_ms=50"}, {"POST", "/jobs/batch", `{"jobs":[{}]}`}} {
 		status, answer := do(t, h, q[0], q[1], q[2])
 		require.Equal(t, http.StatusServiceUnavailable, status)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -135,13 +136,14 @@ func TestAFollowersLimitsCountButDoNotAffectItsState(t *testing.T) {
 				return err
 			}
 			require.NoError(t, errors.Join(submit(), submit(), submit()))
-			o.Addr, o.Limits = freeAddrs(t, 1)[0], limits
+			o.Addr, o.Limits = testserver.FreeAddrs(t, 1)[0], limits
 			o.Peers = []string{leader.Addr(), o.Addr}
 			follower := start(t, o)
 			var err error
-			for ; err == nil; err = submit() { // bounded by the connection's deadline
-				time.Sleep(50 * time.Millisecond)
-			}
+			require.Eventually(t, func() bool {
+				err = submit()
+				return err != nil
+			}, time.Minute, 50*time.Millisecond)
 			require.ErrorIs(t, err, wire.Full)
 			require.Regexp(t, "--"+name+" .* on "+o.Addr, err.Error())
 			require.Eventually(t, func() (same bool) {
