@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -21,40 +19,17 @@ import (
 // lossy starts a server behind a relay, which cuts the connection instead of passing on the first
 // reply that contains mark.
 func lossy(t *testing.T, mark string) jobs.Options {
-	backend := start(t, server.Options{}).Addr()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	var wg sync.WaitGroup
 	var dropped atomic.Bool
-	relay := func(client net.Conn) {
-		defer client.Close()
-		node, err := net.Dial("tcp", backend)
-		if err != nil {
-			return
-		}
-		wg.Go(func() {
-			defer node.Close()
-			_, _ = io.Copy(node, client)
-		})
-		for b := make([]byte, 4096); ; {
-			n, err := node.Read(b)
-			if err != nil || bytes.Contains(b[:n], []byte(mark)) && !dropped.Swap(true) {
-				return
+	t.Cleanup(func() { require.True(t, dropped.Load()) })
+	r := relay.Start(t, start(t, server.Options{}).Addr(), relay.Options{Direct: true, OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte(mark)) && !dropped.Swap(true) {
+				l.Cut()
 			}
-			_, _ = client.Write(b[:n])
-		}
-	}
-	wg.Go(func() {
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-			wg.Go(func() { relay(c) })
-		}
-	})
-	t.Cleanup(func() {
-		_ = l.Close()
-		wg.Wait()
-		require.True(t, dropped.Load())
-	})
-	return jobs.Options{Addrs: []string{l.Addr().String()}}
+			return data
+		})
+	}})
+	return jobs.Options{Addrs: []string{r.Addr()}}
 }
 
 func TestALeaseWhoseReplyIsLostStillDeliversItsJob(t *testing.T) {

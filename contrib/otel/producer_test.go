@@ -17,9 +17,7 @@ import (
 func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	proxy, err := relay.New(server.Addr())
-	require.NoError(t, err)
-	defer proxy.Close()
+	proxy := relay.Start(t, server.Addr(), relay.Options{})
 	_, c, recorder := open(t, redis.Options{Addr: proxy.Addr()})
 	p, err := redis.NewListProducer(c.Client, redis.ProducerOptions{Key: "jobs", Lanes: 1})
 	require.NoError(t, err)

@@ -35,8 +35,8 @@ func TestLookupsSkipUnusedValues(t *testing.T) {
 	for _, j := range leased {
 		require.NoError(t, direct.Done(t.Context(), &j, value))
 	}
-	relay, replies := countReplies(t, s.Addr())
-	c := &controller{options: jobs.Options{Addrs: []string{relay}}, mark: "0", unended: &unended{all: map[uint64]struct{}{}}}
+	addr, replies := countReplies(t, s.Addr())
+	c := &controller{options: jobs.Options{Addrs: []string{addr}}, mark: "0", unended: &unended{all: map[uint64]struct{}{}}}
 
 	require.NoError(t, c.watch(t.Context(), ids))
 	require.Equal(t, map[string]bool{"unknown": true}, ids)

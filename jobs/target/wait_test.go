@@ -1,46 +1,28 @@
 package target
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	tcprelay "github.com/fdengine/fullduplex/internal/testrig/relay" // the package has a type relay
 	"github.com/fdengine/fullduplex/jobs"
 	jobserver "github.com/fdengine/fullduplex/jobs/server"
 )
 
-type byteCount struct{ atomic.Int64 }
-
-func (c *byteCount) Write(b []byte) (int, error) {
-	c.Add(int64(len(b)))
-	return len(b), nil
-}
-
-// countReplies relays connections to addr.
-func countReplies(t *testing.T, addr string) (relay string, replies *byteCount) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	var wg sync.WaitGroup
-	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
-	replies = new(byteCount)
-	wg.Go(func() {
-		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
-			far, err := net.Dial("tcp", addr)
-			if err != nil {
-				_ = near.Close()
-				continue
-			}
-			wg.Go(func() { _, _ = io.Copy(far, near); _ = far.Close() })
-			wg.Go(func() { _, _ = io.Copy(io.MultiWriter(replies, near), far); _ = near.Close() })
-		}
-	})
-	return l.Addr().String(), replies
+// countReplies relays connections to backend and counts the bytes of the replies.
+func countReplies(t *testing.T, backend string) (addr string, replies *atomic.Int64) {
+	replies = new(atomic.Int64)
+	return tcprelay.Start(t, backend, tcprelay.Options{Direct: true, OnLink: func(l *tcprelay.Link) {
+		l.SetFilter(tcprelay.Replies, func(_ context.Context, data []byte) []byte {
+			replies.Add(int64(len(data)))
+			return data
+		})
+	}}).Addr(), replies
 }
 
 // A wait reads about its own jobs, and one of them per poll while the oldest is open.
@@ -52,9 +34,9 @@ func TestWaitReadsFewJobsOfOthers(t *testing.T) {
 	direct, err := jobs.New(jobs.Options{Addrs: []string{s.Addr()}})
 	require.NoError(t, err)
 	defer direct.Close()
-	relay, replies := countReplies(t, s.Addr())
+	addr, replies := countReplies(t, s.Addr())
 	w := &waiting{}
-	w.client, err = jobs.New(jobs.Options{Addrs: []string{relay}})
+	w.client, err = jobs.New(jobs.Options{Addrs: []string{addr}})
 	require.NoError(t, err)
 	defer w.client.Close()
 	for job, err := range direct.SubmitAll(t.Context(), func(yield func(jobs.Job) bool) {

@@ -5,16 +5,15 @@ package compat_test
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -129,23 +128,7 @@ func forward(t *testing.T, backend string) {
 		listener, err = net.Listen("tcp", resumeAddr)
 		return err == nil
 	}, 2*time.Minute, 50*time.Millisecond, "%s is in use", resumeAddr)
-	var wg sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); wg.Wait() })
-	wg.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", backend)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			wg.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
-			wg.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
-		}
-	})
+	t.Cleanup(relay.Serve(listener, backend, relay.Options{Direct: true}).Close)
 }
 
 func TestSubmitResumesFromReleasedStates(t *testing.T) {

@@ -2,89 +2,76 @@ package relay
 
 import (
 	"io"
-	"net"
-	"sync"
 	"testing"
 	"time"
 )
 
-// maxChunks bounds the reads that one connection holds back; beyond it the server sees backpressure.
+// WithLatency returns an address that leads to target with rtt added, until the test ends. For an
+// rtt of 0 it returns target.
+func WithLatency(tb testing.TB, target string, rtt time.Duration) string {
+	if rtt == 0 {
+		return target
+	}
+	return Start(tb, target, Options{Direct: true, OnLink: func(l *Link) {
+		t, err := newTimer()
+		if err != nil {
+			tb.Error(err)
+			l.Cut()
+			return
+		}
+		d := &delayLine{delay: rtt, timer: t, held: make(chan chunk, maxChunks), free: make(chan []byte, maxChunks+2)}
+		l.replies.in, l.replies.out = d, d
+	}}).Addr()
+}
+
+// maxChunks bounds the reads that a delay line holds. Beyond it, the server sees backpressure.
 const maxChunks = 1024
+
+// delayLine is a stream's buffer that delivers each write after a fixed delay. Benchmarks use it
+// instead of memnet.Lane.Delay, which is less precise and copies more.
+type delayLine struct {
+	delay time.Duration
+	timer *timer
+	held  chan chunk
+	free  chan []byte // buffers of delivered chunks
+}
 
 type chunk struct {
 	data []byte
 	due  time.Time
 }
 
-// WithLatency returns an address that leads to target with rtt added, until the test ends. Clients must have
-// closed their connections by then. For an rtt of 0 it returns target.
-func WithLatency(tb testing.TB, target string, rtt time.Duration) string {
-	if rtt == 0 {
-		return target
+func (d *delayLine) Write(p []byte) (int, error) {
+	var data []byte
+	if len(d.free) > 0 {
+		data = <-d.free
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		tb.Fatal(err)
-	}
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			client, err := l.Accept()
-			if err != nil {
-				return
-			}
-			running.Go(func() {
-				if err := forward(client, target, rtt); err != nil {
-					tb.Error(err)
-				}
-			})
-		}
-	})
-	tb.Cleanup(func() {
-		_ = l.Close()
-		running.Wait()
-	})
-	return l.Addr().String()
+	d.held <- chunk{append(data, p...), time.Now().Add(d.delay)}
+	return len(p), nil
 }
 
-func forward(client net.Conn, target string, rtt time.Duration) error {
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer client.Close()
-	t, err := newTimer()
-	if err != nil {
-		return err
-	}
-	defer t.close()
-	server, err := net.Dial("tcp", target)
-	if err != nil {
-		return err
-	}
-	running.Go(func() {
-		_, _ = io.Copy(server, client)
-		_ = server.Close()
-	})
-	held, free := make(chan chunk, maxChunks), make(chan []byte, maxChunks+2)
-	running.Go(func() {
-		defer close(held)
-		for buf := make([]byte, 256<<10); ; {
-			n, err := server.Read(buf)
-			if err != nil {
-				return
-			}
-			var data []byte
-			if len(free) > 0 {
-				data = <-free
-			}
-			held <- chunk{append(data, buf[:n]...), time.Now().Add(rtt)}
-		}
-	})
-	for c := range held {
-		for left := time.Until(c.due); left > 0; left = time.Until(c.due) {
-			t.sleep(left)
-		}
-		_, _ = client.Write(c.data) // a dead client also ends the copy above
-		free <- c.data[:0]
-	}
+// ReadFrom makes io.Copy use large reads, which need fewer chunks and system calls.
+func (d *delayLine) ReadFrom(r io.Reader) (int64, error) {
+	return io.CopyBuffer(struct{ io.Writer }{d}, struct{ io.Reader }{r}, make([]byte, 256<<10))
+}
+
+func (d *delayLine) CloseWrite() error {
+	close(d.held)
 	return nil
+}
+
+// WriteTo writes each chunk when it is due, until the line is closed or a write fails.
+func (d *delayLine) WriteTo(w io.Writer) (total int64, err error) {
+	for c := range d.held {
+		for left := time.Until(c.due); left > 0; left = time.Until(c.due) {
+			d.timer.sleep(left)
+		}
+		n, err := w.Write(c.data)
+		if total += int64(n); err != nil {
+			return total, err
+		}
+		d.free <- c.data[:0]
+	}
+	d.timer.close() // a second close is harmless
+	return total, nil
 }

@@ -1,6 +1,8 @@
 package relay
 
 import (
+	"bytes"
+	"context"
 	"io"
 	"net"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -28,15 +31,12 @@ type rig struct {
 	backend *net.TCPListener
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T, o Options) *rig {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
-	p, err := New(l.Addr().String())
-	require.NoError(t, err)
-	t.Cleanup(p.Close)
-	return &rig{p, l.(*net.TCPListener)}
+	return &rig{Start(t, l.Addr().String(), o), l.(*net.TCPListener)}
 }
 
 // connect makes one connection and returns both of its ends and the link between them.
@@ -92,7 +92,7 @@ func silent(t *testing.T, c net.Conn) {
 }
 
 func TestBytesAndEndsPassBothWays(t *testing.T) {
-	c, s, l := newRig(t).connect(t, nil)
+	c, s, l := newRig(t, Options{}).connect(t, nil)
 	send(t, c, "request")
 	receive(t, s, "request")
 	send(t, s, "reply")
@@ -103,7 +103,7 @@ func TestBytesAndEndsPassBothWays(t *testing.T) {
 }
 
 func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
-	c, s, l := newRig(t).connect(t, nil)
+	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.Freeze(Requests)
 	send(t, c, "held")
 	silent(t, s)
@@ -118,7 +118,7 @@ func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
 }
 
 func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, Options{})
 	c, s, l := r.connect(t, nil)
 	l.Freeze(BothWays)
 	l.Cut()
@@ -136,7 +136,7 @@ func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
 }
 
 func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
-	c, s, l := newRig(t).connect(t, nil)
+	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.HalfClose(Requests)
 	ends(t, s, "")
 	send(t, s, "reply")
@@ -144,14 +144,14 @@ func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
 }
 
 func TestACutAfterNBytesHandsOnExactlyThose(t *testing.T) {
-	c, s, _ := newRig(t).connect(t, func(l *Link) { l.Lanes(Requests)[0].CutAt(3, memnet.Cut{}) })
+	c, s, _ := newRig(t, Options{}).connect(t, func(l *Link) { l.Lanes(Requests)[0].CutAt(3, memnet.Cut{}) })
 	send(t, c, "12345")
 	ends(t, s, "123")
 	ends(t, c, "")
 }
 
 func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, Options{})
 	c, s, _ := r.connect(t, nil)
 	r.Refuse()
 	_, err := net.Dial("tcp", r.Addr())
@@ -159,7 +159,7 @@ func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) 
 	require.NoError(t, r.Admit())
 
 	backend := r.backend.Addr().String()
-	r.SetBackend("127.0.0.1:1") // nobody is there
+	r.SetBackend(testserver.FreeAddr(t))
 	lost, err := net.Dial("tcp", r.Addr())
 	if err == nil {
 		_, err = lost.Read(make([]byte, 1))
@@ -172,4 +172,66 @@ func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) 
 	require.Len(t, r.Each(func(*Link) {}), 2)
 	send(t, c, "still there")
 	receive(t, s, "still there")
+}
+
+func TestFilterRewritesOneDirectionAndSeesItsEnd(t *testing.T) {
+	for _, direct := range []bool{false, true} {
+		c, s, _ := newRig(t, Options{Direct: direct}).connect(t, func(l *Link) {
+			l.SetFilter(Requests, func(_ context.Context, data []byte) []byte {
+				if len(data) == 0 {
+					return []byte("end")
+				}
+				return bytes.ToUpper(data)
+			})
+		})
+		send(t, c, "request ")
+		require.NoError(t, c.(*net.TCPConn).CloseWrite())
+		ends(t, s, "REQUEST end")
+		send(t, s, "reply")
+		receive(t, c, "reply")
+	}
+}
+
+func TestCutDropsTheBytesOfABlockedFilter(t *testing.T) {
+	for _, direct := range []bool{false, true} {
+		blocked := make(chan struct{}, 2)
+		c, s, l := newRig(t, Options{Direct: direct}).connect(t, func(l *Link) {
+			l.SetFilter(Requests, func(ctx context.Context, data []byte) []byte {
+				blocked <- struct{}{}
+				<-ctx.Done()
+				return data
+			})
+		})
+		send(t, c, "held")
+		<-blocked
+		l.Cut()
+		ends(t, s, "")
+		ends(t, c, "")
+	}
+}
+
+func TestDirectLinkClosesWithTheServer(t *testing.T) {
+	c, s, l := newRig(t, Options{Direct: true}).connect(t, nil)
+	send(t, s, "reply")
+	require.NoError(t, s.Close())
+	<-l.Done() // although the client is still open
+	ends(t, c, "reply")
+}
+
+func TestWithLatencyDelaysRepliesInOrder(t *testing.T) {
+	const rtt = 20 * time.Millisecond
+	backend := newRig(t, Options{}).backend
+	c, err := net.Dial("tcp", WithLatency(t, backend.Addr().String(), rtt))
+	require.NoError(t, err)
+	defer c.Close()
+	s, err := backend.Accept()
+	require.NoError(t, err)
+	send(t, c, "request")
+	receive(t, s, "request")
+	start := time.Now()
+	send(t, s, "first ")
+	send(t, s, "second")
+	require.NoError(t, s.Close())
+	ends(t, c, "first second")
+	require.GreaterOrEqual(t, time.Since(start), rtt)
 }

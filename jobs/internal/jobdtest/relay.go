@@ -1,13 +1,13 @@
 package jobdtest
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 )
 
 // Flow is one direction of a relayed connection.
@@ -48,7 +48,7 @@ const tlsHandshake = 0x16 // the first byte of a TLS connection
 // link is a relayed connection.
 type link struct {
 	requests func() Flow // with TLS, the first call searches /proc
-	cut      context.CancelFunc
+	cut      func()
 }
 
 func (l *link) replies() Flow {
@@ -98,65 +98,54 @@ func (w *Network) impairment(f func() Flow, size int) (held bool, delay time.Dur
 	return false, delay
 }
 
-// serve relays connections to target until the listener closes. They last at most as long as ctx.
+// serve relays connections to target, and returns when the listener and all connections are closed.
+// Canceling ctx closes them.
 func (w *Network) serve(ctx context.Context, l net.Listener, target *Node) {
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		w.wg.Go(func() { w.relay(ctx, conn, target) })
-	}
+	r := relay.Serve(l, target.listen, relay.Options{Direct: true, OnLink: func(l *relay.Link) { w.watch(l, target) }})
+	defer context.AfterFunc(ctx, r.Close)()
+	r.Wait()
 }
 
-func (w *Network) relay(ctx context.Context, front net.Conn, target *Node) {
-	ctx, cut := context.WithCancel(ctx)
-	defer cut()
-	context.AfterFunc(ctx, func() { _ = front.Close() })
-	requests := bufio.NewReader(front)
-	first, err := requests.Peek(1)
-	if err != nil {
-		return
-	}
-	back, err := new(net.Dialer).DialContext(ctx, "tcp", target.listen)
-	if err != nil {
-		return
-	}
-	context.AfterFunc(ctx, func() { _ = back.Close() })
+// watch subjects a connection to the rules from its first request on, which shows its protocol.
+func (w *Network) watch(conn *relay.Link, target *Node) {
+	var known atomic.Pointer[link]
+	conn.SetFilter(relay.Requests, func(ctx context.Context, data []byte) []byte {
+		if known.Load() == nil && len(data) > 0 {
+			l := w.newLink(conn, target, data[0])
+			known.Store(l)
+			w.links.Store(l, nil)
+			context.AfterFunc(ctx, func() { w.links.Delete(l) })
+		}
+		if l := known.Load(); l != nil {
+			w.impair(ctx, l.requests, len(data))
+		}
+		return data
+	})
+	conn.SetFilter(relay.Replies, func(ctx context.Context, data []byte) []byte {
+		if l := known.Load(); l != nil {
+			w.impair(ctx, l.replies, len(data))
+		}
+		return data
+	})
+}
 
-	flow := Flow{Target: target, Serial: w.serial.Add(1), Peer: first[0] == '>'}
-	flow.Dialer = sync.OnceValue(func() *Node { return w.dialer(front) })
-	encrypted := first[0] == tlsHandshake
-	l := &link{cut: cut, requests: sync.OnceValue(func() Flow {
-		flow.Peer = flow.Peer || encrypted && flow.Dialer() != nil
+func (w *Network) newLink(conn *relay.Link, target *Node, firstByte byte) *link {
+	flow := Flow{Target: target, Serial: w.serial.Add(1), Peer: firstByte == '>'}
+	flow.Dialer = sync.OnceValue(func() *Node { return w.dialer(conn.ClientConn()) })
+	return &link{cut: conn.Cut, requests: sync.OnceValue(func() Flow {
+		flow.Peer = flow.Peer || firstByte == tlsHandshake && flow.Dialer() != nil
 		return flow
 	})}
-	w.links.Store(l, nil)
-	defer w.links.Delete(l)
-	w.wg.Go(func() {
-		w.forward(ctx, back, requests, l.requests)
-		_ = back.(*net.TCPConn).CloseWrite()
-	})
-	w.forward(ctx, front, back, l.replies)
 }
 
-func (w *Network) forward(ctx context.Context, to io.Writer, from io.Reader, f func() Flow) {
-	buf := make([]byte, 16<<10)
-	for {
-		n, err := from.Read(buf)
-		held, delay := w.impairment(f, n)
-		for held && Sleep(ctx, 20*time.Millisecond) {
-			held, delay = w.impairment(f, n)
-		}
-		if delay > 0 {
-			Sleep(ctx, delay)
-		}
-		if err != nil || ctx.Err() != nil {
-			return
-		}
-		if _, err := to.Write(buf[:n]); err != nil {
-			return
-		}
+// impair blocks for as long as the rules hold or delay size bytes of a flow.
+func (w *Network) impair(ctx context.Context, f func() Flow, size int) {
+	held, delay := w.impairment(f, size)
+	for held && Sleep(ctx, 20*time.Millisecond) {
+		held, delay = w.impairment(f, size)
+	}
+	if delay > 0 {
+		Sleep(ctx, delay)
 	}
 }
 

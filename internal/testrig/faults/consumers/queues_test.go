@@ -39,9 +39,7 @@ func stream(t *testing.T, jobs int) queue {
 	for n := 1; n <= jobs; n++ {
 		s.Text("XADD", "jobs", strconv.Itoa(n), "n", strconv.Itoa(n))
 	}
-	p, err := relay.New(s.Addr())
-	require.NoError(t, err)
-	t.Cleanup(p.Close)
+	p := relay.Start(t, s.Addr(), relay.Options{})
 	q := queue{ttr: 600 * time.Millisecond, lost: redis.ErrReservationLost}
 	q.cut = func() { p.Each((*relay.Link).Cut) }
 	q.has = func(n int) bool { return s.Text("XRANGE", "jobs", strconv.Itoa(n), strconv.Itoa(n)) != "[]" }

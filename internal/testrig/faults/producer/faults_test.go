@@ -43,9 +43,7 @@ func appendOnly(fsync string) []string {
 func (d *deployment) connect(nodes ...*testserver.Redis) {
 	d.proxies = map[string]*relay.Relay{}
 	for _, n := range nodes {
-		p, err := relay.New(n.Addr())
-		require.NoError(d.t, err)
-		d.t.Cleanup(p.Close)
+		p := relay.Start(d.t, n.Addr(), relay.Options{})
 		d.proxies[n.Addr()] = p
 	}
 	d.options.Engine.MaxOutage = 2 * time.Minute

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"runtime/pprof"
 	"testing"
 	"time"
@@ -53,15 +52,12 @@ func newRig(t *testing.T, rng *rand.Rand) *rig {
 		t:       t,
 		cache:   testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}),
 		tubes:   testserver.StartBeanstalkd(t, "-b", "."),
-		nobody:  hangUp(t),
 		timeout: time.Duration(150+rng.IntN(200)) * time.Millisecond,
 	}
+	r.nobody = relay.Start(t, r.cache.Addr(), relay.Options{Direct: true, OnLink: (*relay.Link).Cut}).Addr()
 	r.sites = [sites]*site{{addr: r.cache.Addr(), server: r.cache}, {addr: r.tubes.Addr(), server: r.tubes}}
 	for _, s := range r.sites {
-		p, err := relay.New(s.addr)
-		require.NoError(t, err)
-		t.Cleanup(p.Close)
-		s.proxy = p
+		s.proxy = relay.Start(t, s.addr, relay.Options{})
 	}
 	eo := fdengine.Options{
 		ReadTimeout: r.timeout, WriteTimeout: r.timeout, BackoffMax: 50 * time.Millisecond, Budget: replayBudget,
@@ -81,26 +77,6 @@ func newRig(t *testing.T, rng *rand.Rand) *rig {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = r.tube.Close(); <-r.tube.Done() })
 	return r
-}
-
-// hangUp serves an address that accepts and closes.
-func hangUp(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			_ = c.Close()
-		}
-	}()
-	t.Cleanup(func() { _ = l.Close(); <-ended })
-	return l.Addr().String()
 }
 
 // warm connects both clients.
