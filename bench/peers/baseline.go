@@ -10,6 +10,10 @@ import (
 
 const libraryModule = "github.com/fdengine/fullduplex"
 
+// testrig is the test support, which is in the library's module. A baseline uses the checkout's copy,
+// because the one at an older commit has other paths and functions.
+const testrig = "internal/testrig"
+
 // buildBaseline compiles the benchmark in the checkout at root against the library at commit, and
 // returns the program's path in dir. The two builds then differ in nothing but the library.
 func buildBaseline(root, commit, dir string) (string, error) {
@@ -25,6 +29,8 @@ func buildBaseline(root, commit, dir string) (string, error) {
 	for _, args := range [][]string{
 		{"git", "-C", root, "archive", "--output", archive, "--end-of-options", commit},
 		{"tar", "-xf", archive, "-C", library},
+		{"rm", "-rf", filepath.Join(library, testrig)},
+		{"cp", "-R", filepath.Join(root, testrig), filepath.Join(library, testrig)},
 		{"go", "work", "init", benchmark},
 		{"go", "work", "edit", "-replace", libraryModule + "=" + library},
 		{"go", "build", "-C", benchmark, "-o", program, "."},
