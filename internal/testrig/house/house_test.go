@@ -23,6 +23,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	root = "../../.."
 	ours = "github.com/fdengine/fullduplex/"
+
+	testrig = "internal/testrig/" // the test support
 )
 
 // mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
@@ -44,7 +46,10 @@ var mayImport = map[string][]string{
 	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
-	"internal/":            {""},                  // mostly test support, which may import everything
+
+	"internal/attempt": {"carry"},
+	"internal/silence": {"panics"},
+	testrig:            {""}, // everything
 
 	// The layers inside package redis, from the bottom.
 	"redis/internal/command":     {"redis/internal/fanout"},
@@ -91,6 +96,18 @@ func files(t *testing.T, all bool) (out []string) {
 	return out
 }
 
+// imports returns the import paths of one of those files.
+func imports(t *testing.T, name string) (paths []string) {
+	f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ImportsOnly)
+	require.NoError(t, err)
+	for _, s := range f.Imports {
+		p, err := strconv.Unquote(s.Path.Value)
+		require.NoError(t, err)
+		paths = append(paths, p)
+	}
+	return paths
+}
+
 func under(pkg, rule string) bool {
 	return pkg == rule || rule == "" || strings.HasSuffix(rule, "/") && strings.HasPrefix(pkg, rule)
 }
@@ -104,7 +121,7 @@ func allowed(from string, test bool, path string) bool {
 		return true // the standard library
 	case !own:
 		others := thirdParty
-		if test || under(from, "internal/") {
+		if test || under(from, testrig) {
 			others = slices.Concat(thirdParty, testOnly)
 		}
 		return slices.ContainsFunc(others, func(a string) bool { return path == a || strings.HasPrefix(path, a+"/") })
@@ -121,11 +138,7 @@ func allowed(from string, test bool, path string) bool {
 
 func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 	for _, name := range files(t, false) {
-		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ImportsOnly)
-		require.NoError(t, err)
-		for _, s := range f.Imports {
-			p, err := strconv.Unquote(s.Path.Value)
-			require.NoError(t, err)
+		for _, p := range imports(t, name) {
 			if !allowed(path.Dir(name), strings.HasSuffix(name, "_test.go"), p) {
 				t.Errorf("%s imports %s: see mayImport and thirdParty", name, p)
 			}
@@ -137,6 +150,25 @@ func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 	require.False(t, allowed("redis/internal/dial", false, ours+"redis/internal/lease"))
 	require.False(t, allowed("redis/internal/pubsub", false, ours+"redis"))
 	require.False(t, allowed("pool", false, testOnly[0]))
+	require.False(t, allowed("internal/defaults", false, testOnly[0]))
+	require.False(t, allowed("internal/silence", false, ours+"fdengine"))
+	require.False(t, allowed("internal/version", false, ours+testrig+"memnet"))
+}
+
+// testPrograms are the packages outside the test rig that only test or measure the product.
+var testPrograms = []string{"bench/peers", "bench/queues", "jobs/internal/backlog", "jobs/internal/chaos", "jobs/internal/jobdtest"}
+
+func TestProductCodeDoesNotImportTheTestRig(t *testing.T) {
+	for _, name := range files(t, true) {
+		if strings.HasSuffix(name, "_test.go") || under(name, testrig) || slices.Contains(testPrograms, path.Dir(name)) {
+			continue
+		}
+		for _, p := range imports(t, name) {
+			if pkg := strings.TrimPrefix(p, ours); under(pkg, testrig) || slices.Contains(testPrograms, pkg) {
+				t.Errorf("%s imports %s, which is test support", name, p)
+			}
+		}
+	}
 }
 
 func TestEveryPackageWithTestsLooksForLeakedGoroutines(t *testing.T) {
