@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/target"
 )
 
 // prefixNoScript turns the link's NOSCRIPT replies into ERR NOSCRIPT.
