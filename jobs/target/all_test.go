@@ -18,6 +18,7 @@ import (
 )
 
 func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	s.Text("RPUSH", "in", "somebody else's, from before")
@@ -48,6 +49,7 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 }
 
 func TestABodyCanBeTheWholeJob(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	in := "{\"id\":\"\\u00e4 \\\"1\\\"\",\"queue\":\"q<&>\",\"payload\":{\"a\": [1, \"\\u00e4\"]}}\n{\"payload\":null}\n"
@@ -83,6 +85,7 @@ func TestABodyCanBeTheWholeJob(t *testing.T) {
 }
 
 func TestAJobLargerThanTheServerTakesIsNotSent(t *testing.T) {
+	t.Parallel()
 	b := testserver.StartBeanstalkd(t, "-z", "100")
 	to := open(t, tubeURL(b, "in"), target.Options{})
 	r, err := submit.New(submit.Options{})
@@ -95,12 +98,14 @@ func TestAJobLargerThanTheServerTakesIsNotSent(t *testing.T) {
 }
 
 func TestATubeThatWasNotMarkedCannotBeReadBack(t *testing.T) {
+	t.Parallel()
 	b := testserver.StartBeanstalkd(t)
 	to := open(t, tubeURL(b, "in"), target.Options{})
 	require.ErrorIs(t, to.ReadBack(context.Background(), nil), target.ErrNoMark)
 }
 
 func TestAMarkOfAnEarlierRunIsWhereTheReadBackBegins(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	specs := []string{streamURL(s, "s"), listURL(s, "l"), tubeURL(b, "t")}
@@ -129,6 +134,7 @@ func (h hashes) add(b []byte) { h[xxhash.Sum64(b)]++ }
 // JSON documents of 0.6 to 27 KB go through every kind of target, and through several at once, and are compared
 // with the input by hash.
 func TestLargeDocumentsArriveAtEveryTargetAsTheyAre(t *testing.T) {
+	t.Parallel()
 	var data []byte
 	for i := range 300 {
 		items := strings.Repeat(`{"text": "é \u00e9 \"<\n", "n": 1.50}, `, 15+i*9/4)

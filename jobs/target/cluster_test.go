@@ -11,6 +11,7 @@ import (
 )
 
 func TestAClusterRemembersIDsBesideTheirStreamWhateverItIsCalledAndWhoeverAsks(t *testing.T) {
+	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	for _, n := range nodes.Nodes {
 		n.Text("ACL", "SETUSER", "writer", "on", ">secret", "%W~*", "+@all")

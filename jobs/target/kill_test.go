@@ -167,6 +167,7 @@ func takeTorn(t *testing.T, present map[string]int) (n int64) {
 }
 
 func TestKill9LosesAndDoublesNoJobThatIsNeverRetried(t *testing.T) {
+	t.Parallel()
 	t.Run("stream", func(t *testing.T) {
 		s := startDurable(t)
 		a, v := killed(t, s, streamURL(s, "in"), withoutIDs(), killRate, target.Options{})
@@ -187,6 +188,7 @@ func TestKill9LosesAndDoublesNoJobThatIsNeverRetried(t *testing.T) {
 }
 
 func TestKill9LosesNoRetriedJobAndRunsNoneMoreOftenThanItWasSent(t *testing.T) {
+	t.Parallel()
 	check := func(t *testing.T, a submit.Account, v submit.Verdict, present map[string]int, lost int) {
 		require.LessOrEqual(t, v.Lost, int64(lost))
 		require.Zero(t, v.Excess)
@@ -215,6 +217,7 @@ func TestKill9LosesNoRetriedJobAndRunsNoneMoreOftenThanItWasSent(t *testing.T) {
 }
 
 func TestKill9LeavesExactlyOneEntryOfEachJobWithAnID(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {
 			s := startDurable(t)

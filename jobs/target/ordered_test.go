@@ -18,6 +18,7 @@ func (f doneFunc) Done(_ *submit.Ticket, err error) { f(err) }
 
 // No batch follows a failed one, even while the report of the failure is delayed.
 func TestOrderedSendsNothingAfterAFailedBatch(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~*", "+@all")
 	to, err := Open(t.Context(), []string{"redis://u:pw@" + s.Addr() + "?list=l"}, Options{Idempotent: true})

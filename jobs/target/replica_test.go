@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -66,10 +67,12 @@ var refusals = []string{
 	"NOREPLICAS Not enough good replicas to write.",
 }
 
+func idJob(i int) string { return fmt.Sprintf("{\"id\":\"job-%d\",\"payload\":%[1]d}\n", i) }
+
 func idJobs(n int) string {
 	var b strings.Builder
 	for i := range n {
-		fmt.Fprintf(&b, "{\"id\":\"job-%d\",\"payload\":%d}\n", i, i)
+		b.WriteString(idJob(i))
 	}
 	return b.String()
 }
@@ -77,6 +80,7 @@ func idJobs(n int) string {
 // A second in which the server was a replica ended thousands of jobs with ids as maybe: inside a script the refusal was
 // taken for a run, and each spent a part of the budget.
 func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) {
+	t.Parallel()
 	for _, line := range refusals {
 		for _, ids := range []bool{true, false} {
 			r := &refuser{line: line}
@@ -87,8 +91,12 @@ func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) 
 			t.Run(r.line, func(t *testing.T) {
 				t.Parallel()
 				to := open(t, "redis://"+r.listen(t), target.Options{})
-				over := time.AfterFunc(2*time.Second, func() { r.refusing.Store(false) })
-				defer over.Stop()
+				var outage sync.WaitGroup
+				defer outage.Wait()
+				outage.Go(func() {
+					refuseFor(2*time.Second, 400, to)
+					r.refusing.Store(false)
+				})
 				a := submitted(t, to, jobs)
 				require.Equal(t, []int64{200, 0, 0, 0}, []int64{a.Answered, a.Failed, a.NotSent, a.Maybe})
 				require.Len(t, r.mu.added, 200)
@@ -102,8 +110,10 @@ func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) 
 }
 
 func TestAServerThatRefusesForLongerThanAnOutageMayLastEndsTheRunWithItsReason(t *testing.T) {
+	t.Parallel()
 	for name, jobs := range map[string]string{"with ids": idJobs(300), "without": numbered(300)} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := &refuser{line: refusals[0] + inScript}
 			if name == "without" {
 				r.line = refusals[0]
@@ -132,29 +142,33 @@ func unavailable(err error) error {
 }
 
 func TestEachJobWithAnIDIsThereOnceAlthoughTheServerWasAReplicaForThreeSeconds(t *testing.T) {
-	const n = 20_000
+	t.Parallel()
+	n := tally.Count(4000, 20_000)
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			_, nobody, _ := strings.Cut(testserver.FreeAddr(t), ":")
 			to := open(t, redisURL(s, kind, "in"), target.Options{})
 			r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Rate: 10_000})
 			require.NoError(t, err)
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				if !assertSoon(func() bool { return r.Account().Answered > 1000 }) {
-					return
+			var outage sync.WaitGroup
+			a, err := r.Run(context.Background(), &lineReader{line: func(i int) string {
+				switch i {
+				case n:
+					return ""
+				case 1500: // the effect of these commands shows in the counts below
+					_, _ = s.Do("REPLICAOF", "127.0.0.1", nobody)
+					outage.Go(func() {
+						refuseFor(3*time.Second, 100, to)
+						_, _ = s.Do("REPLICAOF", "NO", "ONE")
+					})
 				}
-				_, _ = s.Do("REPLICAOF", "127.0.0.1", "1") // what it did, or did not, shows in the counts below
-				over := time.NewTimer(3 * time.Second)
-				<-over.C
-				_, _ = s.Do("REPLICAOF", "NO", "ONE")
-			}()
-			a, err := r.Run(context.Background(), strings.NewReader(idJobs(n)), to)
-			<-done
+				return idJob(i)
+			}}, to)
+			outage.Wait()
 			require.NoError(t, err)
-			require.Equal(t, []int64{n, n, 0, 0, 0}, []int64{a.Answered, a.Once, a.Failed, a.NotSent, a.Maybe})
+			require.Equal(t, []int64{int64(n), int64(n), 0, 0, 0}, []int64{a.Answered, a.Once, a.Failed, a.NotSent, a.Maybe})
 			require.Greater(t, a.Elapsed, 3*time.Second)
 			require.Greater(t, to.Engine().Refusals, uint64(100))
 			require.Equal(t, n, s.Int("SCARD", "in:ids"))
@@ -168,17 +182,11 @@ func TestEachJobWithAnIDIsThereOnceAlthoughTheServerWasAReplicaForThreeSeconds(t
 	}
 }
 
-// assertSoon waits until f holds.
-func assertSoon(f func() bool) bool {
-	tick, limit := time.NewTicker(time.Millisecond), time.NewTimer(20*time.Second)
-	defer tick.Stop()
-	defer limit.Stop()
-	for !f() {
-		select {
-		case <-tick.C:
-		case <-limit.C:
-			return false
-		}
+// refuseFor lets an outage last for d, and on a slow machine until to has seen more than that many
+// refusals. It gives up after 20 seconds more, which the test then notices.
+func refuseFor(d time.Duration, refusals uint64, to target.Target) {
+	time.Sleep(d)
+	for end := time.Now().Add(20 * time.Second); to.Engine().Refusals <= refusals && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
 	}
-	return true
 }

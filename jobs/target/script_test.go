@@ -31,6 +31,7 @@ const threeJobs = `{"id":"a","payload":1}
 `
 
 func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {
@@ -51,6 +52,7 @@ func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
 }
 
 func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
 	s.Text("SET", "in", "no stream any more")
@@ -67,6 +69,7 @@ func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
 }
 
 func TestAServerThatForgetsTheScriptIsToldItAgain(t *testing.T) {
+	t.Parallel()
 	const n = 5000
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})

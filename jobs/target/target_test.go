@@ -48,6 +48,7 @@ func mixedJobs(n int) string {
 }
 
 func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
+	t.Parallel()
 	to := open(t, "embedded:", target.Options{})
 	before := to.Engine().Accepted // Settled may not include the reply to Open's command yet
 	a, v := submitAll(t, to, mixedJobs(2_000))
@@ -59,6 +60,7 @@ func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
 }
 
 func TestJobsReachARealServerByteForByte(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("XADD", "in", "*", "id", "t:1", "queue", "default", "payload", "somebody else's, from before")
 	s.Text("XADD", "other", "*", "x", "y")
@@ -71,6 +73,7 @@ func TestJobsReachARealServerByteForByte(t *testing.T) {
 }
 
 func TestEntriesOfOthersAreShownAsTheyAre(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
 	s.Text("XADD", "in", "*", "colour", "blue")
@@ -83,6 +86,7 @@ func TestEntriesOfOthersAreShownAsTheyAre(t *testing.T) {
 }
 
 func TestARefusedJobIsAnsweredAndFailed(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
 	s.Text("SET", "in", "no stream any more")
@@ -95,6 +99,7 @@ func TestARefusedJobIsAnsweredAndFailed(t *testing.T) {
 }
 
 func TestOpenFailsWhenTheServerCannotServe(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "right"})
 	s.Text("SET", "taken", "x")
 	for name, tc := range map[string]struct{ spec, want string }{
