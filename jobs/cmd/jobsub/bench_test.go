@@ -16,6 +16,7 @@ import (
 )
 
 func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	stream, list, tube := "redis://"+s.Addr()+"?stream=s", "redis://"+s.Addr()+"?list=l", "beanstalk://"+b.Addr()+"/t"
@@ -54,6 +55,7 @@ func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
 func second(_ int, out, _ string) string { return out }
 
 func TestABenchForSomeTimeEndsThen(t *testing.T) {
+	t.Parallel()
 	begin := time.Now()
 	code, out, errs := jobsub("", "bench", "embedded:", "--for", testserver.ShortTimeout.String(), "--rate", "1000", "--quiet", "--json")
 	require.Zero(t, code, errs)
@@ -154,6 +156,7 @@ func TestADryRunConnectsToNothingAndSaysWhatWouldBeSent(t *testing.T) {
 }
 
 func TestADryRunKnowsWhatAResumeWouldSkip(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	statefile := filepath.Join(t.TempDir(), "state")
 	args := []string{"submit", "--format", "lines", "--to", "redis://" + s.Addr() + "?list=in", "--resume", statefile}
@@ -166,6 +169,7 @@ func TestADryRunKnowsWhatAResumeWouldSkip(t *testing.T) {
 }
 
 func TestSeveralTargetsHaveAnAccountEachAndOneTogether(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	code, out, errs := jobsub(jsonLines(400), "submit", "--to", "redis://"+s.Addr()+"?list=l", "--to", "beanstalk://"+b.Addr()+"/t", "--verify", "--quiet")

@@ -38,6 +38,7 @@ func tenLines(t *testing.T) string {
 
 // Jobs without an id on a stream carry their line, and were sent again all the same.
 func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	for name, tc := range map[string]struct {
@@ -92,6 +93,7 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 
 // The copies that --maybe resend had made were called an error by each later --verify.
 func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	statefile := filepath.Join(t.TempDir(), "state")
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", statefile, tenLines(t)}
@@ -114,6 +116,7 @@ func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 }
 
 func TestAnIDThatComesTwiceInTheInputIsNotSaidToBeFromBefore(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	code, out, errs := jobsub("{\"id\":\"a\",\"payload\":1}\n{\"id\":\"a\",\"payload\":2}\n{\"id\":\"a\",\"payload\":1}\n",
 		"submit", "--quiet", "--to", "redis://"+s.Addr(), "--verify")

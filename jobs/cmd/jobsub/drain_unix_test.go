@@ -13,10 +13,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-const handedOver = 5000 // jobs
+// handedOver returns the number of jobs that handOver submits.
+func handedOver() int { return tally.Count(1500, 5000) }
 
 // handOver submits jobs to two tubes with --failover, and calls fail when a thousand are in the first.
 func handOver(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
@@ -34,7 +36,7 @@ func handOver(t *testing.T, one, two string, fail func(), args ...string) (s sum
 		errs = stderr.String()
 		assert.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	}()
-	for i := range handedOver {
+	for i := range handedOver() {
 		if i == 1200 && fail != nil { // the rest of the input waits, so the run cannot finish first
 			w := testserver.AskTubes(t, one)
 			require.Eventually(t, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }, testWait, testPoll)
@@ -45,7 +47,7 @@ func handOver(t *testing.T, one, two string, fail func(), args ...string) (s sum
 	require.NoError(t, feed.Close())
 	<-ended
 	require.Len(t, s.Targets, 2, errs)
-	require.EqualValues(t, handedOver, s.Accepted)
+	require.EqualValues(t, handedOver(), s.Accepted)
 	return s, errs
 }
 
@@ -55,13 +57,14 @@ func drain(t *testing.T, p *testserver.Process) {
 }
 
 func TestWithFailoverEveryJobIsThereOnceWhenAServerDrains(t *testing.T) {
+	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	s, errs := handOver(t, one.Addr(), two.Addr(), func() { drain(t, one) }, "--verify")
 	require.Zero(t, s.Exit, errs)
-	require.Equal(t, []int64{handedOver, 0, 0, 0, 0}, []int64{s.Answered, s.Failed, s.Maybe, *s.Lost, *s.Duplicated})
+	require.Equal(t, []int64{int64(handedOver()), 0, 0, 0, 0}, []int64{s.Answered, s.Failed, s.Maybe, *s.Lost, *s.Duplicated})
 
 	first, second := testserver.AskTubes(t, one.Addr()).Count("in"), testserver.AskTubes(t, two.Addr()).Count("in")
-	require.Len(t, first, handedOver-len(second))
+	require.Len(t, first, handedOver()-len(second))
 	for body, n := range second {
 		require.Equal(t, 1, n+first[body])
 	}
@@ -73,34 +76,40 @@ func TestWithFailoverEveryJobIsThereOnceWhenAServerDrains(t *testing.T) {
 }
 
 func TestWithFailoverAServerThatDiesCostsOnlyWhatItMayHaveTaken(t *testing.T) {
+	t.Parallel()
 	for _, retries := range []string{"0", "3"} {
-		one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
-		s, errs := handOver(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries)
-		require.Empty(t, s.Error, errs)
-		require.Zero(t, s.Failed+s.NotSent)
-		require.Equal(t, s.Maybe, s.Targets[0].Maybe)
-		require.EqualValues(t, handedOver, s.Answered+s.Maybe)
-		require.Len(t, testserver.AskTubes(t, two.Addr()).Count("in"), int(s.Targets[1].Answered))
+		t.Run("retries="+retries, func(t *testing.T) {
+			t.Parallel()
+			one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
+			s, errs := handOver(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries)
+			require.Empty(t, s.Error, errs)
+			require.Zero(t, s.Failed+s.NotSent)
+			require.Equal(t, s.Maybe, s.Targets[0].Maybe)
+			require.EqualValues(t, handedOver(), s.Answered+s.Maybe)
+			require.Len(t, testserver.AskTubes(t, two.Addr()).Count("in"), int(s.Targets[1].Answered))
+		})
 	}
 }
 
 func TestWithFailoverAServerMayBeAwayOrDrainingFromTheStart(t *testing.T) {
+	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	drain(t, one)
 	for _, first := range []string{one.Addr(), "127.0.0.1:1"} {
 		s, errs := handOver(t, first, two.Addr(), nil, "--verify")
 		require.Zero(t, s.Exit, errs)
-		require.EqualValues(t, handedOver, s.Targets[1].Answered)
+		require.EqualValues(t, handedOver(), s.Targets[1].Answered)
 		require.Zero(t, *s.Lost)
 	}
 	drain(t, two)
 	s, errs := handOver(t, one.Addr(), two.Addr(), nil)
 	require.Equal(t, exitFailed, s.Exit)
-	require.EqualValues(t, handedOver, s.Failed)
-	require.Contains(t, errs, "5000 refused: beanstalkd: DRAINING")
+	require.EqualValues(t, handedOver(), s.Failed)
+	require.Contains(t, errs, fmt.Sprint(handedOver(), " refused: beanstalkd: DRAINING"))
 }
 
 func TestFailoverIsForTubesThatAreAlike(t *testing.T) {
+	t.Parallel()
 	for _, to := range []string{"redis://127.0.0.1:1", "beanstalk://127.0.0.1:1/in?body=job", "embedded:"} {
 		code, _, errs := jobsub("{\"payload\":1}\n", "submit", "--failover", "--to", "beanstalk://127.0.0.1:2/in", "--to", to)
 		require.Equal(t, exitFailed, code)

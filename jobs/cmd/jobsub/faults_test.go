@@ -86,6 +86,7 @@ var errFull = errors.New("no space left on device")
 func (full) Write([]byte) (int, error) { return 0, errFull }
 
 func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{"submit", "--to", "embedded:"}, {"submit", "--to", "embedded:", "--json"}, {"submit", "--to", "embedded:", "--dry-run"},
 		{"submit", "--to", "embedded:", "--dry-run", "--json"}, {"bench", "embedded:", "--jobs", "3"}, {"bench", "embedded:", "--jobs", "3", "--json"},
@@ -100,14 +101,18 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 
 // Opening a target had a timeout of its own, and its end hid why there was no connection.
 func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
+	t.Parallel()
 	nobody := testserver.FreeAddr(t)
-	for _, to := range []string{"redis://" + nobody, "redis://" + nobody + "?list=l", "beanstalk://" + nobody + "/t"} {
-		start := time.Now()
-		code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", testserver.ShortTimeout.String())
-		require.Equal(t, exitFailed, code)
-		require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
-		require.Contains(t, errs, "connection refused")
-		require.Regexp(t, accountLine, lastLine(out))
+	for name, to := range map[string]string{"stream": "redis://" + nobody, "list": "redis://" + nobody + "?list=l", "tube": "beanstalk://" + nobody + "/t"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			start := time.Now()
+			code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", testserver.ShortTimeout.String())
+			require.Equal(t, exitFailed, code)
+			require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
+			require.Contains(t, errs, "connection refused")
+			require.Regexp(t, accountLine, lastLine(out))
+		})
 	}
 	deaf, err := net.Listen("tcp", "127.0.0.1:0") // accepts, and never says a word
 	require.NoError(t, err)
@@ -118,6 +123,7 @@ func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
 }
 
 func TestAServerThatStartsWhileATargetIsOpenedIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Kill9()
 	type result struct {
@@ -129,8 +135,7 @@ func TestAServerThatStartsWhileATargetIsOpenedIsWaitedFor(t *testing.T) {
 		code, out, _ := jobsub("a\n", "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--max-outage", "60s")
 		ended <- result{code, out}
 	}()
-	later := time.NewTimer(500 * time.Millisecond)
-	<-later.C
+	time.Sleep(500 * time.Millisecond) // lets the first dials fail; any delay must pass
 	s.Restart()
 	r := <-ended
 	require.Zero(t, r.code)
@@ -147,6 +152,7 @@ func TestTheFormatFitsTheTargetBeforeAnythingIsSent(t *testing.T) {
 
 // After a refused input the advice was to give the same command again, which was refused again.
 func TestAfterARefusedInputTheSameStateFileServesTheOneThatWasMadeOfIt(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	args := []string{"submit", "--to", "redis://" + s.Addr(), "--resume", filepath.Join(t.TempDir(), "state")}
 	code, out, errs := jobsub("", append(args, file(t, "[\n{\"payload\":1},\n{\"payload\":2}\n]\n"))...)
@@ -160,6 +166,7 @@ func TestAfterARefusedInputTheSameStateFileServesTheOneThatWasMadeOfIt(t *testin
 }
 
 func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	in := file(t, "{\"payload\":1}\n"+strings.Repeat("oops\n", 30)+"{\"id\":1}\n{\"payload\":2}\n")
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr(), in}
@@ -182,6 +189,7 @@ func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
 
 // --retries 0 was taken for its default, which is 16 for jobs with ids.
 func TestNoRetriesIsWhatZeroRetriesMeans(t *testing.T) {
+	t.Parallel()
 	for want, args := range map[int][]string{0: nil, -1: {"--retries", "0"}, 3: {"--retries", "3"}} {
 		f := flags{to: []string{"embedded:"}, ids: "auto"}
 		c := &cobra.Command{RunE: func(c *cobra.Command, _ []string) error {

@@ -12,6 +12,7 @@ import (
 )
 
 func TestFormatAutoFollowsTheFirstNonBlankLine(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for name, tc := range map[string]struct{ in, from, want string }{
 		"ndjson":          {"\xef\xbb\xbf\n {\"payload\":1}\n", "1", "[1]"},

@@ -81,9 +81,7 @@ func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s 
 
 // cuttingProxy cuts each connection as the server replies, after least bytes and up to a sixth more.
 func cuttingProxy(t *testing.T, to string, least int64) (addr string, links *atomic.Int64) {
-	p, err := relay.New(to)
-	require.NoError(t, err)
-	t.Cleanup(p.Close)
+	p := relay.Start(t, to, relay.Options{})
 	links = new(atomic.Int64)
 	p.OnLink(func(l *relay.Link) {
 		l.Lanes(relay.Replies)[0].CutAfter(least+links.Add(1)*37%(least/6), memnet.Cut{Drop: true})
@@ -96,6 +94,7 @@ func waitsForReplicas(s *testserver.Redis) bool {
 }
 
 func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
+	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)
 	for _, kind := range []string{"?list=", "?body=job&list=", "?stream="} {
 		// Replies are shortest if every batch fills the window of 25. Even then they need more than 8
@@ -123,6 +122,7 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 }
 
 func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
+	t.Parallel()
 	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), 1500)
 	code, _, errs := jobsub(jsonLines(1000), "submit", "--to", "redis://"+addr+"?list=l")
 	require.Equal(t, exitFailed, code)
@@ -130,6 +130,7 @@ func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
 }
 
 func TestIdempotentIsRefusedWhereItMeansNothing(t *testing.T) {
+	t.Parallel()
 	for want, args := range map[string][]string{
 		"jobd always deduplicates":           {"--idempotent", "--to", "jobd://127.0.0.1:1"},
 		"target 2: --idempotent and":         {"--replicas", "1", "--to", "redis://127.0.0.1:1", "--to", "embedded:"},
@@ -145,6 +146,7 @@ func TestIdempotentIsRefusedWhereItMeansNothing(t *testing.T) {
 }
 
 func TestIdempotentNamesMissingRightsAndRefusals(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~jobs*", "+rpush")
 	args := []string{"submit", "--idempotent", "--to", "redis://u:pw@" + s.Addr() + "?list=jobs"}
@@ -258,6 +260,7 @@ func TestReplicasSurviveFailoversAndMigrationInOrder(t *testing.T) {
 }
 
 func TestIdempotentResumesAfterAnInterruptInOrder(t *testing.T) {
+	t.Parallel()
 	const jobs = 3000
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", filepath.Join(t.TempDir(), "state"), file(t, mixedJobs(0, jobs))}
@@ -277,18 +280,22 @@ func TestIdempotentResumesAfterAnInterruptInOrder(t *testing.T) {
 }
 
 func TestAnInterruptEndsTheWaitForReplicas(t *testing.T) {
+	t.Parallel()
 	for _, from := range []int{0, 50} { // without and with ids
-		primary, replica := testserver.StartReplicated(t)
-		b := start(t, "submit", "--quiet", "--replicas", "1", "--drain", "0s", "--max-outage", "2m", "--to", "redis://"+primary.Addr())
-		fmt.Fprint(b.in, mixedJobs(from, from+1))
-		awaitLength(t, primary, "jobs", 1)
-		replica.Stop()
-		fmt.Fprint(b.in, mixedJobs(from+1, from+2))
-		require.Eventually(t, func() bool { return waitsForReplicas(primary) }, testWait, testPoll)
-		require.NoError(t, b.Process.Signal(os.Interrupt))
-		code, errs := b.end(t)
-		require.Equal(t, exitInterrupted, code, errs)
-		require.NotContains(t, errs, "no outcome")
-		require.Regexp(t, `answered=[01] `, b.out.String())
+		t.Run(fmt.Sprint(from), func(t *testing.T) {
+			t.Parallel()
+			primary, replica := testserver.StartReplicated(t)
+			b := start(t, "submit", "--quiet", "--replicas", "1", "--drain", "0s", "--max-outage", "2m", "--to", "redis://"+primary.Addr())
+			fmt.Fprint(b.in, mixedJobs(from, from+1))
+			awaitLength(t, primary, "jobs", 1)
+			replica.Stop()
+			fmt.Fprint(b.in, mixedJobs(from+1, from+2))
+			require.Eventually(t, func() bool { return waitsForReplicas(primary) }, testWait, testPoll)
+			require.NoError(t, b.Process.Signal(os.Interrupt))
+			code, errs := b.end(t)
+			require.Equal(t, exitInterrupted, code, errs)
+			require.NotContains(t, errs, "no outcome")
+			require.Regexp(t, `answered=[01] `, b.out.String())
+		})
 	}
 }

@@ -32,6 +32,7 @@ func compressed(t *testing.T, text string) string {
 }
 
 func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	const x, y = `{"a":"01","b":"x"}`, `{"a":"2","b":"y"}`
 	const both, table = x + " " + y, "a,b\n01,x\n2,y\n"
@@ -101,6 +102,7 @@ func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
 }
 
 func TestATruncatedDownloadResumesWithTheWholeFile(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, c := range []struct{ name, head, row, between, tail string }{
 		{"f.csv.gz", "Title\n\nn;s\n", "%d;\"a\nb\"", "\n\n", ""},
@@ -148,6 +150,7 @@ func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
 }
 
 func TestDoubtfulRowsAreReported(t *testing.T) {
+	t.Parallel()
 	code, out, errs := jobsub("Sales\nitem,price\n,EUR\ntea,2\nTotal,2\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "jobs=3 ")

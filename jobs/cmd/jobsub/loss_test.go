@@ -109,6 +109,7 @@ func lostLines(t *testing.T, report string) (lines []int64) {
 // A proven loss fails the run, no job follows the batch that proved it, and no resumed run succeeds
 // while a job is missing.
 func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for name, tc := range map[string]struct {
 		kind  string
@@ -165,6 +166,7 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 
 // A list without body=job has no lookup, so resending also repeats a job in doubt that survived.
 func TestLossAdviceWarnsOfDuplicates(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	args := []string{"--to", "redis://" + server.Addr() + "?list=jobs",
 		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("inn|iii|i"))}
@@ -180,6 +182,7 @@ func TestLossAdviceWarnsOfDuplicates(t *testing.T) {
 }
 
 func TestLossOfOneTargetLeavesTheOtherAlone(t *testing.T) {
+	t.Parallel()
 	a, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	part := strings.Repeat("n", 50)
 	args := []string{"--to", "redis://" + a.Addr() + "?list=jobs", "--to", "redis://" + b.Addr() + "?list=jobs",
@@ -198,6 +201,7 @@ func TestLossOfOneTargetLeavesTheOtherAlone(t *testing.T) {
 }
 
 func TestLossWithoutResumeRestartsAtTheFirstLostLine(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	var failover func()
 	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), "--verify", file(t, script("nnn|nnn|n"))},
@@ -209,6 +213,7 @@ func TestLossWithoutResumeRestartsAtTheFirstLostLine(t *testing.T) {
 }
 
 func TestVanishedLaneIsAWarning(t *testing.T) {
+	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, input := range []string{"nnn|n", "iii|i"} {
 		server.Text("FLUSHALL")
@@ -223,6 +228,7 @@ func TestVanishedLaneIsAWarning(t *testing.T) {
 
 // The jobs of an unconfirmed batch are not acknowledged, so they do not shift the lost lines.
 func TestLossProvedByAnUnconfirmedBatch(t *testing.T) {
+	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)
 	primary.Text("ACL", "SETUSER", "u", "on", ">pw", "~*", "+@all")
 	report := filepath.Join(t.TempDir(), "report")

@@ -46,6 +46,7 @@ func lastLine(s string) string {
 var accountLine = regexp.MustCompile(`^account: accepted=\d+ answered=\d+ not_sent=\d+ maybe=\d+ lost=(\d+|\?) duplicated=(\d+|\?) rate=\d+/s( once=\d+ known=\d+)?( earlier=\d+)?( corrupt=\d+)?$`)
 
 func TestExitCodesAndTheAccountLine(t *testing.T) {
+	t.Parallel()
 	good := file(t, jsonLines(3))
 	corrupt := file(t, "{\"payload\":1}\noops\n{\"payload\":2}\n")
 	for name, tc := range map[string]struct {
@@ -89,6 +90,7 @@ func TestExitCodesAndTheAccountLine(t *testing.T) {
 }
 
 func TestJSONIsAloneOnStandardOutput(t *testing.T) {
+	t.Parallel()
 	code, out, errs := jobsub("a\n\nb\n", "submit", "--format", "lines", "--to", "embedded:", "--json", "--verify", "--quiet")
 	require.Zero(t, code)
 	var got map[string]any
@@ -120,6 +122,7 @@ func TestJSONIsAloneOnStandardOutput(t *testing.T) {
 // A producer who may write a key and not read it could not use jobsub, which wanted to know where the stream stood before
 // it sent, and whose script declared its keys, for which a server wants both rights.
 func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "writer", "on", ">secret", "%W~jobs*", "+@all")
 	for _, at := range []string{"/0?stream=jobs", "/0?list=jobs", "/1?stream=jobs"} {
@@ -140,6 +143,7 @@ func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
 }
 
 func TestAUserWhoMayOnlyAddCanSubmitButNotVerify(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "writer", "on", ">secret", "~jobs", "+xadd", "+rpush")
 	for _, at := range []string{"/0?stream=jobs", "/0?list=jobs"} {
@@ -165,6 +169,7 @@ func TestAUserWhoMayOnlyAddCanSubmitButNotVerify(t *testing.T) {
 }
 
 func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@all", "-xadd")
 	report := filepath.Join(t.TempDir(), "report")
@@ -197,6 +202,7 @@ func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
 
 // Corrupt lines were skipped with exit code 0, and neither the account nor the report had them.
 func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
+	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report")
 	code, out, errs := jobsub("{\"payload\":1}\noops\n{\"payload\":2}\n", "submit", "--to", "embedded:", "--report", report)
 	require.Equal(t, exitFailed, code, errs)
@@ -211,6 +217,7 @@ func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 }
 
 func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	pr, pw, err := os.Pipe()
 	require.NoError(t, err)
@@ -242,6 +249,7 @@ func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
 
 // Without a FILE jobsub sat on a terminal in silence. The null device is a character device as a terminal is.
 func TestWaitingForTypedJobsIsSaid(t *testing.T) {
+	t.Parallel()
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)
 	var out, errs bytes.Buffer
@@ -260,6 +268,8 @@ func TestTheDemoRunsWithoutAGoInstallation(t *testing.T) {
 
 func TestTheDemoReadsBackEveryJob(t *testing.T) {
 	root := t.TempDir()
+	require.NoError(t, os.Symlink(t.TempDir(), filepath.Join(root, "d1"))) // as in Debian's GOROOT
+	t.Setenv("GOROOT", root)                                               // the real one takes seconds to hash
 	for i := range 7 {
 		dir := filepath.Join(root, fmt.Sprint("d", i%2))
 		require.NoError(t, os.MkdirAll(dir, 0o700))

@@ -10,6 +10,7 @@ import (
 )
 
 func TestAnUnreachableTargetsAddressIsPrintedOnce(t *testing.T) {
+	t.Parallel()
 	addr := testserver.FreeAddr(t)
 	for _, to := range []string{"redis://" + addr, "beanstalk://" + addr + "/t", "jobd://" + addr} {
 		code, _, errs := jobsub("", "submit", "--to", to, "--max-outage", "100ms")

@@ -67,7 +67,7 @@ func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 }
 
 // interrupted runs the command line again and again and ends it at random, by each signal in turn. It returns how often it
-// was ended in the middle of the input.
+// was ended in the middle of the input. Its callers are not parallel, so that the signals are on time.
 func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func() int, args ...string) (cut int) {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -203,6 +203,7 @@ func TestInterruptedAndKilledAtRandomNoLineWithoutIDIsThereTwice(t *testing.T) {
 }
 
 func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	dir := t.TempDir()
 	statefile, in := filepath.Join(dir, "state"), file(t, jsonLines(2))
@@ -239,6 +240,7 @@ func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
 
 // Who had corrected a corrupt line was told that the file was another one, and not what to do.
 func TestACorrectedLineIsToldToGoIntoAFileOfItsOwn(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	in := file(t, "{\"payload\":1}\noops\n")
 	args := []string{"submit", "--to", "redis://" + s.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), in}

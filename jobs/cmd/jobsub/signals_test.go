@@ -100,8 +100,10 @@ func (b *built) end(t *testing.T) (int, string) {
 }
 
 func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
+	t.Parallel()
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := start(t, "submit", "--format", "lines", "--to", "embedded:", "--rate", "400", "--quiet")
 			// More than pipe and read buffers hold: when all is written, many jobs are on their way.
 			line := strings.Repeat("x", 499) + "\n"
@@ -124,24 +126,29 @@ func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
 }
 
 func TestAnInterruptWithASilentServerEndsWithinItsBound(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "300ms", "--quiet")
+	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "300ms")
 	_, err := b.in.WriteString("one\n")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
+	s.Text("PING") // the reply to XLEN can overtake the reply to the first job
 	s.Stop()
 	_, err = b.in.WriteString("two\nthree\n")
 	require.NoError(t, err)
+	b.await(t, "in_flight=2")
 	begin := time.Now()
 	require.NoError(t, b.Process.Signal(os.Interrupt))
 	code, errs := b.end(t)
 	s.Cont()
 	require.Equal(t, exitInterrupted, code, errs)
-	require.Less(t, time.Since(begin), 5*time.Second)
+	require.Less(t, time.Since(begin), 10*time.Second, "the default of --drain")
+	require.Contains(t, errs, "300ms after the interruption")
 	require.Regexp(t, accountLine, lastLine(b.out.String()))
 }
 
 func TestASecondInterruptEndsAtOnceWithAnAccount(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "1h")
 	_, err := b.in.WriteString("one\n")
