@@ -35,7 +35,7 @@ func (w *world) run() {
 			}
 		})
 	}
-	go func() { w.sample(stop); close(sampled) }()
+	go func() { w.sample(callers, stop); close(sampled) }()
 	go func() { w.wg.Wait(); close(callers) }()
 	if !waitFor(callers, faultPhase+w.p.waits()) {
 		w.clearFaults()
@@ -160,22 +160,30 @@ func or[N int | time.Duration](n, def N) N {
 
 // sample polls the engine's Stats until stop is closed. It reports a violation if a gauge exceeds
 // its limit or a silent connection outlasts its timeouts.
-func (w *world) sample(stop <-chan struct{}) {
+func (w *world) sample(callers, stop <-chan struct{}) {
 	o := w.p.opt
 	window, windowBytes := or(o.Window, 65536), or(o.WindowBytes, 64<<20)
 	most, mostBytes := window+or(o.Queue, 65536), windowBytes+or(o.QueueBytes, 64<<20)
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
-	bad := false
+	bad, idle, hasChildren := false, false, false
+	w.p.each(func(pl *plan) { hasChildren = hasChildren || pl.child != nil })
 	for n := 0; ; n++ {
 		every := 500 * time.Microsecond
-		if n > 400 {
+		if n > 400 || idle {
 			every = 50 * ms
 		}
 		if waitFor(stop, every) {
 			return
 		}
+		finished := false
+		select {
+		case <-callers:
+			finished = !hasChildren && w.second == nil
+		default:
+		}
 		s := w.Stats()
 		total, bytes := s.QueueCommands+s.InFlightCommands, s.QueueBytes+s.InFlightBytes
+		idle = finished && total == 0 // only the final health check can follow
 		must := func(ok bool, what string) {
 			if !ok && !bad {
 				bad = true
