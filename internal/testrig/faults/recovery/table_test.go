@@ -15,24 +15,30 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// TestRecoveryTable runs every cell. With -faults.full it runs each both with and without
+// interceptors. Otherwise these two alternate from cell to cell, and the seed decides which is first.
 func TestRecoveryTable(t *testing.T) {
-	for _, p := range paths {
-		for _, topology := range []string{"one server", "cluster"} {
+	for i, p := range paths {
+		for j, topology := range []string{"one server", "cluster"} {
 			t.Run(p.name+"/"+topology, func(t *testing.T) {
 				t.Parallel()
-				for _, c := range columns {
+				for k, c := range columns {
 					cluster := topology == "cluster"
 					if !applies(&p, &c, cluster) {
 						continue
 					}
 					// Cells are not subtests, which would add thousands of lines to a verbose run.
 					for _, intercepted := range []bool{false, true} {
+						if !tally.Full() && intercepted != ((uint64(i+j+k)+tally.Seed())%2 == 0) {
+							continue
+						}
 						var err error
 						synctest.Test(t, func(t *testing.T) { err = runCell(t, &p, &c, cluster, intercepted) })
 						if err != nil {
