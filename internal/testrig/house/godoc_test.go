@@ -6,6 +6,7 @@ import (
 	"go/doc/comment"
 	"go/parser"
 	"go/token"
+	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -16,13 +17,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+var parsedPackages map[string]*doc.Package // the result of publicPackages, whose callers are not parallel
+
 // publicPackages returns what go doc shows of each importable package, by directory.
 func publicPackages(t *testing.T) map[string]*doc.Package {
+	if parsedPackages != nil {
+		return parsedPackages
+	}
 	set, byDir := token.NewFileSet(), map[string][]*ast.File{}
 	for _, name := range files(t, true) {
+		dir := path.Dir(name)
+		if strings.HasSuffix(name, "_test.go") || slices.Contains(strings.Split(dir, "/"), "internal") {
+			continue // test files contribute only examples
+		}
 		f, err := parser.ParseFile(set, filepath.Join(root, name), nil, parser.ParseComments)
 		require.NoError(t, err)
-		if dir := path.Dir(name); f.Name.Name != "main" && !slices.Contains(strings.Split(dir, "/"), "internal") {
+		if f.Name.Name != "main" {
 			byDir[dir] = append(byDir[dir], f)
 		}
 	}
@@ -33,6 +43,7 @@ func publicPackages(t *testing.T) map[string]*doc.Package {
 		packages[dir] = p
 	}
 	require.Contains(t, packages, "beanstalkd")
+	parsedPackages = packages
 	return packages
 }
 
@@ -58,14 +69,36 @@ func comments(p *doc.Package) []string {
 	return texts
 }
 
+// findsSnippets returns a function that reports whether some Go file contains a bare snippet.
+func findsSnippets(t *testing.T) func(snippet string) bool {
+	var sources []string
+	for _, name := range files(t, true) {
+		b, err := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, err)
+		sources = append(sources, string(b))
+	}
+	return func(snippet string) bool {
+		// bare is slow under the race detector, so it gets only the files that have the longest line.
+		var longest string
+		for line := range strings.SplitSeq(snippet, "\n") {
+			if line = strings.TrimPrefix(line, "func ("); len(line) > len(longest) {
+				longest = line
+			}
+		}
+		return slices.ContainsFunc(sources, func(source string) bool {
+			return strings.Contains(source, longest) && strings.Contains(bare(source), snippet)
+		})
+	}
+}
+
 // Like the snippets of the manual, those in doc comments are copied from an example or a test.
 func TestDocCommentSnippetsCompile(t *testing.T) {
-	compiled := compiledCode(t)
+	compiles := findsSnippets(t)
 	isGo := regexp.MustCompile(`:=|\w\.\w+[({]`).MatchString // other blocks are tables, grammars and commands
 	for dir, p := range publicPackages(t) {
 		for _, text := range comments(p) {
 			for _, block := range p.Parser().Parse(text).Content {
-				if code, ok := block.(*comment.Code); ok && isGo(code.Text) && !strings.Contains(compiled, bare(code.Text)) {
+				if code, ok := block.(*comment.Code); ok && isGo(code.Text) && !compiles(bare(code.Text)) {
 					t.Errorf("%s has code that no example or test has:\n%s", dir, code.Text)
 				}
 			}
