@@ -173,6 +173,7 @@ func evalParts(o *op) (source string, keys []string, args []any) {
 // requireHealthy checks that nothing was sent twice and that the connection lived from start to end, so that the
 // replies compared are those of an undisturbed pipeline; and that it was one.
 func requireHealthy(t *testing.T, c *redis.Client) {
+	require.NoError(t, c.Engine().Flush(t.Context())) // a reply is counted shortly after its delivery
 	s := c.Stats().Engine
 	require.Equal(t, s.Accepted, s.Answered, "%+v", s)
 	require.Zero(t, s.Replays+s.Refusals+s.Cuts+s.Retired+s.Panics, "%+v", s)
