@@ -15,6 +15,7 @@ import (
 )
 
 func TestADrainingServerRefusesPutsOnTheSameConnectionAndServesTheRest(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	w := realConsumer(t, srv.Addr(), nil)

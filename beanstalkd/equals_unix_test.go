@@ -17,6 +17,7 @@ import (
 )
 
 func TestJobsGoToAnotherServerOnceOneDrains(t *testing.T) {
+	t.Parallel()
 	const callers, each = 20, 100
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	e, err := cluster.NewEquals(Recognise, realClient(t, one.Addr(), nil), realClient(t, two.Addr(), nil))

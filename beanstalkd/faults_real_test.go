@@ -17,6 +17,7 @@ import (
 )
 
 func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	ended := make(ends, 10)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.Engine.Observer = ended })
@@ -35,6 +36,7 @@ func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t 
 
 // A reserve that its caller has given up stays armed on the server, and swallows the next job.
 func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	producer := realClient(t, srv.Addr(), nil)
 	first, second := realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
@@ -69,6 +71,7 @@ func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
 
 // Cancelled for certain before the put: the other one gets the job at once.
 func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	first, second := realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
@@ -93,6 +96,7 @@ func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
 
 // A reserve that waits must not keep the puts of others waiting.
 func TestPutsGoOnWhileAConsumerWaits(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	worker := realConsumer(t, srv.Addr(), nil, "rare")
@@ -125,6 +129,7 @@ func TestPutsGoOnWhileAConsumerWaits(t *testing.T) {
 }
 
 func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-b", ".")
 	c := realClient(t, srv.Addr(), nil)
 	const jobs = 60
@@ -169,6 +174,7 @@ func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
 // The reservation goes with the connection: what was not deleted comes again, and a delete that comes too late says
 // so instead of deleting somebody else's.
 func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	id, err := c.Put(bg, &Put{Body: []byte("x"), TTR: time.Minute})
@@ -193,6 +199,7 @@ func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
 }
 
 func TestAJobAboutToBeTakenBackIsToldAndThenLost(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	_, err := c.Put(bg, &Put{Body: []byte("x"), TTR: time.Second})

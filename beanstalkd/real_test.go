@@ -18,6 +18,7 @@ import (
 // Each command is answered by exactly one reply, of a kind that its row in the table has: one that were not would
 // shift the replies of those behind it, or cut the connection.
 func TestEveryCommandDoesOnARealServerWhatItsRowSays(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.Tube = "mine" })
 	w := realConsumer(t, srv.Addr(), func(o *Options) { o.Tube = "mine" }, "mine")
@@ -136,6 +137,7 @@ func TestEveryCommandDoesOnARealServerWhatItsRowSays(t *testing.T) {
 }
 
 func TestTheTableHasEveryCommandThatTheServerCounts(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	st, err := c.Stats(bg)
@@ -153,6 +155,7 @@ func TestTheTableHasEveryCommandThatTheServerCounts(t *testing.T) {
 }
 
 func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
+	t.Parallel()
 	alone, shared := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	w := testserver.AskTubes(t, alone.Addr())
 	c := realClient(t, shared.Addr(), func(o *Options) { o.MaxJobSize = -1 })
@@ -226,6 +229,7 @@ func wire(cmd fdengine.Command, err error) string {
 }
 
 func TestManyTubesOnARealServerEachGetTheirJobs(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.ManyTubes = true })
 	var cmds []fdengine.Command
@@ -248,6 +252,7 @@ func TestManyTubesOnARealServerEachGetTheirJobs(t *testing.T) {
 }
 
 func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "70000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = 70000 })
 	var sizes []int
@@ -280,6 +285,7 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 }
 
 func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "1000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = -1 })
 	errs := make([]error, 3)
@@ -298,6 +304,7 @@ func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testi
 
 // A body that were not counted right would be read as requests.
 func TestABodyOfRequestsIsData(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	body := "\r\nput 0 0 1 4\r\nevil\r\nquit\r\n"
@@ -307,6 +314,7 @@ func TestABodyOfRequestsIsData(t *testing.T) {
 }
 
 func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
+	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	errs := decodeErrors(t, c)
@@ -315,6 +323,7 @@ func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
 }
 
 func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *testing.T) {
+	t.Parallel()
 	const size = 8 << 20
 	srv := testserver.StartBeanstalkd(t, "-z", fmt.Sprint(size))
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = size })
@@ -337,6 +346,7 @@ func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *
 }
 
 func TestSubmitAllYieldsPutsInOrder(t *testing.T) {
+	t.Parallel()
 	c := realClient(t, testserver.StartBeanstalkd(t).Addr(), func(*Options) {})
 	puts := []*Put{{Body: []byte("a")}, {Body: []byte("b")}, {Body: []byte("c")}}
 	var stored []string

@@ -151,6 +151,7 @@ func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
 }
 
 func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
+	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true, Password: "secret"})
 	ping := func(d *vconn.Dialer) error {
 		rdb := goredis.NewClient(&goredis.Options{
@@ -166,6 +167,7 @@ func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
 }
 
 func TestAPushToADeadServerIsReportedAsNotSent(t *testing.T) {
+	t.Parallel()
 	t.Run("at the read timeout", func(t *testing.T) { pushToDeadServer(t, 0) })
 	t.Run("at MaxOutage", func(t *testing.T) { pushToDeadServer(t, 200*time.Millisecond) })
 }

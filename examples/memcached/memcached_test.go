@@ -55,6 +55,7 @@ func TestRun(t *testing.T) {
 var badKeys = []string{"", "a b", "a\r\nmn", "a\x00", strings.Repeat("k", 251)}
 
 func TestIncrConforms(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	err := bindingtest.Run(t.Context(), bindingtest.Config[*client]{
 		Open: func(dial bindingtest.DialFunc) (*client, error) {
@@ -78,6 +79,7 @@ func TestIncrConforms(t *testing.T) {
 }
 
 func TestGetAndSetConform(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	valueOf := func(key string) string { return "EN\r\n" + key }
 	config := func(build func(key string) *command) bindingtest.Config[*client] {

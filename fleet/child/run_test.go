@@ -81,6 +81,7 @@ func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
 
 // The output of a program that is given up would stand before that of the next one.
 func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testing.T) {
+	t.Parallel()
 	const startup = 30 * time.Millisecond
 	for i := range 40 {
 		r := newRig(t, "")
@@ -127,6 +128,7 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 }
 
 func TestAProgramThatHasShownSomethingMayBeSilentForLong(t *testing.T) {
+	t.Parallel()
 	require.Equal(t, Result{Stderr: []byte("begun\n")}, newRig(t, "").sh(3*time.Second, "echo begun >&2; sleep 3.2"))
 }
 
@@ -147,6 +149,7 @@ func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
 }
 
 func TestOfAHundredMegabytesOfStandardErrorTheLast4096BytesAreKept(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, "")
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	require.NoError(t, err)
