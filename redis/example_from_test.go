@@ -17,7 +17,7 @@ import (
 
 var atomically = redis.NewScript(`return redis.call("INCRBY", KEYS[1], ARGV[1])`)
 
-// What docs/FROM-GO-REDIS.md and docs/FROM-RUEIDIS.md say to write, on a server.
+// What docs/MIGRATING.md says to write, on a server.
 func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -79,7 +79,7 @@ func (p *party) next() string {
 	}
 }
 
-// agree compares replies, apart from the differences that docs/DROPIN.md lists.
+// agree compares replies, apart from the differences that docs/FDPROXY.md lists.
 func agree(direct, virtual string) bool {
 	switch {
 	case virtual == "+RESET" && direct == noAuth: // Redis 6.2

@@ -1,6 +1,6 @@
 // Command chaos runs a seeded schedule of overlapping faults against real jobd processes under load,
 // and checks that every acknowledged job exists once and is run, and that a healthy majority serves.
-// See docs/TESTING.md.
+// See docs/contributing/TESTING.md.
 //
 //	go run ./internal/chaos [-seed S] [-faults N] [-revert identity|lease|vote|progress|election|snooze] [-v]
 //

@@ -100,7 +100,7 @@ func coordinated(t *testing.T, nodes []*testserver.Redis) (o redis.Options, repl
 }
 
 // No failover duplicates a job or makes a fate false. No acknowledged job is lost if all replicas
-// confirmed it, or if the failover is coordinated. The table is that of docs/PRODUCER.md.
+// confirmed it, or if the failover is coordinated. docs/PRODUCER.md summarizes the table.
 func TestFailovers(t *testing.T) {
 	if !tally.Full() {
 		t.Skip("needs -faults.full")

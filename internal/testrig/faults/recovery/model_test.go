@@ -172,7 +172,7 @@ func (m *model) refused(f fault) bool {
 		}
 		m.charged, m.maybe = m.charged+1, true
 		return true
-	case f.code == "ASK" && m.is(watch): // REDIS.md: it waits for the migration to end
+	case f.code == "ASK" && m.is(watch): // NewCluster: it waits for the migration to end
 		m.lasts(maxOutage, prompt)
 		return m.fail(fdengine.Answered, nil, f.code)
 	case !f.forever:
@@ -206,7 +206,7 @@ func (m *model) otherForm(code string) bool {
 		m.request, m.wrapped = eval, m.cluster
 	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md
 		m.wrapped = false
-	case code == "ERR" && m.is(hasOlder): // REDIS.md
+	case code == "ERR" && m.is(hasOlder): // redis/doc.go
 		m.request = byKey("EXPIRE") + "|1"
 	default:
 		return false
