@@ -26,7 +26,7 @@ type Cmd struct {
 	name    string
 	tube    string // the tube that the command names, if any
 	request []byte // the encoded command, without the preceding `use`
-	bad     error  // set if the arguments are invalid
+	argErr  error  // set if the arguments are invalid
 	tubes   *tubes
 	encoded int // length of the last encoded request, including its `use`
 
@@ -51,7 +51,7 @@ func (c *Cmd) Spec() fdengine.Spec {
 
 // use returns the tube to select with a `use` before the command, or "" if no `use` is needed.
 func (c *Cmd) use() string {
-	if !c.tubed {
+	if !c.usesTube {
 		return ""
 	}
 	return c.tubes.use(c.tube)
@@ -65,8 +65,8 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	switch {
 	case c.name == "":
 		return dst, errNoVerb
-	case c.bad != nil:
-		return dst, c.bad
+	case c.argErr != nil:
+		return dst, c.argErr
 	}
 	out, err := appendUse(dst, c.use())
 	if err != nil {
@@ -92,20 +92,20 @@ func preamble(request []byte, encoded int) int {
 
 // Verdict implements fdengine.Verdicter.
 func (c *Cmd) Verdict(frames []byte, maybe bool) fdengine.Verdict {
-	a := takeApart(frames, c.use(), c.can)
+	a := parseAnswer(frames, c.use(), c.validReplies)
 	return a.verdict()
 }
 
 // DecodeReply implements fdengine.Command. The error is a *ServerError, a *WrongTubeError or an
 // *UnexpectedError.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	a := takeApart(r.Frame, c.use(), c.can)
+	a := parseAnswer(r.Frame, c.use(), c.validReplies)
 	c.answered = true
 	c.number = a.Number
 	c.text = append(append(c.text[:0], a.Name...), a.Body...)
 	c.err = a.err(c.name, c.use(), 0)
 	switch {
-	case c.name == "delete" && r.Maybe && a.odd == "" && a.Word == beanstalk.NotFound:
+	case c.name == "delete" && r.Maybe && a.invalid == "" && a.Word == beanstalk.NotFound:
 		c.err, c.replayed = nil, true // an earlier send may have deleted the job
 	case c.err != nil:
 	case a.Word == beanstalk.TimedOut, a.Word == beanstalk.DeadlineSoon,

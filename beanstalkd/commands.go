@@ -12,9 +12,9 @@ import (
 
 // verb is a command's entry in the command table.
 type verb struct {
-	class carry.Class
-	tubed bool  // acts on the tube in use
-	can   words // the reply words that are valid for the command
+	class        carry.Class
+	usesTube     bool  // acts on the tube in use
+	validReplies words // the reply words that are valid for the command
 }
 
 // table describes every command except `put`. It is read-only. The class Replay marks commands that
@@ -22,29 +22,29 @@ type verb struct {
 // can be retried after a lost connection, because the server has then released the job. Watch and
 // ignore can be retried too.
 var table = map[string]verb{
-	"peek":                 {class: carry.Replay, can: found},
-	"peek-ready":           {class: carry.Replay, can: found, tubed: true},
-	"peek-delayed":         {class: carry.Replay, can: found, tubed: true},
-	"peek-buried":          {class: carry.Replay, can: found, tubed: true},
-	"kick":                 {tubed: true, can: setOf(beanstalk.Kicked)},
-	"kick-job":             {can: setOf(beanstalk.Kicked, beanstalk.NotFound)},
-	"pause-tube":           {can: setOf(beanstalk.Paused, beanstalk.NotFound)},
-	"stats":                {class: carry.Replay, can: setOf(beanstalk.OK)},
-	"stats-job":            {class: carry.Replay, can: setOf(beanstalk.OK, beanstalk.NotFound)},
-	"stats-tube":           {class: carry.Replay, can: setOf(beanstalk.OK, beanstalk.NotFound)},
-	"list-tubes":           {class: carry.Replay, can: setOf(beanstalk.OK)},
-	"list-tube-used":       {class: carry.Replay, can: setOf(beanstalk.Using)},
-	"list-tubes-watched":   {class: carry.Replay, can: setOf(beanstalk.OK)},
-	"reserve":              {class: carry.Replay, can: reserved},
-	"reserve-with-timeout": {class: carry.Replay, can: reserved | setOf(beanstalk.TimedOut)},
-	"reserve-job":          {class: carry.Replay, can: setOf(beanstalk.Reserved, beanstalk.NotFound)},
-	"delete":               {can: setOf(beanstalk.Deleted, beanstalk.NotFound)},
-	"release":              {can: setOf(beanstalk.Released, beanstalk.Buried, beanstalk.NotFound)},
-	"bury":                 {can: setOf(beanstalk.Buried, beanstalk.NotFound)},
-	"touch":                {can: setOf(beanstalk.Touched, beanstalk.NotFound)},
-	"use":                  {class: carry.Replay, can: setOf(beanstalk.Using)},
-	"watch":                {class: carry.Replay, can: setOf(beanstalk.Watching)},
-	"ignore":               {class: carry.Replay, can: setOf(beanstalk.Watching, beanstalk.NotIgnored)},
+	"peek":                 {class: carry.Replay, validReplies: found},
+	"peek-ready":           {class: carry.Replay, validReplies: found, usesTube: true},
+	"peek-delayed":         {class: carry.Replay, validReplies: found, usesTube: true},
+	"peek-buried":          {class: carry.Replay, validReplies: found, usesTube: true},
+	"kick":                 {usesTube: true, validReplies: setOf(beanstalk.Kicked)},
+	"kick-job":             {validReplies: setOf(beanstalk.Kicked, beanstalk.NotFound)},
+	"pause-tube":           {validReplies: setOf(beanstalk.Paused, beanstalk.NotFound)},
+	"stats":                {class: carry.Replay, validReplies: setOf(beanstalk.OK)},
+	"stats-job":            {class: carry.Replay, validReplies: setOf(beanstalk.OK, beanstalk.NotFound)},
+	"stats-tube":           {class: carry.Replay, validReplies: setOf(beanstalk.OK, beanstalk.NotFound)},
+	"list-tubes":           {class: carry.Replay, validReplies: setOf(beanstalk.OK)},
+	"list-tube-used":       {class: carry.Replay, validReplies: setOf(beanstalk.Using)},
+	"list-tubes-watched":   {class: carry.Replay, validReplies: setOf(beanstalk.OK)},
+	"reserve":              {class: carry.Replay, validReplies: reserved},
+	"reserve-with-timeout": {class: carry.Replay, validReplies: reserved | setOf(beanstalk.TimedOut)},
+	"reserve-job":          {class: carry.Replay, validReplies: setOf(beanstalk.Reserved, beanstalk.NotFound)},
+	"delete":               {validReplies: setOf(beanstalk.Deleted, beanstalk.NotFound)},
+	"release":              {validReplies: setOf(beanstalk.Released, beanstalk.Buried, beanstalk.NotFound)},
+	"bury":                 {validReplies: setOf(beanstalk.Buried, beanstalk.NotFound)},
+	"touch":                {validReplies: setOf(beanstalk.Touched, beanstalk.NotFound)},
+	"use":                  {class: carry.Replay, validReplies: setOf(beanstalk.Using)},
+	"watch":                {class: carry.Replay, validReplies: setOf(beanstalk.Watching)},
+	"ignore":               {class: carry.Replay, validReplies: setOf(beanstalk.Watching, beanstalk.NotIgnored)},
 }
 
 var (
@@ -68,7 +68,7 @@ func inTube(name, tube string, numbers ...uint64) *Cmd {
 // ofTube returns a command that takes the tube name as an argument.
 func ofTube(name, tube string, numbers ...uint64) *Cmd {
 	c := inTube(name, tube)
-	c.request, c.bad = beanstalk.AppendTubeCommand(nil, name, tube, numbers...)
+	c.request, c.argErr = beanstalk.AppendTubeCommand(nil, name, tube, numbers...)
 	return c
 }
 
@@ -91,7 +91,7 @@ func PeekBuried(tube string) *Cmd { return inTube("peek-buried", tube) }
 func Kick(tube string, bound int) *Cmd {
 	c := inTube("kick", tube, uint64(bound))
 	if bound < 0 || bound > math.MaxInt32 {
-		c.bad = fmt.Errorf("beanstalkd: the bound of a kick is %d, it must be 0 to %d", bound, math.MaxInt32)
+		c.argErr = fmt.Errorf("beanstalkd: the bound of a kick is %d, it must be 0 to %d", bound, math.MaxInt32)
 	}
 	return c
 }
@@ -105,7 +105,7 @@ func KickJob(id uint64) *Cmd { return newCmd("kick-job", id) }
 func PauseTube(tube string, d time.Duration) *Cmd {
 	n, err := seconds("the pause duration", d)
 	c := ofTube("pause-tube", tube, n)
-	c.bad = errors.Join(c.bad, err)
+	c.argErr = errors.Join(c.argErr, err)
 	return c
 }
 

@@ -31,20 +31,20 @@ import (
 //
 // The methods return the same kinds of errors as those of a Client.
 type Consumer struct {
-	pool    *pool.Pool
-	tubes   *tubes
-	silence time.Duration // longest wait for a reply, or for more of its bytes; 0 = no limit
-	outage  time.Duration // how long a call keeps redialing; 0 = no limit
-	ping    time.Duration // idle time after which a ping is sent; 0 = no pings
-	backoff pool.Backoff
-	ctx     context.Context // canceled when the Consumer is closed
-	close   context.CancelCauseFunc
-	running sync.WaitGroup // counts the goroutines of all sessions
-	done    chan struct{}
+	pool        *pool.Pool
+	tubes       *tubes
+	readTimeout time.Duration // longest wait for a reply, or for more of its bytes; 0 = no limit
+	outage      time.Duration // how long a call keeps redialing; 0 = no limit
+	ping        time.Duration // idle time after which a ping is sent; 0 = no pings
+	backoff     pool.Backoff
+	ctx         context.Context // canceled when the Consumer is closed
+	close       context.CancelCauseFunc
+	running     sync.WaitGroup // counts the goroutines of all sessions
+	done        chan struct{}
 
-	// turn is a lock that is held while a command is in flight. It guards session, failures and
+	// cmdLock is a lock that is held while a command is in flight. It guards session, failures and
 	// timingOut, and the reservations of every session.
-	turn      chan struct{}
+	cmdLock   chan struct{}
 	session   *session  // the latest session; nil before the first dial
 	failures  int       // failed dials and connections since the last reply
 	timingOut time.Time // when reserves began to time out for lack of a connection, or zero
@@ -70,12 +70,12 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 		return nil, err
 	}
 	c := &Consumer{
-		tubes:   o.tubes(),
-		silence: max(cmp.Or(o.Engine.ReadTimeout, defaults.ReadTimeout), 0),
-		outage:  max(cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage), 0),
-		ping:    max(o.Engine.PingEvery, 0),
-		backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
-		turn:    make(chan struct{}, 1), done: make(chan struct{}),
+		tubes:       o.tubes(),
+		readTimeout: max(cmp.Or(o.Engine.ReadTimeout, defaults.ReadTimeout), 0),
+		outage:      max(cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage), 0),
+		ping:        max(o.Engine.PingEvery, 0),
+		backoff:     pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
+		cmdLock:     make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	if c.mu.watched = slices.Clone(tubes); len(tubes) == 0 {
 		c.mu.watched = []string{"default"}
@@ -85,7 +85,7 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 		return nil, err
 	}
 	c.ctx, c.close = context.WithCancelCause(context.Background())
-	context.AfterFunc(c.ctx, c.end)
+	context.AfterFunc(c.ctx, c.cleanUp)
 	return c, nil
 }
 
@@ -156,12 +156,12 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		expired = time.After(time.Until(k.until))
 	}
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.cmdLock <- struct{}{}:
+		defer func() { <-c.cmdLock }()
 	case <-expired:
 		select {
-		case c.turn <- struct{}{}: // a polling reserve makes its last attempt at the deadline
-			defer func() { <-c.turn }()
+		case c.cmdLock <- struct{}{}: // a polling reserve makes its last attempt at the deadline
+			defer func() { <-c.cmdLock }()
 		default:
 			return fail(ErrTimedOut)
 		}
@@ -170,7 +170,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 	}
 	torn := 0
 	for tries := 0; ; tries++ {
-		if err := c.ended(ctx); err != nil {
+		if err := c.ctxErr(ctx); err != nil {
 			return fail(err)
 		}
 		var s *session
@@ -202,7 +202,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 			err := c.settle(s, cmd, reply)
 			return s.track(cmd, k.held, err), err
 		}
-		if c.ended(ctx) != nil {
+		if c.ctxErr(ctx) != nil {
 			return fail(err)
 		}
 		c.failures++
@@ -245,8 +245,8 @@ func (c *Consumer) settle(s *session, cmd *Cmd, r fdengine.Reply) error {
 	return err
 }
 
-// ended returns an error if ctx is done or the Consumer is closed, and otherwise nil.
-func (c *Consumer) ended(ctx context.Context) error {
+// ctxErr returns an error if ctx is done or the Consumer is closed, and otherwise nil.
+func (c *Consumer) ctxErr(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -286,7 +286,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 			case <-c.ctx.Done():
 			}
 		}
-		if err := c.ended(ctx); err != nil {
+		if err := c.ctxErr(ctx); err != nil {
 			return nil, errors.Join(err, last)
 		}
 		dialing, cancel := limited, func() {}
@@ -299,7 +299,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 			c.session = c.open(conn)
 			return c.session, nil
 		}
-		if c.ended(ctx) != nil {
+		if c.ctxErr(ctx) != nil {
 			continue // the next iteration returns the cancellation error
 		}
 		c.failures++
@@ -328,13 +328,13 @@ func (c *Consumer) Close() error {
 // closeWait is how long Done waits for a connection or DialFunc that does not return.
 const closeWait = 5 * time.Second
 
-// end runs after Close. It closes the pool, waits up to closeWait for all goroutines to exit, and
+// cleanUp runs after Close. It closes the pool, waits up to closeWait for all goroutines to exit, and
 // closes c.done.
-func (c *Consumer) end() {
+func (c *Consumer) cleanUp() {
 	gone := make(chan struct{})
 	go func() {
-		_ = c.pool.Close()   // the caller could not act on this error
-		c.turn <- struct{}{} // never unlocked, so that no new session can be opened
+		_ = c.pool.Close()      // the caller could not act on this error
+		c.cmdLock <- struct{}{} // never unlocked, so that no new session can be opened
 		c.running.Wait()
 		<-c.pool.Done()
 		close(gone)

@@ -93,7 +93,7 @@ func TestRecordedRepliesAreUnderstood(t *testing.T) {
 			}
 			verbName, _, _ := strings.Cut(request, " ")
 			if v, ok := table[verbName]; ok {
-				require.True(t, v.can.has(r.Word) || inTrouble.has(r.Word), "%s: %s", request, reply)
+				require.True(t, v.validReplies.has(r.Word) || generalErrors.has(r.Word), "%s: %s", request, reply)
 			}
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// errSurplus means that the server sent more replies than there were commands, so replies can no
+// errUnsolicited means that the server sent more replies than there were commands, so replies can no
 // longer be matched to commands.
-var errSurplus = errors.New("beanstalkd: unsolicited reply from server")
+var errUnsolicited = errors.New("beanstalkd: unsolicited reply from server")
 
 // handshake returns the pool's Handshake function, which sets the used tube and the watched tubes.
 // A final list-tube-used verifies that the server responds and that the `use` took effect. All
@@ -35,7 +35,7 @@ func handshake(tube string, watched func() []string) func(context.Context, *pool
 		used := ListTubeUsed()
 		err := (&setup{cmds: append(cmds, used)}).run(ctx, d.Conn)
 		if err == nil && (string(used.text) != tube || len(d.Conn.Unread) > 0) {
-			err = errSurplus
+			err = errUnsolicited
 		}
 		d.Conn.Unread = nil
 		return err

@@ -56,7 +56,7 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"USING a\r\n", "INSERTED 1\r", "\r\n"} {
 		conn, _, err := shake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
-		require.ErrorIs(t, err, errSurplus)
+		require.ErrorIs(t, err, errUnsolicited)
 		require.False(t, pool.IsPermanent(err))
 		require.Empty(t, conn.Unread)
 	}

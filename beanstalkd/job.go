@@ -46,7 +46,7 @@ func (j *Job) Delete(ctx context.Context) error { return j.do(ctx, Delete(j.ID))
 func (j *Job) Release(ctx context.Context, priority uint32, delay time.Duration) error {
 	n, err := seconds("the delay of a release", delay)
 	cmd := newCmd("release", j.ID, uint64(priority), n)
-	cmd.bad = err
+	cmd.argErr = err
 	return j.do(ctx, cmd)
 }
 

@@ -52,7 +52,7 @@ type Options struct {
 // Validate returns one joined error for all invalid options, including those in Engine. Each
 // message gives the value and its allowed range.
 func (o Options) Validate() error {
-	faults := refuse("Engine.", o.Engine, func(field string) bool {
+	faults := rejectUnused("Engine.", o.Engine, func(field string) bool {
 		return !slices.Contains([]string{"Protocol", "Leaser", "Ping", "OnPush"}, field)
 	})
 	if err := beanstalk.CheckName(o.tube()); err != nil {
@@ -69,10 +69,10 @@ func (o Options) Validate() error {
 // validateConsumer checks the additional restrictions on the options and watched tubes of a
 // Consumer.
 func (o Options) validateConsumer(watched []string) error {
-	faults := refuse("", o, func(field string) bool {
+	faults := rejectUnused("", o, func(field string) bool {
 		return !slices.Contains([]string{"ManyTubes", "MaxJobSize", "MaxAge"}, field)
 	})
-	faults = append(faults, refuse("Engine.", o.Engine, func(field string) bool {
+	faults = append(faults, rejectUnused("Engine.", o.Engine, func(field string) bool {
 		return slices.Contains([]string{"ReadTimeout", "PingEvery", "BackoffMin", "BackoffMax", "MaxOutage", "Logger"}, field)
 	})...)
 	for _, t := range watched {
@@ -83,9 +83,9 @@ func (o Options) validateConsumer(watched []string) error {
 	return errors.Join(faults...)
 }
 
-// refuse returns an error for each field of the struct options that is set but would have no
+// rejectUnused returns an error for each field of the struct options that is set but would have no
 // effect. reaches reports whether a field has an effect.
-func refuse(prefix string, options any, reaches func(field string) bool) (faults []error) {
+func rejectUnused(prefix string, options any, reaches func(field string) bool) (faults []error) {
 	for f, v := range reflect.ValueOf(options).Fields() {
 		if !v.IsZero() && !reaches(f.Name) {
 			faults = append(faults, fmt.Errorf("beanstalkd: %s%s is %v, it must be left empty here", prefix, f.Name, v))

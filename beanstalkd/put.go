@@ -84,12 +84,12 @@ func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return a.verdict()
 }
 
-// answer parses the reply frames with takeApart. It also checks that a BURIED reply has a job id,
+// answer parses the reply frames with parseAnswer. It also checks that a BURIED reply has a job id,
 // which only a put requires.
 func (p *Put) answer(frames []byte) answer {
-	a := takeApart(frames, p.tubes.use(p.Tube), inserted)
-	if a.odd == "" && a.Word == beanstalk.Buried && !a.HasNumber {
-		a.odd = "BURIED without an id"
+	a := parseAnswer(frames, p.tubes.use(p.Tube), inserted)
+	if a.invalid == "" && a.Word == beanstalk.Buried && !a.HasNumber {
+		a.invalid = "BURIED without an id"
 	}
 	return a
 }
@@ -99,7 +99,7 @@ func (p *Put) answer(frames []byte) answer {
 func (p *Put) DecodeReply(r fdengine.Reply) error {
 	p.Sends, p.Maybe = r.Sends, r.Maybe
 	a := p.answer(r.Frame)
-	if a.odd == "" && !a.Word.Refusal() {
+	if a.invalid == "" && !a.Word.Refusal() {
 		p.ID, p.Buried = a.Number, a.Word == beanstalk.Buried
 	}
 	return a.err("put", p.tubes.use(p.Tube), p.ID)

@@ -28,16 +28,16 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	if err != nil {
 		return fdengine.Verdict{Conn: fdengine.Cut}
 	}
-	return judge(r.Word)
+	return verdictOf(r.Word)
 }
 
-// judge returns the verdict for a reply word. Replies other than errors are simply delivered.
+// verdictOf returns the verdict for a reply word. Replies other than errors are simply delivered.
 //
 // RanNo means that the command did not run, so even a NoRetry command may be retried. OUT_OF_MEMORY
 // is retried on the same server, since that condition is usually temporary. DRAINING is rerouted if
 // there is a Rerouter, and is otherwise returned to the caller. If the server could not parse a
 // request, it may be reading a job body as commands, so the connection is closed.
-func judge(w beanstalk.Word) fdengine.Verdict {
+func verdictOf(w beanstalk.Word) fdengine.Verdict {
 	switch w {
 	case beanstalk.Draining:
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
@@ -65,45 +65,45 @@ func setOf(ws ...beanstalk.Word) (s words) {
 
 func (s words) has(w beanstalk.Word) bool { return s&(1<<w) != 0 }
 
-// inTrouble holds the error replies that any command can get. It is read-only.
-var inTrouble = setOf(beanstalk.OutOfMemory, beanstalk.InternalError, beanstalk.BadFormat,
+// generalErrors holds the error replies that any command can get. It is read-only.
+var generalErrors = setOf(beanstalk.OutOfMemory, beanstalk.InternalError, beanstalk.BadFormat,
 	beanstalk.UnknownCommand, beanstalk.Draining)
 
 // answer is the reply to a command, and to the `use` before it if there was one.
 type answer struct {
 	beanstalk.Reply
-	use beanstalk.Word // reply to the `use`; Unknown if no `use` was sent
-	odd string         // why the reply is not valid for its command; empty if it is valid
+	use     beanstalk.Word // reply to the `use`; Unknown if no `use` was sent
+	invalid string         // why the reply is not valid for its command; empty if it is valid
 }
 
-// takeApart parses the reply frames of one command, whose valid reply words are in can. tube is the
+// parseAnswer parses the reply frames of one command, whose valid reply words are in can. tube is the
 // argument of the preceding `use`, or empty if none was sent.
-func takeApart(frames []byte, tube string, can words) (a answer) {
+func parseAnswer(frames []byte, tube string, can words) (a answer) {
 	if tube != "" {
-		r, rest, odd := first(frames, setOf(beanstalk.Using))
+		r, rest, odd := parseFirst(frames, setOf(beanstalk.Using))
 		if r.Word == beanstalk.Using && string(r.Name) != tube {
 			odd = "USING of another tube"
 		}
 		if a.use, frames = r.Word, rest; odd != "" {
-			a.odd = odd
+			a.invalid = odd
 			return a
 		}
 	}
 	var rest []byte
-	if a.Reply, rest, a.odd = first(frames, can); a.odd == "" && len(rest) > 0 {
-		a.odd = "more than one reply"
+	if a.Reply, rest, a.invalid = parseFirst(frames, can); a.invalid == "" && len(rest) > 0 {
+		a.invalid = "more than one reply"
 	}
 	return a
 }
 
-// first parses the first reply in frames. If the reply is malformed, or is neither in can nor a
+// parseFirst parses the first reply in frames. If the reply is malformed, or is neither in can nor a
 // general error, odd describes the problem.
-func first(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string) {
+func parseFirst(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string) {
 	r, n, err := beanstalk.Parse(frames)
 	switch {
 	case err != nil:
 		odd = err.Error()
-	case !(can | inTrouble).has(r.Word):
+	case !(can | generalErrors).has(r.Word):
 		odd = r.Word.String()
 	}
 	return r, frames[n:], odd
@@ -113,14 +113,14 @@ func first(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string
 // requests and replies are out of sync, so the connection is closed. After a refused `use`, the
 // command can still run in the previous tube; if it did, it is never retried.
 func (a *answer) verdict() fdengine.Verdict {
-	if a.odd != "" {
+	if a.invalid != "" {
 		return fdengine.Verdict{Conn: fdengine.Cut}
 	}
-	v := judge(a.Word)
+	v := verdictOf(a.Word)
 	if !a.use.Refusal() {
 		return v
 	}
-	u := judge(a.use)
+	u := verdictOf(a.use)
 	u.Conn = max(u.Conn, v.Conn)
 	switch {
 	case !a.Word.Refusal():
@@ -135,8 +135,8 @@ func (a *answer) verdict() fdengine.Verdict {
 // command name, tube the argument of its `use`, and id the id of the stored job.
 func (a *answer) err(name, tube string, id uint64) error {
 	switch {
-	case a.odd != "":
-		return &UnexpectedError{Command: name, Reply: a.odd}
+	case a.invalid != "":
+		return &UnexpectedError{Command: name, Reply: a.invalid}
 	case a.use.Refusal() && !a.Word.Refusal():
 		return &WrongTubeError{Tube: tube, ID: id, Err: refused(a.use)}
 	case a.use.Refusal():

@@ -115,8 +115,8 @@ func TestAReplyOfAnotherCommandCutsTheConnection(t *testing.T) {
 			c := newCmd(name)
 			got := c.Verdict([]byte(text+"\r\n"), false)
 			err := c.DecodeReply(fdengine.Reply{Frame: []byte(text + "\r\n"), Sends: 1})
-			if v.can.has(w) || inTrouble.has(w) {
-				require.Equal(t, judge(w), got, "%s answered %v", name, w)
+			if v.validReplies.has(w) || generalErrors.has(w) {
+				require.Equal(t, verdictOf(w), got, "%s answered %v", name, w)
 				require.NotErrorAs(t, err, new(*UnexpectedError))
 			} else {
 				require.Equal(t, desync, got, "%s answered %v", name, w)

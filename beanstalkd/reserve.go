@@ -35,7 +35,7 @@ func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Jo
 		}
 	}
 	cmd := newCmd("reserve-with-timeout", n)
-	cmd.bad = err
+	cmd.argErr = err
 	return c.reserve(ctx, cmd, k)
 }
 

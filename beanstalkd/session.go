@@ -19,16 +19,16 @@ import (
 // with the cause, when the connection is closed. The server then releases the jobs that were
 // reserved on it.
 type session struct {
-	conn    *pool.Conn
-	ctx     context.Context
-	cut     context.CancelCauseFunc
-	silence time.Duration // longest wait for more bytes of a partial reply; 0 = no limit
-	asked   atomic.Bool   // a request is awaiting its reply
-	replies chan []byte   // capacity 1, so that the reader never blocks
-	begun   bool          // part of a reply has been read; used only by the reader
-	due     atomic.Int64  // the read deadline, in nanoseconds after opened
-	opened  time.Time
-	askedAt time.Time // time of the last request; used only by the caller of exchange
+	conn        *pool.Conn
+	ctx         context.Context
+	cut         context.CancelCauseFunc
+	readTimeout time.Duration // longest wait for more bytes of a partial reply; 0 = no limit
+	asked       atomic.Bool   // a request is awaiting its reply
+	replies     chan []byte   // capacity 1, so that the reader never blocks
+	begun       bool          // part of a reply has been read; used only by the reader
+	due         atomic.Int64  // the read deadline, in nanoseconds after opened
+	opened      time.Time
+	askedAt     time.Time // time of the last request; used only by the caller of exchange
 
 	reservations
 	traffic chan struct{} // signals a write to keepAlive; nil without pings
@@ -37,7 +37,7 @@ type session struct {
 // open returns a new session for conn and starts its reader. The reader runs continuously, so that
 // a connection failure is noticed even while a worker is busy with a job; see Job.Lost.
 func (c *Consumer) open(conn *pool.Conn) *session {
-	s := &session{conn: conn, silence: c.silence, replies: make(chan []byte, 1), opened: time.Now()}
+	s := &session{conn: conn, readTimeout: c.readTimeout, replies: make(chan []byte, 1), opened: time.Now()}
 	s.askedAt = s.opened
 	s.ctx, s.cut = context.WithCancelCause(c.ctx)
 	c.running.Add(1)
@@ -95,7 +95,7 @@ func (s *session) read() error {
 		s.asked.Store(false)
 		s.replies <- buf[:n:n]
 		if buf = buf[n:]; len(buf) > 0 {
-			return errSurplus
+			return errUnsolicited
 		}
 	}
 }
@@ -104,8 +104,8 @@ func (s *session) read() error {
 // connection, which avoids the goroutine that pool.Conn would start. That is safe because these
 // calls already run under panic recovery.
 func (s *session) Read(b []byte) (int, error) {
-	if s.begun && s.silence > 0 {
-		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.silence)))
+	if s.begun && s.readTimeout > 0 {
+		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.readTimeout)))
 	}
 	n, err := s.conn.Read(b)
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) { // the process may have been paused
@@ -115,7 +115,7 @@ func (s *session) Read(b []byte) (int, error) {
 		}
 	}
 	if n > 0 && !s.asked.Load() {
-		return 0, errSurplus
+		return 0, errUnsolicited
 	}
 	s.begun = s.begun || n > 0
 	return n, err
@@ -145,8 +145,8 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 	}
 	s.askedAt = now
 	var deadline time.Time
-	if takes != forever && s.silence > 0 {
-		deadline = s.expect(now.Add(takes + s.silence))
+	if takes != forever && s.readTimeout > 0 {
+		deadline = s.expect(now.Add(takes + s.readTimeout))
 	}
 	s.asked.Store(true)
 	select {

@@ -65,7 +65,7 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 			<-j.Lost()
 			err = j.Delete(bg)
 			require.ErrorIs(t, err, ErrReservationLost)
-			require.ErrorIs(t, err, errSurplus)
+			require.ErrorIs(t, err, errUnsolicited)
 			require.Zero(t, s.ever("delete"))
 		})
 	}

@@ -32,7 +32,7 @@ func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 		}
 		c.tubes, tube = t, c.Tube
 	case *Cmd:
-		if c.tubed {
+		if c.usesTube {
 			c.tubes, tube = t, c.tube
 		}
 	}

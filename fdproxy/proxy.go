@@ -89,7 +89,7 @@ func (p *proxy) admit(client net.Conn) {
 	}
 	p.mu.clients[client] = conn
 	p.mu.connected++
-	p.all.Go(func() { p.attend(client, conn) })
+	p.all.Go(func() { p.serveClient(client, conn) })
 }
 
 // refuseLocked sends a client the server's error for too many clients, and closes it. It uses a
@@ -118,10 +118,10 @@ func cut(client net.Conn) {
 	_ = client.Close()
 }
 
-// attend copies a client's requests and replies until both directions are finished. Each direction
+// serveClient copies a client's requests and replies until both directions are finished. Each direction
 // keeps reading even if its destination fails: the commands of a client that has closed must still
 // run, and only a read detects a disconnect.
-func (p *proxy) attend(client net.Conn, conn *vconn.Conn) {
+func (p *proxy) serveClient(client net.Conn, conn *vconn.Conn) {
 	var replies sync.WaitGroup
 	var lastReply atomic.Pointer[time.Time]
 	replies.Go(func() {

@@ -118,36 +118,36 @@ func (b *balancer) run() (int, error) {
 	for _, m := range b.models {
 		names = append(names, m.Name)
 	}
-	pool := policy.Pool{Size: len(names), First: firstOf(b.log, b.pool, names)}
-	o, err := policy.Run(ctx, pool, b.mode, b.try, b.tell)
+	pool := policy.Pool{Size: len(names), First: firstMember(b.log, b.pool, names)}
+	o, err := policy.Run(ctx, pool, b.mode, b.try, b.logAttempt)
 	if err != nil {
 		return exitFailed, err
 	}
 	if i, ok := o.Selected(); ok {
-		if err := remember(b.pool, names[i]); err != nil {
-			b.say("%s succeeded, but the round-robin position could not be saved: %v", names[i], err)
+		if err := saveLast(b.pool, names[i]); err != nil {
+			b.logf("%s succeeded, but the round-robin position could not be saved: %v", names[i], err)
 		}
 		return exitDone, nil
 	}
-	b.say("stop failover: %s", stops[o.End])
+	b.logf("stop failover: %s", stopMessages[o.End])
 	if len(o.Attempts) > 1 {
-		b.say("%d attempts failed:", len(o.Attempts))
+		b.logf("%d attempts failed:", len(o.Attempts))
 		for _, a := range o.Attempts {
-			b.tell(a)
+			b.logAttempt(a)
 		}
 	}
 	if o.End == policy.Interrupted {
 		return exitInterrupted, nil
 	}
 	if last := o.Attempts[len(o.Attempts)-1]; last.Reason == policy.AuthPermanentlyUnusable && len(o.Attempts) < len(names) {
-		b.say("later runs stop at %s too: renew its credentials, remove it from pool %q, or get past it with --failover always",
+		b.logf("later runs stop at %s too: renew its credentials, remove it from pool %q, or get past it with --failover always",
 			names[last.Member], b.pool)
 	}
 	return exitFailed, nil
 }
 
-// stops maps each reason for stopping failover to its log text. It is read-only.
-var stops = map[policy.End]string{
+// stopMessages maps each reason for stopping failover to its log text. It is read-only.
+var stopMessages = map[policy.End]string{
 	policy.TerminalFailure: "terminal failure", policy.PolicyOff: "policy off",
 	policy.RecoverableExhausted: "no model left", policy.Interrupted: "user interrupted",
 }
@@ -155,61 +155,61 @@ var stops = map[policy.End]string{
 // try runs the tool of the given pool member once, and classifies the result.
 func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 	if b.tries++; b.tries > 1 {
-		b.say("trying next model...")
+		b.logf("trying next model...")
 	}
 	m := b.models[member]
-	b.say("try %d/%d %s:%s", b.tries, len(b.models), m.Tool, m.Name)
+	b.logf("try %d/%d %s:%s", b.tries, len(b.models), m.Tool, m.Name)
 	startup := child.StartupTimeout
 	if m.Runs.Silent {
 		startup = 0
 	}
 	r, err := b.streams.Run(m.Command(b.args), startup, b.signals)
 	if err != nil && r.Interrupted { // a hangup makes the terminal unwritable, and is still an interrupt
-		b.say("%s: %v", m.Name, err)
+		b.logf("%s: %v", m.Name, err)
 		return policy.Result{Err: err, Interrupted: true}, 0, nil
 	}
 	if err != nil {
 		return policy.Result{}, 0, fmt.Errorf("model %q: %w", m.Name, err)
 	}
 	if r.TimedOut {
-		b.say("killed %s after %v without output; if that is normal, set silent = true in [tools.%s]", m.Name, startup, m.Tool)
+		b.logf("killed %s after %v without output; if that is normal, set silent = true in [tools.%s]", m.Name, startup, m.Tool)
 	}
 	reason := m.Runs.RecogniseOutput(r.Code, b.streams.Stdout(), r.Stderr)
 	return policy.Result{Err: r.Err(), TimedOut: r.TimedOut, Interrupted: r.Interrupted}, reason, nil
 }
 
-// tell logs the result of a failed attempt. It logs nothing for a success.
-func (b *balancer) tell(a policy.Attempt) {
+// logAttempt logs the result of a failed attempt. It logs nothing for a success.
+func (b *balancer) logAttempt(a policy.Attempt) {
 	name := b.models[a.Member].Name
 	switch a.Reason.Kind() {
 	case policy.FailoverSafe:
-		b.say("%s -> %v (reason=%v)", name, a.Reason.Kind(), a.Reason)
+		b.logf("%s -> %v (reason=%v)", name, a.Reason.Kind(), a.Reason)
 	case policy.Terminal:
-		b.say("%s -> %v (%v, reason=%v)", name, a.Reason.Kind(), a.Err, a.Reason)
+		b.logf("%s -> %v (%v, reason=%v)", name, a.Reason.Kind(), a.Err, a.Reason)
 	}
 }
 
-func (b *balancer) say(format string, args ...any) {
-	say(b.log, "[lb:"+b.pool+"] ", fmt.Sprintf(format, args...))
+func (b *balancer) logf(format string, args ...any) {
+	printPrefixed(b.log, "[lb:"+b.pool+"] ", fmt.Sprintf(format, args...))
 }
 
-// say writes message with prefix at the start of each line.
-func say(to io.Writer, prefix string, message any) {
+// printPrefixed writes message with prefix at the start of each line.
+func printPrefixed(to io.Writer, prefix string, message any) {
 	for line := range strings.SplitSeq(fmt.Sprint(message), "\n") {
 		fmt.Fprintf(to, "%s%s\n", prefix, line)
 	}
 }
 
-// firstOf returns the index of the member to try first: the one after the last member that
+// firstMember returns the index of the member to try first: the one after the last member that
 // succeeded, or 0 if that is unknown. It logs a warning if the saved position cannot be read.
-func firstOf(log io.Writer, pool string, members []string) int {
+func firstMember(log io.Writer, pool string, members []string) int {
 	file, err := lastFile(pool)
 	if err != nil {
 		return 0 // saving the position reports this error later
 	}
 	last, err := policy.LoadLast(file)
 	if err != nil {
-		say(log, "fleet: ", fmt.Errorf("%w; beginning with the first model of pool %q", err, pool))
+		printPrefixed(log, "fleet: ", fmt.Errorf("%w; beginning with the first model of pool %q", err, pool))
 	}
 	if i := slices.Index(members, last); i >= 0 {
 		return (i + 1) % len(members)
@@ -217,7 +217,7 @@ func firstOf(log io.Writer, pool string, members []string) int {
 	return 0
 }
 
-func remember(pool, model string) error {
+func saveLast(pool, model string) error {
 	file, err := lastFile(pool)
 	if err != nil {
 		return err

@@ -73,7 +73,7 @@ func run(args []string, in, out, errs *os.File) int {
 	root.SetOut(out)
 	root.SetErr(errs)
 	if err := root.Execute(); err != nil {
-		say(errs, "fleet: ", err)
+		printPrefixed(errs, "fleet: ", err)
 		return exitFailed
 	}
 	return code
@@ -119,7 +119,7 @@ func poolsCommand(load func() (*config.Config, error)) *cobra.Command {
 // they can be started; fleet check does that.
 func show(out, errs io.Writer, conf *config.Config, name string) error {
 	members := conf.Pools[name]
-	first := firstOf(errs, name, members)
+	first := firstMember(errs, name, members)
 	_, err := fmt.Fprintf(out, "%s:", name)
 	for i := range members {
 		member, tool := members[(first+i)%len(members)], "?"

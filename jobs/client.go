@@ -59,7 +59,7 @@ func (c *Client) run() {
 	for open := c.o.Member != nil; open; {
 		_ = c.engine.Ping(context.Background()) // returns at the latest when the engine closes
 		select {
-		case <-time.After(beat):
+		case <-time.After(heartbeatInterval):
 		case <-c.engine.Done():
 			open = false
 		}

@@ -5,6 +5,6 @@ package jobs
 // other request of c. Closing the new Client withdraws that request. The caller must close it.
 func (c *Client) Dedicated() (*Client, error) {
 	o := c.o
-	o.Member, o.OnEvent, o.wait = nil, nil, idle
+	o.Member, o.OnEvent, o.wait = nil, nil, leaseWait
 	return New(o)
 }

@@ -30,7 +30,7 @@ func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 		err = wire.ReadOK(replies[1])
 	}
 	if err != nil {
-		return refused(err)
+		return handshakeError(err)
 	}
 	d.Conn.Session = w
 	if o.waits != nil { // a new connection has missed events, and has no watches
@@ -39,9 +39,9 @@ func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 	return nil
 }
 
-// refused classifies a handshake error for the pool: the peer is not jobd, the node is not ready to
+// handshakeError classifies a handshake error for the pool: the peer is not jobd, the node is not ready to
 // serve, or the failure is permanent.
-func refused(err error) error {
+func handshakeError(err error) error {
 	r, ok := errors.AsType[*wire.Refusal](err)
 	switch {
 	case !ok:

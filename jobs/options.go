@@ -74,8 +74,8 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// beat is the interval between a member's heartbeats.
-const beat = wire.MemberTimeout / 3
+// heartbeatInterval is the interval between a member's heartbeats.
+const heartbeatInterval = wire.MemberTimeout / 3
 
 // budget is the default of Options.Budget. Resending is safe, because the server deduplicates
 // submits by job id, leases by request id and completions by lease token.
@@ -103,9 +103,9 @@ func (o *Options) readTimeout() time.Duration {
 // the reply to arrive within the read timeout.
 func (o *Options) leaseStep() time.Duration {
 	if o.wait > 0 || o.ReadTimeout <= 0 {
-		return idle
+		return leaseWait
 	}
-	return min(idle, max(o.ReadTimeout/3, time.Millisecond))
+	return min(leaseWait, max(o.ReadTimeout/3, time.Millisecond))
 }
 
 func (o *Options) ping() fdengine.Command {

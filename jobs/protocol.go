@@ -21,7 +21,7 @@ func (p protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) 
 	case k == resp.Push:
 		kind = fdengine.KindPush
 	case n > 0 && k == resp.Refusal:
-		if _, answer := judge(buf[:n]); !answer {
+		if _, answer := classify(buf[:n]); !answer {
 			kind = fdengine.KindRefusal
 		}
 	}
@@ -30,13 +30,13 @@ func (p protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) 
 
 // Verdict implements fdengine.Protocol.
 func (p protocol) Verdict(frame []byte, _ bool) fdengine.Verdict {
-	v, _ := judge(frame)
+	v, _ := classify(frame)
 	return v
 }
 
-// judge returns the engine's verdict on an error reply. answer is true if the error is the
+// classify returns the engine's verdict on an error reply. answer is true if the error is the
 // command's final result, which needs neither a retry nor a new connection.
-func judge(frame []byte) (v fdengine.Verdict, answer bool) {
+func classify(frame []byte) (v fdengine.Verdict, answer bool) {
 	r, _ := errors.AsType[*wire.Refusal](wire.ReadOK(frame))
 	switch {
 	case r == nil:

@@ -55,8 +55,8 @@ type Worker struct {
 }
 
 const (
-	idle     = time.Second     // how long a LEASE waits for work
-	stopWait = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for hand-backs
+	leaseWait = time.Second     // how long a LEASE waits for work
+	stopWait  = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for hand-backs
 
 	defaultGrace = 500 * time.Millisecond // within the extra second that the server allows after a run timeout
 
@@ -128,7 +128,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait() // runs after leases is closed, so no further job can arrive
-	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, idle
+	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, leaseWait
 	leases, err := New(w.Options)
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ type runner struct {
 	reporting       context.Context           // canceled when a stopping worker gives up reporting results
 	refused         atomic.Pointer[time.Time] // when the cluster last refused a version 3 request
 	refusedReason   atomic.Pointer[time.Time] // when the cluster last refused a request with a failure reason
-	turn            int                       // index of the queue polled last; owned by Run
+	lastQueue       int                       // index of the queue polled last; owned by Run
 }
 
 // leaseNext sends a version 3 LEASE, unless the cluster has recently refused one.
@@ -230,19 +230,19 @@ func (r *runner) request(queue, count int, wait time.Duration) Lease {
 // none.
 func (r *runner) await(ctx context.Context, count int) ([]Record, error) {
 	if len(r.Queues) > 1 || r.Grace > defaultGrace {
-		if got, err := r.leaseNext(ctx, r.leases, count, idle, nil); !errors.Is(err, ErrUnsupported) {
+		if got, err := r.leaseNext(ctx, r.leases, count, leaseWait, nil); !errors.Is(err, ErrUnsupported) {
 			return got, err
 		}
 	}
 	confirm := LeaseOptions{Confirm: true}
 	if len(r.Queues) == 1 {
-		return r.leases.LeaseWith(ctx, r.request(0, count, idle), confirm)
+		return r.leases.LeaseWith(ctx, r.request(0, count, leaseWait), confirm)
 	}
 	for range r.Queues {
-		r.turn = (r.turn + 1) % len(r.Queues)
-		if got, err := r.leases.LeaseWith(ctx, r.request(r.turn, count, 0), confirm); err != nil || len(got) > 0 {
+		r.lastQueue = (r.lastQueue + 1) % len(r.Queues)
+		if got, err := r.leases.LeaseWith(ctx, r.request(r.lastQueue, count, 0), confirm); err != nil || len(got) > 0 {
 			return got, err
 		}
 	}
-	return r.leases.LeaseWith(ctx, r.request(r.turn, count, pollWait), confirm)
+	return r.leases.LeaseWith(ctx, r.request(r.lastQueue, count, pollWait), confirm)
 }

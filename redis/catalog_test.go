@@ -19,7 +19,7 @@ func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
 	require.NoError(t, err)
 	described := func(line string) *Cmd {
 		c := split(line)
-		c.entry, c.looked = command.NewDescription(infos).EntryFor(&c.args), true
+		c.entry, c.lookedUp = command.NewDescription(infos).EntryFor(&c.args), true
 		return c
 	}
 	get := described("m get x a 1 b 2")

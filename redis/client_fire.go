@@ -50,7 +50,7 @@ var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
 // arguments are not copied, because they are encoded before TrySubmit returns.
 func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
-	f.cmd.args, f.cmd.looked = cmd.args, false
+	f.cmd.args, f.cmd.lookedUp = cmd.args, false
 	if f.cmd.args.Enc = enc; cmd.args.Extra != nil {
 		f.cmd.args.Extra = new(*cmd.args.Extra)
 	}
@@ -61,7 +61,7 @@ func (f *firedCmd) load(cmd *Cmd) {
 // command in an outage waits. While it does, later commands also wait if the last failed dial is
 // too old to prove that the server is still down. All other commands fail fast.
 func (f *firedCmd) limitWait(c *node) {
-	down := c.pool.conn.Load() == nil && c.pool.unreached.Load()
+	down := c.pool.conn.Load() == nil && c.pool.dialFailed.Load()
 	waiting := &c.fires.waiting
 	switch {
 	case f.cmd.fast:

@@ -38,12 +38,14 @@ type router struct {
 	ended sync.WaitGroup // counts the running nodes and the expireTargets goroutine
 }
 
-// hookOf is the context key that marks a ctx passed to Options.OnConnect by this router.
-type hookOf struct{ *router }
+// onConnectKey is the context key that marks a ctx passed to Options.OnConnect by this router.
+type onConnectKey struct{ *router }
 
 // dialing reports whether ctx belongs to the OnConnect of any shard. Waiting there for another
 // shard could deadlock, because its OnConnect may need this connection. r may be nil.
-func (r *router) dialing(ctx context.Context) bool { return r != nil && ctx.Value(hookOf{r}) != nil }
+func (r *router) dialing(ctx context.Context) bool {
+	return r != nil && ctx.Value(onConnectKey{r}) != nil
+}
 
 // shards is a slot map with the node of each shard. It is immutable.
 type shards struct {
@@ -112,7 +114,7 @@ func (r *router) find(ctx context.Context, c *node, target string, failed bool) 
 	if failed {
 		r.refresher.Refresh("")
 	}
-	if c.pool.unreached.Load() || r.shards.Load().Covered() == 0 {
+	if c.pool.dialFailed.Load() || r.shards.Load().Covered() == 0 {
 		if _, err := r.refresher.Wait(ctx); err != nil {
 			return "", err
 		}
@@ -121,7 +123,7 @@ func (r *router) find(ctx context.Context, c *node, target string, failed bool) 
 	if target != "" && !slices.Contains(s.nodes, c) {
 		if shard := s.byAddr[target]; shard != nil {
 			c = shard
-		} else if !c.pool.unreached.Load() {
+		} else if !c.pool.dialFailed.Load() {
 			return target, nil
 		}
 	}

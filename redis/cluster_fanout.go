@@ -38,7 +38,7 @@ const (
 // fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
 // it asks the nodes for their roles and slots before the command and again after it.
 func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error {
-	cmd.forget()
+	cmd.clearReply()
 	if err := cmd.check(); err != nil {
 		return failure.NotSent(nil, err)
 	}
@@ -166,7 +166,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 // copyOfCmd returns a copy of the command to send to one node.
 func (b *broadcast) copyOfCmd() *Cmd {
 	c := b.cmd
-	return &Cmd{args: c.args, entry: c.entry, looked: true, class: c.class, chosen: c.chosen, budget: c.budget, fast: b.call.FailsFast()}
+	return &Cmd{args: c.args, entry: c.entry, lookedUp: true, class: c.class, classSet: c.classSet, budget: c.budget, fast: b.call.FailsFast()}
 }
 
 // concerns reports whether n, a node listed by another node, must be contacted for this command.
@@ -334,7 +334,7 @@ func (m *member) connect(ctx context.Context) error {
 }
 
 func (m *member) do(ctx context.Context, cmd *Cmd) error {
-	if m.shared != nil && cmd.described().Rescue != command.NoRescue {
+	if m.shared != nil && cmd.tableEntry().Rescue != command.NoRescue {
 		call := m.shared.begin(cmd)
 		return m.shared.rescue(ctx, &call, cmd)
 	}

@@ -26,7 +26,7 @@ func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 		cmds = v.cmds
 	}
 	for _, c := range cmds {
-		if !c.described().Unchecked {
+		if !c.tableEntry().Unchecked {
 			continue
 		}
 		for key := range c.Keys() {

@@ -62,15 +62,15 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 		return nil, false
 	}
 	if l := t.node.leases; !t.reached && !t.probing {
-		t.probing = l.Go(func() { r.reach(l.Open, addr) })
+		t.probing = l.Go(func() { r.probeTarget(l.Open, addr) })
 	}
 	t.named = time.Now()
 	r.targets.byAddr[addr] = t
 	return t.node, t.reached
 }
 
-// reach probes the redirect target at addr, and records whether it answered.
-func (r *router) reach(ctx context.Context, addr string) {
+// probeTarget probes the redirect target at addr, and records whether it answered.
+func (r *router) probeTarget(ctx context.Context, addr string) {
 	_, err := discover.Slots(ctx, r.dial, addr)
 	if err != nil {
 		dial.Sleep(ctx, roleCheckGap)
@@ -107,7 +107,7 @@ func (r *router) redirect(h fdengine.Hint) *node {
 // redirect, the refresher is given its address.
 func (r *router) Learn(err error) {
 	e, _ := errors.AsType[*ServerError](err)
-	r.refresher.Refresh(cluster.Announced(judge(e, "").Hint.Addr, "", r.options.Map))
+	r.refresher.Refresh(cluster.Announced(verdictOf(e, "").Hint.Addr, "", r.options.Map))
 }
 
 // expireTargets periodically closes the redirect targets that are no longer in use, until the

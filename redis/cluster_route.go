@@ -41,10 +41,10 @@ func (r *router) left(e *fdengine.Engine, err error) bool {
 }
 
 var (
-	errManySlots = errors.New("redis: the keys of a transaction are in different slots of the cluster; give them the same {hash tag}")
-	errEachHasIt = errors.New("redis: in a cluster this command applies to one master at a time; send it to each of Client.Masters")
-	errInTurn    = errors.New("redis: in a cluster this command iterates over the masters; use Client.Do, or ScanIter")
-	errForAll    = errors.New("redis: in a cluster this command runs on all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
+	errManySlots       = errors.New("redis: the keys of a transaction are in different slots of the cluster; give them the same {hash tag}")
+	errPerMaster       = errors.New("redis: in a cluster this command applies to one master at a time; send it to each of Client.Masters")
+	errIteratesMasters = errors.New("redis: in a cluster this command iterates over the masters; use Client.Do, or ScanIter")
+	errForAll          = errors.New("redis: in a cluster this command runs on all masters; use Client.Do or DoBatch outside a transaction, or each of Client.Masters")
 )
 
 // keyed is a command that may have a key.
@@ -64,11 +64,11 @@ func (r *router) nodeIn(s *shards, cmd fdengine.Command) (*node, error) {
 	if err := r.check(cmd, false); err != nil {
 		return nil, err
 	}
-	return r.home(s, cmd), nil
+	return r.route(s, cmd), nil
 }
 
-// home returns the node that serves cmd according to s. cmd must already have passed router.check.
-func (r *router) home(s *shards, cmd fdengine.Command) *node {
+// route returns the node that serves cmd according to s. cmd must already have passed router.check.
+func (r *router) route(s *shards, cmd fdengine.Command) *node {
 	if k, ok := cmd.(keyed); ok {
 		if key, ok := k.Key(); ok {
 			return s.at(key)
@@ -85,17 +85,17 @@ func (r *router) home(s *shards, cmd fdengine.Command) *node {
 func (r *router) check(cmd fdengine.Command, pinned bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
-		return r.checkScope(v.described(), pinned)
+		return r.checkScope(v.tableEntry(), pinned)
 	case *Tx:
 		if !pinned && !v.oneSlot() {
 			return failure.NotSent(nil, errManySlots)
 		}
 		_, keyed := v.Key()
 		for _, c := range v.cmds {
-			keyed = keyed || c.described().Script // a script selects a master even if it has no keys
+			keyed = keyed || c.tableEntry().Script // a script selects a master even if it has no keys
 		}
 		for _, c := range v.cmds {
-			if err := r.checkScope(c.described(), pinned || keyed); err != nil {
+			if err := r.checkScope(c.tableEntry(), pinned || keyed); err != nil {
 				return err
 			}
 		}
@@ -170,9 +170,9 @@ func (r *router) checkScope(e *command.Entry, pinned bool) error {
 	}
 	switch e.Scope {
 	case command.EachMaster:
-		return failure.NotSent(nil, errEachHasIt)
+		return failure.NotSent(nil, errPerMaster)
 	case command.InTurn:
-		return failure.NotSent(nil, errInTurn)
+		return failure.NotSent(nil, errIteratesMasters)
 	}
 	return failure.NotSent(nil, errForAll)
 }
@@ -216,7 +216,7 @@ func (r *router) streamEngine(ctx context.Context, cmd fdengine.Command, slot *a
 // do routes cmd to the node or nodes that must run it, and waits for the reply.
 func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c, ok := cmd.(*Cmd); ok {
-		if c.described().Scope >= command.AllShards {
+		if c.tableEntry().Scope >= command.AllShards {
 			return r.fanOut(ctx, call, c)
 		}
 		replicas := r.options.ReplicaReads && r.forReplicas(ctx, c)
@@ -242,7 +242,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	}
 	send := func(master *node) error { return call.Do(ctx, master.engine, encoderOf(sent)) }
 	err := r.on(ctx, call, cmd, send)
-	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errEachHasIt)) && r.awaitTopology(ctx, call) == nil {
+	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errPerMaster)) && r.awaitTopology(ctx, call) == nil {
 		return r.on(ctx, call, cmd, send) // the cluster may turn out to have a single shard
 	}
 	return err
@@ -262,7 +262,7 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 	}
 	from, replicas := 0, r.forReplicas(ctx, cmds...)
 	for i, cmd := range cmds {
-		if cmd.described().Scope >= command.AllShards {
+		if cmd.tableEntry().Scope >= command.AllShards {
 			r.splitPipeline(ctx, call, cmds[from:i], errs[from:i], replicas)
 			one := call.For(cmd.Spec())
 			errs[i], from = r.fanOut(ctx, &one, cmd), i+1

@@ -180,7 +180,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 		found, err := Ask(ctx, c, NewCmd("KEYS", "do1-*"), (*Cmd).Strings)
 		require.NoError(t, err)
 		require.Len(t, found, 100)
-		require.ErrorIs(t, c.Do(ctx, NewCmd("CLIENT", "LIST")), errEachHasIt)
+		require.ErrorIs(t, c.Do(ctx, NewCmd("CLIENT", "LIST")), errPerMaster)
 		seen := map[string]bool{}
 		for key, err := range Keys(ctx, c, "do1-*") {
 			require.NoError(t, err)

@@ -82,7 +82,7 @@ func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	if e != nil && e.Code == "TRYAGAIN" {
 		return fdengine.Verdict{}
 	}
-	return judge(e, "")
+	return verdictOf(e, "")
 }
 
 // divideRefused replaces each part that got TRYAGAIN with one part per key, and adds the new parts

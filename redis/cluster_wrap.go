@@ -83,8 +83,8 @@ type wrappedScript struct {
 	tx  Tx
 	one [1]*Cmd // backing array of tx.cmds
 
-	full bool // OOM aborted the transaction
-	bare bool // the script is sent without the transaction
+	oomAborted bool // OOM aborted the transaction
+	bare       bool // the script is sent without the transaction
 }
 
 // Spec implements fdengine.Speccer.
@@ -119,7 +119,7 @@ func (m *wrappedScript) Preamble(request []byte) int {
 
 // Fallback implements attempt.Fallback.
 func (m *wrappedScript) Fallback(request []byte) []byte {
-	if m.bare || !m.full {
+	if m.bare || !m.oomAborted {
 		return nil
 	}
 	m.bare = true
@@ -129,14 +129,14 @@ func (m *wrappedScript) Fallback(request []byte) []byte {
 // Verdict implements fdengine.Verdicter.
 func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	if m.bare {
-		return judge(errorOf(frames), "")
+		return verdictOf(errorOf(frames), "")
 	}
 	x, err := m.tx.split(frames)
-	if err == nil && x.apart {
-		v := judge(errorOf(x.queued[0]), "")
+	if err == nil && x.multiDenied {
+		v := verdictOf(errorOf(x.queued[0]), "")
 		return fdengine.Verdict{Then: v.Then, Hint: v.Hint}
 	}
-	if m.full = x.cause != nil && x.cause.Code == "OOM" && !x.ran && !x.open; m.full {
+	if m.oomAborted = x.cause != nil && x.cause.Code == "OOM" && !x.ran && !x.open; m.oomAborted {
 		return failure.Later
 	}
 	return m.tx.Verdict(frames, maybe)
@@ -153,7 +153,7 @@ func (m *wrappedScript) DecodeReply(r fdengine.Reply) error {
 	case err != nil:
 	case x.cause == nil:
 		results, err = x.results()
-	case x.index < 0 && !x.apart: // EXEC was refused
+	case x.index < 0 && !x.multiDenied: // EXEC was refused
 		err = x.cause
 	}
 	if err != nil {
@@ -190,7 +190,7 @@ func (f *unknownCmd) Spec() fdengine.Spec {
 
 // Verdict implements fdengine.Verdicter.
 func (f *unknownCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
-	v := judge(errorOf(frames), "")
+	v := verdictOf(errorOf(frames), "")
 	if v.Then != fdengine.Reroute { // a module may have returned this error after writing
 		v.Ran, v.Conn = fdengine.RanMaybe, fdengine.Keep
 	}

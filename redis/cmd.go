@@ -26,14 +26,14 @@ import (
 type Cmd struct {
 	// Programs make a Cmd for each command, so it is limited to two cache lines of 64 bytes. The answer
 	// moves between the CPUs of the submitter and the reader, and has a cache line of its own.
-	args   command.Args
-	class  carry.Class
-	chosen bool // class was set by WithClass
-	looked bool // entry is valid
-	fast   bool // set by Cmd.FailFast
-	split  bool // in a cluster, the command may be split by slot
-	part   bool // the command is a multi-key part of a split command
-	budget int16
+	args     command.Args
+	class    carry.Class
+	classSet bool // class was set by WithClass
+	lookedUp bool // entry is valid
+	fast     bool // set by Cmd.FailFast
+	split    bool // in a cluster, the command may be split by slot
+	part     bool // the command is a multi-key part of a split command
+	budget   int16
 
 	// The connection's reader needs only the next two fields and args.Extra, so they share the
 	// first cache line.
@@ -71,7 +71,7 @@ func (c *Cmd) Reset(name string) *Cmd {
 	if cap(enc) > maxKept {
 		enc = nil
 	}
-	if c.forget(); cap(c.reply) > maxKept {
+	if c.clearReply(); cap(c.reply) > maxKept {
 		c.reply = nil
 	}
 	*c = Cmd{args: command.Args{Enc: enc}, answer: c.answer}
@@ -85,7 +85,7 @@ func (c *Cmd) arg(text bool) *command.Args {
 	if a.Enc == nil {
 		a.Enc = c.inline[:0]
 	}
-	c.looked = false
+	c.lookedUp = false
 	a.Named = a.Named || text && a.N == 0
 	a.N++
 	return a
@@ -160,7 +160,7 @@ func (c *Cmd) AllowReplay() *Cmd { return c.WithClass(carry.Replay) }
 // WithClass overrides the command's retry class. Use it to decide at run time, or to make a SET
 // fdengine.NoRetry where a late retry could undo another client's write.
 func (c *Cmd) WithClass(class carry.Class) *Cmd {
-	c.class, c.chosen = class, true
+	c.class, c.classSet = class, true
 	return c
 }
 
@@ -199,7 +199,7 @@ func (c *Cmd) Name() string {
 
 // check returns the reason why the command cannot run on a shared connection, or nil.
 func (c *Cmd) check() error {
-	c.look()
+	c.lookUp()
 	if c.args.Extra != nil && c.args.Extra.Invalid != nil {
 		return c.args.Extra.Invalid
 	}
@@ -213,26 +213,26 @@ func (c *Cmd) check() error {
 	return nil
 }
 
-// look sets c.entry from the command table, unless it is already up to date.
-func (c *Cmd) look() {
-	if !c.looked {
+// lookUp sets c.entry from the command table, unless it is already up to date.
+func (c *Cmd) lookUp() {
+	if !c.lookedUp {
 		c.entry, _ = command.Lookup(&c.args)
-		c.looked = true
+		c.lookedUp = true
 	}
 }
 
-// described returns the command's entry in the command table, looking it up if needed.
-func (c *Cmd) described() *command.Entry {
-	c.look()
+// tableEntry returns the command's entry in the command table, looking it up if needed.
+func (c *Cmd) tableEntry() *command.Entry {
+	c.lookUp()
 	return c.entry
 }
 
 // Class returns the retry class set by WithClass, or else the command's default class.
 func (c *Cmd) Class() carry.Class {
-	if c.chosen {
+	if c.classSet {
 		return c.class
 	}
-	c.look()
+	c.lookUp()
 	return c.entry.Class
 }
 
@@ -242,7 +242,7 @@ func (c *Cmd) Class() carry.Class {
 // The bytes belong to the command and are valid until it is changed; a key of 16 KiB or more is
 // copied.
 func (c *Cmd) Key() (key []byte, ok bool) {
-	c.look()
+	c.lookUp()
 	return c.entry.FirstKey(&c.args)
 }
 
@@ -250,14 +250,14 @@ func (c *Cmd) Key() (key []byte, ok bool) {
 // commands and the ownership of the bytes are as for Key. A range over it does not allocate.
 func (c *Cmd) Keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		c.look()
+		c.lookUp()
 		c.entry.EachKey(&c.args, false, yield)
 	}
 }
 
 // Spec implements fdengine.Speccer.
 func (c *Cmd) Spec() fdengine.Spec {
-	c.look()
+	c.lookUp()
 	return fdengine.Spec{Class: c.Class(), Budget: int(c.budget), Timeout: c.timeout, Opaque: c.opaque(), FailFast: c.fast}
 }
 
@@ -298,7 +298,7 @@ func loosestSpec(cmds []*Cmd) fdengine.Spec {
 // AppendRequest implements fdengine.Command. It clears the previous reply. It returns a
 // *NotSharedError for a command that must not run on a shared connection.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
-	c.forget()
+	c.clearReply()
 	if err := c.check(); err != nil {
 		return dst, err
 	}
@@ -312,15 +312,15 @@ func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byt
 	if self, _ := submitted.(*Cmd); last < 0 || large[last].String == "" || self != c || !c.typed() || c.check() != nil {
 		return dst, 0, ""
 	}
-	c.forget()
+	c.clearReply()
 	request = c.args.AppendWith(dst, large[:last])
 	return request, len(request) - len(c.args.Enc[large[last].At:]), large[last].String
 }
 
 func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
-// forget clears the previous reply, and allocates c.answer if needed.
-func (c *Cmd) forget() {
+// clearReply clears the previous reply, and allocates c.answer if needed.
+func (c *Cmd) clearReply() {
 	if c.cached != nil { // test first, so that the reader does not dirty this cache line
 		c.cached = nil
 	}
@@ -336,10 +336,10 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command. It keeps a copy of the frame. It returns the
 // *ServerError of an error reply, and Nil if a conditional write wrote nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	if c.forget(); c.call != nil {
+	if c.clearReply(); c.call != nil {
 		return c.call.keep(r.Frame)
 	}
-	c.answered, c.reply = true, append(c.room(), r.Frame...)
+	c.answered, c.reply = true, append(c.replyBuffer(), r.Frame...)
 	if e := errorOf(c.reply); e != nil {
 		c.err = e
 	}
@@ -349,8 +349,8 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	return c.err
 }
 
-// room returns an empty buffer for the reply.
-func (a *answer) room() []byte {
+// replyBuffer returns an empty buffer for the reply.
+func (a *answer) replyBuffer() []byte {
 	if a.reply == nil {
 		return a.small[:0]
 	}
@@ -376,7 +376,7 @@ func (c *Cmd) unwritten() bool {
 
 // fail stores err in place of a reply.
 func (c *Cmd) fail(err error) {
-	c.forget()
+	c.clearReply()
 	c.answered, c.err = true, err
 }
 
@@ -413,9 +413,9 @@ func (c *Cmd) SafeName() string {
 // bytes belong to the command, as for Key.
 func (c *Cmd) Arguments() iter.Seq[[]byte] { return c.args.All() }
 
-// checkOwn is like check, for a dedicated connection: it allows blocking commands. If state is
+// checkDedicated is like check, for a dedicated connection: it allows blocking commands. If state is
 // true, it also allows commands that change the connection's state.
-func (c *Cmd) checkOwn(state bool) error {
+func (c *Cmd) checkDedicated(state bool) error {
 	err := c.check()
 	leaves := slices.Contains([]command.Conflict{command.Watches, command.SetsUp, command.ChangesState}, c.entry.Conflict)
 	if errors.Is(err, ErrNotShared) && (c.entry.Conflict == command.Blocks || state && leaves) {
@@ -424,16 +424,16 @@ func (c *Cmd) checkOwn(state bool) error {
 	return err
 }
 
-// ownCmd wraps a Cmd for a dedicated connection. It skips the check that the command may share a
+// dedicatedCmd wraps a Cmd for a dedicated connection. It skips the check that the command may share a
 // connection.
-type ownCmd struct{ *Cmd }
+type dedicatedCmd struct{ *Cmd }
 
-func (o ownCmd) AppendRequest(dst []byte) ([]byte, error) {
-	o.forget()
+func (o dedicatedCmd) AppendRequest(dst []byte) ([]byte, error) {
+	o.clearReply()
 	return o.args.AppendTo(dst), nil
 }
 
 // inheritSettings gives c the retry class, budget, timeout and FailFast of another command.
 func (c *Cmd) inheritSettings(from *Cmd) {
-	c.class, c.chosen, c.budget, c.timeout, c.fast = from.class, from.chosen, from.budget, from.timeout, from.fast
+	c.class, c.classSet, c.budget, c.timeout, c.fast = from.class, from.classSet, from.budget, from.timeout, from.fast
 }

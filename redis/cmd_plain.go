@@ -34,7 +34,7 @@ func (d *cmdEncoder) Spec() fdengine.Spec                      { return (*Cmd)(d
 // Describe implements attempt.Encoder.
 func (d *cmdEncoder) Describe() (fdengine.Command, attempt.Traits) {
 	c := (*Cmd)(d)
-	c.look()
+	c.lookUp()
 	return c, attempt.Traits{Class: c.Class(), Opaque: c.opaque(), FailFast: c.fast, Budget: int32(c.budget), Timeout: c.timeout}
 }
 
@@ -52,7 +52,7 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	if size > limit || !a.Named || c.entry.Conflict != command.Shares || a.Extra != nil && a.Extra.Invalid != nil {
 		return nil, 0, ""
 	}
-	c.forget()
+	c.clearReply()
 	return a.AppendWith(dst, large), tail, payload
 }
 

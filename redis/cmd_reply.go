@@ -17,8 +17,8 @@ import (
 // The data that it returns is valid until Reset.
 func (c *Cmd) Reader() (resp.Reader, error) {
 	if r := c.cached; r != nil { // copy the cached reply, since the caller may modify the result
-		c.forget()
-		c.answered, c.reply = true, append(c.room(), r.Frame...)
+		c.clearReply()
+		c.answered, c.reply = true, append(c.replyBuffer(), r.Frame...)
 	}
 	if !c.replied() {
 		return resp.Reader{}, ErrNoReply
@@ -209,21 +209,21 @@ func (c *Cmd) Any() (any, error) {
 
 func anything(r *resp.Reader) (any, error) {
 	v, err := r.Any()
-	return ownValue(v), err
+	return convertErrors(v), err
 }
 
-// ownValue replaces each resp.Error inside a decoded value with a *ServerError, in place.
-func ownValue(v any) any {
+// convertErrors replaces each resp.Error inside a decoded value with a *ServerError, in place.
+func convertErrors(v any) any {
 	switch v := v.(type) {
 	case resp.Error:
 		return newServerError(v)
 	case []any:
 		for i := range v {
-			v[i] = ownValue(v[i])
+			v[i] = convertErrors(v[i])
 		}
 	case resp.Map:
 		for i := range v {
-			v[i].Value = ownValue(v[i].Value)
+			v[i].Value = convertErrors(v[i].Value)
 		}
 	}
 	return v

@@ -51,7 +51,7 @@ func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	if tx {
 		return (&Tx{cmds: make([]*Cmd, n-2)}).Verdict(replies, false)
 	}
-	v := judge(errorOf(replies), "")
+	v := verdictOf(errorOf(replies), "")
 	if v.Then == fdengine.Deliver {
 		return v
 	}

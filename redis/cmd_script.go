@@ -103,8 +103,8 @@ func needsSource(err error, known *Cmd) bool {
 	return len(exists) != 1 || !exists[0] // if the script exists, NOSCRIPT was its own return value
 }
 
-// vouched wraps cmd in a RefusedWhole if s was made by Script.RefusedWhole.
-func (s *Script) vouched(cmd *Cmd) fdengine.Command {
+// wrapIfRefusedWhole wraps cmd in a RefusedWhole if s was made by Script.RefusedWhole.
+func (s *Script) wrapIfRefusedWhole(cmd *Cmd) fdengine.Command {
 	if s.whole {
 		return RefusedWhole{cmd}
 	}
@@ -139,7 +139,7 @@ func (r RefusedWhole) Spec() fdengine.Spec {
 // did not run.
 func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frames); e != nil {
-		if v = judge(e, ""); v.Then == fdengine.Deliver {
+		if v = verdictOf(e, ""); v.Then == fdengine.Deliver {
 			return fdengine.Verdict{} // the script's own error
 		}
 		v.Ran = fdengine.RanNo

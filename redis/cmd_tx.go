@@ -24,11 +24,11 @@ import (
 // open connection, the server runs the commands individually, and the TxError reports that. Should
 // the connection also fail partway through that Tx, the commands that arrived can run again.
 type Tx struct {
-	cmds    []*Cmd
-	vouched bool
-	fast    bool
-	budget  int
-	timeout time.Duration
+	cmds        []*Cmd
+	allowReplay bool
+	fast        bool
+	budget      int
+	timeout     time.Duration
 
 	encoded  int  // length of the last encoded request
 	extended bool // a type that embeds the Tx added bytes to the last request
@@ -53,7 +53,7 @@ func (t *Tx) Add(cmds ...*Cmd) *Tx {
 // AllowReplay marks the transaction as safe to run twice. It takes effect only if each command has
 // the class Replay.
 func (t *Tx) AllowReplay() *Tx {
-	t.vouched = true
+	t.allowReplay = true
 	return t
 }
 
@@ -91,7 +91,7 @@ func (t *Tx) Key() (key []byte, ok bool) {
 // Spec implements fdengine.Speccer.
 func (t *Tx) Spec() fdengine.Spec {
 	class := carry.Replay
-	if !t.vouched || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
+	if !t.allowReplay || slices.ContainsFunc(t.cmds, func(c *Cmd) bool { return c.Class() != carry.Replay }) {
 		class = carry.NoRetry
 	}
 	return fdengine.Spec{Class: class, Budget: t.budget, Timeout: t.timeout, Frames: len(t.cmds) + 2, Atomic: true, FailFast: t.fast}
@@ -174,11 +174,11 @@ type txReply struct {
 	exec   []byte
 	// cause is the error reply to MULTI, or else to the first refused command, or else to EXEC. It
 	// is nil if EXEC ran.
-	cause *ServerError
-	index int  // index of the first refused command; -1 if there is none or ran is set
-	apart bool // MULTI was denied, so the server handled each command by itself
-	open  bool // EXEC was refused, and the transaction is still open
-	ran   bool // MULTI was refused, and a command then ran outside the transaction
+	cause       *ServerError
+	index       int  // index of the first refused command; -1 if there is none or ran is set
+	multiDenied bool // MULTI was denied, so the server handled each command by itself
+	open        bool // EXEC was refused, and the transaction is still open
+	ran         bool // MULTI was refused, and a command then ran outside the transaction
 }
 
 // split parses the transaction's replies, which are the last ones in frames. A type that embeds the
@@ -199,7 +199,7 @@ func (t *Tx) split(frames []byte) (x txReply, err error) {
 		return x, nil
 	}
 	refused := errorOf(all[multi])
-	x.apart = refused != nil && judge(refused, "").Then == fdengine.Deliver
+	x.multiDenied = refused != nil && verdictOf(refused, "").Then == fdengine.Deliver
 	for i, frame := range x.queued {
 		e := errorOf(frame)
 		x.ran = x.ran || refused != nil && e == nil
@@ -213,7 +213,7 @@ func (t *Tx) split(frames []byte) (x txReply, err error) {
 	if _, reason, ok := strings.Cut(end.Message, "because of: "); ok && end.Code == "EXECABORT" {
 		end = newServerError(resp.Error(reason))
 	}
-	x.open = refused == nil && end.Code != "EXECABORT" && errorOf(x.exec).Code != "EXECABORT" && judge(end, "").Then == fdengine.Deliver
+	x.open = refused == nil && end.Code != "EXECABORT" && errorOf(x.exec).Code != "EXECABORT" && verdictOf(end, "").Then == fdengine.Deliver
 	x.cause = cmp.Or(refused, x.cause, end)
 	return x, nil
 }
@@ -226,7 +226,7 @@ func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	if err != nil || x.cause == nil {
 		return fdengine.Verdict{}
 	}
-	v := judge(x.cause, "")
+	v := verdictOf(x.cause, "")
 	if x.open { // later commands would be queued and never run
 		return fdengine.Verdict{Conn: fdengine.Cut, Err: x.cause}
 	}

@@ -47,7 +47,7 @@ type Conn struct {
 	dirty   bool  // the connection's state has changed, so it must not be reused
 	watches bool  // a WATCH may be in effect
 	single  bool  // the Conn belongs to Client.Watch, which allows one transaction
-	over    bool  // the one transaction of Client.Watch has been sent
+	txSent  bool  // the one transaction of Client.Watch has been sent
 	wrote   bool  // the borrower has sent a write, which WAIT can confirm
 	closed  bool
 
@@ -95,7 +95,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			return err
 		}
 	}
-	if c.over {
+	if c.txSent {
 		return failure.NotSent(nil, errTxDone)
 	}
 	if err := c.admit(ctx, call, cmd); err != nil {
@@ -103,7 +103,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	}
 	switch v := cmd.(type) {
 	case *Cmd:
-		if err := v.checkOwn(true); err != nil {
+		if err := v.checkDedicated(true); err != nil {
 			return failure.NotSent(nil, err)
 		}
 		if !c.wrote && v.isWait() {
@@ -115,9 +115,9 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		case command.SetsUp, command.ChangesState:
 			c.dirty = true
 		}
-		return c.completed(v, c.run(ctx, ownCmd{v}, v.entry.HoldTime(&v.args)))
+		return c.completed(v, c.run(ctx, dedicatedCmd{v}, v.entry.HoldTime(&v.args)))
 	case *Tx:
-		c.over = c.single
+		c.txSent = c.single
 		err := c.run(ctx, v, 0)
 		var t *TxError
 		if err == nil || errors.As(err, &t) && !t.Aborted {
@@ -189,7 +189,7 @@ func (n *node) connected(ctx context.Context, conn *pool.Conn) error {
 	l.doer, l.stream.Pushed = l, n.pushed
 	defer func() { l.closed = true }()
 	if r := n.owner; r != nil {
-		ctx = context.WithValue(ctx, hookOf{r}, true)
+		ctx = context.WithValue(ctx, onConnectKey{r}, true)
 	}
 	if err := cmp.Or(n.options.OnConnect(ctx, l), l.lost); err != nil {
 		return err
@@ -307,7 +307,7 @@ func (c *core) watch(ctx context.Context, fn func(tx *Conn) error, keys []string
 	tx.single = true
 	err = fn(tx)
 	call := c.begin(nil)
-	if tx.over = false; tx.watches && tx.do(ctx, &call, Build("UNWATCH")) == nil {
+	if tx.txSent = false; tx.watches && tx.do(ctx, &call, Build("UNWATCH")) == nil {
 		tx.watches = false
 	}
 	return err

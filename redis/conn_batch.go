@@ -38,7 +38,7 @@ func (c *Conn) sendBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 }
 
 func (c *Conn) batchable(ctx context.Context, call *retry.Record, cmd *Cmd) bool {
-	return c.unbound == nil && !c.over && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, call, cmd) == nil
+	return c.unbound == nil && !c.txSent && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, call, cmd) == nil
 }
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
@@ -46,7 +46,7 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	err := c.run(ctx, b, 0)
 	for i, cmd := range cmds {
 		if errs[i] = err; err == nil {
-			errs[i] = c.completed(cmd, c.decode(ownCmd{cmd}, b.replies[i], 0))
+			errs[i] = c.completed(cmd, c.decode(dedicatedCmd{cmd}, b.replies[i], 0))
 		}
 	}
 }

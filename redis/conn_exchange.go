@@ -48,7 +48,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, c.conn.NotAtomic)
 	}
 	if c.lost == nil {
-		c.lost = c.settle()
+		c.lost = c.drainPushes()
 	}
 	if c.lost != nil {
 		return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
@@ -82,9 +82,9 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 // stale reports whether the connection leads to a former master.
 func (c *Conn) stale() bool { return c.lent() && c.node.leases.Stale(c.conn) }
 
-// settle consumes the data that arrived since the last reply. It returns an error for anything but
+// drainPushes consumes the data that arrived since the last reply. It returns an error for anything but
 // push messages.
-func (c *Conn) settle() error {
+func (c *Conn) drainPushes() error {
 	for len(c.stream.Unread) > 0 || !c.conn.Quiet() {
 		if err := c.conn.SetReadDeadline(dial.Deadline(time.Now(), c.replyTimeout(0))); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	err := panics.Catch("DecodeReply", func() error {
 		host, _, _ := net.SplitHostPort(c.conn.Addr())
-		v := judge(errorOf(reply), host)
+		v := verdictOf(errorOf(reply), host)
 		if j, ok := cmd.(fdengine.Verdicter); ok {
 			v = j.Verdict(reply, false)
 		}

@@ -98,7 +98,7 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 // aborted by OOM is resent without one.
 func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) (err error) {
 	cmd := f.cmd
-	if c, ok := cmd.(*Cmd); ok && c.described().Script && conn.node.owner != nil || conn.lender != nil && slotGuard(cmd) != nil {
+	if c, ok := cmd.(*Cmd); ok && c.tableEntry().Script && conn.node.owner != nil || conn.lender != nil && slotGuard(cmd) != nil {
 		cmd = wrapForCluster(cmd)
 	}
 	err = errNoReturn // stays set if a callback calls runtime.Goexit
@@ -108,7 +108,7 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 		}
 	}()
 	err = conn.do(ctx, call, cmd)
-	if m, ok := cmd.(*wrappedScript); ok && m.full {
+	if m, ok := cmd.(*wrappedScript); ok && m.oomAborted {
 		var again bool
 		if again, err = call.Next(ctx, retry.NotRun(err, retry.Again)); again {
 			return conn.do(ctx, call, m.Cmd)
@@ -142,13 +142,13 @@ func (n *node) refusedAsFormerPrimary(err error) bool {
 	if !errors.As(err, &e) || !n.discovers() && e.Code != "REDIRECT" {
 		return false
 	}
-	v := judge(e, "")
+	v := verdictOf(e, "")
 	return v.Ran == fdengine.RanNo && (v.Then == fdengine.Reroute || v.Then == fdengine.RetryHere)
 }
 
 // refusedUnrun reports whether v proves that cmd did not run and may succeed later or elsewhere.
 func refusedUnrun(cmd fdengine.Command, v fdengine.Verdict) bool {
-	if own, ok := cmd.(ownCmd); ok && own.Spec().Opaque && (own.entry.Script || v.Then != fdengine.Reroute) {
+	if own, ok := cmd.(dedicatedCmd); ok && own.Spec().Opaque && (own.entry.Script || v.Then != fdengine.Reroute) {
 		return false // a script or module may have returned the error after writing
 	}
 	return v.Ran == fdengine.RanNo && (v.Then == fdengine.Reroute || v.Then == fdengine.RetryHere)

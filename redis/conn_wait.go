@@ -57,7 +57,7 @@ type Acks struct {
 func checkWrite(cmd fdengine.Command) error {
 	switch v := cmd.(type) {
 	case *Cmd:
-		if err := v.checkOwn(false); err != nil || v.mayWrite() {
+		if err := v.checkDedicated(false); err != nil || v.mayWrite() {
 			return err
 		}
 	case *Tx:
@@ -125,7 +125,7 @@ func readAcks(r *resp.Reader) (Acks, error) {
 }
 
 func (c *Cmd) mayWrite() bool {
-	c.look()
+	c.lookUp()
 	return c.args.Named && c.entry.Writes
 }
 
@@ -145,11 +145,11 @@ func (c *Cmd) isWait() bool { return c.entry.Word == "WAIT" || c.entry.Word == "
 func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 	for i := 1; i < cmd.args.Count()-1; i++ {
 		if string(cmd.args.At(i)) != "0" {
-			cmd.forget()
+			cmd.clearReply()
 			return failure.NotSent(nil, ErrWaitWithoutWrite)
 		}
 	}
-	if err := c.run(ctx, ownCmd{cmd}, cmd.entry.HoldTime(&cmd.args)); err != nil {
+	if err := c.run(ctx, dedicatedCmd{cmd}, cmd.entry.HoldTime(&cmd.args)); err != nil {
 		return err
 	}
 	none := ":0\r\n"

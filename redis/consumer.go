@@ -137,7 +137,7 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 // temporarily unable to serve.
 func transient(err error) bool {
 	if e, ok := errors.AsType[*ServerError](err); ok {
-		return judge(e, "").Then == fdengine.RetryHere
+		return verdictOf(e, "").Then == fdengine.RetryHere
 	}
 	final := errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed)
 	return !final && (errors.Is(err, fdengine.ErrMaybeExecuted) || errors.Is(err, ErrSessionLost))

@@ -106,7 +106,7 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 // replacement, diversion, wrapping or splitting. Otherwise it returns nil. In a cluster it also
 // returns the router, through which the command must be sent.
 func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
-	switch e := cmd.described(); {
+	switch e := cmd.tableEntry(); {
 	case !e.Plain || c.options.ReplicaReads && e.Replica:
 		return nil, nil
 	case c.router == nil:
@@ -254,7 +254,7 @@ func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cm
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	if err := cmd.checkOwn(false); err != nil {
+	if err := cmd.checkDedicated(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
 	conn, err := c.follow(ctx, call, firstCommand{cmd: cmd})
@@ -289,7 +289,7 @@ func (c *core) dispatchScript(ctx context.Context, call *retry.Record, s *Script
 		known := Build("SCRIPT").Arg("EXISTS").Arg(s.digest)
 		var err error
 		if s.whole || cmd.class == carry.Replay {
-			err = c.dispatchCall(ctx, call, s.vouched(cmd))
+			err = c.dispatchCall(ctx, call, s.wrapIfRefusedWhole(cmd))
 		} else if err = c.dispatchCall(ctx, call, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
 			err = cmd.err
 		}
@@ -301,9 +301,9 @@ func (c *core) dispatchScript(ctx context.Context, call *retry.Record, s *Script
 			return err
 		}
 	}
-	cmd.forget()
-	cmd.args, cmd.looked = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
-	return c.dispatchCall(ctx, call, s.vouched(cmd))
+	cmd.clearReply()
+	cmd.args, cmd.lookedUp = cmd.args.Replace(map[int]string{0: s.command("EVAL"), 1: s.source}), false
+	return c.dispatchCall(ctx, call, s.wrapIfRefusedWhole(cmd))
 }
 
 // onNode calls f with the node that serves cmd; see router.on.

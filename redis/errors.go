@@ -96,15 +96,15 @@ func Recognise(err error) policy.Reason {
 	switch {
 	case !errors.As(err, &e), errors.As(err, &tx) && !tx.Aborted:
 		return policy.Unclassified
-	case slices.Contains(refusing, e.Code), e.Code == "ERR" && failure.HasPrefixFold(e.Message, failure.MaxClients):
+	case slices.Contains(refusalCodes, e.Code), e.Code == "ERR" && failure.HasPrefixFold(e.Message, failure.MaxClients):
 		return policy.NotAccepting
 	}
 	return policy.Unclassified
 }
 
-// refusing lists the error codes with which a server temporarily refuses all commands, or all
+// refusalCodes lists the error codes with which a server temporarily refuses all commands, or all
 // writes. It is read-only.
-var refusing = []string{"OOM", "MISCONF", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY", "CLUSTERDOWN"}
+var refusalCodes = []string{"OOM", "MISCONF", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY", "CLUSTERDOWN"}
 
 // safeCode returns the code of the error reply in err for telemetry, or "" if there is none.
 func safeCode(err error) string {

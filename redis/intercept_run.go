@@ -109,7 +109,7 @@ func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context
 	}()
 	call.Start = time.Now()
 	for _, cmd := range call.Cmds {
-		cmd.forget() // a refused command must not keep the reply of its last use
+		cmd.clearReply() // a refused command must not keep the reply of its last use
 	}
 	chain := call.hooks.chain
 	firstOfUser := len(chain) - len(call.hooks.interceptors())
@@ -189,7 +189,7 @@ func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 func (call *Call) save() []savedCmd {
 	saved := make([]savedCmd, len(call.Cmds))
 	for i, cmd := range call.Cmds {
-		saved[i] = savedCmd{cmd.args, cmd.described()}
+		saved[i] = savedCmd{cmd.args, cmd.tableEntry()}
 	}
 	call.entered = append(call.entered, layer{saved: saved})
 	return saved
@@ -223,7 +223,7 @@ func (call *Call) end(err error) {
 	defer call.end(err)
 	for i, was := range l.saved {
 		cmd := call.Cmds[i]
-		cmd.args, cmd.entry, cmd.looked = was.args, was.entry, true
+		cmd.args, cmd.entry, cmd.lookedUp = was.args, was.entry, true
 	}
 	if l.after != nil {
 		l.after(l.ctx, call, err)

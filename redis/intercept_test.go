@@ -112,7 +112,7 @@ func TestRewritingFindsEveryKey(t *testing.T) {
 		"MSET a " + large + " " + large + " 2 c " + large: "MSET p:a " + large + " p:" + large + " 2 p:c " + large,
 	} {
 		cmd := split(line)
-		args := cmd.described().RewriteKeys(&cmd.args, func(key string) string { return "p:" + key })
+		args := cmd.tableEntry().RewriteKeys(&cmd.args, func(key string) string { return "p:" + key })
 		require.Equal(t, []string{want}, encoded(t, args.AppendTo(nil)))
 		require.Equal(t, line, words(cmd))
 	}

@@ -185,7 +185,7 @@ func TestAllocNothingToFindAKey(t *testing.T) {
 	for _, cmd := range []*Cmd{Get("k"), NewCmd("EVAL", "return", 1, "k"), NewCmd("XREAD", "COUNT", 1, "STREAMS", "s", "0"), NewCmd("JSON.GET", "k"), split("MSETEX 2 a v b w"), split("SORT a STORE b")} {
 		frame := cmd.appendTo(nil)
 		require.Zero(t, testing.AllocsPerRun(100, func() {
-			cmd.looked = false
+			cmd.lookedUp = false
 			_, _ = cmd.Key()
 			request, _, _ := ParseRequest(frame)
 			n := 0

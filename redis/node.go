@@ -167,10 +167,10 @@ type sharedPool struct {
 	addr    string                    // the address of that connection; owned by the engine's goroutine
 	cache   *cache.Cache              // the client-side cache, or nil
 
-	renewing  atomic.Bool               // conn reached its maximum age, and its replacement is being dialed
-	unreached atomic.Bool               // the last dial failed, for a shared or a dedicated connection
-	stalled   atomic.Bool               // the server has stopped answering; set by watchSilence
-	failedAt  atomic.Pointer[time.Time] // time of the last failed dial; set before unreached
+	renewing   atomic.Bool               // conn reached its maximum age, and its replacement is being dialed
+	dialFailed atomic.Bool               // the last dial failed, for a shared or a dedicated connection
+	stalled    atomic.Bool               // the server has stopped answering; set by watchSilence
+	failedAt   atomic.Pointer[time.Time] // time of the last failed dial; set before unreached
 }
 
 // Dialing reports whether ctx belongs to a dial that the shared connection may have to wait for.
@@ -192,7 +192,7 @@ func (p *sharedPool) note(err error) {
 		if err != nil {
 			p.failedAt.Store(new(time.Now()))
 		}
-		p.unreached.Store(err != nil)
+		p.dialFailed.Store(err != nil)
 	}
 }
 

@@ -20,13 +20,13 @@ var ErrOvertaken = inorder.ErrOvertaken
 // exposedReads returns the indexes of the reads whose result a later command of cmds may change.
 // Such reads must not be replayed.
 func exposedReads(cmds []*Cmd) (exposed []int) {
-	first := slices.IndexFunc(cmds, func(c *Cmd) bool { return c != nil && c.described().IsRead() })
-	if first < 0 || !slices.ContainsFunc(cmds[first:], func(c *Cmd) bool { return c != nil && !c.described().IsRead() }) {
+	first := slices.IndexFunc(cmds, func(c *Cmd) bool { return c != nil && c.tableEntry().IsRead() })
+	if first < 0 || !slices.ContainsFunc(cmds[first:], func(c *Cmd) bool { return c != nil && !c.tableEntry().IsRead() }) {
 		return nil
 	}
 	later := command.NewFootprints(false)
 	for i := len(cmds) - 1; i >= first; i-- {
-		if c := cmds[i]; c != nil && later.Exposes(c.described(), &c.args) {
+		if c := cmds[i]; c != nil && later.Exposes(c.tableEntry(), &c.args) {
 			exposed = append(exposed, i)
 		}
 	}
@@ -115,7 +115,7 @@ var nodeBatches = sync.Pool{New: func() any { return new(nodeBatch) }}
 
 func (b *nodeBatch) Describe(i int) (*command.Entry, *command.Args) {
 	if cmd := b.cmds[i]; cmd != nil {
-		return cmd.described(), &cmd.args
+		return cmd.tableEntry(), &cmd.args
 	}
 	return nil, nil
 }
@@ -124,7 +124,7 @@ func (b *nodeBatch) Home(i int) *fdengine.Engine {
 	if b.routed == nil {
 		return b.Engine
 	}
-	return b.routed.home(b.routed.shards.Load(), b.cmds[i]).engine
+	return b.routed.route(b.routed.shards.Load(), b.cmds[i]).engine
 }
 
 func (b *nodeBatch) Left(e *fdengine.Engine, err error) bool {
@@ -133,7 +133,7 @@ func (b *nodeBatch) Left(e *fdengine.Engine, err error) bool {
 
 func (*nodeBatch) Refused(err error) bool {
 	e, _ := err.(*ServerError)
-	return judge(e, "").Ran == fdengine.RanNo
+	return verdictOf(e, "").Ran == fdengine.RanNo
 }
 
 func (b *nodeBatch) Fail(i int, err error) { b.cmds[i].fail(err) }

@@ -184,7 +184,7 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	if l.conn = l.master.pool.conn.Load(); l.conn != nil {
 		host, _, _ = net.SplitHostPort(l.conn.Addr())
 	}
-	v := judge(errorOf(frames), host)
+	v := verdictOf(errorOf(frames), host)
 	if r := l.master.owner; r != nil && v.Then == fdengine.Reroute {
 		next, exists := r.target(v.Hint.Addr)
 		if !exists {

@@ -63,7 +63,7 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	if e != nil && e.Code == "REDIRECT" && !p.follows {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: failure.RedirectAddr(e.Message, p.host)}}
 	}
-	return judge(e, p.host)
+	return verdictOf(e, p.host)
 }
 
 // errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for
@@ -75,9 +75,9 @@ func errorOf(frame []byte) *ServerError {
 	return (*ServerError)(failure.Parse(frame))
 }
 
-// judge returns the verdict for the error reply e, which may be nil. host is used for a redirect
+// verdictOf returns the verdict for the error reply e, which may be nil. host is used for a redirect
 // that names only a port.
-func judge(e *ServerError, host string) fdengine.Verdict {
+func verdictOf(e *ServerError, host string) fdengine.Verdict {
 	v, cause := failure.Judge((*failure.Reply)(e), host)
 	if v.Conn != fdengine.Keep {
 		v.Err = (*ServerError)(cause)

@@ -123,7 +123,7 @@ type replicaCall struct {
 
 var replicaCalls = sync.Pool{New: func() any {
 	c := new(replicaCall)
-	c.Start = c.askPrimaryToo
+	c.Start = c.hedgeOnPrimary
 	return c
 }}
 
@@ -160,7 +160,7 @@ func (c *replicaCall) run() []error {
 			s.reads.Add(1)
 			continue
 		}
-		if refused, ok := err.(*ServerError); ok && refused.Code != "TRYAGAIN" && judge(refused, "").Then == fdengine.RetryHere {
+		if refused, ok := err.(*ServerError); ok && refused.Code != "TRYAGAIN" && verdictOf(refused, "").Then == fdengine.RetryHere {
 			c.replica.usable.Store(false)
 		}
 		switch copied := i - len(c.cmds) + len(c.copies); {
@@ -235,7 +235,7 @@ func (c *replicaCall) askReplica() {
 	}
 	c.submission.Context, c.submission.Began = ctx, c.call.Began
 	ctx = &c.submission // not marked as gated, so that the Gate also checks a fallback to the primary
-	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.share(c.sentAt)))
+	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.hedgeDelay(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)
 	} else {
@@ -247,9 +247,9 @@ func (c *replicaCall) askReplica() {
 	}
 }
 
-// share returns how long to wait for one server before trying the other. That is half of the call's
+// hedgeDelay returns how long to wait for one server before trying the other. That is half of the call's
 // remaining time, and at most replicaTimeout.
-func (c *replicaCall) share(now time.Time) time.Duration {
+func (c *replicaCall) hedgeDelay(now time.Time) time.Duration {
 	share := replicaTimeout
 	for _, cmd := range c.cmds {
 		if cmd.timeout > 0 {
@@ -262,9 +262,9 @@ func (c *replicaCall) share(now time.Time) time.Duration {
 	return share
 }
 
-// askPrimaryToo is the hedged attempt: it sends copies of the unanswered reads to the primary while
+// hedgeOnPrimary is the hedged attempt: it sends copies of the unanswered reads to the primary while
 // the caller still waits for the replica. Once the primary has answered, it cancels that wait.
-func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
+func (c *replicaCall) hedgeOnPrimary(a *hedge.Attempt) {
 	engine := c.replica.node.engine
 	// A short deadline of the caller does not prove the replica slow, so judge it by its oldest
 	// pending command.
@@ -272,7 +272,7 @@ func (c *replicaCall) askPrimaryToo(a *hedge.Attempt) {
 		c.replica.usable.Store(false)
 	}
 	for _, cmd := range c.cmds[c.answered.Load():] {
-		one := &Cmd{args: cmd.args, entry: cmd.entry, looked: true, part: cmd.part}
+		one := &Cmd{args: cmd.args, entry: cmd.entry, lookedUp: true, part: cmd.part}
 		one.inheritSettings(cmd)
 		c.copies = append(c.copies, one)
 	}
@@ -317,7 +317,7 @@ func (c *replicaCall) adopt(i int, copied *Cmd, err error) {
 	if cmd := c.cmds[i]; copied.replied() && fdengine.FateOf(err) == fdengine.Answered {
 		err = cmd.DecodeReply(fdengine.Reply{Frame: copied.reply, Sends: 1})
 	} else {
-		cmd.forget()
+		cmd.clearReply()
 	}
 	r := c.call.For(fdengine.Spec{})
 	r.Discarded = c.errs[i] == Nil || fdengine.FateOf(c.errs[i]) == fdengine.MaybeExecuted
@@ -328,7 +328,7 @@ func (c *replicaCall) adopt(i int, copied *Cmd, err error) {
 func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexes []int) []error {
 	c.copies, c.history = c.copies[:0], c.history[:0]
 	for _, i := range indexes {
-		c.cmds[i].forget()
+		c.cmds[i].clearReply()
 		c.copies, c.history = append(c.copies, c.cmds[i]), append(c.history, c.records[i])
 	}
 	c.outcomes = slices.Grow(c.outcomes[:0], len(indexes))[:len(indexes)]
@@ -341,12 +341,12 @@ func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexe
 // the last check. If the primary does not answer, the replica's empty replies are accepted, unless
 // a slot may be migrating. It returns the indexes of the reads that still need the primary.
 func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
+	ctx, cancel := context.WithTimeout(c.ctx, c.hedgeDelay(time.Now()))
 	defer cancel()
 	brief := c.call
 	brief.GaveUp = true
 	trusted := sync.OnceValue(func() bool {
-		ctx, cancel := context.WithTimeout(c.ctx, c.share(time.Now()))
+		ctx, cancel := context.WithTimeout(c.ctx, c.hedgeDelay(time.Now()))
 		defer cancel()
 		return c.set.noSlotIsImported(ctx)
 	})
@@ -378,7 +378,7 @@ func (r *replicaRead) Spec() fdengine.Spec {
 
 // Verdict implements fdengine.Verdicter.
 func (*replicaRead) Verdict(frames []byte, _ bool) fdengine.Verdict {
-	v := judge(errorOf(frames), "")
+	v := verdictOf(errorOf(frames), "")
 	v.Then = fdengine.Deliver
 	return v
 }

@@ -55,10 +55,10 @@ type replicaSet struct {
 	trustsEmpty atomic.Bool   // accept empty replies: the primary is silent and no slot is migrating
 
 	// The fields below are owned by the goroutine of replicaSet.run.
-	last    replicationPoint // the primary's position at the last check that it answered
-	lacking int              // consecutive checks at which some online replicas were not usable
-	warned  bool             // the warning that the primary refuses INFO has been logged
-	closing sync.WaitGroup
+	last          replicationPoint // the primary's position at the last check that it answered
+	missingChecks int              // consecutive checks at which some online replicas were not usable
+	warned        bool             // the warning that the primary refuses INFO has been logged
+	closing       sync.WaitGroup
 }
 
 type replica struct {
@@ -231,9 +231,9 @@ func (s *replicaSet) check(ctx context.Context) {
 	}
 	all.Wait()
 	// The slot map may not have a new replica yet. Reload it at doubling intervals.
-	if s.lacking++; len(online) <= s.stats().Usable {
-		s.lacking = 0
-	} else if s.primary.owner != nil && s.lacking&(s.lacking-1) == 0 {
+	if s.missingChecks++; len(online) <= s.stats().Usable {
+		s.missingChecks = 0
+	} else if s.primary.owner != nil && s.missingChecks&(s.missingChecks-1) == 0 {
 		s.primary.backend.refresh()
 	}
 }

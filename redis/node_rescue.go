@@ -110,7 +110,7 @@ func (n *node) sendDirect(ctx context.Context, addrs []string, cmd *Cmd) (answer
 		outcome := m.do(ctx, cmd)
 		m.release()
 		refusal, _ := outcome.(*ServerError)
-		if v := judge(refusal, ""); fdengine.FateOf(outcome) == carry.NotSent || v.Then != fdengine.Deliver || v.Conn != fdengine.Keep {
+		if v := verdictOf(refusal, ""); fdengine.FateOf(outcome) == carry.NotSent || v.Then != fdengine.Deliver || v.Conn != fdengine.Keep {
 			continue
 		}
 		if answered, err = true, outcome; codeOf(err) != "NOTBUSY" {

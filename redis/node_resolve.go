@@ -26,7 +26,7 @@ func (c *core) resolve(ctx context.Context, call *retry.Record, cmd fdengine.Com
 	return nil
 }
 
-func unknown(cmd *Cmd) bool { return cmd != nil && !cmd.described().Known }
+func unknown(cmd *Cmd) bool { return cmd != nil && !cmd.tableEntry().Known }
 
 func (c *core) resolveAll(ctx context.Context, call *retry.Record, cmds []*Cmd, wait bool) error {
 	if !slices.ContainsFunc(cmds, unknown) {

@@ -252,7 +252,7 @@ func serverBehind(conn *pool.Conn) string {
 // sharedRole returns the role of the server on the shared connection, or "" if it reports none.
 func (r *roleChecker) sharedRole(ctx context.Context) string {
 	hello := Build("HELLO").FailFast()
-	if r.node.dial.Handshake.Peer.Bare() || r.node.engine.Do(ctx, ownCmd{hello}) != nil {
+	if r.node.dial.Handshake.Peer.Bare() || r.node.engine.Do(ctx, dedicatedCmd{hello}) != nil {
 		return ""
 	}
 	return discover.HelloRole(hello.reply)

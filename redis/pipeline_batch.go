@@ -222,7 +222,7 @@ func (b *pipelineBatch) settleCalls(errs []error) {
 // transact runs cmds as one transaction and fills b.errs.
 func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd) error {
 	o := &target.settings
-	b.tx = Tx{cmds: cmds, vouched: o.Retry == RetryAlways, budget: o.Budget, timeout: cmds[0].timeout, fast: o.FailFast}
+	b.tx = Tx{cmds: cmds, allowReplay: o.Retry == RetryAlways, budget: o.Budget, timeout: cmds[0].timeout, fast: o.FailFast}
 	err := b.invalid
 	if err == nil && target.shared != nil {
 		err = target.shared.Do(ctx, &b.tx)

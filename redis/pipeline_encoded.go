@@ -100,7 +100,7 @@ func (p *encodedPart) add(call *typedCall, result pendingResult) {
 		size += len(large.String)
 	}
 	class := cmd.entry.Class
-	if cmd.chosen {
+	if cmd.classSet {
 		class = cmd.class
 	}
 	p.End(size, class, cmd.entry.Script)
@@ -203,7 +203,7 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 		cmd, call := &p.cmds[i], b.calls.next()
 		args := p.argsOf(i, &call.more)
 		args.Enc = append(call.reserve(&call.request, &requestBuffers, call.cmd.args.Enc, len(args.Enc)), args.Enc...)
-		call.cmd.args, call.cmd.entry, call.cmd.looked = args, cmd.entry, true
+		call.cmd.args, call.cmd.entry, call.cmd.lookedUp = args, cmd.entry, true
 		call.direct, call.noop, call.deferred, call.result = cmd.direct, false, true, cmd.result
 		o.apply(&call.cmd)
 		if class := p.List[i].Class; cmd.exposed {

@@ -149,7 +149,7 @@ func failedAttempt(err error) laneOutcome {
 // effect: a proxy reports a lost connection with an error reply too.
 func refusedAttempt(command string, e *ServerError) laneOutcome {
 	a := laneOutcome{cause: refusedBy(command, e)}
-	switch v := judge(e, ""); {
+	switch v := verdictOf(e, ""); {
 	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // fdproxy sends UNAVAILABLE
 		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
 	case v.Ran == fdengine.RanNo, forbidden(e), e.Code == "OOM", e.Code == "MISCONF", e.Code == "CROSSSLOT":
@@ -182,7 +182,7 @@ type refusalLog struct {
 func (l *refusalLog) note(v fdengine.Verdict, cause error) {
 	if v.Then == fdengine.RetryHere {
 		l.last = cause
-		l.sender.obstacle.Store(new(cause))
+		l.sender.lastErr.Store(new(cause))
 	}
 }
 
@@ -205,7 +205,7 @@ type createCmd struct {
 // Verdict implements fdengine.Verdicter.
 func (c createCmd) Verdict(frame []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frame); e != nil {
-		v = judge(e, "")
+		v = verdictOf(e, "")
 		c.note(v, refusedBy("SET", e))
 	}
 	return v
@@ -258,7 +258,7 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	switch via := c.confirmer.Load(); {
 	case via == nil:
 	case v.Then == fdengine.Reroute:
-		via.judged = c
+		via.redirected = c
 	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep:
 		// Let the sender retry, since a retry by the engine would bypass the WAIT rounds.
 		v.Then, c.outcome.busy = fdengine.Deliver, true
@@ -290,7 +290,7 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 		if c.outcome = refusedAttempt(command, e); ours && c.outcome.Outcome != lane.Unavailable {
 			c.outcome.Outcome = lane.Refused
 		}
-		return judge(e, "")
+		return verdictOf(e, "")
 	}
 	c.outcome = laneOutcome{}
 	switch c.outcome.Outcome, c.outcome.result = c.Parse(text); c.outcome.Outcome {

@@ -28,7 +28,7 @@ type confirmer struct {
 	engine     *fdengine.Engine
 	group      *groupwait.Group
 
-	judged *batchCmd // the batch that was just redirected; owned by the engine's reader
+	redirected *batchCmd // the batch that was just redirected; owned by the engine's reader
 
 	mu struct {
 		sync.Mutex
@@ -145,7 +145,7 @@ func (c *confirmer) Reroute(h fdengine.Hint) *fdengine.Engine {
 	if to == nil {
 		return nil
 	}
-	c.judged.confirmer.Store(to)
+	c.redirected.confirmer.Store(to)
 	return to.engine
 }
 

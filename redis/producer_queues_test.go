@@ -164,7 +164,7 @@ func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
 			require.NotErrorIs(t, err, fdengine.ErrTimeout)
 			continue
 		}
-		pollUntil(t, func() bool { return p.sender.obstacle.Load() != nil || len(result) > 0 }) // the engine has given up
+		pollUntil(t, func() bool { return p.sender.lastErr.Load() != nil || len(result) > 0 }) // the engine has given up
 		down.Store(false)
 		require.NoError(t, <-result)
 		require.Equal(t, []string{"a"}, fastForm.stored(t, master))

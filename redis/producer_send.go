@@ -22,7 +22,7 @@ import (
 
 // sender sends the batches of one producer. The engine retries each attempt across connections and
 // redirects. The sender makes a further attempt if the engine cannot retry or has given up; see
-// lane.Decide and waitsOut.
+// lane.Decide and keepsWaiting.
 type sender struct {
 	client  *core
 	hooks   *hooks          // may be nil
@@ -36,7 +36,7 @@ type sender struct {
 
 	succeeded   atomic.Pointer[time.Time] // when a batch last succeeded
 	fastRefused atomic.Pointer[time.Time] // when the transaction form of a batch last failed
-	obstacle    atomic.Pointer[error]     // the error of the last attempt; nil if it succeeded
+	lastErr     atomic.Pointer[error]     // the error of the last attempt; nil if it succeeded
 	loss        atomic.Pointer[LossError] // the loss that stopped the producer; set only with StopOnFailure
 	reached     atomic.Bool               // a lane has been created, so the server was reached
 	deleted     atomic.Bool               // a Shutdown has already tried to delete the lanes
@@ -61,7 +61,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	switch {
 	case s.closed(ctx):
 		return batcher.Result{Err: s.closedError()}
-	case now.Sub(waiting) >= s.options.Timeout && s.obstacle.Load() != nil:
+	case now.Sub(waiting) >= s.options.Timeout && s.lastErr.Load() != nil:
 		return batcher.Result{Err: s.explain(fdengine.NotSent, fdengine.ErrTimeout, context.DeadlineExceeded)}
 	case !l.Usable(now) || !l.Probed:
 		if err := s.open(ctx, ready, l); err != nil {
@@ -73,7 +73,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	if err != nil && s.closed(ctx) {
 		return batcher.Result{Err: s.closedError()}
 	} else if err != nil {
-		s.obstacle.Store(new(err))
+		s.lastErr.Store(new(err))
 		return batcher.Result{Err: jobError(fdengine.NotSent, 0, fdengine.ErrTimeout, fmt.Errorf("redis: earlier batches are unconfirmed: %w", err))}
 	}
 	defer first.End(0)
@@ -125,7 +125,7 @@ func (s *sender) Fatal(r batcher.Result) bool {
 		return false
 	}
 	e, refused := errors.AsType[*ServerError](r.Err)
-	return !refused || fdengine.FateOf(r.Err) != fdengine.Answered || judge(e, "").Then != fdengine.Deliver
+	return !refused || fdengine.FateOf(r.Err) != fdengine.Answered || verdictOf(e, "").Then != fdengine.Deliver
 }
 
 // closed reports whether the producer or its client is closed. ctx must be the context passed to
@@ -259,13 +259,13 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 // reported in place of a bare timeout.
 func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcome, before error) {
 	if a.Outcome == lane.Applied {
-		if s.obstacle.Load() != nil {
-			s.obstacle.Store(nil)
+		if s.lastErr.Load() != nil {
+			s.lastErr.Store(nil)
 		}
 		return
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
-	if a.Wait = s.waitsOut(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
+	if a.Wait = s.keepsWaiting(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
 		// Keep ErrUnavailable in the cause, since a timeout may replace the class.
 		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
 	}
@@ -283,14 +283,14 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		}
 	}
 	if a.cause != nil {
-		s.obstacle.Store(new(a.cause))
+		s.lastErr.Store(new(a.cause))
 	}
 }
 
-// waitsOut reports whether the attempt a hit an outage that the batch should keep waiting through.
+// keepsWaiting reports whether the attempt a hit an outage that the batch should keep waiting through.
 // If MaxOutage is not set, only the producer's Timeout applies, because the default MaxOutage is no
 // longer than Sentinel's default failover time.
-func (s *sender) waitsOut(call *retry.Record, a *laneOutcome) bool {
+func (s *sender) keepsWaiting(call *retry.Record, a *laneOutcome) bool {
 	switch {
 	case a.class != fdengine.ErrUnavailable || a.cause == nil || pool.IsPermanent(a.cause):
 		return false
@@ -397,7 +397,7 @@ func jobError(fate fdengine.Fate, sends int, class, cause error) error {
 // explain returns the error for a job that gave up waiting. It adds the reason why the producer is
 // stalled, if one is known.
 func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
-	if obstacle := s.obstacle.Load(); obstacle != nil {
+	if obstacle := s.lastErr.Load(); obstacle != nil {
 		cause = fmt.Errorf("%w: %w", cause, *obstacle)
 	} else if engine := s.client.backend.primaryOf(s.key).engine.Stats(); engine.Outage > 0 {
 		cause = fmt.Errorf("%w: %w: %s", cause, fdengine.ErrUnavailable, engine.LastError)

@@ -130,7 +130,7 @@ func (op *opcode) start(c *typedCall, direct directForm, deferred bool) *typedCa
 	a := &c.cmd.args
 	a.Enc = append(a.Enc, op.head...)
 	a.N, a.Named = op.words, true
-	c.cmd.entry, c.cmd.looked = op.entry, true
+	c.cmd.entry, c.cmd.lookedUp = op.entry, true
 	c.direct, c.noop, c.deferred = direct, false, deferred
 	return c
 }
@@ -208,7 +208,7 @@ func (c *typedCall) keepAs(form directForm, frame []byte) error {
 		return nil
 	}
 	a.copied = false
-	a.reply = append(c.reserve(&c.reply, &replyBuffers, a.room(), len(frame)), frame...)
+	a.reply = append(c.reserve(&c.reply, &replyBuffers, a.replyBuffer(), len(frame)), frame...)
 	if e := errorOf(frame); e != nil {
 		a.err = e
 	}
@@ -269,7 +269,7 @@ func (c *typedCall) resetRequest() {
 	}
 	// The remaining fields are overwritten by opcode.start.
 	cmd.args.Enc = cmd.args.Enc[:0]
-	cmd.class, cmd.chosen, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
+	cmd.class, cmd.classSet, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
 }
 
 // typed reports whether a typed method or pipeline made the command.

@@ -144,13 +144,13 @@ var parameters = map[string]func(o *Options, text string) error{
 	"protocol":             func(o *Options, text string) error { return number(&o.Protocol, text) },
 	"pool_size":            func(o *Options, text string) error { return number(&o.Lent, text) },
 	"max_retries":          func(o *Options, text string) error { return number(&o.Engine.Budget, text) },
-	"dial_timeout":         func(o *Options, text string) error { return span(&o.DialTimeout, text) },
-	"conn_max_lifetime":    func(o *Options, text string) error { return span(&o.MaxAge, text) },
-	"read_timeout":         func(o *Options, text string) error { return span(&o.Engine.ReadTimeout, text) },
-	"write_timeout":        func(o *Options, text string) error { return span(&o.Engine.WriteTimeout, text) },
-	"min_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMin, text) },
-	"max_retry_backoff":    func(o *Options, text string) error { return span(&o.Engine.BackoffMax, text) },
-	"replica_max_stale":    func(o *Options, text string) error { return span(&o.ReplicaMaxStale, text) },
+	"dial_timeout":         func(o *Options, text string) error { return parseDuration(&o.DialTimeout, text) },
+	"conn_max_lifetime":    func(o *Options, text string) error { return parseDuration(&o.MaxAge, text) },
+	"read_timeout":         func(o *Options, text string) error { return parseDuration(&o.Engine.ReadTimeout, text) },
+	"write_timeout":        func(o *Options, text string) error { return parseDuration(&o.Engine.WriteTimeout, text) },
+	"min_retry_backoff":    func(o *Options, text string) error { return parseDuration(&o.Engine.BackoffMin, text) },
+	"max_retry_backoff":    func(o *Options, text string) error { return parseDuration(&o.Engine.BackoffMax, text) },
+	"replica_max_stale":    func(o *Options, text string) error { return parseDuration(&o.ReplicaMaxStale, text) },
 	"read_only":            replicaSwitch,
 	"route_randomly":       replicaSwitch,
 	"skip_verify":          tlsSwitch(func(o *Options) { o.TLS.InsecureSkipVerify = true }),
@@ -204,7 +204,7 @@ func number(to *int, text string) (err error) {
 	return nil
 }
 
-func span(to *time.Duration, text string) (err error) {
+func parseDuration(to *time.Duration, text string) (err error) {
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
 		*to = time.Duration(n) * time.Second
 		return nil

@@ -9,7 +9,7 @@ import (
 )
 
 func held(c *Cmd) time.Duration {
-	c.look()
+	c.lookUp()
 	return c.entry.HoldTime(&c.args)
 }
 
@@ -56,14 +56,14 @@ func TestOnlyWhatFitsALentConnectionMayRunThere(t *testing.T) {
 		"HELLO 3": "", "RESET": "", "ASKING": "", "SCRIPT DEBUG YES": "", "FAILOVER": "",
 	} {
 		got := ""
-		if split(line).checkOwn(false) == nil {
+		if split(line).checkDedicated(false) == nil {
 			got += "1"
 		}
-		if split(strings.ToLower(line)).checkOwn(true) == nil {
+		if split(strings.ToLower(line)).checkDedicated(true) == nil {
 			got += "2"
 		}
 		require.Equal(t, want, got, line)
 	}
-	require.Error(t, NewCmd("BLPOP", nil).checkOwn(true))
-	require.Error(t, new(Cmd).checkOwn(true))
+	require.Error(t, NewCmd("BLPOP", nil).checkDedicated(true))
+	require.Error(t, new(Cmd).checkDedicated(true))
 }

@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// mostKept is the maximum number of bytes of piped input that are kept for replay to the next
+// maxReplay is the maximum number of bytes of piped input that are kept for replay to the next
 // program.
-const mostKept = 64 << 20
+const maxReplay = 64 << 20
 
 // ErrInputGone means that standard input is too long to be replayed from the start to another
 // program.
@@ -38,15 +38,15 @@ func newInput(from io.Reader, keep int) *input {
 	return in
 }
 
-// room is the number of bytes that input may buffer beyond those kept for replay.
-const room = 64 << 10
+// readAhead is the number of bytes that input may buffer beyond those kept for replay.
+const readAhead = 64 << 10
 
 func (in *input) read() {
 	chunk := make([]byte, 32<<10)
 	for {
 		n, err := in.from.Read(chunk)
 		in.mu.Lock()
-		for len(in.buf) > in.keep+room {
+		for len(in.buf) > in.keep+readAhead {
 			in.changed.Wait()
 		}
 		in.buf = append(in.buf, chunk[:n]...)
@@ -59,40 +59,40 @@ func (in *input) read() {
 	}
 }
 
-// feeding is one program's position in the input.
-type feeding struct {
-	in   *input
-	at   int64 // bytes delivered so far, as an offset in the input
-	over bool  // stop has been called
-	err  error // read error that next presented to the program as the end of input
+// inputCursor is one program's position in the input.
+type inputCursor struct {
+	in      *input
+	at      int64 // bytes delivered so far, as an offset in the input
+	stopped bool  // stop has been called
+	err     error // read error that next presented to the program as the end of input
 }
 
 // feed returns a cursor over the input for a new program, and starts the reader goroutine on first
 // use. It returns ErrInputGone if the start of replayed input has been dropped.
-func (in *input) feed() (*feeding, error) {
+func (in *input) feed() (*inputCursor, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.keep > 0 && in.dropped > 0 {
 		return nil, ErrInputGone
 	}
 	in.begin.Do(func() { go in.read() })
-	return &feeding{in: in, at: in.dropped}, nil
+	return &inputCursor{in: in, at: in.dropped}, nil
 }
 
 // next returns the next chunk to write to the program, blocking until one is available. It returns
 // an empty chunk at the end of the input, or after stop.
-func (f *feeding) next() []byte {
+func (f *inputCursor) next() []byte {
 	in := f.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for !f.over && f.at == in.dropped+int64(len(in.buf)) && in.err == nil {
+	for !f.stopped && f.at == in.dropped+int64(len(in.buf)) && in.err == nil {
 		in.changed.Wait()
 	}
-	if f.over {
+	if f.stopped {
 		return nil
 	}
 	chunk := in.buf[f.at-in.dropped:]
-	chunk = chunk[:min(len(chunk), room)]
+	chunk = chunk[:min(len(chunk), readAhead)]
 	// An input that is not open for reading, as nohup may leave it, is empty rather than broken.
 	if len(chunk) == 0 && in.err != io.EOF && !errors.Is(in.err, syscall.EBADF) {
 		f.err = in.err
@@ -107,9 +107,9 @@ func (f *feeding) next() []byte {
 }
 
 // stop unblocks next and makes it return nil from then on.
-func (f *feeding) stop() {
+func (f *inputCursor) stop() {
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()
-	f.over = true
+	f.stopped = true
 	f.in.changed.Broadcast()
 }

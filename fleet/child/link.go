@@ -18,10 +18,10 @@ import (
 type link struct {
 	s                     *Streams
 	p                     *program
-	stdin, stdout, stderr ends     // unused ends are nil; in interactive mode stdin.ours is stdout.ours
-	fed                   *feeding // source of the program's stdin; nil if the program reads it directly
-	user                  *term.State
-	all                   sync.WaitGroup
+	stdin, stdout, stderr ends         // unused ends are nil; in interactive mode stdin.ours is stdout.ours
+	cursor                *inputCursor // source of the program's stdin; nil if the program reads it directly
+	savedTerminal         *term.State
+	wg                    sync.WaitGroup
 
 	// Each stream's goroutine owns that stream's fields below until the goroutines have exited.
 	stdoutTail, stderrTail tail
@@ -30,8 +30,8 @@ type link struct {
 
 // start starts the program and the goroutines that copy its streams.
 func (l *link) start() (err error) {
-	if l.s.keys {
-		if l.user, err = term.MakeRaw(int(l.s.in.Fd())); err != nil {
+	if l.s.interactive {
+		if l.savedTerminal, err = term.MakeRaw(int(l.s.in.Fd())); err != nil {
 			return errors.Join(err, l.close())
 		}
 	}
@@ -40,15 +40,15 @@ func (l *link) start() (err error) {
 	}
 	l.p.guard.watch(l.p.cmd.Process.Pid)
 	for _, e := range []*ends{&l.stdin, &l.stdout, &l.stderr} {
-		if e.its != nil {
-			_ = e.its.Close() // the program has its own copy
-			e.its = nil
+		if e.theirs != nil {
+			_ = e.theirs.Close() // the program has its own copy
+			e.theirs = nil
 		}
 	}
-	l.all.Go(func() { l.drain(l.stdout.ours, l.writeStdout) })
-	l.all.Go(func() { l.drain(l.stderr.ours, l.writeStderr) })
-	if l.fed != nil {
-		l.all.Go(l.feed)
+	l.wg.Go(func() { l.drain(l.stdout.ours, l.writeStdout) })
+	l.wg.Go(func() { l.drain(l.stderr.ours, l.writeStderr) })
+	if l.cursor != nil {
+		l.wg.Go(l.feed)
 	}
 	return nil
 }
@@ -56,16 +56,16 @@ func (l *link) start() (err error) {
 // end copies the program's remaining output and closes the link. It reports any input or output
 // that was lost.
 func (l *link) end() error {
-	if l.fed != nil {
-		l.fed.stop()
+	if l.cursor != nil {
+		l.cursor.stop()
 		_ = l.stdin.ours.SetWriteDeadline(time.Now()) // unblock a write that the program will never read
 	}
-	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(quiet))
-	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(quiet))
-	l.all.Wait()
+	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(drainTimeout))
+	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(drainTimeout))
+	l.wg.Wait()
 	err := errors.Join(lost("write the tool's standard output", l.stdoutErr), lost("write the tool's standard error", l.stderrErr))
-	if l.fed != nil && !l.s.keys {
-		err = errors.Join(err, lost("read the tool's standard input", l.fed.err))
+	if l.cursor != nil && !l.s.interactive {
+		err = errors.Join(err, lost("read the tool's standard input", l.cursor.err))
 	}
 	return errors.Join(err, l.close())
 }
@@ -83,40 +83,40 @@ func lost(action string, err error) error {
 
 // close closes all open pipes and pseudo-terminals, and restores the mode of the user's terminal.
 func (l *link) close() (err error) {
-	for _, f := range []*os.File{l.stdin.its, l.stdout.its, l.stderr.its, l.stdin.ours, l.stdout.ours, l.stderr.ours} {
+	for _, f := range []*os.File{l.stdin.theirs, l.stdout.theirs, l.stderr.theirs, l.stdin.ours, l.stdout.ours, l.stderr.ours} {
 		if f != nil {
 			_ = f.Close() // no data is pending; in interactive mode one file is closed twice
 		}
 	}
-	if l.user != nil {
-		return term.Restore(int(l.s.in.Fd()), l.user)
+	if l.savedTerminal != nil {
+		return term.Restore(int(l.s.in.Fd()), l.savedTerminal)
 	}
 	return nil
 }
 
 const (
-	// quiet is how long to wait for more output after the program has exited. EOF may never arrive,
+	// drainTimeout is how long to wait for more output after the program has exited. EOF may never arrive,
 	// because another process can still hold the stream open.
-	quiet = 100 * time.Millisecond
-	// mostLeft is the maximum number of bytes read from a stream after the program has exited. It
+	drainTimeout = 100 * time.Millisecond
+	// maxAfterExit is the maximum number of bytes read from a stream after the program has exited. It
 	// exceeds a pipe's capacity, so any further output comes from another process.
-	mostLeft = 1 << 20
+	maxAfterExit = 1 << 20
 )
 
 // drain passes everything that it reads to write. It returns at EOF, or once the program has exited
 // and its remaining output is read.
 func (l *link) drain(from *os.File, write func([]byte)) {
 	buf := make([]byte, 32<<10)
-	for left := 0; left < mostLeft; {
+	for left := 0; left < maxAfterExit; {
 		if l.p.ended.Load() {
-			_ = from.SetReadDeadline(time.Now().Add(quiet))
+			_ = from.SetReadDeadline(time.Now().Add(drainTimeout))
 		}
 		n, err := from.Read(buf)
 		if errors.Is(err, os.ErrDeadlineExceeded) { // on a busy machine the deadline can pass before the first read
 			n, err = readNow(from, buf)
 		}
 		if n > 0 {
-			l.p.shown.CompareAndSwap(nothing, something)
+			l.p.outputState.CompareAndSwap(noOutput, sawOutput)
 			write(buf[:n])
 		}
 		if err != nil {
@@ -132,7 +132,7 @@ func (l *link) drain(from *os.File, write func([]byte)) {
 // the program's next write fails too, as it would without fleet.
 func (l *link) writeStdout(b []byte) {
 	l.stdoutTail.add(b)
-	if l.p.shown.Load() != something {
+	if l.p.outputState.Load() != sawOutput {
 		return
 	}
 	if _, l.stdoutErr = (blocking{l.s.out}).Write(b); l.stdoutErr != nil {
@@ -158,18 +158,18 @@ func readNow(f *os.File, buf []byte) (n int, err error) {
 // feed copies input to the program until the input ends or the program exits.
 func (l *link) feed() {
 	for {
-		b := l.fed.next()
+		b := l.cursor.next()
 		if len(b) == 0 {
 			break
 		}
-		if l.s.keys && l.interrupts(b) {
+		if l.s.interactive && l.interrupts(b) {
 			l.p.interrupted.Store(true)
 		}
 		if _, err := l.stdin.ours.Write(b); err != nil {
 			break // the program has closed its stdin or exited
 		}
 	}
-	if !l.s.keys {
+	if !l.s.interactive {
 		_ = l.stdin.ours.Close() // the program sees EOF
 	}
 }

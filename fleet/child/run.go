@@ -50,7 +50,7 @@ func (r Result) Err() error {
 type program struct {
 	cmd         *exec.Cmd
 	guard       *guard
-	shown       atomic.Int32
+	outputState atomic.Int32
 	ended       atomic.Bool
 	interrupted atomic.Bool
 }
@@ -58,9 +58,9 @@ type program struct {
 // Output states of a program. The first output can race with the startup timeout, so both use
 // CompareAndSwap on the initial value, and the first one wins.
 const (
-	nothing int32 = iota
-	something
-	tooLate
+	noOutput int32 = iota
+	sawOutput
+	startupExpired
 )
 
 // Run connects c to the streams and runs it. It returns when c has exited and all its output has
@@ -119,7 +119,7 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 			}
 			return timedOut
 		case <-late:
-			if timedOut = p.shown.CompareAndSwap(nothing, tooLate); timedOut {
+			if timedOut = p.outputState.CompareAndSwap(noOutput, startupExpired); timedOut {
 				p.signal(syscall.SIGTERM)
 				kill = time.After(killAfter)
 			}

@@ -23,12 +23,12 @@ import (
 // Streams are standard input, output and error. One program uses them at a time.
 type Streams struct {
 	in, out, err *os.File
-	// keys is set if input and output are both the user's terminal. The program then gets each key
+	// interactive is set if input and output are both the user's terminal. The program then gets each key
 	// as it is pressed. If only one of them is a terminal, fleet is part of a pipeline, and the
 	// keys may be meant for another command.
-	keys  bool
-	start int64  // offset at which each program starts reading, if in is seekable; otherwise -1
-	input *input // shared reader of in; nil if programs read it directly
+	interactive bool
+	start       int64  // offset at which each program starts reading, if in is seekable; otherwise -1
+	input       *input // shared reader of in; nil if programs read it directly
 
 	stdout string // end of the latest program's output; a slice would make Streams incomparable
 }
@@ -42,12 +42,12 @@ func NewStreams(in, out, err *os.File) *Streams {
 	case isTerminal(in) && inBackground(in):
 		s.input = newInput(strings.NewReader(""), 0) // keyboard input belongs to the foreground process
 	case isTerminal(in) && isTerminal(out):
-		s.keys, s.input = true, newInput(blocking{in}, 0)
+		s.interactive, s.input = true, newInput(blocking{in}, 0)
 	case isTerminal(in):
 	case noFile == nil:
 		s.start = at
 	default:
-		s.input = newInput(blocking{in}, mostKept)
+		s.input = newInput(blocking{in}, maxReplay)
 	}
 	return s
 }
@@ -62,10 +62,10 @@ func inBackground(tty *os.File) bool {
 }
 
 // ends holds both ends of a pipe or pseudo-terminal: this process's and the program's.
-type ends struct{ ours, its *os.File }
+type ends struct{ ours, theirs *os.File }
 
 func pipe() (e ends, err error) {
-	e.its, e.ours, err = os.Pipe()
+	e.theirs, e.ours, err = os.Pipe()
 	return e, err
 }
 
@@ -73,14 +73,14 @@ func pipe() (e ends, err error) {
 // output to that file.
 func (s *Streams) output(to *os.File) (e ends, err error) {
 	if !isTerminal(to) {
-		e.ours, e.its, err = os.Pipe()
+		e.ours, e.theirs, err = os.Pipe()
 		return e, err
 	}
 	if e, err = openPTY(); err != nil {
 		return e, err
 	}
-	if !s.keys { // the user's terminal still translates newlines, which must not happen twice
-		_, err = term.MakeRaw(int(e.its.Fd()))
+	if !s.interactive { // the user's terminal still translates newlines, which must not happen twice
+		_, err = term.MakeRaw(int(e.theirs.Fd()))
 	}
 	return e, errors.Join(err, resize(e.ours, to))
 }
@@ -135,23 +135,23 @@ func (s *Streams) connect(p *program) (l *link, err error) {
 	if l.stderr, err = s.output(s.err); err != nil {
 		return l, err
 	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = s.in, l.stdout.its, l.stderr.its
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: s.keys}
+	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = s.in, l.stdout.theirs, l.stderr.theirs
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: s.interactive}
 	dieWithParent(p.cmd.SysProcAttr)
 	switch {
-	case s.keys:
+	case s.interactive:
 		l.stdin = ends{ours: l.stdout.ours}
-		p.cmd.Stdin = l.stdout.its
+		p.cmd.Stdin = l.stdout.theirs
 	case s.input != nil:
 		if l.stdin, err = pipe(); err != nil {
 			return l, err
 		}
-		p.cmd.Stdin = l.stdin.its
+		p.cmd.Stdin = l.stdin.theirs
 	case s.start >= 0:
 		_, err = s.in.Seek(s.start, io.SeekStart)
 	}
 	if s.input != nil {
-		l.fed, err = s.input.feed()
+		l.cursor, err = s.input.feed()
 	}
 	return l, err
 }

@@ -28,8 +28,8 @@ type screen struct {
 func newScreen(t *testing.T) *screen {
 	e, err := openPTY()
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = e.its.Close(); _ = e.ours.Close() })
-	s := &screen{t: t, user: e.ours, tty: e.its}
+	t.Cleanup(func() { _ = e.theirs.Close(); _ = e.ours.Close() })
+	s := &screen{t: t, user: e.ours, tty: e.theirs}
 	s.size(20, 70)
 	return s
 }

@@ -64,7 +64,7 @@ func (c *Config) resolve() error {
 	}
 	for name, known := range builtin() {
 		if own := c.Tools[name]; own != nil {
-			known = own.over(known)
+			known = own.mergedWith(known)
 		}
 		c.Tools[name] = known
 	}

@@ -53,15 +53,15 @@ func routes(c *jobs.Client, m memory) map[string]route {
 	bulk := func(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) route {
 		return route{
 			handler: s.inBulk(change), params: list("queue state all request_id"), bulk: true,
-			lacks: list("id ids job_ids jobs filter where retrying before after since older_than count limit due tries priority dry_run"),
+			unsupported: list("id ids job_ids jobs filter where retrying before after since older_than count limit due tries priority dry_run"),
 		}
 	}
 	all := map[string]route{
 		"POST /jobs": {
 			handler: s.submit, body: maxBody, lenient: true,
-			params: list("id queue priority due tries backoff_ms timeout_ms"), lacks: list("payload payload_base64 replace wait_ms"),
+			params: list("id queue priority due tries backoff_ms timeout_ms"), unsupported: list("payload payload_base64 replace wait_ms"),
 		},
-		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count limit"), lacks: list("id"), lenient: true},
+		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count limit"), unsupported: list("id"), lenient: true},
 		"POST /jobs/batch": {handler: s.submitBatch, body: maxBatchBody},
 		"POST /leases":     {handler: newLeaser(c, m.leases).serve, body: maxBody},
 
@@ -86,25 +86,25 @@ func routes(c *jobs.Client, m memory) map[string]route {
 	}
 	ofJob, ofQueue, once := twice("job", "id"), twice("queue", "queue"), list("request_id")
 
-	ofJob("GET", "", route{handler: s.get, lacks: list("wait_ms"), lenient: true})
+	ofJob("GET", "", route{handler: s.get, unsupported: list("wait_ms"), lenient: true})
 	ofJob("GET", "/wait", route{handler: (&waiter{service: s}).serve, params: list("wait_ms")})
-	ofJob("DELETE", "", route{handler: s.onName("id", (*jobs.Client).Cancel), params: once, lacks: list("state"), lenient: true})
+	ofJob("DELETE", "", route{handler: s.onName("id", (*jobs.Client).Cancel), params: once, unsupported: list("state"), lenient: true})
 	ofJob("POST", "/retry", route{
-		handler: s.onName("id", (*jobs.Client).Retry), params: once, lacks: list("due tries priority payload"), lenient: true,
+		handler: s.onName("id", (*jobs.Client).Retry), params: once, unsupported: list("due tries priority payload"), lenient: true,
 	})
 	ofJob("POST", "/run", route{handler: s.runNow, params: once})
 	ofJob("POST", "/reschedule", route{handler: s.reschedule, params: once, body: maxBody})
 
 	ofJob("POST", "/renew", route{handler: s.renew, params: list("lease_ms"), body: maxBody, lenient: true})
-	ofJob("POST", "/done", route{handler: s.done, params: list("output"), lacks: list("output_base64"), body: maxBody, lenient: true})
+	ofJob("POST", "/done", route{handler: s.done, params: list("output"), unsupported: list("output_base64"), body: maxBody, lenient: true})
 	ofJob("POST", "/fail", route{
-		handler: s.fail, params: list("output retry retry_after_ms"), lacks: list("output_base64 due"), body: maxBody, lenient: true,
+		handler: s.fail, params: list("output retry retry_after_ms"), unsupported: list("output_base64 due"), body: maxBody, lenient: true,
 	})
 	ofJob("POST", "/snooze", route{handler: s.snooze, body: maxBody})
 	ofJob("POST", "/release", route{handler: s.release, body: maxBody})
 
-	ofQueue("POST", "/pause", route{handler: s.onName("queue", (*jobs.Client).Pause), params: once, lacks: list("all"), lenient: true})
-	ofQueue("POST", "/resume", route{handler: s.onName("queue", (*jobs.Client).Resume), params: once, lacks: list("all"), lenient: true})
+	ofQueue("POST", "/pause", route{handler: s.onName("queue", (*jobs.Client).Pause), params: once, unsupported: list("all"), lenient: true})
+	ofQueue("POST", "/resume", route{handler: s.onName("queue", (*jobs.Client).Resume), params: once, unsupported: list("all"), lenient: true})
 	ofQueue("GET", "/limits", route{handler: s.limits})
 	ofQueue("PUT", "/limits", route{handler: s.setLimits, params: once, body: maxBody})
 	for pattern, rt := range all {

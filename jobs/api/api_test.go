@@ -171,7 +171,7 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	full.State, full.Index, full.Runs, full.Worker, full.Output = wire.Failed, 1, 1, "w", []byte("o")
 	full.Submitted, full.Started, full.Ended, full.FailingSince, full.Errors = moment, moment, moment, moment, make([]wire.RunError, 1)
 	for name, value := range map[string]any{
-		"Record": fromRecord(&full), "Made": made{State: wire.Done}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment, FailingSince: moment},
+		"Record": fromRecord(&full), "Made": submitResponse{State: wire.Done}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment, FailingSince: moment},
 		"Worker": worker{}, "RunError": runError{Reason: "r"}, "Limits": limits{}, "Snooze": snooze{}, "Release": holder{}, "Schedule": schedule{},
 		"Batch": batch{}, "BatchResults": batchResults{}, "BatchResult": batchResult{201, "a", 1, wire.Done, "e"},
 		"LeaseRequest": leaseRequest{}, "Leases": leasedJobs{}, "Renewal": renewal{}, "Result": result{}, "Failure": failure{},

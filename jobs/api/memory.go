@@ -19,7 +19,7 @@ const (
 	replyTotal = 32 << 20 // responses with jobs, lists, statistics or batch results
 	leaseTotal = 48 << 20 // responses with leased jobs; separate, so that readers cannot delay workers
 
-	patience = 5 * time.Second // how long a client may stall while other requests wait for its memory
+	stallTimeout = 5 * time.Second // how long a client may stall while other requests wait for its memory
 
 	itemSize   = 512     // bytes charged per job (besides payload and outputs), queue or member
 	leaseLimit = 4 << 20 // a node stops adding jobs to a lease reply at this many bytes
@@ -29,7 +29,7 @@ const (
 type memory struct{ bodies, replies, leases *membudget.Pool }
 
 func newMemory() memory {
-	return memory{membudget.New(bodyTotal, patience), membudget.New(replyTotal, patience), membudget.New(leaseTotal, patience)}
+	return memory{membudget.New(bodyTotal, stallTimeout), membudget.New(replyTotal, stallTimeout), membudget.New(leaseTotal, stallTimeout)}
 }
 
 // sizeOf returns how many bytes the jobs are charged against a memory budget.

@@ -20,11 +20,11 @@ import (
 // silently. It is refused, or reported in a warning header if the request makes sense without it.
 type route struct {
 	handler
-	params  []string // accepted path or query parameters
-	lacks   []string // unsupported names that a client might expect to work; refused even if lenient
-	body    int64    // size limit of the JSON body, in bytes; 0 = the route takes no body
-	lenient bool     // unknown input only gets a warning, because earlier releases ignored it
-	bulk    bool     // like lenient, but only for the fields of a body
+	params      []string // accepted path or query parameters
+	unsupported []string // unsupported names that a client might expect to work; refused even if lenient
+	body        int64    // size limit of the JSON body, in bytes; 0 = the route takes no body
+	lenient     bool     // unknown input only gets a warning, because earlier releases ignored it
+	bulk        bool     // like lenient, but only for the fields of a body
 
 	bodies *membudget.Pool
 }
@@ -220,7 +220,7 @@ func (in *input) ignore(kind, name string) {
 // resembles returns the name in params or lacks that a client probably meant, or "".
 func (rt route) resembles(name string) string {
 	name = strings.ReplaceAll(strings.ToLower(strings.Trim(name, " ?[]")), "-", "_")
-	for _, known := range slices.Concat(rt.params, rt.lacks) {
+	for _, known := range slices.Concat(rt.params, rt.unsupported) {
 		if name == known || name+"_ms" == known || synonyms[name] == known || text.IsTypo(name, known) {
 			return known
 		}

@@ -30,7 +30,7 @@ type submission struct {
 	RequestID string `json:"request_id"`
 }
 
-type made struct {
+type submitResponse struct {
 	ID    string     `json:"id"`
 	Index uint64     `json:"index"`
 	State wire.State `json:"state,omitempty"` // an older server reports none for a duplicate
@@ -82,7 +82,7 @@ func (s service) submit(r *http.Request) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	return submitStatus(sent), made{sent.ID, sent.Index, sent.State}, nil
+	return submitStatus(sent), submitResponse{sent.ID, sent.Index, sent.State}, nil
 }
 
 type batch struct {

@@ -37,7 +37,7 @@ type admission struct {
 		surveyed  volume // submits applied before the members last reported their free space
 		occupancy occupancy
 		term      uint64    // Raft term in which occupancy was read
-		read      time.Time // when occupancy was read
+		readAt    time.Time // when occupancy was read
 		warned    time.Time // time of the last warning about refusals; zero once recovery is logged
 		refusedAt time.Time
 	}
@@ -69,7 +69,7 @@ func (b *Batch) TryAdmit(term uint64, q wire.Submit) bool {
 	if a.term != term || a.admitted.bytes-a.applied.bytes > maxUnapplied {
 		return false
 	}
-	if time.Since(a.read) > tickInterval {
+	if time.Since(a.readAt) > tickInterval {
 		b.refreshLocked()
 	}
 	return b.reserveLocked(q) == nil
@@ -135,7 +135,7 @@ func (b *Batch) awaitAppliedLocked(term uint64) error {
 
 func (b *Batch) refreshLocked() {
 	a := &b.n.admission.mu
-	a.occupancy, a.read = b.n.occupancy(), time.Now()
+	a.occupancy, a.readAt = b.n.occupancy(), time.Now()
 }
 
 func (b *Batch) reserveLocked(q wire.Submit) *breach {

@@ -80,9 +80,9 @@ func (n *Node) inService() error {
 	case n.Term() != 0:
 		return nil
 	case n.leader() == "" || n.leader() == n.o.Addr || n.store.Identity().Founders > 0:
-		return errors.New(cmp.Or(*n.waits.Load(), "electing a leader"))
-	case !n.dials.Load():
-		return errors.New(cmp.Or(*n.waits.Load(), "connecting to the leader"))
+		return errors.New(cmp.Or(*n.waitReason.Load(), "electing a leader"))
+	case !n.dialedLeader.Load():
+		return errors.New(cmp.Or(*n.waitReason.Load(), "connecting to the leader"))
 	case !n.Joined() || !n.caughtUp():
 		return errors.New("catching up with the leader")
 	}
@@ -124,17 +124,17 @@ func (n *Node) view(ctx context.Context) peer.View {
 	return v
 }
 
-// persistent tracks how long a condition has lasted, so that a lasting condition is logged only
+// lastingCondition tracks how long a condition has lasted, so that a lasting condition is logged only
 // once.
-type persistent struct {
+type lastingCondition struct {
 	what     string
 	since    time.Time
 	reported bool
 }
 
-func (p *persistent) report(what string, after time.Duration) bool {
+func (p *lastingCondition) report(what string, after time.Duration) bool {
 	if what != p.what {
-		*p = persistent{what: what, since: time.Now()}
+		*p = lastingCondition{what: what, since: time.Now()}
 	}
 	due := what != "" && !p.reported && time.Since(p.since) >= after
 	p.reported = p.reported || due
@@ -143,7 +143,7 @@ func (p *persistent) report(what string, after time.Duration) bool {
 
 // reportFollowers logs lasting changes in the followers' health.
 func (n *Node) reportFollowers(ctx context.Context) {
-	states, degraded := map[string]persistent{}, map[string]bool{}
+	states, degraded := map[string]lastingCondition{}, map[string]bool{}
 	for pause(ctx, 250*time.Millisecond) {
 		for _, f := range n.Followers() {
 			state := states[f.Addr]
@@ -165,7 +165,7 @@ func (n *Node) reportFollowers(ctx context.Context) {
 func (n *Node) comparePeers() {
 	join := func(addrs []string) string { return strings.Join(slices.Sorted(slices.Values(addrs)), ",") }
 	peers := cmp.Or(join(n.o.Peers), n.o.Addr)
-	for p := (persistent{}); pause(n.ctx, 250*time.Millisecond); {
+	for p := (lastingCondition{}); pause(n.ctx, 250*time.Millisecond); {
 		if members := join(addresses(n.servers())); p.report(members, 2*time.Second) && members != peers {
 			n.o.Log.Warn("--peers differs from the membership: start the missing peers, update the flag, or use jobd member remove",
 				"peers", peers, "members", members)

@@ -21,7 +21,7 @@ func (n *Node) join() {
 	if n.store.Empty() && len(n.o.Peers) < 2 {
 		pause(n.ctx, n.o.FoundAfter)
 	}
-	var waiting persistent
+	var waiting lastingCondition
 	for n.ctx.Err() == nil {
 		step := n.rejoin
 		if n.store.Empty() {
@@ -33,7 +33,7 @@ func (n *Node) join() {
 			return
 		}
 		why = strings.ReplaceAll(why, "\n", "; ")
-		n.waits.Store(&why)
+		n.waitReason.Store(&why)
 		if waiting.report(why, 2*time.Second+n.o.Failover) {
 			n.o.Log.Warn("waiting for the cluster", "addr", n.o.Addr, "why", why)
 		}
@@ -97,19 +97,19 @@ func (n *Node) markAdmitted() error {
 // A follower only accepts connections, so a wrong CA or a firewall would otherwise go unnoticed
 // until the next election.
 func (n *Node) checkOutbound() (why string) {
-	if !n.dials.Load() {
+	if !n.dialedLeader.Load() {
 		if _, err := n.client().Survey(n.ctx, n.others([]string{n.leader()}), surveyTimeout); err != nil {
 			return "this node cannot connect to its leader: " + err.Error()
 		}
-		n.dials.Store(true)
+		n.dialedLeader.Store(true)
 	}
 	return ""
 }
 
-// form keeps a new cluster from serving until all founding peers are voters, or a majority of them
+// awaitFounders keeps a new cluster from serving until all founding peers are voters, or a majority of them
 // have been voters for a few seconds. A job acknowledged by the founder alone would be lost with
 // one disk.
-func (n *Node) form() {
+func (n *Node) awaitFounders() {
 	const patience = 5 * time.Second
 	founders := n.store.Identity().Founders
 	if founders == 0 {

@@ -137,7 +137,7 @@ func (n *Node) Term() uint64 {
 func (n *Node) Refusal() *wire.Refusal {
 	r := n.raft.Load()
 	if r == nil || n.store.Identity().Founders > 0 {
-		return &wire.Refusal{Word: wire.NotReady, Retry: 100 * time.Millisecond, Text: *n.waits.Load()}
+		return &wire.Refusal{Word: wire.NotReady, Retry: 100 * time.Millisecond, Text: *n.waitReason.Load()}
 	}
 	term := r.CurrentTerm()
 	switch leader, id := r.LeaderWithID(); {

@@ -66,7 +66,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	m.hasApplied.Store(true)
 	m.logged += int64(len(l.Data)) + store.EntryOverhead
 	if len(l.Data) < 8 {
-		return m.breaks(l, fmt.Errorf("%d bytes", len(l.Data)))
+		return m.failUnreadableLocked(l, fmt.Errorf("%d bytes", len(l.Data)))
 	}
 	if binary.BigEndian.Uint64(l.Data) != l.Term {
 		return &wire.Refusal{Word: wire.NotReady, Term: l.Term, Text: "another term has begun"}
@@ -74,7 +74,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	quiet := m.served == nil || m.served.Load() != l.Term
 	replies, err := m.state.ApplyStored(m.replies[:0], l.Data[8:], store.DataRef(l, 8), quiet)
 	if err != nil {
-		return m.breaks(l, err)
+		return m.failUnreadableLocked(l, err)
 	}
 	if events := m.state.Events(); events != nil {
 		m.events(events)
@@ -86,7 +86,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	return replies
 }
 
-func (m *machine) breaks(l *raft.Log, err error) error {
+func (m *machine) failUnreadableLocked(l *raft.Log, err error) error {
 	return m.failLocked(fmt.Errorf("entry %d of the log cannot be read, a later version may have written it: %w", l.Index, err))
 }
 

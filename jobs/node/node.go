@@ -89,12 +89,12 @@ type Node struct {
 	nextSnapshot atomic.Int64              // bytes of disk space to keep free for the next snapshot
 
 	// State for joining a cluster.
-	origin  string                 // digest of Options.Backup
-	backup  *queue.State           // parsed Options.Backup, until it is used; owned by the join goroutine
-	waits   atomic.Pointer[string] // what the node is waiting for
-	caller  atomic.Pointer[string] // address of a node whose cluster expects a member at this address
-	sponsor atomic.Pointer[string] // the version 1 leader that is admitting this node
-	dials   atomic.Bool            // this node has successfully dialed a leader
+	origin       string                 // digest of Options.Backup
+	backup       *queue.State           // parsed Options.Backup, until it is used; owned by the join goroutine
+	waitReason   atomic.Pointer[string] // what the node is waiting for
+	caller       atomic.Pointer[string] // address of a node whose cluster expects a member at this address
+	sponsor      atomic.Pointer[string] // the version 1 leader that is admitting this node
+	dialedLeader atomic.Bool            // this node has successfully dialed a leader
 
 	// Leader state. Lock order: changing, then proposer.
 	leading    atomic.Uint64 // latest term in which this node was leader and had applied the whole log
@@ -138,7 +138,7 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.shutDown)
-	n.waits.Store(new("starting"))
+	n.waitReason.Store(new("starting"))
 	n.stalls.abandon.Store(new(make(chan struct{})))
 	broken := make(chan error, 1)
 	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, failed: broken}
@@ -198,7 +198,7 @@ func (n *Node) start() error {
 		n.transport.Campaign() // the only voter need not wait for the election timeout
 	}
 	for _, loop := range []func(){
-		n.lead, n.form, n.watchLeader, n.watchProgress, n.adaptTimeouts, n.promptReads, n.compact, n.watchDisk, n.comparePeers,
+		n.lead, n.awaitFounders, n.watchLeader, n.watchProgress, n.adaptTimeouts, n.promptReads, n.compact, n.watchDisk, n.comparePeers,
 	} {
 		n.wg.Go(loop)
 	}

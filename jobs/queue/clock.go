@@ -54,10 +54,10 @@ const maxIdle = 10 * 1000
 
 // Overdue reports whether an entry without requests is needed to advance the timers.
 func (s *State) Overdue(now time.Time) bool {
-	return s.late(now.UnixMilli()) || s.refillDue(now.UnixMilli()) || s.timers.len() > 0 && now.UnixMilli()-s.now > maxIdle
+	return s.timerDue(now.UnixMilli()) || s.refillDue(now.UnixMilli()) || s.timers.len() > 0 && now.UnixMilli()-s.now > maxIdle
 }
 
-func (s *State) late(now int64) bool { return s.timers.len() > 0 && s.timers.first().at <= now }
+func (s *State) timerDue(now int64) bool { return s.timers.len() > 0 && s.timers.first().at <= now }
 
 // Fence raises future indexes and fencing tokens above any that were issued after this State was
 // saved. It restarts the sequence at the current time in microseconds. No cluster issues a million

@@ -60,7 +60,7 @@ func (s *State) pause(q wire.Pause) error {
 	case s.paused[q.Queue] != q.Resume: // already as requested
 	case q.Resume:
 		delete(s.paused, q.Queue)
-		s.announce(q.Queue)
+		s.wakeWorkers(q.Queue)
 	case len(s.paused) >= maxPaused:
 		return wire.Refuse(wire.Full, "%d queues are paused, which is the limit", maxPaused)
 	default:
@@ -69,8 +69,8 @@ func (s *State) pause(q wire.Pause) error {
 	return nil
 }
 
-// announce emits an event that wakes the queue's workers, if the queue has a job ready.
-func (s *State) announce(name string) {
+// wakeWorkers emits an event that wakes the queue's workers, if the queue has a job ready.
+func (s *State) wakeWorkers(name string) {
 	if s.Ready(name) {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: name})
 	}

@@ -53,7 +53,7 @@ func (x *extras) addError(e runError) {
 // errors returns the job's errors starting at position first, without their outputs.
 func (j *job) errors(first int) (all []wire.RunError) {
 	for _, e := range j.viewExtras().errors[first:] {
-		all = append(all, wire.RunError{Run: e.run, At: moment(e.at), Worker: e.worker.String(), Reason: e.reason.String()})
+		all = append(all, wire.RunError{Run: e.run, At: fromMillis(e.at), Worker: e.worker.String(), Reason: e.reason.String()})
 	}
 	return all
 }

@@ -31,24 +31,24 @@ type job struct {
 	priority         int16
 	runs, tries      int16
 	state            state
-	in               lineKind
+	in               listKind
 }
 
 // details are the fields that most jobs do not need before their first run.
 type details struct {
-	worker      name
-	output      Ref
-	extras      *extras // nil means all fields are zero; access through viewExtras and editExtras
-	grant       *grant  // nil unless the job's latest LEASE had a request id
-	token       uint64
-	spoken      uint64 // token of the last accepted DONE, FAIL or SNOOZE; identifies repeats
-	due         int64
-	started     int64  // start of the latest run; 0 before version 4
-	timeout     uint32 // time limit of a run, in milliseconds
-	unconfirmed bool   // the final try is counted in runs, but no worker has confirmed starting it
-	rescheduled bool   // an operator set the due time, and the job has not been leased since
-	snoozed     bool   // the job gets a new rank when it next becomes ready
-	retrying    bool   // the job is in the sets of jobs that wait for a retry; not stored
+	worker        name
+	output        Ref
+	extras        *extras // nil means all fields are zero; access through viewExtras and editExtras
+	grant         *grant  // nil unless the job's latest LEASE had a request id
+	token         uint64
+	reportedToken uint64 // token of the last accepted DONE, FAIL or SNOOZE; identifies repeats
+	due           int64
+	started       int64  // start of the latest run; 0 before version 4
+	timeout       uint32 // time limit of a run, in milliseconds
+	unconfirmed   bool   // the final try is counted in runs, but no worker has confirmed starting it
+	rescheduled   bool   // an operator set the due time, and the job has not been leased since
+	snoozed       bool   // the job gets a new rank when it next becomes ready
+	retrying      bool   // the job is in the sets of jobs that wait for a retry; not stored
 }
 
 // extras are the fields that a stored job needs only if it fails, snoozes or replaces another.
@@ -159,28 +159,28 @@ func (j *job) record(queue string) wire.Record {
 	d := j.view()
 	r := wire.Record{
 		Job: wire.Job{
-			ID: j.id, Queue: queue, Priority: int(j.priority), Due: moment(d.due), Tries: int(j.tries),
+			ID: j.id, Queue: queue, Priority: int(j.priority), Due: fromMillis(d.due), Tries: int(j.tries),
 			Backoff: duration(int64(j.backoff)), Timeout: duration(int64(d.timeout)),
 		},
 		State: names[j.state], Index: j.index, Token: d.token, Runs: int(j.runs), Worker: d.worker.String(),
-		Submitted: moment(j.submitted), Started: moment(d.started), Ended: moment(j.ended), FailingSince: moment(j.viewExtras().failingSince),
+		Submitted: fromMillis(j.submitted), Started: fromMillis(d.started), Ended: fromMillis(j.ended), FailingSince: fromMillis(j.viewExtras().failingSince),
 	}
 	if j.state == running {
-		r.Until = moment(j.at)
+		r.Until = fromMillis(j.at)
 	}
 	return r
 }
 
-// moment converts Unix milliseconds to a time. It returns the zero time for 0.
-func moment(ms int64) time.Time {
+// fromMillis converts Unix milliseconds to a time. It returns the zero time for 0.
+func fromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
 	}
 	return time.UnixMilli(ms)
 }
 
-// become sets a job's state and updates the counts and indexes that depend on it.
-func (s *State) become(j *job, to state) {
+// setState sets a job's state and updates the counts and indexes that depend on it.
+func (s *State) setState(j *job, to state) {
 	s.setRetrying(j, to == waiting && j.hasFailedTry())
 	if j.state == to {
 		return
@@ -203,7 +203,7 @@ func (s *State) become(j *job, to state) {
 // queue is a named job queue. It is deleted when its last job is removed.
 type queue struct {
 	wire.Queue   // here Waiting includes delayed jobs
-	ready        line
+	ready        priorityQueue
 	readySince   timeSet // when each job in ready became ready
 	retrying     indexSet
 	failingSince timeSet // when each job in retrying began to fail

@@ -113,7 +113,7 @@ func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 	})
 	for _, j := range slices.Clone(g.jobs) {
 		if s.willChange(j); s.lostSlot(j) {
-			s.giveBack(j, s.now)
+			s.releaseLease(j, s.now)
 			continue
 		}
 		s.restartRun(j)
@@ -169,7 +169,7 @@ func (s *State) hold(j *job, d time.Duration) {
 	if limit, ok := s.deadlines[j.id]; ok {
 		until = min(until, limit.at)
 	}
-	s.timer(j, running, until)
+	s.setTimer(j, running, until)
 }
 
 // leased returns the job if token is its latest token. A match proves that the worker received the

@@ -58,7 +58,7 @@ func (s *State) setLimits(q wire.Limit) error {
 		}
 	}
 	s.noteThrottled(q.Queue)
-	s.announce(q.Queue)
+	s.wakeWorkers(q.Queue)
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (s *State) withinLimits(q *queue) bool {
 // running jobs.
 func (s *State) freeSlot(q *queue) {
 	if l := s.limits[q.Name]; l != nil && q.Running == l.Running-1 {
-		s.announce(q.Name)
+		s.wakeWorkers(q.Name)
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *State) setTime(now int64) {
 	s.refillAt = math.MaxInt64
 	for name := range s.throttled {
 		if s.noteThrottled(name); !s.throttled[name] {
-			s.announce(name)
+			s.wakeWorkers(name)
 		}
 	}
 }

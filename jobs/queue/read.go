@@ -22,7 +22,7 @@ func (s *State) BeginGet(id string) (finish func() *wire.Record) {
 	if j == nil {
 		return func() *wire.Record { return nil }
 	}
-	r := &reading{storage: s.storage}
+	r := &recordLoader{storage: s.storage}
 	r.add(j, true)
 	return func() *wire.Record { return &r.load()[0] }
 }
@@ -40,7 +40,7 @@ func (s *State) GetBrief(id string) *wire.Record {
 func (s *State) Len() int { return s.len() }
 
 // Time returns the time of the latest entry, or the zero time.
-func (s *State) Time() time.Time { return moment(s.now) }
+func (s *State) Time() time.Time { return fromMillis(s.now) }
 
 // Size estimates the bytes that a Snapshot writes, excluding payloads and outputs.
 func (s *State) Size() int { return 200 * s.len() }
@@ -55,7 +55,7 @@ func (s *State) BeginList(q wire.List) (finish func() wire.Page) { return s.begi
 func (s *State) BeginListNoOutput(q wire.List) (finish func() wire.Page) { return s.beginList(q, true) }
 
 func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) {
-	r, matches, count := &reading{storage: s.storage, noOutput: noOutput}, s.listed(q), cmp.Or(q.Count, 100)
+	r, matches, count := &recordLoader{storage: s.storage, noOutput: noOutput}, s.listed(q), cmp.Or(q.Count, 100)
 	step := matches.next
 	if q.Newest {
 		step = matches.previous
@@ -124,7 +124,7 @@ func (s *State) BeginQueues() (finish func() []wire.Queue) {
 	for _, q := range s.queues {
 		w := q.Queue
 		w.Waiting, w.Delayed = q.ready.len(), q.Waiting-q.ready.len()
-		w.Oldest, w.FailingSince = moment(q.readySince.earliest()), moment(q.failingSince.earliest())
+		w.Oldest, w.FailingSince = fromMillis(q.readySince.earliest()), fromMillis(q.failingSince.earliest())
 		all = append(all, w)
 	}
 	for name := range s.paused {

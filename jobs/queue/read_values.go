@@ -12,8 +12,8 @@ type batchLoader interface {
 // errorOverhead bounds the bytes of an error's numbers and framing in a reply.
 const errorOverhead = 64
 
-// reading is a list of records whose stored values have yet to be loaded.
-type reading struct {
+// recordLoader is a list of records whose stored values have yet to be loaded.
+type recordLoader struct {
 	noOutput bool
 	storage  Storage
 	records  []wire.Record
@@ -38,7 +38,7 @@ func valueOf(r *wire.Record, which int) *[]byte {
 
 // add appends a job's record. Unless full is set, the record has no payload, only the end of the
 // output, and only the last error.
-func (r *reading) add(j *job, full bool) {
+func (r *recordLoader) add(j *job, full bool) {
 	r.records = append(r.records, j.record(j.queue.Name))
 	r.size += j.recordSize()
 	skipBytes, skipErrors := 0, 0
@@ -61,7 +61,7 @@ func (r *reading) add(j *job, full bool) {
 }
 
 // addValue puts a value, without its first skip bytes, into a field of the latest record.
-func (r *reading) addValue(j *job, which, field, skip int) {
+func (r *recordLoader) addValue(j *job, which, field, skip int) {
 	ref, to := j.ref(which), target{len(r.records) - 1, field}
 	switch r.size += int(ref.Size) - skip; {
 	case ref.Size == 0:
@@ -72,11 +72,13 @@ func (r *reading) addValue(j *job, which, field, skip int) {
 	}
 }
 
-func (r *reading) set(to target, value []byte) { *valueOf(&r.records[to.record], to.which) = value }
+func (r *recordLoader) set(to target, value []byte) {
+	*valueOf(&r.records[to.record], to.which) = value
+}
 
 // load fills in the stored values and returns the records. It does not use the State. A value that
 // fails to load is omitted; see [Storage].
-func (r *reading) load() []wire.Record {
+func (r *recordLoader) load() []wire.Record {
 	if batch, ok := r.storage.(batchLoader); ok && len(r.refs) > 1 {
 		values, _ := batch.LoadAll(r.refs)
 		for i, value := range values {

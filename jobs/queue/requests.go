@@ -34,7 +34,7 @@ func (s *State) submit(q wire.Submit) (uint64, error) {
 		s.replace(j, &q)
 	}
 	j.queue.Submitted++
-	s.wait(j, j.view().due)
+	s.readyAt(j, j.view().due)
 	return j.index, nil
 }
 
@@ -45,7 +45,7 @@ const (
 )
 
 func (s *State) finish(q wire.Finish, delay int64, reason string) error {
-	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && q.Failed == (j.state != done) {
+	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().reportedToken == q.Token && q.Failed == (j.state != done) {
 		return nil // a repeated request whose first reply was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
@@ -53,7 +53,7 @@ func (s *State) finish(q wire.Finish, delay int64, reason string) error {
 		return err
 	}
 	s.detach(j)
-	j.edit().spoken, j.edit().token = q.Token, 0
+	j.edit().reportedToken, j.edit().token = q.Token, 0
 	s.setValue(j, output, q.Output)
 	if !q.Failed {
 		j.queue.Done++
@@ -74,7 +74,7 @@ func (s *State) failRun(j *job, output []byte, delay int64, reason string) {
 	}
 	if delay != byBackoff {
 		j.edit().due = s.now + delay
-		s.wait(j, j.view().due)
+		s.readyAt(j, j.view().due)
 		return
 	}
 	pause := int64(j.backoff)
@@ -82,7 +82,7 @@ func (s *State) failRun(j *job, output []byte, delay int64, reason string) {
 		pause *= 2
 	}
 	j.edit().due = s.now + min(pause, maxBackoff)
-	s.timer(j, waiting, j.view().due)
+	s.setTimer(j, waiting, j.view().due)
 }
 
 func (s *State) cancel(id string) error {
@@ -115,26 +115,26 @@ func (s *State) retry(id string) error {
 }
 
 func (s *State) snooze(q wire.Snooze) error {
-	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().spoken == q.Token && j.state != done {
+	if j := s.find(q.ID); j != nil && q.Token != 0 && j.view().reportedToken == q.Token && j.state != done {
 		return nil // a repeated request whose first reply was lost
 	}
 	j, err := s.leased(q.ID, q.Token)
 	if err == nil {
-		j.edit().spoken, j.edit().snoozed = q.Token, s.version >= 5 && q.Delay > 0
-		s.giveBack(j, s.now+q.Delay.Milliseconds())
+		j.edit().reportedToken, j.edit().snoozed = q.Token, s.version >= 5 && q.Delay > 0
+		s.releaseLease(j, s.now+q.Delay.Milliseconds())
 	}
 	return err
 }
 
-// giveBack ends the job's latest lease without counting it as a try. The job waits until due.
-func (s *State) giveBack(j *job, due int64) {
+// releaseLease ends the job's latest lease without counting it as a try. The job waits until due.
+func (s *State) releaseLease(j *job, due int64) {
 	s.detach(j)
 	d := j.edit()
 	d.token, d.unconfirmed, d.due = 0, false, due
 	if j.runs--; j.runs == 0 { // an expiry of this lease no longer counts as a failure
 		s.setFailingSince(j, 0)
 	}
-	s.wait(j, due)
+	s.readyAt(j, due)
 }
 
 func (s *State) reschedule(q wire.Reschedule) error {
@@ -144,12 +144,12 @@ func (s *State) reschedule(q wire.Reschedule) error {
 		return wire.Refuse(wire.NoJob, "")
 	case j.state != waiting:
 		return wire.Refuse(wire.Ended, "only a waiting job can be rescheduled, this one is %s", names[j.state])
-	case j.in == readyLine && due == s.now:
+	case j.in == readyList && due == s.now:
 		return nil
 	}
 	s.detach(j) // an expired lease must not resume before the new time
 	d := j.edit()
 	d.token, d.due, d.rescheduled = 0, due, true
-	s.wait(j, due)
+	s.readyAt(j, due)
 	return nil
 }

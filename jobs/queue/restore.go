@@ -75,7 +75,7 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	}
 	j := newJob(&record)
 	d := j.view()
-	j.hash, d.spoken, j.at = uint64(r.int()), uint64(r.int()), r.int()
+	j.hash, d.reportedToken, j.at = uint64(r.int()), uint64(r.int()), r.int()
 	j.setDetails(d)
 	is := slices.Index(names[:], record.State)
 	if is < 1 {
@@ -128,14 +128,14 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 // restore adds a job that was read from a snapshot to the State.
 func (s *State) restore(j *job, queue string, is state, ready bool) {
 	s.add(j, queue)
-	s.become(j, is)
+	s.setState(j, is)
 	for which := range j.values() {
 		s.bytes[min(which, output)] += int64(j.size(which))
 	}
 	if ready {
-		s.move(j, readyLine, j.at)
+		s.move(j, readyList, j.at)
 	} else {
-		s.move(j, timerLine, j.at)
+		s.move(j, timerList, j.at)
 	}
 }
 

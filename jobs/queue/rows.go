@@ -35,9 +35,9 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 		grant = d.grant.id
 	}
 	b = appendText(appendText(appendText(appendText(b, j.id), j.queue.Name), d.worker.String()), grant)
-	b = appendVarints(b, int64(c.last-j.index), int64(d.token), int64(d.spoken), int64(j.hash), d.due, j.at-c.now, j.seen-c.now,
+	b = appendVarints(b, int64(c.last-j.index), int64(d.token), int64(d.reportedToken), int64(j.hash), d.due, j.at-c.now, j.seen-c.now,
 		int64(j.backoff), int64(d.timeout), int64(j.priority), int64(j.runs), int64(j.tries),
-		int64(j.state)<<2|bit(d.unconfirmed)<<1|bit(j.in == readyLine))
+		int64(j.state)<<2|bit(d.unconfirmed)<<1|bit(j.in == readyList))
 	if c.version >= 4 {
 		b = c.appendHistory(b, j)
 	}
@@ -60,7 +60,7 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 func (c *Snapshot) readRow(d *decoder, r *row) {
 	*r = row{id: d.bytes(), queue: d.bytes(), worker: d.bytes(), grant: d.bytes()}
 	r.details = &r.decoded
-	r.index, r.decoded.token, r.decoded.spoken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
+	r.index, r.decoded.token, r.decoded.reportedToken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
 	r.decoded.due, r.at, r.seen = d.int(), c.now+d.int(), c.now+d.int()
 	r.backoff, r.decoded.timeout = int32(d.int()), uint32(d.int())
 	r.priority, r.runs, r.tries = int16(d.int()), int16(d.int()), int16(d.int())

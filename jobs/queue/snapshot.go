@@ -100,7 +100,7 @@ func (c *Snapshot) size(format int) (int64, error) {
 		err := c.write(&n, format)
 		return int64(n), err
 	}
-	err := c.writeRecords(&n, format, blanks{})
+	err := c.writeRecords(&n, format, sizingStorage{})
 	return int64(n) + int64(len(trailer(0, c.version))), err
 }
 
@@ -111,11 +111,11 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// blanks is a Storage for measuring sizes. Its Load returns arbitrary bytes of the right length
+// sizingStorage is a Storage for measuring sizes. Its Load returns arbitrary bytes of the right length
 // without any I/O.
-type blanks struct{ Storage }
+type sizingStorage struct{ Storage }
 
-func (blanks) Load(dst []byte, ref Ref) ([]byte, error) {
+func (sizingStorage) Load(dst []byte, ref Ref) ([]byte, error) {
 	return slices.Grow(dst, int(ref.Size))[:len(dst)+int(ref.Size)], nil
 }
 
@@ -184,7 +184,7 @@ func (c *Snapshot) appendJob(b []byte, j *row, r *wire.Record, format int) []byt
 		fields = 12
 	}
 	b = wire.AppendRecord(resp.AppendArrayHeader(b, fields), r)
-	b = appendInts(b, int64(j.hash), int64(j.view().spoken), j.at, bit(j.ready))
+	b = appendInts(b, int64(j.hash), int64(j.view().reportedToken), j.at, bit(j.ready))
 	if format < 2 {
 		return b
 	}

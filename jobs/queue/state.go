@@ -24,7 +24,7 @@ type State struct {
 	table
 	grants map[string]*grant
 	queues map[string]*queue
-	timers line // delayed, running and ended jobs, ordered by timer expiry
+	timers priorityQueue // delayed, running and ended jobs, ordered by timer expiry
 	events []wire.Event
 
 	captures   captures
@@ -35,7 +35,7 @@ type State struct {
 	storage Storage  // nil if payloads and outputs are kept in memory
 	bytes   [2]int64 // total size of all payloads, and of all outputs
 
-	entry       applying
+	entry       currentEntry
 	loaded      [fixedValues][]byte // buffers for replies
 	entryLeased int                 // bytes leased by the current entry
 }
@@ -56,7 +56,7 @@ func New() *State { return NewStored(nil) }
 func NewStored(storage Storage) *State {
 	return &State{
 		storage:  storage,
-		counters: counters{version: 1}, controls: newControls(), limiter: newLimiter(), timers: newLine(earlier),
+		counters: counters{version: 1}, controls: newControls(), limiter: newLimiter(), timers: newPriorityQueue(earlier),
 		table: newTable(0), queues: map[string]*queue{}, grants: map[string]*grant{},
 	}
 }
@@ -81,7 +81,7 @@ func (s *State) apply(dst, entry []byte) ([]byte, error) {
 	}
 	s.setTime(h.Now.UnixMilli())
 	s.entryLeased = 0
-	s.pass()
+	s.fireTimers()
 	for r.More() {
 		frame, err := r.Raw()
 		if err != nil {
@@ -168,11 +168,11 @@ func (s *State) Events() []wire.Event {
 	return events
 }
 
-// pass fires the expired timers: delayed jobs become ready, leases expire, and ended jobs are
+// fireTimers fires the expired timers: delayed jobs become ready, leases expire, and ended jobs are
 // forgotten. Many timers can be due after a long gap, so one entry fires at most timersPerEntry.
-func (s *State) pass() {
+func (s *State) fireTimers() {
 	for range timersPerEntry {
-		if !s.late(s.now) {
+		if !s.timerDue(s.now) {
 			return
 		}
 		switch j := s.willChange(s.timers.first()); {
@@ -192,26 +192,26 @@ func (s *State) ready(j *job) {
 		s.last++
 		j.edit().snoozed, j.editExtras().rank = false, s.last
 	}
-	s.become(j, waiting)
+	s.setState(j, waiting)
 	if j.queue.ready.len() == 0 && !s.paused[j.queue.Name] {
 		s.events = append(s.events, wire.Event{Kind: wire.Work, Queue: j.queue.Name})
 	}
-	s.move(j, readyLine, s.now)
+	s.move(j, readyList, s.now)
 }
 
-// wait makes the job ready at due, or immediately if due has passed.
-func (s *State) wait(j *job, due int64) {
+// readyAt makes the job ready at due, or immediately if due has passed.
+func (s *State) readyAt(j *job, due int64) {
 	if due > s.now {
-		s.timer(j, waiting, due)
+		s.setTimer(j, waiting, due)
 	} else {
 		s.ready(j)
 	}
 }
 
-// timer sets the job's state and starts a timer that expires at the given time.
-func (s *State) timer(j *job, to state, at int64) {
-	s.become(j, to)
-	s.move(j, timerLine, at)
+// setTimer sets the job's state and starts a timer that expires at the given time.
+func (s *State) setTimer(j *job, to state, at int64) {
+	s.setState(j, to)
+	s.move(j, timerList, at)
 }
 
 // end moves the job to a final state (done, failed or canceled) and starts its retention period. It
@@ -230,7 +230,7 @@ func (s *State) end(j *job, to state) {
 		s.setFailingSince(j, 0)
 	}
 	j.ended = s.stamp()
-	s.timer(j, to, s.now+s.retention(to))
+	s.setTimer(j, to, s.now+s.retention(to))
 	s.events = append(s.events, wire.Event{Kind: wire.End, Queue: j.queue.Name, ID: j.id, State: names[to], Output: s.value(nil, j, output)})
 }
 
@@ -245,8 +245,8 @@ func (s *State) remove(j *job) {
 	for which := range j.values() {
 		s.setValue(j, which, nil)
 	}
-	s.become(j, forgotten)
-	s.move(j, noLine, 0)
+	s.setState(j, forgotten)
+	s.move(j, noList, 0)
 	if j.queue.jobs--; j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)
 	}
@@ -264,7 +264,7 @@ func (s *State) add(j *job, name string) {
 func (s *State) assign(j *job, name string) {
 	j.queue = s.queues[name]
 	if j.queue == nil {
-		j.queue = &queue{Queue: wire.Queue{Name: name}, ready: newLine(before)}
+		j.queue = &queue{Queue: wire.Queue{Name: name}, ready: newPriorityQueue(before)}
 		s.queues[name] = j.queue
 	}
 	j.queue.jobs++

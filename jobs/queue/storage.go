@@ -96,8 +96,8 @@ func (j *job) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
 	}
 }
 
-// applying describes the entry that is being applied.
-type applying struct {
+// currentEntry describes the entry that is being applied.
+type currentEntry struct {
 	data  []byte
 	at    Ref
 	quiet bool  // the caller discards the replies
@@ -105,7 +105,7 @@ type applying struct {
 }
 
 // locate returns the stored location of b if it is a part of the entry, or else zero.
-func (e *applying) locate(b []byte) Ref {
+func (e *currentEntry) locate(b []byte) Ref {
 	if e.at.Segment == 0 || len(b) == 0 {
 		return Ref{}
 	}
@@ -123,12 +123,12 @@ func (s *State) ApplyStored(dst, entry []byte, at Ref, quiet bool) ([]byte, erro
 	if s.storage == nil {
 		at = Ref{}
 	}
-	s.entry = applying{data: entry, at: at, quiet: quiet}
+	s.entry = currentEntry{data: entry, at: at, quiet: quiet}
 	dst, err := s.apply(dst, entry)
 	if err == nil {
 		err = s.entry.err
 	}
-	s.entry = applying{}
+	s.entry = currentEntry{}
 	return dst, err
 }
 

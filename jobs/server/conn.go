@@ -36,10 +36,10 @@ type conn struct {
 	replyShare *membudget.Share // the writer's share of the memory budget for replies
 
 	// The reader goroutine owns the following fields.
-	known bool   // the client has authenticated, or no secret is required
-	run   []byte // concatenated write requests that will form the next log entry
-	count int    // number of requests in run
-	batch *node.Batch
+	authenticated bool   // the client has authenticated, or no secret is required
+	run           []byte // concatenated write requests that will form the next log entry
+	count         int    // number of requests in run
+	batch         *node.Batch
 
 	mu struct {
 		sync.Mutex
@@ -54,14 +54,14 @@ const never = ^uint64(0)
 // dst. The writer calls it in request order.
 type reply interface{ append(dst []byte) []byte }
 
-// said is a reply that is already encoded.
-type said []byte
+// readyReply is a reply that is already encoded.
+type readyReply []byte
 
-func (r said) append(dst []byte) []byte { return append(dst, r...) }
+func (r readyReply) append(dst []byte) []byte { return append(dst, r...) }
 
 func newConn(s *Server, c net.Conn) *conn {
 	return &conn{
-		Conn: c, s: s, batch: s.node.NewBatch(), known: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
+		Conn: c, s: s, batch: s.node.NewBatch(), authenticated: s.o.Secret == "", order: order{wake: make(chan struct{}, 1)},
 		replies: make(chan reply, maxWaiting), pushes: make(chan []byte, maxWaiting), gone: make(chan struct{}),
 		watches: watches{ids: map[string]struct{}{}, wake: make(chan struct{}, 1)}, replyShare: s.replies.NewShare(),
 	}
@@ -76,7 +76,7 @@ func (c *conn) read(first byte) {
 	in := inbox{buf: append(make([]byte, 0, 16<<10), first), share: c.s.frames.NewShare()}
 	defer in.share.Release()
 	for need := 0; ; {
-		c.expect()
+		c.setReadDeadline()
 		err := in.fill(c, need)
 		start := 0
 		for start < len(in.buf) {
@@ -87,7 +87,7 @@ func (c *conn) read(first byte) {
 			}
 			if bad != nil {
 				c.flush()
-				c.replies <- said(wire.AppendError(nil, bad))
+				c.replies <- readyReply(wire.AppendError(nil, bad))
 				return
 			}
 			if size == 0 {
@@ -95,7 +95,7 @@ func (c *conn) read(first byte) {
 			}
 			frame := in.buf[start : start+size]
 			start += size
-			c.take(frame)
+			c.dispatch(frame)
 		}
 		c.flush()
 		if err != nil {
@@ -105,9 +105,9 @@ func (c *conn) read(first byte) {
 	}
 }
 
-// expect sets the read deadline. It is linger if the connection's term has ended,
+// setReadDeadline sets the read deadline. It is linger if the connection's term has ended,
 // wire.MemberTimeout for a joined client, and none otherwise.
-func (c *conn) expect() {
+func (c *conn) setReadDeadline() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var until time.Time
@@ -120,10 +120,10 @@ func (c *conn) expect() {
 	_ = c.SetReadDeadline(until)
 }
 
-// served returns the leader term that the connection is bound to. The first request binds it to the
+// boundTerm returns the leader term that the connection is bound to. The first request binds it to the
 // current term, and a HELLO (again is true) rebinds it. Until then a refused connection stays
 // refused, so that no request runs after an earlier one was refused.
-func (c *conn) served(again bool) uint64 {
+func (c *conn) boundTerm(again bool) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.term == 0 || again {
@@ -143,8 +143,8 @@ func (c *conn) refuse() {
 	c.mu.term = never
 }
 
-// note marks the connection as refused if err redirects the client to another node.
-func (c *conn) note(err error) {
+// refuseIfRedirected marks the connection as refused if err redirects the client to another node.
+func (c *conn) refuseIfRedirected(err error) {
 	if r, ok := errors.AsType[*wire.Refusal](err); ok && r.Word.NotHere() {
 		c.refuse()
 	}

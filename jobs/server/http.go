@@ -50,7 +50,7 @@ func (s *Server) routes() http.Handler {
 func (s *Server) authorized(r *http.Request) bool {
 	header := r.Header.Get("Authorization")
 	scheme, token, _ := strings.Cut(header, " ")
-	return s.o.Secret == "" || s.secret(header) || strings.EqualFold(scheme, "Bearer") && (s.secret(token) || s.secret(strings.TrimLeft(token, " ")))
+	return s.o.Secret == "" || s.isSecret(header) || strings.EqualFold(scheme, "Bearer") && (s.isSecret(token) || s.isSecret(strings.TrimLeft(token, " ")))
 }
 
 func (s *Server) private(serve func(http.ResponseWriter)) http.HandlerFunc {

@@ -12,17 +12,17 @@ import (
 // reserve reports whether a submit is within the cluster's limits and may enter the log. If not, it
 // queues a refusal, which writes nothing to disk.
 func (c *conn) reserve(q wire.Submit) bool {
-	if c.batch.TryAdmit(c.served(false), q) {
+	if c.batch.TryAdmit(c.boundTerm(false), q) {
 		return true
 	}
 	c.flush()
-	err := c.batch.Admit(c.served(false), q)
+	err := c.batch.Admit(c.boundTerm(false), q)
 	if err == nil {
 		return true
 	}
-	c.note(err)
-	reading := c.s.node.Read(c.served(false))
-	c.note(reading.Refused())
+	c.refuseIfRedirected(err)
+	reading := c.s.node.Read(c.boundTerm(false))
+	c.refuseIfRedirected(reading.Refused())
 	c.replies <- rejected{reading, err}
 	return false
 }

@@ -63,8 +63,8 @@ func (c *conn) unjoinLocked() {
 	c.mu.member = nil
 }
 
-// heard records a heartbeat and reports whether the connection has joined as a member.
-func (c *conn) heard() bool {
+// heartbeat records a heartbeat and reports whether the connection has joined as a member.
+func (c *conn) heartbeat() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.member != nil {
@@ -90,9 +90,9 @@ func (s *Server) members() (all []wire.Joined) {
 	return slices.CompactFunc(all, func(a, b wire.Joined) bool { return a.Name == b.Name })
 }
 
-// happened wakes waiting leases and pushes events to their subscribers. The node calls it while
+// publish wakes waiting leases and pushes events to their subscribers. The node calls it while
 // applying a log entry, so it must never block on a client.
-func (s *Server) happened(events []wire.Event) {
+func (s *Server) publish(events []wire.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range events {

@@ -50,7 +50,7 @@ func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
 	other := primary(t, s)
 	here, there := net.Pipe() // holds no bytes
 	defer here.Close()
-	s.wg.Go(func() { s.greet(there) })
+	s.wg.Go(func() { s.serveConn(there) })
 	m := &client{t: t, Conn: here, scanner: newScanner()}
 	require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "slow", Ends: []string{"q"}}})))
 	var submits, ends []wire.Request

@@ -11,9 +11,9 @@ import (
 // Memory budgets, in bytes, for the large request and reply buffers of all connections. Waiting for
 // a budget needs no deadline, because a client that stalls while holding a share is disconnected.
 const (
-	frameTotal = 48 << 20
-	replyTotal = 48 << 20
-	patience   = 2 * time.Second // how long a client with a share may stall; below the clients' default read timeout
+	frameTotal   = 48 << 20
+	replyTotal   = 48 << 20
+	stallTimeout = 2 * time.Second // how long a client with a share may stall; below the clients' default read timeout
 
 	maxLoading = 8 // most replies loaded from disk at once; they hold no share of the budget yet
 

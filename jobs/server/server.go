@@ -108,7 +108,7 @@ func Start(o Options) (*Server, error) {
 	if o.TLS != nil {
 		l = tls.NewListener(l, o.TLS)
 	}
-	s := &Server{o: o, listener: l, frames: membudget.New(frameTotal, patience), replies: membudget.New(replyTotal, patience)}
+	s := &Server{o: o, listener: l, frames: membudget.New(frameTotal, stallTimeout), replies: membudget.New(replyTotal, stallTimeout)}
 	s.loads = make(chan struct{}, maxLoading)
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
 	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
@@ -116,7 +116,7 @@ func Start(o Options) (*Server, error) {
 	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
-		Dial: s.dial, Log: o.Log, Events: s.happened, Changed: s.changed, FoundAfter: foundAfter, Limits: o.Limits,
+		Dial: s.dial, Log: o.Log, Events: s.publish, Changed: s.changed, FoundAfter: foundAfter, Limits: o.Limits,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -189,13 +189,13 @@ func (s *Server) accept() {
 		s.mu.Lock()
 		s.mu.conns[c] = nil
 		s.mu.Unlock()
-		s.wg.Go(func() { s.greet(c) })
+		s.wg.Go(func() { s.serveConn(c) })
 	}
 }
 
-// greet serves one connection. Its first byte shows whether the peer is another node, an HTTP
+// serveConn serves one connection. Its first byte shows whether the peer is another node, an HTTP
 // client or a jobd client.
-func (s *Server) greet(c net.Conn) {
+func (s *Server) serveConn(c net.Conn) {
 	defer s.forget(c)
 	var first [1]byte
 	if _, err := c.Read(first[:]); err != nil {
@@ -241,7 +241,7 @@ func (s *Server) changed() {
 	s.mu.changed = make(chan struct{})
 	for _, c := range s.mu.conns {
 		if c != nil {
-			c.expect()
+			c.setReadDeadline()
 		}
 	}
 }

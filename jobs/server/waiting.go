@@ -92,7 +92,7 @@ func (l lease) append(dst []byte) []byte {
 		}
 		l.leave(me)
 		if err != nil {
-			l.c.note(err)
+			l.c.refuseIfRedirected(err)
 			return wire.AppendError(dst, err)
 		}
 		if len(got) > 0 {

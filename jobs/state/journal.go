@@ -94,16 +94,16 @@ func (j *Journal) Sending(line int64, hash uint64) {
 }
 
 // Again records the intent to resend a line that the target is known not to have accepted.
-func (j *Journal) Again(line int64) { j.next.tried.Add(line, line) }
+func (j *Journal) Again(line int64) { j.next.resent.Add(line, line) }
 
 // Twice records the intent to resend a line that is in doubt, which may create a duplicate.
-func (j *Journal) Twice(line int64) { j.next.twice.Add(line, line) }
+func (j *Journal) Twice(line int64) { j.next.resentInDoubt.Add(line, line) }
 
 // Allow records that, from now on, a job that the target may have accepted can be resent up to n
 // times.
 func (j *Journal) Allow(n int64) {
 	if n > j.past.Again {
-		j.next.again = n
+		j.next.maxResends = n
 	}
 }
 
@@ -120,12 +120,12 @@ func (j *Journal) Lost(first, last int64) { j.next.lost.Add(first, last) }
 func (j *Journal) Known(line int64) { j.next.known.Add(line, line) }
 
 // Free records that the target definitely did not accept a line that was covered by Sending.
-func (j *Journal) Free(line int64) { j.next.free.Add(line, line) }
+func (j *Journal) Free(line int64) { j.next.notAccepted.Add(line, line) }
 
 // Told records that these corrupt lines have been reported to the user.
 func (j *Journal) Told(lines Set) {
 	for _, x := range lines.r {
-		j.next.told.Add(x.First, x.Last)
+		j.next.reported.Add(x.First, x.Last)
 	}
 }
 

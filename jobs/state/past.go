@@ -114,7 +114,7 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 }
 
 func (p *Past) apply(r *record) {
-	for _, x := range r.tried.r {
+	for _, x := range r.resent.r {
 		for n := x.First; n <= x.Last; n++ {
 			p.Free.Remove(n)
 		}
@@ -129,13 +129,13 @@ func (p *Past) apply(r *record) {
 	for _, x := range r.known.r {
 		p.Known.Add(x.First, x.Last)
 	}
-	for _, x := range r.free.r {
+	for _, x := range r.notAccepted.r {
 		p.Free.Add(x.First, x.Last)
 	}
-	for _, x := range r.twice.r {
+	for _, x := range r.resentInDoubt.r {
 		p.Twice.Add(x.First, x.Last)
 	}
-	for _, x := range r.told.r {
+	for _, x := range r.reported.r {
 		p.Told.Add(x.First, x.Last)
 	}
 	for _, x := range r.lost.r { // must come after acked and known, which may hold the same lines
@@ -143,7 +143,7 @@ func (p *Past) apply(r *record) {
 		p.Known.RemoveRange(x.First, x.Last)
 		p.Lost.Add(x.First, x.Last)
 	}
-	p.Again = max(p.Again, r.again)
+	p.Again = max(p.Again, r.maxResends)
 }
 
 // Matches returns nil if o matches the origin of the earlier runs. Otherwise the error lists every

@@ -74,16 +74,16 @@ func decodeOrigin(line string) (o Origin, err error) {
 
 // record is one line of the state file after the header.
 type record struct {
-	sent  int64 // 0 if the record has no s= field
-	hash  uint64
-	tried Set
-	acked Set
-	known Set
-	free  Set
-	twice Set
-	told  Set
-	lost  Set
-	again int64
+	sent          int64 // 0 if the record has no s= field
+	hash          uint64
+	resent        Set
+	acked         Set
+	known         Set
+	notAccepted   Set
+	resentInDoubt Set
+	reported      Set
+	lost          Set
+	maxResends    int64
 }
 
 func (r *record) empty() bool {
@@ -91,11 +91,11 @@ func (r *record) empty() bool {
 	for _, f := range r.sets() {
 		n += len(f.set.r)
 	}
-	return r.sent == 0 && r.again == 0 && n == 0
+	return r.sent == 0 && r.maxResends == 0 && n == 0
 }
 
 func (r *record) reset() {
-	r.sent, r.hash, r.again = 0, 0, 0
+	r.sent, r.hash, r.maxResends = 0, 0, 0
 	for _, f := range r.sets() {
 		f.set.clear()
 	}
@@ -108,7 +108,7 @@ type field struct {
 
 func (r *record) sets() [7]field {
 	return [7]field{
-		{"t=", &r.tried}, {"a=", &r.acked}, {"k=", &r.known}, {"f=", &r.free}, {"d=", &r.twice}, {"c=", &r.told}, {"l=", &r.lost},
+		{"t=", &r.resent}, {"a=", &r.acked}, {"k=", &r.known}, {"f=", &r.notAccepted}, {"d=", &r.resentInDoubt}, {"c=", &r.reported}, {"l=", &r.lost},
 	}
 }
 
@@ -117,11 +117,11 @@ func (r *record) encode() []byte {
 	if r.sent > 0 {
 		b = fmt.Appendf(b, "s=%d h=%016x", r.sent, r.hash)
 	}
-	if r.again > 0 {
+	if r.maxResends > 0 {
 		if len(b) > 0 {
 			b = append(b, ' ')
 		}
-		b = fmt.Appendf(b, "r=%d", r.again)
+		b = fmt.Appendf(b, "r=%d", r.maxResends)
 	}
 	for _, f := range r.sets() {
 		if len(f.set.r) == 0 {
@@ -170,7 +170,7 @@ func (r *record) decodeField(word string) (err error) {
 		r.hash, err = strconv.ParseUint(value, 16, 64)
 		return err
 	case "r=":
-		r.again, err = strconv.ParseInt(value, 10, 64)
+		r.maxResends, err = strconv.ParseInt(value, 10, 64)
 		return err
 	}
 	for _, f := range r.sets() {

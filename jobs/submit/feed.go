@@ -22,33 +22,33 @@ const (
 // item is one parsed entry of the input: a job, a corrupt line (err is set), or the end of the
 // input (last is set).
 type item struct {
-	job  Job
-	err  error
-	last bool
-	was  was
+	job   Job
+	err   error
+	last  bool
+	prior priorStatus
 }
 
-// was is the status in which earlier runs left a line.
-type was uint8
+// priorStatus is the status in which earlier runs left a line.
+type priorStatus uint8
 
 const (
-	unsent  was = iota
-	free        // recorded in the journal, but certainly not stored by the target
-	inDoubt     // the target may have stored the job
-	acked       // the target acknowledged the job
-	landed      // the job was in doubt, but a read-back found it
+	unsent  priorStatus = iota
+	free                // recorded in the journal, but certainly not stored by the target
+	inDoubt             // the target may have stored the job
+	acked               // the target acknowledged the job
+	landed              // the job was in doubt, but a read-back found it
 )
 
 // batch holds consecutive items and the buffer that their slices point into. upto is the last line
 // read for the batch, even if that line produced no item. hash is the checksum of the input through
 // that line, and is needed only with a journal.
 type batch struct {
-	items   []item
-	buf     []byte
-	upto    int64
-	hash    uint64
-	notices []string
-	foreign error // set if the input has the wrong format; nothing may be submitted
+	items     []item
+	buf       []byte
+	upto      int64
+	hash      uint64
+	notices   []string
+	formatErr error // set if the input has the wrong format; nothing may be submitted
 }
 
 // feed reads and parses the input on its own goroutine, so that parsing overlaps with submitting.
@@ -58,7 +58,7 @@ type feed struct {
 	past         *state.Past
 	landed       *state.Set
 	items, bytes int  // limits of one batch
-	whole        bool // deliver only full batches, because the input is a file
+	fullBatches  bool // deliver only full batches, because the input is a file
 	begun        bool // a non-blank line has been read
 	warnedCR     bool
 	out          chan *batch
@@ -72,7 +72,7 @@ func startFeed(in io.Reader, o Options, landed *state.Set) *feed {
 	f.free <- new(batch)
 	l := newSource(in, o, o.Journal != nil)
 	if o.Journal != nil {
-		f.items, f.bytes, f.whole = syncedItems, syncedBytes, true
+		f.items, f.bytes, f.fullBatches = syncedItems, syncedBytes, true
 		if o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
 			f.items = max(1, min(f.items, int(o.Rate/10)))
 		}
@@ -94,7 +94,7 @@ func (f *feed) run(l *source, p *parser, from int64) {
 		more := true
 		for more && len(b.items) < f.items && len(b.buf) < f.bytes {
 			more = f.read(b, l, p, from)
-			if !f.whole && len(b.items) > 0 && !l.buffered() {
+			if !f.fullBatches && len(b.items) > 0 && !l.buffered() {
 				break
 			}
 		}
@@ -121,7 +121,7 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 		b.items = append(b.items, item{job: Job{Line: l.n}, last: true})
 		return false
 	case errors.Is(err, ErrNoJobs):
-		b.foreign = err
+		b.formatErr = err
 		return false
 	case err != nil:
 		b.items = append(b.items, item{job: Job{Line: number}, err: err, last: true})
@@ -136,7 +136,7 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 	f.begun = f.begun || number <= f.past.Sent // skip the format check if an earlier run passed it
 	if !f.begun {
 		f.begun = true
-		if b.foreign = p.checkFirst(r); b.foreign != nil {
+		if b.formatErr = p.checkFirst(r); b.formatErr != nil {
 			return false
 		}
 	}
@@ -149,12 +149,12 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 		l.notice(fmt.Sprintf("line %d contains a carriage return (CR), which stays in the payload; if it should end a line, convert the file to LF", number))
 	}
 	job.ID, job.Queue, job.Payload = b.keep(job.ID), b.keep(job.Queue), b.keep(job.Payload)
-	b.items = append(b.items, item{job: job, was: f.before(number)})
+	b.items = append(b.items, item{job: job, prior: f.priorStatus(number)})
 	return true
 }
 
-// before returns the status in which earlier runs left a line.
-func (f *feed) before(line int64) was {
+// priorStatus returns the status in which earlier runs left a line.
+func (f *feed) priorStatus(line int64) priorStatus {
 	switch {
 	case line > f.past.Sent:
 		return unsent

@@ -14,8 +14,8 @@ import (
 // ErrNoJobs means that the input is not in the expected format. None of it was submitted.
 var ErrNoJobs = errors.New("the input cannot be read as jobs")
 
-// packed lists the magic numbers of compressed files and archives. It is read-only.
-var packed = []struct{ head, is string }{
+// archiveMagic lists the magic numbers of compressed files and archives. It is read-only.
+var archiveMagic = []struct{ head, is string }{
 	{"\x1f\x8b", "gzip data"},
 	{"\x28\xb5\x2f\xfd", "zstd data"},
 	{"\xfd7zXZ\x00", "xz data"},
@@ -26,11 +26,11 @@ var packed = []struct{ head, is string }{
 // lines may start with one too.
 var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // read-only
 
-// foreign returns an ErrNoJobs that names the actual format if the input is clearly not in format
+// checkFormat returns an ErrNoJobs that names the actual format if the input is clearly not in format
 // f. Splitting such an input into lines would submit fragments of jobs. line is the first non-blank
 // line, or only its beginning if whole is false.
-func foreign(line []byte, whole bool, f Format) error {
-	for _, p := range packed {
+func checkFormat(line []byte, whole bool, f Format) error {
+	for _, p := range archiveMagic {
 		if bytes.HasPrefix(line, []byte(p.head)) {
 			return fmt.Errorf("%w: it is %s; unpack or export it to a text file first", ErrNoJobs, p.is)
 		}

@@ -36,11 +36,11 @@ type Ticket struct {
 	Resumed bool // an earlier run may have sent the job, and the user accepts no duplicate
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
-	key    uint64 // the job's key in the Ledger, if the run has one
-	doubt  bool   // an earlier run may have sent the job
-	before int    // most times that earlier runs may have sent the job
-	fate   carry.Fate
-	err    error
+	key        uint64 // the job's key in the Ledger, if the run has one
+	doubt      bool   // an earlier run may have sent the job
+	priorSends int    // most times that earlier runs may have sent the job
+	fate       carry.Fate
+	err        error
 }
 
 // Traits describes how a Target handles a job.

@@ -11,8 +11,8 @@ import (
 // Traits.Tracked. Jobs that are equal in all three fields are counted together. It is not safe for
 // concurrent use.
 type Ledger struct {
-	jobs map[uint64]entry
-	odd  int64
+	jobs      map[uint64]entry
+	unmatched int64
 
 	tracked map[uint64]uint64 // maps a job's id hash or line number to its key in jobs
 	expired int64
@@ -67,9 +67,9 @@ func (l *Ledger) settled(t *Ticket) {
 		l.track(Job{Line: t.Line, ID: t.ID}, t.Traits, t.key)
 	}
 	e := l.jobs[t.key]
-	e.sent(t.Traits, t.before+t.Sends)
+	e.sent(t.Traits, t.priorSends+t.Sends)
 	if t.doubt && !t.Traits.Once {
-		e.again += int32(t.before + t.Sends - 1)
+		e.again += int32(t.priorSends + t.Sends - 1)
 	}
 	switch {
 	case t.err == nil && t.Known:
@@ -111,7 +111,7 @@ func (l *Ledger) Found(id, queue, payload []byte) {
 	k := key(id, queue, payload)
 	e, ok := l.jobs[k]
 	if !ok {
-		l.odd++
+		l.unmatched++
 		return
 	}
 	e.seen++
@@ -138,7 +138,7 @@ func (l *Ledger) track(job Job, t Traits, k uint64) {
 func (l *Ledger) FoundEnded(job Job) {
 	k, ok := l.tracked[identity(job, len(job.ID) == 0)]
 	if !ok {
-		l.odd++
+		l.unmatched++
 		return
 	}
 	e := l.jobs[k]
@@ -166,7 +166,7 @@ type Verdict struct {
 
 // Verdict compares what was found with what was submitted.
 func (l *Ledger) Verdict() Verdict {
-	v := Verdict{Strange: l.odd}
+	v := Verdict{Strange: l.unmatched}
 	for _, e := range l.jobs {
 		all := e.copies()
 		allowed := all

@@ -93,7 +93,7 @@ func (l *lines) next() (line []byte, number int64, err error) {
 }
 
 func (l *lines) dropBOM() {
-	if b, _ := l.r.Peek(3); bytes.Equal(b, mark) {
+	if b, _ := l.r.Peek(3); bytes.Equal(b, utf8BOM) {
 		_, _ = l.r.Discard(3) // cannot fail after Peek
 	}
 }

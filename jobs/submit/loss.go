@@ -81,7 +81,7 @@ func (r *Run) revoke(losses []error) error {
 	if lines.Count() == 0 {
 		return nil
 	}
-	r.desk.lose(&lines)
+	r.outcomes.lose(&lines)
 	if r.o.Journal != nil {
 		for _, x := range lines.Ranges() {
 			r.o.Journal.Lost(x.First, x.Last)
@@ -90,7 +90,7 @@ func (r *Run) revoke(losses []error) error {
 	flushed := r.flush() // flush first, since writing the report may take long
 	for _, x := range lines.Ranges() {
 		for line := x.First; line <= x.Last; line++ {
-			if err := r.notes.write(Note{Line: line, Fate: "lost", Error: "acknowledged before the server lost jobs"}); err != nil {
+			if err := r.report.write(Note{Line: line, Fate: "lost", Error: "acknowledged before the server lost jobs"}); err != nil {
 				return errors.Join(flushed, err)
 			}
 		}

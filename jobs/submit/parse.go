@@ -118,16 +118,16 @@ func (p *parser) checkFirst(r records.Record) error {
 	case p.raw && json.Valid(r.Data):
 		return nil
 	case p.format == FormatJSON && bytes.HasPrefix(r.Data, []byte("{")):
-		return foreign(r.Data, true, FormatNDJSON)
+		return checkFormat(r.Data, true, FormatNDJSON)
 	}
-	return foreign(r.Data, r.Err == nil, p.format)
+	return checkFormat(r.Data, r.Err == nil, p.format)
 }
 
-// mark is the UTF-8 byte order mark. Concatenated files can have one at the start of any line.
-var mark = []byte("\xef\xbb\xbf") // read-only
+// utf8BOM is the UTF-8 byte order mark. Concatenated files can have one at the start of any line.
+var utf8BOM = []byte("\xef\xbb\xbf") // read-only
 
 // trim removes a leading byte order mark and surrounding white space from line.
-func trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, mark)) }
+func trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, utf8BOM)) }
 
 // plainObject is the fast path for the usual layout {"id":"...","queue":"...","payload":...}. It
 // scans the payload only once. For any other text it returns false and leaves job unchanged.

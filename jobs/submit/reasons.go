@@ -18,10 +18,10 @@ type Reason struct {
 	Jobs int64  `json:"jobs"`
 }
 
-// A run keeps up to mostReasons distinct failure reasons, each truncated to reasonBytes. Further
+// A run keeps up to maxReasons distinct failure reasons, each truncated to reasonBytes. Further
 // reasons are counted together as otherReason.
 const (
-	mostReasons = 16
+	maxReasons  = 16
 	reasonBytes = 240
 	otherReason = "other reasons"
 )
@@ -37,7 +37,7 @@ func (r *reasons) add(fate carry.Fate, err error) {
 		r.counts, r.others = map[Reason]int64{}, map[carry.Fate]int64{}
 	}
 	key := Reason{Fate: fate.String(), Text: reasonOf(err)}
-	if _, known := r.counts[key]; !known && len(r.counts) == mostReasons {
+	if _, known := r.counts[key]; !known && len(r.counts) == maxReasons {
 		r.others[fate]++
 		return
 	}

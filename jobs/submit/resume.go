@@ -81,9 +81,9 @@ func (r *Run) announce(b *batch) error {
 		it := &b.items[i]
 		switch {
 		case it.last:
-		case it.was == free:
+		case it.prior == free:
 			r.o.Journal.Again(it.job.Line)
-		case it.was == inDoubt && r.o.ResendMaybe:
+		case it.prior == inDoubt && r.o.ResendMaybe:
 			r.o.Journal.Twice(it.job.Line)
 		case it.job.Line >= next:
 			r.o.Journal.Acked(next, it.job.Line-1)
@@ -97,20 +97,20 @@ func (r *Run) announce(b *batch) error {
 	r.upto = max(r.upto, b.upto)
 	r.o.Journal.Sending(b.upto, b.hash)
 	if err := r.flush(); err != nil {
-		r.takeBack(b.items)
+		r.markUnsent(b.items)
 		return err
 	}
 	return nil
 }
 
-// takeBack records in the journal that items were not sent, although the intent to send them is
+// markUnsent records in the journal that items were not sent, although the intent to send them is
 // already recorded.
-func (r *Run) takeBack(items []item) {
+func (r *Run) markUnsent(items []item) {
 	if r.o.Journal == nil {
 		return
 	}
 	for i := range items {
-		if it := &items[i]; !it.last && it.err == nil && (it.was == unsent || it.was == free) {
+		if it := &items[i]; !it.last && it.err == nil && (it.prior == unsent || it.prior == free) {
 			r.o.Journal.Free(it.job.Line)
 		}
 	}
@@ -129,8 +129,8 @@ func (r *Run) record(t *Ticket) {
 	}
 }
 
-// keepUp records the outcomes received so far and flushes the journal.
-func (r *Run) keepUp() error { return errors.Join(r.collect(0), r.flush()) }
+// checkpoint records the outcomes received so far and flushes the journal.
+func (r *Run) checkpoint() error { return errors.Join(r.collect(0), r.flush()) }
 
 // flush writes the journal's pending records to disk, if there is a journal.
 func (r *Run) flush() error {

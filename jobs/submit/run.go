@@ -30,18 +30,18 @@ const settleGrace = 5 * time.Second
 
 // Run submits one input to one target. Create it with New and use it only once.
 type Run struct {
-	o       Options
-	desk    *desk
-	pace    *pacer
-	landed  state.Set
-	notes   *notes
-	free    []*Ticket // unused tickets; the goroutine of Run owns this field and those below
-	made    int
-	parts   []Account // one account per target, indexed by Traits.Part
-	why     reasons
-	corrupt state.Set        // corrupt lines that no earlier run has reported
-	upto    int64            // last line recorded in the journal as about to be sent
-	tick    <-chan time.Time // fires when the journal is due for a flush; nil without a journal
+	o        Options
+	outcomes *outcomeQueue
+	pace     *pacer
+	landed   state.Set
+	report   *reportWriter
+	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
+	made     int
+	parts    []Account // one account per target, indexed by Traits.Part
+	failures reasons
+	corrupt  state.Set        // corrupt lines that no earlier run has reported
+	upto     int64            // last line recorded in the journal as about to be sent
+	tick     <-chan time.Time // fires when the journal is due for a flush; nil without a journal
 }
 
 // New validates the options and returns a Run.
@@ -50,7 +50,7 @@ func New(o Options) (*Run, error) {
 		return nil, err
 	}
 	o = o.withDefaults()
-	return &Run{o: o, desk: newDesk(o.Window), pace: newPacer(o.Rate), notes: newNotes(o.Report)}, nil
+	return &Run{o: o, outcomes: newOutcomeQueue(o.Window), pace: newPacer(o.Rate), report: newReportWriter(o.Report)}, nil
 }
 
 // Parts returns one account per target, indexed by Traits.Part. Call it after Run has returned.
@@ -62,10 +62,10 @@ func (r *Run) Parts() []Account { return r.parts }
 func (r *Run) Landed(lines state.Set) { r.landed = lines }
 
 // Reasons returns the reasons why jobs failed, most frequent first. Call it after Run has returned.
-func (r *Run) Reasons() []Reason { return r.why.all() }
+func (r *Run) Reasons() []Reason { return r.failures.all() }
 
 // Account returns a snapshot of the counts. It may be called from any goroutine at any time.
-func (r *Run) Account() Account { return r.desk.snapshot() }
+func (r *Run) Account() Account { return r.outcomes.snapshot() }
 
 // Run submits all jobs of in, waits for their outcomes and shuts the target down.
 //
@@ -99,7 +99,7 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 			err = errors.Join(err, ErrInterrupted)
 		}
 	}
-	err = errors.Join(err, r.shutdown(to), r.notes.flush())
+	err = errors.Join(err, r.shutdown(to), r.report.flush())
 	if r.o.Journal != nil && ctx.Err() == nil {
 		r.o.Journal.Told(r.corrupt)
 	}
@@ -119,21 +119,21 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 			for _, text := range b.notices {
 				r.o.Notice(text)
 			}
-			if b.foreign != nil {
-				return b.foreign
+			if b.formatErr != nil {
+				return b.formatErr
 			}
 			if err := r.announce(b); err != nil {
 				return err
 			}
 			for i := range b.items {
-				if err := r.one(ctx, &b.items[i], to); err != nil {
-					r.takeBack(b.items[i:])
+				if err := r.processItem(ctx, &b.items[i], to); err != nil {
+					r.markUnsent(b.items[i:])
 					return err
 				}
 			}
 			f.recycle(b)
 		case <-r.tick:
-			if err := r.keepUp(); err != nil {
+			if err := r.checkpoint(); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -142,33 +142,33 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 	}
 }
 
-// one submits, skips or reports one item of the input. An error stops the run.
-func (r *Run) one(ctx context.Context, it *item, to Target) error {
+// processItem submits, skips or reports one item of the input. An error stops the run.
+func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 	switch {
 	case it.last:
 		if it.err != nil {
 			return fmt.Errorf("%s %d: %w", r.o.Format.Unit(), it.job.Line, it.err)
 		}
-		r.desk.line.Store(it.job.Line)
+		r.outcomes.line.Store(it.job.Line)
 		return nil
 	case it.err != nil:
-		r.desk.line.Store(it.job.Line)
-		r.desk.corrupt.Add(1)
+		r.outcomes.line.Store(it.job.Line)
+		r.outcomes.corrupt.Add(1)
 		if r.o.Past.Told.Has(it.job.Line) {
-			r.desk.told.Add(1)
+			r.outcomes.reported.Add(1)
 		} else {
 			r.o.Corrupt(it.job.Line, it.err)
 			r.corrupt.Add(it.job.Line, it.job.Line)
 		}
-		err := r.notes.write(Note{Line: it.job.Line, Fate: "corrupt", Error: it.err.Error()})
+		err := r.report.write(Note{Line: it.job.Line, Fate: "corrupt", Error: it.err.Error()})
 		if r.o.Strict {
-			r.desk.open(it.job.Line)
+			r.outcomes.markUnfinished(it.job.Line)
 			return fmt.Errorf("%w %d: %w", ErrCorrupt, it.job.Line, it.err)
 		}
 		return err
 	}
 	traits := to.Traits(it.job)
-	if it.was == acked || it.was == landed {
+	if it.prior == acked || it.prior == landed {
 		r.skip(it, traits)
 		return nil
 	}
@@ -177,7 +177,7 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 	}
 	select {
 	case <-r.tick:
-		if err := r.keepUp(); err != nil {
+		if err := r.checkpoint(); err != nil {
 			return err
 		}
 	default:
@@ -187,23 +187,23 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 		return err
 	}
 	r.fill(t, it, traits)
-	before := r.desk.line.Load()
-	r.desk.accept(it.job.Line)
+	before := r.outcomes.line.Load()
+	r.outcomes.accept(it.job.Line)
 	if t.Resumed && !traits.Once && !traits.Resumable {
-		r.desk.Done(t, r.doubtOf(t.Line))
+		r.outcomes.Done(t, r.doubtOf(t.Line))
 		return nil
 	}
-	err = to.Submit(ctx, it.job, t, r.desk)
+	err = to.Submit(ctx, it.job, t, r.outcomes)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil && fdengine.FateOf(err) == carry.NotSent:
 		// Interrupted while the target was full. The job does not count as accepted, and a later
 		// run starts with it.
-		r.desk.withdraw(before)
+		r.outcomes.withdraw(before)
 		r.free = append(r.free, t)
 		return ErrInterrupted
 	default:
-		r.desk.Done(t, err)
+		r.outcomes.Done(t, err)
 	}
 	return nil
 }
@@ -211,10 +211,10 @@ func (r *Run) one(ctx context.Context, it *item, to Target) error {
 // fill initializes ticket t for the job of an input item.
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
-	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.was == inDoubt
-	t.before, t.Resumed = 0, t.doubt && !r.o.ResendMaybe
+	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.prior == inDoubt
+	t.priorSends, t.Resumed = 0, t.doubt && !r.o.ResendMaybe
 	if t.doubt {
-		t.before = r.before(it)
+		t.priorSends = r.priorSends(it)
 	}
 	if r.o.Ledger != nil {
 		t.key = keyOf(it.job, traits)
@@ -223,20 +223,20 @@ func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 
 // skip counts a job that an earlier run has delivered, without sending it.
 func (r *Run) skip(it *item, traits Traits) {
-	r.desk.line.Store(it.job.Line)
-	r.desk.earlier.Add(1)
-	if it.was == landed && r.o.Journal != nil {
+	r.outcomes.line.Store(it.job.Line)
+	r.outcomes.earlier.Add(1)
+	if it.prior == landed && r.o.Journal != nil {
 		r.o.Journal.Acked(it.job.Line, it.job.Line)
 	}
 	if r.o.Ledger != nil {
 		k := keyOf(it.job, traits)
 		r.o.Ledger.track(it.job, traits, k)
-		r.o.Ledger.earlier(k, traits, r.before(it), r.o.Past.Known.Has(it.job.Line))
+		r.o.Ledger.earlier(k, traits, r.priorSends(it), r.o.Past.Known.Has(it.job.Line))
 	}
 }
 
-// before returns the most times that earlier runs may have sent a job.
-func (r *Run) before(it *item) int {
+// priorSends returns the most times that earlier runs may have sent a job.
+func (r *Run) priorSends(it *item) int {
 	n := 1 + int(r.o.Past.Again)
 	if r.o.Past.Twice.Has(it.job.Line) {
 		n *= 2

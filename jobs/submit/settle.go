@@ -30,9 +30,9 @@ func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 			return new(Ticket), nil
 		}
 		select {
-		case <-r.desk.wake:
+		case <-r.outcomes.wake:
 		case <-r.tick:
-			if err := r.keepUp(); err != nil {
+			if err := r.checkpoint(); err != nil {
 				return nil, err
 			}
 		case <-ctx.Done():
@@ -46,15 +46,15 @@ func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 // an error from writing the report.
 func (r *Run) collect(need int) error {
 	from := len(r.free)
-	r.free = r.desk.collect(r.free, need)
+	r.free = r.outcomes.collect(r.free, need)
 	var first error
 	for _, t := range r.free[from:] {
-		r.book(t)
+		r.recordOutcome(t)
 		if t.err == nil {
 			continue
 		}
-		r.why.add(t.fate, t.err)
-		err := r.notes.write(Note{Line: t.Line, ID: string(t.ID), Fate: t.fate.String(), Error: t.err.Error()})
+		r.failures.add(t.fate, t.err)
+		err := r.report.write(Note{Line: t.Line, ID: string(t.ID), Fate: t.fate.String(), Error: t.err.Error()})
 		if err == nil && t.fate != carry.Answered && r.o.Hopeless(t.err) {
 			err = fmt.Errorf("%w: %w", ErrHopeless, t.err)
 		}
@@ -69,8 +69,8 @@ func (r *Run) collect(need int) error {
 	return first
 }
 
-// book records one outcome in its target's account, the ledger and the journal.
-func (r *Run) book(t *Ticket) {
+// recordOutcome records one outcome in its target's account, the ledger and the journal.
+func (r *Run) recordOutcome(t *Ticket) {
 	for len(r.parts) <= t.Traits.Part {
 		r.parts = append(r.parts, Account{})
 	}
@@ -102,7 +102,7 @@ func (r *Run) settleAll(ctx context.Context) error {
 			continue // collect requests a wakeup only when it finds no outcomes
 		}
 		select {
-		case <-r.desk.wake:
+		case <-r.outcomes.wake:
 		case <-r.tick:
 		case <-ctx.Done():
 			return first
@@ -138,7 +138,7 @@ func (r *Run) shutdown(to Target) error {
 	defer stop()
 	err = errors.Join(err, r.settleAll(wait))
 	err = errors.Join(err, r.revoke(losses)) // must follow the recording of the last acknowledgment
-	r.desk.stop()
+	r.outcomes.stop()
 	if open = r.made - len(r.free); open > 0 {
 		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))
 	}

@@ -82,7 +82,7 @@ func (s *source) open() (err error) {
 	if err != nil && err != io.EOF {
 		return fmt.Errorf("%w: %w", ErrNoJobs, err)
 	}
-	if err := foreign(head, false, FormatLines); err != nil {
+	if err := checkFormat(head, false, FormatLines); err != nil {
 		return err
 	}
 	for range 2 { // some tools add a BOM to a file that has one

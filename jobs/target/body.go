@@ -51,22 +51,22 @@ func appendText(dst, s []byte) []byte {
 
 var errNoJob = errors.New("no job")
 
-// show decodes a body that was read back and passes its fields to found. If data is not an encoded
+// decode decodes a body that was read back and passes its fields to found. If data is not an encoded
 // job, all fields are empty.
-func (b body) show(data []byte, found func(id, queue, payload []byte)) {
+func (b body) decode(data []byte, found func(id, queue, payload []byte)) {
 	if b == bodyPayload {
 		found(nil, nil, data)
 		return
 	}
-	id, queue, payload, err := takeApart(data)
+	id, queue, payload, err := decodeJob(data)
 	if err != nil {
 		id, queue, payload = nil, nil, nil
 	}
 	found(id, queue, payload)
 }
 
-// takeApart decodes a job that was encoded in the bodyJob format.
-func takeApart(data []byte) (id, queue, payload []byte, err error) {
+// decodeJob decodes a job that was encoded in the bodyJob format.
+func decodeJob(data []byte) (id, queue, payload []byte, err error) {
 	var o struct {
 		ID      *string         `json:"id"`
 		Queue   *string         `json:"queue"`

@@ -68,7 +68,7 @@ func (t *controller) open(ctx context.Context) (_ *controller, err error) {
 
 // Traits implements submit.Target.
 func (t *controller) Traits(job submit.Job) submit.Traits {
-	once := t.ids.remembers(job)
+	once := t.ids.deduplicates(job)
 	return submit.Traits{Once: once, Bare: !once, Resumable: t.resumed, Tracked: true}
 }
 

@@ -17,19 +17,19 @@ import (
 // until it refuses jobs or is unreachable. Later jobs then go to the next tube, as do the jobs that
 // the failed tube certainly did not store.
 type failover struct {
-	spread  // provides the methods that act on all tubes
-	serving atomic.Int32
-	again   again
+	spread   // provides the methods that act on all tubes
+	serving  atomic.Int32
+	resender resender
 }
 
 func newFailover(ts []Target) *failover { return &failover{spread: spread{ts: ts}} }
 
-// begin selects the first tube that was usable when it was opened. If none was, it returns the
+// selectFirst selects the first tube that was usable when it was opened. If none was, it returns the
 // errors of all tubes.
-func (f *failover) begin() error {
+func (f *failover) selectFirst() error {
 	var all []error
 	for i, t := range f.ts {
-		absent := t.(*tube).absent
+		absent := t.(*tube).openErr
 		if absent == nil {
 			f.serving.Store(int32(i))
 			return nil
@@ -75,7 +75,7 @@ func (f *failover) Submit(ctx context.Context, job submit.Job, t *submit.Ticket,
 		r = &relay{f: f, of: make([]any, len(f.ts))}
 	}
 	r.at, r.attempted, r.done = int(f.serving.Load()), r.attempted[:0], done
-	r.kept, r.job = keep(r.kept, job)
+	r.kept, r.job = copyJob(r.kept, job)
 	return r.send(ctx, t)
 }
 
@@ -108,13 +108,13 @@ func (r *relay) Done(t *submit.Ticket, err error) {
 	switch {
 	case more && policy.SafeOnly.Next(reason):
 		r.at = next
-		r.f.again.add(func() {
+		r.f.resender.add(func() {
 			if err := r.send(context.Background(), t); err != nil {
 				r.end(t, err)
 			}
 		})
 	case more && gone:
-		r.end(t, &leftError{err})
+		r.end(t, &failedOverError{err})
 	default:
 		r.end(t, err)
 	}
@@ -130,25 +130,25 @@ func (r *relay) end(t *submit.Ticket, err error) {
 	done.Done(t, err)
 }
 
-// leftError wraps the error of a job that a server may have stored before it became unreachable. It
+// failedOverError wraps the error of a job that a server may have stored before it became unreachable. It
 // does not match ErrUnavailable, because later jobs can go to another server.
-type leftError struct{ err error }
+type failedOverError struct{ err error }
 
-func (e *leftError) Error() string { return e.err.Error() }
+func (e *failedOverError) Error() string { return e.err.Error() }
 
 // Fate returns the fate of the wrapped error, for fdengine.FateOf.
-func (e *leftError) Fate() carry.Fate { return fdengine.FateOf(e.err) }
+func (e *failedOverError) Fate() carry.Fate { return fdengine.FateOf(e.err) }
 
 // Shutdown implements submit.Target.
 func (f *failover) Shutdown(ctx context.Context) error {
 	err := f.spread.Shutdown(ctx)
-	f.again.wait()
+	f.resender.wait()
 	return err
 }
 
-// keep copies the id, queue and payload of job into b. It returns the buffer and a job that points
+// copyJob copies the id, queue and payload of job into b. It returns the buffer and a job that points
 // into it.
-func keep(b []byte, job submit.Job) ([]byte, submit.Job) {
+func copyJob(b []byte, job submit.Job) ([]byte, submit.Job) {
 	b = append(append(append(b[:0], job.ID...), job.Queue...), job.Payload...)
 	id, queue := len(job.ID), len(job.ID)+len(job.Queue)
 	job.ID, job.Queue, job.Payload = b[:id:id], b[id:queue:queue], b[queue:]

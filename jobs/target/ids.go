@@ -26,7 +26,7 @@ func ParseIDs(s string) (IDs, error) {
 	return 0, fmt.Errorf("ids %q: want auto, always or never", s)
 }
 
-func (i IDs) remembers(job submit.Job) bool {
+func (i IDs) deduplicates(job submit.Job) bool {
 	return i == IDsAlways || i == IDsAuto && job.Own
 }
 

@@ -55,7 +55,7 @@ func hasID(ctx context.Context, t Target, job submit.Job) (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	cmd := new(patient)
+	cmd := new(retryingCmd)
 	cmd.Reset("SISMEMBER").Arg(s.idsKey).ArgBytes(job.ID)
 	switch err := s.reader.Do(ctx, cmd); {
 	case denied(err):

@@ -9,9 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// slice is an LRANGE command that reads one page of a list. It is safe to retry.
-type slice struct {
-	patient
+// listPage is an LRANGE command that reads one page of a list. It is safe to retry.
+type listPage struct {
+	retryingCmd
 	found   func(element []byte)
 	entries int
 	bytes   int // size of the reply
@@ -19,7 +19,7 @@ type slice struct {
 
 // DecodeReply implements fdengine.Command. It parses the frame in place, because the frame may be
 // large.
-func (s *slice) DecodeReply(reply fdengine.Reply) error {
+func (s *listPage) DecodeReply(reply fdengine.Reply) error {
 	r := resp.NewReader(reply.Frame)
 	if t := r.Type(); t == resp.TypeError || t == resp.TypeBulkError {
 		return s.Cmd.DecodeReply(reply)
@@ -47,7 +47,7 @@ func (t *server) readList(ctx context.Context, found func(id, queue, payload []b
 	if err != nil {
 		return fmt.Errorf("mark %q: want a length", t.mark)
 	}
-	s := slice{found: func(b []byte) { t.body.show(b, found) }}
+	s := listPage{found: func(b []byte) { t.body.decode(b, found) }}
 	for count := int64(firstPage); ; count = int64(pageOf(s.entries, s.bytes)) {
 		s.Reset("LRANGE").Arg(t.key).ArgInt(at).ArgInt(at + count - 1)
 		if err := t.reader.Do(ctx, &s); err != nil {

@@ -72,7 +72,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 		return nil, err
 	}
 	if err := q.producer.Check(ctx); err != nil {
-		return nil, errors.Join(t.toProduce(err, o.Replicas), end(q.producer))
+		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
 	}
 	q.ids = startIDSender(q, o.Replicas, timeout)
 	return q, nil
@@ -97,7 +97,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	}
 	switch {
 	case ticket.Traits.Once:
-		j.kept, j.job = keep(j.kept, job)
+		j.kept, j.job = copyJob(j.kept, job)
 		err = q.ids.add(j)
 	case q.t.list:
 		err = q.list.PushAsync(ctx, j.body, j.pushed)
@@ -190,9 +190,9 @@ func (q *ordered) failed(err error, withID bool) error {
 // withRights adds the required permissions to err if it is an ACL denial.
 func (q *ordered) withRights(err error, withID bool) error {
 	if withID {
-		return q.t.toAdd(err, true)
+		return q.t.explainAddDenial(err, true)
 	}
-	return q.t.toProduce(err, 0)
+	return q.t.explainProduceDenial(err, 0)
 }
 
 // withFate returns err as a CallError with the given fate.

@@ -10,7 +10,7 @@ import (
 
 // page is a command that reads one page of a stream. It is safe to retry.
 type page struct {
-	patient
+	retryingCmd
 	found   func(id, queue, payload []byte) // called for each entry; nil if only last is needed
 	entries int
 	bytes   int    // size of the reply
@@ -29,7 +29,7 @@ func (p *page) nextCount() int { return pageOf(p.entries, p.bytes) }
 // pageOf returns how many entries fill a page of pageBytes, given the entry count and byte size of
 // a sample.
 func pageOf(entries, bytes int) int {
-	return min(max(1, pageBytes/(bytes/max(1, entries)+1)), mostPage)
+	return min(max(1, pageBytes/(bytes/max(1, entries)+1)), maxPage)
 }
 
 // newest sets p to read the last entry of the stream.

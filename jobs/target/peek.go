@@ -41,9 +41,9 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, end(c)) }()
+	defer func() { err = errors.Join(err, closeAndWait(c)) }()
 	last := max(from, t.newest.Load()) // approximate id of the last job known to exist
-	for next := from + 1; next < to && (!draining || next < last+manyIDs); next += peekAtOnce {
+	for next := from + 1; next < to && (!draining || next < last+maxIDGap); next += peekAtOnce {
 		err := t.peek(ctx, c, next, min(next+peekAtOnce, to), func(id, queue, payload []byte) {
 			last = max(last, next)
 			found(id, queue, payload)
@@ -55,9 +55,9 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 	return nil
 }
 
-// manyIDs is the number of consecutive unused ids after which the read-back of a draining server
+// maxIDGap is the number of consecutive unused ids after which the read-back of a draining server
 // stops. It exceeds the number of jobs in flight with the default window.
-const manyIDs = 8192
+const maxIDGap = 8192
 
 // peek calls found for each job whose id is in the range [from, to).
 func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, found func(id, queue, payload []byte)) error {
@@ -71,7 +71,7 @@ func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, 
 		switch {
 		case errors.Is(err, beanstalkd.ErrNotFound):
 			continue
-		case torn(err) && len(cmds) > 1:
+		case isTruncatedJob(err) && len(cmds) > 1:
 			// Reading a truncated job breaks the connection. With two of them in a batch, intact
 			// jobs exhaust their retry budgets too. So peek at this job alone to see whether it is
 			// truncated.
@@ -80,7 +80,7 @@ func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, 
 				return err
 			}
 			continue
-		case torn(err):
+		case isTruncatedJob(err):
 			found(nil, nil, nil)
 			continue
 		case err != nil:
@@ -90,15 +90,15 @@ func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, 
 		if err != nil {
 			return err
 		}
-		t.spec.body.show(data, found)
+		t.spec.body.decode(data, found)
 	}
 	return nil
 }
 
-// torn reports whether err means that the server returned a job whose body lacks its terminator.
+// isTruncatedJob reports whether err means that the server returned a job whose body lacks its terminator.
 // beanstalkd has such a job after it was killed while writing the job to its binlog. The job was
 // never acknowledged and its body is all zeros. The read-back reports it with empty fields.
-func torn(err error) bool {
+func isTruncatedJob(err error) bool {
 	var pe *beanstalk.ProtocolError
 	return errors.Is(err, fdengine.ErrBudget) && errors.As(err, &pe)
 }

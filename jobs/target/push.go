@@ -18,19 +18,19 @@ const maxKept = 16 << 10
 // push is the command that adds one job to a stream or a list. It is stored in the job's ticket and
 // reused with it, so that a job costs no allocation.
 type push struct {
-	patient
+	retryingCmd
 	t      *server
 	ticket *submit.Ticket
 	done   submit.Done
 
-	once  bool   // the job is added by the deduplicating script
-	whole bool   // the command is EVAL with the script's text, not EVALSHA
-	keys  bool   // the command passes the script's keys in KEYS
-	maybe bool   // an earlier command for this job may have run
-	sends int    // number of sends by earlier commands for this job
-	body  []byte // encoded element, if the target is a list
-	job   submit.Job
-	kept  []byte // holds the bytes of job, in case the script must be resent with EVAL
+	once       bool   // the job is added by the deduplicating script
+	fullScript bool   // the command is EVAL with the script's text, not EVALSHA
+	keys       bool   // the command passes the script's keys in KEYS
+	maybe      bool   // an earlier command for this job may have run
+	sends      int    // number of sends by earlier commands for this job
+	body       []byte // encoded element, if the target is a list
+	job        submit.Job
+	kept       []byte // holds the bytes of job, in case the script must be resent with EVAL
 }
 
 // build prepares p to add job. The job's bytes must stay valid until p has been submitted.
@@ -39,17 +39,17 @@ func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done subm
 	p.once, p.maybe, p.sends = ticket.Traits.Once, false, 0
 	p.refused = false
 	if p.once {
-		p.kept, job = keep(p.kept, job)
+		p.kept, job = copyJob(p.kept, job)
 		p.job = job
 	}
-	return p.spell(job, !t.loaded.Load())
+	return p.encode(job, !t.loaded.Load())
 }
 
-// spell builds the Redis command for job. A job that is deduplicated by id uses the script, with
+// encode builds the Redis command for job. A job that is deduplicated by id uses the script, with
 // EVAL if whole is set and EVALSHA otherwise. The script is idempotent, so it is retried by
 // default. A plain XADD or RPUSH is not, so it is retried only if the user asked for retries and
 // thereby accepted duplicates.
-func (p *push) spell(job submit.Job, whole bool) (err error) {
+func (p *push) encode(job submit.Job, whole bool) (err error) {
 	t := p.t
 	verb := t.verb()
 	if t.list {
@@ -58,7 +58,7 @@ func (p *push) spell(job submit.Job, whole bool) (err error) {
 		}
 	}
 	if p.once {
-		if p.whole = whole; whole {
+		if p.fullScript = whole; whole {
 			p.Reset("EVAL").Arg(script)
 		} else {
 			p.Reset("EVALSHA").Arg(scriptDigest)
@@ -103,15 +103,15 @@ func (completions) Complete(cmd fdengine.Command, err error) { cmd.(*push).compl
 
 func (p *push) complete(err error) {
 	if p.once {
-		if p.respelled(err) {
+		if p.resendWithEval(err) {
 			return
 		}
-		if err == nil && p.whole {
+		if err == nil && p.fullScript {
 			p.t.loaded.Store(true)
 		}
 	}
 	if err != nil && denied(err) {
-		err = p.t.toAdd(err, p.once)
+		err = p.t.explainAddDenial(err, p.once)
 	}
 	if p.refused && errors.As(err, new(*redis.ServerError)) {
 		err = p.refusedForTooLong(err)
@@ -124,7 +124,7 @@ func (p *push) complete(err error) {
 	if err != nil {
 		t.Sends = max(t.Sends, p.sends+sends(err))
 	}
-	p.rest()
+	p.release()
 	done.Done(t, err)
 }
 
@@ -138,15 +138,15 @@ func (p *push) refusedForTooLong(err error) error {
 	return e
 }
 
-// respelled resends the job with EVAL if err shows that the script did not run, and reports whether
+// resendWithEval resends the job with EVAL if err shows that the script did not run, and reports whether
 // it did so. That happens if the server lacks the script, as after a restart or failover, or if the
 // user may not read the declared keys.
-func (p *push) respelled(err error) bool {
+func (p *push) resendWithEval(err error) bool {
 	if err == nil {
 		return false
 	}
 	switch se := refusal(err); {
-	case !p.whole && (se.Code == "NOSCRIPT" || se.Code == "ERR" && strings.HasPrefix(se.Message, "NOSCRIPT")):
+	case !p.fullScript && (se.Code == "NOSCRIPT" || se.Code == "ERR" && strings.HasPrefix(se.Message, "NOSCRIPT")):
 		p.t.loaded.Store(false)
 	case p.keys && se.Code == "NOPERM" && !strings.HasPrefix(se.Message, inScript):
 		p.t.writeOnly.Store(true)
@@ -155,10 +155,10 @@ func (p *push) respelled(err error) bool {
 	}
 	p.sends = p.ticket.Sends
 	p.maybe = p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted
-	if err := p.spell(p.job, true); err != nil {
+	if err := p.encode(p.job, true); err != nil {
 		return false // unreachable: the same job was encoded before
 	}
-	p.t.again.add(func() {
+	p.t.resender.add(func() {
 		// Submit blocks only until the queue has room or the client is closed.
 		if err := p.t.client.Submit(context.Background(), p, completions{}); err != nil {
 			p.complete(err)
@@ -167,8 +167,8 @@ func (p *push) respelled(err error) bool {
 	return true
 }
 
-// rest drops the references that p must not hold once Done is called, and frees large buffers.
-func (p *push) rest() {
+// release drops the references that p must not hold once Done is called, and frees large buffers.
+func (p *push) release() {
 	p.ticket, p.done, p.job = nil, nil, submit.Job{}
 	if cap(p.kept) > maxKept {
 		p.kept = nil

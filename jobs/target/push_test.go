@@ -87,11 +87,11 @@ func TestTheSendsOfAJobAreKnownHoweverItEnds(t *testing.T) {
 func TestPagesGrowToTheirSizeAndNotBeyond(t *testing.T) {
 	for _, tc := range []struct{ entries, bytes, want int }{
 		{1000, 100_000, pageBytes / 101},
-		{1000, 1000, mostPage},
+		{1000, 1000, maxPage},
 		{1000, 1000 * (32 << 20), 1},
 		{0, 5, pageBytes / 6},
 	} {
 		p := page{entries: tc.entries, bytes: tc.bytes}
-		require.Equal(t, min(tc.want, mostPage), p.nextCount(), "%+v", tc)
+		require.Equal(t, min(tc.want, maxPage), p.nextCount(), "%+v", tc)
 	}
 }

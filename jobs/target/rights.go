@@ -44,9 +44,9 @@ func denied(err error) bool {
 	return se.Code == "NOPERM" || strings.HasPrefix(se.Message, "The user executing the script can't")
 }
 
-// toAdd converts an ACL denial to a DeniedError that lists the permissions needed to add a job.
+// explainAddDenial converts an ACL denial to a DeniedError that lists the permissions needed to add a job.
 // Other errors are returned unchanged.
-func (t *server) toAdd(err error, once bool) error {
+func (t *server) explainAddDenial(err error, once bool) error {
 	verb := t.verb()
 	if once {
 		return t.lacks(err, fmt.Sprintf("EVAL, EVALSHA, SADD, SREM and %s with the keys %s and %s (with --ids never, only %s)",
@@ -55,9 +55,9 @@ func (t *server) toAdd(err error, once bool) error {
 	return t.lacks(err, fmt.Sprintf("%s with the key %s", verb, t.key))
 }
 
-// toProduce converts an ACL denial to a DeniedError that lists the permissions that an idempotent
+// explainProduceDenial converts an ACL denial to a DeniedError that lists the permissions that an idempotent
 // producer needs. Other errors are returned unchanged.
-func (t *server) toProduce(err error, replicas int) error {
+func (t *server) explainProduceDenial(err error, replicas int) error {
 	if !denied(err) {
 		return err
 	}
@@ -68,9 +68,9 @@ func (t *server) toProduce(err error, replicas int) error {
 	return &DeniedError{User: cmp.Or(t.options.Username, "default"), Needs: needs, Cause: err}
 }
 
-// toRead converts an ACL denial to a DeniedError that lists the permissions needed to read jobs
+// explainReadDenial converts an ACL denial to a DeniedError that lists the permissions needed to read jobs
 // back. Other errors are returned unchanged.
-func (t *server) toRead(err error) error {
+func (t *server) explainReadDenial(err error) error {
 	if t.list {
 		return t.lacks(err, "LLEN and LRANGE with the key "+t.key)
 	}

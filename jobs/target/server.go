@@ -32,7 +32,7 @@ type server struct {
 	// writeOnly is set once a NOPERM reply suggests that the user may not read the keys. If the
 	// user may not run scripts at all, the job is tried twice before it fails.
 	writeOnly atomic.Bool
-	again     again
+	resender  resender
 	ordered   *ordered // nil without Options.Idempotent
 }
 
@@ -44,12 +44,12 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 	if err := t.connect(ctx); err != nil {
 		return nil, connectError(t.name, err)
 	}
-	mark, err := t.look(ctx, o.Verify)
+	mark, err := t.endPosition(ctx, o.Verify)
 	if fdengine.FateOf(err) == carry.Answered && denied(err) && !o.Verify {
 		err = nil // submitting needs no start position, and producers often have write-only permissions
 	}
 	if err != nil {
-		return nil, errors.Join(connectError(t.name, t.toRead(err)), t.Close())
+		return nil, errors.Join(connectError(t.name, t.explainReadDenial(err)), t.Close())
 	}
 	if t.mark == "" {
 		t.mark = mark
@@ -68,7 +68,7 @@ func (t *server) connect(ctx context.Context) (err error) {
 		return err
 	}
 	if t.client, err = redis.Open(ctx, t.options); err != nil {
-		return errors.Join(err, end(t.reader))
+		return errors.Join(err, closeAndWait(t.reader))
 	}
 	if t.client.Engine() == nil {
 		t.idsKey = idsInSlot(t.key)
@@ -90,12 +90,12 @@ func hasHashTag(key string) bool {
 	return strings.IndexByte(rest, '}') > 0
 }
 
-// look returns the current end position: the stream's last entry id or the list's length. If verify
+// endPosition returns the current end position: the stream's last entry id or the list's length. If verify
 // is set, it also checks that the list can be read, because permission for LLEN does not imply
 // permission for LRANGE.
-func (t *server) look(ctx context.Context, verify bool) (mark string, err error) {
+func (t *server) endPosition(ctx context.Context, verify bool) (mark string, err error) {
 	if t.list {
-		n := new(patient)
+		n := new(retryingCmd)
 		if verify {
 			n.Reset("LRANGE").Arg(t.key).ArgInt(0).ArgInt(0)
 			if err := t.reader.Do(ctx, n); err != nil {
@@ -136,7 +136,7 @@ func (t *server) appendJob(c *redis.Cmd, job submit.Job, body []byte) {
 
 // Traits implements submit.Target.
 func (t *server) Traits(job submit.Job) submit.Traits {
-	return submit.Traits{Once: t.ids.remembers(job), Bare: t.list && t.body == bodyPayload}
+	return submit.Traits{Once: t.ids.deduplicates(job), Bare: t.list && t.body == bodyPayload}
 }
 
 // Submit implements submit.Target.
@@ -162,7 +162,7 @@ func (t *server) Shutdown(ctx context.Context) error {
 		drained = t.ordered.shutdown(ctx)
 	}
 	_, err := t.client.Shutdown(ctx)
-	t.again.wait()
+	t.resender.wait()
 	return errors.Join(drained, err)
 }
 
@@ -177,7 +177,7 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 		err = t.readStream(ctx, found)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", t.name, t.toRead(err))
+		return fmt.Errorf("%s: %w", t.name, t.explainReadDenial(err))
 	}
 	return nil
 }
@@ -200,11 +200,11 @@ func (t *server) Close() error {
 		t.ordered.close()
 		t.ordered.wait()
 	}
-	return errors.Join(end(t.client), end(t.reader))
+	return errors.Join(closeAndWait(t.client), closeAndWait(t.reader))
 }
 
-// end closes c and waits until its goroutines have exited.
-func end(c interface {
+// closeAndWait closes c and waits until its goroutines have exited.
+func closeAndWait(c interface {
 	Close() error
 	Done() <-chan struct{}
 }) error {

@@ -70,9 +70,9 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 	return s, true, err
 }
 
-// shown returns a target URL in parentheses for an error message, without credentials and
+// displayURL returns a target URL in parentheses for an error message, without credentials and
 // parameters. It returns "" if the URL cannot be shown safely.
-func shown(text string) string {
+func displayURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || strings.Contains(u.Path, "@") || strings.Contains(u.RawQuery, "@") {
 		return ""

@@ -10,7 +10,7 @@ import (
 // job. The other two constants count entries.
 const (
 	firstPage = 1_000
-	mostPage  = 200_000
+	maxPage   = 200_000
 	pageBytes = 16 << 20
 )
 

@@ -138,7 +138,7 @@ func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	}
 	if o.Failover {
 		f := newFailover(ts)
-		if err := f.begin(); err != nil {
+		if err := f.selectFirst(); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 		return f, nil
@@ -175,7 +175,7 @@ func check(specs []string, o Options) ([]spec, error) {
 		}
 		if err != nil {
 			for _, fault := range faultsOf(err) {
-				errs = append(errs, fmt.Errorf("target %d%s: %w", i+1, shown(text), fault))
+				errs = append(errs, fmt.Errorf("target %d%s: %w", i+1, displayURL(text), fault))
 			}
 			continue
 		}
@@ -187,7 +187,7 @@ func check(specs []string, o Options) ([]spec, error) {
 	case len(specs) < 2:
 		errs = append(errs, errors.New("failover needs several targets"))
 	default:
-		errs = append(errs, alike(parsed))
+		errs = append(errs, checkFailover(parsed))
 	}
 	return parsed, errors.Join(errs...)
 }
@@ -200,9 +200,9 @@ func errNotRedis(scheme string) error {
 	return errors.New("--idempotent and --replicas are for Redis targets: " + why)
 }
 
-// alike returns an error unless the targets can replace each other in a failover. Redis targets
+// checkFailover returns an error unless the targets can replace each other in a failover. Redis targets
 // cannot, because each server deduplicates only the ids that it has stored itself.
-func alike(all []spec) error {
+func checkFailover(all []spec) error {
 	for _, s := range all {
 		if s.scheme != "beanstalk" || s.body != all[0].body {
 			return errors.New("failover is for beanstalk://host:port/TUBE targets only, all with the same body parameter")

@@ -24,31 +24,31 @@ type tube struct {
 	mark    string // id of a marker job that was put and deleted before the first run
 	buried  atomic.Int64
 	newest  atomic.Uint64 // highest id of a job that this run stored; 0 = none
-	absent  error         // with Options.Failover: why the tube was unusable when opened, or nil
+	openErr error         // with Options.Failover: why the tube was unusable when opened, or nil
 }
 
 func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
 	t := &tube{
 		name: s.name(), spec: s, options: s.tubeOptions(o), retries: retries(o.Retries).of(false), mark: o.markOf(s.name()),
 	}
-	if err := t.look(ctx, o.ReadBack && t.mark == ""); err != nil {
+	if err := t.probe(ctx, o.ReadBack && t.mark == ""); err != nil {
 		if err = connectError(t.name, err); !o.Failover || ctx.Err() != nil {
 			return nil, err
 		}
-		t.absent = err
+		t.openErr = err
 	}
 	t.client, err = beanstalkd.New(t.options)
 	return t, err
 }
 
-// look queries the server's maximum job size. If mark is set, it also records the start position in
+// probe queries the server's maximum job size. If mark is set, it also records the start position in
 // t.mark.
-func (t *tube) look(ctx context.Context, mark bool) (err error) {
+func (t *tube) probe(ctx context.Context, mark bool) (err error) {
 	c, err := beanstalkd.New(t.options)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, end(c)) }()
+	defer func() { err = errors.Join(err, closeAndWait(c)) }()
 	stats, err := c.Stats(ctx)
 	if err != nil {
 		return err
@@ -124,8 +124,8 @@ func (t *tube) Shutdown(ctx context.Context) error {
 // Parts implements Target.
 func (t *tube) Parts() []Part {
 	p := Part{Name: t.name, Mark: t.mark}
-	if t.absent != nil {
-		p.Warning = fmt.Sprintf("could not be used at the start: %v", t.absent)
+	if t.openErr != nil {
+		p.Warning = fmt.Sprintf("could not be used at the start: %v", t.openErr)
 	}
 	if n := t.buried.Load(); n > 0 {
 		p.Warning = fmt.Sprintf("%d jobs were stored but buried because beanstalkd ran out of memory: kick them", n)
@@ -137,7 +137,7 @@ func (t *tube) Parts() []Part {
 func (t *tube) Engine() fdengine.Stats { return t.client.Usage().Engine }
 
 // Close implements Target.
-func (t *tube) Close() error { return end(t.client) }
+func (t *tube) Close() error { return closeAndWait(t.client) }
 
 // maxJob is the largest max-job-size, in bytes, that the client adopts from a server. A larger
 // limit is ignored.
@@ -157,7 +157,7 @@ func (t *tube) putMark(ctx context.Context) (id uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, end(c)) }()
+	defer func() { err = errors.Join(err, closeAndWait(c)) }()
 	if id, err = c.Put(ctx, &beanstalkd.Put{Delay: markDelay}); err != nil {
 		return 0, err
 	}

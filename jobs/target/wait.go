@@ -62,7 +62,7 @@ func WaitAlso(ctx context.Context, t Target, earlier iter.Seq2[submit.Job, error
 		switch {
 		case err != nil:
 			return 0, err
-		case c.ids.remembers(job):
+		case c.ids.deduplicates(job):
 			ids[string(job.ID)] = true
 		case c.resumed:
 			ids[c.run+strconv.FormatInt(job.Line, 10)] = true

@@ -212,8 +212,8 @@ func parse(frame []byte, check func(Request) error) (Request, error) {
 		return nil, invalidRequest(word, f.err)
 	case !known:
 		return nil, Refuse(Invalid, "no such command: %.20q", word)
-	case args < least[word]:
-		return nil, Refuse(Invalid, "%s has %d arguments: want at least %d", word, args, least[word])
+	case args < minArgs[word]:
+		return nil, Refuse(Invalid, "%s has %d arguments: want at least %d", word, args, minArgs[word])
 	case f.left > 0:
 		return nil, Refuse(Invalid, "%s has an unexpected argument: %.20q", word, f.text())
 	}
@@ -231,8 +231,8 @@ func invalidRequest(command string, err error) error {
 	return Refuse(Invalid, "%s: %v", command, err)
 }
 
-// least maps each command to its minimum number of arguments.
-var least = map[string]int{
+// minArgs maps each command to its minimum number of arguments.
+var minArgs = map[string]int{
 	"HELLO": 1, "SUBMIT": 3, "GET": 1, "CANCEL": 1, "RETRY": 1, "LEASE": 5, "RENEW": 3, "DONE": 3, "FAIL": 3, "JOIN": 2,
 	"ABORT": 3, "PAUSE": 1, "RESUME": 1, "RETAIN": 2, "RETRYALL": 1, "CANCELALL": 1,
 	"SNOOZE": 3, "RESCHEDULE": 2, "LIMIT": 3, "LIMITS": 1, "SETLIMITS": 1, "WATCH": 1, "UNWATCH": 1,

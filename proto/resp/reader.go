@@ -116,7 +116,7 @@ func (r *Reader) Bool() (bool, error) {
 // Bytes reads any scalar and returns its text as sent. A verbatim string is returned without its
 // format prefix. The result aliases the frame.
 func (r *Reader) Bytes() ([]byte, error) {
-	if b, ok := r.brief(); ok {
+	if b, ok := r.fastBytes(); ok {
 		return b, nil
 	}
 	v, err := r.scalar("text")
@@ -126,9 +126,9 @@ func (r *Reader) Bytes() ([]byte, error) {
 	return v.text, nil
 }
 
-// brief is the fast path of Bytes. It consumes the next value if that is a short simple string,
+// fastBytes is the fast path of Bytes. It consumes the next value if that is a short simple string,
 // such as OK, or a bulk string of less than 10,000 bytes. These are the most common replies.
-func (r *Reader) brief() ([]byte, bool) {
+func (r *Reader) fastBytes() ([]byte, bool) {
 	b := r.buf[r.pos:]
 	if len(b) < 4 {
 		return nil, false

@@ -18,20 +18,20 @@ type level struct {
 // A frame is one reply with the attributes before it, or one push. A Scanner serves one stream and
 // one goroutine. After an error, every call returns that error.
 type Scanner struct {
-	lim     Limits
-	pos     int     // offset in the frame of the first value not yet consumed
-	seen    int     // offset up to which the line at pos has been searched
-	pending int     // length of the payload at pos, with its CRLF; 0 if a header is at pos
-	owed    int     // number of values still expected, including the one at pos
-	stack   []level // open aggregates, outermost first
-	bulk    Type    // type of the pending payload
-	root    Type    // type of the frame, ignoring attributes; 0 until it is seen
-	visited int     // bytes examined so far; lets a test check that the cost is linear
-	err     error
+	lim       Limits
+	pos       int     // offset in the frame of the first value not yet consumed
+	seen      int     // offset up to which the line at pos has been searched
+	pending   int     // length of the payload at pos, with its CRLF; 0 if a header is at pos
+	remaining int     // number of values still expected, including the one at pos
+	stack     []level // open aggregates, outermost first
+	bulk      Type    // type of the pending payload
+	root      Type    // type of the frame, ignoring attributes; 0 until it is seen
+	visited   int     // bytes examined so far; lets a test check that the cost is linear
+	err       error
 }
 
 // NewScanner returns a Scanner at a frame start.
-func NewScanner(l Limits) *Scanner { return &Scanner{lim: l.withDefaults(), owed: 1} }
+func NewScanner(l Limits) *Scanner { return &Scanner{lim: l.withDefaults(), remaining: 1} }
 
 // Next looks for one whole frame at the start of buf. If n > 0, the first n bytes are a frame of
 // the given kind, and the next call must start after them.
@@ -51,7 +51,7 @@ func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 	}
 	for {
 		if s.pending > 0 {
-			if need = s.pos + s.pending + minValue*(s.owed-1); len(buf) < s.pos+s.pending {
+			if need = s.pos + s.pending + minValue*(s.remaining-1); len(buf) < s.pos+s.pending {
 				return 0, max(need, len(buf)+1), s.kindSoFar(), nil
 			}
 			if err = s.payload(buf[s.pos : s.pos+s.pending]); err != nil {
@@ -63,10 +63,10 @@ func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 				break
 			}
 			if !ok {
-				return 0, max(s.pos+minValue*s.owed, len(buf)+1), s.kindSoFar(), nil
+				return 0, max(s.pos+minValue*s.remaining, len(buf)+1), s.kindSoFar(), nil
 			}
 		}
-		if s.owed == 0 {
+		if s.remaining == 0 {
 			return s.finish()
 		}
 	}
@@ -98,7 +98,7 @@ func (s *Scanner) finish() (n, need int, kind Kind, err error) {
 	if s.root == TypeError || s.root == TypeBulkError {
 		kind = Refusal
 	}
-	s.pos, s.seen, s.owed, s.root = 0, 0, 1, 0
+	s.pos, s.seen, s.remaining, s.root = 0, 0, 1, 0
 	return n, 0, kind, nil
 }
 
@@ -213,12 +213,12 @@ func (s *Scanner) open(t Type, n int) (reason string) {
 	if len(s.stack) >= s.lim.Depth {
 		return "nested deeper than " + itoa(s.lim.Depth)
 	}
-	if n > s.lim.Elements-s.owed+1 {
+	if n > s.lim.Elements-s.remaining+1 {
 		return "more than " + itoa(s.lim.Elements) + " values announced"
 	}
-	s.owed += n
+	s.remaining += n
 	if t != TypeAttribute {
-		s.owed--
+		s.remaining--
 	}
 	s.stack = append(s.stack, level{left: n, attr: t == TypeAttribute})
 	return ""
@@ -227,7 +227,7 @@ func (s *Scanner) open(t Type, n int) (reason string) {
 // complete counts one value as consumed, and closes every aggregate of which it was the last
 // element.
 func (s *Scanner) complete() {
-	s.owed--
+	s.remaining--
 	for i := len(s.stack) - 1; i >= 0; i-- {
 		s.stack[i].left--
 		if s.stack[i].left > 0 {

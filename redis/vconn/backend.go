@@ -22,12 +22,12 @@ import (
 )
 
 const (
-	// mostUnused is the maximum number of backends kept open without a virtual connection. Without
+	// maxUnused is the maximum number of backends kept open without a virtual connection. Without
 	// the limit, each password rotation would leave a backend behind.
-	mostUnused = 8
-	// mostSpare is the default number of idle dedicated connections that a backend keeps per
+	maxUnused = 8
+	// maxSpare is the default number of idle dedicated connections that a backend keeps per
 	// master.
-	mostSpare = 8
+	maxSpare = 8
 	// spareTime is how long an idle dedicated connection or an unused backend is kept. Both count
 	// toward the server's maxclients limit, which other sessions and programs share.
 	spareTime = 5 * time.Second
@@ -100,7 +100,7 @@ func (d *Dialer) acquire(s session) *backend {
 	return b
 }
 
-// release drops a reference, and closes backends that never connected or exceed mostUnused.
+// release drops a reference, and closes backends that never connected or exceed maxUnused.
 func (b *backend) release() {
 	d := b.dialer
 	d.mu.Lock()
@@ -115,7 +115,7 @@ func (b *backend) release() {
 	} else {
 		b.expiry.Reset(spareTime)
 	}
-	if len(d.mu.backends) <= mostUnused {
+	if len(d.mu.backends) <= maxUnused {
 		return
 	}
 	var unused []*backend
@@ -124,7 +124,7 @@ func (b *backend) release() {
 			unused = append(unused, other)
 		}
 	}
-	if len(unused) > mostUnused {
+	if len(unused) > maxUnused {
 		slices.MinFunc(unused, func(a, b *backend) int { return a.released.Compare(b.released) }).removeLocked()
 	}
 }
@@ -212,7 +212,7 @@ func (b *backend) options() redis.Options {
 		o.Username = "" // the session's username is only a label here
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
-	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, mostSpare), cmp.Or(o.IdleTimeout, spareTime)
+	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, maxSpare), cmp.Or(o.IdleTimeout, spareTime)
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, defaultReadTimeout)
 	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the limit applies to all replies of a pipeline together
 	if b.upstream.connects.Load() > 0 {

@@ -31,7 +31,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		key, keyed := r.Key()
 		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
 		// PUBLISH can run on any master. It is routed by channel only to keep messages in order.
-		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.heard.has(w.masterOf(key)))
+		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.answered.has(w.masterOf(key)))
 		// An unknown command without arguments has no key to route by.
 		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1
 		alone := exclusive || anywhere || r.Spread
@@ -73,7 +73,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 			return n, fdengine.BatchError(append([]error{err}, errs...)...)
 		}
 		if r.Name == "PUBLISH" && !movable && errs[i] == nil {
-			w.dialer.heard.note(w.masterOf(argument(&r, 1)))
+			w.dialer.answered.note(w.masterOf(argument(&r, 1)))
 		}
 		i++
 	}

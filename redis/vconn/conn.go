@@ -166,7 +166,7 @@ func (c *Conn) awaitRoomLocked() error {
 		}
 		switch {
 		case by != 0 && (queued > 0 || c.mu.batch != nil) && time.Now().UnixNano() >= by:
-			return c.lateLocked()
+			return c.deadlineErrorLocked()
 		case queued < readAhead:
 			return nil
 		case c.mu.identity.blocked && queued < c.mu.framer.Limit:
@@ -177,7 +177,7 @@ func (c *Conn) awaitRoomLocked() error {
 		}
 		wait := stallAfter / 4
 		if by != 0 {
-			wait = min(wait, time.Until(moment(by)))
+			wait = min(wait, time.Until(timeFromNanos(by)))
 		}
 		c.mu.Unlock()
 		select {
@@ -253,7 +253,7 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 		case next == nil:
 			<-c.readable
 		default:
-			n, err = w.Write(next[:min(len(next), 4*mostKept)]) // write in pieces, so that progress is recorded
+			n, err = w.Write(next[:min(len(next), 4*maxReusedBuffer)]) // write in pieces, so that progress is recorded
 		}
 	}
 }
@@ -291,7 +291,7 @@ func (c *Conn) nothingToReadLocked() error {
 	case c.mu.outErr != nil:
 		return c.mu.outErr
 	case late:
-		return c.lateLocked()
+		return c.deadlineErrorLocked()
 	}
 	c.armLocked()
 	return nil
@@ -305,7 +305,7 @@ func (c *Conn) behindLocked() bool {
 }
 
 // deliverLocked queues replies for Read. It takes ownership of the slice if it is longer than
-// mostKept, and otherwise copies it.
+// maxReusedBuffer, and otherwise copies it.
 func (c *Conn) deliverLocked(replies []byte) {
 	switch most := c.dialer.MaxUnread; {
 	case len(replies) == 0 || c.mu.outErr != nil:
@@ -313,7 +313,7 @@ func (c *Conn) deliverLocked(replies []byte) {
 	case most > 0 && c.unreadLocked() > most:
 		c.discardOutputLocked(ErrUnread)
 		c.abort(ErrUnread)
-	case len(replies) > mostKept:
+	case len(replies) > maxReusedBuffer:
 		c.mu.out.Adopt(replies)
 	default:
 		c.mu.out.Append(replies)

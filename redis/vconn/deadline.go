@@ -35,16 +35,16 @@ func nanos(t time.Time) int64 {
 	return max(t.UnixNano(), 1)
 }
 
-// moment converts Unix nanoseconds to a time. 0 becomes the zero time.
-func moment(nanos int64) (t time.Time) {
+// timeFromNanos converts Unix nanoseconds to a time. 0 becomes the zero time.
+func timeFromNanos(nanos int64) (t time.Time) {
 	if nanos != 0 {
 		t = time.Unix(0, nanos)
 	}
 	return t
 }
 
-// lateLocked returns the error for an expired deadline. It may release the lock temporarily.
-func (c *Conn) lateLocked() error {
+// deadlineErrorLocked returns the error for an expired deadline. It may release the lock temporarily.
+func (c *Conn) deadlineErrorLocked() error {
 	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
 	if unsafe || setsUpSession(c.mu.batch) { // a library reports a failed session setup as its command's error
 		if err := c.withdrawLocked(!unsafe); err != nil {
@@ -65,7 +65,7 @@ func (c *Conn) armLocked() {
 		return
 	}
 	c.mu.fires = by
-	if left := time.Until(moment(by)); c.mu.timer == nil {
+	if left := time.Until(timeFromNanos(by)); c.mu.timer == nil {
 		c.mu.timer = time.AfterFunc(left, c.fired)
 	} else {
 		c.mu.timer.Reset(left)

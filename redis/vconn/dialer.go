@@ -73,7 +73,7 @@ type Dialer struct {
 	sentinels discover.Group
 
 	counters counters
-	heard    recentAnswers
+	answered recentAnswers
 	retiring struct { // lock order: retiring, then mu
 		sync.Mutex
 		counted Usage // the counters of closed backends

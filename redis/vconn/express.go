@@ -96,7 +96,7 @@ func (e *express) Verdict(replies []byte, _ bool) fdengine.Verdict {
 // DecodeReply implements fdengine.Command. The next group may start as soon as it returns.
 func (e *express) DecodeReply(r fdengine.Reply) error {
 	c, replies := e.conn, r.Frame
-	if len(replies) > mostKept {
+	if len(replies) > maxReusedBuffer {
 		replies = append([]byte(nil), replies...)
 	}
 	if e.spec.Frames > 1 || isError(replies) {

@@ -16,7 +16,7 @@ import (
 type labels struct{ name, library, version string }
 
 func validLabel(s string) bool {
-	return len(s) <= mostKept && !strings.ContainsFunc(s, func(c rune) bool { return c < '!' || c > '~' })
+	return len(s) <= maxReusedBuffer && !strings.ContainsFunc(s, func(c rune) bool { return c < '!' || c > '~' })
 }
 
 // identity is the part of a worker's state that other clients can see.

@@ -122,7 +122,7 @@ func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", "+@all", "~*")
 	long := dial(t, d, s.Addr()) // it gets new tokens too, on the same connection
-	for i := range 3 * mostUnused {
+	for i := range 3 * maxUnused {
 		s.Text("ACL", "SETUSER", "ann", fmt.Sprint(">token", i))
 		c := dial(t, d, s.Addr())
 		for _, c := range []*client{c, long} {
@@ -132,10 +132,10 @@ func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
 		require.NoError(t, c.conn.Close())
 	}
 	// The connection that stays has its session, and the one before that until it has the next.
-	eventually(t, "connections are closed", func() bool { return connections(s) <= mostUnused+2 })
-	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*mostUnused)))
+	eventually(t, "connections are closed", func() bool { return connections(s) <= maxUnused+2 })
+	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*maxUnused)))
 	long.do([]string{"AUTH ann wrong"}, "-WRONGPASS invalid username-password pair or user is disabled.")
-	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*mostUnused)))
+	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*maxUnused)))
 }
 
 func TestUnusedConnectionsAreClosedInSeconds(t *testing.T) {
@@ -143,7 +143,7 @@ func TestUnusedConnectionsAreClosedInSeconds(t *testing.T) {
 		d := c.conn.(*Conn).dialer
 		c.do([]string{"GET a"}, "$1 a")
 		var burst []*client
-		for range 3 * mostSpare {
+		for range 3 * maxSpare {
 			other := dial(t, d, "server")
 			other.ask("WATCH k")
 			burst = append(burst, other)
@@ -158,9 +158,9 @@ func TestUnusedConnectionsAreClosedInSeconds(t *testing.T) {
 		for _, command := range []string{"SELECT 2", "SET a 1", "SELECT 0"} {
 			writer.ask(command)
 		}
-		require.Equal(t, 3*mostSpare, d.Usage().Spare)
+		require.Equal(t, 3*maxSpare, d.Usage().Spare)
 		time.Sleep(time.Second)
-		require.Equal(t, mostSpare, d.Usage().Spare)
+		require.Equal(t, maxSpare, d.Usage().Spare)
 		require.Equal(t, 3, d.Usage().Shared)
 		time.Sleep(spareTime)
 		require.Zero(t, d.Usage().Spare)

@@ -16,11 +16,11 @@ import (
 // step is sent once, to a master that has just answered.
 
 const (
-	// patience is how long to wait for a master's reply before trying another master.
-	patience = 200 * time.Millisecond
-	// justNow is how long after a reply a master counts as responsive. It saves a busy client from
+	// slowMasterDelay is how long to wait for a master's reply before trying another master.
+	slowMasterDelay = 200 * time.Millisecond
+	// recentAnswerAge is how long after a reply a master counts as responsive. It saves a busy client from
 	// sending a PING before each command.
-	justNow = 2 * time.Millisecond
+	recentAnswerAge = 2 * time.Millisecond
 )
 
 // masterStep runs a step on one master. It must return when ctx is done.
@@ -40,7 +40,7 @@ func candidates(client, preferred *redis.Client) []*redis.Client {
 
 func responsive(master *redis.Client) bool {
 	s := master.Engine().Stats()
-	return s.OldestAge < patience && s.Outage == 0
+	return s.OldestAge < slowMasterDelay && s.Outage == 0
 }
 
 // pong is the result of a PING to a master. An error reply counts as an answer.
@@ -75,7 +75,7 @@ func firstToAnswer(ctx context.Context, masters []*redis.Client) (*redis.Client,
 			if failed++; failed == len(masters) {
 				return nil, notSent(p.err)
 			}
-		case <-time.After(patience):
+		case <-time.After(slowMasterDelay):
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (w *worker) onAnswering(client, preferred *redis.Client, step masterStep) e
 		return err
 	}
 	if err = step(w.ctx, master); err == nil {
-		w.dialer.heard.note(master)
+		w.dialer.answered.note(master)
 	}
 	return err
 }
@@ -104,12 +104,12 @@ func (w *worker) onAnswering(client, preferred *redis.Client, step masterStep) e
 // answering returns a master of a cluster that has just answered.
 func (w *worker) answering(client, preferred *redis.Client) (*redis.Client, error) {
 	masters := candidates(client, preferred)
-	if w.waitFor(false, masters[0]); w.dialer.heard.has(masters[0]) {
+	if w.waitFor(false, masters[0]); w.dialer.answered.has(masters[0]) {
 		return masters[0], nil
 	}
 	master, err := firstToAnswer(w.ctx, masters)
 	if err == nil {
-		w.dialer.heard.note(master)
+		w.dialer.answered.note(master)
 		w.waitFor(false, master)
 	}
 	return master, err
@@ -132,7 +132,7 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 		return step(w.ctx, client)
 	}
 	// The wait doubles with each move, so that a step that is slow on every master still finishes.
-	for master, wait := candidates(client, client.MasterOf(nil))[0], patience; ; wait *= 2 {
+	for master, wait := candidates(client, client.MasterOf(nil))[0], slowMasterDelay; ; wait *= 2 {
 		w.waitFor(false, master)
 		ctx, cancel := context.WithCancelCause(w.ctx)
 		slow := master
@@ -162,14 +162,14 @@ func awaitOvertaken(ctx context.Context, client, slow *redis.Client) error {
 			return overtaken{master}
 		}
 		select {
-		case <-time.After(patience):
+		case <-time.After(slowMasterDelay):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// recentAnswers records the masters that have answered within the last justNow interval.
+// recentAnswers records the masters that have answered within the last recentAnswerAge interval.
 type recentAnswers struct {
 	mu struct {
 		sync.Mutex
@@ -182,7 +182,7 @@ func (r *recentAnswers) note(master *redis.Client) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := time.Now(); now.After(r.mu.until) {
-		r.mu.masters, r.mu.until = nil, now.Add(justNow)
+		r.mu.masters, r.mu.until = nil, now.Add(recentAnswerAge)
 	}
 	if !slices.Contains(r.mu.masters, master) {
 		r.mu.masters = append(r.mu.masters, master)

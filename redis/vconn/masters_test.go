@@ -27,9 +27,9 @@ func keyOn(third int) string {
 // awaitAnswersExpired waits until d takes no earlier reply as proof that its master still answers.
 func awaitAnswersExpired(t *testing.T, d *Dialer) {
 	eventually(t, "the recent answers expire", func() bool {
-		d.heard.mu.Lock()
-		defer d.heard.mu.Unlock()
-		return time.Now().After(d.heard.mu.until)
+		d.answered.mu.Lock()
+		defer d.answered.mu.Unlock()
+		return time.Now().After(d.answered.mu.until)
 	})
 }
 
@@ -122,7 +122,7 @@ type lateEcho struct{ net.Conn }
 func (c lateEcho) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if bytes.Contains(p[:n], []byte("slowly")) {
-		time.Sleep(3 * patience)
+		time.Sleep(3 * slowMasterDelay)
 	}
 	return n, err
 }

@@ -129,7 +129,7 @@ func (w *worker) broadcastScript(r *redis.Request) {
 	}
 	// Do not wait long: on a slow master, SCRIPT LOAD is already queued ahead of later commands on
 	// the shared connection.
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	ctx, cancel := context.WithTimeout(w.ctx, slowMasterDelay)
 	defer cancel()
 	for range masters {
 		select {

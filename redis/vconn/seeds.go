@@ -22,7 +22,7 @@ func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, err
 		err    error
 	}
 	other := make(chan result, 1)
-	timer := time.AfterFunc(patience, func() {
+	timer := time.AfterFunc(slowMasterDelay, func() {
 		client, err := b.findElsewhere(ctx, o)
 		if client != nil || errors.As(err, new(*redis.ServerError)) {
 			cancel()
@@ -89,7 +89,7 @@ func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
 			if addrs = append(addrs, other.addrOf(p.master)); len(addrs) == want {
 				break
 			}
-			defer time.AfterFunc(patience, cancel).Stop()
+			defer time.AfterFunc(slowMasterDelay, cancel).Stop()
 		}
 	}
 	return addrs

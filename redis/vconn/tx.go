@@ -31,7 +31,7 @@ type transaction struct {
 	exchange
 	answered  int  // number of requests already answered, including MULTI
 	validated int  // number of stateless commands that validate sent and the server accepted
-	doomed    bool // a command was refused, so EXEC must run nothing
+	aborted   bool // a command was refused, so EXEC must run nothing
 	observed  bool // a result may change the client's state
 	writes    bool
 	crossSlot bool
@@ -48,7 +48,7 @@ func (w *worker) queue(data []byte) (n int, err error) {
 	tx, from := w.tx, n
 	for r := range requests(data[n:]) {
 		switch {
-		case r.Name == "EXEC" && !tx.doomed:
+		case r.Name == "EXEC" && !tx.aborted:
 			if n += len(r.Frame); tx.writes {
 				w.noteWrite(tx.key)
 			}
@@ -71,7 +71,7 @@ func (w *worker) queue(data []byte) (n int, err error) {
 		if refusal := w.add(&r); refusal != "" {
 			w.acknowledge(data[from:n])
 			w.answer(errorReply(refusal))
-			tx.doomed, tx.request = true, nil
+			tx.aborted, tx.request = true, nil
 			return n + len(r.Frame), nil
 		}
 		n += len(r.Frame)
@@ -86,7 +86,7 @@ func (w *worker) add(r *redis.Request) (refusal string) {
 	switch limit := w.dialer.maxRequest(); {
 	case !w.allowedInTx(r):
 		return "ERR " + strings.ReplaceAll(r.Name, "|", " ") + " cannot be in a transaction on a shared connection"
-	case tx.doomed:
+	case tx.aborted:
 		return ""
 	case len(tx.request)+len(r.Frame) > limit:
 		return fmt.Sprintf("ERR the transaction exceeds the limit of %d bytes", limit)
@@ -144,7 +144,7 @@ func (w *worker) acknowledge(queued []byte) {
 		reply := w.validate(&r)
 		// Servers differ in whether a nested MULTI or a WATCH aborts the transaction, so both are
 		// sent and the server decides.
-		w.tx.doomed = w.tx.doomed || reply != replyQueued && r.Name != "MULTI" && r.Name != "WATCH"
+		w.tx.aborted = w.tx.aborted || reply != replyQueued && r.Name != "MULTI" && r.Name != "WATCH"
 		w.tx.answered++
 		w.answer(reply)
 	}

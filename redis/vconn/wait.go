@@ -70,7 +70,7 @@ func (w *worker) forgetWrites() {
 	for _, b := range w.written {
 		b.addWriters(-1)
 	}
-	w.writes, w.written, w.strayed = nil, nil, false
+	w.writes, w.written, w.serverMismatch = nil, nil, false
 }
 
 // noteServer records whether l reaches a different server than the shared connection. Call it for a
@@ -78,7 +78,7 @@ func (w *worker) forgetWrites() {
 func (w *worker) noteServer(l *link) {
 	servers := &l.backend.servers
 	shared := servers.ofShared(l.master.Engine().Stats().Addr)
-	w.strayed = w.strayed || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
+	w.serverMismatch = w.serverMismatch || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
 // noteWrite adds the target of a write to the writeLog. Call it before the write is sent. A write
@@ -108,7 +108,7 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	for i := range w.writes {
 		t := &w.writes[i]
 		// The PING proves that the connection is still alive.
-		if err := w.share(t.master, single("PING")); err != nil || w.strayed || len(w.writes) == maxWriteTargets {
+		if err := w.share(t.master, single("PING")); err != nil || w.serverMismatch || len(w.writes) == maxWriteTargets {
 			return nil, errUnconfirmable
 		}
 		s := t.master.Engine().Stats()
@@ -139,7 +139,7 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 		return w.onLink(r) // the server refuses it
 	}
 	if len(w.writes) == 0 {
-		w.strayed = false
+		w.serverMismatch = false
 	}
 	// Writes that an earlier WAIT removed from the log may be on any master, and were confirmed
 	// only for that WAIT's counts. So different counts must be checked on all masters.
@@ -203,7 +203,7 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 // WAIT's timeout. A stalled master must not delay a client that may never have written to it.
 func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
 	limit := time.Duration(min(millis, math.MaxInt32)) * time.Millisecond
-	ctx, cancel := context.WithTimeout(w.ctx, max(limit, patience))
+	ctx, cancel := context.WithTimeout(w.ctx, max(limit, slowMasterDelay))
 	defer cancel()
 	return !slices.ContainsFunc(targets, func(t writeTarget) bool {
 		if w.writes.has(t.master) {
@@ -264,7 +264,7 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 	elsewhere := func(written writeTarget) bool {
 		return (!w.cluster || written.master == t.master) && !sameServer(written.server, server)
 	}
-	if w.noteServer(l); w.strayed || slices.ContainsFunc(w.writes, elsewhere) {
+	if w.noteServer(l); w.serverMismatch || slices.ContainsFunc(w.writes, elsewhere) {
 		return nil, errUnconfirmable
 	}
 	for _, marker := range w.markers(t, command) {

@@ -54,7 +54,7 @@ func (c *Conn) withdrawLocked(idempotent bool) error {
 	w := c.mu.waiting
 	w.masters = slices.Clone(w.masters)
 	c.mu.Unlock()
-	why := w.obstacle()
+	why := w.unsentReason()
 	if why != "" {
 		c.abort(errWithdrawn)
 		<-c.done
@@ -70,8 +70,8 @@ func (c *Conn) withdrawLocked(idempotent bool) error {
 	return c.mu.outErr
 }
 
-// obstacle returns why the step cannot be sent, or "" if no reason is apparent.
-func (w *waiting) obstacle() string {
+// unsentReason returns why the step cannot be sent, or "" if no reason is apparent.
+func (w *waiting) unsentReason() string {
 	why := "no connection to the server yet"
 	if w.opening != nil {
 		if last := w.opening.dialError.Load(); last != nil {
@@ -79,7 +79,7 @@ func (w *waiting) obstacle() string {
 		}
 		return why
 	}
-	i := slices.IndexFunc(w.masters, holdsBack)
+	i := slices.IndexFunc(w.masters, isStalled)
 	if i < 0 && !w.dialing {
 		return ""
 	}
@@ -93,11 +93,11 @@ func (w *waiting) obstacle() string {
 	return why
 }
 
-// holdsBack reports whether a master's shared connection is down, or has queued commands that wait
+// isStalled reports whether a master's shared connection is down, or has queued commands that wait
 // for the server.
-func holdsBack(master *redis.Client) bool {
+func isStalled(master *redis.Client) bool {
 	s := master.Engine().Stats()
-	return s.State != running || s.QueueCommands > 0 && (s.InFlightCommands == 0 || s.Outage > 0 || s.OldestAge > patience)
+	return s.State != running || s.QueueCommands > 0 && (s.InFlightCommands == 0 || s.Outage > 0 || s.OldestAge > slowMasterDelay)
 }
 
 // withdrawn reports whether a command has failed with err because a deadline withdrew it unsent.

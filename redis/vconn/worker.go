@@ -14,8 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
-// mostKept is the largest buffer, in bytes, that is reused.
-const mostKept = framing.ChunkSize
+// maxReusedBuffer is the largest buffer, in bytes, that is reused.
+const maxReusedBuffer = framing.ChunkSize
 
 // worker runs the requests of one virtual connection, one step at a time. A step is one request or
 // a group of stateless ones, and ends when the server has answered it. So a retried command is never
@@ -35,10 +35,10 @@ type worker struct {
 	watch    *watch // the separate link for WATCH; used only on a cluster
 	scripts  usedScripts
 
-	writes    writeLog
-	strayed   bool       // a link reached a different server than the shared connection
-	written   []*backend // backends of earlier sessions that the field writes still refers to
-	confirmed string     // the count arguments of the last WAIT that cleared the field writes
+	writes         writeLog
+	serverMismatch bool       // a link reached a different server than the shared connection
+	written        []*backend // backends of earlier sessions that the field writes still refers to
+	confirmed      string     // the count arguments of the last WAIT that cleared the field writes
 
 	reply     []byte   // the replies of the current step
 	pushes    []byte   // pushes received between the current step's replies; delivered after them
@@ -79,7 +79,7 @@ func (w *worker) serve() error {
 		}
 		at := 0
 		for err == nil && at < len(batch) {
-			if at > mostKept/16 && blocksForLong(batch[at:]) {
+			if at > maxReusedBuffer/16 && blocksForLong(batch[at:]) {
 				batch, at = w.dropAnswered(batch, at)
 			}
 			var n int

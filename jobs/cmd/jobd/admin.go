@@ -24,7 +24,7 @@ type admin struct {
 }
 
 func newAdmin(to string, s std) (*admin, error) {
-	o, err := connection(to, s)
+	o, err := clientOptions(to, s)
 	addrs, _ := cluster.ParseAddrs(o.Addrs, defaultPort)
 	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs}, err
 }

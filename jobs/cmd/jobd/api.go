@@ -62,7 +62,7 @@ progress get 5 s to finish. Renewed certificate, key and CA files apply to new c
 	fs.StringVar(&f.cert, "tls-cert", "", "`FILE` with the certificate for HTTPS, PEM")
 	fs.StringVar(&f.key, "tls-key", "", "`FILE` with the private key for --tls-cert, PEM")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		o, err := connection(*where, s)
+		o, err := clientOptions(*where, s)
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ progress get 5 s to finish. Renewed certificate, key and CA files apply to new c
 
 func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	hangups := catchHangups()
-	outliveLogReader()
+	catchSIGPIPE()
 	f.tls.logger = slog.New(slog.NewTextHandler(s.err, nil))
 	var routes struct{ http.Handler } // set only after listening, since creating the client joins the cluster
 	srv, err := f.server(&routes)

@@ -15,8 +15,8 @@ func to(c *cobra.Command) *string {
 	return c.Flags().String("to", jobs.Local, "`URL` of all nodes: jobd://HOST:PORT,HOST:PORT,... (jobds:// for TLS), optionally with ?secret-file=FILE&tls-ca=FILE")
 }
 
-// connection parses the value of --to into client options. The client logs outages to s.err.
-func connection(to string, s std) (jobs.Options, error) {
+// clientOptions parses the value of --to into client options. The client logs outages to s.err.
+func clientOptions(to string, s std) (jobs.Options, error) {
 	o, err := jobs.ParseURL(to)
 	if err != nil {
 		return o, fmt.Errorf("--to: %w", err)

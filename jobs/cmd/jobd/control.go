@@ -43,7 +43,7 @@ type clientAction func(ctx context.Context, client *jobs.Client, args []string) 
 func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
 	where := to(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o, err := connection(*where, s)
+		o, err := clientOptions(*where, s)
 		if err != nil {
 			return err
 		}

@@ -92,7 +92,7 @@ func TestSecretsAndCertificatesMayHaveAByteOrderMark(t *testing.T) {
 		node, _, err := (&flags{failover: time.Second, secret: secret, cert: crt, key: key, ca: crt}).options(std{})
 		require.NoError(t, err)
 		require.Equal(t, apiToken, textfile.Secret(node.Secret))
-		client, err := connection("jobds://127.0.0.1?secret-file="+secret+"&tls-ca="+crt, std{})
+		client, err := clientOptions("jobds://127.0.0.1?secret-file="+secret+"&tls-ca="+crt, std{})
 		require.NoError(t, err)
 		require.Equal(t, apiToken, textfile.Secret(client.Secret))
 		_, err = (&apiFlags{listen: "127.0.0.1:0", hasToken: true, tokenFile: secret, cert: crt, key: key}).server(nil)

@@ -26,7 +26,7 @@ func run(args []string, s std) int {
 		RunE: func(c *cobra.Command, args []string) error {
 			f.dir = args[0]
 			if f.nodes > 0 {
-				return tryOut(c.Context(), f, s)
+				return runLocalCluster(c.Context(), f, s)
 			}
 			return serve(c.Context(), f, s)
 		},

@@ -20,9 +20,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// reach is how long before its due time a job is submitted, and how far a scheduler looks back when
+// submitAhead is how long before its due time a job is submitted, and how far a scheduler looks back when
 // it starts.
-const reach = time.Minute
+const submitAhead = time.Minute
 
 func scheduleCommand(s std) *cobra.Command {
 	c := &cobra.Command{
@@ -51,7 +51,7 @@ SIGINT and SIGTERM stop the scheduler. SIGHUP is logged and otherwise ignored.`,
 	where := to(c)
 	legacyIDs := c.Flags().Bool("legacy-ids", true, "reserve the ids that older schedulers would use, as canceled jobs in the queue "+markerQueue+"; set to false once all are upgraded")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o, err := connection(*where, s)
+		o, err := clientOptions(*where, s)
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ SIGINT and SIGTERM stop the scheduler. SIGHUP is logged and otherwise ignored.`,
 			}
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
-		outliveLogReader()
+		catchSIGPIPE()
 		hangups := catchHangups()
 		var logging sync.WaitGroup
 		defer logging.Wait()
@@ -103,7 +103,7 @@ func schedule(ctx context.Context, o jobs.Options, all []entry, s std) error {
 	}
 	defer client.Close()
 	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // abort pending submits, which would wait for a leader forever
-	tick := time.NewTicker(reach / 4)
+	tick := time.NewTicker(submitAhead / 4)
 	defer tick.Stop()
 	sched := scheduler{std: s, client: client, entries: all}
 	for {
@@ -214,5 +214,5 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 // scheduler could have created the run. A FULL refusal proves that the run did not exist yet and
 // moves Since forward, so a refused run does not expire while it is being retried.
 func (r cronRun) submission(j wire.Job) *jobs.Submission {
-	return &jobs.Submission{Job: j, Since: cmp.Or(r.refused, r.Due.Add(-reach))}
+	return &jobs.Submission{Job: j, Since: cmp.Or(r.refused, r.Due.Add(-submitAhead))}
 }

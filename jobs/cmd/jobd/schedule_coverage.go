@@ -22,7 +22,7 @@ type coverage []period
 // tooOld is the missed period that is older than maxCatchUp; it is usually empty.
 func (c *coverage) advance(now time.Time) (submit []period, tooOld period) {
 	now = now.Round(0) // strip the monotonic reading, which would hide clock steps and suspends
-	window := period{c.resumeAt(now.Add(-reach)), now.Add(reach)}
+	window := period{c.resumeAt(now.Add(-submitAhead)), now.Add(submitAhead)}
 	if limit := now.Add(-maxCatchUp); window.from.Before(limit) {
 		tooOld, window.from = period{window.from, limit}, limit
 	}

@@ -20,13 +20,13 @@ func serve(ctx context.Context, f *flags, s std) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	hangups := catchHangups()
-	outliveLogReader()
+	catchSIGPIPE()
 	o, done, err := f.options(s)
 	defer done()
 	if err != nil {
 		return err
 	}
-	f.announce(s.err)
+	f.warnAtStartup(s.err)
 	limitMemory()
 	node, err := server.Start(o)
 	switch {

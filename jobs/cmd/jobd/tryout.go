@@ -24,16 +24,16 @@ import (
 // EX_CONFIG of sysexits.h.
 const exitNoRestart = 78
 
-// tryOut runs a local test cluster with one process per node. It restarts a node that exits, unless
+// runLocalCluster runs a local test cluster with one process per node. It restarts a node that exits, unless
 // the exit code is exitNoRestart.
-func tryOut(ctx context.Context, f *flags, s std) error {
+func runLocalCluster(ctx context.Context, f *flags, s std) error {
 	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // stop on SIGHUP too, or the nodes would outlive the terminal
 		signals = append(signals, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, signals...)
 	defer stop()
-	outliveLogReader()
+	catchSIGPIPE()
 	host, text, err := net.SplitHostPort(f.addr)
 	if err != nil {
 		return incurable.Mark(fmt.Errorf("--addr: %w", err))
@@ -49,7 +49,7 @@ func tryOut(ctx context.Context, f *flags, s std) error {
 	if err != nil {
 		return err
 	}
-	f.announce(s.err)
+	f.warnAtStartup(s.err)
 	var peers []string
 	for i := range f.nodes {
 		peers = append(peers, net.JoinHostPort(host, strconv.Itoa(port+i)))

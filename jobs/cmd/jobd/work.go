@@ -68,7 +68,7 @@ still run that long after the first signal are stopped, and their jobs are hande
 	fs.IntVar(&w.Parallel, "parallel", 1, "run up to `N` commands at a time")
 	fs.Var((*durationValue)(&w.Lease), "lease", "lease duration, renewed while a job runs; a dead worker's jobs are retried when it expires")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if w.Options, err = connection(*where, s); err != nil {
+		if w.Options, err = clientOptions(*where, s); err != nil {
 			return err
 		}
 		if _, err := exec.LookPath(args[0]); err != nil {
@@ -115,7 +115,7 @@ func runWorker(ctx context.Context, w jobs.Worker, args []string, codes *exitCod
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	defer signal.Stop(signals)
-	outliveLogReader()
+	catchSIGPIPE()
 
 	running, abort := context.WithCancelCause(context.Background())
 	defer abort(nil)

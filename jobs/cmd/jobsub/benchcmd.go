@@ -42,7 +42,7 @@ func benchCommand(s std, code *int) *cobra.Command {
 	fs.DurationVar(&b.during, "for", 0, "submit for this long instead of --jobs")
 	fs.IntVar(&b.size, "size", 512, "payload size in `BYTES`")
 	fs.BoolVar(&b.own, "with-ids", false, "give the jobs ids, so that Redis deduplicates them")
-	b.soften(c, "jobs", "for", "size")
+	b.collectParseErrors(c, "jobs", "for", "size")
 	return c
 }
 
@@ -64,8 +64,8 @@ type measured struct {
 }
 
 func (b *benchWork) do(c *cobra.Command) (code int, err error) {
-	none := measured{CPUPerJob: -1, Size: b.size, Targets: b.shown()}
-	o, errs := b.faults(c)
+	none := measured{CPUPerJob: -1, Size: b.size, Targets: b.redactedTargets()}
+	o, errs := b.validate(c)
 	so := b.submitOptions()
 	so.Format = submit.FormatLines
 	if b.own {
@@ -119,8 +119,8 @@ func (b *benchWork) do(c *cobra.Command) (code int, err error) {
 	bar.stop()
 	res := measured{
 		Jobs: account.Answered - account.Failed, Elapsed: account.Elapsed, Rate: account.Rate(),
-		P50: m.taken.quantile(0.5), P99: m.taken.quantile(0.99), Max: m.taken.quantile(1),
-		CPUPerJob: -1, Size: b.size, Targets: b.shown(), Exit: exitDone,
+		P50: m.latency.quantile(0.5), P99: m.latency.quantile(0.99), Max: m.latency.quantile(1),
+		CPUPerJob: -1, Size: b.size, Targets: b.redactedTargets(), Exit: exitDone,
 	}
 	res.Open = account.Accepted - res.Jobs
 	if told {

@@ -39,7 +39,7 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			w := &work{std: s, flags: f, in: strings.NewReader("")}
-			to, faults := w.faults(c)
+			to, faults := w.validate(c)
 			if jobs < 1 {
 				faults = append(faults, fmt.Errorf("--jobs is %d: want at least 1", jobs))
 			}
@@ -50,7 +50,7 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 				*code = w.do(c.Context(), err)
 				return nil
 			}
-			where := strings.Join(f.shown(), " ")
+			where := strings.Join(f.redactedTargets(), " ")
 			if w.exact {
 				where = "a server inside this process"
 			}
@@ -74,7 +74,7 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 	f.add(c, false)
 	c.Flags().IntVar(&jobs, "jobs", 100_000, "number of jobs")
 	c.Flags().IntVar(&cuts, "cuts", 0, "cut the connection to the embedded server up to `N` times in mid-run (at most 10)")
-	f.soften(c, "jobs", "cuts")
+	f.collectParseErrors(c, "jobs", "cuts")
 	c.Flags().StringVar(&root, "root", "", "generate jobs from the files under `DIR` instead of GOROOT")
 	return c
 }

@@ -39,7 +39,7 @@ func spreadCuts(cuts, jobs int, files []fileInfo) func(net.Listener) net.Listene
 }
 
 // explainCuts adds the result of --cuts to the report of a run. A run without a replay fails.
-func explainCuts(e *ending) {
+func explainCuts(e *runResult) {
 	if e.verdict == nil {
 		return // interrupted, or failed before the read-back
 	}

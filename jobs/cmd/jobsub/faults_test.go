@@ -193,7 +193,7 @@ func TestNoRetriesIsWhatZeroRetriesMeans(t *testing.T) {
 	for want, args := range map[int][]string{0: nil, -1: {"--retries", "0"}, 3: {"--retries", "3"}} {
 		f := flags{to: []string{"embedded:"}, ids: "auto"}
 		c := &cobra.Command{RunE: func(c *cobra.Command, _ []string) error {
-			o, faults := f.faults(c)
+			o, faults := f.validate(c)
 			require.Empty(t, faults)
 			require.Equal(t, want, o.Retries)
 			return nil

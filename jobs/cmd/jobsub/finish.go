@@ -13,8 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// ending is the result of a run, from which the summary and the exit code are derived.
-type ending struct {
+// runResult is the result of a run, from which the summary and the exit code are derived.
+type runResult struct {
 	account     submit.Account
 	err         error // error that stopped the run, or nil
 	began       bool  // setup succeeded and the run started to read jobs
@@ -30,7 +30,7 @@ type ending struct {
 }
 
 // provedLoss reports whether a target has provably lost acknowledged jobs.
-func (e *ending) provedLoss() bool {
+func (e *runResult) provedLoss() bool {
 	_, ok := errors.AsType[*submit.LossError](e.err)
 	return ok
 }
@@ -63,7 +63,7 @@ type part struct {
 
 func (p part) inDoubtOnRedis() bool { return p.Maybe > 0 && strings.HasPrefix(p.Name, "redis") }
 
-func (e *ending) perTarget() []part {
+func (e *runResult) perTarget() []part {
 	ps := make([]part, len(e.parts))
 	for i := range ps {
 		var a submit.Account
@@ -76,12 +76,12 @@ func (e *ending) perTarget() []part {
 }
 
 // finish prints the run's messages and then the account line, and returns the exit code.
-func (w *work) finish(e ending) int {
+func (w *work) finish(e runResult) int {
 	if e.verdict != nil {
 		e.account.Lost, e.account.Duplicated = &e.verdict.Lost, &e.verdict.Duplicated
 	}
 	code := w.exitCode(e)
-	w.tell(e)
+	w.printMessages(e)
 	if !w.json {
 		fmt.Fprintln(w.out, e.account)
 		return code
@@ -97,12 +97,12 @@ func (w *work) finish(e ending) int {
 }
 
 // exitCode returns 130 after an interruption, 0 on success, and 1 otherwise.
-func (w *work) exitCode(e ending) int {
+func (w *work) exitCode(e runResult) int {
 	a := e.account
 	switch {
 	case e.interrupted:
 		return exitInterrupted
-	case e.err != nil, e.verifyErr != nil, a.Failed+a.NotSent+a.Maybe+a.Unsettled()+w.wrong(a) > 0, e.ends.Failed+e.ends.Canceled > 0:
+	case e.err != nil, e.verifyErr != nil, a.Failed+a.NotSent+a.Maybe+a.Unsettled()+w.newCorrupt(a) > 0, e.ends.Failed+e.ends.Canceled > 0:
 		return exitFailed
 	case e.verdict == nil:
 		return exitDone
@@ -114,17 +114,17 @@ func (w *work) exitCode(e ending) int {
 	return exitDone
 }
 
-// wrong returns the number of corrupt lines that count as a failure: those that no earlier run has
+// newCorrupt returns the number of corrupt lines that count as a failure: those that no earlier run has
 // reported, or none with --skip-corrupt.
-func (w *work) wrong(a submit.Account) int64 {
+func (w *work) newCorrupt(a submit.Account) int64 {
 	if w.skipCorrupt {
 		return 0
 	}
 	return a.Corrupt - a.Told
 }
 
-// tell prints the errors, warnings and advice that precede the account line.
-func (w *work) tell(e ending) {
+// printMessages prints the errors, warnings and advice that precede the account line.
+func (w *work) printMessages(e runResult) {
 	a := e.account
 	if e.err != nil {
 		w.say("%v", e.err)
@@ -161,10 +161,10 @@ func (w *work) tell(e ending) {
 	case w.report != "":
 	case e.provedLoss():
 		w.say("--report FILE lists the jobs that were lost or not acknowledged, and the corrupt records")
-	case open+w.wrong(a) > 0:
+	case open+w.newCorrupt(a) > 0:
 		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
-	w.tellNext(e, open > 0)
+	w.printAdvice(e, open > 0)
 	if !w.idempotent && w.replicas == 0 && slices.ContainsFunc(e.perTarget(), part.inDoubtOnRedis) {
 		w.say("start runs with --idempotent, so that a cut connection to Redis leaves no job as maybe")
 	}
@@ -175,7 +175,7 @@ func (w *work) tell(e ending) {
 		w.say("ended: done=%d failed=%d canceled=%d", e.ends.Done, e.ends.Failed, e.ends.Canceled)
 	}
 	if e.verdict != nil {
-		w.tellVerdict(e.verdict)
+		w.printVerdict(e.verdict)
 	}
 	for _, note := range e.notes {
 		w.say("%s", note)
@@ -187,8 +187,8 @@ var outcomes = map[string]string{
 	carry.Answered.String(): "refused", carry.NotSent.String(): "not sent", carry.MaybeExecuted.String(): "maybe submitted",
 }
 
-// tellNext prints advice on how to continue a run that did not submit all jobs.
-func (w *work) tellNext(e ending, open bool) {
+// printAdvice prints advice on how to continue a run that did not submit all jobs.
+func (w *work) printAdvice(e runResult, open bool) {
 	a := e.account
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
@@ -208,7 +208,7 @@ func (w *work) tellNext(e ending, open bool) {
 	}
 }
 
-func (w *work) tellVerdict(v *submit.Verdict) {
+func (w *work) printVerdict(v *submit.Verdict) {
 	if v.Lost > 0 {
 		w.say("%d acknowledged jobs are missing: workers consumed them, or the server lost them in a crash or a failover; "+
 			"if all jobs have ids, the same command without --resume resubmits only the lost ones", v.Lost)

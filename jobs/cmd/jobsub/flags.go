@@ -49,7 +49,7 @@ func (f *flags) add(c *cobra.Command, bench bool) {
 	fs.DurationVar(&f.drain, "drain", 10*time.Second, "how long an interrupted run waits for replies; 0s = do not wait")
 	fs.BoolVar(&f.json, "json", false, "write the final summary to standard output as JSON")
 	fs.BoolVar(&f.quiet, "quiet", false, "show no progress")
-	f.soften(c, "rate", "window", "retries", "max-outage", "drain")
+	f.collectParseErrors(c, "rate", "window", "retries", "max-outage", "drain")
 }
 
 // value is the interface of a flag's value, the same as pflag.Value.
@@ -59,16 +59,16 @@ type value interface {
 	Type() string
 }
 
-// soft wraps a flag's value. It collects parse errors instead of failing, so that all invalid flags
+// lenientValue wraps a flag's value. It collects parse errors instead of failing, so that all invalid flags
 // are reported together.
-type soft struct {
+type lenientValue struct {
 	value
 	name string
 	bad  *[]error
 }
 
 // Set parses text. It appends a parse error to s.bad and always returns nil.
-func (s soft) Set(text string) error {
+func (s lenientValue) Set(text string) error {
 	if s.value.Set(text) != nil {
 		want := map[string]string{"duration": "a duration such as 30s or 500ms", "float64": "a number"}[s.Type()]
 		if want == "" {
@@ -79,17 +79,17 @@ func (s soft) Set(text string) error {
 	return nil
 }
 
-// soften makes the named flags collect their parse errors in f.bad instead of stopping the command.
-func (f *flags) soften(c *cobra.Command, names ...string) {
+// collectParseErrors makes the named flags collect their parse errors in f.bad instead of stopping the command.
+func (f *flags) collectParseErrors(c *cobra.Command, names ...string) {
 	for _, name := range names {
 		flag := c.Flags().Lookup(name)
-		flag.Value = soft{flag.Value, name, &f.bad}
+		flag.Value = lenientValue{flag.Value, name, &f.bad}
 	}
 }
 
-// faults validates the shared flags and the targets. It returns the options for target.Open and all
+// validate validates the shared flags and the targets. It returns the options for target.Open and all
 // errors that it found.
-func (f *flags) faults(c *cobra.Command) (o target.Options, faults []error) {
+func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 	faults = slices.Clone(f.bad)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	if f.rate < 0 || f.rate > 1e9 || math.IsNaN(f.rate) {
@@ -147,8 +147,8 @@ func (f *flags) submitOptions() submit.Options {
 	return o
 }
 
-// shown returns the target URLs with their passwords masked.
-func (f *flags) shown() []string {
+// redactedTargets returns the target URLs with their passwords masked.
+func (f *flags) redactedTargets() []string {
 	s := slices.Clone(f.to)
 	for i := range s {
 		s[i] = target.Redact(s[i])

@@ -12,7 +12,7 @@ import (
 // meter wraps a target and measures the latency of each job, from Submit to Done.
 type meter struct {
 	submit.Target
-	taken histogram
+	latency histogram
 }
 
 func newMeter(t submit.Target) *meter { return &meter{Target: t} }
@@ -42,7 +42,7 @@ func (m *meter) Submit(ctx context.Context, job submit.Job, t *submit.Ticket, do
 
 // Done implements submit.Done.
 func (s *stamp) Done(t *submit.Ticket, err error) {
-	s.m.taken.add(time.Since(s.at))
+	s.m.latency.add(time.Since(s.at))
 	done := s.done
 	s.own, t.Carrier, s.done = t.Carrier, s, nil
 	done.Done(t, err)

@@ -98,7 +98,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		}
 		p.Targets = append(p.Targets, pp)
 	}
-	if w.wrong(a) > 0 {
+	if w.newCorrupt(a) > 0 {
 		p.Exit = exitFailed
 	}
 	return p, err

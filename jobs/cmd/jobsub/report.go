@@ -35,9 +35,9 @@ func (l *lateFile) Close() error {
 	return l.f.Close()
 }
 
-// reportApart returns an error if the report would overwrite the input or the state file. A new
-// state file is detected only once it exists, so call reportApart again after opening it.
-func (w *work) reportApart() error {
+// checkReportPath returns an error if the report would overwrite the input or the state file. A new
+// state file is detected only once it exists, so call checkReportPath again after opening it.
+func (w *work) checkReportPath() error {
 	for _, name := range []string{w.input, w.resume} {
 		if sameFile(w.report, name) {
 			return fmt.Errorf("--report is %s: it would be written over %s", w.report, name)

@@ -18,11 +18,11 @@ func TestAReportIsNotWrittenOverTheInputOrTheStateFile(t *testing.T) {
 	require.NoError(t, os.Link(input, link))
 	for _, report := range []string{input, state, link} {
 		w := &work{flags: flags{report: report}, input: input, resume: state}
-		require.ErrorContains(t, w.reportApart(), "written over", report)
+		require.ErrorContains(t, w.checkReportPath(), "written over", report)
 	}
 	for _, report := range []string{"", filepath.Join(dir, "other")} {
 		w := &work{flags: flags{report: report}, input: input, resume: state}
-		require.NoError(t, w.reportApart())
+		require.NoError(t, w.checkReportPath())
 	}
 }
 

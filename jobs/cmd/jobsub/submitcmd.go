@@ -64,13 +64,13 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.BoolVar(&f.replace, "replace", false, "replace jobd jobs that have the same id and are done, failed or canceled, so that they run again")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "validate the input and count the jobs without connecting")
 	f.input.add(c)
-	w.soften(c, "max-line", "from-line", "header-line", "replicas")
+	w.collectParseErrors(c, "max-line", "from-line", "header-line", "replicas")
 	return c
 }
 
 // prepare configures w from the command line and opens the input. It returns all errors joined.
 func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err error) {
-	to, faults := w.faults(c)
+	to, faults := w.validate(c)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	w.target, w.options = to, w.submitOptions()
 	o := &w.options
@@ -117,9 +117,9 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 		faults = append(faults, err)
 	}
 	if w.resume != "" {
-		faults = append(faults, w.resumable(c)...)
+		faults = append(faults, w.checkResume(c)...)
 	}
-	faults = append(faults, w.reportApart())
+	faults = append(faults, w.checkReportPath())
 	o.IDPrefix = name + ":"
 	w.settings = map[string]string{"format": f.format, "queue": f.queue, "ids": w.ids}
 	if f.replace {
@@ -145,8 +145,8 @@ func isDevice(in io.Reader) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// resumable returns an error for each option or input that is incompatible with --resume.
-func (w *work) resumable(c *cobra.Command) (faults []error) {
+// checkResume returns an error for each option or input that is incompatible with --resume.
+func (w *work) checkResume(c *cobra.Command) (faults []error) {
 	if w.input == "" || !isFile(w.input) {
 		faults = append(faults, errors.New("--resume needs a FILE: a pipe cannot be reread"))
 	}

@@ -53,7 +53,7 @@ func (w *work) do(parent context.Context, wrong error) int {
 
 // attempt performs the run and returns its result. It closes the input, journal, report and target
 // before it returns.
-func (w *work) attempt(parent context.Context, wrong error) (end ending) {
+func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	in := &counted{r: w.in}
 	closed := func(c io.Closer) { end.err = errors.Join(end.err, c.Close()) }
 	defer in.Close() // an error from closing the input does not matter
@@ -81,7 +81,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	}
 	if journal != nil {
 		defer closed(journal)
-		if end.err = w.reportApart(); end.err != nil {
+		if end.err = w.checkReportPath(); end.err != nil {
 			return end
 		}
 	}
@@ -102,7 +102,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	t, err := target.Open(ctx, w.to, w.target)
 	if err != nil && ctx.Err() != nil {
 		// Interrupted while connecting. No job was accepted, so the account is all zeros.
-		return ending{err: submit.ErrInterrupted, interrupted: true}
+		return runResult{err: submit.ErrInterrupted, interrupted: true}
 	}
 	if err != nil {
 		end.err = err
@@ -133,10 +133,10 @@ func (w *work) attempt(parent context.Context, wrong error) (end ending) {
 	return end
 }
 
-// mostTold is the maximum number of corrupt lines that are printed for the same reason.
-const mostTold = 10
+// maxPrintedPerReason is the maximum number of corrupt lines that are printed for the same reason.
+const maxPrintedPerReason = 10
 
-// corrupt prints the error of a corrupt line, up to mostTold times per reason.
+// corrupt prints the error of a corrupt line, up to maxPrintedPerReason times per reason.
 func (w *work) corrupt(line int64, err error) {
 	reason := err
 	for next := err; next != nil; next = errors.Unwrap(next) {
@@ -147,9 +147,9 @@ func (w *work) corrupt(line int64, err error) {
 	}
 	w.corrupted[reason]++
 	switch n := w.corrupted[reason]; {
-	case n <= mostTold:
+	case n <= maxPrintedPerReason:
 		w.say("%s %d: %v", w.options.Format.Unit(), line, err)
-	case n == mostTold+1:
+	case n == maxPrintedPerReason+1:
 		w.say("further lines of this kind are only counted (%v)", reason)
 	}
 }

@@ -18,9 +18,9 @@ const Small = 128 << 10
 // much as it has sent. That cannot deadlock, because a share grows only while the pool could also
 // grant the rest of its declared peak (the banker's algorithm).
 type Pool struct {
-	total    int
-	patience time.Duration
-	mu       struct {
+	total        int
+	stallTimeout time.Duration
+	mu           struct {
 		sync.Mutex
 		free      int       // negative while the pool is overdrawn
 		waiters   []*waiter // oldest first
@@ -39,7 +39,7 @@ type waiter struct {
 // New returns a pool of total bytes. While any share is waiting to grow, a transfer that holds
 // another share is interrupted if it makes no progress for the duration patience.
 func New(total int, patience time.Duration) *Pool {
-	p := &Pool{total: total, patience: patience}
+	p := &Pool{total: total, stallTimeout: patience}
 	p.mu.free = total
 	p.mu.overdrawn, p.mu.signal = context.WithCancel(context.Background())
 	return p

@@ -65,7 +65,7 @@ func (s *Share) watch(interrupt func(), step func() error) error {
 		done, stalled bool
 	}
 	mu.Lock()
-	mu.timer = time.AfterFunc(s.pool.patience, func() {
+	mu.timer = time.AfterFunc(s.pool.stallTimeout, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if mu.done {
@@ -74,7 +74,7 @@ func (s *Share) watch(interrupt func(), step func() error) error {
 		if mu.stalled = s.pool.hasWaiters(); mu.stalled {
 			interrupt()
 		} else {
-			mu.timer.Reset(s.pool.patience / 10)
+			mu.timer.Reset(s.pool.stallTimeout / 10)
 		}
 	})
 	mu.Unlock()

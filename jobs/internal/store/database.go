@@ -84,7 +84,7 @@ func (s *Store) openDatabase(mode openMode) error {
 	}
 	s.db.Lock()
 	defer s.db.Unlock()
-	err = catch(func() (err error) {
+	err = catchPanic(func() (err error) {
 		s.db.DB, err = pebble.Open(s.path(databaseDir), s.databaseOptions(mode))
 		return err
 	})
@@ -95,13 +95,13 @@ func (s *Store) closeDatabase() (err error) {
 	s.db.Lock()
 	defer s.db.Unlock()
 	if s.db.DB != nil {
-		err, s.db.DB = catch(s.db.Close), nil
+		err, s.db.DB = catchPanic(s.db.Close), nil
 	}
 	return err
 }
 
-// catch calls f and converts a panic into an error. Pebble panics on some kinds of damage.
-func catch(f func() error) error {
+// catchPanic calls f and converts a panic into an error. Pebble panics on some kinds of damage.
+func catchPanic(f func() error) error {
 	err := panics.Catch("pebble", f)
 	if p, ok := errors.AsType[*panics.Error](err); ok {
 		return fmt.Errorf("a file is missing or malformed (%v)", p.Value)
@@ -142,7 +142,7 @@ func (s *Store) scan(from, to []byte, f func(*pebble.Iterator) error) error {
 		if err != nil {
 			return err
 		}
-		err = catch(func() error { return f(it) })
+		err = catchPanic(func() error { return f(it) })
 		return cmp.Or(it.Close(), err)
 	})
 }

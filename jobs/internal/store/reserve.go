@@ -67,7 +67,7 @@ func (s *Store) Reserve(bytes int64) {
 	}
 	for r.held.Load() < want && hasRoom(3*s.pieceSize()) && s.allocateLocked() {
 	}
-	for r.held.Load() > want && hasRoom(s.Reserved()) && s.releaseLocked() {
+	for r.held.Load() > want && hasRoom(s.Reserved()) && s.releasePieceLocked() {
 	}
 }
 
@@ -91,14 +91,14 @@ func (s *Store) lastPiece() (last int64) {
 	return last
 }
 
-// release deletes a piece of the reserve, and reports whether there was one.
-func (s *Store) release() bool {
+// releasePiece deletes a piece of the reserve, and reports whether there was one.
+func (s *Store) releasePiece() bool {
 	s.reserve.Lock()
 	defer s.reserve.Unlock()
-	return s.releaseLocked()
+	return s.releasePieceLocked()
 }
 
-func (s *Store) releaseLocked() bool {
+func (s *Store) releasePieceLocked() bool {
 	last := s.lastPiece()
 	s.reserve.held.Store(min(s.reserve.held.Load(), max(last-1, 0)))
 	return last > 0 && s.reserve.fs.Remove(s.piecePath(last)) == nil

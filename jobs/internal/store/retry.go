@@ -17,7 +17,7 @@ type retryFS struct {
 func (fs retryFS) withSpace(f func() error) error {
 	err := f()
 	for more := true; more && diskFull(err); err = f() {
-		more = fs.s.release() // retry even if none was left: a concurrent write may have released it
+		more = fs.s.releasePiece() // retry even if none was left: a concurrent write may have released it
 	}
 	return err
 }

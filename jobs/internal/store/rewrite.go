@@ -49,7 +49,7 @@ func (s *Store) loadRewriteInput() error {
 	input := s.rewrite.Load()
 	content, err := s.readBlobFile(input.name)
 	if err == nil {
-		err = catch(func() error { return verifyBlocks(content) })
+		err = catchPanic(func() error { return verifyBlocks(content) })
 	}
 	if err != nil { // return only the text, since Pebble would react to the wrapped cause
 		return errors.New(s.fail(damaged(s.path(databaseDir, input.name), err)).Error())

@@ -176,7 +176,7 @@ func (s *Store) Close() error {
 	s.failure.CompareAndSwap(nil, &errClosed)
 	// Release the reserve if the disk is full, because the next start needs that space. Some file
 	// systems report a full disk only at a sync, which is never retried.
-	for diskFull(s.Err()) && s.release() {
+	for diskFull(s.Err()) && s.releasePiece() {
 	}
 	if s.creating {
 		s.creating = false

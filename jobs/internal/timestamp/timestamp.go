@@ -15,9 +15,9 @@ var (
 	errRange  = errors.New("no such date, time or offset: want RFC 3339, such as 2030-01-31T08:00:00Z")
 )
 
-// spelling matches the accepted time formats. Its groups are: date, hour and minute, seconds, zone,
+// timePattern matches the accepted time formats. Its groups are: date, hour and minute, seconds, zone,
 // offset hours, and offset minutes.
-var spelling = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:[.,]\d+)?)? ?(Z|UTC|GMT|([-+]\d\d)(?::?(\d\d))?)?)?$`)
+var timePattern = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:[.,]\d+)?)? ?(Z|UTC|GMT|([-+]\d\d)(?::?(\d\d))?)?)?$`)
 
 // Parse accepts RFC 3339, and the unambiguous spellings of databases and scripts: a space for the T
 // or before the zone, lower case, no seconds, UTC or GMT for Z, and offsets such as +01 and +0100.
@@ -25,7 +25,7 @@ func Parse(s string) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339, s); err == nil {
 		return t, nil
 	}
-	m := spelling.FindStringSubmatch(strings.ToUpper(strings.Join(strings.Fields(s), " ")))
+	m := timePattern.FindStringSubmatch(strings.ToUpper(strings.Join(strings.Fields(s), " ")))
 	switch {
 	case m == nil:
 		return time.Time{}, errForm

@@ -56,10 +56,10 @@ func (c *outgoing) SetDeadline(t time.Time) error {
 	return nil
 }
 
-// within runs one read or write under idleTimeout. If the other node does not send progress reports
+// withTimeout runs one read or write under idleTimeout. If the other node does not send progress reports
 // and fallback is longer, the timeout is fallback, because such a node is silent while it installs
 // a snapshot.
-func (c *outgoing) within(fallback time.Duration, op func([]byte) (int, error), b []byte) (int, error) {
+func (c *outgoing) withTimeout(fallback time.Duration, op func([]byte) (int, error), b []byte) (int, error) {
 	timeout := idleTimeout
 	if fallback > idleTimeout && !c.progress().reports {
 		timeout = fallback
@@ -75,11 +75,11 @@ func (c *outgoing) within(fallback time.Duration, op func([]byte) (int, error), 
 	return n, err
 }
 
-func (c *outgoing) Read(b []byte) (int, error) { return c.within(c.allowed, c.Conn.Read, b) }
+func (c *outgoing) Read(b []byte) (int, error) { return c.withTimeout(c.allowed, c.Conn.Read, b) }
 
 func (c *outgoing) Write(b []byte) (written int, err error) {
 	for n := 0; written < len(b) && err == nil; written += n {
-		n, err = c.within(min(c.allowed, maxWriteStall), c.Conn.Write, b[written:min(len(b), written+writeChunk)])
+		n, err = c.withTimeout(min(c.allowed, maxWriteStall), c.Conn.Write, b[written:min(len(b), written+writeChunk)])
 	}
 	return written, err
 }

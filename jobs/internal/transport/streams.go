@@ -53,9 +53,9 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-// own returns a wrapper of conn, and closes conn when ctx is done. If the wrapper is closed first,
+// closeWithContext returns a wrapper of conn, and closes conn when ctx is done. If the wrapper is closed first,
 // it calls closed.
-func own(ctx context.Context, conn net.Conn, closed func()) net.Conn {
+func closeWithContext(ctx context.Context, conn net.Conn, closed func()) net.Conn {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return &stream{Conn: conn, closed: func() {
 		if stop() {
@@ -75,7 +75,7 @@ func (s *streams) offer(conn net.Conn, from string) {
 		s.o.Hangup(from)
 	}
 	select {
-	case s.accepted <- own(s.ctx, &incoming{Conn: conn, received: &s.received}, closed):
+	case s.accepted <- closeWithContext(s.ctx, &incoming{Conn: conn, received: &s.received}, closed):
 	case <-s.ctx.Done():
 	}
 }
@@ -119,7 +119,7 @@ func (s *streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	return newOutgoing(own(dialed, conn, func() {}), func() Progress { return s.progress(raft.ServerID(node)) }), nil
+	return newOutgoing(closeWithContext(dialed, conn, func() {}), func() Progress { return s.progress(raft.ServerID(node)) }), nil
 }
 
 func (s *streams) Close() error {

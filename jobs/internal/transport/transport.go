@@ -162,9 +162,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, q
 	return err
 }
 
-// skipDead retries an idempotent RPC until it gets past any pooled connections to a process that
+// retryStaleConns retries an idempotent RPC until it gets past any pooled connections to a process that
 // has since restarted. Each such connection would otherwise cost an election timeout.
-func skipDead(rpc func() error) (err error) {
+func retryStaleConns(rpc func() error) (err error) {
 	for range poolSize + 1 {
 		if err = rpc(); err == nil || os.IsTimeout(err) {
 			break
@@ -182,7 +182,7 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q *ra
 		return errResigned
 	}
 	for {
-		err := skipDead(func() error { return t.NetworkTransport.RequestVote(id, target(id, addr), q, a) })
+		err := retryStaleConns(func() error { return t.NetworkTransport.RequestVote(id, target(id, addr), q, a) })
 		if r := t.o.Raft(); !errors.Is(err, os.ErrDeadlineExceeded) || r == nil || r.State() != raft.Candidate || r.CurrentTerm() != q.Term {
 			return err
 		}
@@ -195,7 +195,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, q 
 	if t.abstains() {
 		return errResigned
 	}
-	return skipDead(func() error { return t.NetworkTransport.RequestPreVote(id, target(id, addr), q, a) })
+	return retryStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, target(id, addr), q, a) })
 }
 
 // TimeoutNow implements raft.Transport.

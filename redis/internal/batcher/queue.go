@@ -63,8 +63,8 @@ type Queue struct {
 	stopped chan struct{} // closed when no more jobs are accepted
 	done    chan struct{} // closed when the queue is stopped and its last goroutine has exited
 
-	turn chan struct{} // held by the first of the blocked callers, which keeps them in FIFO order
-	room chan struct{} // wakes the first blocked caller when room is freed
+	firstBlocked chan struct{} // held by the first of the blocked callers, which keeps them in FIFO order
+	room         chan struct{} // wakes the first blocked caller when room is freed
 
 	woken atomic.Int32 // callers whose batch has finished, and that are still in Ticket.Wait
 
@@ -96,7 +96,7 @@ type Queue struct {
 func New(limits Limits, sender Sender) *Queue {
 	q := &Queue{
 		limits: limits, sender: sender,
-		stopped: make(chan struct{}), done: make(chan struct{}), turn: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		stopped: make(chan struct{}), done: make(chan struct{}), firstBlocked: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
 	q.ctx, q.cancel = context.WithCancel(context.Background())
 	q.mu.scale.wanted, q.mu.scale.ready = limits.Workers, limits.Workers
@@ -144,8 +144,8 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 		err = fdengine.ErrReentrant
 	} else {
 		select {
-		case q.turn <- struct{}{}:
-			defer func() { <-q.turn }()
+		case q.firstBlocked <- struct{}{}:
+			defer func() { <-q.firstBlocked }()
 		case <-q.stopped:
 			err = fdengine.ErrClosed
 		case <-ctx.Done():

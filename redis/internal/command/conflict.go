@@ -17,9 +17,9 @@ const (
 	Watches
 	SetsUp
 	ChangesState
-	ends
+	closesConn
 	noReply
-	breaks
+	resetsConn
 )
 
 // conflicts holds, for each Conflict, its effect on other callers and what to use instead.
@@ -30,9 +30,9 @@ var conflicts = [...]struct{ why, instead string }{
 	Watches:      {"would affect other callers' transactions", "use Client.Watch"},
 	SetsUp:       {"would change the session of all other callers", "set it in Options, or use a connection from Client.Lend"},
 	ChangesState: {"would change how the server treats all other callers", "use a connection from Client.Lend"},
-	ends:         {"would close the connection of all other callers", "use Client.Shutdown or Close"},
+	closesConn:   {"would close the connection of all other callers", "use Client.Shutdown or Close"},
 	noReply:      {"does not answer with exactly one reply", "this client does not offer it"},
-	breaks:       {"would reset the connection's settings", "set it up in Options"},
+	resetsConn:   {"would reset the connection's settings", "set it up in Options"},
 }
 
 // HoldForm locates the timeout argument of a blocking command. A timeout of zero means no limit.
@@ -86,9 +86,9 @@ var stateful = map[Conflict]string{
 	SetsUp:     `SELECT AUTH CLIENT|SETNAME CLIENT|SETINFO`,
 	ChangesState: `CLIENT|TRACKING CLIENT|CACHING CLIENT|NO-EVICT CLIENT|NO-TOUCH CLIENT|CAPA
 		CLIENT|IMPORT-SOURCE CLIENT|MAINT_NOTIFICATIONS READONLY READWRITE`,
-	ends:    `QUIT POST HOST:`,
-	noReply: `SHUTDOWN SYNC PSYNC REPLCONF FAILOVER MONITOR CLIENT|REPLY SCRIPT|DEBUG CLUSTER|SYNCSLOTS`,
-	breaks:  `HELLO RESET ASKING`,
+	closesConn: `QUIT POST HOST:`,
+	noReply:    `SHUTDOWN SYNC PSYNC REPLCONF FAILOVER MONITOR CLIENT|REPLY SCRIPT|DEBUG CLUSTER|SYNCSLOTS`,
+	resetsConn: `HELLO RESET ASKING`,
 }
 
 // timeouts lists where blocking commands have their timeout.

@@ -99,7 +99,7 @@ func (p *Peer) logUnfenced(addr string) {
 // afterBreak returns the peer's traits after a handshake that got no complete answer. hungUp means
 // that the server had first answered the commands that every proxy supports.
 func (p *Peer) afterBreak(known traits, hungUp bool) traits {
-	next := traits{doubt: true, killDenied: known.killDenied}
+	next := traits{unanswered: true, killDenied: known.killDenied}
 	if !hungUp || p.probe == nil {
 		return next
 	}

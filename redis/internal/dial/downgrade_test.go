@@ -76,7 +76,7 @@ func TestRefusalOfRotatingPasswordIsTemporaryAtFirst(t *testing.T) {
 			err := connect(t.Context(), c)
 			require.ErrorContains(t, err, "WRONGPASS")
 			require.Equal(t, permanent, pool.IsPermanent(err))
-			time.Sleep(rotation / 2)
+			time.Sleep(rotationGrace / 2)
 		}
 	})
 }

@@ -83,7 +83,7 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	known.unfenced = false
 	w := NewConn(d.Conn, d.Password)
 	w.types = h.Types
-	served, err := h.shake(w, d, &known)
+	served, err := h.runSteps(w, d, &known)
 	if d.Conn.Session != nil {
 		h.Peer.proven.Store(true)
 	}
@@ -98,16 +98,16 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	default:
 		known = h.Peer.afterBreak(known, served)
 	}
-	err = h.Peer.believe(err, &known)
+	err = h.Peer.applyRotationGrace(err, &known)
 	h.Peer.known.Store(&known)
 	return err
 }
 
-// shake runs the handshake. If the last handshake was unanswered or the peer is bare, it first
+// runSteps runs the handshake. If the last handshake was unanswered or the peer is bare, it first
 // sends the required commands one by one. A bare peer gets only those. After a failure, served
 // reports whether they were answered.
-func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
-	if known.doubt || known.bare {
+func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
+	if known.unanswered || known.bare {
 		for _, s := range append(append(login(d), h.database()...), ping()) {
 			if err := w.Exchange([]Step{s}); err != nil { // one by one: the error names the step
 				return false, err
@@ -129,20 +129,20 @@ func (h Handshake) shake(w *Conn, d *pool.Dial, known *traits) (served bool, err
 		}})
 	}
 	if !known.bare || len(h.Steps) > 0 {
-		if err = h.all(w, d, known); err == nil && h.CheckMember != nil {
+		if err = h.runFull(w, d, known); err == nil && h.CheckMember != nil {
 			err = h.CheckMember(w, node)
 		}
 		if err != nil {
 			return served, err
 		}
-		known.doubt, known.bare, known.hangUps = false, false, 0
+		known.unanswered, known.bare, known.hangUps = false, false, 0
 	}
 	d.Conn.Unread, err = w.Pushes()
 	return false, err
 }
 
-// all runs the full handshake with HELLO, and falls back to RESP2 if the server lacks HELLO.
-func (h Handshake) all(w *Conn, d *pool.Dial, known *traits) error {
+// runFull runs the full handshake with HELLO, and falls back to RESP2 if the server lacks HELLO.
+func (h Handshake) runFull(w *Conn, d *pool.Dial, known *traits) error {
 	err := ErrNoHello
 	if h.Protocol != 2 && !slices.Contains(known.refused, "HELLO") {
 		greet := func(steps ...Step) error {

@@ -32,10 +32,10 @@ type Peer struct {
 
 // traits is what is known about a peer. It is immutable once stored.
 type traits struct {
-	refused   []string  // optional steps that the server refused, and that are now omitted
-	doubt     bool      // the last handshake ended without an answer
-	bare      bool      // the peer disconnects on optional commands, so it gets only the required ones
-	unwelcome time.Time // start of a series of permanent refusals, or zero
+	refused        []string  // optional steps that the server refused, and that are now omitted
+	unanswered     bool      // the last handshake ended without an answer
+	bare           bool      // the peer disconnects on optional commands, so it gets only the required ones
+	permanentSince time.Time // start of a series of permanent refusals, or zero
 
 	refusedAt   time.Time // when the first entry of refused was added
 	killDenied  bool      // the last CLIENT KILL was not permitted
@@ -56,20 +56,20 @@ func (p *Peer) load() traits {
 	return traits{}
 }
 
-// rotation is how long rotated credentials may lag behind the server.
-const rotation = 2 * time.Second
+// rotationGrace is how long rotated credentials may lag behind the server.
+const rotationGrace = 2 * time.Second
 
-// believe returns the error to report for a handshake. If credentials rotate, it reports permanent
+// applyRotationGrace returns the error to report for a handshake. If credentials rotate, it reports permanent
 // refusals as temporary for a grace period, since new credentials may be about to arrive.
-func (p *Peer) believe(err error, known *traits) error {
+func (p *Peer) applyRotationGrace(err error, known *traits) error {
 	switch {
 	case !p.rotates:
 	case !pool.IsPermanent(err):
-		known.unwelcome = time.Time{}
-	case known.unwelcome.IsZero():
-		known.unwelcome = time.Now()
+		known.permanentSince = time.Time{}
+	case known.permanentSince.IsZero():
+		known.permanentSince = time.Now()
 		fallthrough
-	case time.Since(known.unwelcome) < rotation:
+	case time.Since(known.permanentSince) < rotationGrace:
 		return errors.Unwrap(err)
 	}
 	return err

@@ -44,21 +44,21 @@ type refusal struct {
 // matching row applies. Any other error is delivered to the caller, and the connection is kept.
 // That includes MISCONF and OOM, which persist until an operator repairs the server.
 var Refusals = []refusal{
-	{Code: "LOADING", Verdict: notHere},
-	{Code: "MASTERDOWN", Verdict: notHere},
+	{Code: "LOADING", Verdict: retryOnNewConn},
+	{Code: "MASTERDOWN", Verdict: retryOnNewConn},
 	{Code: "READONLY", Text: "Can not run script", Verdict: fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
-	{Code: "READONLY", Verdict: notHere},
-	{Code: "ERR", Text: "READONLY", Verdict: notHere}, // the wording of some proxies
+	{Code: "READONLY", Verdict: retryOnNewConn},
+	{Code: "ERR", Text: "READONLY", Verdict: retryOnNewConn}, // the wording of some proxies
 	{Code: "BUSY", Verdict: Later},
 	{Code: "TRYAGAIN", Verdict: Later},
 	{Code: "CLUSTERDOWN", Verdict: Later},
 	{Code: "NOREPLICAS", Verdict: Later},
 	{Code: "UNBLOCKED", Text: "client unblocked via", Verdict: fdengine.Verdict{Ran: fdengine.RanNo}},
 	{Code: "UNBLOCKED", Text: "the stream key no longer exists", Verdict: Later}, // deleted, or migrated
-	{Code: "UNBLOCKED", Verdict: notHere},
+	{Code: "UNBLOCKED", Verdict: retryOnNewConn},
 	{Code: "MOVED", Verdict: redirect},
 	{Code: "ASK", Verdict: redirect},
-	{Code: "REDIRECT", Verdict: notHere}, // the next dial finds the primary
+	{Code: "REDIRECT", Verdict: retryOnNewConn}, // the next dial finds the primary
 	{Code: "NOAUTH", Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Retire}},
 	{Code: "ERR", Text: "Protocol error", Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},
 	{Code: "ERR", Text: MaxClients, Verdict: fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}},
@@ -67,9 +67,9 @@ var Refusals = []refusal{
 var (
 	// Later means that nothing ran, and the same connection may accept the command later.
 	Later = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
-	// notHere is like Later, but the command needs a new connection.
-	notHere  = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}
-	redirect = fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
+	// retryOnNewConn is like Later, but the command needs a new connection.
+	retryOnNewConn = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}
+	redirect       = fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
 )
 
 // AskingRequest precedes a command that follows an ASK redirect.

@@ -110,7 +110,7 @@ type Loan struct {
 	Conn *pool.Conn // nil in the zero Loan
 
 	from      *Pool
-	places    chan struct{}
+	semaphore chan struct{}
 	unmonitor func()
 	release   func() bool // reports false if Kill has ended the loan
 }
@@ -127,7 +127,7 @@ func (loan *Loan) Return(reusable bool, why error) {
 		}
 		l.users.Done()
 	}
-	<-loan.places
+	<-loan.semaphore
 }
 
 // dialOutage is a series of failed dials.
@@ -311,5 +311,5 @@ func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan,
 		l.Conns.Remove(conn, fdengine.ErrClosed)
 		l.users.Done()
 	})
-	return Loan{Conn: conn, from: l, places: places, unmonitor: unmonitor, release: release}, nil
+	return Loan{Conn: conn, from: l, semaphore: places, unmonitor: unmonitor, release: release}, nil
 }

@@ -31,7 +31,7 @@ type subscriber struct {
 
 	// The remaining fields describe the current connection.
 	stream      *dial.Conn
-	heard       time.Time // when the last frame arrived
+	lastFrame   time.Time // when the last frame arrived
 	since       time.Time // start of ReadTimeout: the last frame received or request sent
 	arrived     int       // bytes of the next frame that had arrived when ReadTimeout started
 	extended    bool      // ReadTimeout was already extended by silence.Grace
@@ -140,10 +140,10 @@ func (s *subscriber) listen() (err error) {
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				err = s.write()
 			} else if err == nil {
-				s.heard, s.failures = time.Now(), 0
-				s.restartTimeout(s.heard)
+				s.lastFrame, s.failures = time.Now(), 0
+				s.restartTimeout(s.lastFrame)
 				s.resp3 = s.resp3 || kind == resp.Push
-				err = s.take(frame, kind)
+				err = s.handleFrame(frame, kind)
 			}
 		}
 		return err
@@ -153,7 +153,7 @@ func (s *subscriber) listen() (err error) {
 // begin queues a resubscribe for each confirmed topic on a new connection, ahead of the waiting
 // requests.
 func (s *subscriber) begin(stream *dial.Conn) {
-	s.stream, s.heard, s.early = stream, time.Now(), nil
+	s.stream, s.lastFrame, s.early = stream, time.Now(), nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var again []*request
@@ -172,7 +172,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 
 // complete reports the gap, and then the messages that arrived while topics were being restored.
 func (s *subscriber) complete() {
-	s.gap.To = s.heard
+	s.gap.To = s.lastFrame
 	s.sink.Miss(s.gap)
 	s.gap = Missed{}
 	for _, m := range s.early {
@@ -188,7 +188,7 @@ func (s *subscriber) end(why error) {
 	s.mu.conn, s.mu.sent, s.mu.lost = nil, 0, time.Now()
 	s.pruneLocked()
 	if s.gap.From.IsZero() {
-		s.gap = Missed{From: s.heard, Cause: why}
+		s.gap = Missed{From: s.lastFrame, Cause: why}
 	}
 }
 
@@ -198,7 +198,7 @@ func (s *subscriber) end(why error) {
 func (s *subscriber) write() error {
 	o := s.host.Dial
 	every, now := s.host.PingEvery, time.Now()
-	wake := dial.Deadline(s.heard, every)
+	wake := dial.Deadline(s.lastFrame, every)
 	if due := s.renewLogin(); !due.IsZero() && (wake.IsZero() || due.Before(wake)) {
 		wake = due
 	}
@@ -210,7 +210,7 @@ func (s *subscriber) write() error {
 	var req []byte
 	s.mu.Lock()
 	if s.mu.sent == 0 {
-		if len(s.mu.queue) == 0 && every > 0 && now.Sub(s.heard) >= every {
+		if len(s.mu.queue) == 0 && every > 0 && now.Sub(s.lastFrame) >= every {
 			s.requestLocked("ping", topic{})
 		}
 		s.mu.sent = min(len(s.mu.queue), 256) // bounded, because no reply is read during the write
@@ -260,8 +260,8 @@ func (s *subscriber) extendTimeout(now time.Time, limit time.Duration) bool {
 	return now.Sub(s.since) < limit
 }
 
-// take handles one frame. An error closes the connection.
-func (s *subscriber) take(frame []byte, kind resp.Kind) error {
+// handleFrame handles one frame. An error closes the connection.
+func (s *subscriber) handleFrame(frame []byte, kind resp.Kind) error {
 	p := dial.Elements(frame)
 	switch word := string(p[0]); {
 	case word == "pmessage" && (s.feed || s.feeds != nil) && keyspace.Is(string(p[2])) != s.feed:

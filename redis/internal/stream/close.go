@@ -14,11 +14,11 @@ func (c *Consumer) Close(ctx context.Context) error {
 	if e := c.current; e != nil && e.count >= 0 {
 		current = []candidate{*e}
 	}
-	err := errors.Join(c.giveBack(ctx, current), c.giveBack(ctx, c.ahead))
+	err := errors.Join(c.release(ctx, current), c.release(ctx, c.ahead))
 	trimmed := c.countTrimmed(ctx, current) + c.countTrimmed(ctx, c.ahead)
 	c.ahead = nil
 	if err == nil && c.wasCut {
-		c.giveBackUnknown(ctx)
+		c.releaseUnknown(ctx)
 	}
 	c.inDoubt = c.inDoubt || err != nil || c.current != nil && c.current.claiming > 0
 	c.current = nil
@@ -53,17 +53,17 @@ func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) int {
 	return len(suspects)
 }
 
-// unknownWait is the timeout of giveBackUnknown. It is short because a lost reply often means an
+// unknownWait is the timeout of releaseUnknown. It is short because a lost reply often means an
 // outage.
 const unknownWait = time.Second
 
-// giveBackUnknown releases the entries of a read whose reply was lost. Any entries that it misses
+// releaseUnknown releases the entries of a read whose reply was lost. Any entries that it misses
 // expire on their own.
-func (c *Consumer) giveBackUnknown(ctx context.Context) {
+func (c *Consumer) releaseUnknown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, unknownWait)
 	defer cancel()
 	c.behind = true
-	for c.recovering() && c.recover(ctx) == nil && c.giveBack(ctx, c.ahead) == nil {
+	for c.recovering() && c.recover(ctx) == nil && c.release(ctx, c.ahead) == nil {
 		c.ahead = nil
 	}
 	c.ahead = nil
@@ -90,9 +90,9 @@ func (c *Consumer) removeClosed(ctx context.Context) {
 	}
 }
 
-// giveBack releases those of the entries that this consumer still owns. The entries must be sorted
+// release releases those of the entries that this consumer still owns. The entries must be sorted
 // by id, and be either all prefetched or all recovered.
-func (c *Consumer) giveBack(ctx context.Context, entries []candidate) error {
+func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 	if len(entries) == 0 {
 		return nil
 	}

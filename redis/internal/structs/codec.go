@@ -85,7 +85,7 @@ func newCodec(t reflect.Type) *codec {
 	case !wasPlain:
 		c.write = f
 	case !f.complete(), zero.CanInt() && f == binary:
-	case c.t.Kind() == reflect.String && mistakesWords(c.t, f):
+	case c.t.Kind() == reflect.String && ambiguousWithText(c.t, f):
 		return c
 	default:
 		c.write = f
@@ -125,10 +125,10 @@ func enumNames(t reflect.Type, f *form, last int) map[string]reflect.Value {
 	return names
 }
 
-// mistakesWords reports whether ordinary words are also valid in form f, but decode to different
+// ambiguousWithText reports whether ordinary words are also valid in form f, but decode to different
 // text, as with base64. Stored plain text could then not be distinguished from that form, so the
 // string type t does not use it.
-func mistakesWords(t reflect.Type, f *form) bool {
+func ambiguousWithText(t reflect.Type, f *form) bool {
 	return slices.ContainsFunc([]string{"test", "TEST", "abcdef12", "12345678", "a b+c"}, func(word string) bool {
 		p, exact, _ := f.guess(t, word)
 		return exact && p.Elem().String() != word

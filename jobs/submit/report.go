@@ -15,17 +15,17 @@ type Note struct {
 	Error string `json:"error"`
 }
 
-// notes writes the report, one Note per JSON line. It is not safe for concurrent use.
-type notes struct {
+// reportWriter writes the report, one Note per JSON line. It is not safe for concurrent use.
+type reportWriter struct {
 	w *bufio.Writer
 	e *json.Encoder
 }
 
-func newNotes(w io.Writer) *notes {
+func newReportWriter(w io.Writer) *reportWriter {
 	b := bufio.NewWriter(w)
-	return &notes{w: b, e: json.NewEncoder(b)}
+	return &reportWriter{w: b, e: json.NewEncoder(b)}
 }
 
-func (n *notes) write(note Note) error { return n.e.Encode(note) }
+func (n *reportWriter) write(note Note) error { return n.e.Encode(note) }
 
-func (n *notes) flush() error { return n.w.Flush() }
+func (n *reportWriter) flush() error { return n.w.Flush() }

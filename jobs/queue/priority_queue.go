@@ -5,20 +5,22 @@ import (
 	"slices"
 )
 
-// line is a priority queue of jobs. Most jobs arrive in order and go into a sorted slice, where
+// priorityQueue is a priority queue of jobs. Most jobs arrive in order and go into a sorted slice, where
 // they are added and removed in constant time. The others go into a heap, which costs a cache miss
 // per level in a large backlog.
 //
 // job.place holds the job's position in the heap, or the bitwise complement of its position in
 // sorted.
-type line struct {
+type priorityQueue struct {
 	sorted []*job // removed jobs leave nil; sorted[head] and the last element are never nil
 	head   int
 	holes  int
 	heap   jobHeap
 }
 
-func newLine(less func(a, b *job) bool) line { return line{heap: jobHeap{less: less}} }
+func newPriorityQueue(less func(a, b *job) bool) priorityQueue {
+	return priorityQueue{heap: jobHeap{less: less}}
+}
 
 // before reports whether a is leased before b: higher priority first, then lower rank.
 func before(a, b *job) bool {
@@ -29,17 +31,17 @@ func earlier(a, b *job) bool {
 	return a.at < b.at || a.at == b.at && a.index < b.index
 }
 
-func (l *line) len() int { return len(l.sorted) - l.holes + l.heap.Len() }
+func (l *priorityQueue) len() int { return len(l.sorted) - l.holes + l.heap.Len() }
 
 // first returns the job that sorts first. l must not be empty.
-func (l *line) first() *job {
+func (l *priorityQueue) first() *job {
 	if len(l.sorted) == 0 || l.heap.Len() > 0 && l.heap.less(l.heap.jobs[0], l.sorted[l.head]) {
 		return l.heap.jobs[0]
 	}
 	return l.sorted[l.head]
 }
 
-func (l *line) add(j *job) {
+func (l *priorityQueue) add(j *job) {
 	if n := len(l.sorted); n > 0 && l.heap.less(j, l.sorted[n-1]) {
 		heap.Push(&l.heap, j)
 		return
@@ -47,7 +49,7 @@ func (l *line) add(j *job) {
 	j.place, l.sorted = ^int32(len(l.sorted)), append(l.sorted, j)
 }
 
-func (l *line) remove(j *job) {
+func (l *priorityQueue) remove(j *job) {
 	if j.place >= 0 {
 		heap.Remove(&l.heap, int(j.place))
 		return
@@ -65,7 +67,7 @@ func (l *line) remove(j *job) {
 	}
 }
 
-func (l *line) compact() {
+func (l *priorityQueue) compact() {
 	kept := make([]*job, 0, len(l.sorted)-l.holes)
 	for _, j := range l.sorted[l.head:] {
 		if j != nil {
@@ -76,9 +78,9 @@ func (l *line) compact() {
 }
 
 // update calls change for each job, in any order, and sorts them again.
-func (l *line) update(change func(*job)) {
+func (l *priorityQueue) update(change func(*job)) {
 	all := slices.Concat(l.sorted[l.head:], l.heap.jobs)
-	*l = newLine(l.heap.less)
+	*l = newPriorityQueue(l.heap.less)
 	for _, j := range all {
 		if j != nil {
 			change(j)
@@ -114,17 +116,17 @@ func (h *jobHeap) Pop() any {
 	return j
 }
 
-// lineKind identifies the priority queue that holds a job.
-type lineKind uint8
+// listKind identifies the priority queue that holds a job.
+type listKind uint8
 
 const (
-	noLine    lineKind = iota
-	readyLine          // the ready list of the job's queue
-	timerLine
+	noList    listKind = iota
+	readyList          // the ready list of the job's queue
+	timerList
 )
 
-func (s *State) lineOf(j *job) *line {
-	if j.in == readyLine {
+func (s *State) listOf(j *job) *priorityQueue {
+	if j.in == readyList {
 		return &j.queue.ready
 	}
 	return &s.timers
@@ -132,17 +134,17 @@ func (s *State) lineOf(j *job) *line {
 
 // move removes the job from its current priority queue, sets its time to at, and inserts it into
 // the priority queue given by to, which may be the same one.
-func (s *State) move(j *job, to lineKind, at int64) {
-	if j.in != noLine {
-		s.lineOf(j).remove(j)
+func (s *State) move(j *job, to listKind, at int64) {
+	if j.in != noList {
+		s.listOf(j).remove(j)
 	}
-	if j.in == readyLine {
+	if j.in == readyList {
 		j.queue.readySince.remove(j.at)
 	}
-	if j.in, j.at = to, at; to != noLine {
-		s.lineOf(j).add(j)
+	if j.in, j.at = to, at; to != noList {
+		s.listOf(j).add(j)
 	}
-	if to == readyLine {
+	if to == readyList {
 		j.queue.readySince.add(at)
 	}
 }

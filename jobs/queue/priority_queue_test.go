@@ -14,7 +14,7 @@ func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, disorder := range []int64{1, 5, 1000} {
 		var model []*job
-		l := newLine(earlier)
+		l := newPriorityQueue(earlier)
 		for step := range 5000 {
 			growing := step%500 < 200
 			switch n := rnd.IntN(100); {

@@ -7,18 +7,18 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// take dispatches one request. Write requests that arrive together are collected into one log
+// dispatch dispatches one request. Write requests that arrive together are collected into one log
 // entry.
-func (c *conn) take(frame []byte) {
+func (c *conn) dispatch(frame []byte) {
 	q, err := wire.ReadRequest(frame)
 	hello, greets := q.(wire.Hello)
-	if greets && c.s.secret(hello.Secret) {
-		c.known = true
-	} else if greets || !c.known {
+	if greets && c.s.isSecret(hello.Secret) {
+		c.authenticated = true
+	} else if greets || !c.authenticated {
 		err = wire.Refuse(wire.NoAuth, "authenticate with HELLO %s AUTH and the cluster's secret", wire.Protocol)
 	}
 	if err == nil {
-		err = c.admit(q)
+		err = c.checkVersion(q)
 	}
 	if id, ok := writes(q); ok && err == nil {
 		c.order.await(id)
@@ -34,19 +34,19 @@ func (c *conn) take(frame []byte) {
 	}
 	c.flush()
 	if err != nil {
-		c.replies <- said(wire.AppendError(nil, err))
+		c.replies <- readyReply(wire.AppendError(nil, err))
 		return
 	}
 	c.replies <- c.answer(q)
 }
 
-// admit refuses a request that needs a newer cluster version than the current one.
-func (c *conn) admit(q wire.Request) error {
+// checkVersion refuses a request that needs a newer cluster version than the current one.
+func (c *conn) checkVersion(q wire.Request) error {
 	n, need := c.s.node, wire.MinVersion(q)
 	if need < 3 { // not refused: a LEASE drops its version 2 options in an older cluster
 		return nil
 	}
-	term := c.served(false) // read the term first, since the version is valid only within a term
+	term := c.boundTerm(false) // read the term first, since the version is valid only within a term
 	version := n.Version()
 	switch {
 	case version >= need:
@@ -68,30 +68,30 @@ func scans(q wire.Request) bool {
 	return false
 }
 
-// secret reports whether said is the cluster's secret. It compares in constant time.
-func (s *Server) secret(said string) bool {
+// isSecret reports whether said is the cluster's secret. It compares in constant time.
+func (s *Server) isSecret(said string) bool {
 	return textfile.SameSecret(said, s.o.Secret)
 }
 
 // flush proposes the collected write requests as one log entry and queues their reply.
 func (c *conn) flush() {
 	if c.count > 0 {
-		pending := c.batch.Apply(c.served(false), c.run)
-		c.note(pending.Refused())
-		c.replies <- written{pending, c.count}
+		pending := c.batch.Apply(c.boundTerm(false), c.run)
+		c.refuseIfRedirected(pending.Refused())
+		c.replies <- writeReply{pending, c.count}
 		if c.run, c.count = c.run[:0], 0; cap(c.run) > 4*maxEntry {
 			c.run = nil
 		}
 	}
 }
 
-// written is the pending reply to the write requests of one log entry.
-type written struct {
+// writeReply is the pending reply to the write requests of one log entry.
+type writeReply struct {
 	node.Pending
 	count int
 }
 
-func (w written) append(dst []byte) []byte {
+func (w writeReply) append(dst []byte) []byte {
 	replies, err := w.Wait()
 	if err != nil {
 		for range w.count {
@@ -106,25 +106,25 @@ func (w written) append(dst []byte) []byte {
 // which may wait for work before it writes its own entry.
 func (c *conn) answer(q wire.Request) reply {
 	if _, ok := q.(wire.Ping); ok {
-		return said("+PONG\r\n")
+		return readyReply("+PONG\r\n")
 	}
 	_, greets := q.(wire.Hello)
-	term := c.served(greets)
+	term := c.boundTerm(greets)
 	if c.s.node.Term() != term {
 		c.refuse()
-		return said(wire.AppendError(nil, c.s.node.Refusal()))
+		return readyReply(wire.AppendError(nil, c.s.node.Refusal()))
 	}
 	switch q := q.(type) {
 	case wire.Hello:
-		return said(wire.AppendWelcome(nil, wire.Welcome{Node: c.s.o.Addr, Term: term}))
+		return readyReply(wire.AppendWelcome(nil, wire.Welcome{Node: c.s.o.Addr, Term: term}))
 	case wire.Join:
 		c.join(q.Member)
-		return said(wire.AppendOK(nil))
+		return readyReply(wire.AppendOK(nil))
 	case wire.Heartbeat:
-		if !c.heard() {
-			return said(wire.AppendError(nil, wire.Refuse(wire.NotJoined, "")))
+		if !c.heartbeat() {
+			return readyReply(wire.AppendError(nil, wire.Refuse(wire.NotJoined, "")))
 		}
-		return said(wire.AppendOK(nil))
+		return readyReply(wire.AppendOK(nil))
 	case wire.Unwatch:
 		return unwatch{c, q.IDs}
 	case wire.Lease:
@@ -135,7 +135,7 @@ func (c *conn) answer(q wire.Request) reply {
 		return c.order.add(q, lease{c, term, q})
 	}
 	reading := c.s.node.Read(term)
-	c.note(reading.Refused())
+	c.refuseIfRedirected(reading.Refused())
 	return c.order.add(q, read{c, reading, term, q})
 }
 

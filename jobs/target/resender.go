@@ -2,9 +2,9 @@ package target
 
 import "sync"
 
-// again resends refused commands on a background goroutine, because a completion callback must not
+// resender resends refused commands on a background goroutine, because a completion callback must not
 // block waiting for room in the engine's queue. The goroutine runs only while resends are pending.
-type again struct {
+type resender struct {
 	wg sync.WaitGroup
 	mu struct {
 		sync.Mutex
@@ -13,7 +13,7 @@ type again struct {
 	}
 }
 
-func (a *again) add(send func()) {
+func (a *resender) add(send func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.waiting = append(a.mu.waiting, send)
@@ -24,7 +24,7 @@ func (a *again) add(send func()) {
 }
 
 // take removes and returns the pending sends. If there are none, the goroutine must exit.
-func (a *again) take() []func() {
+func (a *resender) take() []func() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := a.mu.waiting
@@ -33,7 +33,7 @@ func (a *again) take() []func() {
 	return all
 }
 
-func (a *again) run() {
+func (a *resender) run() {
 	for all := a.take(); len(all) > 0; all = a.take() {
 		for _, send := range all {
 			send()
@@ -42,4 +42,4 @@ func (a *again) run() {
 }
 
 // wait blocks until all pending sends have run. It must not be called concurrently with add.
-func (a *again) wait() { a.wg.Wait() }
+func (a *resender) wait() { a.wg.Wait() }

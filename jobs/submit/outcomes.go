@@ -12,13 +12,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// desk passes outcomes from the target's goroutines to Run, which takes them in batches. It never
+// outcomeQueue passes outcomes from the target's goroutines to Run, which takes them in batches. It never
 // holds more than Options.Window tickets, because Run allocates no more than that.
-type desk struct {
+type outcomeQueue struct {
 	wake     chan struct{} // capacity 1; signals that Run has outcomes to collect
 	accepted atomic.Int64  // only Run writes this counter and the four below
 	corrupt  atomic.Int64
-	told     atomic.Int64
+	reported atomic.Int64
 	earlier  atomic.Int64
 	line     atomic.Int64
 
@@ -26,20 +26,20 @@ type desk struct {
 		sync.Mutex
 		counts  Account // holds the outcome counts, Open and Lost
 		settled []*Ticket
-		need    int // signal wake when this many tickets are settled; 0 = Run is not waiting
+		wakeAt  int // signal wake when this many tickets are settled; 0 = Run is not waiting
 		start   time.Time
 		end     time.Time // when the run finished; zero until then
 	}
 }
 
-func newDesk(window int) *desk {
-	d := &desk{wake: make(chan struct{}, 1)}
+func newOutcomeQueue(window int) *outcomeQueue {
+	d := &outcomeQueue{wake: make(chan struct{}, 1)}
 	d.mu.settled = make([]*Ticket, 0, window)
 	return d
 }
 
 // Done counts the outcome of t and queues the ticket for Run to collect.
-func (d *desk) Done(t *Ticket, err error) {
+func (d *outcomeQueue) Done(t *Ticket, err error) {
 	t.err, t.fate = err, fdengine.FateOf(err)
 	left := err != nil
 	if t.Resumed && t.Traits.Resumable && !t.Traits.Once && errors.Is(err, wire.Full) {
@@ -51,12 +51,12 @@ func (d *desk) Done(t *Ticket, err error) {
 	d.mu.Lock()
 	d.mu.counts.settle(t)
 	if left {
-		d.openLocked(t.Line)
+		d.markUnfinishedLocked(t.Line)
 	}
 	d.mu.settled = append(d.mu.settled, t)
-	call := d.mu.need > 0 && len(d.mu.settled) >= d.mu.need
+	call := d.mu.wakeAt > 0 && len(d.mu.settled) >= d.mu.wakeAt
 	if call {
-		d.mu.need = 0
+		d.mu.wakeAt = 0
 	}
 	d.mu.Unlock()
 	if call {
@@ -67,28 +67,28 @@ func (d *desk) Done(t *Ticket, err error) {
 	}
 }
 
-// open records line as unfinished, for Account.Open.
-func (d *desk) open(line int64) {
+// markUnfinished records line as unfinished, for Account.Open.
+func (d *outcomeQueue) markUnfinished(line int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.openLocked(line)
+	d.markUnfinishedLocked(line)
 }
 
 // lose counts lines, which must not be empty, as lost and unfinished.
-func (d *desk) lose(lines *state.Set) {
+func (d *outcomeQueue) lose(lines *state.Set) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.counts.Lost = new(lines.Count())
-	d.openLocked(lines.Ranges()[0].First)
+	d.markUnfinishedLocked(lines.Ranges()[0].First)
 }
 
-func (d *desk) openLocked(line int64) {
+func (d *outcomeQueue) markUnfinishedLocked(line int64) {
 	if first := d.mu.counts.Open; first == 0 || line < first {
 		d.mu.counts.Open = line
 	}
 }
 
-func (d *desk) accept(line int64) {
+func (d *outcomeQueue) accept(line int64) {
 	d.line.Store(line)
 	if d.accepted.Add(1) == 1 {
 		d.mu.Lock()
@@ -99,41 +99,41 @@ func (d *desk) accept(line int64) {
 
 // withdraw undoes accept for a job that the target did not take. line is the last line processed
 // before that job.
-func (d *desk) withdraw(line int64) {
+func (d *outcomeQueue) withdraw(line int64) {
 	d.accepted.Add(-1)
 	d.line.Store(line)
 }
 
 // collect appends all settled tickets to into and returns the result. If there are none, it
 // arranges for wake to be signaled once need tickets are settled.
-func (d *desk) collect(into []*Ticket, need int) []*Ticket {
+func (d *outcomeQueue) collect(into []*Ticket, need int) []*Ticket {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.mu.settled) == 0 {
-		d.mu.need = need
+		d.mu.wakeAt = need
 		return into
 	}
 	into = append(into, d.mu.settled...)
 	d.mu.settled = d.mu.settled[:0]
-	d.mu.need = 0
+	d.mu.wakeAt = 0
 	return into
 }
 
 // stop records the end of the run, so that Account.Elapsed stops growing.
-func (d *desk) stop() {
+func (d *outcomeQueue) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.end = time.Now()
 }
 
-func (d *desk) snapshot() Account {
+func (d *outcomeQueue) snapshot() Account {
 	d.mu.Lock()
 	a, start, end := d.mu.counts, d.mu.start, d.mu.end
 	d.mu.Unlock()
 	// Read these counters after the outcomes, so that a snapshot never shows more settled jobs than
 	// accepted ones.
 	a.Accepted, a.Corrupt, a.Lines = d.accepted.Load(), d.corrupt.Load(), d.line.Load()
-	a.Earlier, a.Told = d.earlier.Load(), d.told.Load()
+	a.Earlier, a.Told = d.earlier.Load(), d.reported.Load()
 	switch {
 	case start.IsZero():
 	case end.IsZero():

@@ -63,10 +63,10 @@ func guessCommand(word string) string {
 	return ""
 }
 
-// announce prints a warning if the node is about to found a new cluster without peers, or if its
+// warnAtStartup prints a warning if the node is about to found a new cluster without peers, or if its
 // directory looks like a mistyped command. Any word is a valid directory name, so neither case can
 // be an error.
-func (f *flags) announce(to io.Writer) {
+func (f *flags) warnAtStartup(to io.Writer) {
 	_, err := os.Stat(filepath.Join(f.dir, "snapshots"))
 	founds := len(f.peers) == 0 && f.restore == "" && f.nodes <= 0 && !isNodeDir(f.dir) && err != nil
 	guess := guessCommand(f.dir)
