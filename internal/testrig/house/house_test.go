@@ -156,7 +156,9 @@ func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 }
 
 // testPrograms are the packages outside the test rig that only test or measure the product.
-var testPrograms = []string{"bench/peers", "bench/queues", "jobs/internal/backlog", "jobs/internal/chaos", "jobs/internal/jobdtest"}
+var testPrograms = []string{
+	"bench/peers", "bench/queues", "jobs/internal/backlog", "jobs/internal/chaos", "jobs/internal/jobdtest", "jobs/internal/testnode",
+}
 
 func TestProductCodeDoesNotImportTheTestRig(t *testing.T) {
 	for _, name := range files(t, true) {
