@@ -82,6 +82,19 @@ house: ## Check import rules, leak checks and the code in the docs
 vuln: ## Look for known vulnerabilities (DB=)
 	@.ci/vuln '$(DB)' $(MODULES)
 
+##@ Long tests of all modules
+.PHONY: volume
+
+# make test runs the same tests with fewer seeds and less data.
+volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
+volume: servers ## Run the seeded and volume tests at their full size
+	$(GO) test -count=1 -parallel 8 -timeout $(TIMEOUT) ./redis -redis.full
+	$(GO) test -count=1 ./redis/vconn -run Random -differential.seeds=6
+	$(GO) test -count=1 -parallel 8 $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
+	$(GO) test -count=1 ./jobs/internal/store -store.effort=2
+	$(GO) test -count=1 ./jobs/node -node.seeds=4
+	$(GO) test -count=1 ./jobs/internal/jobdtest -run Crash -crash.points=5
+
 ##@ Long tests of the engine
 .PHONY: model faults fuzz cover mutants
 

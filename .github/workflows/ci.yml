@@ -31,3 +31,27 @@ jobs:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
       - run: ${{ matrix.command }}
+
+  # The repetitions and full sizes that make test leaves out.
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [matrix, volume, chaos]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      FULLDUPLEX_REQUIRE_SERVERS: "1"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade tests build earlier releases
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.work
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo make servers
+      - run: make ${{ matrix.target }}
+        shell: bash -el {0} # the login shell has micromamba in its PATH
