@@ -19,9 +19,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// hold is a time during which a worker certainly had a job. It begins when Reserve or Touch has
-// returned, and ends a TTR after that call began, or when the worker begins to give the job up.
-// A slow machine only shortens it.
+// hold is an interval during which a worker certainly held a job's reservation. It starts when
+// Reserve or Touch returns. It ends one TTR after that call began, or earlier if the worker starts
+// to give the job up. A slow machine can only shorten it.
 type hold struct {
 	job      *job
 	consumer string
@@ -31,14 +31,14 @@ type hold struct {
 // clockError covers the servers' rounding to milliseconds.
 const clockError = 5 * time.Millisecond
 
-// witness records what the workers were promised.
+// witness records the reservations, deliveries and completions of all jobs.
 type witness struct {
 	ttr time.Duration
 
 	mu         sync.Mutex
 	holds      []*hold
 	deliveries map[int]int
-	overrun    map[int]*hold // by job, the last delivery whose worker went silent
+	overrun    map[int]*hold // by job, the last reservation that its worker abandoned to expire
 	finished   map[int]bool
 }
 
@@ -84,7 +84,7 @@ type run struct {
 	witness witness
 	t       *testing.T
 	good    int
-	refused atomic.Int64 // calls of stale holders
+	refused atomic.Int64 // calls on expired reservations that failed with ErrReservationLost
 }
 
 func (r *run) done() bool {
@@ -93,7 +93,7 @@ func (r *run) done() bool {
 	return len(r.witness.finished) == r.good
 }
 
-// work reserves one job and does something random with it.
+// work reserves one job and randomly touches, finishes, releases or abandons it.
 func (r *run) work(rng *rand.Rand, consumer string, reserve func() (*job, error)) {
 	w, asked := &r.witness, time.Now()
 	j, err := reserve()
@@ -107,7 +107,7 @@ func (r *run) work(rng *rand.Rand, consumer string, reserve func() (*job, error)
 	delete(w.overrun, j.n)
 	w.mu.Unlock()
 
-	if stale != nil && stale.from.Before(asked) { // its worker wakes up
+	if stale != nil && stale.from.Before(asked) { // the previous holder tries to use its expired reservation
 		err := []func(context.Context) error{stale.job.touch, stale.job.release}[rng.IntN(2)](bg)
 		assert.Error(r.t, err, "%s still acts on job %d, which %s has", stale.consumer, j.n, consumer)
 		if errors.Is(err, r.lost) {
@@ -148,7 +148,8 @@ func (r *run) consumer(ctx context.Context, number int) {
 		for range 2 {
 			rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
 			workers.Go(func() {
-				// The first consumer never restarts, so that overrun jobs can come back to it.
+				// The first consumer never restarts, so that jobs it let expire can be redelivered
+				// to it.
 				for steps := 3 + rng.IntN(20); (steps > 0 || number == 0) && running(); steps-- {
 					r.work(rng, name, reserve)
 				}

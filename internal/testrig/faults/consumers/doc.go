@@ -1,3 +1,4 @@
-// Package consumers tests the queue consumers of Redis Streams and beanstalkd under random failures,
-// releases, overruns and restarts. It has only tests. Package tally has their flags.
+// Package consumers tests the queue consumers of Redis Streams and beanstalkd under random
+// failures, releases, expired reservations and restarts. It has only tests. Package tally defines
+// their flags.
 package consumers

@@ -20,10 +20,11 @@ import (
 // queue is a server that holds the jobs 1 to n.
 type queue struct {
 	ttr  time.Duration
-	lost error // its ErrReservationLost
-	// open starts a consumer. reserve returns nil if there was no job, and stop may skip Close.
+	lost error // the ErrReservationLost of this queue's client package
+	// open starts a consumer. reserve returns nil if there was no job. stop(true) simulates a crash
+	// and may skip Close.
 	open func(name string) (reserve func() (*job, error), stop func(crash bool))
-	cut  func() // breaks connections, where that keeps reservations
+	cut  func() // cuts all connections; a no-op for beanstalkd, where that would drop reservations
 	has  func(n int) bool
 }
 
@@ -62,7 +63,7 @@ func stream(t *testing.T, jobs int) queue {
 		}
 		return reserve, func(crash bool) {
 			if !crash {
-				_ = c.Close() // fails if a cut hits it
+				_ = c.Close() // may fail because of a connection cut
 			}
 			_ = client.Close()
 			<-client.Done()

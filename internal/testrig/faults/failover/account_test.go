@@ -17,40 +17,41 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// caller is a row of commands on a key of its own: each adds its number to a stream of the server. The server gives each
-// run of a command an id, which is the reply, and which replicas take over. Two primaries that run commands in the same
-// millisecond give the same ids, so a run is identified by its id together with its number.
+// caller sends numbered commands on its own key. Each command appends its number to a Redis stream.
+// The server gives each execution an entry id, which is the reply and is replicated unchanged. Two
+// primaries can generate the same id in the same millisecond, so an execution is identified by its
+// id together with its number.
 type caller struct {
 	key    string
 	class  carry.Class
-	stream *fdengine.Stream // nil: order does not matter
+	stream *fdengine.Stream // nil if the order of the commands does not matter
 	mu     struct {
 		sync.Mutex
 		told   []outcome
-		epoch  int  // of the Stream: begins after a gap
-		broken bool // there was one
+		epoch  int  // incremented each time the broken Stream is reset
+		broken bool // a command has failed in this epoch
 		last   time.Time
-		gap    time.Duration // the longest between two answers
+		gap    time.Duration // longest interval between two successful replies
 	}
 }
 
-// outcome is what one command was told.
+// outcome is the result that the client reported for one command.
 type outcome struct {
-	settled int // how often: once
+	settled int // number of completions; must be 1
 	epoch   int
 	sends   int
-	id      string // in the answer; "" when there was none
+	id      string // entry id from the reply; "" if the command failed
 	fate    carry.Fate
 }
 
-// write is one command.
+// write is one XADD command of a caller, and its Completion.
 type write struct {
 	*redis.Cmd
 	load  *load
 	by    *caller
 	n     int
 	sends int
-	gated int // how often a Gate saw it
+	gated int // number of times the Gate was called for this command
 	done  func()
 }
 
@@ -83,19 +84,20 @@ func (w *write) Complete(_ fdengine.Command, err error) {
 	w.done()
 }
 
-// entry is one run: which server has it does not matter.
+// entry identifies one execution of a command, on any server, by its entry id and command number.
 type entry struct {
 	id string
 	n  int
 }
 
-// witness is what the servers say: all runs there ever were, from their append-only files, and what is there at the end.
+// witness collects every execution of a command from the servers' append-only files and from their
+// final data.
 type witness struct {
-	files []*os.File                // open, since a server that follows another one removes its own
-	ran   map[string]map[entry]bool // by key
+	files []*os.File                // kept open, because a server deletes its files when it becomes a replica
+	ran   map[string]map[entry]bool // executions by key
 }
 
-// keep opens the files that the servers append to now.
+// keep opens the current append-only files of the nodes.
 func (w *witness) keep(nodes []*testserver.Redis) {
 	for _, n := range nodes {
 		names, _ := filepath.Glob(filepath.Join(n.Dir(), "appendonlydir", "*incr*"))
@@ -107,7 +109,8 @@ func (w *witness) keep(nodes []*testserver.Redis) {
 	}
 }
 
-// read reads the files. A server writes there before it answers.
+// read collects the XADD commands from the append-only files. A server logs a command there before
+// it replies.
 func (w *witness) read() {
 	w.ran = map[string]map[entry]bool{}
 	for _, f := range w.files {
@@ -130,8 +133,9 @@ func (w *witness) add(key, id, n string) (e entry) {
 	return e
 }
 
-// judge holds what c was told against what ran and what is there, oldest first. lost are those that a server had
-// acknowledged, had run, and does not have any more; nothing may be lost after safe.
+// judge compares the outcomes of c with all executions (ran) and with the entries that are still
+// stored (has, oldest first). lost counts the acknowledged commands that are no longer stored.
+// Losing a command that ran after the time safe is an error.
 func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost int, wrongs []error) {
 	wrong := func(n int, format string, args ...any) {
 		if len(wrongs) < 5 {
@@ -170,7 +174,7 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 		}
 		if c.stream != nil && runs[n] > 0 && gap >= 0 {
 			wrong(n, "ran behind %d %+v", gap, c.mu.told[gap])
-		} else if runs[n] == 0 && gap < 0 && o.fate != carry.Answered { // what was on its way behind a refusal may run
+		} else if runs[n] == 0 && gap < 0 && o.fate != carry.Answered { // an error reply is no gap: commands in flight after it may still run
 			gap = n
 		}
 	}
@@ -180,7 +184,8 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 	return lost, wrongs
 }
 
-// ordered says whether the first run of each number (or with -1 the last) came after those of all lower ones.
+// ordered reports whether the first execution of each number came after the first executions of all
+// lower numbers. With direction -1 it compares the last executions instead.
 func ordered(has []entry, direction int) bool {
 	has = slices.Clone(has)
 	if direction < 0 {
@@ -199,7 +204,7 @@ func ordered(has []entry, direction int) bool {
 	return true
 }
 
-// timeOf is when a server ran what it gave that id.
+// timeOf returns the timestamp in a stream entry id, which is when the server ran the command.
 func timeOf(id string) time.Time {
 	ms, _, _ := strings.Cut(id, "-")
 	n, _ := strconv.ParseInt(ms, 10, 64)

@@ -20,7 +20,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// forgetful loses the replies to many commands, five times, and ends: the server ran them and nobody sees it.
+// forgetful is a connection that discards a large read and closes, so the client never sees replies
+// to commands that ran. This happens five times across all connections that share the counter.
 type forgetful struct {
 	net.Conn
 	reads *atomic.Int64
@@ -28,7 +29,7 @@ type forgetful struct {
 
 func (f forgetful) Read(p []byte) (int, error) {
 	n, err := f.Conn.Read(p)
-	if n < 100 || bytes.Contains(p[:n], []byte("server")) { // a few commands, or what a dial asks
+	if n < 100 || bytes.Contains(p[:n], []byte("server")) { // pass small reads and handshake replies through
 		return n, err
 	}
 	if n := f.reads.Add(1); n%3 == 0 && n <= 15 {
@@ -38,7 +39,7 @@ func (f forgetful) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// repeating does what many clients do: it sends again what was cut.
+// repeating is a deliberately broken client that resends every command that may already have run.
 type repeating struct{ *redis.Client }
 
 func (r repeating) Do(ctx context.Context, cmd fdengine.Command) error {
@@ -49,7 +50,8 @@ func (r repeating) Do(ctx context.Context, cmd fdengine.Command) error {
 	return err
 }
 
-// repeated reports whether n has more entries from some waiting NoRetry caller than that has sent.
+// repeated reports whether n stores more entries for some synchronous NoRetry caller than the
+// caller has sent commands.
 func (r *rig) repeated(n *testserver.Redis) bool {
 	return slices.ContainsFunc(r.callers[:waiting], func(c *caller) bool {
 		reply, err := n.Do("XLEN", c.key)
@@ -60,7 +62,7 @@ func (r *rig) repeated(n *testserver.Redis) bool {
 	})
 }
 
-// The scenarios prove something only if a client that breaks the promises fails them.
+// The scenarios are meaningful only if their checks fail for a client that violates the guarantees.
 func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 	cut := func(r *rig) {
 		var reads atomic.Int64
@@ -70,7 +72,8 @@ func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 		}
 		c := r.cluster()
 		r.begin(single)
-		// A cut may miss the few commands that the broken client would repeat.
+		// A connection cut may miss the few commands that the broken client would resend, so keep
+		// cutting until one has run twice.
 		for round := 0; r.wrap != nil && round < 100 && !r.repeated(c.Master(0)); round++ {
 			reads.Store(0)
 			r.wrong(r.reached(1000))

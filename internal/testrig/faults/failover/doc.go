@@ -1,4 +1,5 @@
-// Package failover holds the scenarios in which real servers elect, halt, lie, move slots, come and go while 64 callers
-// wait for their commands and 4,096 more are under way. Afterwards the servers say what they ran, and every word that a
-// caller was told is held against it. `make cluster` runs them and prints a line for each. For tests only.
+// Package failover runs failover, pause, resharding and scaling scenarios against real Redis
+// servers, with 64 synchronous callers and 4,096 asynchronous commands in flight. Afterwards it
+// compares every outcome that the client reported with the commands that the servers executed.
+// `make cluster` runs the scenarios and prints a line for each. For tests only.
 package failover

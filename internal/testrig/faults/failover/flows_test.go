@@ -20,12 +20,13 @@ type flow struct {
 	acked    []int64
 	received map[int64]int
 	gaps     int   // how often the receiver was warned of a possible loss
-	due      int64 // numbers up to this had time to arrive
+	due      int64 // numbers up to this one must have been received by the end of the run
 }
 
 var errGap = errors.New("gap reported")
 
-// exactlyOnce checks a run in which the servers lost nothing: only a reported gap excuses a loss.
+// exactlyOnce checks that each acknowledged number up to f.due was received exactly once, unless a
+// gap was reported. It applies only to runs in which the servers lost no data.
 func (f *flow) exactlyOnce() error {
 	for _, n := range f.acked {
 		if f.gaps == 0 && n <= f.due && f.received[n] != 1 {
@@ -125,7 +126,7 @@ func (o *operations) startSubscriptions() (failed error) {
 	if testserver.RedisVersion().AtLeast(7, 0) {
 		start("SSubscribe", redis.SubscribeOptions{ShardChannels: []string{tag}}, func(n int64) *redis.Cmd { return redis.NewCmd("SPUBLISH", tag, n) })
 	}
-	for _, prefix := range []string{tag + "#", "{" + keyIn(0, false) + "}#"} { // on two shards
+	for _, prefix := range []string{tag + "#", "{" + keyIn(0, false) + "}#"} { // the two prefixes hash to different shards
 		events := redis.SubscribeOptions{Patterns: []string{"__keyspace@0__:" + prefix + "*"}}
 		start("keyspace events of "+prefix, events, func(n int64) *redis.Cmd { return redis.HSet(fmt.Sprint(prefix, n), "f", "v") })
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// tag is in a slot that the scenario moves; all keys and the sharded channel have it.
+// tag is a hash tag for a slot that the scenario migrates. Keys and sharded channels use it as a
+// prefix.
 var tag = "{" + keyIn(0, true) + "}"
 
 // listener checks that the published numbers arrive in sequence, except directly after a Missed. Servers that change
@@ -26,7 +27,7 @@ type listener struct {
 }
 
 func (l *listener) run() {
-	gap, afterMissed := time.Now(), true // it may begin anywhere
+	gap, afterMissed := time.Now(), true // the first message may have any number
 	for {
 		m, err := l.Receive(context.Background())
 		if err != nil {
@@ -46,8 +47,8 @@ func (l *listener) run() {
 	}
 }
 
-// lent has a BLPOP, a Watch, a Subscribe and an SSubscribe under way while their master steps down, while their slot
-// moves, and while their master dies.
+// lent keeps a BLPOP, a Watch, a Subscribe and an SSubscribe active during a planned failover, a
+// slot migration and a crash of their master.
 func (r *rig) lent() {
 	c := r.cluster()
 	r.keep(r.nodes())
@@ -90,7 +91,7 @@ func (r *rig) lent() {
 		r.keep(r.nodes())
 		r.wrong(r.operations.recovered())
 		popped := make(chan error, 1)
-		if i < 2 { // it is sent once: what a dead master did with it nobody knows
+		if i < 2 { // no BLPOP during the crash: it is not retried, so its outcome would be unknown
 			go func() {
 				cmd := redis.Build("BLPOP").Arg(tag + "list").ArgInt(0)
 				err := client.Blocking(ctx, cmd)
@@ -133,7 +134,7 @@ func increment(ctx context.Context, c *redis.Client, key string) error {
 
 var blocked = regexp.MustCompile(` flags=b .* cmd=blpop `).MatchString
 
-// publish sends a message until a server says that it has taken it.
+// publish resends cmd until it succeeds or ctx is done.
 func publish(ctx context.Context, c *redis.Client, cmd *redis.Cmd) {
 	for c.Do(ctx, cmd) != nil && ctx.Err() == nil { //nolint:revive // the same one again
 	}

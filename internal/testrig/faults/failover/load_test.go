@@ -14,23 +14,24 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// client is what the load needs of one.
+// client is the part of a Redis client that the load uses.
 type client interface {
 	redis.Doer
 	fdengine.Submitter
 }
 
-// kind of load.
+// kind selects how the load sends its commands.
 type kind uint8
 
 const (
 	single       kind = iota
-	streams           // half of what is submitted is in Streams
-	transactions      // of two commands each
+	streams           // half of the asynchronous callers use a Stream
+	transactions      // each call is a transaction of two commands
 )
 
-// load is 64 callers that wait for each command, and 16 that have 256 under way each. Half of the keys are in the first
-// thousand slots, which the scenarios do something to. Half of the commands may run more than once.
+// load runs 64 synchronous callers, and 16 asynchronous callers with up to 256 commands in flight
+// each. Half of the keys are in the first thousand slots, which the scenarios disrupt. Half of the
+// commands may be replayed.
 type load struct {
 	client  client
 	kind    kind
@@ -39,7 +40,7 @@ type load struct {
 	stop    chan struct{}
 
 	begun, answered, refused, maybe atomic.Int64
-	refusal                         atomic.Pointer[error] // the first
+	refusal                         atomic.Pointer[error] // first error that any command returned
 }
 
 const waiting, submitting, each = 64, 16, 256
@@ -64,7 +65,8 @@ func (l *load) start(stream func() *fdengine.Stream) {
 	}
 }
 
-// keyIn makes a key for caller i, in the first thousand slots or in those of other masters.
+// keyIn returns a key for caller i. Its slot is below 1000 if low is set, and otherwise belongs to
+// another master.
 func keyIn(i int, low bool) string {
 	for n := 0; ; n++ {
 		key := fmt.Sprintf("c%d.%d", i, n)
@@ -74,7 +76,7 @@ func keyIn(i int, low bool) string {
 	}
 }
 
-// next makes the next command of c.
+// next creates the next command of c and reserves a place for its outcome.
 func (l *load) next(c *caller, done func()) (*write, fdengine.Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +110,7 @@ func (l *load) wait(c *caller) {
 	for l.running() {
 		w, cmd := l.next(c, func() {})
 		w.Complete(cmd, l.client.Do(context.Background(), cmd))
-		if w.n > tally.Count(50, 1000) { // what takes long need not fill the disk
+		if w.n > tally.Count(50, 1000) { // throttle, so that a long scenario does not fill the disk
 			l.rest(time.Duration(tally.Count(50, 5)) * time.Millisecond)
 		}
 	}
@@ -130,7 +132,7 @@ func (l *load) submit(c *caller) {
 		if err := to.Submit(context.Background(), cmd, w); err != nil {
 			w.Complete(cmd, err)
 		}
-		if n%each == 0 && n > tally.Count(3, 20)*each { // likewise, in bursts
+		if n%each == 0 && n > tally.Count(3, 20)*each { // pause between bursts, so that a long scenario does not fill the disk
 			l.rest(time.Duration(tally.Count(1000, 200)) * time.Millisecond)
 		}
 	}
@@ -139,7 +141,8 @@ func (l *load) submit(c *caller) {
 	}
 }
 
-// renew begins a new epoch of a Stream that is broken, after a pause: it would be refused thousands of times else.
+// renew resets the Stream of c if it is broken, and starts a new epoch. It pauses first, because an
+// outage would otherwise cause thousands of rejected commands.
 func (l *load) renew(c *caller) {
 	c.mu.Lock()
 	broken := c.mu.broken
@@ -147,7 +150,7 @@ func (l *load) renew(c *caller) {
 	if !broken {
 		return
 	}
-	_ = c.stream.Flush(context.Background()) // it says that the Stream is broken
+	_ = c.stream.Flush(context.Background()) // the error only reports that the Stream is broken
 	l.rest(10 * time.Millisecond)
 	_ = c.stream.Reset()
 	c.mu.Lock()
@@ -156,12 +159,12 @@ func (l *load) renew(c *caller) {
 	c.mu.epoch++
 }
 
-// owed is how many commands are under way.
+// owed returns the number of commands that have started and have no outcome yet.
 func (l *load) owed() int64 {
 	return l.begun.Load() - l.answered.Load() - l.refused.Load() - l.maybe.Load()
 }
 
-// count accounts for an outcome.
+// count adds the outcome of one command to the counters.
 func (l *load) count(fate carry.Fate, err error) {
 	switch {
 	case err == nil:
@@ -169,13 +172,14 @@ func (l *load) count(fate carry.Fate, err error) {
 		return
 	case fate == carry.MaybeExecuted:
 		l.maybe.Add(1)
-	default: // also by an answer, where that is what a refusal means
+	default: // not sent, or rejected with an error reply
 		l.refused.Add(1)
 	}
 	l.refusal.CompareAndSwap(nil, &err)
 }
 
-// reached waits until n commands more and each waiting caller were answered, and says what is missing after 10 seconds.
+// reached waits until n more commands have succeeded and each synchronous caller has received a
+// reply. It returns an error after 10 seconds in a full run, or 60 in a short run.
 func (l *load) reached(n int) error {
 	want, since := l.answered.Load()+int64(n), time.Now()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -193,7 +197,8 @@ func (l *load) reached(n int) error {
 		if answered >= want && late == 0 {
 			return nil
 		}
-		// The full run measures; the short one shares its machine and only has to notice a hang.
+		// The full run measures recovery time. The short run shares its machine and only has to
+		// detect a hang.
 		if limit := time.Duration(tally.Count(60, 10)) * time.Second; time.Since(since) > limit {
 			return fmt.Errorf("after %v %d answers are missing, and %d callers wait for one", limit, max(want-answered, 0), late)
 		}

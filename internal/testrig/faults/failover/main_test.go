@@ -8,7 +8,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// line is what came of a scenario.
+// line is the result of one scenario, for the summary that TestMain prints.
 type line struct {
 	number int
 	name   string
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 			}
 			fmt.Printf("%2d %s: %s %s\n", l.number, l.name, result, l.said)
 		}
-		if code != 0 { // something else may have failed
+		if code != 0 { // a test other than the scenarios, or the leak check, may have failed
 			failed = max(failed, 1)
 		}
 		fmt.Printf("cluster: scenarios=%d failed=%d\n", len(lines), failed)

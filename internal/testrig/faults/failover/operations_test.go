@@ -23,10 +23,10 @@ import (
 type operations struct {
 	sender, receiver *redis.Client
 	replicated       bool // the masters have replicas
-	writes           load // judged against the append-only files, like the main load
+	writes           load // checked against the append-only files, like the main load
 	all              []*operation
 	flows            []*flow
-	slowest          string // to recover
+	slowest          string // name of the operation that took longest to recover
 	slowestTook      time.Duration
 
 	ctx     context.Context
@@ -37,7 +37,7 @@ type operations struct {
 // operation is the progress of one kind of call. Its attempts are numbered from 1.
 type operation struct {
 	name             string
-	begun, succeeded atomic.Int64 // the latest attempt that has
+	begun, succeeded atomic.Int64 // numbers of the latest attempt started and the latest that succeeded
 	lastErr, wrong   atomic.Pointer[error]
 }
 
@@ -79,7 +79,7 @@ func (o *operations) loop(op *operation, f func(n int64) error) {
 	})
 }
 
-// repeat is loop for an operation that has succeeded when it returns nil.
+// repeat calls f in a loop, and records an attempt as successful when f returns nil.
 func (o *operations) repeat(name string, f func(op *operation, n int64) error) {
 	op := &operation{name: name}
 	o.loop(op, func(n int64) error {
@@ -99,7 +99,7 @@ func (o *operations) startWrites() {
 		o.repeat(name, func(*operation, int64) error {
 			w, _ := o.writes.next(by, func() {})
 			err := send(w)
-			if errors.Is(err, redis.ErrUnconfirmed) { // the promoted replica has none of its own
+			if errors.Is(err, redis.ErrUnconfirmed) { // the promoted replica has no replica to confirm the write
 				err = nil
 			}
 			w.Complete(w, err)
@@ -186,7 +186,7 @@ func (o *operations) startCachedReads() {
 	})
 }
 
-// recovered waits until an attempt of each operation that begins after now has succeeded.
+// recovered waits until each operation has succeeded in an attempt that started after this call.
 func (o *operations) recovered() (err error) {
 	if o == nil {
 		return nil

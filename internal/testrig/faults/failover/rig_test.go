@@ -18,32 +18,34 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// durable keeps what a server did on disk, in the order of its answers; nobody pulls the plug here. It also
-// enables the keyspace notifications that the operations subscribe to.
+// durable holds the server flags that log every write to an append-only file, in reply order. They
+// omit fsync, because no scenario simulates a power failure. They also enable the keyspace
+// notifications that the operations subscribe to.
 var durable = []string{"--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0", "--notify-keyspace-events", "Kh"}
 
-// rig is one run of a scenario. What is wrong is collected, so that a test can want it to be.
+// rig is one run of a scenario. It collects violations instead of failing the test, so that a test
+// can expect them.
 type rig struct {
 	*testing.T
 	load
 	witness
 	clients []*redis.Client
-	options redis.Options                       // before the scenario adds to them
-	wrap    func(c *redis.Client) client        // nil: the load uses the client itself
-	nodes   func() []*testserver.Redis          // all that there are
-	holds   func(c *caller) []*testserver.Redis // who may have its key at the end
+	options redis.Options                       // base client options; the scenario adds the addresses
+	wrap    func(c *redis.Client) client        // wraps the client for the load; may be nil
+	nodes   func() []*testserver.Redis          // returns all data nodes
+	holds   func(c *caller) []*testserver.Redis // returns the servers that may hold the key of c at the end
 	ignore  goleak.Option
 
 	build      func(redis.Options) (*redis.Client, error) // New or NewCluster
 	operations *operations                                // nil until the load begins, and for a deliberately broken client
 
 	inFlight int64
-	at       time.Time        // of the fault
-	elected  time.Duration    // since then, when another server serves
-	known    time.Duration    // since then, when anybody could know it: a Sentinel names a new primary later than that serves
-	gaps     [2]time.Duration // the longest between two answers to a waiting caller: in the first slots, and in others
+	at       time.Time        // when the fault was injected
+	elected  time.Duration    // time from the fault until another server took over
+	known    time.Duration    // time from the fault until clients could discover the new primary; exceeds elected with Sentinel
+	gaps     [2]time.Duration // longest wait of a synchronous caller between replies: [0] in the first 1,000 slots, [1] in the others
 	lost     int
-	more     string // in its line
+	more     string // extra fields for the summary line
 	wrongs   []error
 }
 
@@ -92,12 +94,12 @@ func (r *rig) connect(make func(redis.Options) (*redis.Client, error)) {
 	r.Cleanup(func() { _ = c.Close(); <-c.Done() })
 }
 
-// begin starts the load and waits until it is well under way.
+// begin starts the load and waits for its first few thousand replies.
 func (r *rig) begin(k kind) {
 	r.keep(r.nodes())
 	r.kind = k
 	for _, c := range r.clients {
-		r.wrong(c.Ping(context.Background())) // a Stream of a cluster that is not known yet begins with a redirect
+		r.wrong(c.Ping(context.Background())) // load the cluster topology, or a Stream's first command would be redirected
 	}
 	if r.options.DialFunc == nil {
 		r.startOperations()
@@ -110,7 +112,7 @@ func (r *rig) begin(k kind) {
 // reached waits for n more replies to the main load, and for every other operation to succeed.
 func (r *rig) reached(n int) error { return errors.Join(r.load.reached(n), r.operations.recovered()) }
 
-// fault does harm, and notes how long it took until another server served.
+// fault calls do, which injects a fault and waits for the recovery, and records how long that took.
 func (r *rig) fault(do func()) {
 	r.inFlight = r.owed()
 	r.at = time.Now()
@@ -119,7 +121,8 @@ func (r *rig) fault(do func()) {
 	r.known = r.elected
 }
 
-// replace ends or halts the primary of Sentinels and waits for the next one. Clients hear of that from Sentinels, later.
+// replace calls end to kill or pause the primary of s, and returns the new primary. It also records
+// when a Sentinel first reports the new address, which is later than the promotion.
 func (r *rig) replace(s *testserver.Sentinel, end func()) (next *testserver.Redis) {
 	r.fault(func() { end(); next, _ = s.AwaitPrimary(s.Nodes[0]) })
 	_, port, _ := strings.Cut(next.Addr(), ":")
@@ -134,20 +137,20 @@ func (r *rig) replace(s *testserver.Sentinel, end func()) (next *testserver.Redi
 	return next
 }
 
-// end goes on for a while, stops the load, and judges.
+// end waits for a few thousand more replies, stops the load, and verifies the outcomes.
 func (r *rig) end() {
 	r.wrong(r.load.reached(tally.Count(2_000, 20_000)))
 	close(r.load.stop)
 	if len(r.wrongs) > 0 {
 		for _, c := range r.clients {
-			_ = c.Close() // what waits may wait for long
+			_ = c.Close() // otherwise blocked callers could wait for a long time
 		}
 	}
 	r.all.Wait()
 	r.account()
 }
 
-// leave ends the clients.
+// leave stops the operations, shuts the clients down, and checks for leaked goroutines.
 func (r *rig) leave() {
 	r.finishOperations()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -162,7 +165,8 @@ func (r *rig) leave() {
 	r.wrong(goleak.Find(r.ignore, goleak.IgnoreAnyFunction("github.com/fdengine/fullduplex/internal/testrig/testserver.(*Process).run.func1")))
 }
 
-// account holds what the callers were told against what the servers say.
+// account shuts the clients down and compares each caller's outcomes with the commands that the
+// servers executed.
 func (r *rig) account() {
 	r.leave()
 	r.keep(r.nodes())
@@ -184,8 +188,8 @@ func (r *rig) account() {
 	}
 }
 
-// has returns the entries that the servers have of c. It waits for a server to answer, because a
-// master can reply CLUSTERDOWN for a moment while it learns of a failover in another shard.
+// has returns the entries stored under the key of c. It retries until a server answers, because a
+// master can briefly reply CLUSTERDOWN while it learns of a failover in another shard.
 func (r *rig) has(c *caller) (has []entry) {
 	var entries []any
 	holders := r.holds(c)
@@ -209,7 +213,7 @@ func (r *rig) has(c *caller) (has []entry) {
 	return has
 }
 
-// exact wants that nobody was told anything but an answer, and that all of it is there.
+// exact checks that every command succeeded and that no acknowledged write was lost.
 func (r *rig) exact() {
 	if n := r.refused.Load() + r.maybe.Load() + int64(r.lost); n > 0 {
 		r.wrong(fmt.Errorf("%d commands got an error or were lost", n))
@@ -221,7 +225,7 @@ func (r *rig) exact() {
 	}
 }
 
-// line is the summary.
+// line returns the counters and timings of the run for the summary.
 func (r *rig) line() string {
 	s := fmt.Sprintf("calls=%d in_flight_at_fault=%d refused=%d maybe=%d gap_ms=%d other_gap_ms=%d elected_ms=%d lost_by_server=%d%s",
 		r.begun.Load(), r.inFlight, r.refused.Load(), r.maybe.Load(), r.gaps[0].Milliseconds(), r.gaps[1].Milliseconds(), r.elected.Milliseconds(), r.lost, r.more)

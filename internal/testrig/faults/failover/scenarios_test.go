@@ -23,7 +23,7 @@ import (
 
 var scenarios = []struct {
 	name   string
-	elects bool // the servers choose another one, unasked
+	elects bool // the scenario causes an automatic failover
 	run    func(r *rig)
 }{
 	{"nothing happens", false, func(r *rig) {
@@ -43,7 +43,7 @@ var scenarios = []struct {
 		r.begin(streams)
 		r.fault(func() { c.Nodes[0].Stop(); c.AwaitMaster(0, c.Nodes[0]) })
 		r.wrong(r.reached(0))
-		c.Nodes[0].Cont() // it runs what was sent to it
+		c.Nodes[0].Cont() // the resumed node executes the commands that it received while paused
 		r.end()
 	}},
 	{"a planned failover under single commands", false, func(r *rig) { r.planned(single) }},
@@ -86,14 +86,14 @@ var scenarios = []struct {
 		next := r.replace(s, s.Nodes[0].Kill9)
 		s.Nodes[0].Restart()
 		role := s.Nodes[0].Text("ROLE")
-		next.Text("CLIENT", "KILL", "TYPE", "normal") // who asks now hears of two
+		next.Text("CLIENT", "KILL", "TYPE", "normal") // force a reconnect while two servers claim to be the primary
 		r.end()
 		r.say("old_says=%.7s", role[1:])
 	}},
 	{"the primary of a list dies, and replicas name wrong ones", true, func(r *rig) {
 		r.list(func(primary, replica *testserver.Redis) {
 			primary.Kill9()
-			time.Sleep(500 * time.Millisecond) // whoever decides takes a while
+			time.Sleep(500 * time.Millisecond) // simulate the delay before a manual promotion
 			replica.Text("REPLICAOF", "NO", "ONE")
 		})
 	}},
@@ -143,8 +143,9 @@ func (r *rig) planned(k kind) {
 	r.exact()
 }
 
-// list has, beside the primary and its replica, two that follow each other, one that follows nobody who is there, and a
-// Sentinel, which names nobody.
+// list runs a fault against a client that finds the primary from a list of addresses. Besides the
+// primary and its replica, the list has two replicas of each other, a replica of an unreachable
+// address, and a Sentinel that monitors nothing.
 func (r *rig) list(fault func(primary, replica *testserver.Redis)) {
 	var all []*testserver.Redis
 	for range 5 {
@@ -174,7 +175,7 @@ func (r *rig) list(fault func(primary, replica *testserver.Redis)) {
 	r.end()
 }
 
-// independent is a client of servers that know nothing of each other.
+// independent is a client that shards keys across standalone servers.
 type independent struct{ *cluster.Shards[*redis.Client] }
 
 func (s independent) of(cmd fdengine.Command) *redis.Client {
@@ -226,7 +227,8 @@ func (r *rig) shards() {
 	}
 }
 
-// orphaned kills a master and its replica: then the others serve nothing either.
+// orphaned kills a master and its replica, which takes the whole cluster down. It then checks that
+// Shutdown meets its deadline and reports every pending command.
 func (r *rig) orphaned() {
 	c := r.cluster()
 	r.begin(single)
@@ -247,7 +249,7 @@ func (r *rig) orphaned() {
 	began := time.Now()
 	report, err := r.clients[0].Shutdown(ctx)
 	r.say("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
-	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // only the full run has the machine to itself
+	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // the limit is tight only in the full run, which does not share the machine
 	if took := time.Since(began); took > limit || !errors.Is(err, context.DeadlineExceeded) {
 		r.wrong(fmt.Errorf("Shutdown took %v and returned %v", took, err))
 	}
@@ -261,17 +263,18 @@ func (r *rig) orphaned() {
 	r.account()
 }
 
-// drained calls Shutdown while the primary is dead. Accepted commands must complete on the next one.
+// drained calls Shutdown while the primary is dead. Accepted commands must complete on the new
+// primary.
 func (r *rig) drained() {
 	s := r.sentinel()
 	r.begin(single)
 	var report fdengine.Report
 	r.fault(func() {
-		for _, n := range s.Sentinels { // no election before Shutdown
+		for _, n := range s.Sentinels { // pause the Sentinels, so that no failover happens before Shutdown
 			n.Stop()
 		}
 		s.Nodes[0].Kill9()
-		time.Sleep(300 * time.Millisecond) // fills the queue
+		time.Sleep(300 * time.Millisecond) // let the load fill the client's queue
 		close(r.load.stop)
 		done := make(chan error, 1)
 		go func() {
@@ -294,7 +297,7 @@ func (r *rig) drained() {
 	r.account()
 }
 
-// observer counts the commands of the load that it is told about, by several engines.
+// observer counts the XADD commands that the client's engines report to it.
 type observer struct{ atomic.Int64 }
 
 func (o *observer) Observe(e fdengine.Event) {
@@ -333,10 +336,10 @@ func (r *rig) observed() {
 }
 
 func TestScenarios(t *testing.T) {
-	var excess []time.Duration // how much longer than an election somebody waited
+	var excess []time.Duration // per scenario, the longest wait of a caller minus the failover time
 	for i, s := range scenarios {
 		if (i < 1 || i > 3) && !tally.Full() {
-			continue // make test has a killed, a halted and a demoted master
+			continue // the short run covers only a killed, a paused and a demoted master
 		}
 		t.Run(s.name, func(t *testing.T) {
 			r := &rig{T: t}

@@ -30,7 +30,7 @@ const (
 // failover is a way to replace the primary.
 type failover struct {
 	name     string
-	lossless bool // even for jobs that no replica confirmed
+	lossless bool // no job is lost, even if no replica confirmed it
 	// prepare returns the options of a client for the nodes, and a function that replaces the primary.
 	// That function returns the new primary when all other nodes are its replicas.
 	prepare func(t *testing.T, nodes []*testserver.Redis) (redis.Options, func() *testserver.Redis)
@@ -45,7 +45,7 @@ var failovers = []failover{
 // monitor starts Sentinels for the nodes, and returns them with the options of a client.
 func monitor(t *testing.T, nodes []*testserver.Redis) (*testserver.Sentinel, redis.Options) {
 	s := testserver.Monitor(t, nodes)
-	for _, n := range s.Sentinels { // a busy machine should not cause failovers of its own
+	for _, n := range s.Sentinels { // longer timeouts, so that a busy machine causes no spurious failovers
 		n.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "2000", "failover-timeout", "5000")
 	}
 	return s, redis.Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName}
@@ -91,7 +91,7 @@ func coordinated(t *testing.T, nodes []*testserver.Redis) (o redis.Options, repl
 		old.Text("FAILOVER", "TO", host, port)
 		awaitInfo(primary, "role:master")
 		awaitInfo(old, "master_link_status:up")
-		for _, n := range nodes[2:] { // FAILOVER leaves them below the old primary, where WAIT does not count them
+		for _, n := range nodes[2:] { // after FAILOVER these still replicate from the old primary, so WAIT would not count them
 			n.Text("REPLICAOF", host, port)
 			awaitInfo(n, "master_link_status:up")
 		}
@@ -99,8 +99,9 @@ func coordinated(t *testing.T, nodes []*testserver.Redis) (o redis.Options, repl
 	}
 }
 
-// No failover duplicates a job or makes a fate false. No acknowledged job is lost if all replicas
-// confirmed it, or if the failover is coordinated. docs/PRODUCER.md summarizes the table.
+// No failover duplicates a job or causes a wrong fate to be reported. No acknowledged job is lost
+// if all replicas confirmed it, or if the failover is coordinated. docs/PRODUCER.md summarizes the
+// printed table.
 func TestFailovers(t *testing.T) {
 	if !tally.Full() {
 		t.Skip("needs -faults.full")
@@ -115,7 +116,8 @@ func TestFailovers(t *testing.T) {
 	fmt.Print(table)
 }
 
-// measure runs the failover under one queue for each value of Replicas, and returns their rows.
+// measure runs the failover while feeding one queue for each value of Replicas, and returns a table
+// row for each queue.
 func (f failover) measure(t *testing.T, replicas int) (rows string) {
 	o, replace := f.prepare(t, testserver.StartNodes(t, replicas))
 	var (

@@ -17,16 +17,17 @@ import (
 // fault is a kind of fault. inject returns when the servers are healthy again.
 type fault struct {
 	name   string
-	count  int // in a full run
+	count  int // number of injections in a full run
 	inject func()
 }
 
-// deployment is servers, each behind a proxy, and the faults that they can suffer.
+// deployment is a set of servers, each behind a proxy, and the faults that can be injected into
+// them.
 type deployment struct {
 	t        *testing.T
 	rnd      *rand.Rand
 	options  redis.Options
-	replicas int // of the primary
+	replicas int // number of replicas of the primary
 	primary  func() *testserver.Redis
 	faults   []fault
 	proxies  map[string]*relay.Relay // by the server's address
@@ -129,7 +130,7 @@ func (d *deployment) startCluster() {
 	var elected time.Time
 	election := func(cause func()) func() {
 		return func() {
-			time.Sleep(time.Until(elected.Add(4 * nodeTimeout))) // see testserver.Cluster
+			time.Sleep(time.Until(elected.Add(4 * nodeTimeout))) // elections must be spaced apart; see testserver.Cluster
 			cause()
 			elected = time.Now()
 			c.AwaitHealthy()

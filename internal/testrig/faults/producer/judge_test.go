@@ -48,15 +48,15 @@ func (q *queue) read(t *testing.T, s *testserver.Redis) (all []entry) {
 	return all
 }
 
-// counts compares the results of calls with the server's data.
+// counts is the result of comparing the outcomes of calls with the server's data.
 type counts struct {
 	acked, lost, duplicated int
 	failed                  int // calls without a short deadline that returned an error
-	notSent, maybe          int // calls that failed with these fates
+	notSent, maybe          int // calls that failed with the fates NotSent and MaybeExecuted
 	unconfirmed             int // calls that failed with ErrUnconfirmed; not counted in maybe
-	phantom                 int // on the server, but reported as not added or never submitted
-	reordered               int // acknowledged, and stored after a later job of the same caller
-	wrongID                 int // stored under another id than the call returned
+	phantom                 int // jobs on the server that were reported as not added or were never submitted
+	reordered               int // acknowledged jobs stored after a later job of the same caller
+	wrongID                 int // jobs stored under a different id than the call returned
 }
 
 func (c *counts) add(o counts) {

@@ -20,9 +20,10 @@ import (
 // tag puts all queues into one slot, so that every fault in a cluster hits them all.
 const tag = "{jobs}"
 
-// call is the result of one call. Its job is "CALLER:INDEX", by its place in queue.calls.
+// call is the result of one call. Its job's text is "CALLER:INDEX", the call's position in
+// queue.calls.
 type call struct {
-	id  string // of the stream entry
+	id  string // stream entry id; empty for a list
 	err error
 }
 
@@ -31,11 +32,11 @@ type queue struct {
 	name    string
 	stream  bool
 	control bool   // fed with plain RPUSH
-	padding string // of each job, because only batches of 1 KiB or more use the fast form
+	padding string // appended to each job, because only batches of 1 KiB or more use the fast form
 	options redis.ProducerOptions
 
 	callers   int           // 1 if the calls are asynchronous
-	pause     time.Duration // of a caller, between calls or bursts
+	pause     time.Duration // delay between the calls or bursts of one caller
 	deadlines bool          // caller 0 has short deadlines
 
 	add      func(ctx context.Context, job string) (id string, err error)
@@ -50,7 +51,8 @@ func (q *queue) key() string { return tag + q.name }
 
 func (q *queue) async() bool { return q.addAsync != nil }
 
-// newQueues returns a queue for each form and kind of call, many quiet queues, and the control.
+// newQueues returns a queue for each producer form and kind of call, many low-traffic queues, and
+// the control queue.
 func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 	for _, async := range []bool{false, true} {
 		for _, form := range []string{"fast", "script", "stream"} {
@@ -127,11 +129,11 @@ const (
 	asyncBurst      = 20
 	pause           = 5 * time.Millisecond
 
-	quietQueues = 40 // with one caller each; their confirmations share a connection
+	quietQueues = 40 // low-traffic queues with one caller each; their confirmations share a connection
 	quietPause  = 50 * time.Millisecond
 )
 
-// feed starts the callers, which run until stop ends.
+// feed starts the callers, which run until stop is canceled.
 func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Rand) {
 	q.calls = make([][]*call, q.callers)
 	for i := range q.calls {
@@ -142,7 +144,7 @@ func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Ra
 					continue
 				}
 				timeout := time.Hour
-				if q.impatient(i) { // may expire before or after the batch is sealed
+				if q.impatient(i) { // a short timeout, which may expire before or after the batch is sealed
 					timeout = time.Duration(rnd.Int64N(int64(pause)))
 				}
 				ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// total is the sum over all deployments.
+// total accumulates the results of all deployments.
 var total struct {
 	faults            int
 	producer, control counts
@@ -33,7 +33,8 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// A full run has 108 faults, and at least this many jobs before each.
+// jobsPerFault is the minimum number of jobs acknowledged before each of the 108 faults of a full
+// run.
 const jobsPerFault = 10_000
 
 func TestFaults(t *testing.T) {
@@ -107,7 +108,8 @@ func (d *deployment) run(name string) {
 	}
 }
 
-// awaitProgress waits until every producer has acknowledged more jobs, and all together that many.
+// awaitProgress waits until every producer has acknowledged new jobs, and their total has grown by
+// at least jobs.
 func awaitProgress(t *testing.T, queues []*queue, jobs int) {
 	queues = slices.DeleteFunc(slices.Clone(queues), func(q *queue) bool { return q.control })
 	acked := func() (sum int64) {
@@ -120,7 +122,7 @@ func awaitProgress(t *testing.T, queues []*queue, jobs int) {
 	for i, q := range queues {
 		more := int64(100)
 		if q.pause == quietPause {
-			more = 2 // the first may have been in flight during the fault
+			more = 2 // two jobs, because the first may have been in flight during the fault
 		}
 		each[i] = q.acked.Load() + more
 	}

@@ -12,9 +12,11 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The callers here wait for each command before they send the next.
+// The callers in this file are synchronous: each waits for a command's result before it sends the
+// next.
 
-// patience makes the ctx of one call: one caller in twelve leaves early.
+// patience returns the context for one call. One call in twelve gets a random timeout of up to 15
+// ms.
 func (l *load) patience(rng *rand.Rand) (context.Context, context.CancelFunc) {
 	if rng.IntN(12) > 0 {
 		return context.Background(), func() {}
@@ -22,15 +24,16 @@ func (l *load) patience(rng *rand.Rand) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), time.Duration(rng.IntN(15_000))*time.Microsecond)
 }
 
-// counter is what one caller of INCR was told; the key is its own.
+// counter records the outcomes of one caller that sends INCR on its own key.
 type counter struct {
 	key       string
 	ok, maybe int64
-	last      int64 // the highest answer
+	last      int64 // highest value that INCR returned
 	wrongs    []error
 }
 
-// judge compares with what the server has.
+// judge compares the recorded outcomes with the counter's value on the server, and returns all
+// violations.
 func (c *counter) judge(value int64) []error {
 	if value < c.ok || value > c.ok+c.maybe || value < c.last {
 		return append(c.wrongs, fmt.Errorf("%s is %d: %d were answered, the last with %d, and %d may have run",
@@ -63,14 +66,16 @@ func (l *load) count(c *counter, rng *rand.Rand) {
 	}
 }
 
-// cell is what one caller of SET was told; the key is its own. The values are the numbers of the commands.
+// cell records the outcomes of one caller that sends SET on its own key. Each command writes its
+// sequence number.
 type cell struct {
 	key    string
 	told   []told
 	wrongs []error
 }
 
-// fits reports whether value may be there: the last one answered, or a later one that may have run.
+// fits reports whether the key may hold value: that of the last acknowledged SET, or of a later SET
+// that may have run.
 func (c *cell) fits(value int) bool {
 	for i := len(c.told) - 1; i >= 0; i-- {
 		if i == value && (c.told[i] == maybe || c.told[i] == answered) {
@@ -83,7 +88,8 @@ func (c *cell) fits(value int) bool {
 	return value < 0
 }
 
-// judge compares with what the server has; nil for nothing.
+// judge compares the recorded outcomes with the key's value on the server, which is nil if the key
+// does not exist.
 func (c *cell) judge(value any) []error {
 	n := -1
 	if text, ok := value.(string); ok {
@@ -134,7 +140,7 @@ func atoi(text string, wrong error) (int, error) {
 	return n, wrong
 }
 
-// echo asks for tokens of its own back.
+// echo sends ECHO with unique tokens and checks that each reply matches its request.
 func (l *load) echo(name string, rng *rand.Rand) {
 	for i := 0; l.running(); i++ {
 		ctx, cancel := l.patience(rng)
@@ -154,7 +160,7 @@ func (l *load) echo(name string, rng *rand.Rand) {
 	}
 }
 
-// add appends entries that must not be there twice.
+// add appends stream entries with XADD, which must run at most once.
 func (l *load) add(s *series, rng *rand.Rand) {
 	for l.running() {
 		ctx, cancel := l.patience(rng)
@@ -166,7 +172,7 @@ func (l *load) add(s *series, rng *rand.Rand) {
 	}
 }
 
-// added notes the outcome of an XADD.
+// added records the outcome of an XADD.
 func (l *load) added(s *series, i int, cmd *redis.Cmd, err error) {
 	id := ""
 	if err == nil {
@@ -177,7 +183,7 @@ func (l *load) added(s *series, i int, cmd *redis.Cmd, err error) {
 	}
 }
 
-// put stores jobs; those of a series that allows it may be stored again.
+// put stores beanstalkd jobs. They may be replayed if the series allows more than one execution.
 func (l *load) put(s *series, rng *rand.Rand) {
 	for l.running() {
 		ctx, cancel := l.patience(rng)
@@ -189,7 +195,7 @@ func (l *load) put(s *series, rng *rand.Rand) {
 	}
 }
 
-// stored notes the outcome of a put.
+// stored records the outcome of a put.
 func (l *load) stored(s *series, i int, p *beanstalkd.Put, err error) {
 	id := ""
 	if err == nil {
@@ -200,7 +206,7 @@ func (l *load) stored(s *series, i int, p *beanstalkd.Put, err error) {
 	}
 }
 
-// walk goes through a Stream one command at a time, and leaves some of them.
+// walk sends XADD commands on a Stream one at a time, some of them with a short timeout.
 func (l *load) walk(s *series, rng *rand.Rand) {
 	st := l.redis.Stream()
 	for l.running() {
@@ -216,7 +222,7 @@ func (l *load) walk(s *series, rng *rand.Rand) {
 	}
 }
 
-// renew resets a broken Stream before its command i.
+// renew resets a broken Stream and records that a new epoch starts at command i.
 func (l *load) renew(st *fdengine.Stream, s *series, i int) {
 	if err := st.Reset(); err != nil {
 		l.wrong(err)

@@ -1,8 +1,8 @@
-// Package soak holds the tests in which a real redis-server and a real beanstalkd stand behind proxies that do harm,
-// are killed, stopped and started again, while many callers load them through this library; afterwards the servers
-// say what they ran, and every word that a caller was told is held against it.
+// Package soak runs many callers against a real redis-server and a real beanstalkd. Proxies inject
+// network faults, and the servers are killed, paused and restarted. Afterwards the tests compare
+// every outcome that a caller received with the data on the servers.
 //
-// A run is made of rounds. All choices of a round (options, troubles, who cancels what) follow from -faults.seed and
-// the number of the round; when exactly a trouble meets which command does not. The package knows what may be
-// promised of the two servers and nothing of how the library keeps it. For tests only.
+// A run consists of rounds. The options, faults and cancellations of a round are determined by
+// -faults.seed and the round number, but which command a fault hits depends on timing. The tests
+// rely only on the documented guarantees, not on the library's internals. For tests only.
 package soak

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A judge that finds nothing proves nothing: here it is given what it must find.
+// The checker must detect each kind of violation, or a passing soak run would prove nothing.
 func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
 	fail := func(f carry.Fate, cause error) error { return &fdengine.CallError{Fate: f, Cause: cause} }
 	outcomes := map[byte]error{
@@ -25,11 +25,11 @@ func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name   string
-		told   string // one letter for each command; '-' for none
+		told   string // the outcome of each command, as a key of outcomes; '-' for no outcome
 		most   int
 		epochs []int
-		has    string // numbers in the order of the server
-		want   string // in what is wrong; empty: nothing is
+		has    string // command numbers that the server stores, in order
+		want   string // substring of the expected error; empty if none is expected
 	}{
 		{"all is well", "aamnwl", 1, nil, "1 0", ""},
 		{"a maybe that ran", "am", 1, nil, "0 1", ""},
@@ -117,7 +117,7 @@ func TestADeadlineOfADialIsNoWithdrawal(t *testing.T) {
 	require.Equal(t, notSent, w)
 }
 
-// All kinds of trouble are in every long round.
+// A full-length round includes every kind of fault, and the seed determines its plan.
 func TestARoundOfAsManyTroublesAsKindsHasEachOfThem(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range choose(tally.Rand(3), len(kinds), 1e9) {

@@ -12,25 +12,25 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The sites of a round.
+// Indexes of the two servers of a round.
 const (
 	redisSite = iota
 	tubeSite
 	sites
 )
 
-// load is all callers of one round and what they were told.
+// load holds all callers of one round and their recorded outcomes.
 type load struct {
 	redis *redis.Client
 	tube  *beanstalkd.Client
 	stop  chan struct{}
 	wg    sync.WaitGroup
-	done  [sites]atomic.Int64 // answered commands
+	done  [sites]atomic.Int64 // number of successful commands per server
 
 	counters []*counter
 	cells    []*cell
-	entries  []*series // XADD
-	lists    []*series // RPUSH
+	entries  []*series // series written with XADD
+	lists    []*series // series written with RPUSH
 	jobs     []*series
 
 	mu struct {
@@ -39,10 +39,10 @@ type load struct {
 	}
 }
 
-// replayBudget is that of the commands that may run again.
+// replayBudget is the number of retries allowed for a replayable command.
 const replayBudget = 3
 
-// start sends 64 callers that wait, and some that do not.
+// start launches 64 synchronous callers and 12 asynchronous ones.
 func (l *load) start(round uint64) {
 	l.stop = make(chan struct{})
 	caller := uint64(0)
@@ -85,7 +85,7 @@ func (l *load) start(round uint64) {
 			l.wg.Go(func() { l.put(s, rng) })
 		})
 	}
-	// These are beside the 64.
+	// The remaining callers are asynchronous.
 	for _, most := range []int{1, 1 + replayBudget} {
 		run(3, func(name string, rng *rand.Rand) {
 			list := &l.entries
@@ -120,7 +120,7 @@ func (l *load) running() bool {
 	}
 }
 
-// rest waits for d, or until the load ends.
+// rest waits for d, or until the load is stopped.
 func (l *load) rest(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -130,14 +130,14 @@ func (l *load) rest(d time.Duration) {
 	}
 }
 
-// wrong notes a fault that no book knows of.
+// wrong records a violation that belongs to no series, counter or cell.
 func (l *load) wrong(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.wrongs = append(l.mu.wrongs, err)
 }
 
-// sums is how many commands were told what.
+// sums returns the number of commands with each outcome.
 func (l *load) sums() (n [withdrawn + 1]int) {
 	for _, list := range [][]*series{l.entries, l.lists, l.jobs} {
 		for _, s := range list {

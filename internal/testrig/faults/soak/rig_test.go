@@ -18,10 +18,11 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// liveness is how long the load may take for some hundred answers, once nothing is in its way.
+// liveness is how long a test waits for progress, such as a few hundred replies after a fault,
+// before it reports a hang.
 const liveness = 60 * time.Second
 
-// site is one server and the proxy before it.
+// site is one server and the proxy in front of it.
 type site struct {
 	addr   string
 	server interface {
@@ -34,18 +35,19 @@ type site struct {
 	kills int
 }
 
-// rig is the two sites, the clients and the load of one round.
+// rig holds the two servers with their proxies, the clients and the load of one round.
 type rig struct {
 	t     *testing.T
 	sites [sites]*site
 	cache *testserver.Redis
 	tubes *testserver.Process
 	load
-	nobody  string // an address that accepts and hangs up
+	nobody  string // address of a listener that closes every connection at once
 	timeout time.Duration
 }
 
-// newRig starts servers, proxies and clients; options are drawn from rng. All ends with the test.
+// newRig starts servers, proxies and clients, with options drawn from rng. The test's cleanup stops
+// them.
 func newRig(t *testing.T, rng *rand.Rand) *rig {
 	t.Helper()
 	r := &rig{
@@ -89,7 +91,7 @@ func (r *rig) warm() {
 // hold lets the load run for d.
 func (r *rig) hold(d time.Duration) { r.rest(d) }
 
-// await waits for done, but not for ever.
+// await waits until done is closed, and fails the test after the liveness timeout.
 func (r *rig) await(what string, done <-chan struct{}) {
 	r.t.Helper()
 	select {
@@ -99,7 +101,7 @@ func (r *rig) await(what string, done <-chan struct{}) {
 	}
 }
 
-// answers waits until a site has answered n commands more.
+// answers waits until n more commands have succeeded on the given server.
 func (r *rig) answers(site, n int) {
 	r.t.Helper()
 	r.until(fmt.Sprintf("%d answers of site %d", n, site), func() func() bool {
@@ -108,7 +110,7 @@ func (r *rig) answers(site, n int) {
 	}())
 }
 
-// until polls a condition on other processes or on many goroutines.
+// until polls ok until it returns true, and fails the test after the liveness timeout.
 func (r *rig) until(what string, ok func() bool) {
 	r.t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -120,7 +122,7 @@ func (r *rig) until(what string, ok func() bool) {
 	}
 }
 
-// hang fails the test with all goroutines.
+// hang fails the test with the clients' statistics and a dump of all goroutines.
 func (r *rig) hang(what string) {
 	r.t.Helper()
 	var b bytes.Buffer

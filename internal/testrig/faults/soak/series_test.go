@@ -14,23 +14,24 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// told is what a caller was told about a command.
+// told is the outcome that the client reported for a command.
 type told uint8
 
 const (
 	nothing   told = iota
-	answered       // it ran, once at least
-	refused        // a starting server answered, and did not run it
-	maybe          // it may have run
-	notSent        // it did not run
-	withdrawn      // it did not run, because its caller left before it was sent
+	answered       // the command ran at least once
+	refused        // the server replied LOADING and did not run the command
+	maybe          // the command may have run
+	notSent        // the command did not run
+	withdrawn      // the caller's context expired before the command was sent
 )
 
 func (w told) String() string {
 	return [...]string{"nothing", "answered", "refused", "maybe", "not sent", "withdrawn"}[w]
 }
 
-// whatTold reads an error. A word of the server that only a faulty library could cause is an error of its own.
+// whatTold converts the error of a call to an outcome. It also returns an error for an error reply
+// that only a bug in the library could cause.
 func whatTold(err error) (told, error) {
 	if err == nil {
 		return answered, nil
@@ -43,7 +44,8 @@ func whatTold(err error) (told, error) {
 		}
 		return answered, fmt.Errorf("an answer that nothing here can cause: %w", err)
 	case carry.NotSent:
-		// The cause of an outage may be a deadline as well, of a dial: that has a class.
+		// A dial timeout also matches DeadlineExceeded, but unlike the caller's deadline it sets
+		// Class.
 		if ce := new(fdengine.CallError); errors.Is(err, context.DeadlineExceeded) && errors.As(err, &ce) && ce.Class == nil {
 			return withdrawn, nil
 		}
@@ -52,24 +54,25 @@ func whatTold(err error) (told, error) {
 	return maybe, nil
 }
 
-// series is a row of commands, each of which leaves a token of its own on a server: the name of the series and its
-// number in it. One goroutine takes numbers, any may note.
+// series is a sequence of commands, each of which stores a unique token on a server. A token
+// consists of the series name and the command's number. Only one goroutine may call take; any
+// goroutine may call note.
 type series struct {
 	name   string
-	most   int   // how often one may run
-	epochs []int // where a Stream began anew; nil: it is no Stream
+	most   int   // maximum number of executions of one command
+	epochs []int // numbers of the commands that start an epoch of the Stream; nil without a Stream
 
 	mu struct {
 		sync.Mutex
 		told   []told
-		id     []string // that the server gave to the entry or job, where its reply says so
+		id     []string // entry or job id per command, if the reply contained one
 		wrongs []error
 	}
 }
 
 func newSeries(name string, most int) *series { return &series{name: name, most: most} }
 
-// take makes the next token.
+// take returns the number and token of the next command.
 func (s *series) take() (i int, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +81,7 @@ func (s *series) take() (i int, token string) {
 	return i, s.name + "#" + strconv.Itoa(i)
 }
 
-// note is called once for each token that was taken.
+// note records the outcome of command i. It must be called exactly once for each token.
 func (s *series) note(i int, id string, err error) told {
 	w, wrong := whatTold(err)
 	s.mu.Lock()
@@ -93,10 +96,11 @@ func (s *series) note(i int, id string, err error) told {
 	return w
 }
 
-// found is an entry or a job that a server has.
+// found is a stream entry, list element or job that was read back from a server.
 type found struct{ id, token string }
 
-// judge holds what was told against what the server has, in its order. It returns what is wrong, at most ten of it.
+// judge compares the recorded outcomes with has, the server's data in stored order, and returns the
+// violations. It stops adding violations of individual commands once there are ten errors.
 func (s *series) judge(has []found) (wrongs []error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +121,8 @@ func (s *series) judge(has []found) (wrongs []error) {
 		}
 		runs[i]++
 		ids[f.id] = i
-		// In order; what went again began at an earlier place, and left out nothing from there.
+		// A Stream's commands run in order. A replay may restart at an earlier command, but must
+		// not skip any.
 		if s.epochs != nil && i > last+1 && s.most > 1 && !s.opens(last, i) {
 			wrong(i, "ran after %d, with a gap", last)
 		}
@@ -147,7 +152,7 @@ func (s *series) judge(has []found) (wrongs []error) {
 	return wrongs
 }
 
-// missing returns what the server answered with an id and does not have.
+// missing returns the commands that were acknowledged with an id that is not in has.
 func (s *series) missing(has []found) (out []found) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,8 +168,9 @@ func (s *series) missing(has []found) (out []found) {
 	return out
 }
 
-// opens reports whether i may follow last although they are no neighbours: an epoch began between them, or all
-// between them did not count.
+// opens reports whether command i may run directly after command last although their numbers are
+// not adjacent. That is allowed if every skipped command of the epoch of i was withdrawn or
+// refused.
 func (s *series) opens(last, i int) bool {
 	for k := i; k > last; k-- {
 		if s.begins(k) {
@@ -183,7 +189,8 @@ func (s *series) begins(i int) bool {
 	return ok
 }
 
-// gaps requires of each epoch of a Stream that nothing ran behind a command that did not.
+// gaps checks that, within each epoch of a Stream, no command ran after one that did not run.
+// Withdrawn and refused commands are exempt.
 func (s *series) gaps(runs []int, wrong func(int, string, ...any)) {
 	gap := -1
 	for i, n := range runs {
@@ -202,7 +209,7 @@ func (s *series) gaps(runs []int, wrong func(int, string, ...any)) {
 	}
 }
 
-// sums is how many were told what.
+// sums adds the number of commands with each outcome to into.
 func (s *series) sums(into *[withdrawn + 1]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

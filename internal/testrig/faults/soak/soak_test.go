@@ -16,8 +16,8 @@ import (
 
 var onlyRound = flag.Uint64("soak.round", 0, "run this round only; 0 = all")
 
-// heapSlack is how much more of the heap may be in use after a round than before it, in bytes: blocks that the log
-// keeps for the next burst, and what the runtime and the testing package hold.
+// heapSlack is the allowed heap growth over a round, in bytes. It covers the blocks that the
+// engine's log keeps for reuse, and memory held by the runtime and the testing package.
 const heapSlack = 6 << 20
 
 func TestNothingThatACallerWasToldIsRefutedByServersInTrouble(t *testing.T) {
@@ -32,7 +32,7 @@ func TestNothingThatACallerWasToldIsRefutedByServersInTrouble(t *testing.T) {
 	}
 }
 
-// oneRound starts servers and load, makes trouble, and judges.
+// oneRound starts the servers and the load, injects the round's faults, and verifies the outcomes.
 func oneRound(t *testing.T, round uint64) {
 	rng := tally.Rand(round << 16)
 	r := newRig(t, rng)
@@ -69,7 +69,7 @@ func oneRound(t *testing.T, round uint64) {
 		told[answered], told[refused], told[maybe], told[notSent], told[withdrawn],
 		stats.Engine.Sessions, stats.Engine.Replays, usage.Engine.Sessions, usage.Engine.Replays)
 
-	// The clients are as they were: connected again, with no more goroutines and memory than at first.
+	// The clients must reconnect without having leaked goroutines or memory.
 	r.warm()
 	r.until(fmt.Sprintf("the number of goroutines to be %d again", goroutines), func() bool { return runtime.NumGoroutine() <= goroutines })
 	if now := heapInUse(); now > heap+heapSlack {
@@ -86,7 +86,7 @@ func oneRound(t *testing.T, round uint64) {
 	require.Zero(t, r.redis.Stats().Pool.Open+r.tube.Usage().Pool.Open)
 }
 
-// stopLoad lets all callers go and waits for them.
+// stopLoad stops all callers and waits for them to return.
 func (r *rig) stopLoad() {
 	if r.running() {
 		close(r.stop)
@@ -103,15 +103,15 @@ func (r *rig) stopLoad() {
 	}
 }
 
-// forget drops the books of the load, so that they do not count as memory of the clients.
+// forget drops the recorded outcomes, so that the heap check does not count them as client memory.
 func (r *rig) forget() {
 	r.counters, r.cells, r.entries, r.lists, r.jobs = nil, nil, nil, nil, nil
 }
 
-// heapInUse is what is reachable, in bytes.
+// heapInUse returns the size of the live heap in bytes.
 func heapInUse() uint64 {
 	runtime.GC()
-	runtime.GC() // what finalizers and pools still held
+	runtime.GC() // a second cycle frees objects held by finalizers and sync.Pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc

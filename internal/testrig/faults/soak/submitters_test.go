@@ -13,22 +13,24 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The submitters here have many commands under way and are told of each by a completion.
+// The callers in this file are asynchronous: they receive each command's outcome through a
+// Completion.
 
-// outcome is the completion of one command.
+// outcome adapts a function to fdengine.Completion.
 type outcome func(err error)
 
 func (o outcome) Complete(_ fdengine.Command, err error) { o(err) }
 
-// submit submits; a rejection is told to done as well.
+// submit submits cmd. If Submit rejects it, submit calls done with that error.
 func submit(to fdengine.Submitter, cmd fdengine.Command, done outcome) {
 	if err := to.Submit(context.Background(), cmd, done); err != nil {
 		done(err)
 	}
 }
 
-// flow submits bursts to a Stream and begins anew when it is broken. A series that allows repetition goes to a list,
-// which shows the order of all runs; the other kind to a stream of the server, which answers with ids.
+// flow submits bursts of commands to a Stream, and resets the Stream when it breaks. A replayable
+// series uses RPUSH, because a list shows the order of all executions. Any other series uses XADD,
+// which replies with an id.
 func (l *load) flow(s *series, rng *rand.Rand) {
 	st := l.redis.Stream()
 	defer func() { _ = st.Close() }()
@@ -57,14 +59,14 @@ func (l *load) flow(s *series, rng *rand.Rand) {
 	}
 }
 
-// taken is how many tokens there are.
+// taken returns the number of tokens issued so far.
 func (s *series) taken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.mu.told)
 }
 
-// pour submits without waiting, up to a number under way.
+// pour submits XADD commands asynchronously, with a random limit on the number in flight.
 func (l *load) pour(s *series, rng *rand.Rand) {
 	room := make(chan struct{}, 64+rng.IntN(192))
 	for l.running() {
@@ -81,7 +83,7 @@ func (l *load) pour(s *series, rng *rand.Rand) {
 	}
 }
 
-// pourJobs is pour for jobs.
+// pourJobs submits beanstalkd jobs asynchronously, with a random limit on the number in flight.
 func (l *load) pourJobs(s *series, rng *rand.Rand) {
 	room := make(chan struct{}, 16+rng.IntN(48))
 	for l.running() {
@@ -98,8 +100,8 @@ func (l *load) pourJobs(s *series, rng *rand.Rand) {
 	}
 }
 
-// chain submits each command from the completion of the one before, without ever blocking, and rests for a moment
-// after a failure.
+// chain submits each command with TrySubmit from the completion of the previous one. It pauses
+// briefly if the queue is full.
 func (l *load) chain(s *series) {
 	var next func(tell chan<- error)
 	next = func(tell chan<- error) {

@@ -9,13 +9,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 )
 
-// trouble is one choice of a round: what happens at which site, after how many more answers there.
+// trouble is one planned fault of a round: its kind, its target server and its timing.
 type trouble struct {
 	kind  string
 	site  int
-	after int           // answers of the site before it begins
-	hold  time.Duration // how long it lasts
-	n     int           // a size, where the kind has one
+	after int           // replies to await from the server before the fault starts
+	hold  time.Duration // duration of the fault
+	n     int           // byte offset or other magnitude, for the kinds that need one
 	way   relay.Direction
 	side  relay.Side
 }
@@ -25,10 +25,10 @@ func (t trouble) String() string {
 		t.kind, [...]string{"redis", "tube"}[t.site], t.after, t.hold, t.n, t.way, t.side)
 }
 
-// act is what a kind does; the rig is at rest before and after it, as far as troubles go.
+// act injects one kind of fault. No fault is active before the call or after it returns.
 type act func(r *rig, t trouble)
 
-// kinds are what there is, in the order of the draw. A round of as many troubles has each of them once.
+// kinds lists every kind of fault. A round of len(kinds) faults has each kind once.
 var kinds = []struct {
 	name string
 	do   act
@@ -51,7 +51,8 @@ var kinds = []struct {
 	{"kill in a freeze", (*rig).killInFreeze},
 }
 
-// choose draws the troubles of a round: each kind in turn from a random place, so that even a few rounds see all.
+// choose returns n random faults. It cycles through a random permutation of the kinds, so that even
+// a few rounds cover all of them.
 func choose(rng *rand.Rand, n int, timeout time.Duration) []trouble {
 	out := make([]trouble, n)
 	order := rng.Perm(len(kinds))
@@ -102,8 +103,8 @@ func (r *rig) pause(t trouble) {
 
 func (r *rig) cut(t trouble) { r.sites[t.site].proxy.Each((*relay.Link).Cut) }
 
-// reset leaves the server with what it has of a client that is gone, when only the client is reset; that lasts as
-// long as the trouble.
+// reset resets one or both sides of each connection. If only the client's side is reset, the
+// server's side stays open for the duration of the fault.
 func (r *rig) reset(t trouble) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Reset(t.side) })
@@ -130,7 +131,8 @@ func (r *rig) freeze(t trouble) {
 	}
 }
 
-// blackHole is freeze for connections to come as well, none of which is ever thawed.
+// blackHole freezes existing and new connections for the duration of the fault, and then resets
+// them.
 func (r *rig) blackHole(t trouble) {
 	s := r.sites[t.site]
 	hole := func(l *relay.Link) { l.Freeze(relay.BothWays) }
@@ -141,8 +143,9 @@ func (r *rig) blackHole(t trouble) {
 	s.proxy.Each(func(l *relay.Link) { l.Reset(relay.BothSides) })
 }
 
-// late keeps requests back until the client has gone on with another connection, and delivers them then: at the redis,
-// where old requests can be told from new ones by what they do to order and values, and at the site that was drawn.
+// late holds requests back until the client has moved to another connection, and then delivers
+// them. It does this on the fault's server, and always on Redis, where stale requests show up as a
+// wrong order or value.
 func (r *rig) late(t trouble) {
 	for site := range sites {
 		if site != redisSite && site != t.site {
@@ -159,7 +162,8 @@ func (r *rig) late(t trouble) {
 	}
 }
 
-// lateAfterReset is late for a client that gets a reset from a middlebox, which still delivers its requests.
+// lateAfterReset simulates a middlebox that resets the client's side of a connection and delivers
+// the buffered requests later.
 func (r *rig) lateAfterReset(t trouble) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Freeze(relay.Requests) })
@@ -181,7 +185,8 @@ func (r *rig) delay(t trouble) {
 	r.slow(t, func(l *memnet.Lane) { l.Delay(time.Duration(1+t.n%30) * time.Millisecond) }, func(l *memnet.Lane) { l.Delay(0) })
 }
 
-// slow does begin to the lanes of all links, those to come too, and undoes it.
+// slow applies begin to the lanes of existing and new connections, and applies undo when the fault
+// ends.
 func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
 	p := r.sites[t.site].proxy
 	lanes := func(f func(*memnet.Lane)) func(*relay.Link) {
@@ -198,7 +203,7 @@ func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
 	p.Each(lanes(undo))
 }
 
-// cutAt cuts the newest link within the next bytes of one direction, and waits until it has.
+// cutAt cuts the newest connection after t.n more bytes, and waits until the cut has happened.
 func (r *rig) cutAt(t trouble) {
 	links := r.sites[t.site].proxy.Each(func(*relay.Link) {})
 	if len(links) == 0 {
@@ -235,7 +240,8 @@ func (r *rig) refuse(t trouble) {
 	}
 }
 
-// balancer is one that accepts and hangs up, having nobody behind it.
+// balancer simulates a load balancer without backends, which accepts connections and closes them at
+// once.
 func (r *rig) balancer(t trouble) {
 	s := r.sites[t.site]
 	s.proxy.SetBackend(r.nobody)
@@ -245,7 +251,8 @@ func (r *rig) balancer(t trouble) {
 	s.proxy.Each((*relay.Link).Cut)
 }
 
-// killInFreeze kills a server of which the client learns nothing at once.
+// killInFreeze kills and restarts a server while its connections are frozen, so that the client may
+// not notice at once.
 func (r *rig) killInFreeze(t trouble) {
 	s := r.sites[t.site]
 	s.kills++

@@ -11,14 +11,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// The servers are asked directly, not through their proxies, and by no code of the library.
+// The functions in this file query the servers directly, without the proxies or the library under
+// test.
 
-// alone resets the clients' connections, and waits until each server has only the witness's left.
-// The servers have then finished with all requests from the old connections.
+// alone resets the clients' connections, and waits until the test's direct connection is the only
+// one on each server. The servers have then finished all requests from the old connections.
 func (r *rig) alone() {
 	r.t.Helper()
 	w := r.cache.Witness()
-	reset := func() { // repeatedly, because a reset that meets an idle ping makes the client redial
+	reset := func() { // called repeatedly, because a reset during an idle ping makes the client redial
 		for _, s := range r.sites {
 			s.proxy.Each(func(l *relay.Link) { l.Reset(relay.BothSides) })
 		}
@@ -38,7 +39,7 @@ func (r *rig) alone() {
 	})
 }
 
-// entries reads a stream of the redis-server.
+// readEntries returns all entries of a Redis stream.
 func (r *rig) readEntries(key string) (out []found) {
 	r.t.Helper()
 	v, err := r.cache.Do("XRANGE", key, "-", "+")
@@ -52,7 +53,7 @@ func (r *rig) readEntries(key string) (out []found) {
 	return out
 }
 
-// readList reads a list of the redis-server.
+// readList returns all elements of a Redis list.
 func (r *rig) readList(key string) (out []found) {
 	r.t.Helper()
 	v, err := r.cache.Do("LRANGE", key, "0", "-1")
@@ -63,7 +64,8 @@ func (r *rig) readList(key string) (out []found) {
 	return out
 }
 
-// judge reads both servers back and returns all that is wrong.
+// judge reads the data of both servers, compares it with the recorded outcomes, and returns all
+// violations.
 func (r *rig) judge() (wrongs []error) {
 	r.t.Helper()
 	wrongs = append(wrongs, r.mu.wrongs...)
@@ -91,8 +93,9 @@ func (r *rig) judge() (wrongs []error) {
 	return append(wrongs, r.judgeJobs()...)
 }
 
-// judgeJobs sorts the jobs by their series. For each kill a beanstalkd may have made a job of zeros of what it had half
-// written, and have lost jobs itself: as many as that are judged as if they were there.
+// judgeJobs groups the stored jobs by series and checks each series. Each kill of beanstalkd may
+// leave one half-written job filled with zeros, and may lose up to testserver.LostPerKill jobs.
+// Losses within that limit are not violations.
 func (r *rig) judgeJobs() (wrongs []error) {
 	r.t.Helper()
 	by, torn, lost := map[string][]found{}, 0, 0

@@ -1,6 +1,6 @@
-// Package tally holds the two flags that the fault tests share: how much to do, and from which seed.
-// With -faults.full they run their full counts, those of `make faults`; without it the short ones that
-// belong to `make test`. It is for tests only.
+// Package tally defines the two flags that the fault tests share: the size of the run and the
+// random seed. With -faults.full, which `make faults` sets, the tests use their full iteration
+// counts. Without it they use the short counts of `make test`. It is for tests only.
 package tally
 
 import (
@@ -13,16 +13,17 @@ var (
 	seed = flag.Uint64("faults.seed", 1, "seed of everything that is random in the fault tests")
 )
 
-// Full reports whether the full counts are wanted.
+// Full reports whether -faults.full is set.
 func Full() bool { return *full }
 
-// Seed is the seed of this run.
+// Seed returns the value of -faults.seed.
 func Seed() uint64 { return *seed }
 
-// Rand is a source that depends on the seed of the run and on stream, so that tests do not share one.
+// Rand returns a generator seeded with the run's seed and stream. Tests pass different streams to
+// get independent sequences.
 func Rand(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(*seed, stream)) }
 
-// Count chooses between the short and the full count of a loop.
+// Count returns long if -faults.full is set, and short otherwise.
 func Count(short, long int) int {
 	if *full {
 		return long
