@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// beanstalkServer shows any job that is asked for and has none to reserve. A put is carried out by noting tube and
-// body, so one that ends up in another tube than its own is seen.
+// beanstalkServer is a fake beanstalkd on which every peek succeeds and every reserve times out. It
+// records the tube and body of each put, so that a job in the wrong tube is detected.
 type beanstalkServer struct{}
 
 func (beanstalkServer) next(buf []byte) (words []string, n int) {
@@ -53,7 +53,7 @@ func (beanstalkServer) handle(c *conn, words []string) (reply string, greeted bo
 	return "TIMED_OUT\r\n", false // reserve-with-timeout
 }
 
-// number is the id of the job that stands for a token, of four digits.
+// number derives a four-digit job id from a token.
 func number(token string) (n uint64) {
 	for _, b := range []byte(token) {
 		n = n*131 + uint64(b)

@@ -13,9 +13,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// judge compares what callers were told with what the server knows. It holds for any number of cuts.
+// judge compares the outcomes of the calls with the requests that the server received. Its checks
+// hold for any number of cuts.
 func judge(t *testing.T, s *story) {
-	runs := map[string]int{} // by name of the call, all connections
+	runs := map[string]int{} // executions by call name, over all connections
 	for _, c := range s.conns {
 		for _, name := range s.whole(t, c) {
 			runs[name]++
@@ -59,9 +60,9 @@ func judge(t *testing.T, s *story) {
 	require.Zero(t, s.open, "%v: connections left open", s.plan)
 }
 
-// whole takes apart what a connection received: a handshake, then whole records in the order of their submits, then
-// perhaps the start of one. It returns the names of the whole ones, and holds the server to them: what it carried
-// out is exactly those whose last byte reached it.
+// whole parses the bytes that a connection received: a handshake, complete requests in submission
+// order, and possibly a partial request. It returns the names of the complete requests, and checks
+// that the server executed exactly those.
 func (s *story) whole(t *testing.T, c *conn) (names []string) {
 	if c.hello < 0 {
 		require.Empty(t, c.ran, "%v: before the handshake was over", s.plan)
@@ -75,7 +76,7 @@ func (s *story) whole(t *testing.T, c *conn) (names []string) {
 			return bytes.Equal(rest[:n], c.enc[:n])
 		})
 		if i < 0 && c.index > 0 && len(tokens) == 0 {
-			break // still the handshake: whom one failed with is asked in two steps
+			break // still the handshake, which takes two steps after a failed attempt
 		}
 		require.GreaterOrEqual(t, i, 0, "%v: connection %d received %q, which is no record that may come here", s.plan, c.index, rest)
 		r := left[i]
@@ -85,14 +86,15 @@ func (s *story) whole(t *testing.T, c *conn) (names []string) {
 		rest = rest[len(r.enc):]
 		names, tokens = append(names, r.name), append(tokens, r.tokens...)
 	}
-	if c.killed.Load() && len(c.ran) < len(tokens) { // the fence stopped the rest
+	if c.killed.Load() && len(c.ran) < len(tokens) { // CLIENT KILL kept the remaining requests from running
 		tokens = append([]string(nil), tokens[:len(c.ran)]...)
 	}
 	require.Equal(t, tokens, c.ran, "%v: connection %d", s.plan, c.index)
 	return names
 }
 
-// judgeExactly compares a story of one cut with the one outcome that it can have, command by command.
+// judgeExactly checks that each command of a run with a single cut has the only outcome that the
+// cut allows.
 func judgeExactly(t *testing.T, s *story, z sizes) {
 	judge(t, s)
 	require.Greater(t, len(s.conns), 1, "%v: the cut ended no connection", s.plan)

@@ -9,15 +9,16 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// manner is how a connection ends.
+// manner describes how a connection is cut.
 type manner struct {
 	how   memnet.Cut
 	vague bool
 	read  int
 }
 
-// manners are: what was sent arrives and then the end; all that was not read is lost; the same with a server that
-// reads slowly; and a connection that cannot say how far a failed write came.
+// manners returns four kinds of cut: a close after all sent bytes arrive, a reset that drops unread
+// bytes, the same reset with a server that reads slowly, and a cut where a failed write does not
+// report how many bytes it sent.
 func manners() []manner {
 	return []manner{
 		{},
@@ -27,9 +28,9 @@ func manners() []manner {
 	}
 }
 
-// sweep tells the stories of all offsets: in the full count for each variant and manner. In the short one each offset
-// has one variant and manner, in turn, and those at the ends of records have all variants; of the handshake's it has
-// every third.
+// sweep cuts the connection at every byte offset of one side. The full run tries every variant and
+// manner at each offset. The short run tries one combination per offset, plus all variants at
+// request and reply boundaries, and covers only every third offset of the handshake.
 func sweep(t *testing.T, k kit, of side) {
 	sizeOf := measured(t, k)
 	one := func(v variant, at, manner int) {
@@ -77,7 +78,7 @@ func TestAPipelineCutAtAnyByteOfItsRepliesEndsAsItsClassesSay(t *testing.T) {
 }
 
 func TestACutAtAnyByteOfAHandshakeCostsNoCommandAnything(t *testing.T) {
-	each(t, func(t *testing.T, k kit) { sweep(t, k, setup) }, redisKit(2)) // which greets in another way
+	each(t, func(t *testing.T, k kit) { sweep(t, k, setup) }, redisKit(2)) // RESP2 has a different handshake
 }
 
 func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {

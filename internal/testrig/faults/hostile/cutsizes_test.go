@@ -6,19 +6,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sizes are the bytes of a story without a cut.
+// sizes holds the byte counts of a run without a cut.
 type sizes struct {
-	hello, requests      int   // sent by the client: the handshake, the five
-	helloBack, responses int   // and by the server, the handshake's included in responses
-	records, replies     []int // of the five, in order
+	hello, requests      int   // bytes sent by the client: the handshake, and the five requests
+	helloBack, responses int   // bytes sent by the server: the handshake, and all replies including the handshake
+	records, replies     []int // size of each of the five requests and replies, in order
 }
 
-// last is the last offset at which that side can be cut.
+// last returns the highest offset at which the given side can be cut.
 func (z sizes) last(of side) int {
 	return map[side]int{setup: z.hello, requests: z.requests, responses: z.responses}[of]
 }
 
-// ends are the offsets behind each of the five.
+// ends returns the end offset of each of the five requests or replies.
 func (z sizes) ends(of side) (out []int) {
 	at, each := 0, z.records
 	switch of {
@@ -34,14 +34,14 @@ func (z sizes) ends(of side) (out []int) {
 	return out
 }
 
-// measure tells a story without a cut.
+// measure runs the pipeline without a cut and returns its byte counts.
 func measure(t *testing.T, k kit, v variant) (z sizes) {
 	s := tell(t, k, plan{variant: v})
 	judge(t, s)
 	require.Len(t, s.conns, 1)
 	c := s.conns[0]
 	z.hello = c.hello
-	ends := map[int]int{} // bytes received: bytes answered by then
+	ends := map[int]int{} // maps bytes received to the reply bytes sent by then
 	for _, m := range c.marks {
 		ends[m.got] = m.back
 	}
@@ -56,7 +56,7 @@ func measure(t *testing.T, k kit, v variant) (z sizes) {
 	return z
 }
 
-// measured is measure that remembers.
+// measured returns a function that caches the result of measure for each variant.
 func measured(t *testing.T, k kit) func(v variant) sizes {
 	known := map[variant]sizes{}
 	return func(v variant) sizes {

@@ -17,45 +17,45 @@ import (
 
 const budget = 1
 
-// variant says which commands of the pipeline may run again, and which of them comes first.
+// variant selects which commands of the pipeline are replayable, and which command comes first.
 type variant struct {
 	rotate                               int
 	pieceReplay, ghostReplay, flowReplay bool
 }
 
-// variants is how many there are.
+// variants is the number of pipeline variants that variantOf generates.
 const variants = 10
 
-// variantOf spreads the classes over the rotations: in two consecutive rounds of five each kind has both classes at
-// each position.
+// variantOf returns variant i. The variants go through the five rotations twice, and alternate the
+// retry classes so that each kind of command is tested both with and without replay.
 func variantOf(i int) variant {
 	odd := i/5%2 == 1
 	return variant{rotate: i % 5, pieceReplay: odd != (i%2 == 0), ghostReplay: odd, flowReplay: odd != (i%3 == 0)}
 }
 
-// side is what is cut.
+// side selects the part of the traffic in which a connection is cut.
 type side int
 
 const (
 	nothing   side = iota
-	setup          // what the client sends, counted from the start: inside the handshake
-	requests       // what it sends, counted from the end of the handshake
-	responses      // what the server answers, counted from the start
+	setup          // the client's handshake; offsets count from the start of the connection
+	requests       // the client's commands; offsets count from the end of the handshake
+	responses      // the server's replies; offsets count from the start of the connection
 )
 
-// cut is one end of a connection, at a byte.
+// cut is the side and byte offset at which a connection is cut.
 type cut struct {
 	side side
 	at   int
 }
 
-// plan is one story: how the first connection ends, and perhaps the second.
+// plan describes one run: how the first connection is cut, and optionally the second.
 type plan struct {
 	variant
 	cut
-	second cut // at counts from the start of the connection
+	second cut // cut of the second connection; its offset counts from the start of that connection
 	how    memnet.Cut
-	vague  bool // the connection cannot tell how far a failed write came
+	vague  bool // a failed write does not report how many bytes it sent
 	read   int  // bytes that the server reads at a time
 }
 
@@ -64,19 +64,19 @@ func (p plan) String() string {
 	return fmt.Sprintf("%+v", plain(p))
 }
 
-// story is what a plan led to.
+// story is the result of running a plan.
 type story struct {
 	plan
 	*pipeline
 	conns   []*conn
 	client  client
 	open    int   // connections that the client left open
-	taken   int64 // bytes of answers that the client read on the first connection
+	taken   int64 // reply bytes that the client read on the first connection
 	stats   fdengine.Stats
-	flowing bool // the first connection was the one on which the ghost's caller left
+	flowing bool // the first connection completed its handshake, so the canceled command was queued on it
 }
 
-// tell carries a plan out, inside a bubble.
+// tell runs a plan inside a synctest bubble and returns the result.
 func tell(t *testing.T, k kit, p plan) (s *story) {
 	synctest.Test(t, func(t *testing.T) {
 		s = &story{plan: p}
@@ -105,7 +105,7 @@ func tell(t *testing.T, k kit, p plan) (s *story) {
 		s.client, err = k.open(network, false, fdengine.Options{Budget: budget, BackoffMax: 20 * time.Millisecond})
 		require.NoError(t, err)
 		s.pipeline = k.five(p.variant)
-		defer func() { // a failed test must not leave goroutines, or the bubble hides why it failed
+		defer func() { // stop all goroutines after a failure, or synctest's deadlock panic would hide the cause
 			if t.Failed() {
 				thawed()
 				_ = s.client.Close()
@@ -133,7 +133,7 @@ func tell(t *testing.T, k kit, p plan) (s *story) {
 	return s
 }
 
-// arm prepares a connection, numbered from 1, for its end.
+// arm sets up the planned cut on connection n, counted from 1.
 func (p plan) arm(n int, client, server *memnet.Conn) {
 	c := p.second
 	if n == 1 {
@@ -153,7 +153,7 @@ func (p plan) arm(n int, client, server *memnet.Conn) {
 	}
 }
 
-// orNone makes a size for SetBuffer.
+// orNone converts a byte count to an argument of SetBuffer, which takes -1 for no buffer.
 func orNone(n int) int {
 	if n == 0 {
 		return -1
@@ -161,7 +161,8 @@ func orNone(n int) int {
 	return n
 }
 
-// submit queues the five, in order; leave lets the one caller go and returns when he has gone.
+// submit queues the five commands in order. leave cancels the one synchronous call and waits for it
+// to return.
 func (s *story) submit(t *testing.T) (leave func()) {
 	flow := s.client.Stream()
 	for _, c := range s.five {
@@ -178,7 +179,7 @@ func (s *story) submit(t *testing.T) (leave func()) {
 				c.Complete(c.cmd, s.client.Do(ctx, c.cmd))
 				close(done)
 			}()
-			synctest.Wait() // it is queued
+			synctest.Wait() // wait until the command is queued
 			leave = func() { cancel(); <-done }
 		}
 	}
@@ -191,7 +192,7 @@ type onStream struct {
 	fdengine.Command
 }
 
-// finish waits for all outcomes, sends what comes after, and ends the client.
+// finish waits for all outcomes, sends the two follow-up commands, and shuts the client down.
 func (s *story) finish(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

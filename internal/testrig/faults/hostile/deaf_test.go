@@ -13,11 +13,12 @@ import (
 func TestAPeerThatStopsReadingIsGivenUpAfterTheWriteTimeout(t *testing.T) {
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
-			// Twice: within the first five seconds the kernel still took some.
+			// Allow two write timeouts, because the connection still accepts some bytes during the
+			// first.
 			a := attack{size: 60 << 10, within: 10 * time.Second, options: fdengine.Options{ReadTimeout: -1}}
 			a.evil = deaf
 			a.dial = narrow
-			a.calm = true // the others did not leave whole: they are sent, once
+			a.calm = true // the later commands were not completely written, so they are sent once on the next connection
 			a.check = maybe
 			a.run(t, k)
 		})
@@ -31,7 +32,7 @@ func narrow(n int, client, _ *memnet.Conn) {
 	}
 }
 
-// deaf reads nothing more.
+// deaf makes the server stop reading until the test is over.
 func deaf(v *conn, _ string, m *meter) {
 	m.sample()
 	<-v.over

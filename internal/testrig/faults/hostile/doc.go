@@ -1,5 +1,8 @@
-// Package hostile talks to servers that lie, babble, drip, fall silent or never listen, over connections that end at
-// every byte. Each costs bounded memory and bounded time, the commands that were under way end with true fates, which
-// are held against what the server knows to have received, and the next connection serves those who are left. It is
-// tests only; it knows the bindings by what they export, and has a small server for each that keeps every byte.
+// Package hostile tests the clients against servers that send malformed, endless or slow replies,
+// stop replying or stop reading, and against connections that are cut at every byte offset. Each
+// fault must cost bounded memory and time. The reported fates must agree with the bytes that the
+// server received, and the next connection must serve the remaining commands.
+//
+// The package has only tests. They use only the clients' exported API, and a small fake server for
+// each protocol that records every byte.
 package hostile

@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// FuzzStream answers four commands with any bytes, in pieces of any size, whole and then silent or closed, in place of
-// a handshake or behind one: every command settles once and in time, no border catches a panic, what is claimed not to
-// have been sent never arrived, and the next connection serves.
+// FuzzStream answers four commands, or the handshake, with arbitrary bytes in chunks of any size.
+// The server then stays silent or closes the connection. Every command must complete once and in
+// time, no panic may be recovered, and a command reported as not sent must not have run.
 func FuzzStream(f *testing.F) {
 	for _, raw := range append([]string{
 		"$4\r\ngood\r\n$6\r\nvictim\r\n$6\r\nbehind\r\n$5\r\nagain\r\n", "$4\r\ngood\r\n-LOADING x\r\n-READONLY y\r\n-MOVED 1 a:1\r\n", ">2\r\n+a\r\n+b\r\n$4\r\ngo",
@@ -68,7 +68,7 @@ func stream(t *testing.T, k kit, raw []byte, piece int, early, closes bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	// Nothing is required of this one: the peer may have said the start of a reply, which is whole with the next answer.
+	// This call may fail: the fuzzed bytes can end in a partial reply that corrupts the next one.
 	_ = c.Do(ctx, k.call("late", false, 0).cmd)
 	_, _ = c.Shutdown(ctx)
 	<-c.Done()

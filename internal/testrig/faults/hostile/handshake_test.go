@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-const dialTimeout = 5 * time.Second // the default
+const dialTimeout = 5 * time.Second // the clients' default DialTimeout
 
 func TestAHandshakeThatIsAnsweredWithRubbishIsAFailedDialAndCostsNoCommandAnything(t *testing.T) {
 	for k, raws := range map[*kit][]string{

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// client is what both bindings offer.
+// client is the API that the Redis and beanstalkd clients have in common.
 type client interface {
 	Do(ctx context.Context, cmd fdengine.Command) error
 	Submit(ctx context.Context, cmd fdengine.Command, done fdengine.Completion) error
@@ -23,12 +23,13 @@ type client interface {
 	Done() <-chan struct{}
 }
 
-// kit is one binding with what its server speaks.
+// kit bundles the fake server protocol, client constructor and test commands for Redis or
+// beanstalkd.
 type kit struct {
 	name    string
 	dialect dialect
 	open    func(network *memnet.Network, secure bool, o fdengine.Options) (client, error)
-	call    func(name string, replay bool, size int) *call // padded to size
+	call    func(name string, replay bool, size int) *call // creates a command whose payload is padded to size bytes
 	five    func(v variant) *pipeline
 }
 
@@ -38,19 +39,19 @@ type role int
 
 const (
 	plain   role = iota
-	leaves       // its caller leaves when it is on the wire
-	streams      // it is on a Stream
+	leaves       // the caller cancels the command after it is written
+	streams      // the command is sent on a Stream
 )
 
-// call is one command: what it is, and what became of it.
+// call is one test command and its outcome.
 type call struct {
 	name   string
 	cmd    fdengine.Command
 	role   role
 	replay bool
-	enc    []byte       // what it is on the wire
-	tokens []string     // what the server notes when it is carried out
-	own    func() error // says why what it was answered with is not its own
+	enc    []byte       // the encoded request
+	tokens []string     // tokens that the server records when it executes the command
+	own    func() error // returns an error if the reply does not belong to this command
 
 	since time.Time
 	done  chan struct{} // closed with the first outcome
@@ -59,7 +60,8 @@ type call struct {
 	took  time.Duration
 }
 
-// newCall makes a call of cmd. like is another of the same, to see what it is on the wire.
+// newCall returns a call for cmd. like must be an identical command; it is encoded to get the
+// request bytes.
 func newCall(name string, replay bool, cmd, like fdengine.Command, own func() error, tokens ...string) *call {
 	enc, err := like.AppendRequest(nil)
 	if err != nil {
@@ -76,14 +78,15 @@ func (c *call) Complete(_ fdengine.Command, err error) {
 	}
 }
 
-// pipeline is the five commands that are cut, and two that come when it is over: another caller's, and the next of
-// the Stream.
+// pipeline holds the five commands that are exposed to a cut, and two follow-up commands: after is
+// independent, and next continues the Stream.
 type pipeline struct {
 	five        []*call
 	after, next *call
 }
 
-// pipe makes a pipeline of five, the third of which is left and the fourth on a Stream, and turns it n times.
+// pipe returns a pipeline of five commands, of which the third is canceled and the fourth is sent
+// on a Stream. It then rotates the commands left by n.
 func pipe(n int, after, next *call, five ...*call) *pipeline {
 	five[2].role, five[3].role = leaves, streams
 	return &pipeline{slices.Concat(five[n:], five[:n]), after, next}

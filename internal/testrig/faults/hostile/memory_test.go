@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// meter watches the live heap.
+// meter tracks the peak size of the live heap.
 type meter struct {
 	base uint64
 	mu   struct {
@@ -23,7 +23,7 @@ func live() uint64 {
 	return m.HeapAlloc
 }
 
-// sample looks now.
+// sample measures the live heap and updates the peak.
 func (m *meter) sample() {
 	n := live()
 	m.mu.Lock()
@@ -31,7 +31,7 @@ func (m *meter) sample() {
 	m.mu.peak = max(m.mu.peak, n)
 }
 
-// grown is how many bytes more than at the start were live at most.
+// grown returns the peak growth of the live heap, in bytes, since the meter was created.
 func (m *meter) grown() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// redisServer carries out ECHO, and what a transaction queues, by noting its word. Dressed, it shows all that version 3
-// adds: pushes before answers and attributes around them.
+// redisServer is a fake Redis that executes ECHO, alone or in a transaction, by recording its
+// argument. If dressed is set, a RESP3 push and an attribute precede each reply to such a command.
 type redisServer struct{ dressed bool }
 
 func (redisServer) next(buf []byte) (words []string, n int) {
@@ -67,7 +67,8 @@ func (d redisServer) dress(reply string) string {
 	return reply
 }
 
-// redisKit is a redis client over the given version, 0 for its default. Version 3 is dressed.
+// redisKit returns the kit for a RESP version, or for the client's default if version is 0. With
+// version 3 the server adds pushes and attributes to its replies.
 func redisKit(version int) kit {
 	return kit{
 		name:    strings.TrimSuffix(fmt.Sprintf("redis version %d", version), " version 0"),

@@ -8,9 +8,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-const readTimeout = 5 * time.Second // the default
+const readTimeout = 5 * time.Second // the engine's default ReadTimeout
 
-// unframeable is what no server of version 2 or 3 may say, each in one piece.
+// unframeable lists replies that are invalid in both RESP2 and RESP3, or exceed the parser's
+// limits.
 var unframeable = []string{
 	"$536870913\r\n", "$4294967296\r\n", "$18446744073709551621\r\n", "$-2\r\n", "$0:\r\n", "$?\r\n", "$\r\n", "$+5\r\nhello\r\n",
 	"*-2\r\n", "*134217729\r\n", "*99999999999999999999\r\n", "*?\r\n", "%-1\r\n", "%9223372036854775807\r\n", "~-1\r\n", "|-1\r\n",
@@ -41,7 +42,7 @@ func short(raw string) string {
 }
 
 func TestAnAnnouncementFollowedBySilenceCostsNeitherMemoryNorMoreThanTheReadTimeout(t *testing.T) {
-	fill := strings.Repeat("x", 200_000) // more than the buffer has room for at first
+	fill := strings.Repeat("x", 200_000) // larger than the initial read buffer
 	for k, raws := range map[*kit][]string{
 		keep(redisKit(0)): {
 			"", "+OK", "$", "$536000000\r\n", "$536000000\r\nx", "*134217728\r\n", "%67108864\r\n", "*2\r\n+a\r\n", "|1\r\n+k\r\n+v\r\n", "!536000000\r\n", "$536000000\r\n" + fill, ">2\r\n+a\r\n",
@@ -102,7 +103,7 @@ func TestAReplyThatGrowsWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
 	}
 }
 
-// news is a push.
+// news is a RESP3 push message with a 500-byte payload.
 var news = ">2\r\n+news\r\n+" + strings.Repeat("x", 500) + "\r\n"
 
 func TestPushesWithoutEndAreNoProgress(t *testing.T) {

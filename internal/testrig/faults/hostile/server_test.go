@@ -12,25 +12,27 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// dialect is what a server speaks.
+// dialect is the protocol of a fake server.
 type dialect interface {
-	// next cuts one request off the start of buf; n = 0: it is not whole.
+	// next parses the first request in buf. n is its length, or 0 if it is incomplete.
 	next(buf []byte) (words []string, n int)
-	// handle carries a request out and answers it. greeted: it is the one that ends a handshake.
+	// handle executes a request and returns its reply. greeted reports whether the request ends a
+	// handshake.
 	handle(c *conn, words []string) (reply string, greeted bool)
 }
 
-// server knows what reached it: it keeps every byte of every connection, and carries a request out the moment its last
-// byte is there, in order, whether or not somebody still waits for the answer. It is honest but where its hooks say.
+// server is a fake server that records every byte of every connection. It executes each request, in
+// order, as soon as its last byte arrives, even if the client has disconnected. It behaves
+// correctly unless a hook is set.
 type server struct {
 	dialect
 	tls     *tls.Config
-	read    int                                  // bytes of one read; 0 = 64 KiB
-	greeted func(c *conn) (hold <-chan struct{}) // before the answer that ends a handshake; hold: read nothing until it is closed
-	welcome func(c *conn)                        // in place of the first answer of the first connection
-	turn    int                                  // the command of the first connection, counted from 1, that
-	evil    func(c *conn, reply string)          // is shown in place of being answered
-	over    chan struct{}                        // closed when the story is
+	read    int                                  // size of the read buffer in bytes; 0 means 64 KiB
+	greeted func(c *conn) (hold <-chan struct{}) // called before the last handshake reply; reading then pauses until hold is closed
+	welcome func(c *conn)                        // called instead of sending the first reply on the first connection
+	turn    int                                  // which command of the first connection triggers evil, counted from 1
+	evil    func(c *conn, reply string)          // called instead of sending the reply to command number turn
+	over    chan struct{}                        // closed when the server shuts down
 	wg      sync.WaitGroup
 	mu      struct {
 		sync.Mutex
@@ -38,17 +40,18 @@ type server struct {
 	}
 }
 
-// conn is one connection of a server. Its goroutine owns what it noted until the server has been waited for.
+// conn is one connection of a server. Its goroutine owns the recorded data until server.wait
+// returns.
 type conn struct {
 	*server
-	net.Conn              // what is spoken on
-	raw      *memnet.Conn // below TLS
+	net.Conn              // raw, or the TLS connection on top of it
+	raw      *memnet.Conn // the underlying connection, without TLS
 	index    int
 
-	got   []byte   // all that was read
-	hello int      // bytes of got that were the handshake; -1: it did not end
+	got   []byte   // all bytes read
+	hello int      // length of the handshake in got; -1 if it did not complete
 	marks []mark   // one per request
-	ran   []string // what was carried out, in order; guarded by the server's lock
+	ran   []string // tokens of the executed commands, in order; guarded by server.mu
 
 	multi  bool // between MULTI and EXEC
 	queued []string
@@ -56,7 +59,7 @@ type conn struct {
 	killed atomic.Bool
 }
 
-// mark is how many bytes had been received and answered when a request was done.
+// mark holds the total request and reply bytes of a connection at the end of one request.
 type mark struct{ got, back int }
 
 func (s *server) serve(l net.Listener) {
@@ -103,7 +106,7 @@ func (c *conn) talk() {
 			c.marks = append(c.marks, mark{at, back})
 			var hold <-chan struct{}
 			switch {
-			case greeted && c.hello >= 0 && c.index > 0: // the last one counts: whom a handshake failed with is asked for less at first
+			case greeted && c.hello >= 0 && c.index > 0: // after a failed attempt the handshake has two steps; record the end of the last
 				c.hello = at
 			case c.hello >= 0:
 				if turn++; c.index == 0 && turn == c.turn {
@@ -130,23 +133,23 @@ func (c *conn) talk() {
 	}
 }
 
-// run notes that a command was carried out.
+// run records that a command was executed.
 func (c *conn) run(token string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ran = append(c.ran, token)
 }
 
-// drain reads until the client, or the story, ends.
+// drain discards input until the client or the server closes the connection.
 func (c *conn) drain() { _, _ = io.Copy(io.Discard, c.raw) }
 
-// say writes text; false: the client is gone.
+// say writes text to the client and reports whether the write succeeded.
 func (c *conn) say(text string) bool {
 	_, err := io.WriteString(c, text)
 	return err == nil
 }
 
-// pause waits; false: the story is over.
+// pause sleeps for d. It returns false if the server shuts down first.
 func (c *conn) pause(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -158,14 +161,14 @@ func (c *conn) pause(d time.Duration) bool {
 	}
 }
 
-// conn is the i-th connection, from 0.
+// conn returns connection i, counted from 0.
 func (s *server) conn(i int) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.conns[i]
 }
 
-// times is how often a token was carried out.
+// times returns how often the command with the given token was executed.
 func (s *server) times(token string) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +182,8 @@ func (s *server) times(token string) (n int) {
 	return n
 }
 
-// kill ends a connection by its number, counted from 1: nothing more of it is carried out.
+// kill closes connection id, counted from 1, and keeps its remaining requests from running. It
+// reports whether it closed a connection.
 func (s *server) kill(id int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,7 +193,7 @@ func (s *server) kill(id int) bool {
 	return s.mu.conns[id-1].raw.Close() == nil
 }
 
-// wait ends the server and returns its connections.
+// wait shuts the server down, waits for its goroutines, and returns its connections.
 func (s *server) wait(l net.Listener) []*conn {
 	close(s.over)
 	_ = l.Close()
@@ -203,7 +207,8 @@ func (s *server) wait(l net.Listener) []*conn {
 	return conns
 }
 
-// prefixed puts something behind the next thing that is written, in one piece.
+// prefixed is a connection that appends extra bytes to its next write, so that both arrive
+// together.
 type prefixed struct {
 	net.Conn
 	behind string

@@ -16,24 +16,25 @@ import (
 
 const (
 	mib  = 1 << 20
-	slop = 100 * time.Millisecond // the engine's ticks, and backoffs
+	slop = 100 * time.Millisecond // tolerance for the engine's timer ticks and backoffs
 )
 
-// attack is one way to be bad, and what it may cost.
+// attack describes one server misbehavior, the expected outcome, and limits on time and memory.
 type attack struct {
-	welcome func(v *conn, m *meter)               // in the handshake of the first connection
-	evil    func(v *conn, reply string, m *meter) // in place of the answer to the second command on it
-	within  time.Duration                         // of virtual time, until that command has its outcome
-	heap    int64                                 // bytes; 0 = 4 MiB
+	welcome func(v *conn, m *meter)               // replaces the handshake reply on the first connection
+	evil    func(v *conn, reply string, m *meter) // replaces the reply to the second command (the victim) on the first connection
+	within  time.Duration                         // limit on the virtual time until the victim completes
+	heap    int64                                 // limit on heap growth in bytes; at least 4 MiB
 	options fdengine.Options
 	dial    func(n int, client, server *memnet.Conn)
-	secure  *tls.Config                   // of the server; nil: plain
-	check   func(t *testing.T, err error) // of that command; nil: it succeeds, sent again or not
-	calm    bool                          // nothing of the others is lost either
-	size    int                           // bytes of each command
+	secure  *tls.Config                   // the server's TLS configuration; nil for plaintext
+	check   func(t *testing.T, err error) // checks the victim's error; nil if the victim must succeed
+	calm    bool                          // all commands other than the victim must succeed
+	size    int                           // payload size of each command in bytes
 }
 
-// run carries an attack out: four commands go out together, the second meets it; a fifth comes when it is over.
+// run pipelines four commands, of which the second triggers the misbehavior. It sends a fifth after
+// they complete, and checks all outcomes and limits.
 func (a attack) run(t *testing.T, k kit) {
 	synctest.Test(t, func(t *testing.T) {
 		submitted := make(chan struct{})
@@ -65,7 +66,7 @@ func (a attack) run(t *testing.T, k kit) {
 		}
 		p.serve(l)
 		ended := false
-		defer func() { // a failed test must not leave goroutines, or the bubble hides why it failed
+		defer func() { // stop all goroutines after a failure, or synctest's deadlock panic would hide the cause
 			if !ended {
 				_ = c.Close()
 				p.wait(l)
@@ -80,7 +81,7 @@ func (a attack) run(t *testing.T, k kit) {
 		}
 		close(submitted)
 		over, watched := make(chan struct{}), make(chan struct{})
-		go func() { // twice a second of virtual time
+		go func() { // sample the heap every 500 ms of virtual time
 			defer close(watched)
 			t := time.NewTicker(500 * time.Millisecond)
 			defer t.Stop()
@@ -150,22 +151,22 @@ func (a attack) run(t *testing.T, k kit) {
 	})
 }
 
-// The errors that the command in the way may end with.
+// The following functions are values for attack.check.
 
-// framing: what came cannot be framed; nobody knows whether the command ran.
+// framing requires a FramingError with the fate MaybeExecuted.
 func framing(t *testing.T, err error) {
 	var fe *fdengine.FramingError
 	require.ErrorAs(t, err, &fe)
 	maybe(t, err)
 }
 
-// maybe: nobody knows whether the command ran.
+// maybe requires an error with the fate MaybeExecuted.
 func maybe(t *testing.T, err error) {
 	require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
 }
 
-// late: the answer did not come in time.
+// late requires a timeout error with the fate MaybeExecuted.
 func late(t *testing.T, err error) {
 	var timeout interface{ Timeout() bool }
 	require.ErrorAs(t, err, &timeout)
@@ -173,15 +174,15 @@ func late(t *testing.T, err error) {
 	maybe(t, err)
 }
 
-// tooLarge: the server has answered, with more than is taken.
+// tooLarge requires ErrTooLarge with the fate Answered.
 func tooLarge(t *testing.T, err error) {
 	require.ErrorIs(t, err, fdengine.ErrTooLarge)
 	require.Equal(t, carry.Answered, fdengine.FateOf(err))
 }
 
-// What a peer may do.
+// The following functions build the server misbehaviors for an attack.
 
-// saying answers with raw bytes and nothing more.
+// saying returns a hook that replies with raw and then stays silent.
 func saying(raw string) func(v *conn, reply string, m *meter) {
 	return func(v *conn, _ string, m *meter) {
 		v.say(raw)
@@ -189,7 +190,8 @@ func saying(raw string) func(v *conn, reply string, m *meter) {
 	}
 }
 
-// babbling answers with the start and then with more of the same without end: a burst of 64 KiB each fifty milliseconds.
+// babbling returns a hook that sends start and then repeats more endlessly, in bursts of at least
+// 64 KiB every 10 ms.
 func babbling(start, more string) func(v *conn, reply string, m *meter) {
 	burst := more
 	for len(burst) < 64<<10 {
@@ -202,7 +204,7 @@ func babbling(start, more string) func(v *conn, reply string, m *meter) {
 	}
 }
 
-// dripping answers one byte a second.
+// dripping returns a hook that sends raw at one byte per second.
 func dripping(raw string) func(v *conn, reply string, m *meter) {
 	return func(v *conn, _ string, _ *meter) {
 		for _, b := range []byte(raw) {
@@ -213,7 +215,8 @@ func dripping(raw string) func(v *conn, reply string, m *meter) {
 	}
 }
 
-// inWelcome makes of one of these what is done in the handshake.
+// inWelcome converts a hook for attack.evil into one for attack.welcome, which runs during the
+// handshake.
 func inWelcome(f func(v *conn, reply string, m *meter)) func(v *conn, m *meter) {
 	return func(v *conn, m *meter) { f(v, "", m) }
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// certified is a server's side of TLS.
+// certified returns a server TLS configuration with a test certificate.
 func certified(t *testing.T) *tls.Config {
 	c := testserver.NewCertificate(t).Server
 	c.SessionTicketsDisabled = true
 	return c
 }
 
-// trusting checks no certificate: who the server is, is not what these tests are about.
+// trusting returns a client TLS configuration that skips certificate verification, which these
+// tests do not cover.
 func trusting() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
 func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnything(t *testing.T) {

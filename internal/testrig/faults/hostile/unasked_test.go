@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// unasked lets a peer say something that nobody asked for, and requires that no command takes it for its answer and
-// that the connection is not used again.
+// unasked makes the server send an unsolicited reply. It checks that no command receives that reply
+// and that the connection is not reused.
 func unasked(t *testing.T, k kit, p *server, provoke func(v *conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(memnet.Network)
@@ -50,7 +50,7 @@ func unasked(t *testing.T, k kit, p *server, provoke func(v *conn)) {
 	})
 }
 
-// surplus is what a server may say without being asked, as an answer to the first connection's last command.
+// surplus returns unsolicited replies for the protocol of k, by subtest name.
 func surplus(k kit) map[string]string {
 	if k.name == "redis" {
 		return map[string]string{
@@ -68,7 +68,7 @@ func TestAReplyThatNobodyAskedForEndsTheIdleConnectionAndAnswersNobody(t *testin
 	for _, k := range kits() {
 		for name, raw := range surplus(k) {
 			if name == "half of one" || name == "an announcement" {
-				continue // not a reply yet: below
+				continue // partial replies have their own test below
 			}
 			t.Run(k.name+" "+name, func(t *testing.T) {
 				unasked(t, k, new(server), func(v *conn) { v.say(raw) })
@@ -86,7 +86,7 @@ func TestAReplyThatComesBeforeAnyCommandAnswersNobody(t *testing.T) {
 			t.Run(k.name+" "+name, func(t *testing.T) {
 				p := new(server)
 				p.greeted = func(v *conn) <-chan struct{} {
-					if v.index == 0 { // the last answer of the handshake, and what nobody asked for, in one piece
+					if v.index == 0 { // send the unsolicited reply in the same write as the last handshake reply
 						v.Conn = &prefixed{Conn: v.Conn, behind: raw}
 					}
 					return nil
@@ -107,8 +107,8 @@ func TestTheStartOfAReplyThatNobodyAskedForIsNotTheStartOfAnAnswer(t *testing.T)
 	}
 }
 
-// halfAsked: the start of a reply lies there when a command goes out. What comes of it must not be the command's
-// answer in silence: the command either gets its own on a fresh connection, or fails in doubt.
+// halfAsked sends a command while a partial unsolicited reply is pending. The command must either
+// get its own reply on a new connection or fail with the fate MaybeExecuted.
 func halfAsked(t *testing.T, k kit, raw string) {
 	network := new(memnet.Network)
 	l, err := network.Listen("server:1")

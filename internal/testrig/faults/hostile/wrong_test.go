@@ -13,14 +13,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// unexpected: a whole reply that cannot be one to the command.
+// unexpected requires an UnexpectedError, caused by a well-formed reply that does not match the
+// command, with the fate MaybeExecuted.
 func unexpected(t *testing.T, err error) {
 	var ue *beanstalkd.UnexpectedError
 	require.ErrorAs(t, err, &ue)
 	require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
 }
 
-// answered: the server's word, which counts.
+// answered requires a ServerError with the fate Answered.
 func answered(t *testing.T, err error) {
 	var se *beanstalkd.ServerError
 	require.ErrorAs(t, err, &se)
@@ -45,8 +46,8 @@ func TestTwoRepliesOfBeanstalkdToOneCommandCutTheConnectionAtTheFirst(t *testing
 	}
 }
 
-// consuming lets a Consumer reserve from a server whose first connection answers the reserve with raw bytes, and then
-// once more.
+// consuming makes a Consumer reserve from a server that replies with raw on the first connection,
+// and passes the result to check. A second reserve must then time out normally on a new connection.
 func consuming(t *testing.T, raw string, check func(t *testing.T, job *beanstalkd.Job, err error)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(memnet.Network)

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// fault is what happens to one send of the subject. The zero value serves it.
+// fault is what happens to one send of the command under test. The zero value means a normal reply.
 type fault struct {
 	kind    faultKind
-	code    string        // of an error reply; the command does not run
-	delay   time.Duration // of that reply
-	forever bool          // it also happens to all later sends
+	code    string        // code of an error reply; if set, the command does not run
+	delay   time.Duration // delay before the error reply
+	forever bool          // the fault also applies to all later sends
 }
 
 type faultKind uint8
@@ -25,17 +25,17 @@ const (
 )
 
 const (
-	limit     = 100 * time.Millisecond // of a column with a timeout, and the time of its cancel
+	limit     = 100 * time.Millisecond // when a call times out or is canceled, in the columns that do so
 	maxOutage = 2 * time.Second
-	budget    = 3 // the documented default
+	budget    = 3 // the documented default retry budget
 )
 
-// column is the faults of one call, and its limits.
+// column is a column of the table: the faults applied to one call, and the call's options.
 type column struct {
 	name     string
 	faults   []fault
 	timeout  bool // the command has a Timeout
-	cancel   bool // its context is canceled
+	cancel   bool // the call's context is canceled after limit
 	outage   bool // the servers are unreachable from the start
 	failFast bool
 }

@@ -9,20 +9,20 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// outcome is what the manual promises for a cell.
+// outcome is the documented result of one call under the faults of one column.
 type outcome struct {
 	failed bool
 	fate   fdengine.Fate
-	class  error  // that the error matches, if the manual names one
-	code   string // of the error reply in the error, if the manual promises that
+	class  error  // sentinel that the error must match; nil if the docs name none
+	code   string // code of the ServerError that the error must wrap; "" if the docs name none
 	runs   int
 	sends  []string // the requests that reach a server
-	more   bool     // the last one is repeated until the time is up
+	more   bool     // the last request may be resent until a time limit expires
 	// The call takes from atLeast to atMost.
 	atLeast, atMost time.Duration
 }
 
-// prompt bounds a call that waits for nothing but a few backoffs and reconnects.
+// prompt is the time limit for a call that waits only for a few backoffs and reconnects.
 const prompt = time.Second
 
 // model follows one call through its faults. Each rule is from docs/ERRORS.md unless it names another
@@ -33,10 +33,10 @@ type model struct {
 	cluster bool
 	outcome
 
-	request   string // the form that is sent next
-	wrapped   bool   // the client has put that in a transaction of its own
+	request   string // the request that the client sends next
+	wrapped   bool   // the client wraps the request in its own transaction
 	onReplica bool
-	maybe     bool // a send may have run
+	maybe     bool // an earlier send may have been executed
 	charged   int
 }
 
@@ -66,9 +66,11 @@ func expect(p *path, c *column, cluster bool) outcome {
 	return m.outcome
 }
 
-// fail ends the call. It returns false, as the methods below do if no further send follows.
+// fail records that the call fails. It returns false, which in the model's methods means that no
+// further send follows.
 func (m *model) fail(fate fdengine.Fate, class error, code string) bool {
-	// Exception: a virtual connection to one server passes on the last reply, whatever came before.
+	// Exception: a virtual connection to a single server returns the last reply, even if an earlier
+	// send may have run.
 	if m.maybe && !(m.is(virtual) && !m.cluster && fate == fdengine.Answered) {
 		fate = fdengine.MaybeExecuted
 	}
@@ -76,10 +78,10 @@ func (m *model) fail(fate fdengine.Fate, class error, code string) bool {
 	return false
 }
 
-// lasts bounds the time of a call that ends at a limit. A Timeout may fire 5 ms late.
+// lasts expects the call to take between d and d+late. A Timeout may fire 5 ms late.
 func (m *model) lasts(d, late time.Duration) { m.atLeast, m.atMost = d, d+late }
 
-// interrupted ends a call at its timeout or cancel.
+// interrupted records that the call fails because of its timeout or cancellation.
 func (m *model) interrupted(fate fdengine.Fate) bool {
 	if m.lasts(limit, 10*time.Millisecond); m.column.cancel {
 		return m.fail(fate, context.Canceled, "")
@@ -115,11 +117,11 @@ func (m *model) send(f fault) bool {
 		m.runs = 1
 	}
 	switch {
-	case f.kind == silence && m.onReplica && m.column.timeout: // FAILOVER.md: the primary is asked too
+	case f.kind == silence && m.onReplica && m.column.timeout: // FAILOVER.md: the read is also sent to the primary
 		return true
 	case f.kind == silence:
 		return m.interrupted(fdengine.MaybeExecuted)
-	case f.kind == cutAfter && m.is(deduplicated) && f.forever: // PRODUCER.md: only Timeout ends a batch
+	case f.kind == cutAfter && m.is(deduplicated) && f.forever: // PRODUCER.md: a batch is retried until its Timeout
 		m.more, m.atMost = true, 3*time.Minute
 		return m.fail(fdengine.MaybeExecuted, nil, "")
 	case f.kind == cutAfter:
@@ -127,15 +129,16 @@ func (m *model) send(f fault) bool {
 		return m.replay(fdengine.MaybeExecuted, fdengine.ErrBudget)
 	case f.kind == cutAfterReply && m.is(waits):
 		return m.fail(fdengine.Answered, redis.ErrUnconfirmed, "")
-	case f.kind == cutAfterReply && m.is(cursor): // FAILOVER.md: the issuer of the cursor is unknown
+	case f.kind == cutAfterReply && m.is(cursor): // FAILOVER.md: the client cannot tell which server issued the cursor
 		return m.replay(fdengine.Answered, redis.ErrScanInterrupted)
-	case f.kind == reshard && m.is(fanOut): // SERVERS.md
+	case f.kind == reshard && m.is(fanOut): // SERVERS.md: a fan-out during a topology change may be incomplete
 		return m.replay(fdengine.MaybeExecuted, redis.ErrIncomplete)
 	}
 	return false
 }
 
-// replay decides on a command that may have run. spent is the error at the end of its budget.
+// replay reports whether a command that may have run is resent, and records the failure if not.
+// spent is the error for an exhausted retry budget.
 func (m *model) replay(fate fdengine.Fate, spent error) bool {
 	switch m.charged++; {
 	case !m.is(idempotent) || m.is(dedicated):
@@ -166,26 +169,26 @@ func (m *model) refused(f fault) bool {
 	case m.is(dedicated) && !m.is(virtual) && !m.cluster:
 		// Exception: with one address, a borrowed connection has no other server to move to.
 		return m.fail(fdengine.Answered, nil, f.code)
-	case m.is(script) && !m.wrapped: // FAILOVER.md: it may have run in part
+	case m.is(script) && !m.wrapped: // FAILOVER.md: the script may have partly run
 		if !m.is(idempotent) || m.charged == budget {
 			return m.fail(fdengine.Answered, nil, f.code)
 		}
 		m.charged, m.maybe = m.charged+1, true
 		return true
-	case f.code == "ASK" && m.is(watch): // NewCluster: it waits for the migration to end
+	case f.code == "ASK" && m.is(watch): // see NewCluster: Watch waits for the migration to end
 		m.lasts(maxOutage, prompt)
 		return m.fail(fdengine.Answered, nil, f.code)
 	case !f.forever:
-		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // another connection would have to track it
+		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // after a redirect, a cached read is resent without key tracking
 		return true
 	}
 	if m.more = true; m.column.timeout || m.column.cancel {
-		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: the batch goes on
+		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: canceling the call does not stop its batch
 		return m.interrupted(fdengine.NotSent)
 	}
 	m.lasts(maxOutage, prompt)
 	switch {
-	case m.is(deduplicated) && m.maybe: // PRODUCER.md: only a resend can remove the doubt
+	case m.is(deduplicated) && m.maybe: // PRODUCER.md: only a successful resend shows whether the batch was stored
 		m.atMost = 3 * time.Minute
 		return m.fail(fdengine.MaybeExecuted, fdengine.ErrTimeout, "")
 	case retires && m.is(fateOnly): // Fire does not wait in an outage
@@ -198,15 +201,16 @@ func (m *model) refused(f fault) bool {
 	return m.fail(fdengine.Answered, nil, f.code)
 }
 
-// otherForm selects the request that replaces one with a final error reply, if there is one.
+// otherForm switches to the fallback request for a permanent error reply, and reports whether there
+// is a fallback.
 func (m *model) otherForm(code string) bool {
 	digest := strings.HasPrefix(m.request, "EVALSHA")
 	switch ownTx := digest && !m.is(idempotent); {
-	case code == "NOSCRIPT" && digest, (code == "OOM" || code == "ERR") && ownTx: // REDIS.md
+	case code == "NOSCRIPT" && digest, (code == "OOM" || code == "ERR") && ownTx: // REDIS.md: EVALSHA falls back to EVAL
 		m.request, m.wrapped = eval, m.cluster
-	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md
+	case code == "OOM" && m.wrapped, code == "ERR" && m.wrapped && m.is(cached): // SERVERS.md: resent without the client's transaction
 		m.wrapped = false
-	case code == "ERR" && m.is(hasOlder): // redis/doc.go
+	case code == "ERR" && m.is(hasOlder): // redis/doc.go: falls back to the older command
 		m.request = byKey("EXPIRE") + "|1"
 	default:
 		return false

@@ -21,7 +21,7 @@ func expireField(p *redis.Pipeline) error {
 	return nil
 }
 
-// preparedCalls ask the server something before they can send their commands.
+// preparedCalls are calls that must query the server before they can send their commands.
 var preparedCalls = map[string]func(x *caller) error{
 	"pipeline with field expiry":    func(x *caller) error { return x.typed().Pipelined(x.ctx, expireField) },
 	"transaction with field expiry": func(x *caller) error { return x.typed().TxPipelined(x.ctx, expireField) },
@@ -91,7 +91,7 @@ func TestVetoedCommandIsNeverSent(t *testing.T) {
 			require.NoError(t, err)
 			defer func() { _ = client.Close(); <-client.Done() }()
 			require.NoError(t, errOf(client.Exists(t.Context(), key, otherKey)))
-			time.Sleep(prompt + limit) // for the first check of the replicas
+			time.Sleep(prompt + limit) // wait for the client's first check of the replicas
 			armed.Store(true)
 			d.mu.Lock()
 			d.isSubject = p.isSubject
@@ -105,7 +105,7 @@ func TestVetoedCommandIsNeverSent(t *testing.T) {
 	}
 }
 
-// counts is what the engines of a client report of the subject.
+// counts records how often the Gate and the Observer see a GET command.
 type counts struct {
 	mu             sync.Mutex
 	gated, sampled int
@@ -130,7 +130,7 @@ func (c *counts) Observe(e fdengine.Event) {
 	}
 }
 
-// A command of a pipeline is one command for the Gate, the Observer and Stats, like one sent alone.
+// The Gate, the Observer and Stats count a pipelined command exactly like a command sent alone.
 func TestPipelinedCommandIsCountedLikeASingleOne(t *testing.T) {
 	for _, c := range columns {
 		if c.outage || c.timeout || c.cancel || len(c.faults) > 0 && c.faults[len(c.faults)-1].forever {

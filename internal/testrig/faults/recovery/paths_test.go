@@ -19,36 +19,36 @@ import (
 // path is a row of the table: one way to make a call.
 type path struct {
 	name    string
-	request string // the words of the subject's first form; * stands for any others
+	request string // the first request sent, with its words joined by "|"; * matches any words
 	traits  trait
 	call    func(x *caller) error
 }
 
-// trait is a property of a path that the manual gives a rule for.
+// trait is a property of a call path that has a documented recovery rule.
 type trait uint32
 
 const (
 	idempotent    trait = 1 << iota
-	script              // its error replies may come from the script itself
-	byDigest            // RunScript
-	transaction         // it is in a transaction of the caller's
-	ordered             // Stream
+	script              // a script, whose error replies may come from the script itself
+	byDigest            // sent with RunScript, which tries EVALSHA first
+	transaction         // part of the caller's transaction
+	ordered             // sent on a Stream
 	async               // canceling the context has no effect once the command is queued
-	dedicated           // it borrows a connection
-	lent                // the caller holds that connection
-	watch               // the subject is the WATCH of Client.Watch
-	waits               // DoAndWait
+	dedicated           // the call borrows a dedicated connection
+	lent                // the caller holds a connection from Lend
+	watch               // the command under test is the WATCH that Client.Watch sends
+	waits               // sent with DoAndWait
 	cursor              // the client checks which server process issued the cursor
-	cached              // it runs in a transaction that tracks its key
+	cached              // a cached read, sent in a transaction that tracks its key
 	fromReplica         // the first send goes to a replica
 	several             // another part of the call runs on the second master
-	fanOut              // the client checks the topology around it
-	keyless             // no server redirects it
-	clusterOnly         // on one server it is a plain command
-	deduplicated        // producer
-	hasOlder            // a typed method has an equivalent for servers that lack its command
+	fanOut              // the client checks the topology before and after the call
+	keyless             // the command has no key, so it is never redirected
+	clusterOnly         // tested only on a cluster; on a single server it is a plain command
+	deduplicated        // a producer's batch, which the server deduplicates
+	hasOlder            // the typed method falls back to an older command on servers that lack the new one
 	fateOnly            // the caller learns only the fate
-	virtual             // vconn: no call options, context or interceptors
+	virtual             // sent through vconn, without call options, context or interceptors
 	noCallOptions       // no Timeout or FailFast
 )
 
@@ -61,7 +61,7 @@ const (
 
 var (
 	lua   = redis.NewScript(source)
-	value = strings.Repeat("A", 16<<10) // so large that a Cmd refers to the caller's bytes
+	value = strings.Repeat("A", 16<<10) // large enough that a Cmd references the caller's bytes instead of copying them
 	eval  = "EVAL|" + source + "|1|" + key + "|" + value
 	byKey = func(name string) string { return name + "|" + key }
 )
@@ -160,7 +160,7 @@ var paths = []path{
 	}},
 }
 
-// caller makes the call of one cell.
+// caller holds the context, clients and options for the call under test.
 type caller struct {
 	ctx     context.Context
 	client  *redis.Client
@@ -179,7 +179,7 @@ func (x *caller) limited(cmd *redis.Cmd) *redis.Cmd {
 	return cmd.WithTimeout(x.options.Timeout)
 }
 
-// do also checks that the call leaves the settings of cmd as they were.
+// do sends cmd, and returns an error if the call changed the command's Spec.
 func (x *caller) do(send func(context.Context, fdengine.Command) error, cmd *redis.Cmd) error {
 	before := x.limited(cmd).Spec()
 	err := send(x.ctx, cmd)
@@ -193,7 +193,8 @@ type completion chan error
 
 func (c completion) Complete(_ fdengine.Command, err error) { c <- err }
 
-// submit overwrites the argument as soon as Submit has returned.
+// submit sends a command with Submit and waits for its result. It overwrites the argument as soon
+// as Submit returns, to check that the client copied it.
 func (x *caller) submit(build func(value []byte) *redis.Cmd) error {
 	v, done := []byte(value), make(completion, 1)
 	if err := x.client.Submit(x.ctx, x.limited(build(v)), done); err != nil {
@@ -203,7 +204,8 @@ func (x *caller) submit(build func(value []byte) *redis.Cmd) error {
 	return <-done
 }
 
-// fire is like submit, and derives an error from Stats.Fire.
+// fire sends a command with Fire, overwrites its argument, and derives the call's error from
+// Stats.Fire.
 func (x *caller) fire(build func(value []byte) *redis.Cmd) error {
 	v := []byte(value)
 	_ = x.client.Fire(x.limited(build(v)))
@@ -223,7 +225,8 @@ func (x *caller) fire(build func(value []byte) *redis.Cmd) error {
 	}
 }
 
-// pipelined returns the error of the subject, which follows a command on another key.
+// pipelined sends the command under test in a pipeline, after a command on another key, and returns
+// its error.
 func (x *caller) pipelined(queue func(*redis.Pipeline) (result func() error)) error {
 	p := x.typed().Pipeline()
 	p.Exists(otherKey)

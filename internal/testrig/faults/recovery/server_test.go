@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	key      = "{b}subject" // starts on the first master
-	slot     = 3300         // of key
+	key      = "{b}subject" // initially on the first master
+	slot     = 3300         // hash slot of key
 	otherKey = "{a}other"   // on the second master
 
 	first, second, replica = "first:1", "second:1", "replica:1"
@@ -30,18 +30,18 @@ type deployment struct {
 	running sync.WaitGroup
 	stop    chan struct{}
 
-	mu        sync.Mutex // guards the rest
+	mu        sync.Mutex // guards the fields below
 	listeners []net.Listener
 	conns     []net.Conn
 	down      bool
-	owner     string // of slot
+	owner     string // address of the master that owns slot
 	migrated  bool   // key has moved to the other master, but its slot has not
 	epoch     int
 	lanes     map[string]string // the last batch number of each producer's lane
 
-	isSubject func(words []string) bool // nil until the cell begins
-	faults    []fault                   // those that are left
-	sends     [][]string                // of the subject, except detours
+	isSubject func(words []string) bool // recognizes the command under test; nil during setup
+	faults    []fault                   // faults not yet applied
+	sends     [][]string                // requests received for the command under test, except detours
 	detours   int                       // sends to a node that has already redirected the subject
 	runs      int
 }
@@ -99,10 +99,12 @@ func (d *deployment) dial(ctx context.Context, network, addr string) (net.Conn, 
 	return clientConn{conn.(*memnet.Conn), d, addr}, nil
 }
 
-// maxSends ends the faults, so that a call that never gives up fails its cell instead of hanging.
+// maxSends is the number of sends after which faults stop, so that a call that retries forever
+// fails its test instead of hanging.
 const maxSends = 2000
 
-// nextFaultLocked takes the fault for a send of the subject.
+// nextFaultLocked returns the fault for the next send of the command under test, and consumes it
+// unless it is permanent.
 func (d *deployment) nextFaultLocked() (f fault) {
 	if len(d.faults) > 0 && len(d.sends) < maxSends {
 		if f = d.faults[0]; !f.forever {
@@ -151,10 +153,10 @@ type session struct {
 	conn net.Conn
 
 	asking  bool
-	queued  []func() string // nil outside a transaction
+	queued  []func() string // commands queued since MULTI; nil outside a transaction
 	aborted bool
-	pending fault // of the subject, until it has run
-	ran     bool  // the subject has
+	pending fault // fault to apply once the command under test has run
+	ran     bool  // the current request executed the command under test
 }
 
 func (s *session) serve() {
@@ -198,7 +200,7 @@ func (s *session) handle(words []string) (reply string, f fault) {
 		s.detours++
 	default:
 		s.sends, f = append(s.sends, words), s.nextFaultLocked()
-		if refusal = s.refusalLocked(f); f.code == "NOSCRIPT" { // not detected until the command runs
+		if refusal = s.refusalLocked(f); f.code == "NOSCRIPT" { // a server reports NOSCRIPT on execution, not when it queues the command
 			refusal, execute = "", func() string { return "-NOSCRIPT No matching script\r\n" }
 		} else if f.code == "" {
 			s.pending, f, execute = f, fault{}, func() string { return s.runSubjectLocked(words) }
@@ -219,7 +221,8 @@ func (s *session) handle(words []string) (reply string, f fault) {
 	return reply, f
 }
 
-// servesSubject limits a subject without a key to the first master.
+// servesSubject reports whether faults apply to the request on this node. For a request without a
+// key, they apply only on the first master.
 func (s *session) servesSubject(words []string) bool {
 	return s.node == first || slices.Contains(words, key)
 }
@@ -265,7 +268,7 @@ func (s *session) runSubjectLocked(words []string) string {
 		s.epoch++
 	}
 	reply := s.executeLocked(words)
-	if !strings.Contains(reply, "again") { // a producer's script has recognized the batch
+	if !strings.Contains(reply, "again") { // "again" means that the producer's script skipped a duplicate batch
 		s.runs++
 	}
 	return reply
@@ -320,7 +323,7 @@ func (s *session) executeLocked(words []string) string {
 	return "+OK\r\n"
 }
 
-// appendBatchLocked stands for the script of a producer.
+// appendBatchLocked simulates the producer's script, which detects a resent batch by its number.
 func (s *session) appendBatchLocked(words []string) string {
 	lane, number, result := words[4], words[5], "ok"
 	last, known := s.lanes[lane]

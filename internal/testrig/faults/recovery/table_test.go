@@ -22,8 +22,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestRecoveryTable runs every cell. With -faults.full it runs each both with and without
-// interceptors. Otherwise these two alternate from cell to cell, and the seed decides which is first.
+// TestRecoveryTable runs every call path against every column of faults. With -faults.full it runs
+// each combination both with and without interceptors. Otherwise it alternates between the two, and
+// the seed decides which comes first.
 func TestRecoveryTable(t *testing.T) {
 	for i, p := range paths {
 		for j, topology := range []string{"one server", "cluster"} {
@@ -52,13 +53,13 @@ func TestRecoveryTable(t *testing.T) {
 	}
 }
 
-// applies reports whether a cell exists.
+// applies reports whether the faults of c can be tested on path p in the given topology.
 func applies(p *path, c *column, cluster bool) bool {
 	switch {
 	case !cluster && p.is(clusterOnly), c.redirects() && (!cluster || p.is(keyless)):
 	case (c.timeout || c.failFast) && p.is(noCallOptions), c.cancel && p.is(async|virtual):
-	case c.outage && p.is(lent) && !cluster && (c.timeout || c.failFast): // Lend dials, and has no options
-	case c.endsAtDeadline() && !p.is(byDigest|hasOlder|cached): // only these have a second form to withhold
+	case c.outage && p.is(lent) && !cluster && (c.timeout || c.failFast): // Lend dials, and takes no Timeout or FailFast
+	case c.endsAtDeadline() && !p.is(byDigest|hasOlder|cached): // only these paths have a fallback request that the deadline must suppress
 	default:
 		return true
 	}
@@ -148,7 +149,7 @@ func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error 
 	rejected := x.client.Stats().Engine.Rejected
 	check(rejected == 0 || !c.endsAtDeadline(), "%d commands were submitted after the deadline", rejected)
 	check(want.atLeast <= took && took <= want.atMost, "it took %v, want %v to %v", took, want.atLeast, want.atMost)
-	if intercepted && !p.is(virtual) && !(p.is(lent) && c.outage && !cluster) { // Lend is not a call
+	if intercepted && !p.is(virtual) && !(p.is(lent) && c.outage && !cluster) { // Lend does not run interceptors
 		check(before.Load() == 1 && after.Load() == 1, "Before ran %d times and After %d", before.Load(), after.Load())
 	}
 	if len(wrong) > 0 {
@@ -175,7 +176,7 @@ func connect(t *testing.T, d *deployment, p *path) (x *caller, stop func()) {
 	} else {
 		require.NoError(t, errOf(client.Exists(x.ctx, key, otherKey)))
 	}
-	time.Sleep(prompt + limit) // for the first check of the replicas
+	time.Sleep(prompt + limit) // wait for the client's first check of the replicas
 	return x, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
